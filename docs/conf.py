@@ -9,6 +9,7 @@ from typing import Any
 import click
 
 from memqos import __version__
+from memqos.catalog import RULE_GROUPS
 from memqos_cli.main import COMMAND_GROUPS, COMMANDS, cli
 
 
@@ -19,6 +20,7 @@ PUBLIC_MODULES = (
     "memqos.adapters",
     "memqos.cgroup",
     "memqos.errors",
+    "memqos.findings",
     "memqos.kubelet",
     "memqos.manifests",
     "memqos.memory_manager",
@@ -73,6 +75,19 @@ def write_commands(directory: Path) -> None:
     (directory.parent / "commands.txt").write_text("\n".join(index))
 
 
+def write_rules(directory: Path) -> None:
+    """Write a page for each group of rules."""
+    for group in RULE_GROUPS:
+        sections = [f"# {group.title}\n\n{group.introduction}\n"]
+        for rule in group:
+            source = f"<{rule.source}>" if rule.source.startswith("https://") else rule.source
+            sections.append(
+                f"## {rule.code}\n\n{rule.summary}\n\n- Cause: {rule.cause}\n- Fix: {rule.fix}\n"
+                f"- Example: {rule.example}\n- Correction: {rule.correction}\n- Source: {source}\n"
+            )
+        (directory / f"{group.page}.md").write_text("\n".join(sections))
+
+
 def write_api(directory: Path) -> None:
     """Write an autodoc page for each public module."""
     directory.mkdir(parents=True)
@@ -115,5 +130,6 @@ def setup(app: Any) -> None:
 
 shutil.rmtree(GENERATED, ignore_errors=True)
 shutil.copytree(HERE.parent / "memqos" / "codes", GENERATED / "codes")
+write_rules(GENERATED / "codes")
 write_commands(GENERATED / "commands")
 write_api(GENERATED / "api")

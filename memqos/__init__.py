@@ -17,6 +17,7 @@ from memqos._util import load_on_demand
 
 
 if TYPE_CHECKING:
+    from memqos.findings import Finding, Report, Rule, Severity, Status
     from memqos.kubelet import parse_kubelet
     from memqos.manifests import parse_manifests
     from memqos.memory_manager import (
@@ -35,8 +36,13 @@ if TYPE_CHECKING:
 __all__ = [
     "Candidate",
     "DriftResult",
+    "Finding",
     "KernelImage",
     "OOMConfig",
+    "Report",
+    "Rule",
+    "Severity",
+    "Status",
     "ValidationInput",
     "ValidationResult",
     "__version__",
@@ -57,6 +63,7 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
     __getattr__, __dir__ = load_on_demand(
         __name__,
         {
+            "findings": "Finding Report Rule Severity Status",
             "kubelet": "parse_kubelet",
             "manifests": "parse_manifests",
             "memory_manager": "DriftResult KernelImage ValidationInput ValidationResult "

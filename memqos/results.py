@@ -6,13 +6,15 @@ never become shell syntax.
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterable, Mapping
-from typing import Final
+from typing import Any, Final
 
 from attrs import frozen
 
 from memqos._util import StrEnum
 from memqos.errors import HostIOError, InputError
+from memqos.serialize import plain
 
 
 __all__ = [
@@ -66,6 +68,20 @@ class Command:
     pipe_to: tuple[str, ...] = ()
     output_file: str | None = None
 
+    @property
+    def needs_shell(self) -> bool:
+        """Whether the command has a pipe or a redirection, which `argv` alone cannot express."""
+        return bool(self.pipe_to) or self.output_file is not None
+
+    def __str__(self) -> str:
+        """Quote the command for a POSIX shell, without sudo."""
+        line = shlex.join(self.argv)
+        if self.pipe_to:
+            line += f" | {shlex.join(self.pipe_to)}"
+        if self.output_file is not None:
+            line += f" > {shlex.quote(self.output_file)}"
+        return line
+
 
 @frozen
 class Edit:
@@ -97,6 +113,23 @@ class Step:
     command: Command | None = None
     edit: Edit | None = None
 
+    def to_dict(self) -> dict[str, Any]:
+        """Convert the step to JSON."""
+        command = self.command
+        return {
+            "description": self.description,
+            "command": str(command) if command else None,
+            "argv": list(command.argv) if command and not command.needs_shell else None,
+            "needsRoot": command is not None and command.needs_root,
+            **_edit_fields(self.edit),
+        }
+
+
+def _edit_fields(edit: Edit | None) -> dict[str, Any]:
+    if edit is None:
+        return {"place": None, "fields": None}
+    return {"place": edit.target, "fields": plain(edit.fields) or None}
+
 
 @frozen
 class Advice:
@@ -124,6 +157,17 @@ class Advice:
         """The edits of all steps, in order."""
         return tuple(step.edit for step in self.steps if step.edit)
 
+    def to_dict(self) -> dict[str, Any]:
+        """Convert the advice to JSON."""
+        return {
+            "type": self.type.value,
+            "explanation": self.explanation,
+            "steps": [step.to_dict() for step in self.steps],
+            "sideEffects": list(self.side_effects),
+            "command": " && ".join(map(str, self.commands)) or None,
+            **_edit_fields(next(iter(self.edits), None)),
+        }
+
 
 class MissingInput(StrEnum):
     """An input that a check needs. The CLI maps each to the option that supplies it."""
@@ -142,13 +186,16 @@ class MissingInput(StrEnum):
     HIGHER_SIZE_LIMIT = "higher-size-limit"
     IOMEM = "iomem"
     MATCHING_MACHINE = "matching-machine"
+    MANIFESTS_WITH_PODS = "manifests-with-pods"
     KERNEL_REPORT = "kernel-report"
     KUBELET_CONFIG = "kubelet-config"
     KUBELET_VERSION = "kubelet-version"
     NODE_CAPACITY = "node-capacity"
     NODE_LABEL = "node-label"
     NODE_NAME = "node-name"
+    NODE_ROOT = "node-root"
     NUMA_TOPOLOGY = "numa-topology"
+    PAGE_SIZE = "page-size"
     PODS = "pods"
     PRESSURE = "pressure"
     REMOTE_IOMEM = "remote-iomem"
@@ -161,6 +208,7 @@ class MissingInput(StrEnum):
     GENERATED_PODS = "generated-pods"
     RENDERED_MANIFESTS = "rendered-manifests"
     RESERVED_CPUS = "reserved-cpus"
+    SOURCE_DIRECTORY = "source-directory"
     SWAP_CAPACITY = "swap-capacity"
     SWAP_DEVICES = "swap-devices"
     VALID_KUBELET_CONFIG = "valid-kubelet-config"

@@ -15,14 +15,7 @@ from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_manager import ValidationInput, Verdict, rebaseline, validate_checkpoint
-from memqos.memory_qos import (
-    Driver,
-    FindingCode,
-    Plan,
-    audit_cgroups,
-    effective_protection,
-    plan_cgroups,
-)
+from memqos.memory_qos import Driver, Plan, audit_cgroups, effective_protection, plan_cgroups
 from memqos.oom import parse_config, select_victim_in_tree
 from tests.conformance.queries import random_cgroups, random_start
 from tests.support.vectors import machine_of
@@ -149,8 +142,8 @@ def test_applied_plan_has_no_wrong_or_missing_values(rng: Random) -> None:
     plan = plan_cgroups(config, node, pods, driver=driver)
     assume(plan.kubelet_starts)
     audit = audit_cgroups(applied(plan, pods), config, node, pods, kubelet_version=37)
-    wrong = {FindingCode.VALUE_DIFFERS, FindingCode.VALUE_MISSING, FindingCode.CGROUP_MISSING}
-    assert [item for item in audit.findings if item.code in wrong] == []
+    wrong = {"value-differs", "value-missing", "cgroup-missing"}
+    assert [item for item in audit.report.findings if item.code in wrong] == []
 
 
 @settings(max_examples=50)

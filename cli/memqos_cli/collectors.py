@@ -81,7 +81,7 @@ class NodeCollectors:
         audit = audit_cgroups(
             tree, config, read_facts(host), kubelet_version=version, reread=read_tree
         )
-        if audit.all_skipped:
+        if not audit.report.is_conclusive:
             raise InputError("found no cgroups to audit; check --root")
         return audit_metrics(audit, tree)
 

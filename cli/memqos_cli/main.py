@@ -95,11 +95,17 @@ class _LazyGroup(click.Group):
             ctx.fail(f"unknown command {args[0]!r}; {hint}".rstrip("; "))
         name, command, rest = super().resolve_command(ctx, args)
         wants_help = name == "help" or not set(ctx.help_option_names).isdisjoint(rest)
-        if name and command and name not in WITHOUT_SETTINGS and not wants_help:
+        if (
+            name
+            and isinstance(command, GroupedCommand)
+            and name not in WITHOUT_SETTINGS
+            and not wants_help
+        ):
             # Imported here, so that --help and --version do not load the parsers.
             from memqos_cli.options.defaults import apply_settings  # noqa: PLC0415 - slow
 
-            apply_settings(ctx, name, command, rest)
+            with command.reporting_errors(click.Context(command, ctx, name), rest):
+                apply_settings(ctx, name, command, rest)
         return name, command, rest
 
 

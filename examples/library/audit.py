@@ -11,7 +11,7 @@ from memqos.adapters import read_cgroups
 
 root = sys.argv[1] if len(sys.argv) > 1 else "/"
 audit = audit_cgroups(read_cgroups(root))
-for finding in audit.findings:
+for finding in audit.report.findings:
     print(finding.severity, finding.code, finding.path, finding.message)
-for skipped in audit.skipped:
+for skipped in audit.report.skipped:
     print("skipped", skipped.check, "needs", skipped.needs)

@@ -15,5 +15,5 @@ manifests = Path(sys.argv[2]).read_text()
 plan = plan_cgroups(config, NodeFacts(capacity_bytes=64 << 30), manifests)
 for cgroup in plan.cgroups:
     print(cgroup.role, dict(cgroup.files))
-for finding in plan.findings:
+for finding in plan.report.findings:
     print(finding.severity, finding.code, finding.subject, finding.message)

@@ -12,6 +12,9 @@ from typing import Any
 
 from attrs import frozen
 
+from memqos.catalog import RULE_GROUPS, RULES
+from memqos.findings import Rule, RuleGroup
+
 
 # A Markdown autolink.
 _LINK = re.compile(r"<(https?://[^>]+)>")
@@ -24,12 +27,13 @@ class CodeText:
     Attributes:
         code: The code, as it appears in the output.
         family: The title of its group of codes.
-        page: The name of its file in ``memqos/codes``, without the extension.
+        page: The name of its page in the documentation.
         meaning: A short definition.
         cause: Why the condition occurs.
         remedy: How to fix it.
         example: An input that triggers the code, or a line of output.
         source: A link to the upstream rule or bug report.
+        correction: The example after the fix. Only rules have one.
     """
 
     code: str
@@ -40,19 +44,35 @@ class CodeText:
     remedy: str
     example: str
     source: str
+    correction: str = ""
 
 
 def code_texts() -> tuple[CodeText, ...]:
     """Return the explanations of all codes, grouped by family.
 
-    A family is the group of codes in one file of ``memqos/codes``. A code can be in several
-    families.
+    A family is a group of rules, or the outcomes in one file of ``memqos/codes``. A code can be
+    in several families.
     """
     pages = sorted(files("memqos").joinpath("codes").iterdir(), key=lambda page: page.name)
-    return tuple(
+    outcomes = (
         text
         for page in pages
         for text in _parse_page(page.name.removesuffix(".md"), page.read_text("utf-8"))
+    )
+    return (*(_describe(rule, group) for group in RULE_GROUPS for rule in group), *outcomes)
+
+
+def _describe(rule: Rule, group: RuleGroup) -> CodeText:
+    return CodeText(
+        code=rule.code,
+        family=group.title,
+        page=group.page,
+        meaning=rule.summary,
+        cause=rule.cause,
+        remedy=rule.fix,
+        example=rule.example,
+        correction=rule.correction,
+        source=rule.source,
     )
 
 
@@ -91,6 +111,7 @@ def schema_kinds() -> tuple[str, ...]:
 def schema_text(kind: str) -> str:
     """Return the JSON Schema of an output kind, including the shared definitions that it uses."""
     schema, shared = _read_schema(kind), _read_schema(_SHARED)
+    shared["code"] = {"enum": sorted(RULES)}
     definitions = schema.setdefault("$defs", {})
     text = json.dumps(schema)
     while missing := set(re.findall(r'"#/\$defs/(\w+)"', text)) - definitions.keys():

@@ -4,30 +4,23 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Mapping
-from typing import NamedTuple
+from collections.abc import Iterator, Mapping, Sequence
 
-from attrs import field, frozen
+from attrs import evolve, field, frozen
 
 from memqos.adapters.fs.files import read_file
 from memqos.adapters.manifests import KUSTOMIZATIONS, read_manifests
 from memqos.adapters.node.kubelet_config import find_last_flag, find_last_key
 from memqos.errors import HostIOError, MemqosError
+from memqos.findings import Finding, Location, Note, Report, expand_findings
 from memqos.manifests import ManifestReader, Workload
 from memqos.manifests.pod import NO_RESOURCES
-from memqos.memory_qos import Finding
-
-
-class Location(NamedTuple):
-    """A file and a 1-based line. The file ``-`` is standard input."""
-
-    file: str
-    line: int
+from memqos.results import MissingInput
 
 
 @frozen(kw_only=True)
 class SourceMap:
-    """A lookup from the findings of a Memory QoS plan to lines in the input files.
+    """A lookup from the subjects of findings to lines in the input files.
 
     Attributes:
         workloads: The workloads by ``Kind/namespace/name``, parsed with line numbers.
@@ -36,19 +29,26 @@ class SourceMap:
         root: The directory that the paths in Helm and kustomize output are relative to.
     """
 
-    workloads: Mapping[str, Workload]
+    workloads: Mapping[str, Workload] = field(factory=dict)
     config: Mapping[str, str] = field(factory=dict)
     config_by_code: Mapping[str, Mapping[str, str]] = field(factory=dict)
     root: str = "."
     # The workloads of each source file that has been parsed.
     _cache: dict[str, list[Workload]] = field(factory=dict, init=False, repr=False, eq=False)
 
+    def add_locations(self, report: Report) -> Report:
+        """Return the report with the location of each finding filled in."""
+        findings = expand_findings(report.findings)
+        return evolve(
+            report, findings=(evolve(item, location=self.locate(item)) for item in findings)
+        )
+
     def locate(self, finding: Finding) -> Location | None:
         """Return the line to change for a finding, or None if it is unknown."""
         fields = [name for edit in finding.advice.edits for name in edit.fields]
         config = self.config_by_code.get(finding.code, self.config)
         if finding.pod is None and config:
-            return _locate_in_config(config, " ".join((*fields, finding.message)))
+            return _locate_in_config(config, [*filter(None, [finding.setting]), *fields])
         # A pod-level finding points at the container that its fix changes.
         edited = re.match(r"containers\[(.+?)\]", next(iter(fields), ""))
         return self.locate_pod(finding.pod, finding.container or (edited[1] if edited else None))
@@ -98,12 +98,18 @@ class SourceMap:
         ]
         return max(matches, key=lambda item: len(item.pod.name), default=None)
 
-    def first_missing_file(self) -> str | None:
-        """Return the first Helm or kustomize source file that does not exist, or None."""
+    def notes(self) -> Iterator[Note]:
+        """Explain why findings cannot point to their source files."""
         names = (workload.origin for workload in self.workloads.values())
-        return next(
-            (name for name in names if name and not os.path.isfile(self._resolve(name))), None
-        )
+        missing = (name for name in names if name and not os.path.isfile(self._resolve(name)))
+        if name := next(missing, None):
+            message = f"{name} is not in {self.root}, so findings have no line numbers"
+            yield Note(message, MissingInput.SOURCE_DIRECTORY)
+        if any(item.source == "-" and not item.origin for item in self.workloads.values()):
+            yield Note(
+                "findings have no file names because the manifests come from standard input; "
+                "with kustomize, set buildMetadata: [originAnnotations]"
+            )
 
     def _resolve(self, name: str) -> str:
         """Return the path of a source file under `root`.
@@ -127,13 +133,13 @@ def _sets_resources(workload: Workload, container: str | None) -> bool:
     )
 
 
-def _locate_in_config(texts: Mapping[str, str], message: str) -> Location:
-    """Find the configuration line that sets a field named in `message`.
+def _locate_in_config(texts: Mapping[str, str], settings: Sequence[str]) -> Location:
+    """Find the configuration line that sets one of `settings`, which are paths of fields.
 
     If several lines set the field, return the one that takes precedence. If no line does, return
     line 1 of the first file.
     """
-    keys = re.findall(r"\b[A-Z]?[a-z]+[A-Z]\w*", message)
+    keys = [key for setting in settings for key in reversed(setting.split("."))]
     for key in sorted(keys, key=lambda key: key == "featureGates"):  # the least specific goes last
         if location := find_last_flag(key, texts) or find_last_key(key, texts):
             return Location(*location)

@@ -101,3 +101,9 @@ def config_source_in_log(log: str) -> str | None:
     if match is None:
         return None
     return f"kubelet-arg of /etc/rancher/{match[1] or 'k3s'}/config.yaml"
+
+
+def edited_setting(advice: Advice) -> str | None:
+    """Return the first KubeletConfiguration field that the advice changes, or None."""
+    edits = (edit for edit in advice.edits if edit.target == KUBELET_CONFIGURATION)
+    return next((name for edit in edits for name in edit.fields), None)

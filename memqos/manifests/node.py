@@ -9,9 +9,11 @@ from attrs import asdict, evolve, frozen
 
 from memqos._util import parse_int
 from memqos.errors import InputError, require_optional, require_page_size, require_unsigned
+from memqos.findings import Note
 from memqos.formats import fields
 from memqos.manifests.names import parse_name
 from memqos.quantity import is_hugepages
+from memqos.results import MissingInput
 
 
 @frozen(kw_only=True)
@@ -130,7 +132,7 @@ def resolve_node(
     *,
     detected: NodeFacts | None = None,
     pod_node: str | None = None,
-) -> tuple[NodeFacts, tuple[str, ...]]:
+) -> tuple[NodeFacts, tuple[Note, ...]]:
     """Select a Node object, and merge its properties with `overrides` and `detected`.
 
     If several nodes match, the Linux node with the most memory is used. A pod is then reported as
@@ -156,7 +158,9 @@ def resolve_node(
     facts = merge_node_facts(detected, *nodes[:1], overrides)
     if len(nodes) > 1:
         note = f"using the largest of {len(nodes)} nodes ({nodes[0].name or 'unnamed'})"
-        return evolve(facts, is_assumed=overrides.name is None), (note,)
+        return evolve(facts, is_assumed=overrides.name is None), (
+            Note(note, MissingInput.NODE_NAME),
+        )
     return facts, ()
 
 

@@ -10,6 +10,7 @@ from attrs import Factory, define, evolve, frozen
 
 from memqos._util import counted
 from memqos.errors import InputError, require_optional
+from memqos.findings import Note, Report
 from memqos.formats import fields
 from memqos.formats.api_fields import FieldValidation, has_known_field, has_type, unknown_fields
 from memqos.formats.documents import Document, parse_documents, wrap_mapping
@@ -210,6 +211,22 @@ class ManifestReader:
         """The node that all scheduled pods run on. None if there are several nodes or none."""
         names = self.pod_nodes
         return names.pop() if len(names) == 1 else None
+
+    def report(self, *, has_pods: bool = True) -> Report:
+        """Report what was assumed or left out. Call this after exhausting `workloads`.
+
+        Args:
+            has_pods: False if there are no pods to check, which makes the report inconclusive.
+        """
+        no_pods = Note("the manifests define no pods to check", MissingInput.MANIFESTS_WITH_PODS)
+        if self.pod_nodes and self._node.name not in (None, *self.pod_nodes):
+            message = f"the manifests define no pods on node {self._node.name}"
+            no_pods = Note(message, MissingInput.NODE_NAME)
+        return Report(
+            skipped=self.skipped_checks(),
+            notes=map(Note, self.notes()),
+            unchecked=() if has_pods else (no_pods,),
+        )
 
     def notes(self, *, has_totals: bool = True) -> Iterator[str]:
         """Describe assumptions and skipped input. Call this after exhausting `workloads`.

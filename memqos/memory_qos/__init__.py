@@ -65,8 +65,6 @@ if TYPE_CHECKING:
         cluster_status,
     )
     from memqos.memory_qos.config import MemoryQOSConfig
-    from memqos.memory_qos.duplicates import expand_findings
-    from memqos.memory_qos.findings import PLAN_CODES, Finding, FindingCode, Severity
     from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups
     from memqos.memory_qos.model import Plan, PlanChange, PlannedCgroup
     from memqos.memory_qos.paths import Driver
@@ -74,23 +72,10 @@ if TYPE_CHECKING:
     from memqos.memory_qos.plan.policies import PolicyComparison, compare_policies
     from memqos.memory_qos.plan.usage import compare_policies_on_node
     from memqos.memory_qos.protection import EffectiveProtection, Shortfall, effective_protection
-    from memqos.memory_qos.suppressions import (
-        IgnoreRule,
-        SuppressedFinding,
-        Suppressions,
-        apply_suppressions,
-        parse_baseline,
-        parse_ignore_annotations,
-        parse_ignore_rules,
-    )
     from memqos.memory_qos.updates import When, describe_event
-    from memqos.memory_qos.verdict import ACTIVE_STALE_CODES, STALE_CODES, failing_findings
 
 
 __all__ = [
-    "ACTIVE_STALE_CODES",
-    "PLAN_CODES",
-    "STALE_CODES",
     "Audit",
     "AuditedContainer",
     "CgroupNames",
@@ -104,11 +89,8 @@ __all__ = [
     "Driver",
     "EffectiveProtection",
     "EventDelta",
-    "Finding",
-    "FindingCode",
     "FindingGroup",
     "Health",
-    "IgnoreRule",
     "Measurement",
     "MeasurementComparison",
     "MemoryQOSConfig",
@@ -123,14 +105,10 @@ __all__ = [
     "Proposal",
     "QueryComparison",
     "SettingDifference",
-    "Severity",
     "Shortfall",
-    "SuppressedFinding",
-    "Suppressions",
     "ThrottledPod",
     "When",
     "Window",
-    "apply_suppressions",
     "audit_cgroups",
     "cluster_status",
     "compare_measurements",
@@ -141,15 +119,10 @@ __all__ = [
     "describe_event",
     "effective_protection",
     "event_findings",
-    "expand_findings",
-    "failing_findings",
     "measure_events",
     "measure_workloads",
     "measurement_passes",
     "name_cgroups",
-    "parse_baseline",
-    "parse_ignore_annotations",
-    "parse_ignore_rules",
     "parse_measurement",
     "plan_cgroups",
     "pod_events",
@@ -173,19 +146,14 @@ if not TYPE_CHECKING:  # A type checker would accept any name from __getattr__.
             "MeasurementComparison QueryComparison compare_measurements require_window",
             "canary.measurement": "ContainerSample Measurement measure_workloads",
             "canary.saved": "parse_measurement",
-            "duplicates": "expand_findings",
-            "findings": "PLAN_CODES Finding FindingCode Severity",
             "hierarchy": "CgroupNames name_cgroups",
             "model": "Plan PlanChange PlannedCgroup",
             "config": "MemoryQOSConfig",
-            "suppressions": "IgnoreRule SuppressedFinding Suppressions apply_suppressions "
-            "parse_baseline parse_ignore_annotations parse_ignore_rules",
             "updates": "When describe_event",
             "paths": "Driver",
             "plan.planner": "compare_plans plan_cgroups",
             "plan.policies": "PolicyComparison compare_policies",
             "protection": "EffectiveProtection Shortfall effective_protection",
             "plan.usage": "compare_policies_on_node",
-            "verdict": "ACTIVE_STALE_CODES STALE_CODES failing_findings",
         },
     )

@@ -15,6 +15,7 @@ from attrs import frozen
 
 from memqos._util import StrEnum, parse_int
 from memqos.errors import InputError, require_page_size, require_type
+from memqos.kubelet import rules as kubelet_rules
 from memqos.kubelet.config import eviction_threshold_bytes
 from memqos.kubelet.validation.features import ALPHA_FACTOR, GATED_POLICIES, Policy
 from memqos.manifests import NodeFacts
@@ -30,7 +31,6 @@ from memqos.manifests.pod import (
     to_bytes,
 )
 from memqos.memory_qos.config import MemoryQOSConfig, known_minor_version
-from memqos.memory_qos.findings import FindingCode
 from memqos.memory_qos.model import (
     BESTEFFORT,
     BURSTABLE,
@@ -238,7 +238,7 @@ def node_allocatable(config: MemoryQOSConfig, node: NodeFacts) -> Allocatable:
     reserved = config.system_reserved_bytes + config.kube_reserved_bytes
     if capacity is None:
         return Allocatable(reservation=None, status=None, absolute=None, kubepods_max=None)
-    is_invalid = any(error.code == FindingCode.EVICTION_INVALID for error in config.errors)
+    is_invalid = any(error.code == kubelet_rules.EVICTION_INVALID.code for error in config.errors)
     threshold = None if is_invalid else config.kubelet.memory_available
     reservation = reserved + eviction_threshold_bytes(threshold, capacity)
     absolute = max(0, capacity - reserved)

@@ -10,6 +10,7 @@ from attrs import evolve, field, frozen
 
 from memqos._util import StrEnum, parse_int
 from memqos.errors import InputError, MemqosError
+from memqos.findings import Finding, Report, Severity
 from memqos.formats.api_fields import FieldValidation
 from memqos.formats.documents import Document
 from memqos.kubelet.configz import parse_configz
@@ -19,18 +20,17 @@ from memqos.manifests.node import NodeFacts
 from memqos.manifests.objects import APIObject
 from memqos.manifests.pod import Pod
 from memqos.manifests.workload import Workload, parse_workload
+from memqos.memory_qos import rules
 from memqos.memory_qos.config import MemoryQOSConfig
-from memqos.memory_qos.findings import Finding, Severity
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.planner import compare_plans, plan_cgroups
-from memqos.memory_qos.suppressions import (
-    Suppressions,
-    apply_suppressions,
-    parse_ignore_annotations,
-)
 from memqos.memory_qos.updates import When
-from memqos.memory_qos.verdict import failing_findings
 from memqos.results import MissingInput, SkippedCheck
+from memqos.suppressions import (
+    Suppressions,
+    parse_ignore_annotations,
+    suppress,
+)
 from memqos.versions import kubelet_warning
 
 
@@ -269,7 +269,7 @@ def cluster_status(
         result = _evaluate_node(node, configz.get(name), node_pods, proposal)
         if use_annotations:
             result = _apply_annotations(result, workloads[name])
-        if failing_findings(result.findings, fail_on):
+        if Report(findings=result.findings).failures(fail_on):
             result = evolve(result, health=Health.FAIL)
         results.append(result)
     return ClusterStatus(
@@ -334,15 +334,15 @@ def _evaluate_node(
     except InputError as error:
         return evolve(unknown, reason=str(error))
     # The pod list is complete, even if it is empty.
-    skipped = tuple(item for item in plan.skipped if item.needs is not MissingInput.PODS)
-    return evolve(result, findings=plan.findings, skipped=skipped)
+    skipped = tuple(item for item in plan.report.skipped if item.needs is not MissingInput.PODS)
+    return evolve(result, findings=plan.report.findings, skipped=skipped)
 
 
 def _apply_annotations(result: NodeStatus, workloads: Iterable[Workload]) -> NodeStatus:
     # An invalid annotation suppresses nothing.
-    rules, _ = parse_ignore_annotations(workload.pod for workload in workloads)
-    active, suppressed = apply_suppressions(result.findings, Suppressions(annotations=rules))
-    return evolve(result, findings=active, ignored=len(suppressed))
+    annotations, _ = parse_ignore_annotations((item.pod for item in workloads), rules.CODES)
+    report = suppress(Report(findings=result.findings), Suppressions(annotations=annotations))
+    return evolve(result, findings=report.findings, ignored=len(report.suppressed))
 
 
 def _plan_running_node(config: ConfigFragment, node: NodeFacts, pods: Sequence[Pod]) -> Plan:
@@ -351,7 +351,7 @@ def _plan_running_node(config: ConfigFragment, node: NodeFacts, pods: Sequence[P
     plan = plan_cgroups(config.parse("configz", FieldValidation.IGNORE), node, pods)
     if not plan.kubelet_starts:
         # This kubelet is running, so its validation must differ from upstream.
-        reason = plan.findings[0].message
+        reason = plan.report.findings[0].message
         raise InputError(f"upstream kubelet would not run with this configuration ({reason})")
     return plan
 

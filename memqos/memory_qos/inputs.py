@@ -8,12 +8,12 @@ from typing import Any, NamedTuple, Union
 from attrs import evolve
 
 from memqos.errors import require_optional
+from memqos.findings import Report
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.loader import parse_kubelet
 from memqos.manifests import ManifestReader, Manifests, NodeFacts, replicate
 from memqos.manifests.node import resolve_node
 from memqos.manifests.pod import Pod
-from memqos.results import SkippedCheck
 
 
 #: A kubelet configuration: parsed, as YAML or JSON text, or as a mapping of fields.
@@ -35,17 +35,20 @@ def as_config(kubelet: object) -> KubeletConfig:
 
 
 class PlanInputs(NamedTuple):
-    """The pods and the node to plan. `has_manifests` is False if the pods were already parsed."""
+    """The pods and the node to plan, and what was assumed or left out while reading them."""
 
     pods: tuple[Pod, ...]
     node: NodeFacts
-    notes: tuple[str, ...] = ()
-    has_manifests: bool = False
-    skipped: tuple[SkippedCheck, ...] = ()
+    report: Report = Report()
 
 
 def pods_to_plan(
-    pods: PodsInput, node: NodeFacts | None, minor_version: int | None, *, replicas: bool
+    pods: PodsInput,
+    node: NodeFacts | None,
+    minor_version: int | None,
+    *,
+    replicas: bool,
+    allow_empty: bool = False,
 ) -> PlanInputs:
     """Resolve manifests to the pods that would run on a node.
 
@@ -62,13 +65,8 @@ def pods_to_plan(
         node = evolve(node, kubelet_version=f"v1.{minor_version}")
     active = tuple(replicate(list(parsed.workloads(node))))
     node = evolve(node, name=node.name or parsed.pod_node)
-    return PlanInputs(
-        active,
-        node,
-        (*notes, *parsed.notes()),
-        has_manifests=True,
-        skipped=tuple(parsed.skipped_checks()),
-    )
+    report = parsed.report(has_pods=allow_empty or bool(active))
+    return PlanInputs(active, node, Report(notes=notes) + report)
 
 
 def pods_to_audit(pods: PodsInput) -> tuple[Pod, ...]:

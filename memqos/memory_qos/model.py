@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
+from typing import Any
 
 from attrs import evolve, field, frozen
 
+from memqos.findings import Report
+from memqos.kubelet import rules as kubelet_rules
 from memqos.kubelet.validation.features import Policy
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod, QOSClass
 from memqos.memory_qos.config import MemoryQOSConfig
-from memqos.memory_qos.duplicates import merge_findings
-from memqos.memory_qos.findings import Finding, FindingCode
 from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.updates import When
-from memqos.results import SkippedCheck
+from memqos.serialize import document, pick
 
 
 KUBEPODS = "kubepods"
@@ -123,11 +124,9 @@ class Plan:
         guaranteed_bytes: The total memory request of Guaranteed pods.
         burstable_bytes: The total memory request of Burstable pods.
         pods: The planned pods, with the API server's defaults applied.
-        findings: One finding per problem: those of the node, then those of each pod.
+        report: The findings of the node, then those of each pod, and what was not checked.
         changes: The differences from an earlier plan. Only `compare_plans` sets them.
-        skipped: The checks that lacked their input.
         version_assumed: Whether the kubelet version is the default instead of the node's.
-        notes: Assumptions made and input skipped during parsing.
     """
 
     config: MemoryQOSConfig
@@ -138,11 +137,40 @@ class Plan:
     guaranteed_bytes: int
     burstable_bytes: int
     pods: tuple[Pod, ...] = ()
-    findings: tuple[Finding, ...] = field(default=(), converter=merge_findings)
+    report: Report = field(factory=Report)
     changes: tuple[PlanChange, ...] | None = None
-    skipped: tuple[SkippedCheck, ...] = ()
     version_assumed: bool = False
-    notes: tuple[str, ...] = ()
+
+    def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
+        """Return the CgroupPlan document. `fail_on` selects the findings that set its status."""
+        config = self.config
+        fields: dict[str, Any] = {
+            "kubeletVersion": f"1.{config.minor_version}",
+            "kubeletVersionAssumed": self.version_assumed,
+            "node": self.node.name,
+            "state": config.state(self.node.cgroup_version) if self.has_values else None,
+            "memoryQoS": config.enabled,
+            "memoryThrottlingFactor": config.factor,
+            "memoryReservationPolicy": config.policy,
+            "nodeAllocatableBytes": self.allocatable.absolute,
+            "metrics": self.metrics,
+            "cgroups": [
+                {
+                    "role": cgroup.role,
+                    "path": cgroup.path,
+                    "pod": cgroup.pod,
+                    "container": cgroup.container,
+                    "qosClass": cgroup.qos,
+                    "files": cgroup.files,
+                }
+                for cgroup in self.cgroups
+            ],
+        }
+        if self.changes is not None:
+            fields["changes"] = [
+                pick(change, "role path file before after when") for change in self.changes
+            ]
+        return document("CgroupPlan", self.report.to_dict(fail_on), fields)
 
     def without_pods(self, pods: Collection[str]) -> Plan:
         """Return the plan without the given pods, each named as ``Kind/namespace/name``.
@@ -156,14 +184,14 @@ class Plan:
         return evolve(
             self,
             cgroups=tuple(cgroup for cgroup in self.cgroups if cgroup.role not in roles),
-            findings=tuple(finding for finding in self.findings if finding.pod not in pods),
+            report=self.report.select(lambda finding: finding.pod not in pods),
             changes=changes,
         )
 
     @property
     def kubelet_starts(self) -> bool:
         """Whether kubelet accepts the configuration on this node."""
-        return not any(finding.prevents_startup for finding in self.findings)
+        return not any(finding.prevents_startup for finding in self.report.findings)
 
     @property
     def has_values(self) -> bool:
@@ -172,13 +200,8 @@ class Plan:
         Values are calculated if kubelet accepts the configuration, or if the only startup error is
         about ``failSwapOn``.
         """
-        errors = {finding.code for finding in self.findings if finding.prevents_startup}
-        return errors <= {FindingCode.SWAP_REFUSED}
-
-    @property
-    def lacks_pods(self) -> bool:
-        """Whether the plan is inconclusive because it has no pods to check."""
-        return self.kubelet_starts and not self.pods
+        errors = {finding.rule for finding in self.report.findings if finding.prevents_startup}
+        return errors <= {kubelet_rules.SWAP_REFUSED}
 
     @property
     def metrics(self) -> Mapping[str, int]:

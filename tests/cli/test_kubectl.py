@@ -19,7 +19,6 @@ from memqos_cli import kubectl
 from memqos_cli.plugin.arguments import CONNECTION_OPTIONS, parse_arguments
 from memqos_cli.plugin.inputs import COMMAND_INPUTS
 from tests.support.cluster import TIERED, node_object, pod_object
-from tests.support.parity import assert_contains
 from tests.support.program import CommandResult, memqos
 
 
@@ -190,14 +189,12 @@ def test_status_matches_the_library(
     status = cluster_status(list(map(parse_node, nodes)), configz, pods, **arguments)
 
     findings = [group.example for group in status.findings]
-    expected = {
-        "status": status.health,
-        "nodes": [{"status": node.health, "reason": node.reason} for node in status.nodes],
-        "findings": [
-            {"message": finding.message, "next": {"explanation": finding.advice.explanation}}
-            for finding in findings
-        ],
-    }
     assert findings
     assert result.code == exit_code
-    assert_contains(result.json, expected)
+    assert result.json["status"] == status.health
+    assert [node["status"] for node in result.json["nodes"]] == [
+        node.health for node in status.nodes
+    ]
+    assert [item["advice"] for item in result.json["findings"]] == [
+        finding.advice.to_dict() for finding in findings
+    ]

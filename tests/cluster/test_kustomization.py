@@ -90,4 +90,4 @@ def test_daemonsets_have_no_findings_with_memory_qos_on(
     )
 
     assert result.code == 0, result.err
-    assert [finding for finding in result.json["warnings"] if finding["pod"]] == []
+    assert [finding for finding in result.json["findings"] if finding["pod"]] == []

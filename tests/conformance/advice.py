@@ -123,7 +123,7 @@ def memory_manager_advice(rng: Random, minor: int) -> Iterator[Query]:
 
 
 def _suggestions(plan: Plan) -> Iterator[Config]:
-    for finding in plan.findings:
+    for finding in plan.report.findings:
         for step in finding.advice.steps:
             if step.edit and step.edit.target == KUBELET_CONFIGURATION:
                 yield step.edit.fields

@@ -50,8 +50,12 @@ def test_audit_says_that_a_resize_clears_exactly_what_kubelet_resets(minor: int)
     tree = CgroupTree(cgroups=(*parents, *(CgroupFiles(path, 0, files) for path in kinds)))
 
     for name, config in configs(minor).items():
-        findings = audit_cgroups(tree, config, kubelet_version=minor).findings
-        cleared = {(item.path, item.file) for item in findings if item.cleared_by is When.RESIZE}
+        findings = audit_cgroups(tree, config, kubelet_version=minor).report.findings
+        cleared = {
+            (item.path, item.file)
+            for item in findings
+            if item.evidence.get("cleared_by") is When.RESIZE
+        }
         for case in recorded_resizes(minor, name):
             assert cleared == {
                 (path, file)

@@ -16,7 +16,7 @@ from memqos.adapters import read_cgroups
 from memqos.cgroup import CgroupTree
 from memqos.kubelet import loader as kubelet
 from memqos.memory_manager import Machine, ValidationInput
-from memqos.memory_qos import CgroupState, FindingCode
+from memqos.memory_qos import CgroupState
 from tests.support.cgroups import capture
 from tests.support.screens import PAGES, ROOT, code_blocks
 
@@ -120,5 +120,5 @@ def test_copied_cgroups_with_new_inodes_are_not_treated_as_recreated(tmp_path: P
     deltas = memory_qos.measure_events(before, after)
 
     assert {delta.state for delta in deltas.values()} == {CgroupState.SAME}
-    findings = memory_qos.audit_cgroups(after, before=before).findings
-    assert any(FindingCode.THROTTLED in finding.codes for finding in findings)
+    findings = memory_qos.audit_cgroups(after, before=before).report.findings
+    assert any("throttled" in finding.codes for finding in findings)

@@ -96,7 +96,7 @@ def test_audit_finds_no_mismatch_or_stale_value(first: dict[str, Any]) -> None:
 @with_qos
 def test_healthy_node_has_no_errors(first: dict[str, Any]) -> None:
     findings = [
-        *first["plan"]["warnings"],
+        *first["plan"]["findings"],
         *first["audit"]["findings"],
         *first["plain_audit"]["findings"],
     ]
@@ -109,9 +109,10 @@ def test_healthy_node_has_no_errors(first: dict[str, Any]) -> None:
 def stale(document: dict[str, Any]) -> set[tuple[str, str]]:
     """Return the cgroup and file of each stale value in an audit."""
     return {
-        (finding["path"].strip("/"), finding["file"])
+        (finding["path"].strip("/"), finding["evidence"]["file"])
         for finding in document["findings"]
-        if finding["code"].startswith("stale-") and finding["clearedBy"] != "kubelet-start"
+        if finding["code"].startswith("stale-")
+        and finding["evidence"]["clearedBy"] != "kubelet-start"
     }
 
 

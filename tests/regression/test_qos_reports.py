@@ -40,15 +40,15 @@ def test_rejected_config_exits_1_without_a_plan(config: str, code: str) -> None:
     result = plan(BURSTABLE, "--capacity", "memory=16Gi", config=config)
 
     assert (result.code, planned(result)) == (1, {})
-    assert {item["code"] for item in result.json["warnings"]} == {code}
+    assert {item["code"] for item in result.json["findings"]} == {code}
     if code == "gate-invalid":
-        assert result.json["warnings"][0]["message"].endswith("MemoryQOS; did you mean MemoryQoS?")
+        assert result.json["findings"][0]["message"].endswith("MemoryQOS; did you mean MemoryQoS?")
 
 
 def test_nested_cgroup_root_is_reported_as_unprotected() -> None:
     result = plan(BURSTABLE, "--capacity", "memory=16Gi", config="kubelet-nested-root.yaml")
 
-    messages = {item["code"]: item["message"] for item in result.json["warnings"]}
+    messages = {item["code"]: item["message"] for item in result.json["findings"]}
     assert "kubepods is below kubelet.slice" in messages["cgroup-root-unprotected"]
 
 

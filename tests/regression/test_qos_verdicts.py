@@ -12,7 +12,8 @@ from pyfakefs.fake_filesystem import FakeFilesystem
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.page_size import read_page_size
-from memqos.memory_qos import Finding, FindingCode, Severity
+from memqos.findings import Finding, Severity
+from memqos.memory_qos import rules
 from memqos.memory_qos.advice import pod_command
 from memqos.results import no_action
 from tests.cli.commands.test_audit_cgroups import audit, pod_list, pods_of, rolled_back
@@ -58,8 +59,7 @@ def plan(
 
 
 def findings(result: CommandResult, code: str) -> list[Any]:
-    key = "warnings" if result.json["kind"] == "CgroupPlan" else "findings"
-    return [finding for finding in result.json[key] if finding["code"] == code]
+    return [finding for finding in result.json["findings"] if finding["code"] == code]
 
 
 def test_swap_fails_a_complete_configuration_that_does_not_allow_it() -> None:
@@ -250,7 +250,7 @@ def test_schedulable_memory_excludes_eviction_and_hugepages(
     result = plan(config, [workload()], "--capacity", capacity)
 
     (finding,) = findings(result, "request-above-allocatable")
-    assert list(finding["next"]["fields"].values()) == [fitting]
+    assert list(finding["advice"]["fields"].values()) == [fitting]
 
 
 @pytest.mark.parametrize(
@@ -269,7 +269,7 @@ def test_lowering_a_request_names_only_this_nodes_side_effects(
         plan(TIERED | config, [workload(resources=GUARANTEED)]), "min-equals-max"
     )
 
-    effects = " ".join(finding["next"]["sideEffects"])
+    effects = " ".join(finding["advice"]["sideEffects"])
     assert re.findall(r"Burstable|NUMA|CPUs|memory\.high", effects) == ["Burstable", *expected]
 
 
@@ -288,7 +288,7 @@ def test_pending_resize_is_reported_beside_one_in_progress(reason: str, code: st
         ],
     }
 
-    warnings = plan({}, [pod]).json["warnings"]
+    warnings = plan({}, [pod]).json["findings"]
 
     assert [finding["code"] for finding in warnings] == [code, "resize-in-progress"]
     assert "app limit from 3Gi to 4Gi" in warnings[0]["message"]
@@ -325,7 +325,7 @@ def test_plan_and_audit_agree_on_what_a_resize_clears(
     Path("next.json").write_text(json.dumps({"kind": "KubeletConfiguration", **config}))
     changes = plan(TIERED | FACTOR, [workload()], "--diff=next.json").json["changes"]
     assert {
-        item["file"]: item["when"] for item in changes if "container:" in item["role"]
+        item["evidence"]["file"]: item["when"] for item in changes if "container:" in item["role"]
     } == expected
 
     tree = write_tree(tmp_path / "tree", rolled_back())
@@ -333,7 +333,9 @@ def test_plan_and_audit_agree_on_what_a_resize_clears(
     for options, pods in (([], None), (["--rollback"], None), ([], pods_of("idle-systemd"))):
         stale = audit(tree, "-o", "json", *options, pods=pods, config=config).json["findings"]
         assert {
-            item["file"]: item["clearedBy"] for item in stale if item["path"] == container
+            item["evidence"]["file"]: item["evidence"]["clearedBy"]
+            for item in stale
+            if item["path"] == container
         } == expected
 
 
@@ -399,9 +401,7 @@ def test_snapshot_stores_the_page_size() -> None:
 
 def test_finding_that_needs_no_action_cannot_be_a_warning() -> None:
     with pytest.raises(ValueError, match="needs no action"):
-        Finding(
-            code=FindingCode.NO_SWAP, severity=Severity.WARNING, message="", advice=no_action("")
-        )
+        Finding(rule=rules.NO_SWAP, severity=Severity.WARNING, message="", advice=no_action(""))
 
 
 @pytest.mark.parametrize("name", ["--all", "db$(touch marker)"])
@@ -471,7 +471,7 @@ def test_side_effects_of_one_pod_are_not_reused_for_a_different_one() -> None:
 
     result = plan(TIERED | SWAP, [ordinary, critical], "--capacity=memory=16Gi,swap=8Gi")
 
-    effects = [item["next"]["sideEffects"] for item in findings(result, "min-equals-max")]
+    effects = [item["advice"]["sideEffects"] for item in findings(result, "min-equals-max")]
     assert ["The pod can be swapped out." in item for item in effects] == [True, False]
 
 
@@ -491,7 +491,7 @@ def test_baseline_accepts_the_symptoms_of_its_findings() -> None:
 
     second = plan(TIERED, [workload()], *options, "--baseline=baseline.json")
 
-    assert (first.code, second.code, second.json["warnings"]) == (1, 0, [])
+    assert (first.code, second.code, second.json["findings"]) == (1, 0, [])
 
 
 def test_container_restart_is_not_said_to_update_the_pod_cgroup() -> None:

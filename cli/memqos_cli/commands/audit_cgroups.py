@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import click
 from attrs import evolve
 
@@ -16,10 +18,12 @@ from memqos.adapters.node.cgroups import (
 )
 from memqos.adapters.node.kubelet_config import read_kubelet_config
 from memqos.cgroup import CgroupTree
-from memqos.errors import InputError
+from memqos.findings import Note, Report
 from memqos.formats.api_fields import FieldValidation
-from memqos.memory_qos import FindingCode, apply_suppressions, audit_cgroups
-from memqos_cli.exit_codes import BY_VERDICT
+from memqos.kubelet.rules import REJECTED
+from memqos.memory_qos import audit_cgroups
+from memqos.memory_qos.rules import AUDIT, PLAN
+from memqos.suppressions import suppress
 from memqos_cli.options.cgroup import (
     PAGE_SIZE_ASSUMED,
     SelectorOptions,
@@ -28,9 +32,7 @@ from memqos_cli.options.cgroup import (
 )
 from memqos_cli.options.common import (
     cgroup_root_option,
-    fail_on_option,
     kubelet_config_option,
-    output_option,
     require_one_stdin,
     snapshot_options,
     validate_option,
@@ -38,22 +40,18 @@ from memqos_cli.options.common import (
 )
 from memqos_cli.options.hidden_pods import hidden_pods
 from memqos_cli.options.node import NodeOptions, node_options
+from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.options.suppressions import (
     load_suppressions,
-    report_suppressed,
     suppression_options,
 )
-from memqos_cli.output import document
-from memqos_cli.output.help import GroupedCommand
-from memqos_cli.output.memory_qos.audit import audit_fields, audit_text, rollback_text
-from memqos_cli.output.memory_qos.findings import FindingsView
+from memqos_cli.output.memory_qos.audit import audit_screen
 from memqos_cli.output.memory_qos.labels import display_names
 from memqos_cli.output.memory_qos.metrics import audit_metrics
-from memqos_cli.output.memory_qos.state import version_warnings
-from memqos_cli.output.terminal import note, write
+from memqos_cli.output.report import Output, finish
 
 
-@click.command(cls=GroupedCommand)
+@click.command(cls=ReportCommand, kind="CgroupAudit")
 @snapshot_options
 @cgroup_root_option
 @kubelet_config_option
@@ -69,10 +67,9 @@ from memqos_cli.output.terminal import note, write
     metavar="DIR|TAR",
     help="Also report throttling and OOM kills since this earlier snapshot.",
 )
-@fail_on_option(FindingCode)
 @suppression_options
 @validate_option
-@output_option("wide", "prometheus")
+@report_options([AUDIT, PLAN, REJECTED], "wide", "prometheus")
 @verbosity_options
 def command(
     host: Host,
@@ -83,11 +80,10 @@ def command(
     recursive: bool | None,
     rollback: bool,
     before: str | None,
-    fail_on: tuple[str, ...],
     baseline: str | None,
     no_ignores: bool,
     validate: FieldValidation,
-    output: str,
+    output: Output,
     textfile: str | None,
 ) -> None:
     """Find wrong, stale or ineffective memory settings in a node's cgroups.
@@ -114,7 +110,7 @@ def command(
         host.check()
 
     def read_tree() -> CgroupTree:
-        needs_events = before is not None or output == "prometheus"
+        needs_events = before is not None or output.format == "prometheus" or textfile is not None
         files = {*AUDIT_FILES, *EVENT_FILES} if needs_events else AUDIT_FILES
         tree = read_cgroups(host, files, root=cgroup_root)
         return tree if recursive is None else evolve(tree, recursive=recursive)
@@ -133,41 +129,21 @@ def command(
         rollback=rollback,
         reread=read_tree,
     )
-    if selector.pods is not None and not (node.page_size or tree.page_size):
-        audit = evolve(audit, notes=(*audit.notes, PAGE_SIZE_ASSUMED))
     subtrees = selector.subtrees(host, names)
     if subtrees is not None:
         audit = audit.below(subtrees)
     audit = audit.without_pods(hidden_pods().uids)
-    labels = names.labels
     suppressions = load_suppressions(selector.pods or (), baseline, no_ignores=no_ignores)
-    active, suppressed = apply_suppressions(audit.findings, suppressions, labels)
-    report_suppressed(suppressed)
-    audit = evolve(audit, findings=active)
-    if textfile is not None:
-        metrics = "" if audit.all_skipped else audit_metrics(audit, tree)
-        write_atomically(textfile, metrics.encode())
-    is_screen = output in ("text", "wide")
-    if is_screen:
-        view = FindingsView(audit.findings, fail_on, display_names(names), wide=output == "wide")
-        render = rollback_text if rollback else audit_text
-        write(render(audit, tree, view))
-    elif output == "prometheus":
-        write(audit_metrics(audit, tree))
-    else:
-        write(document.render("CgroupAudit", audit_fields(audit, tree, labels), output))
-    for text in (
-        *(kubelet.notes if kubelet else ()),
-        *version_warnings(audit.config),
-        *audit.notes,
-    ):
-        note(text)
+    report = suppress(audit.report, suppressions, names.labels)
+    if selector.pods is not None and not (node.page_size or tree.page_size):
+        report += Report(notes=[PAGE_SIZE_ASSUMED])
     is_copy = cgroup_root is not None or host.root != "/"
-    if is_screen and is_copy and any(finding.advice.commands for finding in audit.findings):
-        note("run the commands on the node that these files came from")
-    if audit.all_skipped:
-        raise InputError(
-            "nothing was checked; run memqos on the node, or point --root at the node's "
-            "root directory"
-        )
-    click.get_current_context().exit(BY_VERDICT[audit.passes(fail_on)])
+    if is_copy and any(finding.advice.commands for finding in report.findings):
+        report += Report(notes=[Note("run the commands on the node that these files came from")])
+    audit = evolve(audit, report=report, labels=names.labels)
+    if textfile is not None:
+        metrics = audit_metrics(audit, tree) if audit.protected or report.findings else ""
+        write_atomically(textfile, metrics.encode())
+    if output.format == "prometheus":
+        finish(audit, output, partial(audit_metrics, audit, tree))
+    finish(audit, output, partial(audit_screen, audit, display_names(names), output))

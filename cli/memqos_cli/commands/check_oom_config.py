@@ -9,6 +9,7 @@ from pathlib import Path
 import click
 from attrs import evolve
 
+from memqos import serialize
 from memqos.adapters.fs.files import read_input
 from memqos.oom import (
     ConfigError,
@@ -72,7 +73,7 @@ def command(
         write(
             names_text(names)
             if output == "text"
-            else document.render("OOMExpressionNames", names, output)
+            else document.render(serialize.document("OOMExpressionNames", names), output)
         )
         return
     if file is None:
@@ -93,7 +94,9 @@ def _check(file: str, policy: Policy, fail_on: tuple[str, ...], output: str) -> 
         if output == "text":
             write(problems_text(error, locations, talos=talos))
         else:
-            write(document.render("OOMConfigCheck", config_fields(error), output))
+            write(
+                document.render(serialize.document("OOMConfigCheck", config_fields(error)), output)
+            )
         if isinstance(error, ConfigError):
             return FAIL
         note(f"{file}: unsupported expression; check it with talosctl validate")
@@ -106,7 +109,11 @@ def _check(file: str, policy: Policy, fail_on: tuple[str, ...], output: str) -> 
     if output == "text":
         write(valid_config_text(config, warnings, locations, talos=talos, passed=passed))
     else:
-        write(document.render("OOMConfigCheck", config_fields(config, warnings), output))
+        write(
+            document.render(
+                serialize.document("OOMConfigCheck", config_fields(config, warnings)), output
+            )
+        )
     return OK if passed else FAIL
 
 

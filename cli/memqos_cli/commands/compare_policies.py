@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import click
 
+from memqos import serialize
 from memqos.adapters.fs.roots import open_host
 from memqos.adapters.manifests import read_manifests
 from memqos.adapters.node.cgroups import check_v2, read_cgroups, read_facts
@@ -94,7 +95,7 @@ def command(
             **comparison_fields(comparison),
             "warnings": warnings,
         }
-        write(document.render("PolicyComparison", fields, output))
+        write(document.render(serialize.document("PolicyComparison", fields), output))
     for text in dict.fromkeys(warnings):
         note(text)
     click.get_current_context().exit(FAIL if comparison.startup_errors else OK)

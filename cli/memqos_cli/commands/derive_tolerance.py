@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import click
 
+from memqos import serialize
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.memory import IOMEM, read_image, read_image_file
 from memqos_cli.exit_codes import FAIL, OK
@@ -53,5 +54,7 @@ def command(host: Host, iomem: str | None, output: str) -> None:
     if output in ("text", "wide"):
         write(tolerance_text(image, source, wide=output == "wide"))
     else:
-        write(document.render("DriftTolerance", tolerance_fields(image), output))
+        write(
+            document.render(serialize.document("DriftTolerance", tolerance_fields(image)), output)
+        )
     click.get_current_context().exit(FAIL if image.size_bytes is None else OK)

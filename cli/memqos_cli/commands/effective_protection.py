@@ -7,6 +7,7 @@ from typing import Any
 import click
 from attrs import evolve
 
+from memqos import serialize
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.cgroups import PROTECTION_FILES, check_v2, read_cgroups
 from memqos.cgroup import is_below
@@ -32,6 +33,7 @@ from memqos_cli.output.memory_qos.labels import display_names
 from memqos_cli.output.memory_qos.protection import protection_fields, protection_text
 from memqos_cli.output.memory_qos.protection_plot import draw
 from memqos_cli.output.plot import PlotFile
+from memqos_cli.output.results import note_text
 from memqos_cli.output.terminal import note, write
 
 
@@ -90,7 +92,7 @@ def command(
         tree = evolve(tree, recursive=recursive)
     assumptions = [*tree.notes]
     if not (page_size or tree.page_size):
-        assumptions.append(PAGE_SIZE_ASSUMED)
+        assumptions.append(note_text(PAGE_SIZE_ASSUMED))
     page_size = page_size or tree.page_size or DEFAULT_PAGE_SIZE
     reclaim_root = tree.locate(reclaim_root)
     cgroups = effective_protection(tree, page_size=page_size, reclaim_root=reclaim_root)
@@ -117,6 +119,6 @@ def command(
             "assumptions": assumptions,
             "cgroups": [protection_fields(item) for item in cgroups],
         }
-        write(document.render("EffectiveProtection", fields, output))
+        write(document.render(serialize.document("EffectiveProtection", fields), output))
     for text in assumptions:
         note(text)

@@ -7,6 +7,7 @@ from typing import Any
 import click
 from attrs import evolve
 
+from memqos import serialize
 from memqos.adapters.fleet.forecast import (
     ForecastOptions,
     forecast_fleet,
@@ -115,7 +116,9 @@ def command(
         names = name_cgroups((), read_pods(*filenames)).pods
         reports = [evolve(report, pods=names) for report in reports]
     if output not in ("text", "wide"):
-        write(document.render("RebootForecast", forecast_fields(reports), output))
+        write(
+            document.render(serialize.document("RebootForecast", forecast_fields(reports)), output)
+        )
     elif len(reports) > 1:
         write(fleet_text(reports, wide=output == "wide"))
     else:

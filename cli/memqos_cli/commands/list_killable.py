@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import click
 
+from memqos import serialize
 from memqos.adapters.manifests import read_manifests
 from memqos.adapters.source_map import SourceMap
 from memqos.errors import InputError
@@ -79,7 +80,11 @@ def command(
             )
         )
     else:
-        write(document.render("KillablePods", killable_fields(pods, nodes), output))
+        write(
+            document.render(
+                serialize.document("KillablePods", killable_fields(pods, nodes)), output
+            )
+        )
         for pod in violations:
             note(f"{pod.pod} matches --protect and could be killed: {pod.reason}")
     for warning in lint_variables(config):

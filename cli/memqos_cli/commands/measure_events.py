@@ -23,7 +23,7 @@ from memqos.adapters.node.cgroups import (
 )
 from memqos.cgroup import CgroupTree, is_below
 from memqos.errors import InputError
-from memqos.memory_qos import FindingCode, event_findings, measure_events, measure_workloads
+from memqos.memory_qos import event_findings, measure_events, measure_workloads, rules
 from memqos_cli.exit_codes import BY_VERDICT
 from memqos_cli.options.cgroup import CgroupSelector, SelectorOptions, selector_options
 from memqos_cli.options.common import (
@@ -70,7 +70,7 @@ _SNAPSHOT_PATH = click.Path(readable=False)
     help="The later of two snapshots. Requires --before.",
 )
 @comparison_options
-@fail_on_option(FindingCode)
+@fail_on_option(rule.code for rule in rules.AUDIT)
 @output_option("wide", "prometheus")
 @verbosity_options
 def command(

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator
 from functools import partial
-from time import time as now
 
 import click
 from attrs import evolve
@@ -13,57 +12,36 @@ from attrs import evolve
 from memqos.adapters.manifests import read_incrementally
 from memqos.adapters.node.kubelet_config import read_config_texts, read_kubelet_config
 from memqos.adapters.source_map import SourceMap
-from memqos.errors import InputError
+from memqos.findings import Location, Note, Report
 from memqos.formats.api_fields import FieldValidation
-from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.rules import REJECTED
 from memqos.manifests import ManifestReader, replicate
-from memqos.memory_qos import (
-    PLAN_CODES,
-    Driver,
-    Plan,
-    apply_suppressions,
-    compare_plans,
-    failing_findings,
-    plan_cgroups,
-)
-from memqos_cli.exit_codes import FAIL, OK
+from memqos.memory_qos import Driver, Plan, compare_plans, plan_cgroups
+from memqos.memory_qos.rules import PLAN
+from memqos.results import MissingInput
+from memqos.suppressions import suppress
 from memqos_cli.options.common import (
     KubeletVersion,
-    fail_on_option,
     file_option,
     kubelet_config_option,
-    output_option,
     require_one_stdin,
     validate_option,
     verbosity_options,
 )
 from memqos_cli.options.hidden_pods import HiddenPods, hidden_pods
 from memqos_cli.options.node import NodeOptions, node_options
+from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.options.suppressions import (
     load_suppressions,
-    report_suppressed,
     suppression_options,
 )
-from memqos_cli.output.help import GroupedCommand
-from memqos_cli.output.memory_qos import plan as plan_report
-from memqos_cli.output.memory_qos.plan import CI_FORMATS
-from memqos_cli.output.memory_qos.state import version_warnings
+from memqos_cli.output.memory_qos.plan import PLAN_HINTS, plan_screen, plan_state
 from memqos_cli.output.progress import progress, start_stage
-from memqos_cli.output.terminal import note, write
+from memqos_cli.output.report import CI_FORMATS, Output, finish
+from memqos_cli.output.terminal import note
 
 
-_SCREEN_FORMATS = ("text", "wide", "tree")
-_DEFAULTS = KubeletConfig(
-    notes=("kubelet's defaults are assumed; pass --kubelet-config to use your settings",),
-    is_partial=True,
-)
-_NO_PODS = (
-    "the manifests define no pods to check; render them with 'helm template' or 'kustomize build' "
-    "and pipe the result into '-f -', or pass --allow-empty"
-)
-
-
-@click.command(cls=GroupedCommand)
+@click.command(cls=ReportCommand, kind="CgroupPlan")
 @click.argument(
     "paths", nargs=-1, metavar="[PATH]...", type=click.Path(readable=False, allow_dash=True)
 )
@@ -106,7 +84,6 @@ _NO_PODS = (
     metavar="1.NN",
     help="Preview an upgrade or downgrade to this kubelet version.",
 )
-@fail_on_option(PLAN_CODES)
 @suppression_options
 @click.option(
     "--source-dir",
@@ -123,7 +100,7 @@ _NO_PODS = (
     is_flag=True,
     help="Reject objects of unknown kinds instead of skipping them.",
 )
-@output_option("wide", "tree", "table", *CI_FORMATS)
+@report_options([PLAN, REJECTED], "wide", "tree", "table", *CI_FORMATS)
 @verbosity_options
 def command(
     paths: tuple[str, ...],
@@ -136,13 +113,12 @@ def command(
     replicas: bool,
     diff: str | None,
     diff_version: int | None,
-    fail_on: tuple[str, ...],
     baseline: str | None,
     no_ignores: bool,
     source_dir: str,
     validate: FieldValidation,
     strict: bool,
-    output: str,
+    output: Output,
 ) -> None:
     """Preview the memory cgroup values that kubelet will set for manifests.
 
@@ -157,8 +133,6 @@ def command(
       kustomize build | memqos plan-cgroups -f - --capacity 64Gi
       memqos plan-cgroups --kubelet-config kubelet.yaml --diff-version 1.38
     """
-    start_time = now()
-    context = click.get_current_context()
     filenames = (*paths, *filenames)
     if not filenames and not kubelet_config:
         raise click.UsageError(
@@ -168,8 +142,8 @@ def command(
     require_one_stdin(*filenames, *kubelet_config, node.file, diff, baseline)
 
     # The kubectl plugin passes temporary files, whose line numbers would not help anyone.
-    is_plugin = context.find_object(HiddenPods) is not None
-    has_locations = output in CI_FORMATS or (output in _SCREEN_FORMATS and not is_plugin)
+    is_plugin = click.get_current_context().find_object(HiddenPods) is not None
+    has_locations = output.format in CI_FORMATS or not is_plugin
     reader = ManifestReader(
         replicas=replicas, strict=strict, validate=validate, lines=has_locations
     )
@@ -181,7 +155,7 @@ def command(
     workloads = {workload.pod.path: workload for workload in reader.workloads(facts)}
     facts = evolve(facts, name=facts.name or reader.pod_node, cgroup_version=cgroup_version)
     pods = replicate(list(workloads.values()))
-    current = read_kubelet_config(kubelet_config, validate=validate) or _DEFAULTS
+    current = read_kubelet_config(kubelet_config, validate=validate)
     proposed = current
     if diff is not None:
         proposed = read_kubelet_config([diff], validate=validate) or current
@@ -197,45 +171,37 @@ def command(
     reader.kubelet_config_files = {
         file for file in reader.kubelet_config_files if os.path.realpath(file) not in in_use
     }
-    manifest_notes = list(reader.notes()) if filenames else []
-    if filenames and not allow_empty and plan.lacks_pods:
-        for text in manifest_notes:
-            note(text)
-        if reader.pod_nodes and facts.name not in (None, *reader.pod_nodes):
-            raise InputError(f"the manifests define no pods on node {facts.name}; check --node")
-        raise InputError(_NO_PODS)
-
     plan = plan.without_pods(hidden_pods().names)
-    suppressions = load_suppressions(pods, baseline, no_ignores=no_ignores)
-    active, suppressed = apply_suppressions(plan.findings, suppressions)
-    report_suppressed(suppressed)
-    plan = evolve(plan, findings=active, skipped=(*plan.skipped, *reader.skipped_checks()))
-    failures = failing_findings(plan.findings, fail_on)
-
+    report = plan.report + Report(notes=_option_notes(plan, node, diff))
+    if filenames:
+        report += reader.report(has_pods=allow_empty or bool(pods))
+    report = suppress(report, load_suppressions(pods, baseline, no_ignores=no_ignores))
     sources = SourceMap(
         workloads=workloads,
         config=read_config_texts([diff] if diff else kubelet_config),
         config_by_code=current_errors,
         root=source_dir,
     )
-    notes = []
-    if output in CI_FORMATS:
-        from memqos_cli.output.memory_qos import ci  # noqa: PLC0415 - slow to import
+    if has_locations:
+        report = sources.add_locations(report)
+    if output.format in CI_FORMATS:
+        report += Report(notes=sources.notes())
+    if output.format in (*CI_FORMATS, "table") and plan.has_values:
+        for line in plan_state(plan).splitlines():
+            note(line)
+    plan = evolve(plan, report=report)
+    finish(
+        plan,
+        output,
+        partial(plan_screen, plan, output),
+        hints=PLAN_HINTS,
+        subjects=partial(_subjects, plan, sources),
+    )
 
-        report = ci.render(plan, sources, output, (start_time, now()), fail_on)
-        write(report, is_annotations=output == "github")
-        notes += [*plan_report.context_lines(plan), *_source_notes(sources)]
-    else:
-        write(plan_report.render(plan, sources if has_locations else None, output, fail_on))
-    if diff is not None:
-        notes.append("--diff replaces the whole configuration; omitted fields use defaults")
-    if output == "table":
-        notes += plan_report.context_lines(plan)
-        notes += [f"found {finding.code}; use -o wide for details" for finding in failures]
-    notes += [*_version_notes(plan, node), *current.notes, *proposed.notes, *manifest_notes]
-    for text in dict.fromkeys(notes):
-        note(text)
-    context.exit(FAIL if failures else OK)
+
+def _subjects(plan: Plan, sources: SourceMap) -> dict[str, Location | None]:
+    pods = dict.fromkeys([None, *(cgroup.pod for cgroup in plan.cgroups)])
+    return {pod or "node": sources.locate_pod(pod) for pod in pods}
 
 
 def _error_files(plan: Plan, paths: tuple[str, ...]) -> dict[str, dict[str, str]]:
@@ -246,28 +212,16 @@ def _error_files(plan: Plan, paths: tuple[str, ...]) -> dict[str, dict[str, str]
     """
     if plan.has_values or not (texts := read_config_texts(paths)):
         return {}
-    return {finding.code: texts for finding in plan.findings}
+    return {finding.code: texts for finding in plan.report.findings}
 
 
-def _version_notes(plan: Plan, options: NodeOptions) -> Iterator[str]:
+def _option_notes(plan: Plan, options: NodeOptions, diff: str | None) -> Iterator[Note]:
+    if diff is not None:
+        yield Note("--diff replaces the whole configuration; omitted fields use defaults")
     reported = plan.node.kubelet_version
     if options.kubelet_version is None and reported is not None:
         if plan.node.minor_version:
-            yield f"the node reports kubelet {reported}"
+            yield Note(f"the node reports kubelet {reported}")
         else:
-            yield f"cannot parse the node's kubelet version {reported}; pass --kubelet-version"
-    yield from version_warnings(plan.config)
-
-
-def _source_notes(sources: SourceMap) -> Iterator[str]:
-    """Explain why findings cannot point to their source files."""
-    if missing := sources.first_missing_file():
-        yield (
-            f"{missing} is not in {sources.root}, so findings have no line numbers; "
-            "pass the chart or kustomization directory with --source-dir"
-        )
-    if any(item.source == "-" and not item.origin for item in sources.workloads.values()):
-        yield (
-            "findings have no file names because the manifests come from standard input; "
-            "with kustomize, set buildMetadata: [originAnnotations]"
-        )
+            message = f"cannot parse the node's kubelet version {reported}"
+            yield Note(message, MissingInput.KUBELET_VERSION)

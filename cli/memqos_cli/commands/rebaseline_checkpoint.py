@@ -8,6 +8,7 @@ from typing import Any
 import click
 from attrs import evolve
 
+from memqos import serialize
 from memqos.adapters.fs.files import write_atomically
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.boot_history import read_boots
@@ -189,7 +190,7 @@ def _report(
         text = rebaseline_text(inputs, update, remedy, outcome, wide=output == "wide")
     else:
         fields = rebaseline_fields(inputs, update, remedy, outcome)
-        text = document.render("CheckpointRebaseline", fields, output)
+        text = document.render(serialize.document("CheckpointRebaseline", fields), output)
     try:
         write(text)
     except OSError:

@@ -9,6 +9,7 @@ from typing import Any
 import click
 from attrs import evolve
 
+from memqos import serialize
 from memqos.adapters.oom.reader import RecordingLimits, read_history
 from memqos.errors import InputError
 from memqos.oom import (
@@ -165,7 +166,7 @@ def command(
         write(replay_text(replays, pod_names, talos=policy.talos_label, is_wide=output == "wide"))
     else:
         fields = replay_fields(replays, metrics=metrics, summed=bool(sum_children))
-        write(document.render("OOMReplay", fields, output))
+        write(document.render(serialize.document("OOMReplay", fields), output))
     click.get_current_context().exit(OK)
 
 
@@ -183,7 +184,7 @@ def _replay_actions(
         write(actions_text(actions, results, pod_names))
     else:
         fields = {"actions": list(map(action_fields, actions, results))}
-        write(document.render("OOMActions", fields, output))
+        write(document.render(serialize.document("OOMActions", fields), output))
     if uses_defaults and any(cycles[0].outcome is not CycleOutcome.FIRE for cycles in results):
         note(
             f"the default trigger of Talos {DEFAULT_TALOS} would not fire for some "

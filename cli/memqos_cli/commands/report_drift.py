@@ -10,6 +10,7 @@ from typing import Any
 
 import click
 
+from memqos import serialize
 from memqos.adapters.fleet.reader import (
     FleetOptions,
     Input,
@@ -150,7 +151,11 @@ def command(
     else:
         notes += report_assumptions(report)
     if output in ("json", "yaml"):
-        write(document.render("DriftReport", report_fields(report, nodes), output))
+        write(
+            document.render(
+                serialize.document("DriftReport", report_fields(report, nodes)), output
+            )
+        )
     snapshot_only = {"--drift-tolerance": drift_tolerance, "--kubelet-version": kubelet_version}
     for option, value in snapshot_only.items():
         if value is not None and ResultDocument in input_types:

@@ -7,6 +7,7 @@ from typing import Any
 import click
 from attrs import evolve
 
+from memqos import serialize
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.checkpoint_reader import (
     read_node_access,
@@ -117,7 +118,11 @@ def command(
     if output in ("text", "wide"):
         write(plan_text(plan, node, wide=output == "wide"))
     else:
-        write(document.render("MemoryReservation", plan_fields(plan, node, requests), output))
+        write(
+            document.render(
+                serialize.document("MemoryReservation", plan_fields(plan, node, requests)), output
+            )
+        )
     for warning in plan.warnings:
         note(warning)
     click.get_current_context().exit(OK if plan.accepted else FAIL)

@@ -8,6 +8,7 @@ from typing import Any
 
 import click
 
+from memqos import serialize
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.cgroups import CGROUP_MOUNT
 from memqos.adapters.node.checkpoint_reader import read_pod_names
@@ -103,7 +104,11 @@ def command(
     else:
         preferred = xattrs or guard_args.preferences is not None or bool(guards.protected)
         fields = selection_fields(selection, swap=policy.swap, preferred=preferred)
-        write(document.render("VictimSelection", {**fields, "strict": config.strict}, output))
+        write(
+            document.render(
+                serialize.document("VictimSelection", {**fields, "strict": config.strict}), output
+            )
+        )
     for warning in lint_variables(config):
         if warning.code is LintCode.PATH_HAS_NO_NAMES:  # the trigger is not evaluated here
             note(f"warning: {warning.message}. {warning.fix}")

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import click
 
+from memqos import serialize
 from memqos._util import counted
 from memqos.adapters.fs.files import read_input
 from memqos.adapters.fs.host import Host
@@ -93,5 +94,5 @@ def command(
                 "files": sorted(snapshot.files),
                 "missing": missing,
             }
-            write(document.render("Snapshot", fields, output))
+            write(document.render(serialize.document("Snapshot", fields), output))
     click.get_current_context().exit(OK)

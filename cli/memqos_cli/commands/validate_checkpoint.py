@@ -7,7 +7,7 @@ from typing import Any
 
 import click
 
-from memqos import memory_manager
+from memqos import memory_manager, serialize
 from memqos.adapters.fs.files import write_atomically
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.checkpoint_reader import WARNING_NEEDS, NodeInputs
@@ -79,7 +79,7 @@ def command(output: str, textfile: str | None, **options: Any) -> None:
         write(validation_metrics(inputs, result, scenarios))
     else:
         fields = validation_fields(inputs, result, remedy)
-        write(document.render("CheckpointValidation", fields, output))
+        write(document.render(serialize.document("CheckpointValidation", fields), output))
     assumptions = inputs.validation.assumptions if inputs.validation else ()
     for text in (*assumptions, *inputs.warnings, *result.warnings):
         note(append_hint(text, WARNING_NEEDS.get(text)))

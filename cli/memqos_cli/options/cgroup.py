@@ -11,14 +11,16 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.manifests import read_manifests
 from memqos.adapters.node.cgroups import cgroup_of, read_log_names
 from memqos.errors import InputError
+from memqos.findings import Note
 from memqos.formats.api_fields import FieldValidation
 from memqos.manifests import ManifestReader
 from memqos.manifests.pod import Pod
 from memqos.memory_qos import CgroupNames, name_cgroups
+from memqos.results import MissingInput
 from memqos_cli.options.common import file_option, option_group
 
 
-PAGE_SIZE_ASSUMED = "a page size of 4Ki is assumed; override it with --page-size"
+PAGE_SIZE_ASSUMED = Note("a page size of 4Ki is assumed", MissingInput.PAGE_SIZE)
 
 
 @frozen(kw_only=True)

@@ -19,6 +19,7 @@ from memqos_cli.options.common import (
     option_group,
     page_size_option,
 )
+from memqos_cli.output.results import note_text
 from memqos_cli.output.terminal import note
 
 
@@ -60,8 +61,8 @@ class NodeOptions:
         if self.kubelet_version is not None:
             overrides = evolve(overrides, kubelet_version=f"v1.{self.kubelet_version}")
         facts, notes = resolve_node(nodes, overrides, detected=detected, pod_node=pod_node)
-        for text in notes:
-            note(f"{text}; select one with --node")
+        for item in notes:
+            note(note_text(item))
         return evolve(facts, page_size=self.page_size or facts.page_size)
 
 

@@ -13,6 +13,7 @@ from typing import Any
 import click
 from attrs import asdict, evolve, frozen
 
+from memqos import serialize
 from memqos.adapters.fs.files import read_input
 from memqos.adapters.oom.reader import read_preferences
 from memqos.errors import InputError
@@ -233,7 +234,11 @@ class Policy:
                     click.echo("\n".join(map(printable, problem.excerpt.splitlines())), err=True)
             output = click.get_current_context().params.get("output", "text")
             if output in ("json", "yaml"):
-                write(document.render("OOMConfigCheck", config_fields(error), output))
+                write(
+                    document.render(
+                        serialize.document("OOMConfigCheck", config_fields(error)), output
+                    )
+                )
             raise click.exceptions.Exit(
                 FAIL if isinstance(error, ConfigError) else UNKNOWN
             ) from None

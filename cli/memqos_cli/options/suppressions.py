@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 
 import click
 
@@ -12,8 +11,8 @@ from memqos.adapters.fs.files import read_input
 from memqos.errors import InputError
 from memqos.formats.documents import parse_documents
 from memqos.manifests.pod import Pod
-from memqos.memory_qos import (
-    SuppressedFinding,
+from memqos.memory_qos.rules import CODES
+from memqos.suppressions import (
     Suppressions,
     parse_baseline,
     parse_ignore_annotations,
@@ -52,24 +51,13 @@ def load_suppressions(
     keys = frozenset() if baseline is None else _read_baseline(baseline)
     if no_ignores:
         return Suppressions(baseline=keys)
-    rules = parse_ignore_rules(read_settings().ignore, SETTINGS_FILE)
-    annotations, errors = parse_ignore_annotations(pods)
+    rules = parse_ignore_rules(read_settings().ignore, SETTINGS_FILE, CODES)
+    annotations, errors = parse_ignore_annotations(pods, CODES)
     for error in errors:
         note(str(error))
     if rules:
         note(f"{SETTINGS_FILE} sets {counted(len(rules), 'ignore rule')}", always=True)
     return Suppressions(rules=rules, annotations=annotations, baseline=keys)
-
-
-def report_suppressed(suppressed: Sequence[SuppressedFinding]) -> None:
-    """Print how many findings were suppressed, and why."""
-    counts = Counter(item.rule for item in suppressed)
-    if suppressed:
-        baseline = f" ({counts[None]} listed in the baseline)" if counts[None] else ""
-        note(f"{counted(len(suppressed), 'finding')} suppressed{baseline}", always=True)
-    for rule, count in counts.items():
-        if rule is not None:
-            note(f"ignored {count} {rule.code}: {rule.reason} ({rule.source})")
 
 
 def _read_baseline(path: str) -> frozenset[tuple[str | None, ...]]:

@@ -26,11 +26,12 @@ def entry_text(entry: CodeText) -> str:
         "Cause": entry.cause,
         "Fix": entry.remedy,
         "Example": entry.example,
+        "Correction": entry.correction,
         "Source": entry.source,
     }
     return sections(
         heading + paragraph(_plain(entry.meaning)),
-        "".join(labeled(label, _plain(text)) for label, text in details.items()),
+        "".join(labeled(label, _plain(text), 12) for label, text in details.items() if text),
     )
 
 

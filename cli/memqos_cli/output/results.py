@@ -1,4 +1,4 @@
-"""Render advice and skipped checks. Only this module quotes commands for a shell."""
+"""Render advice, notes and skipped checks."""
 
 from __future__ import annotations
 
@@ -6,9 +6,10 @@ import json
 import os
 import shlex
 from collections.abc import Iterable, Mapping
-from typing import Any, Final
+from typing import Final
 
 from memqos.errors import MemqosError
+from memqos.findings import Note
 from memqos.kubelet.flags import format_flag
 from memqos.results import (
     KERNEL_COMMAND_LINE,
@@ -17,12 +18,11 @@ from memqos.results import (
     AdviceType,
     Command,
     Edit,
-    MissingFileError,
     MissingInput,
-    MissingInputError,
     SkippedCheck,
     Step,
 )
+from memqos.serialize import pick
 from memqos_cli.output.terminal import color, escape, fill
 
 
@@ -48,12 +48,16 @@ HINTS: Final = {
     "when kills are frequent. The kernel also omits the task table if vm.oom_dump_tasks is 0.",
     MissingInput.KUBELET_CONFIG: "Pass --kubelet-config.",
     MissingInput.KUBELET_VERSION: "Pass --kubelet-version.",
+    MissingInput.MANIFESTS_WITH_PODS: "Render them with 'helm template' or 'kustomize build' and "
+    "pipe the result into '-f -', or pass --allow-empty.",
     MissingInput.NODE_CAPACITY: "Pass --capacity or --node-file.",
     MissingInput.NODE_LABEL: "Pass the node's labels with --node-label.",
     MissingInput.NODE_NAME: "Select a node with --node.",
     MissingInput.GENERATED_PODS: "If these objects create pods, pass the pods with -f.",
     MissingInput.RENDERED_MANIFESTS: "Render and check each environment's manifests separately.",
     MissingInput.NUMA_TOPOLOGY: "Run on the node, or pass a snapshot with --root.",
+    MissingInput.NODE_ROOT: "Run memqos on the node, or point --root at its root directory.",
+    MissingInput.PAGE_SIZE: "Override it with --page-size.",
     MissingInput.PODS: "Pass the pods with -f.",
     MissingInput.PRESSURE: "Needs memory.pressure; boot the kernel with psi=1.",
     MissingInput.REMOTE_IOMEM: "Pass a copy of /proc/iomem with --iomem.",
@@ -63,6 +67,7 @@ HINTS: Final = {
     MissingInput.EARLIER_SNAPSHOT: "Pass an earlier snapshot with --before.",
     MissingInput.FINISHED_RESIZE: "Run again after the resize has finished.",
     MissingInput.KERNEL_VERSION: "Pass --kernel or --node-file.",
+    MissingInput.SOURCE_DIRECTORY: "Pass the chart or kustomization directory with --source-dir.",
     MissingInput.SWAP_CAPACITY: "Add swap=QUANTITY to --capacity.",
     MissingInput.SWAP_DEVICES: "Needs the node's /proc/swaps.",
     MissingInput.RESERVED_CPUS: "Needs reservedSystemCPUs in the kubelet configuration.",
@@ -77,16 +82,13 @@ _LABELS: Final = {
 
 def command_line(command: Command) -> str:
     """Quote a command for a POSIX shell, with sudo if the current user needs it."""
-    line = shlex.join(command.argv)
-    if command.pipe_to:
-        line += f" | {shlex.join(command.pipe_to)}"
-    if command.output_file is not None:
-        line += f" > {shlex.quote(command.output_file)}"
     if not command.needs_root or os.geteuid() == 0:
-        return line
-    if command.pipe_to or command.output_file is not None:
-        return shlex.join(["sudo", "sh", "-c", line])
-    return f"sudo {line}"
+        return str(command)
+    return (
+        shlex.join(["sudo", "sh", "-c", str(command)])
+        if command.needs_shell
+        else f"sudo {command}"
+    )
 
 
 def edit_lines(edit: Edit) -> list[str]:
@@ -115,19 +117,6 @@ def advice_text(advice: Advice, indent: int = 0) -> str:
     return "".join(f"{line}\n" for line in lines)
 
 
-def advice_fields(advice: Advice) -> dict[str, Any]:
-    """Convert advice to JSON, as ``structuredAdvice`` in the shared schema defines it."""
-    edit = advice.edits[0] if advice.edits else None
-    return {
-        "type": advice.type,
-        "explanation": advice.explanation,
-        "steps": [_step_fields(step) for step in advice.steps],
-        "sideEffects": list(advice.side_effects),
-        "command": " && ".join(map(command_line, advice.commands)) or None,
-        **_edit_fields(edit),
-    }
-
-
 def skipped_text(
     skipped: Iterable[SkippedCheck], hints: Mapping[MissingInput, str] = HINTS
 ) -> str:
@@ -141,20 +130,19 @@ def skipped_text(
     )
 
 
-def skipped_fields(
-    skipped: Iterable[SkippedCheck], hints: Mapping[MissingInput, str] = HINTS
-) -> list[dict[str, str]]:
+def skipped_fields(skipped: Iterable[SkippedCheck]) -> list[dict[str, str]]:
     """Convert skipped checks to JSON, as ``skippedChecks`` in the shared schema defines them."""
-    return [
-        {"check": item.check, "needs": item.needs, "hint": hints[item.needs]} for item in skipped
-    ]
+    return [pick(item, "check needs") for item in skipped]
+
+
+def note_text(note: Note, hints: Mapping[MissingInput, str] = HINTS) -> str:
+    """Format a note. If an input is missing, name the option that supplies it."""
+    return note.message if note.needs is None else f"{note.message}. {hints[note.needs]}"
 
 
 def error_text(error: MemqosError) -> str:
     """Format an error. If an input is missing, name the option that supplies it."""
-    if isinstance(error, (MissingFileError, MissingInputError)):
-        return append_hint(str(error), error.needs)
-    return str(error)
+    return note_text(Note.from_error(error))
 
 
 def append_hint(message: str, needs: MissingInput | None) -> str:
@@ -181,21 +169,3 @@ def _step_lines(step: Step, marker: str, indent: int) -> list[str]:
         lines.append(_paragraph(marker + description, indent, len(marker)))
         indent += len(marker) + 2
     return lines + [" " * indent + escape(literal) for literal in literals]
-
-
-def _step_fields(step: Step) -> dict[str, Any]:
-    command = step.command
-    # Without its pipe or redirection, the argument list would do something else.
-    is_simple = command is not None and not command.pipe_to and command.output_file is None
-    return {
-        "description": step.description,
-        "command": command_line(command) if command else None,
-        "argv": list(command.argv) if command and is_simple else None,
-        **_edit_fields(step.edit),
-    }
-
-
-def _edit_fields(edit: Edit | None) -> dict[str, Any]:
-    if edit is None:
-        return {"place": None, "fields": None}
-    return {"place": edit.target, "fields": dict(edit.fields) or None}

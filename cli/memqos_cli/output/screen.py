@@ -49,9 +49,13 @@ def verdict_line(passed: bool | None, text: str) -> str:
 
     The prefix is OK if `passed` is True, FAIL if it is False, and UNKNOWN if it is None.
     """
-    verdict = {True: "OK", False: "FAIL", None: "UNKNOWN"}[passed]
-    line = paragraph(f"{verdict}: {text}", hanging=2)
-    return line.replace(verdict, color(verdict, _COLORS[verdict], bold=True), 1)
+    return status_line({True: "OK", False: "FAIL", None: "UNKNOWN"}[passed], text)
+
+
+def status_line(status: str, text: str) -> str:
+    """Format a verdict line, such as ``OK: text``."""
+    line = paragraph(f"{status}: {text}", hanging=2)
+    return line.replace(status, color(status, _COLORS[status], bold=True), 1)
 
 
 def labeled(label: str, text: str, width: int = 10) -> str:
@@ -100,17 +104,21 @@ def _color_tag(text: str, tag: str, severity: str) -> str:
     return text.replace(tag, color(tag, _COLORS[severity], bold=True), 1)
 
 
-def summary_line(scope: str, severities: Iterable[str], *, hidden: int = 0) -> str:
+def summary_line(
+    scope: str, severities: Iterable[str], *, hidden: int = 0, suppressed: int = 0
+) -> str:
     """Format a summary line, such as ``3 workloads, 0 errors, 2 warnings``.
 
     Args:
         scope: What was checked, such as ``3 workloads``. May be empty.
         severities: The severity of every finding, including the hidden ones.
         hidden: The number of findings that only -v shows.
+        suppressed: The number of findings that an ignore rule or a baseline accepted.
     """
     counts = Counter(map(str, severities))
     parts = [scope, counted(counts["error"], "error"), counted(counts["warning"], "warning")]
     if counts["info"]:
         parts.append(f"{counts['info']} info")
     hint = f" ({hidden} hidden; show with -v)" if hidden else ""
-    return paragraph(", ".join(filter(None, parts)) + hint, hanging=2)
+    ignored = f", {suppressed} suppressed" if suppressed else ""
+    return paragraph(", ".join(filter(None, parts)) + hint + ignored, hanging=2)

@@ -8,14 +8,17 @@ from typing import Final
 
 import click
 
+from memqos import serialize
 from memqos.adapters.cluster.api import APIClient
 from memqos.adapters.cluster.kubectl import Kubectl
 from memqos.adapters.cluster.proxy import open_proxy
 from memqos.adapters.fs.files import read_input
 from memqos.errors import HostIOError, InputError
 from memqos.kubelet.loader import parse_fragment
+from memqos.kubelet.rules import REJECTED
 from memqos.manifests import NodeFacts, parse_node
-from memqos.memory_qos import PLAN_CODES, Health, Proposal, cluster_status
+from memqos.memory_qos import Health, Proposal, cluster_status
+from memqos.memory_qos.rules import PLAN
 from memqos_cli.exit_codes import FAIL, OK, UNKNOWN
 from memqos_cli.options.common import (
     KubeletVersion,
@@ -48,7 +51,7 @@ _CONCURRENCY: Final = 16
     "to null to remove it.",
 )
 @click.option("--diff-version", type=KubeletVersion(), help="Preview this kubelet version.")
-@fail_on_option(PLAN_CODES)
+@fail_on_option(rule.code for rule in (*PLAN, *REJECTED))
 @click.option("--no-ignores", is_flag=True, help="Disable the memqos/ignore annotations.")
 @duration_option(
     "--timeout",
@@ -105,7 +108,7 @@ def command(
     if output in ("text", "wide"):
         write(status_text(status, wide=output == "wide", verbose=is_verbose()))
     else:
-        write(document.render("ClusterStatus", status_fields(status), output))
+        write(document.render(serialize.document("ClusterStatus", status_fields(status)), output))
     click.get_current_context().exit(_EXIT_CODES[status.health])
 
 

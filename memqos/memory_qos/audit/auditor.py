@@ -4,16 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from functools import partial
+from typing import Any
 
 from attrs import evolve, field, frozen
 
 from memqos._util import counted
 from memqos.cgroup import MAX, CgroupTree, is_below, parse_pressure
 from memqos.errors import InputError, require_booleans, require_optional, require_type
+from memqos.findings import Finding, Note, Report, Severity, expand_findings
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
+from memqos.kubelet import rules as kubelet_rules
 from memqos.kubelet.config import KubeletConfig
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod
+from memqos.memory_qos import rules
 from memqos.memory_qos.audit.event_checks import event_findings
 from memqos.memory_qos.audit.events import (
     CounterSample,
@@ -40,8 +44,6 @@ from memqos.memory_qos.audit.version_match import (
     possibly_stale,
 )
 from memqos.memory_qos.config import MemoryQOSConfig, known_minor_version, resolve_config
-from memqos.memory_qos.duplicates import expand_findings, merge_findings
-from memqos.memory_qos.findings import Finding, FindingCode, Severity
 from memqos.memory_qos.hierarchy import Identity, identify, is_kubepods, node_of, pods_of_node
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_audit
 from memqos.memory_qos.model import KUBEPODS, Plan
@@ -49,8 +51,8 @@ from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.planner import validate_and_calculate
 from memqos.memory_qos.plan.resize_checks import resize_findings
 from memqos.memory_qos.protection import EffectiveProtection
-from memqos.memory_qos.verdict import failing_findings
 from memqos.results import MissingInput, MissingInputError, SkippedCheck
+from memqos.serialize import document, pick
 
 
 _GATE_OFF = KubeletConfig(feature_gates={"MemoryQoS": False})
@@ -83,24 +85,24 @@ class Audit:
 
     Attributes:
         config: The Memory QoS settings that the values were compared with.
-        findings: One finding per problem: those of the node, then those of each cgroup.
+        report: The findings of the node, then those of each cgroup, and what was not checked.
         protected: The effective protection under node-wide pressure, by cgroup path.
-        notes: Assumptions, and details about the skipped checks.
         containers: The usage and settings of each container.
-        skipped: The checks that lacked their input.
-        all_skipped: Whether the tree had nothing to check.
+        labels: ``namespace/pod`` or ``namespace/pod container``, by cgroup path.
+        cgroup_version: The tree's cgroup version.
+        recursive: Whether the tree is mounted with memory_recursiveprot, or None if unknown.
         has_config: Whether the kubelet configuration was provided.
         version_assumed: Whether the kubelet version is an assumption instead of the node's.
         rollback: Whether this is a rollback audit.
     """
 
     config: MemoryQOSConfig
-    findings: tuple[Finding, ...] = field(converter=merge_findings)
+    report: Report
     protected: Mapping[str, EffectiveProtection]
-    notes: tuple[str, ...] = ()
     containers: tuple[AuditedContainer, ...] = ()
-    skipped: tuple[SkippedCheck, ...] = ()
-    all_skipped: bool = False
+    labels: Mapping[str, str] = field(factory=dict)
+    cgroup_version: int = 2
+    recursive: bool | None = None
     has_config: bool = False
     version_assumed: bool = False
     rollback: bool = False
@@ -110,16 +112,24 @@ class Audit:
         """Whether this is a rollback audit of a node that still has Memory QoS enabled."""
         return self.rollback and (self.config.protects or self.config.throttles)
 
-    def passes(self, fail_on: Collection[str] = ("error",)) -> bool | None:
-        """Return whether the audit passes, or None if too many checks were skipped.
-
-        A rollback passes only if every check ran. See `failing_findings` for `fail_on`.
-        """
-        if self.all_skipped:
-            return None
-        if failing_findings(self.findings, fail_on, rollback=self.rollback):
-            return False
-        return None if self.rollback and self.skipped else True
+    def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
+        """Return the CgroupAudit document. `fail_on` selects the findings that set its status."""
+        fields = {
+            "kubeletVersion": f"1.{self.config.minor_version}",
+            "kubeletVersionAssumed": self.version_assumed,
+            "state": self.config.state(self.cgroup_version) if self.has_config else None,
+            "cgroupVersion": self.cgroup_version,
+            "memoryRecursiveprot": self.recursive,
+            "containers": [
+                {"name": self.labels.get(item.path), **pick(item, "path usage min low high max")}
+                for item in self.containers
+            ],
+            "effective": [
+                pick(item.cgroup, "path usage min low") | pick(item, "effective_min effective_low")
+                for _, item in sorted(self.protected.items())
+            ],
+        }
+        return document("CgroupAudit", self.report.to_dict(fail_on), fields)
 
     def below(self, roots: Collection[str]) -> Audit:
         """Limit the audit to the given subtrees. Findings about the node are kept."""
@@ -137,11 +147,7 @@ class Audit:
     def _select(self, keep: Callable[[str], bool]) -> Audit:
         return evolve(
             self,
-            findings=tuple(
-                item
-                for item in expand_findings(self.findings)
-                if item.path is None or keep(item.path)
-            ),
+            report=self.report.select(lambda item: item.path is None or keep(item.path)),
             containers=tuple(item for item in self.containers if keep(item.path)),
             protected={path: item for path, item in self.protected.items() if keep(path)},
         )
@@ -180,7 +186,8 @@ def audit_cgroups(
             `rollback` audit never assumes another version.
         before: An earlier reading of the tree, to report throttling and OOM kills since then.
         rollback: Report only the values that remain after Memory QoS is turned off. Without a
-            configuration, the MemoryQoS feature gate is assumed to be off.
+            configuration, the MemoryQoS feature gate is assumed to be off. A value that still
+            throttles or protects is an error, and a skipped check makes the status UNKNOWN.
         reread: A function that reads the tree again. If it is given, ineffective protection is
             reported only if both readings show it. This avoids false findings caused by usage that
             changes while the tree is being read.
@@ -198,7 +205,7 @@ def audit_cgroups(
         >>> from memqos.cgroup import CgroupFiles, CgroupTree
         >>> files = {"memory.min": "4096", "memory.max": "4096"}
         >>> tree = CgroupTree(cgroups=(CgroupFiles("/kubepods", 0, files),))
-        >>> [str(finding.code) for finding in audit_cgroups(tree).findings]
+        >>> [finding.code for finding in audit_cgroups(tree).report.findings]
         ['min-equals-max']
     """
     require_type(tree, CgroupTree, "tree")
@@ -232,19 +239,22 @@ def audit_cgroups(
         return audit if rollback else _match_version(audit, partial(audit_with, reading))
 
     audit = audit_tree(tree.ordered())
-    findings = audit.findings
+    report = audit.report
     ineffective = _ineffective(audit)
     if reread is not None and ineffective:
         audit = audit_tree(reread().ordered())
-        findings = tuple(
-            finding
-            for finding in expand_findings(audit.findings)
-            if finding.code is not FindingCode.INEFFECTIVE_ANCESTOR
-            or (finding.path, finding.file) in ineffective
+        report = audit.report.select(
+            lambda finding: (
+                finding.rule != rules.INEFFECTIVE_ANCESTOR
+                or (finding.path, finding.file) in ineffective
+            )
         )
+    notes = (*map(Note, config.kubelet.notes), *audit.config.notes)
     return evolve(
         audit,
-        findings=findings,
+        report=Report(notes=notes) + report,
+        cgroup_version=tree.version,
+        recursive=tree.recursive,
         has_config=has_config,
         version_assumed=config.version_assumed,
         rollback=rollback,
@@ -253,39 +263,41 @@ def audit_cgroups(
 
 def _match_version(assumed: Audit, audit_with: Callable[[MemoryQOSConfig], Audit]) -> Audit:
     """Repeat the audit assuming other kubelet versions, and return the best-matching result."""
-    others = map(audit_with, other_versions(assumed.config, assumed.findings))
-    better = [audit for audit in others if matches_better(audit.findings, assumed.findings)]
+    others = map(audit_with, other_versions(assumed.config, assumed.report.findings))
+    better = [
+        audit for audit in others if matches_better(audit.report.findings, assumed.report.findings)
+    ]
     skipped = SkippedCheck("version-dependent-values", MissingInput.KUBELET_VERSION)
     if not better:
-        if not may_throttle_by_default(assumed.config, assumed.findings):
+        if not may_throttle_by_default(assumed.config, assumed.report.findings):
             return assumed
         note = (
             "the kubelet version is unknown; before 1.37, kubelet sets memory.high by "
             "default, so check the version before you reset memory.high"
         )
-        return evolve(assumed, notes=(note, *assumed.notes), skipped=(skipped, *assumed.skipped))
-    fewest = min(count_mismatches(audit.findings) for audit in better)
-    matches = [audit for audit in better if count_mismatches(audit.findings) == fewest]
+        return evolve(
+            assumed, report=Report(notes=[Note(note)], skipped=[skipped]) + assumed.report
+        )
+    fewest = min(count_mismatches(audit.report.findings) for audit in better)
+    matches = [audit for audit in better if count_mismatches(audit.report.findings) == fewest]
     versions = " or ".join(f"1.{audit.config.minor_version}" for audit in matches)
     note = (
         f"the kubelet version is unknown; the cgroup values match {versions}, "
         f"but not 1.{assumed.config.minor_version}"
     )
     audit = matches[0]
-    warnings = possibly_stale(assumed.findings, audit.findings, versions, assumed.protected)
-    return evolve(
-        audit,
-        findings=(*warnings, *audit.findings),
-        notes=(note, *audit.notes),
-        skipped=(skipped, *audit.skipped),
+    warnings = possibly_stale(
+        assumed.report.findings, audit.report.findings, versions, assumed.protected
     )
+    report = Report(findings=warnings, notes=[Note(note)], skipped=[skipped])
+    return evolve(audit, report=report + audit.report)
 
 
 def _ineffective(audit: Audit) -> set[tuple[str | None, str | None]]:
     return {
         (finding.path, finding.file)
-        for finding in expand_findings(audit.findings)
-        if finding.code is FindingCode.INEFFECTIVE_ANCESTOR
+        for finding in expand_findings(audit.report.findings)
+        if finding.rule == rules.INEFFECTIVE_ANCESTOR
     }
 
 
@@ -300,7 +312,8 @@ def _audit(
     rollback: bool,
 ) -> Audit:
     if tree.version != 2:
-        return Audit(config=config, findings=(cgroup_v1(tree, node.name),), protected={})
+        report = Report(findings=[cgroup_v1(tree, node.name)])
+        return Audit(config=config, report=report, protected={})
     identities = identify(cgroup.path for cgroup in tree.cgroups)
     if is_kubepods(identities):
         raise InputError("the tree starts at kubepods; pass the complete cgroup tree")
@@ -339,12 +352,14 @@ def _audit(
     audited = audited_node(tree, plan, cgroups, node_pods, has_config=is_comparable)
     findings = list(_run_checks(audited, before))
     if not rollback and _needs_version(plan):
-        notes += [f"assuming 1.{config.minor_version}, {item.message}" for item in plan.findings]
+        notes += [
+            f"assuming 1.{config.minor_version}, {item.message}" for item in plan.report.findings
+        ]
         needs_version = SkippedCheck("cgroup-values", MissingInput.KUBELET_VERSION)
-        plan = evolve(plan, findings=(), skipped=(needs_version,))
-    skipped = list(plan.skipped)
+        plan = evolve(plan, report=Report(skipped=[needs_version]))
+    skipped = list(plan.report.skipped)
     if rollback:
-        findings = [item for item in findings if _is_rollback_finding(item)]
+        findings = list(_rollback_findings(findings))
     else:
         skipped += _skipped_checks(
             audited,
@@ -356,23 +371,30 @@ def _audit(
     if not has_kubepods:
         notes.append("there is no kubepods cgroup, so this tree contains no Kubernetes pods")
         skipped.append(SkippedCheck("pod-cgroups", MissingInput.POD_CGROUPS))
-    has_results = bool(has_kubepods or findings or plan.findings)
+    has_results = bool(has_kubepods or findings or plan.report.findings)
     checked_other_cgroups = bool(cgroups) and not rollback
+    unchecked = []
+    if not (has_results or checked_other_cgroups):
+        unchecked.append(Note("found no cgroups to audit", MissingInput.NODE_ROOT))
+    elif rollback and skipped:
+        unchecked.append(Note("a rollback can be verified only if every check runs"))
     return Audit(
         config=config,
-        findings=(*plan.findings, *findings),
+        report=Report(
+            findings=(*plan.report.findings, *findings),
+            skipped=skipped,
+            notes=map(Note, (*notes, *tree.notes)),
+            unchecked=unchecked,
+        ),
         protected=audited.protected,
-        notes=(*notes, *tree.notes),
         containers=tuple(_containers(audited)),
-        skipped=tuple(skipped),
-        all_skipped=not (has_results or checked_other_cgroups),
     )
 
 
 def _needs_version(plan: Plan) -> bool:
     """Return whether kubelet's predicted startup errors could come from a wrong version guess."""
-    codes = {finding.code for finding in plan.findings}
-    return plan.config.version_assumed and codes == {FindingCode.GATE_INVALID}
+    codes = {finding.code for finding in plan.report.findings}
+    return plan.config.version_assumed and codes == {kubelet_rules.GATE_INVALID.code}
 
 
 def _containers(node: AuditedNode) -> Iterator[AuditedContainer]:
@@ -456,11 +478,15 @@ def _event_findings(tree: CgroupTree, before: CgroupTree | None) -> Iterator[Fin
     return event_findings(deltas, mount=tree.mount)
 
 
-def _is_rollback_finding(finding: Finding) -> bool:
-    """Return whether a finding belongs in a rollback audit."""
-    return finding.code.startswith("stale-") or (
-        finding.code is FindingCode.MIN_EQUALS_MAX and finding.severity is Severity.WARNING
-    )
+def _rollback_findings(findings: Sequence[Finding]) -> Iterator[Finding]:
+    """Select the findings of a rollback audit. A stale value that is in effect is an error."""
+    for finding in findings:
+        if finding.rule in rules.ACTIVE_STALE:
+            yield evolve(finding, severity=Severity.ERROR)
+        elif finding.rule in rules.STALE or (
+            finding.rule == rules.MIN_EQUALS_MAX and finding.severity is Severity.WARNING
+        ):
+            yield finding
 
 
 def _pod_notes(

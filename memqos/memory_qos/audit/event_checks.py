@@ -9,11 +9,11 @@ from attrs import frozen
 
 from memqos._util import counted
 from memqos.cgroup import MAX, MOUNT, is_below, parent_of
+from memqos.findings import Finding, Rule, Severity, merge_findings
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
+from memqos.memory_qos import rules
 from memqos.memory_qos.advice import write_file
 from memqos.memory_qos.audit.events import CgroupState, EventDelta
-from memqos.memory_qos.duplicates import merge_findings
-from memqos.memory_qos.findings import Finding, FindingCode, Severity
 from memqos.memory_qos.hierarchy import identify
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS
 from memqos.quantity import format_bytes
@@ -28,7 +28,6 @@ _NEGLIGIBLE_PERCENT = 1.0
 _NEGLIGIBLE_SECONDS = 10.0
 _AVG10_SECONDS = 10
 _REMOVED = (CgroupState.REMOVED, CgroupState.RESET)
-_ERROR_CODES = (FindingCode.LIVELOCK_SUSPECTED, FindingCode.OOM, FindingCode.OOM_KILL)
 
 
 @frozen(kw_only=True)
@@ -94,20 +93,19 @@ class _Cgroup:
 
     def finding(
         self,
-        code: FindingCode,
+        rule: Rule,
         message: str,
         value: object,
         advice: Advice,
         cause: tuple[str, str] | None = None,
     ) -> Finding:
         """Build a finding about this cgroup. Its severity is info if no action is needed."""
-        severity = Severity.ERROR if code in _ERROR_CODES else Severity.WARNING
         return Finding(
-            code=code,
-            severity=Severity.INFO if advice.type is AdviceType.NO_ACTION else severity,
+            rule=rule,
+            severity=Severity.INFO if advice.type is AdviceType.NO_ACTION else rule.severity,
             path=self.path,
             message=message,
-            actual=str(value),
+            evidence={"actual": str(value)},
             advice=advice,
             cause=cause,
         )
@@ -241,7 +239,7 @@ def _check_reset(cgroup: _Cgroup) -> Iterator[Finding]:
     if cgroup.delta.state is CgroupState.RESET:
         message = "The cgroup was recreated during the window."
         advice = no_action("Only the events since it was recreated are counted.")
-        yield cgroup.finding(FindingCode.COUNTER_RESET, message, "reset", advice)
+        yield cgroup.finding(rules.COUNTER_RESET, message, "reset", advice)
 
 
 def _check_throttling(cgroup: _Cgroup) -> Iterator[Finding]:
@@ -260,9 +258,9 @@ def _check_throttling(cgroup: _Cgroup) -> Iterator[Finding]:
             f"{message} The cgroup never reached its limit, so no OOM kill will end the stall."
         )
         yield cgroup.finding(
-            FindingCode.LIVELOCK_SUSPECTED, livelock, level, advice, cgroup.throttling_cause
+            rules.LIVELOCK_SUSPECTED, livelock, level, advice, cgroup.throttling_cause
         )
-    yield cgroup.finding(FindingCode.THROTTLED, message, count, advice, cgroup.throttling_cause)
+    yield cgroup.finding(rules.THROTTLED, message, count, advice, cgroup.throttling_cause)
 
 
 def _check_limit_hits(cgroup: _Cgroup) -> Iterator[Finding]:
@@ -273,7 +271,7 @@ def _check_limit_hits(cgroup: _Cgroup) -> Iterator[Finding]:
     advice = _raise_limit(cgroup)
     if _is_negligible(cgroup.delta) and not (cgroup.count("oom") or cgroup.subtree_kills):
         advice = no_action("The kernel reclaimed enough memory each time.")
-    yield cgroup.finding(FindingCode.MAX_HIT, message, count, advice, cgroup.limit_cause)
+    yield cgroup.finding(rules.MAX_HIT, message, count, advice, cgroup.limit_cause)
 
 
 def _check_oom(cgroup: _Cgroup) -> Iterator[Finding]:
@@ -291,7 +289,7 @@ def _check_oom(cgroup: _Cgroup) -> Iterator[Finding]:
         scope = " (the whole cgroup)" if cgroup.count("oom_group_kill") else ""
         message = f"The OOM killer killed {counted(kills, 'process')}{scope}. {reason}"
         cause = (exhausted or cgroup).limit_cause
-        yield cgroup.finding(FindingCode.OOM_KILL, message, kills, advice, cause)
+        yield cgroup.finding(rules.OOM_KILL, message, kills, advice, cause)
     elif failures:
         result = "nothing was killed. Processes with oom_score_adj -1000 hang until you kill them"
         if cgroup.subtree_kills:
@@ -303,7 +301,7 @@ def _check_oom(cgroup: _Cgroup) -> Iterator[Finding]:
             f"{counted(failures, 'allocation')} failed at the cgroup's memory.max, and {result}."
         )
         yield cgroup.finding(
-            FindingCode.OOM, message, failures, _raise_limit(cgroup), cgroup.limit_cause
+            rules.OOM, message, failures, _raise_limit(cgroup), cgroup.limit_cause
         )
 
 
@@ -326,7 +324,7 @@ def _check_removed(cgroup: _Cgroup, children: Sequence[EventDelta]) -> Iterator[
         if exhausted and not child_reached_limit:
             message += f" Its ancestor {exhausted.path} reached its limit."
             advice, cause = _raise_limit(exhausted), exhausted.limit_cause
-        yield cgroup.finding(FindingCode.OOM_KILL, message, kills, advice, cause)
+        yield cgroup.finding(rules.OOM_KILL, message, kills, advice, cause)
     throttles = events.get("high", 0) - cgroup.count("high")
     # This counter grows while the tree is being read, so a difference alone proves nothing.
     if throttles > 0 and any(child.state in _REMOVED for child in children):
@@ -337,9 +335,7 @@ def _check_removed(cgroup: _Cgroup, children: Sequence[EventDelta]) -> Iterator[
         advice = _measure(cgroup, "Check whether the restarted container is also throttled.")
         if _is_negligible(delta):
             advice = no_action("The stalls were negligible.")
-        yield cgroup.finding(
-            FindingCode.THROTTLED, message, throttles, advice, cgroup.throttling_cause
-        )
+        yield cgroup.finding(rules.THROTTLED, message, throttles, advice, cgroup.throttling_cause)
 
 
 def _read_kernel_log() -> Advice:
@@ -371,7 +367,7 @@ def _check_low(cgroup: _Cgroup) -> Iterator[Finding]:
         ],
     )
     message = f"Memory protected by memory.low was reclaimed {counted(count, 'time')}."
-    yield cgroup.finding(FindingCode.LOW_BREACHED, message, count, advice)
+    yield cgroup.finding(rules.LOW_BREACHED, message, count, advice)
 
 
 def _check_pressure(cgroup: _Cgroup) -> Iterator[Finding]:
@@ -391,7 +387,7 @@ def _check_pressure(cgroup: _Cgroup) -> Iterator[Finding]:
         advice = _raise_limit(source)
     message = _describe_stall(cgroup.delta)
     level = _pressure_level(cgroup.delta)
-    yield cgroup.finding(FindingCode.PRESSURE, message, level, advice, cause)
+    yield cgroup.finding(rules.PRESSURE, message, level, advice, cause)
 
 
 def _stop_throttling(cgroup: _Cgroup) -> Advice:

@@ -6,9 +6,10 @@ from collections.abc import Iterable, Iterator
 
 from memqos._util import counted
 from memqos.cgroup import MAX, CgroupTree
+from memqos.findings import Finding, Severity
+from memqos.memory_qos import rules
 from memqos.memory_qos.advice import enable_cgroup_v2, while_drained, write_file
 from memqos.memory_qos.audit.expected import PROTECTION, AuditedCgroup, AuditedNode
-from memqos.memory_qos.findings import Finding, FindingCode, Severity
 from memqos.memory_qos.hierarchy import stray_containers
 from memqos.memory_qos.plan.node_checks import kernel_livelock
 from memqos.quantity import format_bytes
@@ -21,7 +22,7 @@ _REMOUNT = ("mount", "-o", "remount,nsdelegate,memory_recursiveprot", "none")
 def cgroup_v1(tree: CgroupTree, node_name: str | None) -> Finding:
     """Return the finding for a node whose memory controller uses cgroup v1."""
     return Finding(
-        code=FindingCode.CGROUP_HYBRID if tree.hybrid else FindingCode.CGROUP_V1,
+        rule=rules.CGROUP_HYBRID if tree.hybrid else rules.CGROUP_V1,
         severity=Severity.ERROR,
         message="The memory controller uses cgroup v1, where Memory QoS has no effect.",
         advice=enable_cgroup_v2(node_name),
@@ -36,11 +37,11 @@ def environment_findings(
     yield from _check_driver(node)
     if livelock := kernel_livelock(node.plan.node, _livelock_severity(node, codes)):
         yield livelock
-    if FindingCode.INEFFECTIVE_ANCESTOR not in codes:
+    if rules.INEFFECTIVE_ANCESTOR.code not in codes:
         yield from _check_mount_options(node)
     if node.tree.mglru and any(item.effective_low for item in node.protected.values()):
         yield Finding(
-            code=FindingCode.LOW_NOT_FLOOR,
+            rule=rules.LOW_NOT_FLOOR,
             severity=Severity.INFO,
             message="The multi-generational LRU is enabled. It respects memory.min, but can "
             "reclaim below memory.low.",
@@ -54,7 +55,7 @@ def _check_driver(node: AuditedNode) -> Iterator[Finding]:
     strays = stray_containers(cgroup.path for cgroup in node.cgroups if cgroup.usage != 0)
     if strays:
         yield Finding(
-            code=FindingCode.CGROUP_MISSING,
+            rule=rules.CGROUP_MISSING,
             severity=Severity.ERROR,
             message="kubelet uses the systemd cgroup driver, but containerd does not. Pod limits "
             f"and protection do not apply to {counted(len(strays), 'container')}, such as "
@@ -68,8 +69,8 @@ def _check_driver(node: AuditedNode) -> Iterator[Finding]:
         )
 
 
-def _livelock_severity(node: AuditedNode, codes: set[FindingCode]) -> Severity:
-    if FindingCode.THROTTLED in codes:
+def _livelock_severity(node: AuditedNode, codes: set[str]) -> Severity:
+    if rules.THROTTLED.code in codes:
         return Severity.ERROR
     for cgroup in node.cgroups:
         expects_high = cgroup.desired and cgroup.desired.get("memory.high", "max") != "max"
@@ -90,7 +91,7 @@ def _check_mount_options(node: AuditedNode) -> Iterator[Finding]:
     if affected:
         message += f" This affects {counted(len(affected), 'cgroup')}, such as {affected[0]}."
     yield Finding(
-        code=FindingCode.RECURSIVEPROT_MISSING,
+        rule=rules.RECURSIVEPROT_MISSING,
         severity=Severity.WARNING if affected else Severity.INFO,
         message=message,
         advice=workaround(
@@ -109,11 +110,9 @@ def _check_total(node: AuditedNode) -> Iterator[Finding]:
         largest = max(top_level, key=lambda cgroup: cgroup.sizes["memory.min"])
         reduced = max(0, largest.sizes["memory.min"] - (total - capacity))
         yield Finding(
-            code=FindingCode.PROTECTION_EXCEEDS_ALLOCATABLE,
+            rule=rules.PROTECTION_EXCEEDS_ALLOCATABLE,
             severity=Severity.ERROR,
-            file="memory.min",
-            expected=str(capacity),
-            actual=str(total),
+            evidence={"file": "memory.min", "expected": str(capacity), "actual": str(total)},
             message=f"memory.min of the top-level cgroups totals {format_bytes(total)}, but the "
             f"node has only {format_bytes(capacity)}.",
             advice=workaround(

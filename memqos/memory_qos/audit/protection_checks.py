@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from memqos.cgroup import MAX
+from memqos.findings import Finding, Severity
+from memqos.memory_qos import rules
 from memqos.memory_qos.advice import write_file
 from memqos.memory_qos.audit.expected import PROTECTION, AuditedCgroup, AuditedNode
-from memqos.memory_qos.findings import Finding, FindingCode, Severity
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS
 from memqos.memory_qos.plan.pod_checks import lower_requests
 from memqos.memory_qos.plan.side_effects import guaranteed_losses, with_side_effects
@@ -44,14 +45,16 @@ def _check_effective(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Findi
         ancestor = _limiting_ancestor(cgroup, file, claim, node)
         available = node.by_path[ancestor].sizes[file] if ancestor in node.by_path else 0
         yield Finding(
-            code=FindingCode.INEFFECTIVE_ANCESTOR,
+            rule=rules.INEFFECTIVE_ANCESTOR,
             cause=(ancestor, file),
             severity=Severity.ERROR,
             path=cgroup.path,
-            file=file,
-            expected=str(claim),
-            actual=str(effective),
-            ancestor=ancestor,
+            evidence={
+                "file": file,
+                "expected": str(claim),
+                "actual": str(effective),
+                "ancestor": ancestor,
+            },
             message=f"{file} ({format_bytes(setting)}) protects {format_bytes(effective)} "
             f"instead of {format_bytes(claim)}. It is limited by its ancestor "
             f"{ancestor}, where {file} is {format_bytes(available)}.",
@@ -121,24 +124,22 @@ def _check_high(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
     high, limit = cgroup.sizes["memory.high"], cgroup.sizes["memory.max"]
     if limit <= high < MAX:
         yield Finding(
-            code=FindingCode.HIGH_NOT_BELOW_MAX,
+            rule=rules.HIGH_NOT_BELOW_MAX,
             cause=(cgroup.path, "memory.high"),
             severity=Severity.INFO,
             path=cgroup.path,
-            file="memory.high",
-            actual=str(high),
+            evidence={"file": "memory.high", "actual": str(high)},
             message=f"memory.high ({format_bytes(high)}) has no effect because it is not below "
             f"memory.max ({format_bytes(limit)}).",
             advice=no_action("Throttling requires a memoryThrottlingFactor below 1."),
         )
     if high < protected:
         yield Finding(
-            code=FindingCode.HIGH_BELOW_PROTECTION,
+            rule=rules.HIGH_BELOW_PROTECTION,
             cause=(cgroup.path, "memory.high"),
             severity=Severity.ERROR,
             path=cgroup.path,
-            file="memory.high",
-            actual=str(high),
+            evidence={"file": "memory.high", "actual": str(high)},
             message=f"memory.high ({format_bytes(high)}) throttles the cgroup before it can use "
             f"its protected memory ({format_bytes(protected)}).",
             advice=workaround("Remove memory.high.", write_file(high_file, "max")),
@@ -170,13 +171,15 @@ def _check_min_equals_max(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[
         message += " Page cache cannot be reclaimed and can cause an OOM kill."
         advice = _lower_min(cgroup, node)
     yield Finding(
-        code=FindingCode.MIN_EQUALS_MAX,
+        rule=rules.MIN_EQUALS_MAX,
         cause=(cgroup.path, "memory.min") if cgroup.is_stale("memory.min") else None,
         severity=severity,
         path=cgroup.path,
-        file="memory.min",
-        expected=str(limit),
-        actual=str(node.claims[cgroup.path, "memory.min"] if is_filled else minimum),
+        evidence={
+            "file": "memory.min",
+            "expected": str(limit),
+            "actual": str(node.claims[cgroup.path, "memory.min"] if is_filled else minimum),
+        },
         message=message,
         advice=advice,
     )
@@ -228,13 +231,11 @@ def _check_overcommit(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Find
         claimed = node.claims[cgroup.path, file]
         if setting and claimed > setting and not cgroup.is_stale(file):
             yield Finding(
-                code=FindingCode.PROTECTION_OVERCOMMIT,
+                rule=rules.PROTECTION_OVERCOMMIT,
                 cause=(cgroup.path, file),
                 severity=Severity.WARNING,
                 path=cgroup.path,
-                file=file,
-                expected=str(claimed),
-                actual=str(setting),
+                evidence={"file": file, "expected": str(claimed), "actual": str(setting)},
                 message=f"{file} is {format_bytes(setting)}, but the child cgroups claim "
                 f"{format_bytes(claimed)}. Each child gets only a proportional share.",
                 advice=_protect_parent(cgroup.path, file, node),
@@ -250,13 +251,11 @@ def _check_allocatable(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Fin
         exceeds_absolute = setting > allocatable.absolute
         limit = allocatable.absolute if exceeds_absolute else allocatable.status
         yield Finding(
-            code=FindingCode.PROTECTION_EXCEEDS_ALLOCATABLE,
+            rule=rules.PROTECTION_EXCEEDS_ALLOCATABLE,
             cause=(cgroup.path, "memory.min"),
             severity=Severity.ERROR if exceeds_absolute else Severity.WARNING,
             path=cgroup.path,
-            file="memory.min",
-            expected=str(limit),
-            actual=str(setting),
+            evidence={"file": "memory.min", "expected": str(limit), "actual": str(setting)},
             message=f"memory.min ({format_bytes(setting)}) exceeds node allocatable memory "
             f"({format_bytes(limit)}).",
             advice=fix("Move pods to other nodes, or lower their requests."),
@@ -270,12 +269,14 @@ def _check_leak(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
     effective = protection.effective_min or 0
     if effective > protection.claimed_min:
         yield Finding(
-            code=FindingCode.PROTECTION_LEAK,
+            rule=rules.PROTECTION_LEAK,
             severity=Severity.INFO,
             path=cgroup.path,
-            file="memory.min",
-            expected=str(protection.claimed_min),
-            actual=str(effective),
+            evidence={
+                "file": "memory.min",
+                "expected": str(protection.claimed_min),
+                "actual": str(effective),
+            },
             message=f"The cgroup inherits {format_bytes(effective)} of its parent's unused "
             "memory.min (memory_recursiveprot).",
             advice=no_action("The kernel shares unused protection with sibling cgroups."),

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from functools import partial
 
 from memqos.cgroup import parse_size
+from memqos.findings import Finding, Rule, Severity
+from memqos.memory_qos import rules
 from memqos.memory_qos.advice import pod_command, while_drained, write_file
 from memqos.memory_qos.audit.expected import PROTECTION, SIZES, AuditedCgroup, AuditedNode
 from memqos.memory_qos.calculator import page_floor
-from memqos.memory_qos.findings import Finding, FindingCode, Severity
 from memqos.memory_qos.model import BESTEFFORT, KERNEL_DEFAULTS, KUBE_RESERVED, SYSTEM_RESERVED
 from memqos.memory_qos.updates import When, describe_event, update_event
 from memqos.quantity import format_bytes
@@ -59,7 +59,7 @@ def _missing_cgroup(cgroup: AuditedCgroup) -> Finding:
             Step(command=command),
         )
     return Finding(
-        code=FindingCode.CGROUP_MISSING,
+        rule=rules.CGROUP_MISSING,
         cause=(cgroup.pod or cgroup.path, "cgroup"),
         severity=Severity.ERROR,
         path=cgroup.path,
@@ -72,12 +72,11 @@ def _missing_cgroup(cgroup: AuditedCgroup) -> Finding:
 
 def _missing_file(cgroup: AuditedCgroup, file: str, expected: str, node: AuditedNode) -> Finding:
     return Finding(
-        code=FindingCode.FILE_MISSING,
+        rule=rules.FILE_MISSING,
         cause=(cgroup.parent, "cgroup.subtree_control"),
         severity=Severity.ERROR,
         path=cgroup.path,
-        file=file,
-        expected=expected,
+        evidence={"file": file, "expected": expected},
         message=f"{file} does not exist.",
         advice=fix(
             "Enable the memory controller in the parent cgroup.",
@@ -100,13 +99,11 @@ def _wrong_value(
         cause = ("node", "runtime")
         advice = _replace_docker(node)
     return Finding(
-        code=FindingCode.VALUE_MISSING if is_default else FindingCode.VALUE_DIFFERS,
+        rule=rules.VALUE_MISSING if is_default else rules.VALUE_DIFFERS,
         cause=cause,
         severity=Severity.ERROR,
         path=cgroup.path,
-        file=file,
-        expected=expected,
-        actual=actual,
+        evidence={"file": file, "expected": expected, "actual": actual},
         message=f"{file} is {actual_text}, but should be {expected_text}.",
         advice=advice,
     )
@@ -178,16 +175,16 @@ def _stale_value(cgroup: AuditedCgroup, file: str, actual: str, node: AuditedNod
     """Report a value that is left over from an earlier kubelet configuration."""
     reset = write_file(node.file(cgroup.path, file), KERNEL_DEFAULTS[file])
     size = actual if actual == "max" else format_bytes(cgroup.sizes[file])
-    finding = partial(
-        Finding, path=cgroup.path, file=file, expected=KERNEL_DEFAULTS[file], actual=actual
-    )
+    evidence = {"file": file, "expected": KERNEL_DEFAULTS[file], "actual": actual}
     if file == "memory.high" and cgroup.kind in ("container", "pod"):
-        code, severity, effect = FindingCode.STALE_HIGH, Severity.WARNING, "still throttles"
+        rule, severity, effect = rules.STALE_HIGH, Severity.WARNING, "still throttles"
     elif file in PROTECTION and cgroup.role != BESTEFFORT:
-        code, severity, effect = _stale_protection(cgroup, file, node)
+        rule, severity, effect = _stale_protection(cgroup, file, node)
     else:
-        return finding(
-            code=FindingCode.UNEXPECTED,
+        return Finding(
+            rule=rules.UNEXPECTED,
+            path=cgroup.path,
+            evidence=evidence,
             severity=Severity.WARNING,
             message=f"{file} is {size}, but kubelet sets no value here.",
             advice=workaround(
@@ -203,25 +200,26 @@ def _stale_value(cgroup: AuditedCgroup, file: str, actual: str, node: AuditedNod
     )
     if event is When.NEVER:
         alternative = "kubelet does not clear it."
-    return finding(
-        code=code,
+    return Finding(
+        rule=rule,
+        path=cgroup.path,
         severity=severity,
         message=f"{file} ({size}) is left over from an earlier configuration and {effect}.",
         advice=fix(f"Reset the value now. {alternative}", reset),
-        cleared_by=event,
+        evidence={**evidence, "cleared_by": event},
         cause=(cgroup.path, file),
     )
 
 
 def _stale_protection(
     cgroup: AuditedCgroup, file: str, node: AuditedNode
-) -> tuple[FindingCode, Severity, str]:
+) -> tuple[Rule, Severity, str]:
     protected = node.protected[cgroup.path]
     effective = protected.effective_min if file == "memory.min" else protected.effective_low
     if effective:
         severity = Severity.WARNING if cgroup.role in _RESERVED else Severity.ERROR
         return (
-            FindingCode.STALE_PROTECTION_EFFECTIVE,
+            rules.STALE_PROTECTION_EFFECTIVE,
             severity,
             f"still protects {format_bytes(min(effective, cgroup.sizes[file]))}",
         )
@@ -230,4 +228,4 @@ def _stale_protection(
         if cgroup.kind == "container"
         else "has no effect"
     )
-    return FindingCode.STALE_PROTECTION_NEUTRAL, Severity.INFO, effect
+    return rules.STALE_PROTECTION_NEUTRAL, Severity.INFO, effect

@@ -7,20 +7,19 @@ from collections.abc import Iterable, Iterator, Sequence
 from attrs import evolve
 
 from memqos._util import counted
+from memqos.findings import Finding, Severity, expand_findings
+from memqos.memory_qos import rules
 from memqos.memory_qos.config import MemoryQOSConfig, resolve_config
-from memqos.memory_qos.duplicates import expand_findings
-from memqos.memory_qos.findings import Finding, FindingCode, Severity
 from memqos.memory_qos.hierarchy import identify
 from memqos.memory_qos.model import BURSTABLE
-from memqos.memory_qos.verdict import ACTIVE_STALE_CODES, STALE_CODES
 from memqos.results import fix
 from memqos.versions import DEFAULT_KUBELET, VERIFIED_KUBELETS
 
 
-_MISMATCH_CODES = STALE_CODES | {
-    FindingCode.VALUE_MISSING,
-    FindingCode.VALUE_DIFFERS,
-    FindingCode.UNEXPECTED,
+_MISMATCHES = rules.STALE | {
+    rules.VALUE_MISSING,
+    rules.VALUE_DIFFERS,
+    rules.UNEXPECTED,
 }
 
 
@@ -32,7 +31,7 @@ def other_versions(
         return
     # Only a kubelet that has memoryReservationPolicy writes memory.low.
     has_low = any(
-        item.code in STALE_CODES and item.file == "memory.low"
+        item.rule in rules.STALE and item.file == "memory.low"
         for item in expand_findings(findings)
     )
     for minor_version in sorted(VERIFIED_KUBELETS.keys() - {config.minor_version}):
@@ -74,7 +73,7 @@ def possibly_stale(
     stale = [
         item
         for item in expand_findings(assumed)
-        if item.code in ACTIVE_STALE_CODES and (item.path, item.file) not in reported
+        if item.rule in rules.ACTIVE_STALE and (item.path, item.file) not in reported
     ]
     identities = identify(sorted(paths))
     roles = {
@@ -90,7 +89,7 @@ def possibly_stale(
             message=f"{counted(len(stale), 'value')} ({files}) may be left over from a rollback. "
             f"Such values are normal in kubelet {versions}, but not in 1.{DEFAULT_KUBELET}.",
             advice=fix("Audit again with the node's kubelet version before resetting any value."),
-            cleared_by=None,
+            evidence={**finding.evidence, "cleared_by": None},
             cause=("kubelet", "version"),
         )
 
@@ -100,7 +99,7 @@ def may_throttle_by_default(config: MemoryQOSConfig, findings: Iterable[Finding]
 
     Before 1.37, memoryThrottlingFactor has a default value.
     """
-    has_stale_high = any(FindingCode.STALE_HIGH in finding.codes for finding in findings)
+    has_stale_high = any(rules.STALE_HIGH.code in finding.codes for finding in findings)
     if not config.version_assumed or config.throttles or not has_stale_high:
         return False
     others = (resolve_config(config.kubelet, minor_version=minor) for minor in VERIFIED_KUBELETS)
@@ -118,7 +117,5 @@ def _errors(findings: Iterable[Finding]) -> Iterator[Finding]:
 
 def _mismatches(findings: Iterable[Finding]) -> set[tuple[str | None, str | None]]:
     return {
-        (item.path, item.file)
-        for item in expand_findings(findings)
-        if item.code in _MISMATCH_CODES
+        (item.path, item.file) for item in expand_findings(findings) if item.rule in _MISMATCHES
     }

@@ -10,10 +10,9 @@ from attrs import evolve, frozen
 
 from memqos._util import StrEnum
 from memqos.errors import InputError
+from memqos.findings import Finding, Report
 from memqos.memory_qos.audit.events import Window
 from memqos.memory_qos.canary.measurement import POD_LEVEL, ContainerSample, Measurement
-from memqos.memory_qos.findings import Finding
-from memqos.memory_qos.verdict import failing_findings
 from memqos.quantity import format_bytes
 from memqos.results import MissingInput, SkippedCheck
 
@@ -145,13 +144,13 @@ def measurement_passes(
     Args:
         findings: The result of `event_findings`.
         comparison: The comparison with an earlier measurement, if any.
-        fail_on: Finding codes and minimum severities; see `failing_findings`.
+        fail_on: Finding codes and minimum severities; see `Report.failures`.
 
     Returns:
         False if a finding fails the check. None if the compared measurements have no container in
         common. Otherwise True.
     """
-    if failing_findings(findings, fail_on):
+    if Report(findings=findings).failures(fail_on):
         return False
     if comparison and all(item.change is Change.UNMATCHED for item in comparison.containers):
         return None

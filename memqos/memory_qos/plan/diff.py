@@ -10,8 +10,10 @@ from collections.abc import Iterator, Sequence
 
 from memqos._util import counted, parse_int
 from memqos.cgroup import MOUNT
+from memqos.findings import Finding, Rule
+from memqos.kubelet.edits import edited_setting
+from memqos.memory_qos import rules
 from memqos.memory_qos.advice import configure, while_drained, write_file
-from memqos.memory_qos.findings import Finding, FindingCode, Severity
 from memqos.memory_qos.model import KERNEL_DEFAULTS, Plan, PlanChange
 from memqos.memory_qos.updates import When, describe_event, update_event
 from memqos.quantity import format_bytes
@@ -51,7 +53,7 @@ def change_findings(old: Plan, new: Plan, changes: Sequence[PlanChange]) -> Iter
     was_default = old.config.throttles and old.config.kubelet.memory_throttling_factor is None
     if was_default and new.config.enabled and not new.config.throttles:
         yield _warning(
-            FindingCode.THROTTLING_DROPPED,
+            rules.THROTTLING_DROPPED,
             f"Throttling ends: memoryThrottlingFactor defaults to {old.config.factor} in "
             f"1.{old.config.minor_version}, but has no default in 1.{new.config.minor_version}.",
             configure(
@@ -84,10 +86,10 @@ def change_findings(old: Plan, new: Plan, changes: Sequence[PlanChange]) -> Iter
             f"replaced {describe_event(event, new.node.runtime)}."
             for event, count in throttled.items()
         ]
-        yield _warning(FindingCode.STALE_THROTTLING, " ".join(sentences), recreate)
+        yield _warning(rules.STALE_THROTTLING, " ".join(sentences), recreate)
     if unprotected:
         yield _warning(
-            FindingCode.PROTECTION_DELAYED,
+            rules.PROTECTION_DELAYED,
             f"{counted(len(unprotected), 'running pod')} will lack the new protection until "
             "recreated. kubelet does not update existing pod cgroups when it starts.",
             recreate,
@@ -97,7 +99,7 @@ def change_findings(old: Plan, new: Plan, changes: Sequence[PlanChange]) -> Iter
 def _stale_protection(change: PlanChange) -> Finding:
     size = format_bytes(parse_int(change.before or "0"))
     return _warning(
-        FindingCode.STALE_PROTECTION,
+        rules.STALE_PROTECTION,
         f"{change.path} keeps {change.file}={size}, because kubelet does not reset it.",
         fix(
             "Reset the value after kubelet has restarted.",
@@ -106,5 +108,5 @@ def _stale_protection(change: PlanChange) -> Finding:
     )
 
 
-def _warning(code: FindingCode, message: str, advice: Advice) -> Finding:
-    return Finding(code=code, severity=Severity.WARNING, message=message, advice=advice)
+def _warning(rule: Rule, message: str, advice: Advice) -> Finding:
+    return Finding(rule=rule, message=message, advice=advice, setting=edited_setting(advice))

@@ -8,6 +8,9 @@ from collections.abc import Iterator, Sequence
 from attrs import evolve
 
 from memqos._util import parse_int
+from memqos.findings import Finding, Rule, Severity
+from memqos.kubelet import rules as kubelet_rules
+from memqos.kubelet.edits import edited_setting
 from memqos.kubelet.validation import ConfigError, manager_errors
 from memqos.kubelet.validation.error import describe_changes
 from memqos.kubelet.validation.features import DRA_GATE
@@ -20,8 +23,8 @@ from memqos.kubelet.validation.node import (
 from memqos.manifests import NodeFacts
 from memqos.manifests.affinity import NodeRequirement, NodeTerms, can_match
 from memqos.manifests.pod import Pod, pod_request, to_bytes
+from memqos.memory_qos import rules
 from memqos.memory_qos.advice import configure, disable_throttling, enable_cgroup_v2, while_drained
-from memqos.memory_qos.findings import Finding, FindingCode, Severity
 from memqos.memory_qos.model import KUBE_RESERVED, SYSTEM_RESERVED, Plan, PlannedCgroup
 from memqos.memory_qos.paths import Driver, kubepods_path
 from memqos.memory_qos.plan.pod_checks import fits_node
@@ -47,11 +50,11 @@ def kernel_livelock(node: NodeFacts, severity: Severity) -> Finding | None:
         upgrade = Step("Reboot into kernel 5.9 or later.", edit=Edit(NODE, {"kernel": "5.9"}))
         advice = while_drained("Upgrade the kernel.", node.name, upgrade)
     return Finding(
-        code=FindingCode.KERNEL_LIVELOCK,
+        rule=rules.KERNEL_LIVELOCK,
         severity=severity,
         message=f"memory.high can livelock processes on kernel {node.kernel}, unless the fix from "
         "5.9 was backported.",
-        actual=node.kernel,
+        evidence={"actual": node.kernel},
         advice=advice,
     )
 
@@ -73,7 +76,7 @@ def startup_errors(plan: Plan, *, is_running: bool) -> Iterator[Finding]:
     yield from map(_rejection, errors)
     if node.cgroup_version == 1 and requires_cgroup_v2(config.kubelet, config.minor_version):
         yield _finding(
-            FindingCode.CGROUP_V1_REFUSED,
+            kubelet_rules.CGROUP_V1_REFUSED,
             Severity.ERROR,
             f"kubelet 1.{config.minor_version} does not start on cgroup v1 unless failCgroupV1 "
             "is false.",
@@ -106,7 +109,7 @@ def swap_rejection(plan: Plan, *, may_have_flag: bool) -> Iterator[Finding]:
 def _rejection(error: ConfigError) -> Finding:
     side_effects = (*describe_changes(error.fields), *error.side_effects)
     return _finding(
-        FindingCode(error.code),
+        next(rule for rule in kubelet_rules.REJECTED if rule.code == error.code),
         Severity.ERROR,
         f"kubelet refuses to start: {error.message}",
         configure(error.fix, *side_effects, **error.fields),
@@ -129,7 +132,7 @@ def node_findings(
     yield from stall_findings(plan, pods)
     if plan.config.throttles and plan.config.factor == 1.0:
         yield _finding(
-            FindingCode.FACTOR_ONE,
+            rules.FACTOR_ONE,
             Severity.INFO,
             "memoryThrottlingFactor 1.0 does not disable throttling. kubelet still sets "
             "memory.high to the memory limit, rounded down to a page.",
@@ -144,8 +147,12 @@ def node_findings(
         yield from _check_protection(plan)
 
 
-def _finding(code: FindingCode, severity: Severity, message: str, advice: Advice) -> Finding:
-    return Finding(code=code, severity=severity, message=message, advice=advice)
+def _finding(
+    rule: Rule, severity: Severity, message: str, advice: Advice, setting: str | None = None
+) -> Finding:
+    """Build a finding about `setting`, which defaults to the field that the advice changes."""
+    setting = setting or edited_setting(advice)
+    return Finding(rule=rule, severity=severity, message=message, advice=advice, setting=setting)
 
 
 def _cgroup_root(plan: Plan) -> str:
@@ -160,9 +167,7 @@ def _check_platform(plan: Plan) -> Iterator[Finding]:
     config, node = plan.config, plan.node
     if config.enabled and node.cgroup_version != 2:
         message = "Memory QoS has no effect with cgroup v1."
-        yield _finding(
-            FindingCode.CGROUP_V1, Severity.WARNING, message, enable_cgroup_v2(node.name)
-        )
+        yield _finding(rules.CGROUP_V1, Severity.WARNING, message, enable_cgroup_v2(node.name))
     elif config.enabled:
         livelock = kernel_livelock(node, Severity.WARNING if config.throttles else Severity.INFO)
         if livelock is not None:
@@ -174,14 +179,14 @@ def _check_ignored_settings(plan: Plan) -> Iterator[Finding]:
     config, kubelet = plan.config, plan.config.kubelet
     if kubelet.memory_throttling_factor is not None and not config.enabled:
         yield _finding(
-            FindingCode.SETTING_IGNORED,
+            rules.SETTING_IGNORED,
             Severity.INFO,
             "memoryThrottlingFactor has no effect because the feature gate MemoryQoS is off.",
             configure("Remove the field, or enable the gate.", memoryThrottlingFactor=None),
         )
     if kubelet.memory_reservation_policy not in ("", "None") and not config.has_policy:
         yield _finding(
-            FindingCode.SETTING_IGNORED,
+            rules.SETTING_IGNORED,
             Severity.INFO,
             f"kubelet 1.{config.minor_version} ignores memoryReservationPolicy.",
             configure("Remove the field until you upgrade to 1.36.", memoryReservationPolicy=None),
@@ -189,10 +194,11 @@ def _check_ignored_settings(plan: Plan) -> Iterator[Finding]:
     for gate in _NOT_PLANNED:
         if gate in config.gates.on and not (gate == DRA_GATE and config.dra_memory):
             yield _finding(
-                FindingCode.GATE_NOT_PLANNED,
+                rules.GATE_NOT_PLANNED,
                 Severity.INFO,
                 f"The plan omits the effects of the feature gate {gate}.",
                 no_action("Values on the node can differ from the plan."),
+                f"featureGates.{gate}",
             )
 
 
@@ -202,7 +208,7 @@ def _check_pods_enforced(plan: Plan) -> Iterator[Finding]:
         return
     keys, side_effects = _enforce_only_cpu(plan)
     yield _finding(
-        FindingCode.PODS_NOT_ENFORCED,
+        rules.PODS_NOT_ENFORCED,
         Severity.INFO,
         'enforceNodeAllocatable lacks "pods", so memory.max of kubepods is the whole capacity '
         "and pods can use the reserved memory.",
@@ -219,7 +225,7 @@ def _check_cgroup_root(plan: Plan) -> Iterator[Finding]:
     root = _cgroup_root(plan)
     if plan.driver is Driver.SYSTEMD and root.endswith(".slice"):
         yield _finding(
-            FindingCode.CGROUP_ROOT_SLICE,
+            rules.CGROUP_ROOT_SLICE,
             Severity.WARNING,
             f"cgroupRoot {root} becomes {root.lstrip('/')}.slice with the systemd driver.",
             _move_root(
@@ -229,7 +235,7 @@ def _check_cgroup_root(plan: Plan) -> Iterator[Finding]:
     if root and plan.config.protects and plan.node.cgroup_version == 2:
         parent = kubepods_path(plan.driver, root).rpartition("/")[0]
         yield _finding(
-            FindingCode.CGROUP_ROOT_UNPROTECTED,
+            rules.CGROUP_ROOT_UNPROTECTED,
             Severity.WARNING,
             f"Pod protection has no effect because kubepods is below {parent}. kubelet leaves "
             "that cgroup's memory.min and memory.low at 0.",
@@ -269,7 +275,7 @@ def _check_reserved_cgroup(plan: Plan, cgroup: PlannedCgroup) -> Iterator[Findin
     limit = format_bytes(parse_int(cgroup.files["memory.max"]))
     if "memory.min" not in cgroup.files:
         yield _finding(
-            FindingCode.RESERVED_LIMITED,
+            rules.RESERVED_LIMITED,
             Severity.INFO,
             f"{cgroup.path} gets memory.max={limit}. System processes are OOM-killed if they "
             "exceed the reservation.",
@@ -277,7 +283,7 @@ def _check_reserved_cgroup(plan: Plan, cgroup: PlannedCgroup) -> Iterator[Findin
         )
         return
     yield _finding(
-        FindingCode.RESERVED_PROTECTED,
+        rules.RESERVED_PROTECTED,
         Severity.WARNING,
         f"{cgroup.path} gets memory.min={limit}, equal to its memory.max. This happens whenever "
         "the MemoryQoS gate is on (the default since 1.37). Turning the gate off does not reset "
@@ -286,7 +292,7 @@ def _check_reserved_cgroup(plan: Plan, cgroup: PlannedCgroup) -> Iterator[Findin
     )
     if "/" in cgroup.path:
         yield _finding(
-            FindingCode.RESERVED_NESTED,
+            rules.RESERVED_NESTED,
             Severity.WARNING,
             f"memory.min of {cgroup.path} has no effect, because kubelet does not protect its "
             "parent.",
@@ -346,7 +352,7 @@ def _check_total(plan: Plan, protected: int) -> Iterator[Finding]:
     absolute, schedulable = plan.allocatable.absolute, plan.allocatable.status
     if absolute is not None and schedulable is not None and protected > schedulable:
         yield _finding(
-            FindingCode.PROTECTION_EXCEEDS_ALLOCATABLE,
+            rules.PROTECTION_EXCEEDS_ALLOCATABLE,
             Severity.ERROR if protected > absolute else Severity.WARNING,
             f"The pods on one node would protect {format_bytes(protected)}, but only "
             f"{format_bytes(schedulable)} is allocatable.",
@@ -357,15 +363,16 @@ def _check_total(plan: Plan, protected: int) -> Iterator[Finding]:
 def _check_protection(plan: Plan) -> Iterator[Finding]:
     if plan.guaranteed_bytes or plan.burstable_bytes:
         yield _finding(
-            FindingCode.PROTECTION_NODE_WIDE,
+            rules.PROTECTION_NODE_WIDE,
             Severity.INFO,
             "Every pod's memory request is protected, including page cache. No pod can opt out "
             "of memoryReservationPolicy.",
             no_action("Protection is a node-wide setting."),
+            "memoryReservationPolicy",
         )
     if plan.config.has_policy and not plan.config.is_beta and plan.burstable_bytes:
         yield _finding(
-            FindingCode.BURSTABLE_PROTECTION_INEFFECTIVE,
+            rules.BURSTABLE_PROTECTION_INEFFECTIVE,
             Severity.ERROR,
             f"kubelet 1.{plan.config.minor_version} leaves memory.low of kubepods at 0, so the "
             "memory.low of every Burstable pod has no effect (kubernetes/kubernetes#140267).",
@@ -374,4 +381,5 @@ def _check_protection(plan: Plan) -> Iterator[Finding]:
                 Step(edit=Edit(NODE, {"kubelet": "1.37"})),
                 side_effects=["In 1.37, throttling is off unless memoryThrottlingFactor is set."],
             ),
+            "memoryReservationPolicy",
         )

@@ -7,13 +7,16 @@ from collections.abc import Iterable, Iterator, Sequence
 from attrs import evolve
 
 from memqos.errors import InputError, require_booleans
+from memqos.findings import Finding, Note, Report
+from memqos.kubelet import rules as kubelet_rules
+from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.edits import redirect_to_flags
 from memqos.kubelet.validation.node import SWAP_CHECK
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod
+from memqos.memory_qos import rules
 from memqos.memory_qos.calculator import plan_files
 from memqos.memory_qos.config import MemoryQOSConfig, known_minor_version, resolve_config
-from memqos.memory_qos.findings import Finding, FindingCode
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_plan
 from memqos.memory_qos.model import Plan, PlannedCgroup
 from memqos.memory_qos.paths import Driver
@@ -21,11 +24,11 @@ from memqos.memory_qos.plan.diff import change_findings, changes_between
 from memqos.memory_qos.plan.node_checks import node_findings, startup_errors, swap_rejection
 from memqos.memory_qos.plan.pod_checks import pod_findings
 from memqos.memory_qos.plan.side_effects import SideEffectCache, with_side_effects
-from memqos.results import KUBELET_CONFIGURATION, MissingInput, MissingInputError, SkippedCheck
+from memqos.results import KUBELET_CONFIGURATION, MissingInput, SkippedCheck
 
 
 def plan_cgroups(
-    kubelet: ConfigInput,
+    kubelet: ConfigInput | None,
     node: NodeFacts | None = None,
     pods: PodsInput = (),
     *,
@@ -40,6 +43,7 @@ def plan_cgroups(
 
     Args:
         kubelet: The kubelet configuration, as YAML or JSON text, a mapping or a `KubeletConfig`.
+            None assumes kubelet's defaults, and skips the checks of its startup.
         node: Facts about the node. They override those of a Node object in the manifests.
         pods: Manifests as text, mappings or a `ManifestReader`, or parsed pods.
         kubelet_version: Such as ``"1.38"``. Defaults to the version of `node`, then to 1.37.
@@ -47,14 +51,14 @@ def plan_cgroups(
         colocated: Whether all pods and their replicas run on this node. By default, the check of
             the node's total requests adds up only DaemonSets and pods with ``spec.nodeName``.
         allow_empty: Whether to accept manifests that define no pods, such as an unrendered chart.
+            Otherwise, their status is UNKNOWN.
 
     Returns:
         The plan. If kubelet rejects the configuration, `Plan.kubelet_starts` is False and the
-        findings explain why. Use `apply_suppressions` to honor ``memqos/ignore`` annotations.
+        findings explain why. Use `suppress` to honor ``memqos/ignore`` annotations.
 
     Raises:
         InputError: An input is malformed, or the node or kubelet version is not supported.
-        MissingInputError: The manifests define no pods.
         TypeError: An argument has the wrong type.
 
     Example:
@@ -64,13 +68,14 @@ def plan_cgroups(
         >>> plan.cgroups[-1].files["memory.low"]
         '268435456'
     """
-    kubelet = as_config(kubelet)
+    has_config = kubelet is not None
+    kubelet = as_config(kubelet) if has_config else KubeletConfig(is_partial=True)
     require_booleans(colocated=colocated, allow_empty=allow_empty)
     if driver not in (None, *Driver):
         raise InputError(f"driver must be one of {', '.join(Driver)}, not {driver!r}")
     requested_version = known_minor_version(kubelet_version)
-    active, node, notes, has_manifests, skipped = pods_to_plan(
-        pods, node, requested_version, replicas=colocated
+    active, node, input_report = pods_to_plan(
+        pods, node, requested_version, replicas=colocated, allow_empty=allow_empty
     )
     if node.system == "windows":
         raise InputError(f"node {node.name} runs Windows, which has no cgroups")
@@ -78,26 +83,22 @@ def plan_cgroups(
     driver = Driver(driver or kubelet.cgroup_driver or Driver.SYSTEMD)
     plan = _checked_plan(config, node, active, driver, colocated=colocated)
     findings = tuple(
-        _preview_fix(item, plan, active, colocated=colocated) for item in plan.findings
+        _preview_fix(item, plan, active, colocated=colocated) for item in plan.report.findings
     )
     if kubelet.flag_fields:
         findings = tuple(
             evolve(item, advice=redirect_to_flags(item.advice, kubelet.flag_fields))
             for item in findings
         )
-    plan = evolve(
+    notes = (*config.notes, *map(Note, kubelet.notes))
+    if not has_config:
+        notes += (Note("kubelet's defaults are assumed", MissingInput.KUBELET_CONFIG),)
+    return evolve(
         plan,
-        findings=findings,
         pods=active,
-        skipped=(*plan.skipped, *skipped),
         version_assumed=config.version_assumed,
-        notes=(*kubelet.notes, *notes),
+        report=evolve(plan.report, findings=findings, notes=notes) + input_report,
     )
-    if has_manifests and not allow_empty and plan.lacks_pods:
-        raise MissingInputError(
-            MissingInput.PODS, "the manifests define no pods; render them, or set allow_empty"
-        )
-    return plan
 
 
 def _checked_plan(
@@ -112,16 +113,13 @@ def _checked_plan(
     if not plan.kubelet_starts:
         return plan
     findings = (*node_findings(plan, pods, colocated=colocated), *_check_pods(plan, pods))
-    return evolve(
-        plan,
-        findings=findings,
-        skipped=tuple(_skipped_checks(plan, pods, colocated=colocated)),
-    )
+    skipped = _skipped_checks(plan, pods, colocated=colocated)
+    return evolve(plan, report=Report(findings=findings, skipped=skipped))
 
 
 def _preview_fix(finding: Finding, plan: Plan, pods: Sequence[Pod], *, colocated: bool) -> Finding:
     """Simulate a node-level fix, and list any new findings as its side effects."""
-    if not finding.prevents_startup and finding.code is not FindingCode.CGROUP_V1:
+    if not finding.prevents_startup and finding.rule != rules.CGROUP_V1:
         return finding
     (edit,) = finding.advice.edits
     kubelet, node = plan.config.kubelet, plan.node
@@ -135,8 +133,8 @@ def _preview_fix(finding: Finding, plan: Plan, pods: Sequence[Pod], *, colocated
     except InputError:  # the fix enables Memory QoS on an unsupported version
         return finding
     fixed = _checked_plan(config, node, pods, plan.driver, colocated=colocated)
-    known = {item.message for item in plan.findings}
-    codes = sorted({item.code for item in fixed.findings if item.message not in known})
+    known = {item.message for item in plan.report.findings}
+    codes = sorted({item.code for item in fixed.report.findings if item.message not in known})
     if not codes:
         return finding
     effects = (
@@ -162,7 +160,7 @@ def validate_and_calculate(
     empty = plan_files(config, node, (), driver)
     if reasons := tuple(startup_errors(empty, is_running=is_running)):
         skipped = SkippedCheck("cgroup-values", MissingInput.VALID_KUBELET_CONFIG)
-        return evolve(empty, cgroups=(), findings=reasons, skipped=(skipped,))
+        return evolve(empty, cgroups=(), report=Report(findings=reasons, skipped=[skipped]))
     return plan_files(config, node, pods, driver)
 
 
@@ -236,23 +234,21 @@ def compare_plans(current: Plan, proposed: Plan) -> Plan:
         The proposed plan with `changes` set, and with findings about stale values added.
         `changes` is None unless both plans have values; see `Plan.has_values`.
     """
+    report = Report(notes=current.report.notes) + proposed.report
     if not current.has_values:
-        errors = tuple(
+        errors = (
             evolve(finding, message=f"With the current configuration, {finding.message}")
-            for finding in current.findings
+            for finding in current.report.findings
         )
-        return evolve(proposed, findings=(*errors, *proposed.findings))
+        return evolve(proposed, report=evolve(report, findings=(*errors, *report.findings)))
     if not proposed.has_values:
-        return proposed
+        return evolve(proposed, report=report)
     if not current.config.kubelet.fail_swap_on:
         # The current configuration explains why kubelet runs with swap, so no flag is implied.
-        others = [item for item in proposed.findings if item.code is not FindingCode.SWAP_REFUSED]
-        swap = swap_rejection(proposed, may_have_flag=False)
-        proposed = evolve(proposed, findings=(*swap, *others))
-        unknown_swap = SkippedCheck(SWAP_CHECK, MissingInput.SWAP_CAPACITY)
-        may_fail = proposed.config.kubelet.fail_swap_on and proposed.node.swap_bytes is None
-        if may_fail and unknown_swap not in proposed.skipped:
-            proposed = evolve(proposed, skipped=(*proposed.skipped, unknown_swap))
+        others = report.select(lambda finding: finding.rule != kubelet_rules.SWAP_REFUSED)
+        report = Report(findings=swap_rejection(proposed, may_have_flag=False)) + others
+        if proposed.config.kubelet.fail_swap_on and proposed.node.swap_bytes is None:
+            report += Report(skipped=[SkippedCheck(SWAP_CHECK, MissingInput.SWAP_CAPACITY)])
     changes = changes_between(current, proposed)
-    findings = (*change_findings(current, proposed, changes), *proposed.findings)
-    return evolve(proposed, changes=changes, findings=findings)
+    report = Report(findings=change_findings(current, proposed, changes)) + report
+    return evolve(proposed, changes=changes, report=report)

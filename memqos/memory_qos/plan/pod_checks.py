@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 
 from memqos._util import counted, parse_int
+from memqos.findings import Finding, Severity
 from memqos.manifests.pod import (
     Container,
     ContainerRole,
@@ -15,7 +16,7 @@ from memqos.manifests.pod import (
     pod_request,
     to_bytes,
 )
-from memqos.memory_qos.findings import Finding, FindingCode, Severity
+from memqos.memory_qos import rules
 from memqos.memory_qos.model import Plan, PlannedCgroup
 from memqos.memory_qos.plan.pod_edits import edit_memory, memory_field, scale_requests
 from memqos.memory_qos.plan.resize_checks import resize_findings
@@ -77,7 +78,7 @@ def _check_schedulable(plan: Plan, pod: Pod) -> Iterator[Finding]:
         factor = (schedulable - overhead) / (request - overhead)
         advice = scale_requests(pod, "Lower the request, or use a larger node.", factor)
     yield Finding(
-        code=FindingCode.REQUEST_ABOVE_ALLOCATABLE,
+        rule=rules.REQUEST_ABOVE_ALLOCATABLE,
         cause=(pod.path, "requests.memory"),
         severity=Severity.WARNING,
         message=f"The pod requests {format_bytes(request)}, but only {format_bytes(schedulable)} "
@@ -88,7 +89,7 @@ def _check_schedulable(plan: Plan, pod: Pod) -> Iterator[Finding]:
     absolute = plan.allocatable.absolute
     if plan.config.protects and plan.node.cgroup_version == 2 and absolute is not None:
         yield Finding(
-            code=FindingCode.PROTECTION_EXCEEDS_ALLOCATABLE,
+            rule=rules.PROTECTION_EXCEEDS_ALLOCATABLE,
             cause=(pod.path, "requests.memory"),
             severity=Severity.ERROR if request > absolute else Severity.WARNING,
             message=f"The pod would protect {format_bytes(request)}, but only "
@@ -106,7 +107,7 @@ def _check_empty_resources(pod: Pod) -> Iterator[Finding]:
             description="Remove the field.", edit=Edit(target=pod.path, fields={"resources": None})
         )
         yield Finding(
-            code=FindingCode.EMPTY_POD_RESOURCES,
+            rule=rules.EMPTY_POD_RESOURCES,
             severity=Severity.WARNING,
             message="An empty pod-level resources field makes the pod BestEffort, although its "
             "containers have requests.",
@@ -121,7 +122,7 @@ def _check_pod_cgroup(plan: Plan, pod: Pod, cgroup: PlannedCgroup) -> Iterator[F
     protected = to_bytes(largest_phase(pod.containers, requests=True))
     if "memory.min" in cgroup.files and plan.node.page_size <= limit <= protected:
         yield Finding(
-            code=FindingCode.MIN_EQUALS_MAX,
+            rule=rules.MIN_EQUALS_MAX,
             severity=Severity.WARNING,
             message=f"memory.min equals the {format_bytes(limit)} limit, so page cache cannot be "
             "reclaimed and can cause an OOM kill.",
@@ -130,7 +131,7 @@ def _check_pod_cgroup(plan: Plan, pod: Pod, cgroup: PlannedCgroup) -> Iterator[F
         )
     if high := _size(cgroup, "memory.high"):
         yield Finding(
-            code=FindingCode.POD_LEVEL_HIGH,
+            rule=rules.POD_LEVEL_HIGH,
             severity=Severity.INFO,
             message=f"Pod-level resources set the pod's memory.high to {format_bytes(high)}.",
             pod=pod.path,
@@ -138,7 +139,7 @@ def _check_pod_cgroup(plan: Plan, pod: Pod, cgroup: PlannedCgroup) -> Iterator[F
         )
     if cgroup.qos is QOSClass.BEST_EFFORT and _size(cgroup, "memory.low"):
         yield Finding(
-            code=FindingCode.BESTEFFORT_OVERHEAD,
+            rule=rules.BESTEFFORT_OVERHEAD,
             severity=Severity.INFO,
             message="The pod gets a memory.low for its overhead. This memory.low has no effect "
             "because the parent besteffort cgroup is not protected.",
@@ -164,7 +165,7 @@ def _check_init_peak(plan: Plan, pod: Pod) -> Iterator[Finding]:
         elif container.role is ContainerRole.INIT and request + sidecars > running_bytes:
             sizes[memory_field(container.name)] = running_bytes - sidecars
     yield Finding(
-        code=FindingCode.INIT_PEAK,
+        rule=rules.INIT_PEAK,
         severity=Severity.INFO,
         message=f"An init container keeps {format_bytes(peak)} protected for the pod's lifetime. "
         f"The other containers request {format_bytes(running_bytes)}.",
@@ -179,20 +180,20 @@ def _check_units(
     limit = to_bytes(container.limits.memory)
     protected = _size(cgroup, "memory.min") or _size(cgroup, "memory.low")
     if 0 < limit < plan.node.page_size:
-        code, severity = FindingCode.LIMIT_BELOW_PAGE, Severity.ERROR
+        rule, severity = rules.LIMIT_BELOW_PAGE, Severity.ERROR
         message = (
             f"A memory limit of {counted(limit, 'byte')} is less than a page, so the container "
             "cannot start."
         )
     elif 0 < protected < plan.node.page_size:
-        code, severity = FindingCode.REQUEST_BELOW_PAGE, Severity.WARNING
+        rule, severity = rules.REQUEST_BELOW_PAGE, Severity.WARNING
         message = (
             f"A request of {counted(protected, 'byte')} is less than a page, too small to protect."
         )
     else:
         return
     yield Finding(
-        code=code,
+        rule=rule,
         severity=severity,
         message=message,
         pod=pod.path,
@@ -232,9 +233,7 @@ def _check_throttling(
     is_ephemeral = container.role is ContainerRole.EPHEMERAL
     if high and (is_ephemeral or cgroup.qos is QOSClass.BEST_EFFORT):
         yield info(
-            code=FindingCode.EPHEMERAL_THROTTLED
-            if is_ephemeral
-            else FindingCode.BESTEFFORT_THROTTLED,
+            rule=rules.EPHEMERAL_THROTTLED if is_ephemeral else rules.BESTEFFORT_THROTTLED,
             message=f"The container has no limit and is throttled at {format_bytes(high)}, "
             f"{plan.config.factor:.0%} of node allocatable memory.",
             advice=no_action("Throttling starts only if the container uses that much memory."),
@@ -246,7 +245,7 @@ def _check_throttling(
             effect = f"throttling starts only {format_bytes(limit - high)} below the limit"
         sizes = {memory_field(container.name): int(limit * _ADVISED_RATIO)}
         yield info(
-            code=FindingCode.REQUEST_NEAR_LIMIT,
+            rule=rules.REQUEST_NEAR_LIMIT,
             message=f"The request is {request / limit:.0%} of the limit, so {effect}.",
             advice=edit_memory(pod, "Lower the request, or raise the limit.", sizes),
         )

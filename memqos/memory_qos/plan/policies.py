@@ -9,12 +9,13 @@ from attrs import evolve, frozen
 from memqos._util import parse_int
 from memqos.cgroup import MAX
 from memqos.errors import InputError
+from memqos.findings import Finding
 from memqos.kubelet.validation.features import GATED_POLICIES, Policy
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod, QOSClass
+from memqos.memory_qos import rules
 from memqos.memory_qos.calculator import plan_files
 from memqos.memory_qos.config import known_minor_version, resolve_config
-from memqos.memory_qos.findings import Finding, FindingCode
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_plan
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS, Plan, PlannedCgroup
 from memqos.memory_qos.plan.planner import plan_cgroups
@@ -150,11 +151,11 @@ def compare_policies(
         return PolicyComparison(
             minor_version=minor_version,
             version_assumed=known_version is None,
-            startup_errors=tiered.findings,
-            skipped=tiered.skipped,
+            startup_errors=tiered.report.findings,
+            skipped=tiered.report.skipped,
         )
     root_findings = [
-        item for item in tiered.findings if item.code is FindingCode.CGROUP_ROOT_UNPROTECTED
+        item for item in tiered.report.findings if item.rule == rules.CGROUP_ROOT_UNPROTECTED
     ]
     used = _assumed_usage(tiered) if usage is None else _measured_usage(pods, usage)
     effects = []
@@ -176,7 +177,8 @@ def compare_policies(
         for cgroup in tiered.cgroups
         if used.get(cgroup.role, 0) > parse_int(cgroup.files.get("memory.high", str(MAX)))
     )
-    notes = [*inputs.notes, *tiered.config.warnings, *(item.message for item in root_findings)]
+    notes = [item.message for item in (*inputs.report.notes, *tiered.config.notes)]
+    notes += [item.message for item in root_findings]
     if not is_enabled:
         notes.append("assuming that you enable the MemoryQoS feature gate, which is currently off")
     if usage is None and any(not pod.node for pod in pods):
@@ -186,7 +188,9 @@ def compare_policies(
         version_assumed=known_version is None,
         effects=tuple(effects),
         throttled=tuple(throttled),
-        skipped=tuple(item for item in tiered.skipped if item.needs is MissingInput.NODE_CAPACITY),
+        skipped=tuple(
+            item for item in tiered.report.skipped if item.needs is MissingInput.NODE_CAPACITY
+        ),
         notes=tuple(notes),
     )
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 
+from memqos.findings import Finding, Severity
 from memqos.manifests.pod import (
     NO_RESOURCES,
     ContainerRole,
@@ -14,8 +15,8 @@ from memqos.manifests.pod import (
     Resources,
     to_bytes,
 )
+from memqos.memory_qos import rules
 from memqos.memory_qos.advice import pod_command
-from memqos.memory_qos.findings import Finding, FindingCode, Severity
 from memqos.quantity import Quantity, QuantityFormat, bytes_quantity
 from memqos.results import Advice, Step, fix, no_action
 
@@ -28,21 +29,21 @@ def resize_findings(pod: Pod) -> Iterator[Finding]:
     for state, kubelet_message in pod.resize.states:
         severity = Severity.INFO
         if state is ResizeState.INFEASIBLE:
-            code, status = FindingCode.RESIZE_INFEASIBLE, "Infeasible, and will not be applied"
+            rule, status = rules.RESIZE_INFEASIBLE, "Infeasible, and will not be applied"
             severity = Severity.WARNING
             advice = _revert(pod)
         elif state is ResizeState.DEFERRED:
-            code, status = FindingCode.RESIZE_PENDING, "Deferred"
+            rule, status = rules.RESIZE_PENDING, "Deferred"
             advice = no_action("kubelet retries when the node has room.")
         else:
-            code, status = FindingCode.RESIZE_IN_PROGRESS, "in progress"
+            rule, status = rules.RESIZE_IN_PROGRESS, "in progress"
             advice = no_action(
                 "kubelet keeps retrying. A reduced limit takes effect when usage drops below it."
             )
         message = f"A resize is {status} ({changes}). The current values are shown."
         if kubelet_message:
             message += f" kubelet reports: {kubelet_message}"
-        yield Finding(code=code, severity=severity, message=message, pod=pod.path, advice=advice)
+        yield Finding(rule=rule, severity=severity, message=message, pod=pod.path, advice=advice)
 
 
 def _memory_changes(pod: Pod, resize: Resize) -> Iterator[str]:

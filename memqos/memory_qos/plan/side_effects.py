@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from attrs import evolve
 
+from memqos.findings import Report
 from memqos.kubelet.config import KubeletConfig
 from memqos.manifests.pod import Pod, QOSClass, qos_class
 from memqos.memory_qos.calculator import plan_files
@@ -63,8 +64,10 @@ def _side_effects(plan: Plan, pod: Pod, edited: Pod) -> Iterator[str]:
         yield "The pod gets a memory.high and can be throttled."
     if _roles_with(after, "memory.swap.max", "0") - _roles_with(before, "memory.swap.max", "0"):
         yield "The pod can be swapped out."
-    known = {(code, item.container) for item in before.findings for code in item.codes}
-    new_codes = {item.code for item in after.findings if (item.code, item.container) not in known}
+    known = {(code, item.container) for item in before.report.findings for code in item.codes}
+    new_codes = {
+        item.code for item in after.report.findings if (item.code, item.container) not in known
+    }
     if new_codes:
         yield f"The edit causes new findings: {', '.join(sorted(new_codes))}."
 
@@ -72,9 +75,8 @@ def _side_effects(plan: Plan, pod: Pod, edited: Pod) -> Iterator[str]:
 def _plan_alone(plan: Plan, pod: Pod) -> Plan:
     pod_plan = plan_files(plan.config, plan.node, [pod], plan.driver)
     cgroups = [cgroup for cgroup in pod_plan.cgroups if cgroup.pod is not None]
-    return evolve(
-        pod_plan, findings=(*node_findings(pod_plan, [pod]), *pod_findings(pod_plan, pod, cgroups))
-    )
+    findings = (*node_findings(pod_plan, [pod]), *pod_findings(pod_plan, pod, cgroups))
+    return evolve(pod_plan, report=Report(findings=findings))
 
 
 def _roles_with(plan: Plan, file: str, unset: str) -> set[str]:

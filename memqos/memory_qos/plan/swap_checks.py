@@ -7,11 +7,12 @@ from collections.abc import Iterator, Sequence
 from attrs import evolve
 
 from memqos._util import counted
+from memqos.findings import Finding, Severity
 from memqos.kubelet.validation.features import WORKLOAD_SWAP
 from memqos.manifests.pod import Container, Pod, QOSClass
+from memqos.memory_qos import rules
 from memqos.memory_qos.advice import disable_throttling
 from memqos.memory_qos.calculator import plan_files
-from memqos.memory_qos.findings import Finding, FindingCode, Severity
 from memqos.memory_qos.model import Plan, PlannedCgroup
 from memqos.memory_qos.swap import explicit_swap_limit
 from memqos.results import no_action
@@ -48,7 +49,8 @@ def stall_findings(plan: Plan, pods: Sequence[Pod]) -> Iterator[Finding]:
     else:
         reason = "the swap limit is 0" if swap_bytes else "the node has no swap"
     yield Finding(
-        code=FindingCode.THROTTLED_WITHOUT_SWAP,
+        rule=rules.THROTTLED_WITHOUT_SWAP,
+        setting="memoryThrottlingFactor",
         severity=Severity.WARNING,
         message=f"{counted(count, 'container')} may stall above memory.high instead of being "
         f"OOM-killed promptly. Anonymous memory cannot be reclaimed without swap ({reason}).",
@@ -60,7 +62,7 @@ def unused_swap_findings(plan: Plan) -> Iterator[Finding]:
     """Explain why no container gets any of the node's swap."""
     if plan.node.swap_bytes and not plan.config.allows_swap:
         yield Finding(
-            code=FindingCode.NO_SWAP,
+            rule=rules.NO_SWAP,
             severity=Severity.INFO,
             message="Containers get no swap because memorySwap.swapBehavior is NoSwap.",
             advice=no_action("With LimitedSwap, Burstable pods can use the node's swap."),
@@ -90,7 +92,7 @@ def container_swap_findings(
     else:
         reason = "its calculated swap limit is 0 on this node"
     yield Finding(
-        code=FindingCode.NO_SWAP,
+        rule=rules.NO_SWAP,
         severity=Severity.INFO,
         message=f"The container gets no swap because {reason}.",
         pod=pod.path,

@@ -87,7 +87,7 @@ def audit(
 def reported(result: CommandResult) -> set[tuple[str, str, str | None, str | None]]:
     """Return the (code, severity, path, file) of each finding."""
     return {
-        (item["code"], item["severity"], item["path"], item["file"])
+        (item["code"], item["severity"], item["path"], item["evidence"]["file"])
         for item in result.json["findings"]
     }
 
@@ -343,7 +343,7 @@ def test_rollback_with_reset_ancestors_leaves_memory_high_active(tmp_path: Path)
     assert result.code == 1  # memory.high
     # A container's memory.min applies at its pod's limit, regardless of the ancestors.
     assert set(by_code) == {"stale-high", "stale-protection-neutral", "min-equals-max"}
-    commands = " ".join(str(item["next"]["command"]) for item in result.json["findings"])
+    commands = " ".join(str(item["advice"]["command"]) for item in result.json["findings"])
     assert set(re.findall(r"echo (\w+) > \S+/memory\.min", commands)) == {"0"}
     # Depths: 2 and 3 are Guaranteed pod and container, 3 and 4 Burstable ones.
     assert by_code["stale-protection-neutral"] == {
@@ -361,7 +361,7 @@ def test_rollback_on_1_36_leaves_protection_active(tmp_path: Path) -> None:
         tmp_path / "t", "--rollback", "--kubelet-version", "1.36", "-o", "json", config=OFF
     )
     top = {
-        item["file"]: (item["code"], item["clearedBy"])
+        item["evidence"]["file"]: (item["code"], item["evidence"]["clearedBy"])
         for item in result.json["findings"]
         if item["path"] == "/kubepods.slice"
     }
@@ -408,7 +408,7 @@ def test_stale_min_of_a_reserved_cgroup_is_never_cleared(tmp_path: Path) -> None
     assert reported(result) == {
         ("stale-protection-effective", "warning", "/system.slice", "memory.min")
     }
-    assert result.json["findings"][0]["clearedBy"] == "never"
+    assert result.json["findings"][0]["evidence"]["clearedBy"] == "never"
 
 
 def test_complete_rollback_exits_0(tmp_path: Path) -> None:

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 from attrs import define
 
-from memqos.memory_qos import PLAN_CODES, FindingCode
+from memqos.memory_qos.rules import AUDIT
 from tests.cli.commands.test_audit_cgroups import (
     ID,
     OFF,
@@ -54,7 +54,7 @@ class Node:
 
     def follow(self, finding: Any) -> None:
         """Apply the advice of a finding."""
-        step = finding["next"]
+        step = finding["advice"]
         match step["place"]:
             case "the KubeletConfiguration":
                 self.config |= step["fields"]
@@ -150,7 +150,7 @@ class Node:
 
 def key(finding: Any) -> tuple[str, str | None, str | None]:
     """Return the fields that identify a finding."""
-    return finding["code"], finding["path"], finding["file"]
+    return finding["code"], finding["path"], finding["evidence"]["file"]
 
 
 def resolve_each_finding(make: Callable[[Path], Node], directory: Path) -> set[str]:
@@ -158,14 +158,14 @@ def resolve_each_finding(make: Callable[[Path], Node], directory: Path) -> set[s
     (directory / "first").mkdir()
     findings = make(directory / "first").findings()
     for number, finding in enumerate(findings):
-        if not finding["next"]["steps"]:
+        if not finding["advice"]["steps"]:
             continue
         (directory / str(number)).mkdir()
         node = make(directory / str(number))
         steps = []
         while remaining := [item for item in node.findings() if key(item) == key(finding)]:
-            assert remaining[0]["next"] not in steps
-            steps.append(remaining[0]["next"])
+            assert remaining[0]["advice"] not in steps
+            steps.append(remaining[0]["advice"])
             node.follow(remaining[0])
         assert steps
     return {item["code"] for item in findings}
@@ -273,7 +273,7 @@ def test_advice_resolves_event_findings(code: str, tmp_path: Path) -> None:
 
     (finding,) = node.findings()
     assert finding["code"] == code
-    assert finding["next"]["command"] == command.replace("ROOT", str(node.root))
+    assert finding["advice"]["command"] == command.replace("ROOT", str(node.root))
     node.follow(finding)
     assert node.findings() == []
 
@@ -285,7 +285,7 @@ def test_oom_advice_raises_pod_and_container_limits(tmp_path: Path) -> None:
         write_tree(tmp_path / directory, {**pod, POD: own})
     node = Node(tmp_path / "now", ["-o", "json", "--before", tmp_path / "before"], None, {})
 
-    (step,) = [item["next"] for item in node.findings() if item["code"] == "oom"]
+    (step,) = [item["advice"] for item in node.findings() if item["code"] == "oom"]
     assert step["command"] == " && ".join(
         f"echo {5 * MIB} > {node.root}{path}/memory.max" for path in ("/kubepods/poda", POD)
     )
@@ -317,7 +317,7 @@ def test_fresh_pod_list_resolves_a_missing_cgroup(tmp_path: Path) -> None:
 def test_low_not_floor_appears_only_with_mglru(tmp_path: Path) -> None:
     root = host(tmp_path)
     arguments = ("audit-cgroups", "--root", root, "-o", "json")
-    steps = {item["code"]: item["next"] for item in memqos(*arguments).json["findings"]}
+    steps = {item["code"]: item["advice"] for item in memqos(*arguments).json["findings"]}
 
     assert steps["low-not-floor"]["type"] == "no-action"
     (root / "sys/kernel/mm/lru_gen/enabled").write_text("0x0000\n")
@@ -332,7 +332,7 @@ def test_commands_use_sudo_for_other_users(
 
     (finding,) = audit(root, "-o", "json").json["findings"]
     command = f"sudo sh -c 'echo max > {root}/kubepods/memory.high'"
-    assert finding["next"]["command"] == command
+    assert finding["advice"]["command"] == command
 
 
 def test_every_finding_code_has_an_advice_test() -> None:
@@ -341,4 +341,4 @@ def test_every_finding_code_has_an_advice_test() -> None:
     }
     tested_codes = {*TREES, *EVENTS, "cgroup-missing", "low-not-floor"}
 
-    assert set(map(str, FindingCode)) - vectors - tested_codes - set(map(str, PLAN_CODES)) == set()
+    assert {rule.code for rule in AUDIT} - vectors - tested_codes == set()

@@ -8,12 +8,15 @@ from click.shell_completion import ShellComplete
 
 from memqos import __version__, plan_cgroups
 from memqos.adapters.package_data import CodeText, code_texts
+from memqos.catalog import RULE_GROUPS
+from memqos.findings import Rule
+from memqos.kubelet.rules import REJECTED
 from memqos.manifests import NodeFacts
 from memqos.memory_manager.other_managers import CPU_STATE_CHECK, NUMA_LIMIT_CHECK
 from memqos.memory_manager.reasons import Reason, UnknownReason, Verdict
 from memqos.memory_manager.reboot.forecast import RebootOutcome
 from memqos.memory_manager.remediation.advice import Action
-from memqos.memory_qos.findings import PLAN_CODES, Finding, FindingCode, Severity
+from memqos.memory_qos.rules import PLAN
 from memqos.oom.action_log import ActionOutcome
 from memqos.oom.config import ProblemCode, parse_config
 from memqos.oom.handler import CycleOutcome
@@ -21,16 +24,9 @@ from memqos.oom.lint import LintCode, lint_config
 from memqos.oom.postmortem.events import KillCause
 from memqos.oom.postmortem.incident import DiagnosisCode
 from memqos.oom.victim import Eligibility
-from memqos.results import fix
 from memqos_cli import exit_codes
 from memqos_cli.main import cli
 from tests.support.program import memqos
-
-
-def prevents_startup(code: FindingCode) -> bool:
-    """Return whether a finding with this code prevents kubelet from starting."""
-    step = fix(explanation="")
-    return Finding(code=code, severity=Severity.ERROR, message="", advice=step).prevents_startup
 
 
 EXPLANATIONS = code_texts()
@@ -38,9 +34,7 @@ EXITS = [str(code) for code in vars(exit_codes).values() if isinstance(code, int
 PAGES: dict[str, Iterable[str]] = {
     "exit-status": EXITS,
     "memory-manager": [*Verdict, *Reason, CPU_STATE_CHECK, NUMA_LIMIT_CHECK, *UnknownReason],
-    "memory-qos-plan": [code for code in PLAN_CODES if not prevents_startup(code)],
-    "memory-qos-refusals": [code for code in FindingCode if prevents_startup(code)],
-    "memory-qos-audit": [code for code in FindingCode if code not in PLAN_CODES],
+    **{group.page: [rule.code for rule in group] for group in RULE_GROUPS},
     "oom-config": LintCode,
     "next-steps": Action,
     "reboot-forecast": RebootOutcome,
@@ -88,27 +82,26 @@ def test_oom_warning_example_triggers_that_warning(text: CodeText) -> None:
     assert text.code in {warning.code for warning in lint_config(config)}
 
 
-def example_config(text: CodeText) -> str:
+def config_in(example: str) -> str:
     """Return the KubeletConfiguration fields that an example quotes, as YAML."""
-    fields = re.findall(r"`(\w+): (.*?)`", text.example)
+    fields = re.findall(r"`(\w+): (.*?)`", example)
     pod_fields = {"limits", "requests", "resources", "runtimeClassName", "spec"}
     return "".join(f"{name}: {value}\n" for name, value in fields if name not in pod_fields)
 
 
-PLAN_ENTRIES = page_entries("memory-qos-plan") + page_entries("memory-qos-refusals")
-
-
 @pytest.mark.parametrize(
-    "text", [text for text in PLAN_ENTRIES if example_config(text)], ids=lambda text: text.code
+    "rule", [rule for rule in (*PLAN, *REJECTED) if config_in(rule.example)], ids=repr
 )
-def test_kubelet_config_example_triggers_that_finding(text: CodeText) -> None:
-    header = "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\n"
-    version = "1.36" if "1.36" in text.example else "1.37"
-    node = NodeFacts(capacity_bytes=4 << 30)
+def test_kubelet_config_example_triggers_its_rule_and_the_correction_does_not(rule: Rule) -> None:
+    def codes(example: str) -> set[str]:
+        header = "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\n"
+        version = "1.36" if "1.36" in example else "1.37"
+        node = NodeFacts(capacity_bytes=4 << 30)
+        plan = plan_cgroups(header + config_in(example), node, kubelet_version=version)
+        return {code for finding in plan.report.findings for code in finding.codes}
 
-    plan = plan_cgroups(header + example_config(text), node, kubelet_version=version)
-
-    assert text.code in {code for finding in plan.findings for code in finding.codes}
+    assert rule.code in codes(rule.example)
+    assert rule.code not in codes(rule.correction)
 
 
 def test_explain_prints_all_sections_and_ignores_case() -> None:

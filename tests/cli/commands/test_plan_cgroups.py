@@ -84,7 +84,7 @@ def files(result: CommandResult) -> dict[str, dict[str, str]]:
 
 def codes(result: CommandResult) -> list[str]:
     """Return the codes of all warnings."""
-    return [warning["code"] for warning in result.json["warnings"]]
+    return [warning["code"] for warning in result.json["findings"]]
 
 
 def with_explicit_requests(spec: dict[str, Any]) -> dict[str, Any]:
@@ -158,7 +158,7 @@ def test_plan_matches_vector(case: Any, write: Any) -> None:
     if case["name"] in NOT_STARTED:
         assert (result.code, result.json["cgroups"]) == (1, [])
         return
-    errors = [item["code"] for item in result.json["warnings"] if item["severity"] == "error"]
+    errors = [item["code"] for item in result.json["findings"] if item["severity"] == "error"]
     assert errors == VECTOR_ERRORS.get(case["name"], [])
     assert result.code == int(bool(errors))
     actual, expected = files(result), case["expect"]["cgroups"]
@@ -182,7 +182,7 @@ def test_config_validation_matches_vector(case: Any, write: Any) -> None:
 
     rejections = [
         warning
-        for warning in result.json["warnings"]
+        for warning in result.json["findings"]
         if warning["message"].startswith("kubelet refuses to start: ")
     ]
     expect = case["expect"]
@@ -249,7 +249,7 @@ def test_cgroup_paths_match_vector(case: Any, write: Any) -> None:
 
     if inputs.get("reservedCgroup", "").endswith(".service") and result.code == 1:
         assert codes(result) == ["reserved-service"]
-        assert expect["reserved"] in result.json["warnings"][0]["message"]
+        assert expect["reserved"] in result.json["findings"][0]["message"]
         return
     names = {"pod:Pod/default/p": "pod", "system-reserved": "reserved"}
     actual = {
@@ -321,7 +321,7 @@ def test_diff_timing_matches_vector(case: Any, write: Any) -> None:
     )
 
     changes = {
-        (item["role"].replace("Pod/default/", ""), item["file"]): item
+        (item["role"].replace("Pod/default/", ""), item["evidence"]["file"]): item
         for item in result.json["changes"]
     }
     reached = set().union(*(REACHED[event] for event in inputs["events"]))
@@ -566,7 +566,7 @@ def test_diff_reports_when_each_value_changes(
     )
 
     actual = {
-        (item["role"], item["file"]): (item["before"], item["after"], item["when"])
+        (item["role"], item["evidence"]["file"]): (item["before"], item["after"], item["when"])
         for item in result.json["changes"]
     }
     assert actual == changes
@@ -1057,7 +1057,7 @@ def test_drain_command_names_the_node_of_the_pods(name: Any, drained: str, write
     files = [write("now.json", {"memoryThrottlingFactor": 0.9}), write("then.json", OFF)]
     result = plan(stream(manifest), "--kubelet-config", files[0], "--diff", files[1])
 
-    (step,) = [i["next"] for i in result.json["warnings"] if i["code"] == "stale-throttling"]
+    (step,) = [i["advice"] for i in result.json["findings"] if i["code"] == "stale-throttling"]
     assert step["command"] == f"kubectl drain {drained} --ignore-daemonsets"
 
 

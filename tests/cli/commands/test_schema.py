@@ -10,13 +10,15 @@ import pytest
 from jsonschema import Draft202012Validator
 
 from memqos.adapters.package_data import schema_kinds, schema_text
+from memqos.catalog import RULES
+from memqos.findings import Severity
 from memqos.kubelet.validation.features import Policy
 from memqos.manifests.pod import QOSClass
 from memqos.memory_manager.checkpoint.loader import ChecksumStatus, Format
 from memqos.memory_manager.config import ToleranceSource
 from memqos.memory_manager.iomem import ImageStatus
 from memqos.memory_manager.reasons import Reason, Verdict
-from memqos.memory_qos import PLAN_CODES, CgroupState, FindingCode, Severity, When
+from memqos.memory_qos import CgroupState, When
 from memqos.oom.victim import Eligibility, Preference
 from tests.support.program import memqos
 
@@ -40,7 +42,7 @@ def test_schema_is_valid_and_rejects_unknown_fields(kind: str) -> None:
     assert schema["properties"]["kind"] == {"const": kind}
     assert schema["properties"]["apiVersion"] == {"const": "memqos/v1"}
     assert schema["additionalProperties"] is False
-    assert set(schema["required"]) <= set(schema["properties"])
+    assert set(schema.get("then", schema)["required"]) <= set(schema["properties"])
 
 
 AUDIT = ("CgroupAudit", "EventDeltas")
@@ -57,7 +59,7 @@ AUDIT = ("CgroupAudit", "EventDeltas")
         ("DriftReport", "$defs.reason", Reason),
         ("DriftReport", "$defs.verdict", Verdict),
         ("DriftTolerance", "properties.status", ImageStatus),
-        ("CgroupPlan", "$defs.warning.properties.code", PLAN_CODES),
+        ("CgroupPlan", "$defs.code", RULES),
         ("CgroupPlan", "$defs.severity", Severity),
         ("CgroupPlan", "$defs.change.properties.when", When),
         ("CgroupPlan", "$defs.cgroup.properties.qosClass", [*QOSClass, None]),
@@ -78,11 +80,6 @@ def test_schema_enum_matches_the_library(
     definition = reduce(getitem, path.split("."), json.loads(schema_text(kind)))
 
     assert Counter(definition["enum"]) == Counter(value and str(value) for value in values)
-
-
-@pytest.mark.parametrize("kind", AUDIT)
-def test_audit_schema_lists_only_known_codes(kind: str) -> None:
-    assert set(json.loads(schema_text(kind))["$defs"]["code"]["enum"]) <= set(FindingCode)
 
 
 def test_unknown_kind_exits_2() -> None:

@@ -226,7 +226,7 @@ def test_baseline_suppresses_only_existing_findings(directory: Path) -> None:
     result = plan("--baseline", "baseline.json", "-f", "new.yaml", "-o", "json")
 
     assert result.code == 1
-    assert [item["pod"] for item in json.loads(result.out)["warnings"]] == ["Pod/default/new"]
+    assert [item["pod"] for item in json.loads(result.out)["findings"]] == ["Pod/default/new"]
 
 
 def test_baseline_accepts_concatenated_documents(directory: Path) -> None:
@@ -242,8 +242,8 @@ def test_baseline_accepts_concatenated_documents(directory: Path) -> None:
         ("", "expected the JSON output of plan-cgroups"),
         ("{}", "expected the JSON output of plan-cgroups"),
         ("[]", "expected the JSON output of plan-cgroups"),
-        ('{"kind": "CgroupPlan", "warnings": ["x"]}', "$.warnings[0]: expected an object"),
-        ('{"kind": "CgroupPlan", "warnings": {"x": 1}}', "$.warnings: expected an array"),
+        ('{"status": "OK", "findings": ["x"]}', "$.findings[0]: expected an object"),
+        ('{"status": "OK", "findings": {"x": 1}}', "$.findings: expected an array"),
         (
             '{"kind": "CgroupAudit", "findings": [{"code": []}]}',
             "$.findings[0].code: expected a string",

@@ -41,7 +41,7 @@ def test_document_keeps_its_values(
     text: str, output: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     value = {text: [text, 1, None]}
-    write(document.render("Kind", {"value": value}, output))
+    write(document.render({"value": value}, output))
     out = capsys.readouterr().out
     assert commands(out) == []
     assert (json.loads(out) if output == "json" else yaml.safe_load(out))["value"] == value

@@ -128,7 +128,7 @@ def test_fraction_in_reserved_memory_is_accepted_only_after_a_merge() -> None:
     )
     merged = apply_overlay(base, ConfigFragment(fields={"maxPods": 50}))
 
-    assert "such as 1536Mi" in plan_cgroups(base.parse("kubelet.yaml")).findings[0].message
+    assert "such as 1536Mi" in plan_cgroups(base.parse("kubelet.yaml")).report.findings[0].message
     assert plan_cgroups(merged.parse("kubelet.yaml")).kubelet_starts
 
 

@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 from attrs import evolve
 
+from memqos import serialize
 from memqos.errors import InputError
 from memqos.manifests import NodeFacts
 from memqos.memory_qos import ClusterStatus, Health, Proposal, cluster_status
@@ -28,7 +29,7 @@ def evaluate(config: object, version: str = "v1.37.0", **options: Any) -> Cluste
 
 def node_json(status: ClusterStatus) -> Any:
     """Return the first node of the JSON output, validated against the schema."""
-    output = document.render("ClusterStatus", status_fields(status), "json")
+    output = document.render(serialize.document("ClusterStatus", status_fields(status)), "json")
     return CommandResult(0, output, "").json["nodes"][0]
 
 

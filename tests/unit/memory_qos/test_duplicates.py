@@ -5,19 +5,17 @@ from typing import Any
 import pytest
 from attrs import evolve
 
+from memqos.findings import Report
 from memqos.manifests import NodeFacts
 from memqos.memory_qos import (
-    IgnoreRule,
     Proposal,
-    Suppressions,
-    apply_suppressions,
     audit_cgroups,
     cluster_status,
     event_findings,
-    failing_findings,
     measure_events,
     plan_cgroups,
 )
+from memqos.suppressions import IgnoreRule, Suppressions, suppress
 from tests.unit.memory_qos.audit.test_auditor import ID, MIB, tree
 
 
@@ -92,8 +90,8 @@ def test_oversized_pod_is_one_problem_in_a_plan_and_in_a_cluster() -> None:
     status = cluster_status([NODE], {"a": {"kubeletconfig": TIERED}}, [OVERSIZED])
 
     examples = [group.example for group in status.findings]
-    for findings in (plan.findings, status.nodes[0].findings, examples):
-        assert [finding.codes for finding in failing_findings(findings, ["warning"])] == [
+    for findings in (plan.report.findings, status.nodes[0].findings, examples):
+        assert [finding.codes for finding in Report(findings=findings).failures(["warning"])] == [
             ("protection-exceeds-allocatable", "request-above-allocatable")
         ]
 
@@ -102,24 +100,26 @@ def test_unprotected_ancestor_is_one_problem_that_each_descendant_shows() -> Non
     protected = {"current": MIB, "min": MIB}
     audit = audit_cgroups(tree({"/kubepods": {"min": 0}, POD: protected, CONTAINER: protected}))
 
-    (finding,) = audit.findings
+    (finding,) = audit.report.findings
     path = finding.symptoms[-1].path or ""
-    assert [item.path for item in audit.below([path]).findings] == [path]
+    assert [item.path for item in audit.below([path]).report.findings] == [path]
 
 
 def test_suppressing_the_main_finding_promotes_its_symptom() -> None:
     findings = measure({CONTAINER: "max oom oom_kill"})
     rule = IgnoreRule(code="oom-kill", reason="expected", source="test")
 
-    active, _ = apply_suppressions(findings, Suppressions(rules=(rule,)))
+    report = suppress(Report(findings=findings), Suppressions(rules=(rule,)))
 
-    assert [finding.codes for finding in active] == [("max-hit",)]
+    assert [finding.codes for finding in report.findings] == [("max-hit",)]
 
 
 def test_failing_on_a_code_does_not_let_errors_pass() -> None:
     findings = measure({CONTAINER: "oom oom_kill"})
 
-    assert [item.code for item in failing_findings(findings, ["throttled"])] == ["oom-kill"]
+    assert [item.code for item in Report(findings=findings).failures(["throttled"])] == [
+        "oom-kill"
+    ]
 
 
 def counters(event: str, count: int, paths: tuple[str, ...]) -> Any:

@@ -37,14 +37,15 @@ def test_plan_takes_pods_and_node_from_plain_data(config: Any, manifests: Any) -
 
 def test_plan_notes_a_misspelled_field() -> None:
     assert (
-        "memoryThrotlingFactor" in plan_cgroups(CONFIG | {"memoryThrotlingFactor": 0.5}).notes[0]
+        "memoryThrotlingFactor"
+        in plan_cgroups(CONFIG | {"memoryThrotlingFactor": 0.5}).report.notes[0].message
     )
 
 
 def test_plan_with_two_equal_nodes_uses_the_first_and_says_so() -> None:
     plan = plan_cgroups(CONFIG, pods=[POD, NODE, {**NODE, "metadata": {"name": "b"}}])
     assert plan.node.name == "a"
-    assert "using the largest of 2 nodes (a)" in plan.notes
+    assert "using the largest of 2 nodes (a)" in [note.message for note in plan.report.notes]
 
 
 def test_plan_of_manifests_without_pods_needs_allow_empty() -> None:
@@ -61,7 +62,7 @@ def test_plan_names_an_argument_of_the_wrong_type(name: str) -> None:
 
 
 def test_audit_treats_an_empty_mapping_as_the_default_configuration() -> None:
-    (finding,) = audit_cgroups(TREE, {}).findings
+    (finding,) = audit_cgroups(TREE, {}).report.findings
 
     assert finding.code == "stale-protection-effective"
 

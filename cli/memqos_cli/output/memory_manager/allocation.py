@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from memqos.quantity import format_bytes
-from memqos_cli.output import document
+from memqos.serialize import pick
 from memqos_cli.output.screen import paragraph, sections, verdict_line
 from memqos_cli.output.terminal import table
 
@@ -21,7 +21,7 @@ def allocation_fields(allocation: Allocation) -> dict[str, Any]:
         "assignments": [_holding_fields(holding) for holding in allocation.holdings],
         "groups": allocation.groups,
         "numaNodes": [
-            {"numaNode": node.id, **document.pick(node, "allocatable_bytes free_bytes")}
+            {"numaNode": node.id, **pick(node, "allocatable_bytes free_bytes")}
             for node in allocation.nodes
         ],
     }
@@ -39,7 +39,7 @@ def admission_fields(admission: Admission, requests: Mapping[str, int]) -> dict[
     return {
         "sizeBytes": requests["memory"],
         "requests": requests,
-        **document.pick(admission, "admitted numa_nodes rejection message assumptions"),
+        **pick(admission, "admitted numa_nodes rejection message assumptions"),
         "blockedBy": [_holding_fields(holding) for holding in admission.blocked_by],
     }
 
@@ -59,7 +59,7 @@ def admission_text(admission: Admission, allocation: Allocation) -> str:
 
 def _holding_fields(holding: Holding) -> dict[str, Any]:
     names = "pod container resource size_bytes numa_nodes"
-    return {"uid": holding.pod_uid, **document.pick(holding, names)}
+    return {"uid": holding.pod_uid, **pick(holding, names)}
 
 
 def _holdings_table(holdings: Iterable[Holding]) -> str:

@@ -21,7 +21,7 @@ from memqos.memory_manager import (
     advise_failure,
 )
 from memqos.quantity import format_bytes, format_change
-from memqos_cli.output import document
+from memqos.serialize import pick
 from memqos_cli.output.memory_manager.allocation import allocation_fields, allocation_text
 from memqos_cli.output.memory_manager.formatting import assumption_text, verdict_message
 from memqos_cli.output.memory_manager.location import remedy_location, result_location
@@ -69,13 +69,13 @@ def validation_fields(
         "kernelImageBytes": inputs.image.size_bytes if inputs.image else None,
         "driftPerNode": {str(drift.numa_node): drift.drift_bytes for drift in result.drifts},
         "where": result.where,
-        "difference": difference and document.pick(difference, "field recorded expected"),
+        "difference": difference and pick(difference, "field recorded expected"),
         "orderDependent": result.order_dependent,
         "otherOrder": None if other is None else {"verdict": other[0], "reason": other[1]},
         "checkpoint": _checkpoint_fields(validation),
         "fileRewritten": result.file_rewritten,
         "stateAfter": result.state_document,
-        "advice": [document.pick(item, "option verdict reason") for item in remedy.what_if],
+        "advice": [pick(item, "option verdict reason") for item in remedy.what_if],
         "next": remedy_fields(remedy, node),
         "otherFailures": [
             {"check": check, "message": fix.explanation, "next": remedy_fields(fix, node)}

@@ -14,7 +14,7 @@ from memqos.adapters.fs.host import Host
 from memqos.memory_manager import Forecast, Placement, RebootOutcome, Remedy
 from memqos.quantity import format_bytes, format_change
 from memqos.results import MissingInput
-from memqos_cli.output import document
+from memqos.serialize import pick
 from memqos_cli.output.memory_manager.formatting import assumption_text, verdict_message
 from memqos_cli.output.memory_manager.location import remedy_location, result_location
 from memqos_cli.output.memory_manager.next_step import remedy_fields, remedy_text
@@ -64,7 +64,7 @@ def _node_fields(report: NodeForecast) -> dict[str, Any]:
             for placement in (forecast.placements if forecast else ())
         ],
         "next": [remedy_fields(remedy, report.access) for remedy in report.steps],
-        "skippedChecks": skipped_fields(forecast.decision.skipped if forecast else (), _HINTS),
+        "skippedChecks": skipped_fields(forecast.decision.skipped if forecast else ()),
         "warnings": list(report.warnings),
     }
 
@@ -84,9 +84,9 @@ def _placement_fields(placement: Placement, pods: Mapping[str, str]) -> dict[str
     return {
         "numaNode": placement.numa_node,
         "chance": round(placement.probability, 3),
-        **document.pick(placement, "outcome reason"),
+        **pick(placement, "outcome reason"),
         "memory": [
-            document.pick(node, "numa_node now_bytes lowest_bytes highest_bytes")
+            pick(node, "numa_node now_bytes lowest_bytes highest_bytes")
             for node in placement.memory
         ],
         "misfits": [

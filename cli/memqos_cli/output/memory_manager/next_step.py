@@ -22,7 +22,7 @@ from memqos.kubelet.merge import ConfigFragment
 from memqos.memory_manager import Action, NodeAccess, Remedy, plan_steps
 from memqos.results import Advice, Command, Edit, Step
 from memqos_cli.output.help import GroupedCommand
-from memqos_cli.output.results import advice_fields, advice_text, command_line, edit_lines
+from memqos_cli.output.results import advice_text, command_line, edit_lines
 from memqos_cli.output.screen import paragraph
 from memqos_cli.output.terminal import escape
 
@@ -115,7 +115,7 @@ def _memqos_command(remedy: Remedy, node: NodeAccess) -> Command:
 def remedy_fields(remedy: Remedy, node: NodeAccess) -> dict[str, Any]:
     """Convert a remedy to JSON, as ``nextStep`` in the shared schema defines it."""
     advice = plan_steps(remedy, node, _memqos_command(remedy, node))
-    fields = advice_fields(advice)
+    fields = advice.to_dict()
     return {
         "action": remedy.action,
         "explanation": remedy.explanation,

@@ -9,7 +9,7 @@ from attrs import frozen
 from memqos._util import counted
 from memqos.adapters.node.checkpoint_reader import NodeInputs
 from memqos.memory_manager import RebaselineResult, Remedy, explain_drift
-from memqos_cli.output import document
+from memqos.serialize import pick
 from memqos_cli.output.memory_manager.checkpoint import (
     drift_table,
     findings_text,
@@ -43,7 +43,7 @@ def rebaseline_fields(
     return validation_fields(inputs, update.decision, remedy) | {
         "written": outcome.written,
         "backup": outcome.backup,
-        "changes": [document.pick(change, "path recorded now") for change in changes],
+        "changes": [pick(change, "path recorded now") for change in changes],
     }
 
 

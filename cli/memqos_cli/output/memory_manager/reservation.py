@@ -8,7 +8,7 @@ from memqos._util import counted
 from memqos.memory_manager import NodeAccess, Reservation, ReservationPlan
 from memqos.quantity import format_bytes
 from memqos.results import MissingInput
-from memqos_cli.output import document
+from memqos.serialize import pick
 from memqos_cli.output.memory_manager.allocation import admission_fields, admission_text
 from memqos_cli.output.memory_manager.next_step import config_text, remedy_fields, remedy_text
 from memqos_cli.output.results import HINTS, skipped_fields, skipped_text
@@ -28,7 +28,7 @@ def plan_fields(
         "pod": admission_fields(plan.admission, requests) if plan.admission and requests else None,
         "next": remedy_fields(plan.rollout, node) if plan.rollout else None,
         "warnings": list(plan.warnings),
-        "skippedChecks": skipped_fields(plan.reservation.skipped, _HINTS),
+        "skippedChecks": skipped_fields(plan.reservation.skipped),
     }
 
 
@@ -59,7 +59,7 @@ def _reservation_fields(reservation: Reservation) -> dict[str, Any]:
         "refusal": reservation.refusal,
         "kernelImageBytes": reservation.image_bytes,
         "numaNodes": [
-            document.pick(node, "numa_node memory_bytes reserved_bytes pods_bytes")
+            pick(node, "numa_node memory_bytes reserved_bytes pods_bytes")
             for node in reservation.nodes
         ],
     }

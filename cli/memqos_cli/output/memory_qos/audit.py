@@ -1,29 +1,18 @@
-"""Render a cgroup audit as text or JSON fields."""
+"""Render a cgroup audit as text."""
 
 from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from typing import Any
+from functools import partial
 
 from attrs import evolve
 
 from memqos._util import counted
-from memqos.cgroup import CgroupTree, parent_of
-from memqos.memory_qos import (
-    ACTIVE_STALE_CODES,
-    STALE_CODES,
-    Audit,
-    AuditedContainer,
-    Finding,
-    FindingCode,
-    Severity,
-    When,
-    expand_findings,
-    failing_findings,
-)
-from memqos_cli.output import document
-from memqos_cli.output.memory_qos.findings import FindingsView, finding_entries
+from memqos.cgroup import parent_of
+from memqos.findings import Finding, Severity, Status, expand_findings
+from memqos.memory_qos import Audit, AuditedContainer, When, rules
+from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN, describe_finding
 from memqos_cli.output.memory_qos.labels import (
     DisplayName,
     row_name,
@@ -31,14 +20,12 @@ from memqos_cli.output.memory_qos.labels import (
     size_cell,
     value_cell,
 )
-from memqos_cli.output.memory_qos.protection import protection_fields
-from memqos_cli.output.memory_qos.state import state_fields, state_text, version_text
-from memqos_cli.output.results import skipped_fields, skipped_text
-from memqos_cli.output.screen import labeled, sections, verdict_line
-from memqos_cli.output.terminal import is_verbose, table
+from memqos_cli.output.memory_qos.state import state_text, version_text
+from memqos_cli.output.report import Output, Screen
+from memqos_cli.output.screen import labeled, sections
+from memqos_cli.output.terminal import table
 
 
-_FINDING_FIELDS = "code severity path file expected actual ancestor message cleared_by"
 _CLEARED_BY = {
     When.KUBELET_START: "kubelet start",
     When.RESIZE: "restart/resize",
@@ -48,104 +35,76 @@ _CLEARED_BY = {
 }
 
 
-def audit_fields(audit: Audit, tree: CgroupTree, labels: Mapping[str, str]) -> dict[str, Any]:
-    """Convert an audit to JSON. `labels` maps cgroup paths to pod and container names."""
-    return {
-        "kubeletVersion": f"1.{audit.config.minor_version}",
-        "kubeletVersionAssumed": audit.version_assumed,
-        "state": state_fields(audit.config, tree.version) if audit.has_config else None,
-        "skippedChecks": skipped_fields(audit.skipped),
-        "assumptions": list(audit.notes),
-        "cgroupVersion": tree.version,
-        "memoryRecursiveprot": tree.recursive,
-        "findings": list(finding_entries(audit.findings, _FINDING_FIELDS)),
-        "containers": [
-            {"name": labels.get(item.path), **document.pick(item, "path usage min low high max")}
-            for item in audit.containers
-        ],
-        "effective": [
-            {key: value for key, value in protection_fields(item).items() if key != "limitedBy"}
-            for _, item in sorted(audit.protected.items())
-        ],
-    }
-
-
-def audit_text(audit: Audit, tree: CgroupTree, view: FindingsView) -> str:
-    """Format the verdict, the values of each container, and the findings."""
-    verdict = verdict_line(None, "nothing was checked.") if audit.all_skipped else view.verdict()
-    return sections(
-        verdict + _state(audit, tree),
-        _container_table(audit, view),
-        view.details(),
-        skipped_text(audit.skipped) + view.summary(counted(len(audit.protected), "cgroup")),
+def audit_screen(audit: Audit, names: Mapping[str, DisplayName], output: Output) -> Screen:
+    """Format the values of each container or, for a rollback, the stale values."""
+    screen = Screen(
+        headline=None if audit.protected or audit.report.findings else "nothing was checked.",
+        header=_state(audit),
+        always_shown=ALWAYS_SHOWN,
+        describe=partial(describe_finding, names=names, wide=output.is_wide),
+        scope=counted(len(audit.protected), "cgroup"),
     )
+    if audit.rollback:
+        return _rollback_screen(screen, audit, names, output)
+    return evolve(screen, body=_container_table(audit, names, wide=output.is_wide))
 
 
-def rollback_text(audit: Audit, tree: CgroupTree, view: FindingsView) -> str:
+def _rollback_screen(
+    screen: Screen, audit: Audit, names: Mapping[str, DisplayName], output: Output
+) -> Screen:
     """Format the cgroup values left over from a previous configuration, and how to clear them.
 
     A value is shown as active if it still throttles or protects a cgroup.
     """
-    stale = [item for item in expand_findings(audit.findings) if item.code in STALE_CODES]
-    active = sum(finding.code in ACTIVE_STALE_CODES for finding in stale)
-    verdict = _rollback_verdict(audit, view, active)
-    fix = ""
-    if stale and not is_verbose():
-        view = evolve(
-            view,
-            findings=[
-                item for item in expand_findings(view.findings) if item.code not in STALE_CODES
-            ],
-        )
-        fix = labeled(
-            "Fix",
-            "Clear the values as shown under CLEARED BY. Pass -v for the commands.",
-            width=0,
-        )
-    summary = (
-        f"Found {counted(len(stale), 'stale value')} ({active} active) "
-        f"in {counted(len(audit.protected), 'cgroup')}."
-    )
-    return sections(
-        verdict + _state(audit, tree),
-        _stale_table(stale, view),
-        fix,
-        view.details(),
-        skipped_text(audit.skipped) + summary,
+    stale = [item for item in expand_findings(audit.report.findings) if item.rule in rules.STALE]
+    active = sum(finding.rule in rules.ACTIVE_STALE for finding in stale)
+    body = _stale_table(stale, names, wide=output.is_wide)
+    listed = audit.report
+    if stale and not output.verbose:
+        listed = listed.select(lambda finding: finding.rule not in rules.STALE)
+        fix = "Clear the values as shown under CLEARED BY. Pass -v for the commands."
+        body = sections(body, labeled("Fix", fix, width=0))
+    return evolve(
+        screen,
+        headline=_rollback_headline(audit, output, active),
+        body=body,
+        findings=listed.findings,
+        scope=f"Found {counted(len(stale), 'stale value')} ({active} active) in {screen.scope}",
     )
 
 
-def _rollback_verdict(audit: Audit, view: FindingsView, active: int) -> str:
+def _rollback_headline(audit: Audit, output: Output, active: int) -> str | None:
     outcome = "a rollback would leave" if audit.is_preview else "the rollback left"
-    passed = audit.passes(view.fail_on)
-    if passed is None:
-        return verdict_line(None, "the rollback could not be verified.")
+    if audit.report.status(output.fail_on) is Status.UNKNOWN:
+        return "the rollback could not be verified."
     if active:
-        return verdict_line(False, f"{outcome} {counted(active, 'stale value')} in effect.")
-    if failing_findings(audit.findings, [Severity.WARNING, *view.fail_on]):
-        return view.verdict()
+        return f"{outcome} {counted(active, 'stale value')} in effect."
+    if audit.report.failures([Severity.WARNING, *output.fail_on]):
+        return None
     if audit.is_preview:
-        return verdict_line(True, f"{outcome} no stale throttling or protection in effect.")
-    return verdict_line(True, "no stale value still throttles or protects a cgroup.")
+        return f"{outcome} no stale throttling or protection in effect."
+    return "no stale value still throttles or protects a cgroup."
 
 
-def _state(audit: Audit, tree: CgroupTree) -> str:
+def _state(audit: Audit) -> str:
     if audit.has_config:
-        return state_text(audit.config, tree.version, version_assumed=audit.version_assumed)
+        return state_text(
+            audit.config, audit.cgroup_version, version_assumed=audit.version_assumed
+        )
     return f"{version_text(audit.config, assumed=audit.version_assumed)}: configuration unknown\n"
 
 
-def _container_table(audit: Audit, view: FindingsView) -> str:
+def _container_table(audit: Audit, names: Mapping[str, DisplayName], *, wide: bool) -> str:
     if not audit.containers:
         return ""
-    findings = list(expand_findings(audit.findings))
-    stale = {(finding.path, finding.file) for finding in findings if finding.cleared_by}
+    findings = list(expand_findings(audit.report.findings))
+    stale = {(finding.path, finding.file) for finding in findings if _cleared_by(finding)}
     by_container = _findings_by_container(audit.containers, findings)
-    containers = audit.containers if view.wide else _without_sandboxes(audit.containers, view)
+    containers = audit.containers if wide else _without_sandboxes(audit.containers, names)
     rows = []
     for container in containers:
-        name = view.names.get(container.path, DisplayName("-", short_name(container.path)))
-        row = [name.pod, name.container or "-", size_cell(container.usage, exact=view.wide)]
+        name = names.get(container.path, DisplayName("-", short_name(container.path)))
+        row = [name.pod, name.container or "-", size_cell(container.usage, exact=wide)]
         for file, size in (
             ("memory.min", container.min or None),
             ("memory.low", container.low or None),
@@ -153,22 +112,22 @@ def _container_table(audit: Audit, view: FindingsView) -> str:
             ("memory.max", container.max),
         ):
             marker = "*" if (container.path, file) in stale else ""
-            row.append(size_cell(size, exact=view.wide) + marker)
+            row.append(size_cell(size, exact=wide) + marker)
         row.append(_status(by_container[container.path]))
-        rows.append([*row, container.path] if view.wide else row)
+        rows.append([*row, container.path] if wide else row)
     header = ["POD", "CONTAINER", "USAGE", "MIN", "LOW", "HIGH", "MAX", "STATUS"]
-    text = table([*header, "PATH"] if view.wide else header, sorted(rows), align_right=range(2, 7))
+    text = table([*header, "PATH"] if wide else header, sorted(rows), align_right=range(2, 7))
     return text + ("* Left over from a previous configuration." if stale else "")
 
 
 def _without_sandboxes(
-    containers: Sequence[AuditedContainer], view: FindingsView
+    containers: Sequence[AuditedContainer], names: Mapping[str, DisplayName]
 ) -> Sequence[AuditedContainer]:
     """Filter out pause containers.
 
     A container is treated as a pause container if it has no known name and no memory settings.
     """
-    named = {path for path, name in view.names.items() if name.container and not name.is_id}
+    named = {path for path, name in names.items() if name.container and not name.is_id}
     named_pods = set(map(parent_of, named))
     return [
         item
@@ -199,38 +158,42 @@ def _findings_by_container(
     }
 
 
+def _cleared_by(finding: Finding) -> When | None:
+    return finding.evidence.get("cleared_by")
+
+
 def _status(findings: Sequence[Finding]) -> str:
     """Summarize the findings of a container and its pod in one word, for the STATUS column."""
-    severities = {finding.severity for finding in findings if not finding.cleared_by}
+    severities = {finding.severity for finding in findings if not _cleared_by(finding)}
     if Severity.ERROR in severities:
         return "error"
-    if any(finding.cleared_by for finding in findings):
+    if any(_cleared_by(finding) for finding in findings):
         return "stale"
     if Severity.WARNING in severities:
         return "warning"
-    is_resizing = any(finding.code is FindingCode.RESIZE_IN_PROGRESS for finding in findings)
+    is_resizing = any(finding.rule == rules.RESIZE_IN_PROGRESS for finding in findings)
     return "resizing" if is_resizing else "ok"
 
 
-def _stale_table(stale: Sequence[Finding], view: FindingsView) -> str:
+def _stale_table(stale: Sequence[Finding], names: Mapping[str, DisplayName], *, wide: bool) -> str:
     rows = []
     footnote = ""
-    for finding in sorted(stale, key=lambda finding: finding.code not in ACTIVE_STALE_CODES):
+    for finding in sorted(stale, key=lambda finding: finding.rule not in rules.ACTIVE_STALE):
         path = finding.path or "/"
-        is_container = path in view.names and view.names[path].container is not None
+        is_container = path in names and names[path].container is not None
         active = "no"
-        if finding.code in ACTIVE_STALE_CODES:
+        if finding.rule in rules.ACTIVE_STALE:
             active = "yes"
         elif is_container and finding.file == "memory.min":
             active = "no*"
             footnote = "* This memory.min still applies when the pod reaches its own memory limit."
         rows.append(
             (
-                path if view.wide else row_name(path, view.names),
+                path if wide else row_name(path, names),
                 finding.file or "",
-                value_cell(finding.actual, exact=view.wide),
+                value_cell(finding.evidence["actual"], exact=wide),
                 active,
-                _CLEARED_BY[finding.cleared_by or When.NEVER],
+                _CLEARED_BY[_cleared_by(finding) or When.NEVER],
             )
         )
     header = ("CGROUP", "FILE", "VALUE", "ACTIVE", "CLEARED BY")

@@ -10,6 +10,7 @@ from typing import Any, Final
 from attrs import evolve
 
 from memqos._util import counted
+from memqos.findings import Report, Severity
 from memqos.memory_qos import (
     ClusterStatus,
     FindingGroup,
@@ -18,12 +19,12 @@ from memqos.memory_qos import (
     NodeProtection,
     NodeSettings,
     NodeStatus,
-    Severity,
     When,
 )
 from memqos.results import MissingInput
-from memqos_cli.output.document import pick
-from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN, finding_entries, symptoms_text
+from memqos.serialize import pick
+from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN
+from memqos_cli.output.report import symptoms_text
 from memqos_cli.output.results import advice_text, skipped_fields, skipped_text
 from memqos_cli.output.screen import finding_block, paragraph, sections, summary_line, verdict_line
 from memqos_cli.output.terminal import table
@@ -40,6 +41,7 @@ _HINTS: Final = {
     MissingInput.VALID_KUBELET_CONFIG: "Correct the proposed configuration, and run again.",
 }
 _PASSED: Final = {Health.OK: True, Health.FAIL: False, Health.UNKNOWN: None}
+_FINDING_KEYS = ("container", "code", "severity", "message", "duplicateOf", "advice")
 
 
 def status_text(status: ClusterStatus, *, wide: bool, verbose: bool) -> str:
@@ -63,9 +65,9 @@ def status_fields(status: ClusterStatus) -> dict[str, Any]:
         "status": status.health,
         "nodes": [_node_fields(node) for node in status.nodes],
         "findings": [
-            {**pick(group, "workload nodes pods"), **entry}
+            {**pick(group, "workload nodes pods"), **{key: entry[key] for key in _FINDING_KEYS}}
             for group in status.findings
-            for entry in finding_entries([group.example], "container code severity message")
+            for entry in Report(findings=[group.example]).to_dict()["findings"]
         ],
         "differences": [pick(item, "setting value common nodes") for item in status.differences],
         "assumptions": status.assumptions,
@@ -271,7 +273,7 @@ def _node_fields(status: NodeStatus) -> dict[str, Any]:
         **pick(status, "reason pods ignored"),
         **_state_fields(status.settings, status.protection),
         "proposed": proposed,
-        "skippedChecks": skipped_fields(status.skipped, _HINTS),
+        "skippedChecks": skipped_fields(status.skipped),
         "findings": dict(Counter(code for item in status.findings for code in item.codes)),
     }
 

@@ -17,7 +17,7 @@ from memqos.memory_qos import (
     Window,
 )
 from memqos.quantity import format_bytes
-from memqos_cli.output import document
+from memqos.serialize import pick
 from memqos_cli.output.memory_qos.labels import short_text
 from memqos_cli.output.screen import sections
 from memqos_cli.output.terminal import printable, table, utc, wrap
@@ -54,15 +54,13 @@ def comparison_fields(comparison: MeasurementComparison) -> dict[str, Any]:
         "earlier": window_fields(comparison.earlier_window),
         "containers": [
             {
-                **document.pick(item, "workload container change caveats"),
-                "earlier": item.earlier and document.pick(item.earlier, _RATE_FIELDS),
-                "current": item.current and document.pick(item.current, _RATE_FIELDS),
+                **pick(item, "workload container change caveats"),
+                "earlier": item.earlier and pick(item.earlier, _RATE_FIELDS),
+                "current": item.current and pick(item.current, _RATE_FIELDS),
             }
             for item in comparison.containers
         ],
-        "queries": [
-            document.pick(query, "name query earlier current") for query in comparison.queries
-        ],
+        "queries": [pick(query, "name query earlier current") for query in comparison.queries],
     }
 
 

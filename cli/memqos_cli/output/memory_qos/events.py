@@ -3,21 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import Any
 
 from attrs import frozen
 
+from memqos import serialize
 from memqos._util import counted
 from memqos.cgroup import Pressure
+from memqos.findings import Finding, Note, Report
 from memqos.memory_qos import (
     CgroupState,
     EventDelta,
-    Finding,
     Measurement,
     MeasurementComparison,
     measurement_passes,
 )
-from memqos.results import MissingInput
+from memqos.results import MissingInput, SkippedCheck
+from memqos.serialize import pick
 from memqos_cli.output import document
 from memqos_cli.output.memory_qos.comparison import (
     comparison_fields,
@@ -25,13 +28,14 @@ from memqos_cli.output.memory_qos.comparison import (
     comparison_text,
     window_fields,
 )
-from memqos_cli.output.memory_qos.findings import FindingsView, finding_entries
+from memqos_cli.output.memory_qos.findings import describe_finding
 from memqos_cli.output.memory_qos.labels import DisplayName, row_name
 from memqos_cli.output.prometheus import gauge
 from memqos_cli.output.prometheus import render as render_metrics
-from memqos_cli.output.results import HINTS, skipped_fields, skipped_text
-from memqos_cli.output.screen import paragraph, sections, verdict_line
-from memqos_cli.output.terminal import table
+from memqos_cli.output.report import Output, Screen, report_text
+from memqos_cli.output.results import HINTS, skipped_fields
+from memqos_cli.output.screen import paragraph
+from memqos_cli.output.terminal import is_verbose, table
 
 
 _EVENTS = ("low", "high", "max", "oom", "oom_kill")
@@ -81,21 +85,21 @@ def render(report: EventReport, output: str, *, stream: bool) -> str:
     skipped = (*measurement.skipped, *(comparison.skipped if comparison else ()))
     hints = _COMPARISON_HINTS if comparison else HINTS
     if output in ("text", "wide"):
-        screen = _text(report, skipped_text(skipped, hints), wide=output == "wide")
+        screen = _text(report, skipped, hints, output)
         return f"{screen}\n" if stream else screen
     by_path: dict[str, list[dict[str, Any]]] = {}
-    for entry in finding_entries(report.findings, "path code severity message"):
-        by_path.setdefault(entry.pop("path"), []).append(entry)
+    for entry in Report(findings=report.findings).to_dict()["findings"]:
+        by_path.setdefault(entry["path"], []).append(entry)
     fields = {
         "intervalSeconds": report.interval_seconds,
         **window_fields(measurement.window),
         "nodeStallPercent": measurement.node_stall_percent,
         "cgroups": [_fields(path, delta, by_path.get(path, [])) for path, delta in deltas.items()],
-        "containers": [document.pick(sample, _SAMPLE_FIELDS) for sample in measurement.containers],
+        "containers": [pick(sample, _SAMPLE_FIELDS) for sample in measurement.containers],
         "comparison": comparison_fields(comparison) if comparison else None,
-        "skippedChecks": skipped_fields(skipped, hints),
+        "skippedChecks": skipped_fields(skipped),
     }
-    text = document.render("EventDeltas", fields, output)
+    text = document.render(serialize.document("EventDeltas", fields), output)
     if stream and output == "json":
         return " ".join(line.strip() for line in text.split("\n")).strip() + "\n"
     return f"---\n{text}" if stream else text
@@ -104,11 +108,11 @@ def render(report: EventReport, output: str, *, stream: bool) -> str:
 def _fields(path: str, delta: EventDelta, findings: list[dict[str, Any]]) -> dict[str, Any]:
     return {
         "path": path,
-        **document.pick(delta, "state events local"),
+        **pick(delta, "state events local"),
         "stallSomeMicroseconds": delta.stall_some_us,
         "stallFullMicroseconds": delta.stall_full_us,
         "pressure": _pressure(delta.pressure),
-        **document.pick(delta, "stall_percent usage usage_change"),
+        **pick(delta, "stall_percent usage usage_change"),
         "findings": findings,
     }
 
@@ -117,25 +121,42 @@ def _pressure(pressure: Pressure | None) -> dict[str, Any] | None:
     if pressure is None:
         return None
     return {
-        kind: None if line is None else document.pick(line, "avg10 avg60 avg300")
+        kind: None if line is None else pick(line, "avg10 avg60 avg300")
         for kind, line in (("some", pressure.some), ("full", pressure.full))
     }
 
 
-def _text(report: EventReport, skipped: str, *, wide: bool) -> str:
-    view = FindingsView(report.findings, report.fail_on, report.names, wide=wide)
-    verdict = view.verdict()
-    if report.passed is None:
-        verdict = verdict_line(None, "no container appears in both measurements.")
+def _text(
+    report: EventReport,
+    skipped: Sequence[SkippedCheck],
+    hints: Mapping[MissingInput, str],
+    output: str,
+) -> str:
+    wide = output == "wide"
+    unchecked = (
+        [Note("no container appears in both measurements")] if report.passed is None else []
+    )
+    header = ""
     if report.comparison:
-        verdict += paragraph(comparison_summary(report.comparison))
+        header = paragraph(comparison_summary(report.comparison))
         values = comparison_text(report.comparison)
     else:
         values = _event_table(report, wide=wide)
     scope = counted(len(report.deltas), "cgroup")
     if report.interval_seconds is not None:
         scope += f" over {round(report.interval_seconds, 2):g}s"
-    return sections(verdict, values, view.details(), skipped + view.summary(scope))
+    describe = partial(describe_finding, names=report.names, wide=wide)
+    return report_text(
+        Report(findings=report.findings, skipped=skipped, unchecked=unchecked),
+        Output(
+            format=output,
+            command="measure-events",
+            fail_on=tuple(report.fail_on),
+            verbose=is_verbose(),
+        ),
+        Screen(header=header, body=values, describe=describe, scope=scope),
+        hints,
+    )
 
 
 def _event_table(report: EventReport, *, wide: bool) -> str:

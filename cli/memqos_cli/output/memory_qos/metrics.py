@@ -13,7 +13,7 @@ def audit_metrics(audit: Audit, tree: CgroupTree) -> str:
     """Return Prometheus metrics that count an audit's findings and the cgroups' memory events."""
     counts = Counter(
         labels
-        for finding in audit.findings
+        for finding in audit.report.findings
         for labels in {
             (str(item.code), str(item.severity)) for item in (finding, *finding.symptoms)
         }

@@ -1,4 +1,4 @@
-"""Render a cgroup plan as text, JSON or YAML."""
+"""Render a cgroup plan as text."""
 
 from __future__ import annotations
 
@@ -6,110 +6,56 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from itertools import groupby
-from typing import Any
+
+from attrs import evolve
 
 from memqos._util import counted, parse_int
-from memqos.adapters.source_map import SourceMap
 from memqos.manifests.pod import QOSClass
-from memqos.memory_qos import Finding, Plan, PlanChange, PlannedCgroup, When, describe_event
+from memqos.memory_qos import Plan, PlanChange, PlannedCgroup, When, describe_event
 from memqos.results import MissingInput
-from memqos_cli.output import document
-from memqos_cli.output.memory_qos.findings import FindingsView, finding_entries
+from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN, describe_finding
 from memqos_cli.output.memory_qos.labels import value_cell
-from memqos_cli.output.memory_qos.state import state_fields, state_text
-from memqos_cli.output.results import HINTS, skipped_fields, skipped_text
-from memqos_cli.output.screen import file_location, paragraph, sections
+from memqos_cli.output.memory_qos.state import state_text
+from memqos_cli.output.report import Output, Screen
+from memqos_cli.output.results import HINTS
+from memqos_cli.output.screen import paragraph, sections
 from memqos_cli.output.terminal import printable, table
 
 
-CI_FORMATS = ("junit", "sarif", "github")
 PLAN_HINTS = HINTS | {
     MissingInput.PODS: "Pass manifests with -f.",
     MissingInput.NUMA_TOPOLOGY: "Run validate-checkpoint on a node.",
     MissingInput.KUBELET_CONFIG: "Pass the complete configuration with --kubelet-config.",
 }
 
-_FINDING_FIELDS = "code severity message pod container"
 _MAIN_FILES = ("memory.min", "memory.low", "memory.high", "memory.max")
 _SWAP_FILE = "memory.swap.max"
 _ALL_FILES = (*_MAIN_FILES, _SWAP_FILE, "memory.oom.group")
 
 
-def _fields(plan: Plan) -> dict[str, Any]:
-    """Convert a plan to JSON."""
-    config = plan.config
-    fields: dict[str, Any] = {
-        "kubeletVersion": f"1.{config.minor_version}",
-        "kubeletVersionAssumed": plan.version_assumed,
-        "node": plan.node.name,
-        "state": state_fields(config, plan.node.cgroup_version) if plan.has_values else None,
-        "skippedChecks": skipped_fields(plan.skipped, PLAN_HINTS),
-        "memoryQoS": config.enabled,
-        "memoryThrottlingFactor": config.factor,
-        "memoryReservationPolicy": config.policy,
-        "nodeAllocatableBytes": plan.allocatable.absolute,
-        "metrics": plan.metrics,
-        "cgroups": [
-            {
-                "role": cgroup.role,
-                "path": cgroup.path,
-                "pod": cgroup.pod,
-                "container": cgroup.container,
-                "qosClass": cgroup.qos,
-                "files": cgroup.files,
-            }
-            for cgroup in plan.cgroups
-        ],
-        "warnings": list(finding_entries(plan.findings, _FINDING_FIELDS)),
-    }
-    if plan.changes is not None:
-        fields["changes"] = [
-            document.pick(change, "role path file before after when") for change in plan.changes
-        ]
-    return fields
-
-
-def render(plan: Plan, sources: SourceMap | None, output: str, fail_on: Sequence[str]) -> str:
-    """Format a plan in any format except the `CI_FORMATS`.
-
-    Args:
-        plan: The plan.
-        sources: Locates findings in the input files. None omits the locations.
-        output: The value of -o.
-        fail_on: The codes and severities that make the verdict FAIL.
-    """
-    if output in ("json", "yaml"):
-        return document.render("CgroupPlan", _fields(plan), output)
-    locate = partial(_location, sources) if sources else None
-    findings = FindingsView(plan.findings, fail_on, locate=locate)
-    skipped = skipped_text(plan.skipped, PLAN_HINTS)
+def plan_screen(plan: Plan, output: Output) -> Screen | str:
+    """Format a plan as ``text``, ``wide``, ``tree`` or ``table``."""
+    screen = Screen(
+        always_shown=ALWAYS_SHOWN,
+        describe=partial(describe_finding, names={}, wide=False),
+        scope="Nothing planned",
+    )
     if not plan.has_values:
-        summary = findings.summary("Nothing planned")
-        return sections(findings.verdict(), findings.details(), skipped + summary)
-    if output == "table":
+        return screen
+    if output.format == "table":
         return _exact_table(plan, with_paths=False)
-    if output == "wide":
+    if output.is_wide:
         values = _exact_table(plan, with_paths=True)
-    elif output == "tree":
+    elif output.format == "tree":
         values = _tree(plan)
     else:
         values = sections(_workload_table(plan), _node_table(plan))
-    return sections(
-        findings.verdict() + _state(plan),
-        values,
-        _changes(plan, exact=output == "wide"),
-        findings.details(),
-        skipped + findings.summary(_scope(plan)),
-    )
+    body = sections(values, _changes(plan, exact=output.is_wide))
+    return evolve(screen, header=plan_state(plan), body=body, scope=_scope(plan))
 
 
-def context_lines(plan: Plan) -> list[str]:
-    """Return the Memory QoS state and the skipped checks as lines for standard error."""
-    state = _state(plan) if plan.has_values else ""
-    return (state + skipped_text(plan.skipped, PLAN_HINTS)).splitlines()
-
-
-def _state(plan: Plan) -> str:
+def plan_state(plan: Plan) -> str:
+    """Format whether throttling and protection are on."""
     return state_text(plan.config, plan.node.cgroup_version, version_assumed=plan.version_assumed)
 
 
@@ -117,13 +63,6 @@ def _scope(plan: Plan) -> str:
     containers = sum(cgroup.container is not None for cgroup in plan.cgroups)
     pods = sum(cgroup.pod is not None for cgroup in plan.cgroups) - containers
     return f"{counted(pods, 'pod')}, {counted(containers, 'container')}"
-
-
-def _location(sources: SourceMap, finding: Finding) -> str | None:
-    location = sources.locate(finding)
-    if location is None:
-        return None
-    return file_location(*location)
 
 
 def _workload_names(plan: Plan) -> dict[str, str]:
@@ -187,7 +126,7 @@ def _node_table(plan: Plan) -> str:
     The values of kubepods and the QoS class cgroups depend on which pods share a node. These
     cgroups are omitted if pod placement is unknown.
     """
-    has_totals = all(item.needs is not MissingInput.POD_PLACEMENT for item in plan.skipped)
+    has_totals = all(item.needs is not MissingInput.POD_PLACEMENT for item in plan.report.skipped)
     rows = [
         (cgroup.role, *_cells(cgroup.files, _MAIN_FILES))
         for cgroup in plan.cgroups

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
+from memqos.findings import Report
 from memqos.memory_qos import PolicyComparison
 from memqos.quantity import format_bytes
 from memqos.versions import Feature, first_kubelet
-from memqos_cli.output.memory_qos.findings import FindingsView
 from memqos_cli.output.memory_qos.labels import size_cell
+from memqos_cli.output.report import Output, Screen, report_text
 from memqos_cli.output.results import skipped_fields, skipped_text
 from memqos_cli.output.screen import paragraph, sections, verdict_line
 from memqos_cli.output.terminal import table
@@ -50,8 +51,8 @@ def comparison_text(
     """
     skipped = skipped_text(comparison.skipped)
     if comparison.startup_errors:
-        findings = FindingsView(comparison.startup_errors)
-        return sections(findings.verdict(), findings.details(), skipped + findings.summary(""))
+        report = Report(findings=comparison.startup_errors, skipped=comparison.skipped)
+        return report_text(report, Output(format="text", command="compare-policies"), Screen())
     version = f"1.{comparison.minor_version}{' (assumed)' if comparison.version_assumed else ''}"
     verdict = f"compared {len(comparison.effects)} policies for kubelet {version}."
     throttled = ""

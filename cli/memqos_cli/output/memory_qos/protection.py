@@ -8,7 +8,7 @@ from typing import Any
 
 from memqos._util import counted
 from memqos.memory_qos import EffectiveProtection
-from memqos_cli.output import document
+from memqos.serialize import pick
 from memqos_cli.output.memory_qos.labels import DisplayName, leaf_name, short_path, size_cell
 from memqos_cli.output.screen import paragraph, sections, verdict_line
 from memqos_cli.output.terminal import color, table
@@ -38,8 +38,8 @@ def protection_fields(item: EffectiveProtection) -> dict[str, Any]:
     """Convert the protection of one cgroup to JSON."""
     cgroup = item.cgroup
     return {
-        **document.pick(cgroup, "path usage min low"),
-        **document.pick(item, "effective_min effective_low"),
+        **pick(cgroup, "path usage min low"),
+        **pick(item, "effective_min effective_low"),
         "limitedBy": item.min_limited_by if cgroup.min else item.low_limited_by,
     }
 

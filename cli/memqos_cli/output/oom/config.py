@@ -8,7 +8,7 @@ from typing import Any
 from attrs import asdict
 
 from memqos.oom import ConfigError, LintWarning, OOMConfig, ProblemCode, UnsupportedExpressionError
-from memqos_cli.output import document
+from memqos.serialize import pick
 from memqos_cli.output.oom.labels import fix_text, notes_text, with_hint
 from memqos_cli.output.screen import finding_block, sections, sentence, summary_line, verdict_line
 from memqos_cli.output.terminal import printable
@@ -35,7 +35,7 @@ def config_fields(
             "sampleIntervalNanoseconds": result.interval_ns,
         }
         return {**fields, "valid": True, "effective": effective, "notes": result.notes}
-    problems = [document.pick(problem, "field message line column") for problem in result.problems]
+    problems = [pick(problem, "field message line column") for problem in result.problems]
     if isinstance(result, ConfigError):
         return {**fields, "valid": False, "errors": problems}
     return {**fields, "unsupported": problems}

@@ -8,7 +8,7 @@ from typing import Any
 from memqos._util import counted
 from memqos.adapters.source_map import SourceMap
 from memqos.oom import Eligibility, KillablePod
-from memqos_cli.output import document
+from memqos.serialize import pick
 from memqos_cli.output.oom.labels import class_label, fix_text, size_label
 from memqos_cli.output.screen import finding_block, sections, summary_line, verdict_line
 from memqos_cli.output.terminal import is_verbose, table
@@ -25,7 +25,7 @@ def killable_fields(pods: Sequence[KillablePod], nodes: Mapping[str, str]) -> di
                 "pod": pod.pod,
                 "node": nodes.get(pod.pod),
                 "class": pod.oom_class.label,
-                **document.pick(pod, "memory_max eligible order reason remedy"),
+                **pick(pod, "memory_max eligible order reason remedy"),
             }
             for pod in pods
         ]

@@ -8,6 +8,7 @@ from typing import Any
 
 from attrs import evolve
 
+from memqos import serialize
 from memqos._util import counted
 from memqos.oom import (
     Consumer,
@@ -22,10 +23,10 @@ from memqos.oom import (
 )
 from memqos.quantity import format_bytes
 from memqos.results import Advice, MissingInput
+from memqos.serialize import pick
 from memqos_cli.output import document
 from memqos_cli.output.results import (
     HINTS,
-    advice_fields,
     advice_text,
     command_line,
     skipped_fields,
@@ -63,7 +64,7 @@ _DAY_AND_TIME = re.compile(r"([0-9]{2}-[0-9]{2}|[A-Z][a-z]{2} +[0-9]+|[0-9]{4})[
 def render(report: OOMReport, output: str, log: str) -> str:
     """Format a report as ``text``, ``wide``, ``json`` or ``yaml``. `log` is the input's name."""
     if output not in ("text", "wide"):
-        return document.render("OOMKills", _report_fields(report), output)
+        return document.render(serialize.document("OOMKills", _report_fields(report)), output)
     if not report.events:
         return verdict_line(False, "found no OOM kill in the log.")
     if output == "wide":
@@ -272,20 +273,20 @@ def _report_fields(report: OOMReport) -> dict[str, Any]:
         "kills": [event for event in events if event["outcome"] != KillOutcome.NO_VICTIM],
         "withoutVictim": [event for event in events if event["outcome"] == KillOutcome.NO_VICTIM],
         "notes": report.notes,
-        "skippedChecks": skipped_fields(report.skipped, _HINTS),
+        "skippedChecks": skipped_fields(report.skipped),
     }
 
 
 def _group_fields(group: KillGroup) -> dict[str, Any]:
     example = group.example
     return {
-        **document.pick(example, "workload cause"),
+        **pick(example, "workload cause"),
         "diagnosis": example.diagnoses[0].code,
         "certain": example.diagnoses[0].certain,
         "count": len(group.events),
         "first": group.events[0].event.when,
         "last": group.events[-1].event.when,
-        **document.pick(group, "pods nodes"),
+        **pick(group, "pods nodes"),
     }
 
 
@@ -293,22 +294,22 @@ def _event_fields(item: KillExplanation) -> dict[str, Any]:
     event = item.event
     advice = item.diagnoses[0].advice
     return {
-        **document.pick(event, "node when killer outcome"),
-        **document.pick(item, "cause workload pod container"),
-        **document.pick(event, "cgroup limited_cgroup"),
+        **pick(event, "node when killer outcome"),
+        **pick(item, "cause workload pod container"),
+        **pick(event, "cgroup limited_cgroup"),
         "memoryUsage": event.usage_bytes,
         "memoryLimit": event.limit_bytes,
         "held": event.cgroup_stats,
         "memory": {
-            **document.pick(item.memory, "total_bytes breakdown"),
+            **pick(item.memory, "total_bytes breakdown"),
             "largestProcesses": [
-                document.pick(consumer, "name count rss_bytes oom_score_adj")
+                pick(consumer, "name count rss_bytes oom_score_adj")
                 for consumer in item.memory.consumers[:_LISTED_CONSUMERS]
             ],
         },
         "processes": [
             {
-                **document.pick(process, "pid name"),
+                **pick(process, "pid name"),
                 "anon": process.anon_bytes,
                 "file": process.file_bytes,
                 "shmem": process.shmem_bytes,
@@ -320,8 +321,8 @@ def _event_fields(item: KillExplanation) -> dict[str, Any]:
         "message": item.message,
         "diagnoses": [
             {
-                **document.pick(diagnosis, "code severity certain evidence"),
-                "advice": advice_fields(diagnosis.advice),
+                **pick(diagnosis, "code severity certain evidence"),
+                "advice": diagnosis.advice.to_dict(),
             }
             for diagnosis in item.diagnoses
         ],

@@ -20,7 +20,7 @@ from memqos.oom import (
     pod_uid,
     summarize,
 )
-from memqos_cli.output import document
+from memqos.serialize import number
 from memqos_cli.output.oom.labels import (
     cgroup_label,
     class_label,
@@ -97,7 +97,7 @@ def _step_fields(step: Step, *, metrics: bool) -> dict[str, Any]:
         **({} if step.time is None else {"time": step.time}),
         "outcome": step.outcome,
         "victim": None if victim is None else victim.candidate.path,
-        "score": None if victim is None else document.number(victim.score),
+        "score": None if victim is None else number(victim.score),
         "error": step.error,
         "clauses": _clauses(step),
         **(_trigger_fields(step) if step.fired else {}),
@@ -122,9 +122,9 @@ def _clauses(cycle: Step | Cycle) -> list[dict[str, Any]]:
 
 def _metrics(values: Mapping[str, Any]) -> dict[str, Any]:
     return {
-        name: {OOMClass(key).label: document.number(item) for key, item in value.items()}
+        name: {OOMClass(key).label: number(item) for key, item in value.items()}
         if isinstance(value, Mapping)
-        else document.number(value)
+        else number(value)
         for name, value in values.items()
     }
 
@@ -231,7 +231,7 @@ def action_fields(action: ActionRecord, verdicts: Sequence[Cycle]) -> dict[str, 
         "t": action.time,
         "outcome": action.outcome,
         "victim": action.path,
-        "score": document.number(action.score),
+        "score": number(action.score),
         "processes": action.processes,
         "verdicts": [
             {

@@ -7,7 +7,7 @@ from typing import Any
 
 from memqos._util import counted
 from memqos.oom import Eligibility, Preference, ScoredCandidate, Selection
-from memqos_cli.output import document
+from memqos.serialize import number
 from memqos_cli.output.oom.labels import (
     cgroup_label,
     class_label,
@@ -48,7 +48,7 @@ def selection_fields(selection: Selection, *, swap: bool, preferred: bool) -> di
         else {
             "path": victim.candidate.path,
             "class": victim.candidate.oom_class.label,
-            "score": document.number(victim.score),
+            "score": number(victim.score),
         },
         "candidates": [
             _candidate(item, swap=swap, preferred=preferred) for item in selection.scored
@@ -67,7 +67,7 @@ def _candidate(item: ScoredCandidate, *, swap: bool, preferred: bool) -> dict[st
         "memoryCurrent": candidate.memory_current,
         "memoryPeak": candidate.memory_peak,
         "memoryMax": candidate.memory_max,
-        "score": document.number(item.score),
+        "score": number(item.score),
         "eligible": item.eligible,
         "reason": item.eligibility,
         "error": item.error,

@@ -11,7 +11,7 @@ from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
-from memqos.memory_qos import Audit, FindingCode, audit_cgroups
+from memqos.memory_qos import Audit, audit_cgroups
 from memqos.quantity import NANO
 
 
@@ -34,7 +34,7 @@ def tree(cgroups: Mapping[str, Mapping[str, Any]], **mount: Any) -> CgroupTree:
 
 def summarize(audit: Audit) -> list[tuple[str, str, str | None]]:
     """Return the code, severity and path of each finding."""
-    return [(str(item.code), str(item.severity), item.path) for item in audit.findings]
+    return [(str(item.code), str(item.severity), item.path) for item in audit.report.findings]
 
 
 def pod(uid: str, request: int, runtime_class: str | None = None) -> Pod:
@@ -165,8 +165,8 @@ def test_stale_value_names_the_event_that_clears_it(
     cgroups[paths[role]][file] = MIB
     audit = audit_cgroups(tree(cgroups), reserved, kubelet_version=minor_version, rollback=True)
 
-    (item,) = (item for item in audit.findings if item.code.startswith("stale-"))
-    assert item.cleared_by == expected
+    (item,) = (item for item in audit.report.findings if item.code.startswith("stale-"))
+    assert item.evidence.get("cleared_by") == expected
 
 
 @pytest.mark.parametrize(
@@ -194,11 +194,14 @@ def test_sandboxed_pod_is_checked_without_its_containers(
         cgroups[f"{pod_path}/{ID}"] = {"low": MIB, "min": 0}
     audit = audit_cgroups(tree(cgroups), TIERED, pods=[pod("a", MIB, runtime_class)])
 
-    codes = [str(item.code) for item in audit.findings]
+    codes = [str(item.code) for item in audit.report.findings]
     assert codes.count("cgroup-missing") == missing
     assert ("value-missing", "error", pod_path) in summarize(audit)
     is_noted = runtime_class is not None and runtime_class != "nvidia"
-    assert any(f"runtimeClassName {runtime_class}" in text for text in audit.notes) is is_noted
+    assert (
+        any(f"runtimeClassName {runtime_class}" in note.message for note in audit.report.notes)
+        is is_noted
+    )
 
 
 def test_container_outside_its_pod_reveals_a_driver_mismatch() -> None:
@@ -210,14 +213,14 @@ def test_container_outside_its_pod_reveals_a_driver_mismatch() -> None:
     cgroups: dict[str, dict[str, int]] = {path: {} for path in (*paths, f"{inner}/{name}")}
 
     for pods in (None, [pod("a", 0)]):
-        findings = audit_cgroups(tree(cgroups), KubeletConfig(), pods=pods).findings
-        (finding,) = (item for item in findings if item.code is FindingCode.CGROUP_MISSING)
+        findings = audit_cgroups(tree(cgroups), KubeletConfig(), pods=pods).report.findings
+        (finding,) = (item for item in findings if item.code == "cgroup-missing")
         assert finding.path is None  # Selecting one pod must not hide it.
         assert f"1 container, such as {paths[2]}" in finding.message
         assert "SystemdCgroup = true" in finding.advice.steps[1].description
 
     empty = tree({f"/{name}:cri-containerd:{ID}": {"current": 0}})
-    assert audit_cgroups(empty).findings == ()
+    assert audit_cgroups(empty).report.findings == ()
 
 
 def test_totals_are_skipped_with_several_kubelets() -> None:
@@ -231,8 +234,8 @@ def test_totals_are_skipped_with_several_kubelets() -> None:
         pods.append(evolve(pod(name, size), container_ids=()))
     audit = audit_cgroups(tree(cgroups), TIERED, pods=pods)
 
-    assert [item for item in audit.findings if item.code.startswith("value-")] == []
-    assert any("the tree has 2 kubepods" in note for note in audit.notes)
+    assert [item for item in audit.report.findings if item.code.startswith("value-")] == []
+    assert any("the tree has 2 kubepods" in note.message for note in audit.report.notes)
 
 
 def test_pod_without_container_ids_gets_a_note() -> None:
@@ -243,15 +246,15 @@ def test_pod_without_container_ids_gets_a_note() -> None:
 
     crashed = evolve(without_ids, ended_ids=(("c", "0301" * 16),))
     for item, is_noted in ((without_ids, True), (crashed, False), (pod("a", MIB), False)):
-        notes = audit_cgroups(tree(cgroups), TIERED, pods=[item]).notes
-        assert any("without container IDs" in note for note in notes) is is_noted
+        notes = audit_cgroups(tree(cgroups), TIERED, pods=[item]).report.notes
+        assert any("without container IDs" in note.message for note in notes) is is_noted
 
 
 def test_unknown_capacity_is_listed_as_missing_input() -> None:
     files = tree({"/kubepods": {}, "/kubepods/burstable": {}, "/kubepods/burstable/poda": {}})
     for capacity, is_noted in ((None, True), (64 << 30, False)):
         node = NodeFacts(capacity_bytes=capacity)
-        skipped = audit_cgroups(files, TIERED, node, [pod("a", MIB)]).skipped
+        skipped = audit_cgroups(files, TIERED, node, [pod("a", MIB)]).report.skipped
         assert any(item.needs == "node-capacity" for item in skipped) is is_noted
 
 
@@ -263,9 +266,10 @@ def test_pending_pod_needs_no_cgroup() -> None:
 
     for item, missing in ((waiting, 0), (pod("a", MIB), 1)):
         codes = [
-            finding.code for finding in audit_cgroups(tree(cgroups), TIERED, pods=[item]).findings
+            finding.code
+            for finding in audit_cgroups(tree(cgroups), TIERED, pods=[item]).report.findings
         ]
-        assert codes.count(FindingCode.CGROUP_MISSING) == missing
+        assert codes.count("cgroup-missing") == missing
 
 
 def test_rejected_configuration_is_the_only_finding() -> None:
@@ -279,8 +283,8 @@ def test_rejected_configuration_is_the_only_finding() -> None:
 
 def test_tree_without_kubepods_gets_a_note() -> None:
     for path, expected in (("/kubepods.slice", False), ("/system.slice", True)):
-        notes = audit_cgroups(tree({path: {}})).notes
-        assert any("there is no kubepods cgroup" in text for text in notes) is expected
+        notes = audit_cgroups(tree({path: {}})).report.notes
+        assert any("there is no kubepods cgroup" in note.message for note in notes) is expected
 
 
 @pytest.mark.parametrize("path", ["/burstable", "/kubelet-kubepods-besteffort.slice"])
@@ -291,8 +295,8 @@ def test_tree_that_starts_at_kubepods_is_rejected(path: str) -> None:
 
 def test_root_with_memory_current_is_noted_as_a_partial_tree() -> None:
     for files, expected in (({}, False), ({"current": MIB}, True)):
-        notes = audit_cgroups(tree({"/": files, "/kubepods": {}})).notes
-        assert any("part of the cgroup tree" in text for text in notes) is expected
+        notes = audit_cgroups(tree({"/": files, "/kubepods": {}})).report.notes
+        assert any("part of the cgroup tree" in note.message for note in notes) is expected
 
 
 def node_tree(parent: int, child: int, *, top: int = 8 * MIB) -> CgroupTree:
@@ -313,7 +317,7 @@ def trees(*readings: CgroupTree) -> Any:
 
 def test_ineffective_protection_must_appear_in_both_readings() -> None:
     ineffective, effective = node_tree(8 * MIB, 8 * MIB, top=0), node_tree(8 * MIB, 8 * MIB)
-    expected = [(FindingCode.INEFFECTIVE_ANCESTOR, "error", "/kubepods/poda")]
+    expected = [("ineffective-ancestor", "error", "/kubepods/poda")]
 
     assert summarize(audit_cgroups(ineffective)) == expected
     assert summarize(audit_cgroups(ineffective, reread=trees(ineffective))) == expected
@@ -346,7 +350,7 @@ def test_values_that_only_an_older_version_writes_are_not_called_stale(pods: Any
     audit = audit_cgroups(burstable_tree("min"), ON, pods=pods)
 
     assert summarize(audit) == []
-    assert audit.skipped[0].needs == "kubelet-version"
+    assert audit.report.skipped[0].needs == "kubelet-version"
 
 
 @pytest.mark.parametrize(("config", "is_uncertain"), [(ON, True), (KubeletConfig(), False)])
@@ -357,8 +361,8 @@ def test_stale_high_needs_the_version_if_an_older_kubelet_would_throttle(
 
     audit = audit_cgroups(cgroups, config)
 
-    assert [item.code for item in audit.findings] == ["stale-high"]
-    assert (audit.skipped[0].needs == "kubelet-version") is is_uncertain
+    assert [item.code for item in audit.report.findings] == ["stale-high"]
+    assert (audit.report.skipped[0].needs == "kubelet-version") is is_uncertain
 
 
 def test_values_of_either_an_older_version_or_a_rollback_are_one_warning() -> None:
@@ -366,11 +370,11 @@ def test_values_of_either_an_older_version_or_a_rollback_are_one_warning() -> No
     audit = audit_cgroups(tree({"/kubepods": protected, "/kubepods/poda": protected}), ON)
 
     assert summarize(audit) == [POSSIBLE_ROLLBACK]
-    assert "1.34 or 1.35, but not in 1.37" in audit.findings[0].message
-    assert audit.findings[0].advice.commands == ()
+    assert "1.34 or 1.35, but not in 1.37" in audit.report.findings[0].message
+    assert audit.report.findings[0].advice.commands == ()
     assert audit.version_assumed
-    assert "match 1.34 or 1.35" in audit.notes[0]
-    assert audit.skipped[0].needs == "kubelet-version"
+    assert "match 1.34 or 1.35" in audit.report.notes[0].message
+    assert audit.report.skipped[0].needs == "kubelet-version"
 
 
 def test_version_that_ignores_the_policy_can_match() -> None:
@@ -384,7 +388,7 @@ def test_version_that_ignores_the_policy_can_match() -> None:
 def test_value_that_is_wrong_in_every_version_is_reported() -> None:
     audit = audit_cgroups(burstable_tree("min", max=9 * MIB), ON, pods=[pod("b", MIB)])
 
-    assert [item.file for item in audit.findings] == ["memory.max"]
+    assert [item.file for item in audit.report.findings] == ["memory.max"]
 
 
 @pytest.mark.parametrize(

@@ -121,22 +121,24 @@ def plan_of(settings: Any, inputs: Mapping[str, Any]) -> Plan:
 def check_fixes(settings: Any, inputs: Mapping[str, Any]) -> set[str]:
     """Apply each fix by itself and check its effects. Return the codes that were fixed."""
     before = plan_of(settings, inputs)
-    old_codes = Counter(item.code for item in before.findings)
+    old_codes = Counter(item.code for item in before.report.findings)
     fixed: set[str] = set()
-    for finding in before.findings:
+    for finding in before.report.findings:
         if not finding.advice.steps:
             is_manual = finding.code == "protection-exceeds-allocatable"
             assert is_manual or finding.advice.type is AdviceType.NO_ACTION
             continue
         after = plan_of(*follow(finding.advice, settings, inputs))
-        new_codes = Counter(item.code for item in after.findings)
+        new_codes = Counter(item.code for item in after.report.findings)
         changes: list[object] = list(new_codes - old_codes)
         if before.has_values:
             assert after.has_values, (finding.code, settings)
             assert new_codes[finding.code] < old_codes[finding.code], (finding.code, settings)
             changes += {item.qos for item in after.cgroups} - {item.qos for item in before.cgroups}
         else:  # kubelet validates in stages, and a later stage can use the same code
-            assert finding.message not in [item.message for item in after.findings], settings
+            assert finding.message not in [item.message for item in after.report.findings], (
+                settings
+            )
         for change in changes:
             assert str(change) in " ".join(finding.advice.side_effects), (finding.code, settings)
         fixed.add(finding.code)
@@ -149,8 +151,8 @@ def check_rejection_is_fixed(settings: Any, inputs: Mapping[str, Any]) -> None:
         plan = plan_of(settings, inputs)
         if plan.kubelet_starts:
             return
-        assert check_fixes(settings, inputs) == {item.code for item in plan.findings}
-        settings, inputs = follow(plan.findings[0].advice, settings, inputs)
+        assert check_fixes(settings, inputs) == {item.code for item in plan.report.findings}
+        settings, inputs = follow(plan.report.findings[0].advice, settings, inputs)
     pytest.fail(f"kubelet still rejects {settings}")
 
 
@@ -192,23 +194,23 @@ def test_fix_resolves_a_finding_about_a_configuration_change(
     )
     compared = compare_plans(current, proposed)
     files = {f"{Path(item.path).name}/{item.file}": item for item in compared.changes or ()}
-    findings = [item for item in compared.findings if item.code == code]
+    findings = [item for item in compared.report.findings if item.code == code]
 
     assert findings
     for item in findings:
         if item.advice.edits:
             settings, _ = follow(item.advice, after[1], {})
             fixed = compare_plans(current, planned(settings, SMALL, minor_version=after[0]))
-            fixed_codes = {finding.code for finding in fixed.findings}
+            fixed_codes = {finding.code for finding in fixed.report.findings}
             assert code not in fixed_codes
-            for new_code in fixed_codes - {finding.code for finding in compared.findings}:
+            for new_code in fixed_codes - {finding.code for finding in compared.report.findings}:
                 assert new_code in " ".join(item.advice.side_effects)
         elif item.advice.commands[0].argv[:2] == ("kubectl", "drain"):
             drained = [
                 planned(settings, minor_version=minor_version)
                 for minor_version, settings in (before, after)
             ]
-            assert code not in {item.code for item in compare_plans(*drained).findings}
+            assert code not in {item.code for item in compare_plans(*drained).report.findings}
         else:
             unit, setting = item.advice.commands[0].argv[-2:]
             name = setting.replace("Memory", "memory.").lower().partition("=")[0]
@@ -218,7 +220,7 @@ def test_fix_resolves_a_finding_about_a_configuration_change(
 
 def advised_values(code: str, workload: Any) -> list[object]:
     """Return the values that the fix for a pod's finding sets."""
-    (finding,) = (item for item in planned(TIERED, workload).findings if code in item.codes)
+    (finding,) = (item for item in planned(TIERED, workload).report.findings if code in item.codes)
     return [value for edit in finding.advice.edits for value in edit.fields.values()]
 
 
@@ -276,8 +278,8 @@ def test_enforcement_fixes_applied_in_order_do_not_undo_each_other(
         "kubeReservedCgroup": f"/kubelet.{unit}",
     }
 
-    for finding in planned(settings).findings:
+    for finding in planned(settings).report.findings:
         settings, _ = follow(finding.advice, settings, {})
 
     assert settings["enforceNodeAllocatable"] == expected
-    assert not planned(settings).findings
+    assert not planned(settings).report.findings

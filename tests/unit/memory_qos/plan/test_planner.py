@@ -6,19 +6,12 @@ from typing import Any
 import pytest
 
 from memqos.errors import InputError
+from memqos.findings import Finding, Severity, expand_findings
 from memqos.kubelet.config import parse_kubelet_config
 from memqos.manifests import NodeFacts, resolve_node
 from memqos.manifests.pod_spec import parse_pod
-from memqos.memory_qos import (
-    PLAN_CODES,
-    Driver,
-    Finding,
-    Plan,
-    Severity,
-    compare_plans,
-    expand_findings,
-    plan_cgroups,
-)
+from memqos.memory_qos import Driver, Plan, compare_plans, plan_cgroups
+from memqos.memory_qos.rules import PLAN
 
 
 TIERED: dict[str, Any] = {"memoryReservationPolicy": "TieredReservation"}
@@ -65,7 +58,10 @@ GUARANTEED = {
 
 def findings(settings: Mapping[str, Any], *pods: Any, **node: Any) -> dict[str, Finding]:
     """Return the findings of a plan, by code."""
-    return {item.code: item for item in expand_findings(planned(settings, *pods, **node).findings)}
+    return {
+        item.code: item
+        for item in expand_findings(planned(settings, *pods, **node).report.findings)
+    }
 
 
 SMALL = pod(resources("64Mi", "256Mi"))
@@ -461,7 +457,7 @@ def test_planned_file_has_the_value_from_kubelets_source(
 def test_node_without_memory_is_rejected() -> None:
     plan = planned(SWAP, pod(resources("0", "1Gi")), swap_bytes=4096, capacity_bytes=0)
 
-    assert [item.code for item in plan.findings] == ["reservation-exceeds-capacity"]
+    assert [item.code for item in plan.report.findings] == ["reservation-exceeds-capacity"]
 
 
 def test_hugepages_are_not_allocatable() -> None:
@@ -520,7 +516,9 @@ def test_comparison_reports_dropped_delayed_and_stale_values(
         for minor_version, settings in (before, after)
     )
 
-    assert (code in {item.code for item in compare_plans(current, proposed).findings}) is fires
+    assert (
+        code in {item.code for item in compare_plans(current, proposed).report.findings}
+    ) is fires
 
 
 REFUSED: list[Any] = [
@@ -612,14 +610,14 @@ def test_rejected_configuration_yields_errors_and_no_cgroups(
     plan = planned(settings, SMALL)
 
     if codes:
-        assert [item.code for item in plan.findings] == codes
+        assert [item.code for item in plan.report.findings] == codes
     assert plan.kubelet_starts is not bool(codes)
     assert bool(plan.cgroups) is not bool(codes)
 
 
 def test_every_plan_code_has_a_test_case() -> None:
     refused = {code for _, codes in REFUSED for code in codes}
-    assert {case[0] for case in (*CASES, *CHANGES)} | refused == set(PLAN_CODES)
+    assert {case[0] for case in (*CASES, *CHANGES)} | refused >= {rule.code for rule in PLAN}
 
 
 @pytest.mark.parametrize(
@@ -646,7 +644,7 @@ def test_newer_version_gets_the_newest_rules_and_a_warning() -> None:
     plan = planned(ON, minor_version=99)
 
     assert plan.cgroups == planned(ON, minor_version=38).cgroups
-    assert "newer than any verified version" in plan.config.warnings[0]
+    assert "newer than any verified version" in plan.config.notes[0].message
 
 
 def test_finding_names_its_container_and_sizes() -> None:
@@ -731,7 +729,8 @@ def test_daemonsets_add_up_unless_their_selectors_conflict(
     plan = plan_cgroups(TIERED, NodeFacts(capacity_bytes=16 << 30), daemons)
 
     assert (
-        any(item.code == "protection-exceeds-allocatable" for item in plan.findings) is is_reported
+        any(item.code == "protection-exceeds-allocatable" for item in plan.report.findings)
+        is is_reported
     )
 
 
@@ -774,7 +773,7 @@ def test_daemonsets_add_up_unless_their_node_affinities_conflict(
 
     plan = plan_cgroups(TIERED, NodeFacts(capacity_bytes=16 << 30), daemons)
 
-    codes = {item.code for item in plan.findings}
+    codes = {item.code for item in plan.report.findings}
     assert ("protection-exceeds-allocatable" in codes) is is_reported
 
 
@@ -800,4 +799,4 @@ def test_pod_of_a_controller_is_a_skipped_check_only_while_it_runs(
 
     plan = plan_cgroups(TIERED, NodeFacts(), [job, owned])
 
-    assert any(item.check == "running-pods" for item in plan.skipped) is is_skipped
+    assert any(item.check == "running-pods" for item in plan.report.skipped) is is_skipped

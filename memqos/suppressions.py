@@ -3,25 +3,22 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from fnmatch import fnmatchcase
 from typing import Optional
 
-from attrs import Factory, frozen
+from attrs import Factory, evolve, frozen
 
-from memqos._util import did_you_mean
+from memqos._util import counted, did_you_mean
 from memqos.errors import InputError
+from memqos.findings import Finding, Note, Report, Severity, expand_findings
 from memqos.formats import fields
 from memqos.manifests.pod import Pod
-from memqos.memory_qos.duplicates import expand_findings, merge_findings
-from memqos.memory_qos.findings import Finding, FindingCode, Severity
 
 
 #: The identity of a finding in a baseline: its severity and its values for `_KEY_FIELDS`.
 FindingKey = tuple[Optional[str], ...]
 _KEY_FIELDS = ("code", "pod", "container", "path", "file")
-_FINDINGS_BY_KIND = {"CgroupPlan": "warnings", "CgroupAudit": "findings"}
-_CODES = frozenset(map(str, FindingCode))
 
 
 @frozen(kw_only=True)
@@ -56,57 +53,58 @@ class Suppressions:
     baseline: frozenset[FindingKey] = frozenset()
 
 
-@frozen
-class SuppressedFinding:
-    """A finding that was suppressed.
+def suppress(
+    report: Report, suppressions: Suppressions, labels: Mapping[str, str] | None = None
+) -> Report:
+    """Move the findings that a rule or the baseline accepts to `Report.suppressed`.
 
-    Attributes:
-        finding: The finding.
-        rule: The matching ignore rule, or None if the baseline suppressed the finding.
-    """
-
-    finding: Finding
-    rule: IgnoreRule | None
-
-
-def apply_suppressions(
-    findings: Iterable[Finding],
-    suppressions: Suppressions,
-    labels: Mapping[str, str] | None = None,
-) -> tuple[tuple[Finding, ...], tuple[SuppressedFinding, ...]]:
-    """Split findings into active and suppressed ones.
-
-    A finding that prevents kubelet from starting is always active. Each finding in
+    A finding that prevents kubelet from starting is never suppressed. Each finding in
     `Finding.symptoms` is matched separately. A rule for one pod or code therefore does not
     suppress other findings that have the same cause.
 
     Args:
-        findings: The findings of a plan or an audit.
+        report: Any report.
         suppressions: The rules and the baseline.
         labels: ``namespace/pod`` or ``namespace/pod container`` by cgroup path, for an audit.
 
     Returns:
-        The active findings, and the suppressed ones.
+        The report, with a note for each rule that matched.
     """
     active = []
     suppressed = []
-    for finding in expand_findings(findings):
+    counts: Counter[IgnoreRule | None] = Counter()
+    for finding in expand_findings(report.findings):
         label = (labels or {}).get(finding.path or "", "")
         rule = _matching_rule(finding, label, suppressions)
         is_accepted = rule is not None or _key(finding) in suppressions.baseline
         if is_accepted and not finding.prevents_startup:
-            suppressed.append(SuppressedFinding(finding, rule))
+            suppressed.append(finding)
+            counts[rule] += 1
         else:
             active.append(finding)
-    return merge_findings(active), tuple(suppressed)
+    return evolve(
+        report,
+        findings=active,
+        suppressed=(*report.suppressed, *suppressed),
+        notes=(*report.notes, *(_ignored_note(rule, count) for rule, count in counts.items())),
+    )
 
 
-def parse_ignore_rules(entries: object, source: str) -> tuple[IgnoreRule, ...]:
+def _ignored_note(rule: IgnoreRule | None, count: int) -> Note:
+    if rule is None:
+        return Note(f"ignored {counted(count, 'finding')} listed in the baseline")
+    return Note(f"ignored {count} {rule.code}: {rule.reason} ({rule.source})")
+
+
+def parse_ignore_rules(
+    entries: object, source: str, codes: Collection[str]
+) -> tuple[IgnoreRule, ...]:
     """Parse the ``ignore`` list of a settings file.
 
     Args:
         entries: The decoded list.
         source: The name of the file.
+        codes: The codes that a rule may name.
 
     Returns:
         The value for `Suppressions.rules`.
@@ -119,25 +117,27 @@ def parse_ignore_rules(entries: object, source: str) -> tuple[IgnoreRule, ...]:
     try:
         for index, item in enumerate(fields.items(entries, path)):
             path = f"$.ignore[{index}]"
-            rules.append(_parse_entry(fields.string_map(item, path), source))
+            rules.append(_parse_entry(fields.string_map(item, path), source, codes))
     except InputError as error:
         raise InputError(error.message, source=source, path=error.path or path) from None
     return tuple(rules)
 
 
-def _parse_entry(entry: Mapping[str, str], source: str) -> IgnoreRule:
+def _parse_entry(entry: Mapping[str, str], source: str, codes: Collection[str]) -> IgnoreRule:
     if unknown := entry.keys() - {"code", "object", "reason"}:
         raise InputError(f"{min(unknown)!r} is not a valid key; expected code, object or reason")
-    return _rule(entry.get("code", ""), entry.get("reason", ""), source, entry.get("object", "*"))
+    rule = _rule(entry.get("code", ""), entry.get("reason", ""), source, codes)
+    return evolve(rule, pattern=entry.get("object", "*"))
 
 
 def parse_ignore_annotations(
-    pods: Iterable[Pod],
+    pods: Iterable[Pod], codes: Collection[str]
 ) -> tuple[dict[str, tuple[IgnoreRule, ...]], tuple[InputError, ...]]:
     """Parse the ``CODE: REASON`` lines in the ``memqos/ignore`` annotation of each pod.
 
     Args:
         pods: The pods to read the annotation from.
+        codes: The codes that a rule may name.
 
     Returns:
         The value for `Suppressions.annotations`, and an error for each invalid annotation. Errors
@@ -157,7 +157,7 @@ def parse_ignore_annotations(
         entries = [line.partition(":") for line in pod.ignore.split("\n") if line.strip()]
         try:
             rules[pod.path] = tuple(
-                _rule(code, reason, "annotation") for code, _, reason in entries
+                _rule(code, reason, "annotation", codes) for code, _, reason in entries
             )
         except InputError as error:
             errors.append(error.locate(source=f"annotation memqos/ignore of {pod.path}"))
@@ -170,21 +170,20 @@ def parse_baseline(documents: Iterable[object]) -> frozenset[FindingKey]:
     """Parse the findings of an earlier run, for use as a baseline.
 
     Args:
-        documents: Decoded CgroupPlan or CgroupAudit documents.
+        documents: The decoded JSON output of a checking command.
 
     Returns:
         The value for `Suppressions.baseline`.
 
     Raises:
-        InputError: There are no documents, or a document is not a CgroupPlan or CgroupAudit.
+        InputError: There are no documents, or a document is not a report.
     """
     keys: set[FindingKey] = set()
     for document in list(documents) or [None]:
-        if not isinstance(document, dict) or str(document.get("kind")) not in _FINDINGS_BY_KIND:
+        if not isinstance(document, dict) or not {"status", "findings"} <= document.keys():
             raise InputError("expected the JSON output of plan-cgroups or audit-cgroups")
-        name = _FINDINGS_BY_KIND[document["kind"]]
-        for index, item in enumerate(fields.items(document.get(name), f"$.{name}")):
-            keys.update(_parse_keys(item, f"$.{name}[{index}]"))
+        for index, item in enumerate(fields.items(document["findings"], "$.findings")):
+            keys.update(_parse_keys(item, f"$.findings[{index}]"))
     return frozenset(keys)
 
 
@@ -193,7 +192,8 @@ def _parse_keys(item: object, path: str) -> Iterator[FindingKey]:
 
     If the finding becomes more severe, it matches no key and is reported again.
     """
-    finding = fields.mapping(item, path)
+    finding = dict(fields.mapping(item, path))
+    finding["file"] = fields.mapping(finding.get("evidence"), f"{path}.evidence").get("file")
     identity = [
         None if finding.get(name) is None else fields.string(finding[name], f"{path}.{name}")
         for name in _KEY_FIELDS
@@ -205,9 +205,8 @@ def _parse_keys(item: object, path: str) -> Iterator[FindingKey]:
 
 
 def _key(finding: Finding) -> FindingKey:
-    if finding.path or finding.file:
-        return (finding.severity, finding.code, None, None, finding.path, finding.file)
-    return (finding.severity, finding.code, finding.pod, finding.container, None, None)
+    subject = (finding.pod, finding.container, finding.path, finding.file)
+    return (finding.severity, finding.code, *subject)
 
 
 def _matching_rule(finding: Finding, label: str, suppressions: Suppressions) -> IgnoreRule | None:
@@ -221,11 +220,11 @@ def _matching_rule(finding: Finding, label: str, suppressions: Suppressions) -> 
     return None
 
 
-def _rule(code: str, reason: str, source: str, pattern: str = "*") -> IgnoreRule:
+def _rule(code: str, reason: str, source: str, codes: Collection[str]) -> IgnoreRule:
     code = code.strip()
-    if code not in _CODES:
-        hint = did_you_mean(code, _CODES) or "see the list of finding codes"
+    if code not in codes:
+        hint = did_you_mean(code, codes) or "see the list of finding codes"
         raise InputError(f"{code[:64]!r} is not a finding code; {hint}")
     if not reason.strip():
         raise InputError(f"{code} is ignored without a reason; add one")
-    return IgnoreRule(code=code, reason=reason.strip(), source=source, pattern=pattern)
+    return IgnoreRule(code=code, reason=reason.strip(), source=source)

@@ -1,0 +1,99 @@
+"""The options and the command class that all checking commands share."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from typing import Any
+
+import click
+from attrs import frozen
+
+from memqos.errors import MemqosError
+from memqos.findings import Note, Report, RuleGroup, Severity
+from memqos.serialize import document
+from memqos_cli.options.common import Command, option_group, output_option
+from memqos_cli.output.help import GroupedCommand
+from memqos_cli.output.report import CI_FORMATS, DOCUMENT_FORMATS, Output, write_report
+from memqos_cli.output.terminal import is_verbose
+
+
+def report_options(groups: Sequence[RuleGroup], *formats: str) -> Callable[[Command], Command]:
+    """Create ``--fail-on`` and ``-o``, which the command receives as one `Output`, ``output``.
+
+    Args:
+        groups: The rules that the command can report.
+        formats: Its formats besides text, json and yaml.
+    """
+    codes = sorted(rule.code for group in groups for rule in group)
+    fail_on = click.option(
+        "--fail-on",
+        type=click.Choice([*codes, *map(str, Severity)]),
+        multiple=True,
+        default=["error"],
+        show_default=True,
+        metavar="CODE|SEVERITY",
+        help="A finding code or a minimum severity (info, warning). Exit 1 if any finding "
+        "matches. Findings of severity error always cause exit code 1. Repeatable.",
+    )
+    return option_group("output", _output, {"fail_on": fail_on, "output": output_option(*formats)})
+
+
+def _output(fail_on: tuple[str, ...], output: str) -> Output:
+    command = click.get_current_context().info_name or ""
+    return Output(format=output, command=command, fail_on=fail_on, verbose=is_verbose())
+
+
+@frozen
+class _Unchecked:
+    """The result of a command that could not read its input."""
+
+    kind: str
+    report: Report
+
+    def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
+        return document(self.kind, self.report.to_dict(fail_on))
+
+
+class ReportCommand(GroupedCommand):
+    """A checking command. It prints the requested report even if its input is unusable.
+
+    Attributes:
+        kind: The kind of its JSON document.
+    """
+
+    def __init__(self, *arguments: Any, kind: str, **options: Any) -> None:
+        super().__init__(*arguments, **options)
+        self.kind = kind
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Parse the options. Some of them, such as --root, read their input at once."""
+        ctx.meta[__name__] = tuple(args)
+        with self.reporting_errors(ctx, ctx.meta[__name__]):
+            return super().parse_args(ctx, args)
+
+    def invoke(self, ctx: click.Context) -> Any:
+        """Run the command."""
+        with self.reporting_errors(ctx, ctx.meta[__name__]):
+            return super().invoke(ctx)
+
+    @contextmanager
+    def reporting_errors(self, ctx: click.Context, arguments: Sequence[str]) -> Iterator[None]:
+        """If unusable input ends the block, print an UNKNOWN report and raise the error again."""
+        try:
+            yield
+        except MemqosError as error:
+            requested = ctx.params.get("output") or self._requested_format(ctx, arguments)
+            if requested in (*DOCUMENT_FORMATS, *CI_FORMATS):
+                result = _Unchecked(self.kind, Report(unchecked=[Note.from_error(error)]))
+                output = Output(format=requested, command=ctx.info_name or "")
+                with suppress(OSError):  # the original error matters more
+                    write_report(result, output)
+            raise
+
+    def _requested_format(self, ctx: click.Context, arguments: Sequence[str]) -> str | None:
+        """Return the value of -o, which click has not processed yet."""
+        probe = click.Context(self, resilient_parsing=True, ignore_unknown_options=True)
+        values, _, _ = self.make_parser(probe).parse_args(list(arguments))
+        requested = values.get("output")
+        return requested if isinstance(requested, str) else ctx.lookup_default("output")

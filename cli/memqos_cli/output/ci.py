@@ -1,0 +1,234 @@
+"""Render a report as JUnit XML, SARIF 2.1.0 or GitHub annotations."""
+
+from __future__ import annotations
+
+import json
+import socket
+from collections.abc import Collection, Iterator, Mapping
+from hashlib import sha256
+from typing import Any
+from urllib.parse import quote
+from xml.etree import ElementTree as ET
+
+from memqos import __version__
+from memqos._util import counted
+from memqos.findings import Finding, Location, Report, Rule, Severity
+from memqos.results import MissingInput
+from memqos_cli.output.results import advice_text, note_text
+from memqos_cli.output.screen import file_location, sentence
+from memqos_cli.output.terminal import printable, utc
+
+
+_SARIF_SCHEMA = "https://docs.oasis-open.org/sarif/sarif/v2.1.0/os/schemas/sarif-schema-2.1.0.json"
+_SARIF_LEVELS = {Severity.INFO: "note", Severity.WARNING: "warning", Severity.ERROR: "error"}
+_GITHUB_LEVELS = {Severity.INFO: "notice", Severity.WARNING: "warning", Severity.ERROR: "error"}
+_NODE = "node"
+
+
+def junit(
+    report: Report,
+    hints: Mapping[MissingInput, str],
+    *,
+    command: str,
+    fail_on: Collection[str],
+    subjects: Mapping[str, Location | None],
+    times: tuple[float, float],
+) -> str:
+    """Format a test case for the node, for each pod, and for each check that did not run.
+
+    GitLab reads `file` and `time` from each case; Jenkins reads `timestamp` and `hostname` from
+    the suite. GitLab adds up the times, so only the first case carries the run time.
+
+    Args:
+        report: The report.
+        hints: How to supply each missing input.
+        command: The name of the command.
+        fail_on: The codes and severities that fail a test case.
+        subjects: The location of everything that was checked, by the name of its test case.
+        times: When the run began and ended, in seconds since the epoch.
+    """
+    seconds = f"{max(0.0, times[1] - times[0]):.3f}"
+    suite = ET.Element("testsuite", name=f"memqos {command}")
+    properties = ET.SubElement(suite, "properties")
+    for name, value in (
+        ("status", report.status(fail_on)),
+        ("suppressed", len(report.suppressed)),
+    ):
+        ET.SubElement(properties, "property", name=name, value=str(value))
+
+    def add_case(name: str) -> ET.Element:
+        time = seconds if len(suite) == 1 else "0"
+        return ET.SubElement(suite, "testcase", classname=command, name=printable(name), time=time)
+
+    cases: dict[str, list[Finding]] = {name: [] for name in subjects}
+    if report.is_conclusive and not cases:
+        cases[_NODE] = []
+    for finding in report.findings:
+        cases.setdefault(finding.pod or _NODE, []).append(finding)
+    for name, findings in cases.items():
+        location = subjects.get(name) or next((item.location for item in findings), None)
+        _fill_case(add_case(name), Report(findings=findings), location, fail_on)
+    for number, item in enumerate(report.unchecked, start=1):
+        message = printable(sentence(note_text(item, hints)))
+        ET.SubElement(
+            add_case(f"not checked ({number})"), "error", type="UNKNOWN", message=message
+        )
+    for skipped in report.skipped:
+        ET.SubElement(add_case(skipped.check), "skipped", message=hints[skipped.needs])
+    totals = {
+        "tests": str(len(suite.findall("testcase"))),
+        "failures": str(len(suite.findall("testcase/failure"))),
+        "errors": str(len(report.unchecked)),
+    }
+    suite.attrib |= totals | {
+        "skipped": str(len(report.skipped)),
+        "time": seconds,
+        "timestamp": utc(times[0], "%Y-%m-%dT%H:%M:%S"),
+        "hostname": printable(socket.gethostname()),
+    }
+    root = ET.Element("testsuites", totals)
+    root.append(suite)
+    ET.indent(root)
+    return '<?xml version="1.0" encoding="UTF-8"?>\n' + ET.tostring(root, "unicode") + "\n"
+
+
+def _fill_case(
+    case: ET.Element, report: Report, location: Location | None, fail_on: Collection[str]
+) -> None:
+    if location is not None and location.file != "-":
+        case.set("file", printable(location.file))
+    failures = sorted(report.failures(fail_on), key=lambda item: item.severity, reverse=True)
+    if failures:
+        failure = ET.SubElement(
+            case, "failure", type=failures[0].code, message=printable(failures[0].message)
+        )
+        failure.text = _lines(failures)
+    if others := [item for item in report.findings if item not in failures]:
+        ET.SubElement(case, "system-out").text = _lines(others)
+
+
+def _lines(findings: list[Finding]) -> str:
+    lines = []
+    for finding in findings:
+        prefix = "" if finding.location is None else f"{file_location(*finding.location)}: "
+        lines.append(f"{prefix}{finding.severity} {finding.code}: {finding.message}")
+        lines += advice_text(finding.advice, indent=2).splitlines()
+    return "\n".join(map(printable, lines))
+
+
+def _message(finding: Finding) -> str:
+    """Format a finding as text that states what is affected, what is wrong and how to fix it."""
+    advice = advice_text(finding.advice, indent=0).rstrip("\n")
+    return f"{finding.subject or finding.setting or _NODE}: {finding.message}\n{advice}"
+
+
+def _omissions(
+    report: Report, hints: Mapping[MissingInput, str]
+) -> Iterator[tuple[Severity, str]]:
+    """Yield a message for each thing that the findings do not cover."""
+    for item in report.unchecked:
+        yield Severity.ERROR, f"Not checked: {sentence(note_text(item, hints))}"
+    for skipped in report.skipped:
+        yield Severity.INFO, f"Skipped: {skipped.check}. {hints[skipped.needs]}"
+    if report.suppressed:
+        yield Severity.INFO, f"{counted(len(report.suppressed), 'finding')} suppressed."
+
+
+def sarif(report: Report, hints: Mapping[MissingInput, str], fail_on: Collection[str]) -> str:
+    """Format a SARIF log. What was not checked is in the notifications of its invocation."""
+    rules = {finding.code: finding.rule for finding in report.findings}
+    notes = ((Severity.INFO, sentence(note_text(item, hints))) for item in report.notes)
+    run = {
+        "tool": {
+            "driver": {
+                "name": "memqos",
+                "version": __version__,
+                "rules": [_sarif_rule(rules[code]) for code in sorted(rules)],
+            }
+        },
+        "invocations": [
+            {
+                "executionSuccessful": report.is_conclusive,
+                "toolExecutionNotifications": [
+                    {"level": _SARIF_LEVELS[severity], "message": {"text": text}}
+                    for severity, text in (*_omissions(report, hints), *notes)
+                ],
+            }
+        ],
+        "results": [_sarif_result(finding) for finding in report.findings],
+        "properties": {"status": report.status(fail_on), "suppressed": len(report.suppressed)},
+    }
+    return (
+        json.dumps({"$schema": _SARIF_SCHEMA, "version": "2.1.0", "runs": [run]}, indent=2) + "\n"
+    )
+
+
+def _sarif_result(finding: Finding) -> dict[str, Any]:
+    # Code scanning rejects results without a location.
+    file, line = finding.location or Location("-")
+    identity = f"{finding.code}\0{finding.subject}".encode("utf-8", "replace")
+    return {
+        "ruleId": finding.code,
+        "level": _SARIF_LEVELS[finding.severity],
+        "message": {"text": _message(finding)},
+        "partialFingerprints": {"memqos/v1": sha256(identity).hexdigest()[:32]},
+        "locations": [
+            {
+                "physicalLocation": {
+                    "artifactLocation": {"uri": _uri(file_location(file, None))},
+                    "region": {"startLine": line or 1},
+                }
+            }
+        ],
+    }
+
+
+def _sarif_rule(rule: Rule) -> dict[str, Any]:
+    markdown = (
+        f"{rule.summary}\n\n**Fix:** {rule.fix}\n\n**Example:** {rule.example}\n\n"
+        f"**Correction:** {rule.correction}\n"
+    )
+    link = {"helpUri": rule.source} if rule.source.startswith("https://") else {}
+    return {
+        "id": rule.code,
+        "shortDescription": {"text": rule.summary},
+        "fullDescription": {"text": rule.cause},
+        **link,
+        "help": {"text": markdown.replace("**", "").replace("`", ""), "markdown": markdown},
+    }
+
+
+def _uri(path: str) -> str:
+    scheme = "file://" if path.startswith("/") else ""
+    return scheme + quote(path.removeprefix("./"), errors="replace")
+
+
+def github(report: Report, hints: Mapping[MissingInput, str]) -> str:
+    """Format a workflow command for each finding, and for what was not checked."""
+    lines = []
+    for finding in report.findings:
+        properties = {"title": f"memqos {finding.code}"}
+        if (location := finding.location) and location.file != "-":
+            properties = {"file": location.file, "line": str(location.line or 1), **properties}
+        lines.append(_annotation(finding.severity, properties, _message(finding)))
+    # GitHub shows only ten annotations of each level, so one annotation lists all omissions.
+    omissions: dict[Severity, list[str]] = {}
+    for severity, text in _omissions(report, hints):
+        omissions.setdefault(severity, []).append(printable(text))
+    for severity, texts in omissions.items():
+        lines.append(_annotation(severity, {"title": "memqos"}, "\n".join(texts)))
+    return "".join(lines)
+
+
+def _annotation(severity: Severity, properties: Mapping[str, str], message: str) -> str:
+    text = ",".join(f"{name}={_escape_property(value)}" for name, value in properties.items())
+    message = _escape_message("\n".join(map(printable, message.split("\n"))))
+    return f"::{_GITHUB_LEVELS[severity]} {text}::{message}\n"
+
+
+def _escape_message(text: str) -> str:
+    return text.replace("%", "%25").replace("\r", "%0D").replace("\n", "%0A")
+
+
+def _escape_property(text: str) -> str:
+    return printable(_escape_message(text)).replace(":", "%3A").replace(",", "%2C")

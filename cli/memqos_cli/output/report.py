@@ -1,0 +1,268 @@
+"""Print a report in any format, and exit with its verdict. Every checking command ends here."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from time import time as now
+from typing import Any, NoReturn, Protocol
+
+from attrs import Factory, frozen
+from click.exceptions import Exit
+
+from memqos._util import counted
+from memqos.findings import Finding, Location, Report, Severity, Status
+from memqos.results import MissingInput
+from memqos_cli.exit_codes import BY_STATUS
+from memqos_cli.output import document
+from memqos_cli.output.results import HINTS, advice_text, note_text, skipped_text
+from memqos_cli.output.screen import (
+    file_location,
+    finding_block,
+    paragraph,
+    sections,
+    sentence,
+    status_line,
+    summary_line,
+)
+from memqos_cli.output.terminal import note, printable, write
+
+
+CI_FORMATS = ("junit", "sarif", "github")
+DOCUMENT_FORMATS = ("json", "yaml")
+_MAX_PER_CODE = 5
+_MAX_CODES_IN_VERDICT = 2
+
+
+class Result(Protocol):
+    """What a check in the library returns."""
+
+    @property
+    def report(self) -> Report:
+        """The findings, and what was not checked."""
+
+    def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
+        """Return the document that ``-o json`` prints."""
+
+
+@frozen(kw_only=True)
+class Output:
+    """The options that decide how a report is printed.
+
+    Attributes:
+        format: The value of -o.
+        command: The name of the command.
+        fail_on: The codes and severities that fail the command, besides errors.
+        verbose: Whether to list informational findings and all details.
+        start_time: When the command started, in seconds since the epoch.
+    """
+
+    format: str
+    command: str
+    fail_on: tuple[str, ...] = ()
+    verbose: bool = False
+    start_time: float = Factory(now)
+
+    @property
+    def is_wide(self) -> bool:
+        """Whether to print exact values and complete paths."""
+        return self.format == "wide"
+
+
+def describe(finding: Finding) -> tuple[str, str]:
+    """Return the subject and the message that a screen shows by default."""
+    pod = " ".join(part for part in (finding.pod, finding.container) if part)
+    return pod or finding.path or finding.setting or "node", finding.message
+
+
+@frozen(kw_only=True)
+class Screen:
+    """A command's own parts of the text output.
+
+    Attributes:
+        headline: The text after the verdict. By default, it counts the problems.
+        header: Lines directly below the verdict.
+        body: Tables and other sections, above the findings.
+        findings: The findings to list, if `body` shows the others. By default, all.
+        always_shown: The codes of informational findings that are listed without -v.
+        describe: Returns the subject and the message of a finding.
+        scope: What was checked, such as ``3 pods``. It starts the summary line.
+    """
+
+    headline: str | None = None
+    header: str = ""
+    body: str = ""
+    findings: Sequence[Finding] | None = None
+    always_shown: Collection[str] = ()
+    describe: Callable[[Finding], tuple[str, str]] = describe
+    scope: str = ""
+
+
+def finish(
+    result: Result,
+    output: Output,
+    screen: Callable[[], Screen | str] = Screen,
+    *,
+    hints: Mapping[MissingInput, str] = HINTS,
+    subjects: Callable[[], Mapping[str, Location | None]] = dict,
+) -> NoReturn:
+    """Print a result, and exit with its verdict.
+
+    Args:
+        result: The result of a check.
+        output: The output options.
+        screen: Builds the output for the command's own formats, such as text. A string, such as
+            Prometheus metrics, is printed alone, and what it omits goes to standard error.
+        hints: How to supply each missing input.
+        subjects: Returns what was checked, so that JUnit also lists the test cases that pass.
+    """
+    report = result.report
+    if output.format in (*DOCUMENT_FORMATS, *CI_FORMATS):
+        write_report(result, output, hints, subjects)
+        _note_unchecked(report, hints)
+    elif isinstance(text := screen(), Screen):
+        write(report_text(report, output, text, hints))
+    else:
+        write(text)
+        _note_omitted(report, output, hints)
+    for item in report.notes:
+        note(note_text(item, hints))
+    raise Exit(BY_STATUS[report.status(output.fail_on)])
+
+
+def write_report(
+    result: Result,
+    output: Output,
+    hints: Mapping[MissingInput, str] = HINTS,
+    subjects: Callable[[], Mapping[str, Location | None]] = dict,
+) -> None:
+    """Print a result in one of the `DOCUMENT_FORMATS` or `CI_FORMATS`. See `finish`."""
+    if output.format in DOCUMENT_FORMATS:
+        write(document.render(result.to_dict(output.fail_on), output.format))
+        return
+    from memqos_cli.output import ci  # noqa: PLC0415 - slow to import
+
+    if output.format == "github":
+        write(ci.github(result.report, hints), is_annotations=True)
+    elif output.format == "sarif":
+        write(ci.sarif(result.report, hints, output.fail_on))
+    else:
+        junit = ci.junit(
+            result.report,
+            hints,
+            command=output.command,
+            fail_on=output.fail_on,
+            subjects=subjects(),
+            times=(output.start_time, now()),
+        )
+        write(junit)
+
+
+def _note_unchecked(report: Report, hints: Mapping[MissingInput, str]) -> None:
+    for item in report.unchecked:
+        note(note_text(item, hints), always=True)
+
+
+def _note_omitted(report: Report, output: Output, hints: Mapping[MissingInput, str]) -> None:
+    _note_unchecked(report, hints)
+    for code in dict.fromkeys(finding.code for finding in report.failures(output.fail_on)):
+        note(f"found {code}; use -o text for details")
+    for line in skipped_text(report.skipped, hints).splitlines():
+        note(line)
+    if report.suppressed:
+        note(f"{counted(len(report.suppressed), 'finding')} suppressed", always=True)
+
+
+def report_text(
+    report: Report, output: Output, screen: Screen, hints: Mapping[MissingInput, str] = HINTS
+) -> str:
+    """Format the verdict, the command's own sections, the findings and the summary."""
+    findings = report.findings if screen.findings is None else screen.findings
+    selectors = {Severity.WARNING, *screen.always_shown, *output.fail_on}
+    visible = [finding for finding in findings if output.verbose or finding.matches(selectors)]
+    headline = screen.headline or _headline(report, output.fail_on)
+    unchecked = "".join(
+        paragraph(f"Not checked: {sentence(note_text(item, hints))}", hanging=2)
+        for item in report.unchecked
+    )
+    summary = summary_line(
+        screen.scope,
+        (finding.severity for finding in report.findings),
+        hidden=len(findings) - len(visible),
+        suppressed=len(report.suppressed),
+    )
+    return sections(
+        status_line(report.status(output.fail_on), headline) + screen.header,
+        screen.body,
+        _findings_text(visible, screen, verbose=output.verbose),
+        unchecked + skipped_text(report.skipped, hints) + summary,
+    )
+
+
+def _headline(report: Report, fail_on: Collection[str]) -> str:
+    failures = _by_severity(report.failures(fail_on))
+    if any(finding.prevents_startup for finding in failures):
+        return "kubelet does not start with this configuration."
+    if failures:
+        codes = list(dict.fromkeys(finding.code for finding in failures))
+        listed = ", ".join(codes[:_MAX_CODES_IN_VERDICT])
+        if len(codes) > _MAX_CODES_IN_VERDICT:
+            listed += ", ..."
+        return f"found {counted(len(failures), 'problem')} ({listed})."
+    if report.status(fail_on) is Status.UNKNOWN:
+        return "the check is incomplete."
+    if warnings := sum(finding.severity is Severity.WARNING for finding in report.findings):
+        return f"no errors, but {counted(warnings, 'warning')} (use --fail-on warning to fail)."
+    return "no errors or warnings."
+
+
+def _findings_text(findings: Sequence[Finding], screen: Screen, *, verbose: bool) -> str:
+    """Format findings and their fixes, most severe first. Without -v, limit them per code."""
+    groups: dict[tuple[str, str | None], list[Finding]] = {}
+    for finding in _by_severity(findings):
+        # The limit must not hide a different reason.
+        reason = finding.message if finding.code in screen.always_shown else None
+        groups.setdefault((finding.code, reason), []).append(finding)
+    blocks: list[str] = []
+    for (code, _), group in groups.items():
+        shown = group if verbose else group[:_MAX_PER_CODE]
+        blocks += (_finding_text(finding, screen, verbose=verbose) for finding in shown)
+        if omitted := len(group) - len(shown):
+            blocks.append(f"... and {omitted} more with {code} (show with -v)")
+    return sections(*blocks)
+
+
+def _finding_text(finding: Finding, screen: Screen, *, verbose: bool) -> str:
+    location = file_location(*finding.location) if finding.location else None
+    text = finding_block(
+        finding.severity, finding.code, *screen.describe(finding), location=location
+    )
+    for line in finding.evidence.get("excerpt", "").splitlines():
+        text += f" {printable(line)}\n"
+    if verbose:
+        for symptom in finding.symptoms:
+            subject, _ = screen.describe(symptom)
+            line = f"Same cause: {_symptom_name(symptom, finding)} in {subject}."
+            text += paragraph(line, indent=2, hanging=2)
+    else:
+        text += symptoms_text(finding)
+    return text + advice_text(finding.advice, indent=2)
+
+
+def symptoms_text(finding: Finding) -> str:
+    """Format a line that names the other findings with the same cause, if there are any."""
+    counts = Counter(_symptom_name(item, finding) for item in finding.symptoms)
+    names = [
+        name if count == 1 and name != finding.code else f"{name} ({count} more)"
+        for name, count in counts.items()
+    ]
+    return paragraph(f"Same cause: {', '.join(names)}.", indent=2, hanging=2) if names else ""
+
+
+def _symptom_name(symptom: Finding, main: Finding) -> str:
+    is_other_file = symptom.file not in (None, main.file)
+    return f"{symptom.code} for {symptom.file}" if is_other_file else symptom.code
+
+
+def _by_severity(findings: Iterable[Finding]) -> list[Finding]:
+    return sorted(findings, key=lambda finding: finding.severity, reverse=True)

@@ -1,0 +1,12 @@
+"""The rules of all subsystems, for ``explain``, the documentation and the JSON Schemas."""
+
+from __future__ import annotations
+
+from memqos.findings import Rule
+from memqos.kubelet.rules import REJECTED
+from memqos.memory_qos.rules import AUDIT, PLAN
+
+
+RULE_GROUPS = (PLAN, AUDIT, REJECTED)
+#: Every rule, by code.
+RULES: dict[str, Rule] = {rule.code: rule for group in RULE_GROUPS for rule in group}

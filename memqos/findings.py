@@ -1,0 +1,394 @@
+"""Rules, findings and reports: how every check states its result, and the verdict rule."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from typing import Any, NamedTuple
+
+from attrs import Factory, evolve, field, frozen
+
+from memqos._util import StrEnum
+from memqos.errors import MemqosError
+from memqos.results import (
+    Advice,
+    AdviceType,
+    MissingFileError,
+    MissingInput,
+    MissingInputError,
+    SkippedCheck,
+    fix,
+)
+from memqos.serialize import pick, plain
+
+
+__all__ = ["Finding", "Location", "Note", "Report", "Rule", "Severity", "Status"]
+
+
+class Severity(StrEnum):
+    """The severity of a finding. Severities are ordered from lowest to highest.
+
+    >>> Severity.ERROR > Severity.WARNING > Severity.INFO
+    True
+    >>> Severity.ERROR >= "warning"
+    True
+    """
+
+    INFO = "info"
+    WARNING = "warning"
+    ERROR = "error"
+
+    # The inherited operators would compare the names alphabetically.
+    def __lt__(self, other: str) -> bool:
+        return _LEVELS[self] < _LEVELS[Severity(other)]
+
+    def __le__(self, other: str) -> bool:
+        return _LEVELS[self] <= _LEVELS[Severity(other)]
+
+    def __gt__(self, other: str) -> bool:
+        return _LEVELS[self] > _LEVELS[Severity(other)]
+
+    def __ge__(self, other: str) -> bool:
+        return _LEVELS[self] >= _LEVELS[Severity(other)]
+
+
+_LEVELS = {severity: level for level, severity in enumerate(Severity)}
+
+
+class Status(StrEnum):
+    """The verdict of a report.
+
+    Attributes:
+        OK: The checks ran, and no finding reached the threshold.
+        FAIL: A finding reached the threshold.
+        UNKNOWN: No finding reached the threshold, but something could not be checked.
+    """
+
+    OK = "OK"
+    FAIL = "FAIL"
+    UNKNOWN = "UNKNOWN"
+
+
+@frozen(kw_only=True, repr=False)
+class Rule:
+    """One kind of finding, with its documentation. The texts are Markdown.
+
+    Attributes:
+        code: The stable identifier, such as ``min-equals-max``.
+        severity: The usual severity. A check can report another one.
+        summary: What is wrong, in one sentence.
+        cause: Why the condition occurs.
+        fix: How to remove it. This is the advice of a finding that has none of its own.
+        example: An input or a situation that triggers the rule.
+        correction: The example after the fix.
+        source: A link to the upstream rule or bug report, or ``memqos``.
+        stops_kubelet: Whether kubelet does not start. Such an error cannot be suppressed.
+        precedence: Among equally severe findings with one cause, the one with the highest
+            precedence describes the problem.
+    """
+
+    code: str
+    severity: Severity
+    summary: str
+    cause: str
+    fix: str
+    example: str
+    correction: str
+    source: str
+    stops_kubelet: bool = False
+    precedence: int = 0
+
+    def __repr__(self) -> str:
+        return f"<Rule {self.code}>"
+
+
+@frozen(eq=False)
+class RuleGroup:
+    """The rules that one page of the documentation describes.
+
+    Attributes:
+        page: The name of the page.
+        title: Its title.
+        introduction: Which commands report the rules, in Markdown.
+    """
+
+    page: str
+    title: str
+    introduction: str
+    _rules: list[Rule] = field(factory=list, init=False)
+
+    def add(self, code: str, **fields: Any) -> Rule:
+        """Declare a rule with the given attributes, and return it."""
+        rule = Rule(code=code, **fields)
+        self._rules.append(rule)
+        return rule
+
+    def __iter__(self) -> Iterator[Rule]:
+        return iter(self._rules)
+
+
+class Location(NamedTuple):
+    """A file and a 1-based line, which is None if unknown. The file ``-`` is standard input."""
+
+    file: str
+    line: int | None = None
+
+
+def _usual_severity(finding: Finding) -> Severity:
+    return finding.rule.severity
+
+
+def _usual_advice(finding: Finding) -> Advice:
+    return fix(finding.rule.fix.replace("`", ""))
+
+
+@frozen(kw_only=True)
+class Finding:
+    """A problem or an observation, with advice.
+
+    `pod`, `container`, `path` and `setting` are the subject. All four are None for the node.
+
+    Attributes:
+        rule: The kind of finding.
+        severity: Defaults to the rule's. A finding that needs no action must be informational.
+        message: The problem, in complete sentences.
+        advice: The fix or workaround. Defaults to the rule's fix.
+        pod: The pod or workload, as ``Kind/namespace/name``.
+        container: The container's name.
+        path: The cgroup's path.
+        setting: The configuration field, such as ``memoryThrottlingFactor`` or
+            ``featureGates.MemoryQoS``.
+        location: The line to edit, if the subject was read from a file.
+        evidence: The facts behind the message, by name. Common names are ``file`` (a cgroup
+            file), ``expected``, ``actual``, ``ancestor`` (the cgroup that limits protection),
+            ``cleared_by`` (the event that clears a stale value) and ``excerpt`` (quoted input).
+        cause: The origin of the problem, as (cgroup or pod, setting). Findings that have the same
+            cause are merged.
+        symptoms: The other findings with this cause. They do not count as separate problems.
+    """
+
+    rule: Rule
+    severity: Severity = Factory(_usual_severity, takes_self=True)
+    message: str
+    advice: Advice = Factory(_usual_advice, takes_self=True)
+    pod: str | None = None
+    container: str | None = None
+    path: str | None = None
+    setting: str | None = None
+    location: Location | None = None
+    evidence: Mapping[str, Any] = field(factory=dict)
+    cause: tuple[str, str] | None = None
+    symptoms: tuple[Finding, ...] = ()
+
+    def __attrs_post_init__(self) -> None:
+        """Reject a warning or error that needs no action."""
+        if self.advice.type is AdviceType.NO_ACTION and self.severity is not Severity.INFO:
+            raise ValueError(f"{self.code} needs no action, so its severity must be info")
+
+    @property
+    def code(self) -> str:
+        """The code of the rule."""
+        return self.rule.code
+
+    @property
+    def subject(self) -> str:
+        """The pod and container, joined by a slash. Empty for a finding about the node."""
+        return "/".join(part for part in (self.pod, self.container) if part)
+
+    @property
+    def file(self) -> str | None:
+        """The cgroup file that the finding is about, such as ``memory.min``."""
+        return self.evidence.get("file")
+
+    @property
+    def prevents_startup(self) -> bool:
+        """Whether the problem prevents kubelet from starting."""
+        return self.rule.stops_kubelet and self.severity is Severity.ERROR
+
+    @property
+    def codes(self) -> tuple[str, ...]:
+        """The distinct codes of this finding and its symptoms, starting with its own."""
+        return tuple(dict.fromkeys(item.code for item in (self, *self.symptoms)))
+
+    def matches(self, selectors: Collection[str]) -> bool:
+        """Return whether any selector matches this finding or one of its symptoms.
+
+        A selector is a finding code or a minimum severity.
+        """
+        reached = list(_LEVELS)[: _LEVELS[self.severity] + 1]
+        return any(name in selectors for name in (*reached, *self.codes))
+
+    def to_dict(self) -> dict[str, Any]:
+        """Convert the finding to JSON, without its symptoms."""
+        return {
+            **pick(self, "code severity message pod container path setting"),
+            "location": self.location and self.location._asdict(),
+            "evidence": plain(self.evidence, camel_case=True),
+            "advice": self.advice.to_dict(),
+        }
+
+
+@frozen
+class Note:
+    """An assumption, or input that was ignored or could not be used.
+
+    Attributes:
+        message: The fact, as a lowercase clause without a final period.
+        needs: The input that would make the note unnecessary, if there is one.
+    """
+
+    message: str
+    needs: MissingInput | None = None
+
+    @classmethod
+    def from_error(cls, error: MemqosError) -> Note:
+        """Describe input that could not be read or understood."""
+        if isinstance(error, (MissingFileError, MissingInputError)):
+            return cls(str(error), error.needs)
+        return cls(str(error))
+
+
+def merge_findings(findings: Iterable[Finding]) -> tuple[Finding, ...]:
+    """Merge findings that have the same cause.
+
+    The most severe one is kept, and the others become its `Finding.symptoms`.
+    """
+    problems: dict[object, list[Finding]] = defaultdict(list)
+    for index, finding in enumerate(expand_findings(findings)):
+        problems[finding.cause or index].append(finding)
+    merged = []
+    for group in problems.values():
+        main, *symptoms = sorted(group, key=_rank, reverse=True)
+        merged.append(evolve(main, symptoms=tuple(symptoms)) if symptoms else main)
+    return tuple(merged)
+
+
+def expand_findings(findings: Iterable[Finding]) -> Iterator[Finding]:
+    """Yield each finding and each of its symptoms, so that they can be filtered separately."""
+    for finding in findings:
+        yield evolve(finding, symptoms=()) if finding.symptoms else finding
+        yield from finding.symptoms
+
+
+def _rank(finding: Finding) -> tuple[int, int]:
+    return _LEVELS[finding.severity], finding.rule.precedence
+
+
+def _distinct_skipped(skipped: Iterable[SkippedCheck]) -> tuple[SkippedCheck, ...]:
+    return tuple(dict.fromkeys(skipped))
+
+
+def _distinct_notes(notes: Iterable[Note]) -> tuple[Note, ...]:
+    return tuple(dict.fromkeys(notes))
+
+
+@frozen(kw_only=True)
+class Report:
+    """What a check found, and what it did not check.
+
+    Add two reports to combine them. A problem that both contain is counted once.
+
+    Attributes:
+        findings: One finding per problem. Findings that have the same cause are merged.
+        skipped: The checks whose optional input was not supplied.
+        notes: Assumptions, and input that was ignored.
+        unchecked: What memqos was asked to check, but could not read, render or evaluate. A
+            report with such an entry is never OK.
+        suppressed: The findings that an ignore rule or a baseline accepted.
+
+    Example:
+        >>> Report(unchecked=[Note("cannot read pods.yaml")]).status()
+        <Status.UNKNOWN: 'UNKNOWN'>
+    """
+
+    findings: tuple[Finding, ...] = field(default=(), converter=merge_findings)
+    skipped: tuple[SkippedCheck, ...] = field(default=(), converter=_distinct_skipped)
+    notes: tuple[Note, ...] = field(default=(), converter=_distinct_notes)
+    unchecked: tuple[Note, ...] = field(default=(), converter=_distinct_notes)
+    suppressed: tuple[Finding, ...] = ()
+
+    @property
+    def is_conclusive(self) -> bool:
+        """Whether memqos checked everything that it was asked to check."""
+        return not self.unchecked
+
+    def failures(self, fail_on: Collection[str] = ()) -> tuple[Finding, ...]:
+        """Return all errors, and any other findings that `fail_on` selects.
+
+        Args:
+            fail_on: Finding codes and minimum severities, such as ``["warning"]``.
+
+        Raises:
+            TypeError: `fail_on` is one string instead of a collection.
+        """
+        if isinstance(fail_on, str):
+            raise TypeError(f"fail_on is of type str; expected a list such as ['{fail_on}']")
+        selectors = {Severity.ERROR, *fail_on}
+        return tuple(finding for finding in self.findings if finding.matches(selectors))
+
+    def status(self, fail_on: Collection[str] = ()) -> Status:
+        """Return the verdict. See `failures` for `fail_on`."""
+        if self.failures(fail_on):
+            return Status.FAIL
+        return Status.OK if self.is_conclusive else Status.UNKNOWN
+
+    def select(self, keep: Callable[[Finding], bool]) -> Report:
+        """Return the report with only the findings and symptoms that `keep` accepts."""
+        return evolve(self, findings=filter(keep, expand_findings(self.findings)))
+
+    def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
+        """Convert the report to the JSON keys that all checking commands share.
+
+        Each symptom gets its own entry in ``findings``, so that scripts can look it up by code.
+        Its ``duplicateOf`` is the code of the main finding. See `failures` for `fail_on`.
+        """
+        return {
+            "status": self.status(fail_on).value,
+            "findings": [
+                {**finding.to_dict(), "duplicateOf": None if finding is main else main.code}
+                for main in self.findings
+                for finding in (main, *main.symptoms)
+            ],
+            "skippedChecks": [pick(item, "check needs") for item in self.skipped],
+            "notes": [
+                {**pick(note, "message needs"), "unchecked": is_unchecked}
+                for notes, is_unchecked in ((self.unchecked, True), (self.notes, False))
+                for note in notes
+            ],
+            "suppressed": len(self.suppressed),
+        }
+
+    def __add__(self, other: Report) -> Report:
+        return Report(
+            findings=_union(self.findings, other.findings),
+            skipped=(*self.skipped, *other.skipped),
+            notes=(*self.notes, *other.notes),
+            unchecked=(*self.unchecked, *other.unchecked),
+            suppressed=_union(self.suppressed, other.suppressed),
+        )
+
+
+def _union(first: tuple[Finding, ...], second: tuple[Finding, ...]) -> tuple[Finding, ...]:
+    """Concatenate findings. Of a problem that both lists report, keep the more severe report."""
+    if not (first and second):
+        return first or second
+    first_levels, second_levels = _levels(first), _levels(second)
+    return (
+        *(item for item in first if _LEVELS[item.severity] >= second_levels[_identity(item)]),
+        *(item for item in second if _LEVELS[item.severity] > first_levels[_identity(item)]),
+    )
+
+
+def _levels(findings: Iterable[Finding]) -> Mapping[object, int]:
+    """Return the highest severity level of each problem, or -1 for any other problem."""
+    levels: dict[object, int] = defaultdict(lambda: -1)
+    for finding in findings:
+        key = _identity(finding)
+        levels[key] = max(levels[key], _LEVELS[finding.severity])
+    return levels
+
+
+def _identity(finding: Finding) -> object:
+    # Commands word a rejected setting differently. Other findings differ by their message too.
+    details = None if finding.rule.stops_kubelet else (finding.message, finding.location)
+    return finding.code, finding.subject, finding.path, finding.setting, details

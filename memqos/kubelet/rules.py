@@ -1,0 +1,270 @@
+"""The rules for configurations that kubelet rejects. Their codes are public."""
+
+from memqos.findings import RuleGroup, Severity
+
+
+REJECTED = RuleGroup(
+    page="kubelet-config",
+    title="Kubelet: rejected configurations",
+    introduction="kubelet does not start with these configurations. `memqos plan-cgroups` and "
+    "`memqos validate-checkpoint` report them and exit 1.",
+)
+
+RESERVATION_EXCEEDS_CAPACITY = REJECTED.add(
+    "reservation-exceeds-capacity",
+    severity=Severity.ERROR,
+    summary="The reservations exceed the node's capacity, so kubelet does not start.",
+    cause="The configuration was probably written for a larger machine.",
+    fix="Lower `systemReserved`, `kubeReserved` or the hard eviction threshold.",
+    example="`systemReserved: {memory: 8Gi}` on a 4Gi node",
+    correction="`systemReserved: {memory: 1Gi}`",
+    source="https://kubernetes.io/docs/tasks/administer-cluster/reserve-compute-resources/",
+    stops_kubelet=True,
+)
+SWAP_REFUSED = REJECTED.add(
+    "swap-refused",
+    severity=Severity.ERROR,
+    summary="The node has swap, so kubelet starts only if `failSwapOn` is false.",
+    cause="`failSwapOn` is true by default. Some distributions, such as k3s, override it with a "
+    "flag.",
+    fix="Set `failSwapOn: false`, or turn swap off.",
+    example="a node with swap and the default kubelet configuration",
+    correction="`failSwapOn: false`",
+    source="https://kubernetes.io/docs/concepts/cluster-administration/swap-memory-management/",
+    stops_kubelet=True,
+)
+RESERVED_SERVICE = REJECTED.add(
+    "reserved-service",
+    severity=Severity.ERROR,
+    summary="kubelet does not start because a reserved cgroup is a systemd service.",
+    cause="The systemd driver appends `.slice` to the name.",
+    fix="Use an existing slice, or stop enforcing the reservation.",
+    example="`kubeReservedCgroup: /system/kubelet.service` with `enforceNodeAllocatable: [pods, "
+    "kube-reserved]` and `kubeReserved: {memory: 1Gi}`",
+    correction="`kubeReservedCgroup: /kubelet` with `enforceNodeAllocatable: [pods, "
+    "kube-reserved]` and `kubeReserved: {memory: 1Gi}`",
+    source="https://kubernetes.io/docs/tasks/administer-cluster/reserve-compute-resources/",
+    stops_kubelet=True,
+)
+GATE_INVALID = REJECTED.add(
+    "gate-invalid",
+    severity=Severity.ERROR,
+    summary="kubelet rejects `featureGates`.",
+    cause="A gate is unknown in this version, is locked to a different value, or depends on a "
+    "disabled gate.",
+    fix="Remove the gate, or correct its name.",
+    example="`featureGates: {MemoryQOS: true}`",
+    correction="`featureGates: {MemoryQoS: true}`",
+    source="https://kubernetes.io/docs/reference/command-line-tools-reference/feature-gates/",
+    stops_kubelet=True,
+)
+FACTOR_RANGE = REJECTED.add(
+    "factor-range",
+    severity=Severity.ERROR,
+    summary="kubelet rejects `memoryThrottlingFactor`.",
+    cause="The factor must be greater than 0 and at most 1.0.",
+    fix="Use a value such as 0.9, or remove the field.",
+    example="`memoryThrottlingFactor: 90`",
+    correction="`memoryThrottlingFactor: 0.9`",
+    source="https://kep.k8s.io/2570",
+    stops_kubelet=True,
+)
+FACTOR_GATE_OFF = REJECTED.add(
+    "factor-gate-off",
+    severity=Severity.ERROR,
+    summary="kubelet rejects `memoryThrottlingFactor` without the MemoryQoS gate.",
+    cause="The gate is disabled.",
+    fix="Remove the factor, or enable the gate.",
+    example="`memoryThrottlingFactor: 0.8` with `featureGates: {MemoryQoS: false}`",
+    correction="`memoryThrottlingFactor: 0.8` with `featureGates: {MemoryQoS: true}`",
+    source="https://kep.k8s.io/2570",
+    stops_kubelet=True,
+)
+POLICY_GATE_OFF = REJECTED.add(
+    "policy-gate-off",
+    severity=Severity.ERROR,
+    summary="kubelet rejects `memoryReservationPolicy` without its feature gate.",
+    cause="`TieredReservation` needs `MemoryQoS`. `Hard` and `Soft` also need "
+    "`NodeMemoryReservationPolicy`.",
+    fix="Remove the policy, or enable the gate.",
+    example="`memoryReservationPolicy: TieredReservation` with `featureGates: {MemoryQoS: false}`",
+    correction="`memoryReservationPolicy: TieredReservation` with `featureGates: {MemoryQoS: "
+    "true}`",
+    source="https://kep.k8s.io/2570",
+    stops_kubelet=True,
+)
+POLICY_UNKNOWN = REJECTED.add(
+    "policy-unknown",
+    severity=Severity.ERROR,
+    summary="kubelet does not recognize the `memoryReservationPolicy`.",
+    cause="The name is misspelled or requires a later version. Names are case-sensitive.",
+    fix="Use `None` or `TieredReservation`. kubelet 1.38 adds `Hard` and `Soft`.",
+    example="`memoryReservationPolicy: Tiered`",
+    correction="`memoryReservationPolicy: TieredReservation`",
+    source="https://kep.k8s.io/2570",
+    stops_kubelet=True,
+)
+SYSTEM_RESERVED_CGROUP_MISSING = REJECTED.add(
+    "system-reserved-cgroup-missing",
+    severity=Severity.ERROR,
+    summary="kubelet rejects `system-reserved` without `systemReservedCgroup`.",
+    cause="Enforcing a reservation requires a cgroup to limit.",
+    fix="Set the field, or remove `system-reserved` from `enforceNodeAllocatable`.",
+    example="`enforceNodeAllocatable: [pods, system-reserved]`",
+    correction="`enforceNodeAllocatable: [pods]`",
+    source="https://kubernetes.io/docs/tasks/administer-cluster/reserve-compute-resources/",
+    stops_kubelet=True,
+)
+KUBE_RESERVED_CGROUP_MISSING = REJECTED.add(
+    "kube-reserved-cgroup-missing",
+    severity=Severity.ERROR,
+    summary="kubelet rejects `kube-reserved` without `kubeReservedCgroup`.",
+    cause="Enforcing a reservation requires a cgroup to limit.",
+    fix="Set the field, or remove `kube-reserved` from `enforceNodeAllocatable`.",
+    example="`enforceNodeAllocatable: [pods, kube-reserved]`",
+    correction="`enforceNodeAllocatable: [pods]`",
+    source="https://kubernetes.io/docs/tasks/administer-cluster/reserve-compute-resources/",
+    stops_kubelet=True,
+)
+ENFORCE_UNKNOWN = REJECTED.add(
+    "enforce-unknown",
+    severity=Severity.ERROR,
+    summary="`enforceNodeAllocatable` contains an unknown value.",
+    cause="The value is misspelled.",
+    fix="Use `pods`, `system-reserved`, `kube-reserved`, `system-reserved-compressible`, "
+    "`kube-reserved-compressible` or `none`.",
+    example="`enforceNodeAllocatable: [pod]`",
+    correction="`enforceNodeAllocatable: [pods]`",
+    source="https://kubernetes.io/docs/reference/config-api/kubelet-config.v1beta1/",
+    stops_kubelet=True,
+)
+ENFORCE_NONE_EXCLUSIVE = REJECTED.add(
+    "enforce-none-exclusive",
+    severity=Severity.ERROR,
+    summary="`enforceNodeAllocatable` combines `none` with other values.",
+    cause="`none` must be the only value.",
+    fix="Remove either `none` or the other values.",
+    example="`enforceNodeAllocatable: [none, pods]`",
+    correction="`enforceNodeAllocatable: [pods]`",
+    source="https://kubernetes.io/docs/reference/config-api/kubelet-config.v1beta1/",
+    stops_kubelet=True,
+)
+ENFORCE_DUPLICATE = REJECTED.add(
+    "enforce-duplicate",
+    severity=Severity.ERROR,
+    summary="`enforceNodeAllocatable` contains a duplicate value.",
+    cause="Two lists were probably merged.",
+    fix="Remove the duplicate.",
+    example="`enforceNodeAllocatable: [pods, pods]`",
+    correction="`enforceNodeAllocatable: [pods]`",
+    source="https://kubernetes.io/docs/reference/config-api/kubelet-config.v1beta1/",
+    stops_kubelet=True,
+)
+ENFORCE_COMPRESSIBLE_CONFLICT = REJECTED.add(
+    "enforce-compressible-conflict",
+    severity=Severity.ERROR,
+    summary="`enforceNodeAllocatable` lists both a reservation and its `-compressible` variant.",
+    cause="The `-compressible` variant enforces only CPU, and the other enforces all resources.",
+    fix="Remove one of them.",
+    example="`enforceNodeAllocatable: [system-reserved, system-reserved-compressible]`",
+    correction="`enforceNodeAllocatable: [system-reserved-compressible]` with "
+    "`systemReservedCgroup: /system` and `systemReserved: {cpu: 500m}`",
+    source="https://kubernetes.io/docs/reference/config-api/kubelet-config.v1beta1/",
+    stops_kubelet=True,
+)
+ENFORCE_NEEDS_CGROUPS_PER_QOS = REJECTED.add(
+    "enforce-needs-cgroups-per-qos",
+    severity=Severity.ERROR,
+    summary="kubelet rejects `enforceNodeAllocatable` without `cgroupsPerQOS`.",
+    cause="Without `cgroupsPerQOS`, there is no `kubepods` cgroup to limit.",
+    fix="Set `enforceNodeAllocatable: [none]`, or remove `cgroupsPerQOS: false`.",
+    example="`cgroupsPerQOS: false`",
+    correction="`cgroupsPerQOS: true`",
+    source="https://kubernetes.io/docs/reference/config-api/kubelet-config.v1beta1/",
+    stops_kubelet=True,
+)
+ENFORCE_NOTHING_RESERVED = REJECTED.add(
+    "enforce-nothing-reserved",
+    severity=Severity.ERROR,
+    summary="`enforceNodeAllocatable` names a reservation that is not set.",
+    cause="`systemReserved` or `kubeReserved` is empty.",
+    fix="Set the reservation, or remove it from `enforceNodeAllocatable`.",
+    example="`enforceNodeAllocatable: [pods, system-reserved]` with `systemReservedCgroup: "
+    "/system`, but no `systemReserved`",
+    correction="`enforceNodeAllocatable: [pods]`",
+    source="https://kubernetes.io/docs/tasks/administer-cluster/reserve-compute-resources/",
+    stops_kubelet=True,
+)
+RESERVATION_INVALID = REJECTED.add(
+    "reservation-invalid",
+    severity=Severity.ERROR,
+    summary="kubelet rejects `systemReserved`, `kubeReserved` or `qosReserved`.",
+    cause="An amount is malformed or negative, or its resource cannot be reserved. Hugepages "
+    "require kubelet 1.38 and whole pages. `reservedSystemCPUs` cannot be combined with a "
+    "reserved cgroup.",
+    fix="Use a quantity such as `512Mi`, or a percentage for `qosReserved`.",
+    example="`systemReserved: {memory: 512MB}`",
+    correction="`systemReserved: {memory: 512Mi}`",
+    source="https://kubernetes.io/docs/reference/kubernetes-api/common-definitions/quantity/",
+    stops_kubelet=True,
+)
+EVICTION_INVALID = REJECTED.add(
+    "eviction-invalid",
+    severity=Severity.ERROR,
+    summary="kubelet rejects an eviction threshold, grace period or minimum reclaim.",
+    cause="A signal is unknown, a value is not a positive quantity or a percentage, or a soft "
+    "threshold has no grace period.",
+    fix="Use a threshold such as `100Mi` or `5%`, and set a grace period for each soft threshold.",
+    example="`evictionHard: {memory.available: 100MB}`",
+    correction="`evictionHard: {memory.available: 100Mi}`",
+    source="https://kubernetes.io/docs/concepts/scheduling-eviction/node-pressure-eviction/",
+    stops_kubelet=True,
+)
+SWAP_BEHAVIOR_UNKNOWN = REJECTED.add(
+    "swap-behavior-unknown",
+    severity=Severity.ERROR,
+    summary="kubelet rejects `memorySwap.swapBehavior`.",
+    cause="The valid values are `NoSwap` and `LimitedSwap`. kubelet 1.30 removed `UnlimitedSwap`. "
+    "`WorkloadControlledSwap` requires 1.38 and its feature gate.",
+    fix="Use a behavior that this kubelet supports.",
+    example="`memorySwap: {swapBehavior: UnlimitedSwap}`",
+    correction="`memorySwap: {swapBehavior: LimitedSwap}`",
+    source="https://kubernetes.io/docs/concepts/cluster-administration/swap-memory-management/",
+    stops_kubelet=True,
+)
+MANAGER_POLICY_INVALID = REJECTED.add(
+    "manager-policy-invalid",
+    severity=Severity.ERROR,
+    summary="kubelet rejects a Memory Manager or Topology Manager setting.",
+    cause="A policy, scope or option is invalid, or the policy exists only on Windows.",
+    fix="Use a supported name. Names are case-sensitive.",
+    example="`memoryManagerPolicy: static`",
+    correction="`memoryManagerPolicy: Static`",
+    source="https://kubernetes.io/docs/tasks/administer-cluster/memory-manager/",
+    stops_kubelet=True,
+)
+RESERVED_MEMORY_INVALID = REJECTED.add(
+    "reserved-memory-invalid",
+    severity=Severity.ERROR,
+    summary="kubelet rejects `reservedMemory`.",
+    cause="An entry is zero, is a duplicate, or names a resource other than memory or hugepages. "
+    "With the Static policy, the total can also be wrong.",
+    fix="Correct the entry. The total must equal `systemReserved` + `kubeReserved` + the hard "
+    "eviction threshold.",
+    example="`systemReserved` was raised, but `reservedMemory` was not",
+    correction="`reservedMemory` raised by the same amount",
+    source="https://kubernetes.io/docs/tasks/administer-cluster/memory-manager/",
+    stops_kubelet=True,
+)
+CGROUP_V1_REFUSED = REJECTED.add(
+    "cgroup-v1-refused",
+    severity=Severity.ERROR,
+    summary="kubelet does not start on a node with cgroup v1.",
+    cause="`failCgroupV1` is true by default since kubelet 1.35.",
+    fix="Boot with `systemd.unified_cgroup_hierarchy=1`. As a temporary workaround, set "
+    "`failCgroupV1: false`.",
+    example="kubelet 1.35 on RHEL 8",
+    correction="`systemd.unified_cgroup_hierarchy=1` on the kernel's command line",
+    source="https://kubernetes.io/docs/concepts/architecture/cgroups/",
+    stops_kubelet=True,
+)

@@ -1,0 +1,652 @@
+"""The rules of plans, audits and measurements. Their codes are public."""
+
+from memqos.findings import RuleGroup, Severity
+from memqos.kubelet.rules import REJECTED
+
+
+PLAN = RuleGroup(
+    page="memory-qos-plan",
+    title="Memory QoS: plan findings",
+    introduction="`memqos plan-cgroups` reports these findings, and `--fail-on` accepts their "
+    "codes. `memqos audit-cgroups` also reports `cgroup-v1`, `kernel-livelock`, "
+    "`protection-exceeds-allocatable`, `min-equals-max` and unfinished resizes.",
+)
+
+CGROUP_V1 = PLAN.add(
+    "cgroup-v1",
+    severity=Severity.WARNING,
+    summary="Memory QoS has no effect on this node.",
+    cause="The memory controller uses cgroup v1.",
+    fix="Boot with `systemd.unified_cgroup_hierarchy=1`.",
+    example="`/sys/fs/cgroup/memory` on the node",
+    correction="`systemd.unified_cgroup_hierarchy=1` on the kernel's command line",
+    source="https://kubernetes.io/docs/concepts/architecture/cgroups/",
+)
+KERNEL_LIVELOCK = PLAN.add(
+    "kernel-livelock",
+    severity=Severity.WARNING,
+    summary="`memory.high` can hang processes on this kernel.",
+    cause="Kernels before 5.9 can throttle a process indefinitely. memqos cannot detect a "
+    "backported fix.",
+    fix="Use a newer kernel, or leave `memoryThrottlingFactor` unset.",
+    example="Linux 5.4",
+    correction="Linux 5.9 or later",
+    source="https://git.kernel.org/torvalds/c/b3ff92916af3",
+)
+PROTECTION_EXCEEDS_ALLOCATABLE = PLAN.add(
+    "protection-exceeds-allocatable",
+    severity=Severity.ERROR,
+    summary="Protected memory exceeds node allocatable memory.",
+    cause="The pods on one node request more memory than it can allocate. A plan counts "
+    "DaemonSets and pods with a `nodeName`, or all pods with `--replicas`.",
+    fix="Move pods to other nodes, or lower their requests.",
+    example="62Gi of requests on a node with 60Gi allocatable",
+    correction="at most 60Gi of requests on that node",
+    source="https://kep.k8s.io/2570",
+)
+MIN_EQUALS_MAX = PLAN.add(
+    "min-equals-max",
+    severity=Severity.WARNING,
+    summary="Page cache cannot be reclaimed at the limit, so it can cause an OOM kill.",
+    cause="The request equals the limit, so `memory.min` equals `memory.max`.",
+    fix="Set the request below the limit. The pod becomes Burstable, can be throttled, and loses "
+    "any CPU and NUMA pinning.",
+    example="a Guaranteed pod that writes files",
+    correction="`requests: {memory: 900Mi}`, `limits: {memory: 1Gi}`",
+    source="https://github.com/kubernetes/kubernetes/issues/126485",
+)
+GATE_NOT_PLANNED = PLAN.add(
+    "gate-not-planned",
+    severity=Severity.INFO,
+    summary="The plan omits the effects of an enabled feature gate.",
+    cause="memqos does not model this alpha feature.",
+    fix="No action needed. Values on the node can differ from the plan.",
+    example="`featureGates: {QOSReserved: true}`",
+    correction="No change is needed.",
+    source="https://kubernetes.io/docs/reference/command-line-tools-reference/feature-gates/",
+)
+SETTING_IGNORED = PLAN.add(
+    "setting-ignored",
+    severity=Severity.INFO,
+    summary="kubelet ignores a Memory QoS setting.",
+    cause="The MemoryQoS gate is off (the default before 1.37), or this kubelet version does not "
+    "have the setting.",
+    fix="Enable the gate, or remove the setting.",
+    example="`memoryThrottlingFactor: 0.8` with kubelet 1.36",
+    correction="`memoryThrottlingFactor: 0.8` and `featureGates: {MemoryQoS: true}` with kubelet "
+    "1.36",
+    source="https://kep.k8s.io/2570",
+)
+FACTOR_ONE = PLAN.add(
+    "factor-one",
+    severity=Severity.INFO,
+    summary="`memoryThrottlingFactor: 1.0` does not disable throttling.",
+    cause="kubelet still sets `memory.high`, to the limit rounded down to a page.",
+    fix="Remove the field. Before 1.37, disable the MemoryQoS gate instead.",
+    example="`memoryThrottlingFactor: 1.0`",
+    correction="no `memoryThrottlingFactor`",
+    source="https://kep.k8s.io/2570",
+)
+THROTTLED_WITHOUT_SWAP = PLAN.add(
+    "throttled-without-swap",
+    severity=Severity.WARNING,
+    summary="Throttled containers may stall instead of being OOM-killed promptly.",
+    cause="Without swap, the kernel cannot reclaim anonymous memory to bring usage below "
+    "`memory.high`.",
+    fix="Remove `memoryThrottlingFactor`, or enable swap with LimitedSwap.",
+    example="a container with a leak that hangs instead of being OOM-killed",
+    correction="a configuration without `memoryThrottlingFactor`",
+    source="https://github.com/FootprintAI/Containarium/issues/1454",
+)
+CGROUP_ROOT_SLICE = PLAN.add(
+    "cgroup-root-slice",
+    severity=Severity.WARNING,
+    summary="The systemd driver adds a second `.slice` suffix to `cgroupRoot`.",
+    cause="The field uses cgroupfs syntax with either driver.",
+    fix="Remove the `.slice` suffix.",
+    example="`cgroupRoot: /pods.slice`",
+    correction="`cgroupRoot: /pods`",
+    source="https://kubernetes.io/docs/reference/config-api/kubelet-config.v1beta1/",
+)
+CGROUP_ROOT_UNPROTECTED = PLAN.add(
+    "cgroup-root-unprotected",
+    severity=Severity.WARNING,
+    summary="Pod protection has no effect because the parent of `kubepods` is unprotected.",
+    cause="kubelet does not set `memory.min` or `memory.low` above `kubepods`.",
+    fix="Use the default `cgroupRoot`, or set `MemoryMin` and `MemoryLow` on the parent slice.",
+    example="`cgroupRoot: /workloads` with `memoryReservationPolicy: TieredReservation`",
+    correction="`cgroupRoot: /` with `memoryReservationPolicy: TieredReservation`",
+    source="https://docs.kernel.org/admin-guide/cgroup-v2.html",
+)
+PODS_NOT_ENFORCED = PLAN.add(
+    "pods-not-enforced",
+    severity=Severity.INFO,
+    summary="Pods may use the memory that is reserved for the system.",
+    cause="`enforceNodeAllocatable` lacks `pods`.",
+    fix="Add `pods` to the list.",
+    example="`enforceNodeAllocatable: [none]` with `systemReserved: {memory: 1Gi}`",
+    correction="`enforceNodeAllocatable: [pods]` with `systemReserved: {memory: 1Gi}`",
+    source="https://github.com/kubernetes/kubernetes/issues/88197",
+)
+RESERVED_LIMITED = PLAN.add(
+    "reserved-limited",
+    severity=Severity.INFO,
+    summary="System processes are OOM-killed if they exceed their reservation.",
+    cause="Enforcing `system-reserved` or `kube-reserved` sets `memory.max` on that cgroup.",
+    fix="Reserve enough for peak usage, or enforce only CPU with the `-compressible` value.",
+    example="an enforced `systemReserved` with the MemoryQoS gate off",
+    correction="`enforceNodeAllocatable: [pods, system-reserved-compressible]` with "
+    "`systemReservedCgroup: /system` and `systemReserved: {memory: 1Gi}`",
+    source="https://github.com/kubernetes/kubernetes/issues/128284",
+)
+RESERVED_PROTECTED = PLAN.add(
+    "reserved-protected",
+    severity=Severity.WARNING,
+    summary="A reserved cgroup gets `memory.min` equal to its `memory.max`.",
+    cause="The MemoryQoS gate is on, which is the default since 1.37. Switching it off does not "
+    "reset the value.",
+    fix="Reserve more than peak usage, or enforce only CPU with the `-compressible` value.",
+    example="`enforceNodeAllocatable: [pods, system-reserved]` with `systemReservedCgroup: "
+    "/system` and `systemReserved: {memory: 1Gi}`",
+    correction="`enforceNodeAllocatable: [pods, system-reserved-compressible]` with "
+    "`systemReservedCgroup: /system` and `systemReserved: {memory: 1Gi}`",
+    source="https://github.com/kubernetes/kubernetes/issues/128284",
+)
+RESERVED_NESTED = PLAN.add(
+    "reserved-nested",
+    severity=Severity.WARNING,
+    summary="The `memory.min` of a nested reserved cgroup has no effect.",
+    cause="kubelet does not protect the cgroup's ancestors. With the systemd driver, a hyphen in "
+    "the name creates a nested slice.",
+    fix="Use a top-level cgroup, or set `MemoryMin` on its ancestors with systemd.",
+    example="`kubeReservedCgroup: /system-kubelet` with `enforceNodeAllocatable: [pods, "
+    "kube-reserved]` and `kubeReserved: {memory: 1Gi}`",
+    correction="`kubeReservedCgroup: /kubelet` with `enforceNodeAllocatable: [pods, "
+    "kube-reserved]` and `kubeReserved: {memory: 1Gi}`",
+    source="https://docs.kernel.org/admin-guide/cgroup-v2.html",
+)
+PROTECTION_NODE_WIDE = PLAN.add(
+    "protection-node-wide",
+    severity=Severity.INFO,
+    summary="Every pod's memory request is protected, including page cache.",
+    cause="`memoryReservationPolicy` applies to the whole node. Pods cannot opt out.",
+    fix="No action needed.",
+    example="a backup job whose request protects its page cache",
+    correction="No change is needed.",
+    source="https://github.com/kubernetes/kubernetes/issues/140246",
+)
+BURSTABLE_PROTECTION_INEFFECTIVE = PLAN.add(
+    "burstable-protection-void",
+    severity=Severity.ERROR,
+    summary="The `memory.low` of Burstable pods has no effect with this kubelet.",
+    cause="kubelet 1.36 leaves `memory.low` of `kubepods` at 0, which cancels the "
+    "values below it.",
+    fix="Upgrade to kubelet 1.37.",
+    example="`--kubelet-version 1.36` with TieredReservation",
+    correction="`--kubelet-version 1.37`",
+    source="https://github.com/kubernetes/kubernetes/issues/140267",
+)
+THROTTLING_DROPPED = PLAN.add(
+    "throttling-dropped",
+    severity=Severity.WARNING,
+    summary="Containers are no longer throttled after the upgrade.",
+    cause="`memoryThrottlingFactor` defaults to 0.9 before 1.37, and has no default from 1.37.",
+    fix="To keep throttling, set `memoryThrottlingFactor: 0.9`.",
+    example="`--kubelet-version 1.36 --diff-version 1.37`",
+    correction="`memoryThrottlingFactor: 0.9`",
+    source="https://kep.k8s.io/2570",
+)
+STALE_THROTTLING = PLAN.add(
+    "stale-throttling",
+    severity=Severity.WARNING,
+    summary="Running containers keep their old `memory.high`.",
+    cause="kubelet sets `memory.high` when a container is created. A resize replaces it only if "
+    "the new configuration sets a value or turns the gate off.",
+    fix="Restart the containers, a few at a time.",
+    example="removing `memoryThrottlingFactor` on a node with running pods",
+    correction="restarting the containers after the change",
+    source="https://github.com/kubernetes/kubernetes/issues/139377",
+)
+STALE_PROTECTION = PLAN.add(
+    "stale-protection",
+    severity=Severity.WARNING,
+    summary="Protection from the old configuration stays active after the change.",
+    cause="kubelet does not reset this cgroup's `memory.min` or `memory.low`.",
+    fix="Write 0 to the file after the change. `memqos audit-cgroups --rollback` lists the stale "
+    "values.",
+    example="disabling TieredReservation on a node with running pods",
+    correction="writing 0 to each file that the finding names",
+    source="https://github.com/kubernetes/kubernetes/issues/138436",
+)
+PROTECTION_DELAYED = PLAN.add(
+    "protection-delayed",
+    severity=Severity.WARNING,
+    summary="Running pods get no protection until they are recreated.",
+    cause="kubelet does not update existing pod cgroups when it starts.",
+    fix="Recreate the pods.",
+    example="enabling TieredReservation on a node with running pods",
+    correction="recreating the pods after the change",
+    source="https://github.com/kubernetes/kubernetes/issues/137674",
+)
+REQUEST_ABOVE_ALLOCATABLE = PLAN.add(
+    "request-above-allocatable",
+    severity=Severity.WARNING,
+    summary="A pod requests more memory than the node can schedule.",
+    cause="The request exceeds the capacity minus reservations, the eviction threshold and "
+    "hugepages.",
+    fix="Lower the request, or use a larger node.",
+    example="`requests: {memory: 64Gi}` on a 64Gi node",
+    correction="`requests: {memory: 60Gi}`",
+    source="https://kubernetes.io/docs/tasks/administer-cluster/reserve-compute-resources/",
+    precedence=1,
+)
+REQUEST_BELOW_PAGE = PLAN.add(
+    "request-below-page",
+    severity=Severity.WARNING,
+    summary="A memory request is smaller than a page, so it protects nothing.",
+    cause="The quantity probably lacks a unit.",
+    fix="Add a unit, such as `Mi`.",
+    example="`requests: {memory: 512}`, which is 512 bytes",
+    correction="`requests: {memory: 512Mi}`",
+    source="https://docs.kernel.org/admin-guide/cgroup-v2.html",
+)
+EMPTY_POD_RESOURCES = PLAN.add(
+    "empty-pod-resources",
+    severity=Severity.WARNING,
+    summary="An empty pod-level `resources` field makes the pod BestEffort despite its container "
+    "requests.",
+    cause="Before 1.37, the API server derives the QoS class from `spec.resources` even if it is "
+    "empty.",
+    fix="Remove the field and recreate the pod.",
+    example="`resources: {}` next to `containers`",
+    correction="no `resources` next to `containers`",
+    source="https://github.com/kubernetes/kubernetes/issues/135082",
+)
+LIMIT_BELOW_PAGE = PLAN.add(
+    "limit-below-page",
+    severity=Severity.ERROR,
+    summary="A container's memory limit is less than a page, so it cannot start.",
+    cause="The quantity lacks a unit, or uses `m`, which means millibytes.",
+    fix="Use a unit such as `Mi`.",
+    example="`limits: {memory: 512m}`, which is one byte",
+    correction="`limits: {memory: 512Mi}`",
+    source="https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/",
+)
+REQUEST_NEAR_LIMIT = PLAN.add(
+    "request-near-limit",
+    severity=Severity.INFO,
+    summary="A request is so close to its limit that throttling has little effect.",
+    cause="kubelet sets `memory.high` between the request and the limit.",
+    fix="Lower the request, or raise the limit.",
+    example="`requests: {memory: 1000Mi}`, `limits: {memory: 1Gi}`",
+    correction="`requests: {memory: 768Mi}`, `limits: {memory: 1Gi}`",
+    source="https://kep.k8s.io/2570",
+)
+INIT_PEAK = PLAN.add(
+    "init-peak",
+    severity=Severity.INFO,
+    summary="An init container's request stays protected for the pod's lifetime.",
+    cause="A pod's effective request is at least that of its largest init container.",
+    fix="Lower the init container's request.",
+    example="a 4Gi init container followed by a 256Mi server",
+    correction="an init container that requests 256Mi",
+    source="https://kubernetes.io/docs/concepts/workloads/pods/init-containers/",
+)
+POD_LEVEL_HIGH = PLAN.add(
+    "pod-level-high",
+    severity=Severity.INFO,
+    summary="The pod's containers are throttled on their combined usage.",
+    cause="The pod has pod-level resources, so its own cgroup gets a `memory.high`.",
+    fix="No action needed.",
+    example="`spec: {resources: {limits: {memory: 1Gi}}}`",
+    correction="No change is needed.",
+    source="https://github.com/kubernetes/kubernetes/issues/140262",
+)
+NO_SWAP = PLAN.add(
+    "no-swap",
+    severity=Severity.INFO,
+    summary="A container gets none of the node's swap.",
+    cause="`swapBehavior` is NoSwap, the pod is critical or not Burstable, or the container's "
+    "memory request is missing or equals its limit. From 1.38, `limits.swap` can also "
+    "disable swap.",
+    fix="No action needed. To allow swap, use LimitedSwap and a request below the limit.",
+    example="a BestEffort pod on a node with LimitedSwap",
+    correction="No change is needed.",
+    source="https://kubernetes.io/docs/concepts/cluster-administration/swap-memory-management/",
+)
+RESIZE_INFEASIBLE = PLAN.add(
+    "resize-infeasible",
+    severity=Severity.WARNING,
+    summary="kubelet rejected an in-place resize and will not retry it.",
+    cause="The new size exceeds node allocatable, or a static policy forbids resizing a "
+    "Guaranteed pod.",
+    fix="Revert the resize, or recreate the pod with the new size.",
+    example="the condition `PodResizePending` with reason `Infeasible`",
+    correction="a resize back to the previous size",
+    source="https://kubernetes.io/docs/tasks/configure-pod-container/resize-container-resources/",
+)
+RESIZE_IN_PROGRESS = PLAN.add(
+    "resize-in-progress",
+    severity=Severity.INFO,
+    summary="kubelet accepted an in-place resize but has not applied all of it.",
+    cause="The resize is recent, or the container uses more than its new limit.",
+    fix="No action needed. If the resize does not finish, reduce usage or revert it.",
+    example="the condition `PodResizeInProgress`",
+    correction="No change is needed.",
+    source="https://kubernetes.io/docs/tasks/configure-pod-container/resize-container-resources/",
+)
+RESIZE_PENDING = PLAN.add(
+    "resize-pending",
+    severity=Severity.INFO,
+    summary="kubelet deferred an in-place resize.",
+    cause="Other pods have requested the resources that the resize needs.",
+    fix="No action needed. kubelet retries when resources become available.",
+    example="the condition `PodResizePending` with reason `Deferred`",
+    correction="No change is needed.",
+    source="https://kubernetes.io/docs/tasks/configure-pod-container/resize-container-resources/",
+)
+BESTEFFORT_THROTTLED = PLAN.add(
+    "besteffort-throttled",
+    severity=Severity.INFO,
+    summary="A BestEffort container is throttled at a fraction of node allocatable memory.",
+    cause="Without a limit, kubelet calculates `memory.high` from node allocatable memory.",
+    fix="No action needed.",
+    example="a container without `resources`",
+    correction="No change is needed.",
+    source="https://kep.k8s.io/2570",
+)
+BESTEFFORT_OVERHEAD = PLAN.add(
+    "besteffort-overhead",
+    severity=Severity.INFO,
+    summary="The `memory.low` of a BestEffort pod has no effect.",
+    cause="The RuntimeClass overhead sets `memory.low`, but the parent `besteffort` cgroup is "
+    "unprotected.",
+    fix="No action needed.",
+    example="a pod with `runtimeClassName: kata`",
+    correction="No change is needed.",
+    source="https://docs.kernel.org/admin-guide/cgroup-v2.html",
+)
+EPHEMERAL_THROTTLED = PLAN.add(
+    "ephemeral-throttled",
+    severity=Severity.INFO,
+    summary="An ephemeral container is throttled at a fraction of node allocatable memory.",
+    cause="Ephemeral containers cannot have a limit.",
+    fix="No action needed.",
+    example="`kubectl debug`",
+    correction="No change is needed.",
+    source="https://kubernetes.io/docs/concepts/workloads/pods/ephemeral-containers/",
+)
+
+AUDIT = RuleGroup(
+    page="memory-qos-audit",
+    title="Memory QoS: audit findings",
+    introduction="`memqos audit-cgroups` reports these findings. `memqos measure-events` also "
+    "reports those about events and pressure.",
+)
+
+CGROUP_HYBRID = AUDIT.add(
+    "cgroup-hybrid",
+    severity=Severity.ERROR,
+    summary="Memory QoS has no effect on this node.",
+    cause="cgroup v2 is mounted, but the memory controller uses v1.",
+    fix="Boot with `systemd.unified_cgroup_hierarchy=1`.",
+    example="`/sys/fs/cgroup/unified` on the node",
+    correction="`systemd.unified_cgroup_hierarchy=1` on the kernel's command line",
+    source="https://kubernetes.io/docs/concepts/architecture/cgroups/",
+)
+RECURSIVEPROT_MISSING = AUDIT.add(
+    "recursiveprot-missing",
+    severity=Severity.WARNING,
+    summary="Cgroups do not inherit protection from their parent.",
+    cause="cgroup2 is mounted without `memory_recursiveprot`.",
+    fix="Remount cgroup2 with that option.",
+    example="cgroup2 mounted without `memory_recursiveprot`",
+    correction="`mount -o remount,nsdelegate,memory_recursiveprot none /sys/fs/cgroup`",
+    source="https://docs.kernel.org/admin-guide/cgroup-v2.html",
+)
+LOW_NOT_FLOOR = AUDIT.add(
+    "low-not-floor",
+    severity=Severity.INFO,
+    summary="The kernel can reclaim below `memory.low`.",
+    cause="The multi-generational LRU respects only `memory.min`.",
+    fix="Use `memory.min` for memory that must stay resident.",
+    example="Burstable pods under pressure",
+    correction="a Guaranteed pod, which gets `memory.min` under TieredReservation",
+    source="https://docs.kernel.org/admin-guide/mm/multigen_lru.html",
+)
+CGROUP_MISSING = AUDIT.add(
+    "cgroup-missing",
+    severity=Severity.ERROR,
+    summary="An expected cgroup is missing, or containers run outside their pod's cgroup.",
+    cause="The pod list is out of date, or containerd and kubelet use different cgroup drivers.",
+    fix="Audit again with a current pod list. For a driver mismatch, set `SystemdCgroup = true` "
+    "in containerd's configuration.",
+    example="a pod that was deleted after the list was saved",
+    correction="`kubectl get pods -A -o json | memqos audit-cgroups -f -`",
+    source="https://kubernetes.io/docs/concepts/architecture/cgroups/",
+)
+FILE_MISSING = AUDIT.add(
+    "file-missing",
+    severity=Severity.ERROR,
+    summary="A memory controller file is missing from a cgroup.",
+    cause="The controller is not enabled in its parent.",
+    fix="Write `+memory` to the parent's `cgroup.subtree_control`.",
+    example="no `memory.min` in a pod's cgroup",
+    correction="`+memory` in the parent's `cgroup.subtree_control`",
+    source="https://docs.kernel.org/admin-guide/cgroup-v2.html",
+)
+VALUE_MISSING = AUDIT.add(
+    "value-missing",
+    severity=Severity.ERROR,
+    summary="A file has the kernel's default instead of the value that kubelet sets.",
+    cause="The pod started before the configuration changed, or the container runtime ignores the "
+    "value.",
+    fix="Restart the container or recreate the pod.",
+    example="`memory.min is 0 (the kernel's default), but should be 128Mi`",
+    correction="`memory.min` is 128Mi in the recreated pod",
+    source="https://github.com/kubernetes/kubernetes/issues/137674",
+    precedence=8,
+)
+VALUE_DIFFERS = AUDIT.add(
+    "value-differs",
+    severity=Severity.ERROR,
+    summary="A value differs from the one that kubelet sets.",
+    cause="The configuration or the pod's resources changed, or another program, such as systemd, "
+    "overwrote the value.",
+    fix="Restart the container or recreate the pod. For `kubepods`, find the program that changed "
+    "the value.",
+    example="`memory.min is 128Mi, but should be 256Mi`",
+    correction="`memory.min` is 256Mi in the recreated pod",
+    source="https://github.com/kubernetes/kubernetes/issues/140262",
+    precedence=7,
+)
+UNEXPECTED = AUDIT.add(
+    "unexpected",
+    severity=Severity.WARNING,
+    summary="A cgroup file has a value that kubelet did not set.",
+    cause="systemd, an agent or an administrator wrote it.",
+    fix="Reset the value. If it changes again, find the program that sets it.",
+    example="`memory.low` on the `besteffort` cgroup",
+    correction="`memory.low` is 0 on the `besteffort` cgroup",
+    source="https://kep.k8s.io/2570",
+)
+STALE_HIGH = AUDIT.add(
+    "stale-high",
+    severity=Severity.WARNING,
+    summary="A container is still throttled by an earlier configuration.",
+    cause="kubelet does not reset `memory.high` of running containers.",
+    fix="Restart the container, or write `max` to `memory.high`.",
+    example="after `memoryThrottlingFactor` was removed",
+    correction="`memory.high` is `max` in the restarted container",
+    source="https://github.com/kubernetes/kubernetes/issues/139377",
+)
+STALE_PROTECTION_NEUTRAL = AUDIT.add(
+    "stale-protection-neutral",
+    severity=Severity.INFO,
+    summary="Protection from an earlier configuration remains, but has no effect.",
+    cause="kubelet does not reset running pods. The value is inactive because an ancestor is "
+    "unprotected or the cgroup uses no memory.",
+    fix="Write 0 to the file, or wait until the pod is recreated.",
+    example="a container with `memory.min` in an unprotected pod",
+    correction="the container's `memory.min` is 0",
+    source="https://github.com/kubernetes/kubernetes/issues/138436",
+)
+STALE_PROTECTION_EFFECTIVE = AUDIT.add(
+    "stale-protection-effective",
+    severity=Severity.ERROR,
+    summary="Protection from an earlier configuration is still active.",
+    cause="kubelet does not reset every `memory.min` and `memory.low` when "
+    "protection is disabled.",
+    fix="Write 0 to the file, with the command that the audit prints.",
+    example="`memory.min` on a pod and its ancestors after a rollback",
+    correction="`memory.min` and `memory.low` are 0",
+    source="https://github.com/kubernetes/kubernetes/issues/138436",
+)
+INEFFECTIVE_ANCESTOR = AUDIT.add(
+    "ineffective-ancestor",
+    severity=Severity.ERROR,
+    summary="An ancestor cgroup reduces or cancels a cgroup's protection.",
+    cause="Effective protection cannot exceed that of any ancestor.",
+    fix="Raise the protection of the ancestor that the finding names.",
+    example="`memory.low` is 128Mi for a pod, but 0 for `kubepods`",
+    correction="`memory.low` is at least 128Mi for `kubepods`",
+    source="https://docs.kernel.org/admin-guide/cgroup-v2.html",
+)
+PROTECTION_OVERCOMMIT = AUDIT.add(
+    "protection-overcommit",
+    severity=Severity.WARNING,
+    summary="Child cgroups claim more protection than their parent has.",
+    cause="Pods were added after the parent's value was set, or another program changed it.",
+    fix="Raise the parent's value to the total of its children.",
+    example="`memory.min is 2Gi, but the child cgroups claim 3Gi`",
+    correction="the parent's `memory.min` is 3Gi",
+    source="https://docs.kernel.org/admin-guide/cgroup-v2.html",
+)
+PROTECTION_LEAK = AUDIT.add(
+    "protection-leak",
+    severity=Severity.INFO,
+    summary="A cgroup receives hard protection that its siblings do not use.",
+    cause="`memory_recursiveprot` distributes a parent's unused protection among all "
+    "its children.",
+    fix="No action needed.",
+    example="BestEffort pods on a node with idle Guaranteed pods",
+    correction="No change is needed.",
+    source="https://docs.kernel.org/admin-guide/cgroup-v2.html",
+)
+HIGH_NOT_BELOW_MAX = AUDIT.add(
+    "high-not-below-max",
+    severity=Severity.INFO,
+    summary="A cgroup reaches its limit before throttling can start.",
+    cause="`memory.high` is not below `memory.max`.",
+    fix="To enable throttling, set `memoryThrottlingFactor` below 1.",
+    example="`memoryThrottlingFactor: 1.0`",
+    correction="`memoryThrottlingFactor: 0.9`",
+    source="https://kep.k8s.io/2570",
+)
+HIGH_BELOW_PROTECTION = AUDIT.add(
+    "high-below-protection",
+    severity=Severity.ERROR,
+    summary="A cgroup is throttled before it can use all of its protected memory.",
+    cause="`memory.high` was calculated for an earlier configuration or request.",
+    fix="Restart the container, or write `max` to `memory.high`.",
+    example="a request that was raised by a resize",
+    correction="`memory.high` is above the request in the restarted container",
+    source="https://docs.kernel.org/admin-guide/cgroup-v2.html",
+)
+THROTTLED = AUDIT.add(
+    "throttled",
+    severity=Severity.WARNING,
+    summary="Processes were throttled because their cgroup exceeded `memory.high`.",
+    cause="Usage exceeded request + `memoryThrottlingFactor` * (limit - request).",
+    fix="Raise the limit or the factor. No action is needed if stalls stay below both 1% of the "
+    "window and 10 seconds.",
+    example="`Throttled at memory.high 120 times`",
+    correction="a limit that puts `memory.high` above the peak usage",
+    source="https://docs.kernel.org/admin-guide/cgroup-v2.html",
+    precedence=5,
+)
+MAX_HIT = AUDIT.add(
+    "max-hit",
+    severity=Severity.WARNING,
+    summary="A cgroup reached `memory.max`, which forced the kernel to reclaim memory.",
+    cause="Usage grew to the limit, often through page cache.",
+    fix="Raise the limit if the cgroup also stalls or has OOM kills.",
+    example="`Reached memory.max 15 times`",
+    correction="a limit above the peak usage",
+    source="https://docs.kernel.org/admin-guide/cgroup-v2.html",
+    precedence=2,
+)
+OOM = AUDIT.add(
+    "oom",
+    severity=Severity.ERROR,
+    summary="Allocations failed at `memory.max`.",
+    cause="The kernel could not reclaim enough memory. If no process was killed, all were exempt "
+    "from the OOM killer.",
+    fix="Reduce usage or raise the limit. Restart processes with `oom_score_adj` -1000 manually.",
+    example="`3 allocations failed at the cgroup's memory.max`",
+    correction="a limit above the peak usage",
+    source="https://docs.kernel.org/admin-guide/cgroup-v2.html",
+    precedence=3,
+)
+OOM_KILL = AUDIT.add(
+    "oom-kill",
+    severity=Severity.ERROR,
+    summary="The OOM killer killed processes in a cgroup.",
+    cause="The cgroup or an ancestor reached its limit, or the node ran out of memory.",
+    fix="Pass the kernel log to `memqos explain-oom`.",
+    example="`The OOM killer killed 1 process`",
+    correction="a limit above the peak usage, or a fix for the leak",
+    source="https://docs.kernel.org/admin-guide/cgroup-v2.html",
+    precedence=4,
+)
+LOW_BREACHED = AUDIT.add(
+    "low-breached",
+    severity=Severity.WARNING,
+    summary="The kernel reclaimed memory below `memory.low`.",
+    cause="`memory.low` is best effort: the kernel reclaims below it when there is nothing else "
+    "to reclaim.",
+    fix="Use `memory.min`, which Guaranteed pods get under TieredReservation.",
+    example="`Memory protected by memory.low was reclaimed 4 times`",
+    correction="a request equal to the limit, under TieredReservation",
+    source="https://docs.kernel.org/admin-guide/cgroup-v2.html",
+)
+COUNTER_RESET = AUDIT.add(
+    "counter-reset",
+    severity=Severity.INFO,
+    summary="A cgroup's counters were reset during the measurement.",
+    cause="The container restarted in a new cgroup.",
+    fix="No action needed.",
+    example="`The cgroup was recreated during the window`",
+    correction="No change is needed.",
+    source="https://docs.kernel.org/admin-guide/cgroup-v2.html",
+)
+PRESSURE = AUDIT.add(
+    "pressure",
+    severity=Severity.WARNING,
+    summary="All tasks of a cgroup waited for memory for more than 5% of the window, or of its "
+    "last 10 seconds.",
+    cause="The cgroup is at its limit, is throttled, or runs on a node that is low on memory. If "
+    "the length of the window is unknown, any stall of 10 seconds or more is reported.",
+    fix="Run `memqos measure-events` to find the cause, then raise the limit or free memory on "
+    "the node.",
+    example="`All tasks stalled for 14.10s (23.5% of the window)`",
+    correction="a limit above the working set",
+    source="https://docs.kernel.org/accounting/psi.html",
+)
+LIVELOCK_SUSPECTED = AUDIT.add(
+    "livelock-suspected",
+    severity=Severity.ERROR,
+    summary="A container stalls at `memory.high` instead of being OOM-killed.",
+    cause="Its memory cannot be reclaimed, typically because it has no swap.",
+    fix="Raise the limit or `memoryThrottlingFactor`, or restart the container.",
+    example="`The cgroup never reached its limit, so no OOM kill ends such a stall`",
+    correction="a limit that puts `memory.high` above the anonymous memory",
+    source="https://kep.k8s.io/2570",
+    precedence=6,
+)
+
+#: Stale values that still throttle or protect a cgroup.
+ACTIVE_STALE = frozenset({STALE_HIGH, STALE_PROTECTION_EFFECTIVE})
+STALE = ACTIVE_STALE | {STALE_PROTECTION_NEUTRAL}
+#: The codes that a plan or an audit can report.
+CODES = frozenset(rule.code for rule in (*PLAN, *AUDIT, *REJECTED))

@@ -1,0 +1,64 @@
+"""Build the JSON documents that ``to_dict`` methods return."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from enum import Enum
+from functools import lru_cache
+from math import isfinite, isnan
+from typing import Any
+
+
+API_VERSION = "memqos/v1"
+_PLAIN_TYPES = frozenset({str, int, bool, type(None)})
+
+
+def document(kind: str, *parts: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a document of `kind` that has the keys of all `parts`, in JSON's own types."""
+    fields = {"apiVersion": API_VERSION, "kind": kind}
+    for part in parts:
+        fields |= plain(part)
+    return fields
+
+
+def pick(record: object, names: str) -> dict[str, Any]:
+    """Return a dictionary of selected attributes, keyed by their names in camelCase.
+
+    `names` lists the attribute names, separated by spaces.
+    """
+    return {_camel_case(name): plain(getattr(record, name)) for name in names.split()}
+
+
+def plain(value: Any, *, camel_case: bool = False) -> Any:
+    """Convert mappings, tuples, enums and non-finite numbers to the types that JSON supports.
+
+    With `camel_case`, the keys of the outermost mapping are converted from snake_case.
+    """
+    if type(value) in _PLAIN_TYPES:
+        return value
+    if isinstance(value, (dict, Mapping)):  # testing for dict first is faster
+        name = _camel_case if camel_case else str
+        return {name(key): plain(item) for key, item in value.items()}
+    if isinstance(value, (list, tuple)):
+        return [plain(item) for item in value]
+    if isinstance(value, Enum):
+        return value.value
+    return number(value) if isinstance(value, float) else value
+
+
+def number(value: float | None) -> float | str | None:
+    """Return a number in a form that JSON supports.
+
+    NaN and infinite values become "NaN", "Infinity" or "-Infinity". Other values are unchanged.
+    """
+    if value is None or isfinite(value):
+        return value
+    if isnan(value):
+        return "NaN"
+    return "Infinity" if value > 0 else "-Infinity"
+
+
+@lru_cache(maxsize=1024)
+def _camel_case(name: str) -> str:
+    return re.sub("_(.)", lambda match: match[1].upper(), name)
