@@ -14,7 +14,7 @@ import pytest
 ROOT = Path(__file__).parents[1]
 LIBRARY = ROOT / "memqos"
 NODE = str(ROOT / "examples/kep-6232")
-CGROUPS = str(ROOT / "tests/data/reports/oom/tree-below-container-slice")
+CGROUPS = str(ROOT / "tests/data/inputs/oom/tree-below-container-slice")
 
 # Only these perform I/O.
 IMPURE = ("memqos.adapters",)

@@ -11,7 +11,7 @@ from tests.support.program import memqos
 
 
 ROOT = Path(__file__).parents[2]
-REPORTS = ROOT / "tests" / "data" / "reports"
+REPORTS = ROOT / "tests" / "data" / "inputs"
 POD = {"name": "c", "resources": {"limits": {"memory": "1Gi"}}}
 PODS = {
     "apiVersion": "v1",
@@ -53,8 +53,8 @@ INPUTS = {
     "OOMConfig": json.dumps(OOM_CONFIG),
     "PodList": json.dumps(PODS),
     "Node": json.dumps({"kind": "Node", "metadata": {"name": "n"}, "status": {}}),
-    "checkpoint": (REPORTS / "drift" / "overcommitted-state.json").read_text(),
-    "kubelet's log": (REPORTS / "drift" / "journal.txt").read_text(),
+    "checkpoint": (REPORTS / "memory-manager" / "overcommitted-state.json").read_text(),
+    "kubelet's log": (REPORTS / "memory-manager" / "journal.txt").read_text(),
     "cAdvisor's MachineInfo": json.dumps(MACHINE_INFO),
     "recording of watch-oom": json.dumps(SAMPLE),
     "kernel's log": (REPORTS / "oom" / "dmesg-pod-limit").read_text(),

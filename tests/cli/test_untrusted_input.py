@@ -24,7 +24,7 @@ PLAN = ("plan-cgroups", "--capacity", "memory=64Gi")
 PODS = ("-f", DATA / "manifests" / "burstable.yaml")
 UNSUPPORTED = {
     "describe pod": (DATA / "manifests" / "described.txt").read_text(),
-    "describe node": (DATA / "reports" / "qos" / "described-nodes.txt").read_text(),
+    "describe node": (DATA / "inputs" / "memory-qos" / "described-nodes.txt").read_text(),
     "prompt": f"$ kubectl get pod db -o yaml\n{POD_YAML}",
     "trailing prompt": f"{json.dumps(POD)}\n[root@node ~]# ",
     "fence": f"```yaml\n{POD_YAML}```\n",

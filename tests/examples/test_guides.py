@@ -20,7 +20,7 @@ from tests.support.snippets import run_shell, snippet, verdicts
 
 
 NODE = EXAMPLES / "worker-1"
-TALOS = ROOT / "tests/data/reports/oom"
+TALOS = ROOT / "tests/data/inputs/oom"
 
 
 def test_quoted_error_is_in_the_log_of_a_real_kubelet() -> None:

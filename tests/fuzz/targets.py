@@ -42,7 +42,26 @@ from tests.support.program import memqos
 
 
 ROOT = Path(__file__).parents[2]
-CASES = ROOT / "tests/data/reports/cases"
+CASES = ROOT / "tests/data/reports"
+#: Cases whose inputs come from real nodes and tools.
+FUZZED_CASES = (
+    "audit-cgroups/gvisor-pod",
+    "audit-cgroups/lxc-node-protection",
+    "audit-cgroups/pods-yaml-two-nodes",
+    "check-oom-config/nohang-conf",
+    "derive-tolerance/kubectl-cp-empty-iomem",
+    "plan-cgroups/completed-job",
+    "plan-cgroups/helm-odd-quantities",
+    "plan-cgroups/karpenter-ec2nodeclass",
+    "plan-cgroups/pod-level-resize-infeasible",
+    "plan-cgroups/s390x-node-yaml",
+    "replay-oom/k0s-worker-recording",
+    "validate-checkpoint/aks-kubelet-config",
+    "validate-checkpoint/epyc-nps4-eight-nodes",
+    "validate-checkpoint/gke-system-config",
+    "validate-checkpoint/gnu-tar-of-sysfs",
+    "validate-checkpoint/kubelet-journal-json",
+)
 MAX_SEED_BYTES = 32 * 1024
 
 
@@ -178,7 +197,8 @@ def expressions() -> Iterable[bytes]:
 
 def commands() -> Iterable[Target]:
     """Create a target for each command and input file of the regression cases."""
-    for path in sorted(CASES.glob("*/case.json")):
+    for case in FUZZED_CASES:
+        path = CASES / case / "case.json"
         for step in json.loads(path.read_text(encoding="utf-8"))["steps"]:
             run = [word for word in step["run"] if word not in ("-o", "json", "yaml")]
             for name in run:
@@ -186,8 +206,8 @@ def commands() -> Iterable[Target]:
                     directory = f"{path.parent.name}/{name}"
                     yield Target(
                         f"{run[0]}:{directory}",
-                        partial(command, path.parent.name, run, name),
-                        files(f"tests/data/reports/cases/{directory}"),
+                        partial(command, case, run, name),
+                        files(f"tests/data/reports/{case}/{name}"),
                     )
 
 
@@ -200,7 +220,7 @@ TARGETS = (
     Target(
         "cgroup-table",
         text(cgroup.table_to_listing),
-        files("tests/data/reports/oom/talosctl-cgroups.txt"),
+        files("tests/data/inputs/oom/talosctl-cgroups.txt"),
     ),
     Target(
         "pressure",
@@ -226,14 +246,15 @@ TARGETS = (
     Target(
         "gzip",
         lambda data: gzipped.decompress_gzip(data, 1 << 20),
-        files("tests/data/reports/cases/*/node.tar.gz"),
+        files("tests/data/reports/*/*/node.tar.gz"),
     ),
     Target("json", gojson.parse, files(f"{NODES}var/lib/kubelet/memory_manager_state")),
     Target(
         "checkpoint",
         lambda data: [load(data, minor_version=minor) for minor in (35, 36, 37)],
         files(
-            f"{NODES}var/lib/kubelet/memory_manager_state", "tests/data/reports/drift/*state.json"
+            f"{NODES}var/lib/kubelet/memory_manager_state",
+            "tests/data/inputs/memory-manager/*state.json",
         ),
     ),
     Target("cpu-list", text(parse_cpu_list), words("0-3,8", "0", "0-8191,1-2")),
@@ -249,7 +270,7 @@ TARGETS = (
     Target(
         "machine-info",
         plain(manager.parse_machine_info),
-        files("tests/data/reports/drift/*machine.json"),
+        files("tests/data/inputs/memory-manager/*machine.json"),
     ),
     Target(
         "validation",
@@ -260,26 +281,26 @@ TARGETS = (
     Target(
         "node",
         plain(parse_node),
-        files("tests/data/reports/qos/node*", "tests/data/reports/cases/*/node.[jy]*"),
+        files("tests/data/inputs/memory-qos/node*", "tests/data/reports/*/*/node.[jy]*"),
     ),
     Target(
         "kubelet-log",
         text(lambda source: manager.explain_log(source, None)),
-        files("tests/data/reports/stories/*.log", "tests/data/reports/drift/*.txt"),
+        files("tests/data/inputs/memory-manager/*.log", "tests/data/inputs/memory-manager/*.txt"),
     ),
     Target(
         "kernel-log",
         text(explain_oom),
-        files("tests/data/reports/oom/dmesg*", "tests/data/oom-logs/*"),
+        files("tests/data/inputs/oom/dmesg*", "tests/data/oom-logs/*"),
     ),
     Target(
         "kubelet-config",
         lambda data: kubelet.parse_fragment(data, "-").parse("-"),
         files(
             f"{NODES}var/lib/kubelet/config.yaml",
-            "tests/data/reports/*/kubelet*",
-            "tests/data/reports/*/configz.json",
-            "tests/data/reports/setups/*",
+            "tests/data/inputs/*/kubelet*",
+            "tests/data/inputs/*/configz.json",
+            "tests/data/inputs/node-setups/*",
         ),
     ),
     Target(
@@ -290,12 +311,14 @@ TARGETS = (
     Target(
         "manifests",
         text(manifests.parse_manifests),
-        files("tests/data/manifests/*", "examples/ci/pods.yaml", "tests/data/reports/qos/pod*"),
+        files(
+            "tests/data/manifests/*", "examples/ci/pods.yaml", "tests/data/inputs/memory-qos/pod*"
+        ),
     ),
-    Target("oom-config", oom.parse_config, files("tests/data/reports/oom/config*")),
-    Target("actions", parse_actions, files("tests/data/reports/oom/oomactions.yaml")),
-    Target("recording", as_file(replay), files("tests/data/reports/oom/recording*")),
-    Target("archive", as_file(Archive), files("tests/data/reports/cases/*/node.tar.gz")),
+    Target("oom-config", oom.parse_config, files("tests/data/inputs/oom/config*")),
+    Target("actions", parse_actions, files("tests/data/inputs/oom/oomactions.yaml")),
+    Target("recording", as_file(replay), files("tests/data/inputs/oom/recording*")),
+    Target("archive", as_file(Archive), files("tests/data/reports/*/*/node.tar.gz")),
     Target("listing", text(partial(Listing, "-")), words("./kubepods/memory.max:4096\n")),
     Target("expression", text(evaluate), expressions),
     Target("generated-cel", evaluate_generated, words("")),

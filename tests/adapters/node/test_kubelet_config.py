@@ -15,9 +15,9 @@ from tests.support.processes import add_process
 from tests.support.program import memqos
 
 
-REPORTS = Path(__file__).parents[2] / "data" / "reports"
-STATE = REPORTS / "drift" / "overcommitted-state.json"
-MACHINE = REPORTS / "drift" / "overcommitted-machine.json"
+REPORTS = Path(__file__).parents[2] / "data" / "inputs"
+STATE = REPORTS / "memory-manager" / "overcommitted-state.json"
+MACHINE = REPORTS / "memory-manager" / "overcommitted-machine.json"
 
 
 def test_gzip_and_utf16_manifests_give_the_same_plan() -> None:

@@ -19,7 +19,7 @@ from tests.support.oom_logs import (
 from tests.support.program import memqos
 
 
-REPORTS = Path(__file__).parents[2] / "data/reports/oom"
+REPORTS = Path(__file__).parents[2] / "data/inputs/oom"
 
 
 def write_pods(path: Path, *pods: dict[str, Any]) -> Path:

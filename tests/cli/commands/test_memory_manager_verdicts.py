@@ -1,4 +1,4 @@
-"""Variants of the Memory Manager cases in tests/data/reports/verdicts."""
+"""Variants of the Memory Manager cases in tests/data/reports."""
 
 import json
 import re
@@ -12,8 +12,8 @@ import yaml
 from tests.support.program import CommandResult, memqos
 
 
-CASES = Path(__file__).parents[2] / "data/reports/verdicts"
-RUNNING_PODS = CASES.parent / "safety/static-switch-with-running-pods/node"
+CASES = Path(__file__).parents[2] / "data/reports"
+RUNNING_PODS = CASES / "validate-checkpoint/static-switch-with-running-pods/node"
 KUBELET = "var/lib/kubelet"
 SWAPS_HEADER = "Filename Type Size Used Priority\n"
 
@@ -25,7 +25,7 @@ def write_files(root: Path, files: dict[str, str]) -> None:
 
 
 def copy_node(case: str, directory: Path, **fields: object) -> Path:
-    root = shutil.copytree(CASES / case / "node", directory / "node")
+    root = shutil.copytree(next(CASES.glob(f"*/{case}/node")), directory / "node")
     configure(root, fields)
     write_files(root, {"proc/swaps": SWAPS_HEADER, "sys/fs/cgroup/cgroup.controllers": "memory"})
     return root
@@ -306,7 +306,7 @@ def test_cpu_state_reset_announces_the_loss_of_exclusive_cpus(tmp_path: Path) ->
     ],
 )
 def test_log_of_a_known_failure_fails_and_names_its_subject(error: str, subject: str) -> None:
-    log = (CASES / "stale-log-error/log.txt").read_text()
+    log = (CASES / "validate-checkpoint/stale-log-error/log.txt").read_text()
     log = re.sub('running with swap[^"]*', error, log)
     result = memqos("validate-checkpoint", "-", stdin=log.encode())
     assert result.code == 1
@@ -419,7 +419,7 @@ def test_banner_before_the_checkpoint_is_ignored_only_in_a_copy(
 def test_pod_size_uses_the_checkpoint_and_changes_nothing(
     size: str, numa_nodes: list[int], blockers: int
 ) -> None:
-    root = CASES / "admission/node"
+    root = CASES / "reserve-memory/admission/node"
     result = memqos("reserve-memory", "--root", root, "--pod-size", size, "-o", "json")
     pod = result.json["pod"]
     assert result.code == (0 if numa_nodes else 1)
@@ -441,7 +441,9 @@ def test_pod_size_uses_the_checkpoint_even_if_the_configuration_is_invalid(
 
 
 def test_valid_uneven_reservation_is_kept_without_a_drain() -> None:
-    result = memqos("reserve-memory", "--root", CASES / "admission/node", "-o", "json").json
+    result = memqos(
+        "reserve-memory", "--root", CASES / "reserve-memory/admission/node", "-o", "json"
+    ).json
     assert [node["reservedBytes"] for node in result["numaNodes"]] == [1124 << 20, 0]
     assert result["next"] is None
 
@@ -464,7 +466,7 @@ def test_wide_output_names_the_holder_if_its_log_directory_exists(tmp_path: Path
     assert re.search(r"shop/db +\S+ +memory +8Gi +0\n", memqos(*command).out)
 
 
-DRIFT = (CASES / "stale-log-error/log.txt").read_text().splitlines()[0]
+DRIFT = (CASES / "validate-checkpoint/stale-log-error/log.txt").read_text().splitlines()[0]
 JOURNAL = "Mar 03 10:30:00 node-1 kubelet[990]: "
 HEADER = "E0303 10:30:00.000001 990 run.go:72] "
 FORGED = f'{HEADER}"command failed" err="you should specify the system reserved memory"'
@@ -674,7 +676,7 @@ def test_cpu_state_checksum_matches_real_kubelet_1_34(
 
 
 def test_report_names_a_failed_check_outside_the_memory_manager() -> None:
-    root = CASES / "many-numa-nodes/node"
+    root = CASES / "validate-checkpoint/many-numa-nodes/node"
     saved = validate(root).out.encode()
     for result in (memqos("report-drift", root), memqos("report-drift", "-", stdin=saved)):
         assert re.search(r"fails\s+numa-node-limit", result.out)

@@ -10,9 +10,9 @@ from tests.support.examples import EXAMPLES
 from tests.support.program import CommandResult, memqos
 
 
-CASES = Path(__file__).parents[2] / "data/reports/oom-causes"
-TABLE = CASES / "path-from-talosctl-table/cgroups.txt"
-RECORDING = CASES / "usage-derivative/growing.jsonl"
+CASES = Path(__file__).parents[2] / "data/reports"
+TABLE = CASES / "select-victim/path-from-talosctl-table/cgroups.txt"
+RECORDING = CASES / "check-oom-config/usage-derivative/growing.jsonl"
 TRIGGER = 'd_qos_memory_full_total[System] > 0.0 && time_since_trigger > duration("5s")'
 
 

@@ -12,7 +12,7 @@ from tests.support.program import memqos
 
 
 REJECTED = "FAIL: kubelet would reject this reservation.\n  "
-MACHINE = Path(__file__).parents[2] / "data/reports/stories/machine.json"
+MACHINE = Path(__file__).parents[2] / "data/inputs/memory-manager/machine.json"
 
 
 def test_text_names_the_file_and_prints_valid_yaml() -> None:

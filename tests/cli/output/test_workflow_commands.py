@@ -58,7 +58,7 @@ def test_metric_label_has_only_valid_escape_sequences(capsys: pytest.CaptureFixt
 def test_report_stays_valid_and_has_only_the_annotations_of_memqos(
     output: str, tmp_path: Path
 ) -> None:
-    case = Path(__file__).parents[2] / "data/reports/untrusted-input/workflow-command-in-input"
+    case = Path(__file__).parents[2] / "data/reports/plan-cgroups/workflow-command-in-input"
     pods = tmp_path / "##[error]a\n::error::b.yaml"
     pods.write_bytes((case / "pods.yaml").read_bytes())
     options = ("--kubelet-config", case / "kubelet.yaml", "--capacity", "64Gi", "-o", output)

@@ -118,7 +118,7 @@ def test_expression_command_exits_3_and_names_the_alternatives(archive: Path) ->
 
 
 def test_explain_oom_lists_the_ranking_as_skipped(archive: Path) -> None:
-    case = ROOT / "tests/data/reports/oom-causes/why-this-pod"
+    case = ROOT / "tests/data/reports/explain-oom/why-this-pod"
     result = python(
         archive, "explain-oom", case / "log.txt", "-f", case / "pods.json", "-o", "json"
     )

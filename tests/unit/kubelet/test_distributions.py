@@ -13,7 +13,7 @@ from memqos.memory_manager import Machine, NUMANode
 from memqos.memory_manager.config import settings_from_config
 
 
-SETUPS = Path(__file__).parents[2] / "data" / "reports" / "setups"
+SETUPS = Path(__file__).parents[2] / "data" / "inputs" / "node-setups"
 CONFIG = {"memoryManagerPolicy": "Static", "kubeReserved": {"memory": "1Gi"}}
 TEXT = json.dumps({"kind": "KubeletConfiguration", **CONFIG})
 FLAGS = {"memory-manager-policy": "Static", "kube-reserved": "memory=1Gi"}

@@ -18,7 +18,7 @@ from memqos.kubelet.merge import apply_overlay
 from memqos.memory_manager import parse_iomem
 
 
-REPORTS = Path(__file__).parents[2] / "data" / "reports"
+REPORTS = Path(__file__).parents[2] / "data" / "inputs"
 CONFIG = {"memoryManagerPolicy": "Static", "kubeReserved": {"memory": "1Gi"}}
 TYPED = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration", **CONFIG}
 ARGUMENTS = ["memory-manager-policy=Static", "kube-reserved=memory=1Gi"]
@@ -153,7 +153,7 @@ May 17 08:00:01 n1 kubelet[7]: Flag --kube-reserved has been deprecated
 """
 
 
-BOTTLEROCKET = (REPORTS / "setups" / "bottlerocket.toml").read_text()
+BOTTLEROCKET = (REPORTS / "node-setups" / "bottlerocket.toml").read_text()
 
 
 def test_bottlerocket_settings_map_to_kubelet_fields() -> None:
@@ -464,7 +464,7 @@ UNSUPPORTED = {
     "long expansion": f"{VARIABLE}{'${A}' * 1000}",
     "many expansions": f"{VARIABLE}{'$A ' * 1000}",
     **{
-        name: (REPORTS / "setups" / name).read_text()
+        name: (REPORTS / "node-setups" / name).read_text()
         for name in ("butane.yaml", "configmap.txt", "script.sh")
     },
 }

@@ -18,7 +18,7 @@ from memqos.memory_manager.kubelet_log import is_kubelet_log
 from memqos.memory_manager.log_lines import startup_lines
 
 
-DATA = Path(__file__).parents[2] / "data/reports/drift"
+DATA = Path(__file__).parents[2] / "data/inputs/memory-manager"
 HEAD = "E0311 08:14:07.551647    9120 policy_static.go:718] "
 # A 44Mi image, which gives a tolerance of 108Mi.
 IMAGE = parse_iomem("1000000-3bfffff : Kernel code")

@@ -1,6 +1,6 @@
 """Regression tests based on public Memory QoS bug reports.
 
-The anonymized inputs are in tests/data/reports/qos. Expected values were calculated by hand.
+The anonymized inputs are in tests/data/inputs/memory-qos. Expected values were calculated by hand.
 """
 
 from pathlib import Path
@@ -11,7 +11,7 @@ import pytest
 from tests.support.program import CommandResult, memqos
 
 
-REPORTS = Path(__file__).parents[1] / "data" / "reports" / "qos"
+REPORTS = Path(__file__).parents[1] / "data" / "inputs" / "memory-qos"
 BURSTABLE = Path(__file__).parents[1] / "data" / "manifests" / "burstable.yaml"
 MIB = 1 << 20
 

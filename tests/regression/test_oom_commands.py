@@ -11,7 +11,7 @@ from tests.support.program import CommandResult, memqos
 
 
 ROOT = Path(__file__).parents[2]
-REPORTS = ROOT / "tests/data/reports/oom"
+REPORTS = ROOT / "tests/data/inputs/oom"
 MIB = 1024**2
 POD = "kubepods-besteffort-pod11111111_1111_4111_8111_111111111111.slice"
 

@@ -11,7 +11,7 @@ from tests.support.program import memqos
 
 
 ROOT = Path(__file__).parents[2]
-BUG_REPORTS = ROOT / "tests" / "data" / "reports" / "stories"
+BUG_REPORTS = ROOT / "tests" / "data" / "inputs" / "memory-manager"
 STATE = BUG_REPORTS / "state.json"
 MACHINE = BUG_REPORTS / "machine.json"
 

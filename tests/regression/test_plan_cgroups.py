@@ -1,4 +1,4 @@
-"""Verdicts of plan-cgroups and audit-cgroups: variants of tests/data/reports/verdicts."""
+"""Verdicts of plan-cgroups and audit-cgroups: variants of tests/data/reports."""
 
 import json
 import re
@@ -22,7 +22,7 @@ from tests.support.program import CommandResult, memqos
 from tests.unit.memory_qos.plan.test_planner import REFUSED
 
 
-CASES = Path(__file__).parents[1] / "data" / "reports" / "verdicts"
+CASES = Path(__file__).parents[1] / "data" / "reports"
 FACTOR: dict[str, Any] = {"memoryThrottlingFactor": 0.9}
 TIERED: dict[str, Any] = {"memoryReservationPolicy": "TieredReservation"}
 GATE_OFF: dict[str, Any] = {"featureGates": {"MemoryQoS": False}}
@@ -295,7 +295,7 @@ def test_pending_resize_is_reported_beside_one_in_progress(reason: str, code: st
 
 
 def test_audit_skips_values_that_a_resize_is_changing(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.chdir(CASES / "resize-in-progress")
+    monkeypatch.chdir(CASES / "plan-cgroups/resize-in-progress")
     inputs = ("--root=node.tar.gz", "--filename=pods.json", "--kubelet-config=kubelet.yaml")
 
     result = memqos("audit-cgroups", *inputs, "-o", "json")
@@ -392,7 +392,13 @@ def test_page_size_of_a_copy_comes_from_its_smaps(
 
 
 def test_snapshot_stores_the_page_size() -> None:
-    memqos("snapshot", "copy.tar", "--allow-incomplete", "--root", CASES / "page-size" / "node")
+    memqos(
+        "snapshot",
+        "copy.tar",
+        "--allow-incomplete",
+        "--root",
+        CASES / "audit-cgroups/page-size" / "node",
+    )
 
     assert (
         memqos("effective-protection", "--root=copy.tar", "-o", "json").json["pageSize"] == 65536
@@ -425,7 +431,7 @@ def test_validate_checkpoint_rejects_the_same_configurations(
 
 @pytest.mark.parametrize("source", ["pods", "snapshot"])
 def test_audit_drain_step_names_the_node(source: str, tmp_path: Path) -> None:
-    case = shutil.copytree(CASES / "runtime-drops-values", tmp_path / "case")
+    case = shutil.copytree(CASES / "audit-cgroups/runtime-drops-values", tmp_path / "case")
     (path,) = case.glob("pods.*")
     pods = yaml.safe_load(path.read_text())
     for pod in pods.get("items", [pods]):

@@ -1,4 +1,4 @@
-"""Variants of the cases in tests/data/reports/kubelet-1.38.
+"""Variants of the k138-* cases in tests/data/reports.
 
 The recorded conformance answers cover further cgroup values, including swap and DRA memory.
 """
@@ -20,7 +20,7 @@ from memqos.memory_qos import Plan, compare_plans, plan_cgroups
 from tests.support.program import memqos
 
 
-CASES = Path(__file__).parents[1] / "data" / "reports" / "kubelet-1.38"
+CASES = Path(__file__).parents[1] / "data" / "reports"
 EXAMPLES = Path(__file__).parents[2] / "examples"
 CONFIG = "var/lib/kubelet/config.yaml"
 DRIFT_GATE, POLICY_GATE = "MemoryManagerDriftTolerance", "NodeMemoryReservationPolicy"
@@ -130,7 +130,7 @@ def test_drift_tolerance_option_is_labeled_as_a_what_if(drifted: Path) -> None:
     ],
 )
 def test_gate_panic_in_a_log_names_the_gate(tmp_path: Path, error: str, gate: str) -> None:
-    text = (CASES / "k138-gate-panic-log" / "kubelet.log").read_text()
+    text = (CASES / "validate-checkpoint/k138-gate-panic-log" / "kubelet.log").read_text()
     log = tmp_path / "kubelet.log"
     log.write_text(text.replace(f"unrecognized feature gate: {DRIFT_GATE}", error))
 
@@ -167,7 +167,9 @@ def test_upgrade_check_without_manifests_names_the_rejected_gate(
 
 @pytest.mark.parametrize("amount", ["0", "2Mi", "3Mi", "64Gi"])
 def test_fix_for_wrong_hugepages_keeps_the_checkpoint(tmp_path: Path, amount: str) -> None:
-    root = shutil.copytree(CASES / "k138-hugepages-reserved" / "node", tmp_path / "node")
+    root = shutil.copytree(
+        CASES / "validate-checkpoint/k138-hugepages-reserved" / "node", tmp_path / "node"
+    )
     reserved = yaml.safe_load((root / CONFIG).read_text())["systemReserved"]
     configure(root / CONFIG, systemReserved=reserved | {"hugepages-2Mi": amount})
 
@@ -180,7 +182,9 @@ def test_fix_for_wrong_hugepages_keeps_the_checkpoint(tmp_path: Path, amount: st
 
 
 def test_recorded_hugepages_are_not_removed_for_an_assumed_version(tmp_path: Path) -> None:
-    root = shutil.copytree(CASES / "k138-hugepages-reserved" / "node", tmp_path / "node")
+    root = shutil.copytree(
+        CASES / "validate-checkpoint/k138-hugepages-reserved" / "node", tmp_path / "node"
+    )
     (root / "memqos/kubelet-release").unlink()
 
     result = validate(root)
@@ -192,7 +196,9 @@ def test_recorded_hugepages_are_not_removed_for_an_assumed_version(tmp_path: Pat
 @pytest.mark.parametrize("case", ["k138-workload-swap", "k138-pod-pids-limit"])
 def test_swap_and_pids_limits_are_rejected_before_1_38(tmp_path: Path, case: str) -> None:
     new_pods = tmp_path / "pods.yaml"
-    new_pods.write_text(re.sub(r"uid: \S+", "", (CASES / case / "pods.yaml").read_text()))
+    new_pods.write_text(
+        re.sub(r"uid: \S+", "", (CASES / "plan-cgroups" / case / "pods.yaml").read_text())
+    )
 
     _, output = run("plan-cgroups", "-f", new_pods, "--kubelet-version=1.37")
 
@@ -248,7 +254,7 @@ def test_rollback_from_hard_drops_the_policy_and_its_gate() -> None:
 
 
 def test_audit_under_soft_accepts_only_memory_low(tmp_path: Path) -> None:
-    case = shutil.copytree(CASES / "k138-audit-hard", tmp_path / "case")
+    case = shutil.copytree(CASES / "audit-cgroups/k138-audit-hard", tmp_path / "case")
     config = configure(case / "kubelet.yaml", memoryReservationPolicy="Soft")
     inputs = ("--root", case / "node", "-f", case / "pods.yaml", "--kubelet-config", config)
     command = ("audit-cgroups", *inputs, "--capacity=memory=8Gi", "--kubelet-version=1.38")

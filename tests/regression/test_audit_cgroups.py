@@ -1,4 +1,4 @@
-"""Variants of the audit cases in tests/data/reports/verdicts."""
+"""Variants of the cases in tests/data/reports/audit-cgroups."""
 
 import json
 from pathlib import Path

@@ -11,7 +11,7 @@ from tests.support.program import memqos
 
 ROOT = Path(__file__).parents[2]
 DRIFTED = ROOT / "examples/kep-6232"
-DATA = ROOT / "tests/data/reports/drift"
+DATA = ROOT / "tests/data/inputs/memory-manager"
 
 
 def validate(name: str, *options: str) -> tuple[int, str]:
@@ -171,7 +171,7 @@ def test_insufficient_what_if_tolerance_suggests_a_rebaseline() -> None:
     )
 
 
-BUG_REPORTS = ROOT / "tests/data/reports/stories"
+BUG_REPORTS = ROOT / "tests/data/inputs/memory-manager"
 #: OpenShift passes systemReserved as a flag, so it is missing here.
 OPENSHIFT = """
 kind: KubeletConfig
