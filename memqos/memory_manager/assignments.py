@@ -49,7 +49,7 @@ class AssignmentFailure:
     """An assignment that the machine can no longer satisfy.
 
     Attributes:
-        reason: One of the ``assignment_*`` codes.
+        reason: One of the ``assignment-*`` codes.
         message: kubelet's error message.
         pod: The pod UID.
         container: The container name, or "" for a pod-level block.

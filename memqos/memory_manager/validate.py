@@ -304,7 +304,7 @@ def validate_checkpoint(inputs: ValidationInput, *, first_start: bool = False) -
     >>> machine = Machine((node,), capacity_bytes=8 << 30)
     >>> inputs = ValidationInput(machine=machine, checkpoint=b"{", kernel_image=None, config=None)
     >>> validate_checkpoint(inputs).reason
-    <Reason.CHECKPOINT_INVALID_JSON: 'checkpoint_invalid_json'>
+    <Reason.CHECKPOINT_INVALID_JSON: 'checkpoint-invalid-json'>
     """
     require_type(inputs, ValidationInput, "inputs")
     require_booleans(first_start=first_start)

@@ -76,7 +76,7 @@ def test_drift_option_alone_is_ignored_by_a_known_version(drifted: Path, version
 
     result = validate(drifted, "--kubelet-version", version)
 
-    assert result["reason"] == "total_differs"
+    assert result["reason"] == "total-differs"
     assert f"kubelet {version} ignores memoryManagerPolicyOptions" in result["warnings"]
 
 

@@ -42,7 +42,7 @@ PLACEHOLDERS = {
     "CODE": "min-equals-max",
     "COMMAND": "plan-cgroups",
     "FILE": "kubelet.yaml",
-    "REASON": "total_differs",
+    "REASON": "total-differs",
 }
 #: The inputs that commands in prose get in place of the reader's node, from examples/worker-1.
 PROSE_INPUTS = {

@@ -44,7 +44,7 @@ def test_files_read_with_talosctl_are_enough_to_explain_drift(tmp_path: Path) ->
 
     output = run_shell(talosctl + snippet("docs/any-node.md", "talosctl"), tmp_path, exit_code=1)
 
-    assert "error[total_differs]" in output
+    assert "error[total-differs]" in output
     assert "A moved kernel image explains the drift" in output
 
 
@@ -75,7 +75,7 @@ def test_prometheus_reports_the_drift_of_the_example_node(tmp_path: Path) -> Non
     with prometheus(tmp_path / "data") as url:
         output = run_shell(script.replace("http://prometheus:9090", url), tmp_path, exit_code=1)
 
-    assert re.search(r"worker-1 +fails +total_differs +.36\.8Mi", output)
+    assert re.search(r"worker-1 +fails +total-differs +.36\.8Mi", output)
 
 
 @pytest.mark.tools

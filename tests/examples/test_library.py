@@ -27,7 +27,7 @@ PUBLIC_MODULES = (kubelet, memory_manager, memory_qos, oom)
 @pytest.mark.parametrize(
     ("name", "expected"),
     [
-        ("drift", "rejected total_differs"),
+        ("drift", "rejected total-differs"),
         ("plan", "'memory.high': '510025728'"),
         ("audit", "warning min-equals-max /kubepods/pod"),
         ("victim", "16.5s: would kill /sys/fs/cgroup/kubepods/besteffort/pod5f0c9a1e-0004"),

@@ -69,7 +69,7 @@ def test_copied_zipapp_prints_a_repair_command_that_uses_it(
 def test_zipapp_repairs_rejected_checkpoint(scenario_results: dict[str, Any]) -> None:
     assert scenario_results["before"]["code"] == 1, scenario_results["before"]["err"]
     before = json.loads(scenario_results["before"]["out"])
-    assert (before["verdict"], before["reason"]) == ("rejected", "total_differs")
+    assert (before["verdict"], before["reason"]) == ("rejected", "total-differs")
     assert set(before["driftPerNode"].values()) == {40 << 20}
     assert scenario_results["written"]["code"] == 0, scenario_results["written"]["err"]
     assert json.loads(scenario_results["after"]["out"])["verdict"] == "exact"
@@ -100,7 +100,7 @@ def test_collected_archive_is_repaired_as_documented(result: GuestResult, tmp_pa
     (tmp_path / "kubelet.yaml").write_text(CONFIG)
     validate = snippet("docs/any-node.md", "--root node.tar")
 
-    assert "total_differs" in run_shell(validate, tmp_path, exit_code=1)
+    assert "total-differs" in run_shell(validate, tmp_path, exit_code=1)
     run_shell(snippet("docs/any-node.md", "rebaseline-checkpoint"), tmp_path)
     assert verdicts(run_shell(validate.replace("node.tar", "node"), tmp_path)) == ["OK"]
 

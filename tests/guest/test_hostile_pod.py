@@ -60,5 +60,5 @@ def test_archive_gives_the_verdict_without_the_pod(
     command = ("validate-checkpoint", "--root", "-", "-o", "json")
     alone = memqos(*command, stdin=result.files[f"alone.{archive}"]).json
 
-    assert alone["reason"] == "total_differs"
+    assert alone["reason"] == "total-differs"
     assert memqos(*command, stdin=result.files[f"{user}.{archive}"]).json == alone

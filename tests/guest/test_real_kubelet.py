@@ -132,7 +132,7 @@ def test_rollback_leaves_only_predicted_values(first: dict[str, Any]) -> None:
 
 def test_kubelet_rejects_checkpoint_with_predicted_totals(later: dict[str, Any]) -> None:
     before = later["before"]
-    assert (before["verdict"], before["reason"]) == ("rejected", "total_differs")
+    assert (before["verdict"], before["reason"]) == ("rejected", "total-differs")
     assert later["refused"]["code"] == 1
     # Before 1.32, the sizes appear only in the state dumps.
     sizes = r'(?:TotalMemSize|emoryState)\d=(?:\{"total":)?(\d+)'

@@ -101,7 +101,7 @@ def test_drift_is_about_the_kernel_image_size(reboot: Reboot) -> None:
 
 def test_exact_comparison_rejects_drift(reboot: Reboot) -> None:
     report = document(reboot.later["exact"], 1)
-    assert (report["verdict"], report["reason"]) == ("rejected", "total_differs")
+    assert (report["verdict"], report["reason"]) == ("rejected", "total-differs")
     assert report["checkpoint"]["format"] == "v3"
     assert report["driftPerNode"] == moved(reboot)
 

@@ -55,7 +55,7 @@ def test_pod_counted_twice_is_reported_as_an_assignment_mismatch(gate: str, deta
 def test_drift_is_read_from_the_journal(name: str, node: str, drift: int) -> None:
     result = memqos("validate-checkpoint", DATA / name, "-o", "json")
 
-    assert (result.code, result.json["reason"]) == (1, "total_differs")
+    assert (result.code, result.json["reason"]) == (1, "total-differs")
     assert result.json["driftPerNode"] == {node: drift}
     assert result.json["kernelImageBytes"] is None
     refused = memqos("rebaseline-checkpoint", DATA / name)
@@ -66,7 +66,7 @@ def test_gzipped_log_is_read(tmp_path: Path) -> None:
     log = tmp_path / "kubelet.log.gz"
     log.write_bytes(gzip.compress((DATA / "journal.txt").read_bytes()))
 
-    assert memqos("validate-checkpoint", log, "-o", "json").json["reason"] == "total_differs"
+    assert memqos("validate-checkpoint", log, "-o", "json").json["reason"] == "total-differs"
     log.write_bytes(b"\x1f\x8bno")
     assert memqos("validate-checkpoint", log).code == 3
 
@@ -77,7 +77,7 @@ def test_log_above_20_mb_is_read(tmp_path: Path) -> None:
     log.write_bytes(line * 250_000 + (DATA / "journal.txt").read_bytes())
 
     assert log.stat().st_size > 20_000_000
-    assert memqos("validate-checkpoint", log, "-o", "json").json["reason"] == "total_differs"
+    assert memqos("validate-checkpoint", log, "-o", "json").json["reason"] == "total-differs"
 
 
 CPU_STATE = '{"policyName":"static","defaultCpuSet":"0-3","checksum":1}'
@@ -261,4 +261,4 @@ def test_byte_order_mark_is_ignored_only_in_a_renamed_copy(encoding: str, tmp_pa
 
     copy.rename(tmp_path / "memory_manager_state")
     named = memqos("validate-checkpoint", tmp_path / "memory_manager_state", *options)
-    assert "checkpoint_invalid_json" in named.out
+    assert "checkpoint-invalid-json" in named.out

@@ -28,7 +28,15 @@ VECTORS_DIR = Path(__file__).parents[1] / "data" / "vectors"
 @cache
 def vectors(name: str) -> tuple[Case, ...]:
     """Return all cases of one file."""
-    return tuple(json.loads((VECTORS_DIR / f"{name}.json").read_text(encoding="utf-8")))
+    text = (VECTORS_DIR / f"{name}.json").read_text(encoding="utf-8")
+    return tuple(json.loads(text, object_hook=_respell_reason))
+
+
+def _respell_reason(fields: dict[str, Any]) -> dict[str, Any]:
+    """Convert the snake_case reason of a vector to the kebab-case code that memqos reports."""
+    if reason := fields.get("reason_kind"):
+        fields["reason_kind"] = reason.replace("_", "-")
+    return fields
 
 
 def named(name: str) -> list[Any]:

@@ -45,17 +45,17 @@ def static_policy_error(
     for item in reserved_memory:
         if numa_nodes is not None and item.numa_node not in numa_nodes:
             return ManagerError(
-                "reserved_memory_unknown_node",
+                "reserved-memory-unknown-node",
                 "the reserved memory configuration references a NUMA node "
                 f"{item.numa_node} that does not exist on this machine",
             )
     if reservation is not None and (message := _totals_error(reserved_memory, reservation)):
-        return ManagerError("reserved_memory_mismatch", message)
+        return ManagerError("reserved-memory-mismatch", message)
     if message := _fraction_error(reserved_memory):
-        return ManagerError("reserved_memory_mismatch", message)
+        return ManagerError("reserved-memory-mismatch", message)
     if sum(item.limits[_MEMORY].value for item in reserved_memory if _MEMORY in item.limits) <= 0:
         message = "[memorymanager] you should specify the system reserved memory"
-        return ManagerError("no_system_reserved_memory", message)
+        return ManagerError("no-system-reserved-memory", message)
     return None
 
 

@@ -25,15 +25,15 @@ def option_error(policy: str, options: Mapping[str, str], *, gate: bool) -> Mana
         return None
     if policy != "Static":
         return ManagerError(
-            "option_unsupported_for_policy",
+            "option-unsupported-for-policy",
             f'policy "{policy}" does not support policy options: {" ".join(sorted(options))}',
         )
     if unknown := sorted(options.keys() - {DRIFT_TOLERANCE}):
         message = f'unknown Memory Manager Policy option: "{unknown[0]}"'
-        return ManagerError("option_unknown", message)
+        return ManagerError("option-unknown", message)
     if not gate:
         return ManagerError(
-            "option_requires_gate",
+            "option-requires-gate",
             f'memory manager policy option "{DRIFT_TOLERANCE}" requires the '
             f"{DRIFT_TOLERANCE_GATE} feature gate",
         )
@@ -71,12 +71,12 @@ def _tolerance_error(text: str) -> ManagerError | None:
         quantity = parse_quantity(text)
     except QuantityError as error:
         message = f'{prefix}: {error.message}; expected "auto", "off" or a quantity'
-        return ManagerError("option_bad_value", message)
+        return ManagerError("option-bad-value", message)
     if quantity.nanos < 0:
-        return ManagerError("option_negative", f"{prefix}: the quantity {text} is negative")
+        return ManagerError("option-negative", f"{prefix}: the quantity {text} is negative")
     if quantity.nanos == 0:
         message = f'{prefix}: the quantity {text} is zero; use "off"'
-        return ManagerError("option_bad_value", message)
+        return ManagerError("option-bad-value", message)
     return None
 
 

@@ -105,10 +105,10 @@ def test_kubelet_config_example_triggers_its_rule_and_the_correction_does_not(ru
 
 
 def test_explain_prints_all_sections_and_ignores_case() -> None:
-    result = memqos("explain", "drift_exceeds_bound")
+    result = memqos("explain", "drift-exceeds-bound")
 
     assert result.code == 0
-    assert result.out.startswith("drift_exceeds_bound (Memory Manager: verdicts and reasons)\n")
+    assert result.out.startswith("drift-exceeds-bound (Memory Manager: verdicts and reasons)\n")
     for name in ("Cause:", "Fix:", "Example:", "Source:"):
         assert f"\n{name} " in result.out
     assert memqos("explain", "Drift-Exceeds-Bound").out == result.out

@@ -183,7 +183,7 @@ def test_other_failure_is_reported_but_allows_a_rebaseline(
             {"topologyManagerPolicyOptions": {"max-allowable-numa-nodes": "4"}},
             "slow",
         ),
-        ("admission", {"systemReserved": {"memory": "2Gi"}}, "system_reserved_differs"),
+        ("admission", {"systemReserved": {"memory": "2Gi"}}, "system-reserved-differs"),
         ("admission", {"memoryManagerPolicy": "none"}, "no longer pinned"),
         ("admission", {"systemReserved": {"memroy": "1Gi"}}, "allocatable"),
     ],
@@ -312,7 +312,7 @@ def test_log_of_a_known_failure_fails_and_names_its_subject(error: str, subject:
     assert result.code == 1
     assert subject in result.out
     assert "stdin:3: error" in result.out
-    assert "total_differs" not in result.out
+    assert "total-differs" not in result.out
 
 
 def test_numa_limit_does_not_apply_without_a_topology_policy(tmp_path: Path) -> None:
@@ -756,7 +756,7 @@ def test_microk8s_has_no_default_eviction_threshold(tmp_path: Path) -> None:
 
 def test_rebaseline_after_a_change_to_policy_none_reports_the_mismatch(tmp_path: Path) -> None:
     root = copy_node("admission", tmp_path, memoryManagerPolicy="None")
-    assert memqos("rebaseline-checkpoint", root, "-o", "json").json["reason"] == "policy_mismatch"
+    assert memqos("rebaseline-checkpoint", root, "-o", "json").json["reason"] == "policy-mismatch"
 
 
 def test_rebaseline_with_a_tolerance_passes_without_the_static_policy(tmp_path: Path) -> None:

@@ -157,7 +157,7 @@ def test_root_dir_in_a_supplied_file_is_honored(flags: str, root: Path) -> None:
 
     result = memqos("validate-checkpoint", "--root", root, *options, "-ojson")
 
-    assert result.json["reason"] == "total_differs"
+    assert result.json["reason"] == "total-differs"
 
 
 def test_kubelets_that_disagree_require_a_configuration(root: Path) -> None:

@@ -108,7 +108,7 @@ def test_dry_run_lists_the_changes_and_writes_nothing(root: Path) -> None:
 @pytest.mark.parametrize(
     ("options", "message"),
     [
-        (["--drift-tolerance", "36Mi"], "the verdict is rejected (drift_exceeds_bound)"),
+        (["--drift-tolerance", "36Mi"], "the verdict is rejected (drift-exceeds-bound)"),
         (["--memory-manager-policy", "None"], "the verdict is error"),
     ],
 )

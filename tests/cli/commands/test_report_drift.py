@@ -41,7 +41,7 @@ def results(count: int, **changes: Any) -> str:
         "apiVersion": "memqos/v1",
         "kind": "CheckpointValidation",
         "verdict": "tolerated",
-        "reason": "drift_within_bound",
+        "reason": "drift-within-bound",
         "message": "kubelet starts",
         "kernelImageBytes": BOUND - (64 << 20),
         "driftPerNode": {"0": -4096, "1": 4096},
@@ -82,9 +82,9 @@ def test_json_has_counts_drift_and_histogram() -> None:
     assert (report["snapshots"], report["unreadable"], report["refused"]) == (3, 0, 2)
     assert report["verdicts"] == {"exact": 0, "tolerated": 1, "rejected": 1, "error": 1}
     assert report["reasons"] == {
-        "checkpoint_corrupt": 1,
-        "drift_exceeds_bound": 1,
-        "drift_within_bound": 1,
+        "checkpoint-corrupt": 1,
+        "drift-exceeds-bound": 1,
+        "drift-within-bound": 1,
     }
     assert report["autoBoundBytes"] == {"min": BOUND, "max": BOUND}
     drift = report["drift"]
@@ -132,8 +132,8 @@ def test_text_lists_the_worst_node_first_and_hides_the_histogram() -> None:
     verdict, _, _, first, *_ = result.out.splitlines()
     assert verdict == "FAIL: kubelet would refuse to start on 2 of 3 nodes."
     assert first.startswith(str(NODES / "lost-dimm"))
-    assert first.split()[-3:] == ["fails", "drift_exceeds_bound", "-521.7Mi"]
-    assert "drift_exceeds_bound       1" in result.out
+    assert first.split()[-3:] == ["fails", "drift-exceeds-bound", "-521.7Mi"]
+    assert "drift-exceeds-bound       1" in result.out
     assert "Safety margin:  0 of 64Mi used" in result.out
     assert "Auto tolerance: 108Mi, exceeded by 1 NUMA node\n" in result.out
     assert "32Mi to 48Mi" not in result.out
@@ -169,15 +169,15 @@ def test_csv_has_one_row_per_numa_node_in_input_order(tmp_path: Path) -> None:
     assert rows == [
         ["name", "verdict", "reason", "numaNode", "recordedBytes", "driftBytes",
          "toleranceBytes", "autoBoundBytes", "kubeletVersion", "kernelRelease"],
-        [lost, "rejected", "drift_exceeds_bound", "0", "1055453184", str(LOST), bound, bound,
+        [lost, "rejected", "drift-exceeds-bound", "0", "1055453184", str(LOST), bound, bound,
          "1.37", ""],
-        [lost, "rejected", "drift_exceeds_bound", "1", "1011990528", str(DRIFTED), bound, bound,
+        [lost, "rejected", "drift-exceeds-bound", "1", "1011990528", str(DRIFTED), bound, bound,
          "1.37", ""],
         [str(tmp_path / "no"), *[""] * 9],
-        [str(NODES / "corrupt"), "error", "checkpoint_corrupt", "", "", "", bound, bound,
+        [str(NODES / "corrupt"), "error", "checkpoint-corrupt", "", "", "", bound, bound,
          "1.37", ""],
-        ["n00000", "tolerated", "drift_within_bound", "0", "", "-4096", "", bound, "", ""],
-        ["n00000", "tolerated", "drift_within_bound", "1", "", "4096", "", bound, "", ""],
+        ["n00000", "tolerated", "drift-within-bound", "0", "", "-4096", "", bound, "", ""],
+        ["n00000", "tolerated", "drift-within-bound", "1", "", "4096", "", bound, "", ""],
     ]  # fmt: skip
     assert result.code == 1
     assert problems(result.err) == f"memqos: {tmp_path}/no: No such file or directory\n"
@@ -261,7 +261,7 @@ def test_verdict_is_unknown_without_kernel_addresses(iomem: str | None, tmp_path
         result.err == "memqos: 1 of 1 node: collected without /proc/iomem, which requires root\n"
     )
     assert (report["refused"], sum(report["verdicts"].values())) == (0, 0)
-    assert report["unknown"]["kernel_image_not_collected"] == 1
+    assert report["unknown"]["kernel-image-not-collected"] == 1
     (only,) = report["nodes"]
     assert (only["verdict"], only["kubeletStarts"], only["toleranceBytes"]) == (None, None, None)
     assert only["driftPerNode"] == {"0": -DRIFTED, "1": DRIFTED}

@@ -127,7 +127,7 @@ def check(result: CommandResult, case: Case) -> dict[str, Any]:
     if not reachable:
         # No field of a kubelet configuration reserves hugepages, so hugepages in reservedMemory
         # are refused before anything else: these settings exist in kubelet's unit tests only.
-        assert (document["verdict"], document["reason"]) == ("error", "reserved_memory_mismatch")
+        assert (document["verdict"], document["reason"]) == ("error", "reserved-memory-mismatch")
         assert result.code == 1
         return document
     assert (document["verdict"], document["reason"]) == (
@@ -183,9 +183,9 @@ def test_textfile_reports_unknown_when_iomem_is_hidden(tmp_path: Path) -> None:
     metrics = samples(file.read_text())
     assert "memqos_kubelet_starts" not in metrics
     assert set(metrics["memqos_checkpoint_decision"]) == {
-        ("configured", "false", "kernel_image_not_collected", "unknown", "unknown"),
-        ("off", "false", "total_differs", "false", "rejected"),
-        ("auto", "false", "kernel_image_not_collected", "unknown", "unknown"),
+        ("configured", "false", "kernel-image-not-collected", "unknown", "unknown"),
+        ("off", "false", "total-differs", "false", "rejected"),
+        ("auto", "false", "kernel-image-not-collected", "unknown", "unknown"),
     }
     assert metrics["memqos_numa_node_memory_drift_bytes"] == {("0",): -38559744, ("1",): 38559744}
 
@@ -350,16 +350,16 @@ VALID_CHECKPOINT = json.dumps(
 @pytest.mark.parametrize(
     ("data", "reason"),
     [
-        pytest.param(b"", "checkpoint_invalid_json", id="empty"),
-        pytest.param(VALID_CHECKPOINT[:-3].encode(), "checkpoint_invalid_json", id="truncated"),
-        pytest.param(b"\0" * 4096, "checkpoint_invalid_json", id="zero-filled"),
+        pytest.param(b"", "checkpoint-invalid-json", id="empty"),
+        pytest.param(VALID_CHECKPOINT[:-3].encode(), "checkpoint-invalid-json", id="truncated"),
+        pytest.param(b"\0" * 4096, "checkpoint-invalid-json", id="zero-filled"),
         pytest.param(
-            b"\xef\xbb\xbf" + VALID_CHECKPOINT.encode(), "checkpoint_invalid_json", id="bom"
+            b"\xef\xbb\xbf" + VALID_CHECKPOINT.encode(), "checkpoint-invalid-json", id="bom"
         ),
-        pytest.param(VALID_CHECKPOINT.encode("utf-16"), "checkpoint_invalid_json", id="utf-16"),
-        pytest.param(bytes(range(256)) * 16, "checkpoint_invalid_json", id="binary"),
-        pytest.param(b'{"checksum":1}', "checkpoint_corrupt", id="checksum"),
-        pytest.param(b"{}", "policy_mismatch", id="no-policy"),
+        pytest.param(VALID_CHECKPOINT.encode("utf-16"), "checkpoint-invalid-json", id="utf-16"),
+        pytest.param(bytes(range(256)) * 16, "checkpoint-invalid-json", id="binary"),
+        pytest.param(b'{"checksum":1}', "checkpoint-corrupt", id="checksum"),
+        pytest.param(b"{}", "policy-mismatch", id="no-policy"),
     ],
 )
 def test_unloadable_checkpoint_exits_1_with_a_reason(data: bytes, reason: str, root: Path) -> None:

@@ -193,7 +193,7 @@ def test_report_counts_each_kind_of_node(url: str) -> None:
     report = run_report(url, 'cluster=~"odd|even"', "-o", "json").json
 
     assert report["verdicts"] == {"exact": 100, "tolerated": 300, "rejected": 400, "error": 100}
-    assert report["unknown"]["kernel_image_not_collected"] == 100
+    assert report["unknown"]["kernel-image-not-collected"] == 100
     assert report["assumedConfiguration"] == 100
     assert report["reboots"] == {"recorded": 200, "largestMoveBytes": 4096}
 
@@ -209,7 +209,7 @@ def test_silent_nodes_are_reported_unless_their_target_was_removed(url: str) -> 
     assert reasons == {
         "file-is-older-than-boot": "silent",
         "pod-is-down": "silent",
-        "well": "drift_within_bound",
+        "well": "drift-within-bound",
     }
     assert (result.code, result.json["unknown"]["silent"]) == (3, 2)
     assert "has stopped reporting and may be down" in result.err

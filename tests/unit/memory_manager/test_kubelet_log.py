@@ -57,7 +57,7 @@ def test_every_log_format_gives_the_same_diagnosis(form: str) -> None:
     assert is_kubelet_log(text.encode())
     decision = explain_log(text, None).decision
     assert (str(decision.reason), decision.where) == (
-        "total_differs",
+        "total-differs",
         {"node": 1, "resource": "memory"},
     )
     assert [astuple(drift) for drift in decision.drifts] == [(1, -4096, 8589934592)]
@@ -109,7 +109,7 @@ def test_json_logging_is_parsed_behind_any_prefix() -> None:
         assert is_kubelet_log(wrapper.encode())
         decision = explain_log(wrapper, None).decision
 
-        assert str(decision.reason) == "allocatable_differs"
+        assert str(decision.reason) == "allocatable-differs"
         assert "changed from 5 to 3" in decision.message
 
 

@@ -174,63 +174,63 @@ REJECTION = ConfigRejection(Reason.RESERVED_MEMORY_MISMATCH, "sums differ")
     [
         ("none", {}, "exact", "initialized"),
         ("empty", {}, "exact", "initialized"),
-        ("empty with pod", {}, "rejected", "machine_state_empty_with_assignments"),
-        ("corrupt", {}, "error", "checkpoint_corrupt"),
-        ("not json", {}, "error", "checkpoint_invalid_json"),
-        ("other policy", {}, "error", "policy_mismatch"),
-        ("null table", {}, "error", "kubelet_would_panic"),
-        ("null node", {}, "error", "kubelet_would_panic"),
-        ("none", {"policy_name": "static"}, "error", "unknown_policy"),
-        ("none", {"policy_name": ""}, "error", "unknown_policy"),
-        ("none", {"policy_name": "BestEffort"}, "error", "policy_unavailable"),
-        ("none", {"policy_name": "None"}, "exact", "policy_none_not_validated"),
-        ("other policy", {"policy_name": "None"}, "exact", "policy_none_not_validated"),
-        ("empty", {"policy_name": "None"}, "error", "policy_mismatch"),
-        ("corrupt", {"policy_name": "None"}, "error", "checkpoint_corrupt"),
-        ("not json", {"policy_name": "None"}, "error", "checkpoint_invalid_json"),
+        ("empty with pod", {}, "rejected", "machine-state-empty-with-assignments"),
+        ("corrupt", {}, "error", "checkpoint-corrupt"),
+        ("not json", {}, "error", "checkpoint-invalid-json"),
+        ("other policy", {}, "error", "policy-mismatch"),
+        ("null table", {}, "error", "kubelet-would-panic"),
+        ("null node", {}, "error", "kubelet-would-panic"),
+        ("none", {"policy_name": "static"}, "error", "unknown-policy"),
+        ("none", {"policy_name": ""}, "error", "unknown-policy"),
+        ("none", {"policy_name": "BestEffort"}, "error", "policy-unavailable"),
+        ("none", {"policy_name": "None"}, "exact", "policy-none-not-validated"),
+        ("other policy", {"policy_name": "None"}, "exact", "policy-none-not-validated"),
+        ("empty", {"policy_name": "None"}, "error", "policy-mismatch"),
+        ("corrupt", {"policy_name": "None"}, "error", "checkpoint-corrupt"),
+        ("not json", {"policy_name": "None"}, "error", "checkpoint-invalid-json"),
         (
             "not json",
             {"policy_name": "None", "policy_options": {"x": "y"}},
             "error",
-            "option_unsupported_for_policy",
+            "option-unsupported-for-policy",
         ),
         (
             "none",
             {"policy_name": "BestEffort", "policy_options": {DRIFT_TOLERANCE: "off"}},
             "error",
-            "option_unsupported_for_policy",
+            "option-unsupported-for-policy",
         ),
         # The order at start: policy, reserved memory, options and gate, file.
         (
             "not json",
             {"policy_name": "x", "system_reserved": REJECTION},
             "error",
-            "unknown_policy",
+            "unknown-policy",
         ),
         (
             "not json",
             {"system_reserved": REJECTION, "policy_options": {"x": "y"}},
             "error",
-            "reserved_memory_mismatch",
+            "reserved-memory-mismatch",
         ),
-        ("not json", {"policy_options": {"x": "y"}}, "error", "option_unknown"),
+        ("not json", {"policy_options": {"x": "y"}}, "error", "option-unknown"),
         (
             "not json",
             {"policy_options": {DRIFT_TOLERANCE: "off"}},
             "error",
-            "option_requires_gate",
+            "option-requires-gate",
         ),
         (
             "none",
             {"config_rejection": ConfigRejection(Reason.CONFIG_INVALID, "no"), "policy_name": "x"},
             "error",
-            "config_invalid",
+            "config-invalid",
         ),
         (
             "none",
             {"policy_name": "None", "system_reserved": REJECTION},
             "exact",
-            "policy_none_not_validated",
+            "policy-none-not-validated",
         ),
     ],
 )
@@ -387,7 +387,7 @@ def split() -> LoadedCheckpoint:
 
 
 @pytest.mark.parametrize(
-    ("minor", "reason"), [(38, "equal"), (32, "equal"), (31, "group_free_differs")]
+    ("minor", "reason"), [(38, "equal"), (32, "equal"), (31, "group-free-differs")]
 )
 def test_different_split_within_a_group_passes_since_1_32(minor: int, reason: str) -> None:
     assert str(validate(split(), minor_version=minor).reason) == reason

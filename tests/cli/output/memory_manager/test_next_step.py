@@ -24,7 +24,7 @@ PAGE = (ROOT / "docs/kubelet-does-not-start.md").read_text(encoding="utf-8")
 #: reason to the steps that may help
 STEPS = {
     reason: steps.split(", ")
-    for reason, steps in re.findall(r"^\| `(\w+)` \| .* \| ([a-z, ]+) \|$", PAGE, re.MULTILINE)
+    for reason, steps in re.findall(r"^\| `([\w-]+)` \| .* \| ([a-z, ]+) \|$", PAGE, re.MULTILINE)
 }
 
 
@@ -63,7 +63,7 @@ def walk(command: list[str | Path], config: Path) -> list[str]:
         assert step["action"] in STEPS[document["reason"]], document
         if step["action"] == "look":
             # There is no safe fix for an unrelated file or an unknown kernel image.
-            assert document["reason"].startswith("checkpoint_") or not document["kernelImageBytes"]
+            assert document["reason"].startswith("checkpoint-") or not document["kernelImageBytes"]
             return reasons
         follow(step, config)
     pytest.fail(f"kubelet does not start after {reasons}")
@@ -108,27 +108,27 @@ TOLERANT = {
 }
 SHRUNK = {"0": {"memoryMap": {"memory": TABLE | {"total": 8 * GIB + 1, "free": 1}}, "cells": [0]}}
 OTHERS: list[tuple[str, dict[str, Any], dict[str, Any]]] = [
-    ("policy_unavailable", {"memoryManagerPolicy": "BestEffort"}, state()),
-    ("unknown_policy", {"memoryManagerPolicy": "static"}, state()),
-    ("reserved_memory_mismatch", {"kubeReserved": {"memory": "1Gi"}}, state()),
-    ("reserved_memory_mismatch", {"evictionHard": {"memory.available": "5%"}}, state()),
-    ("reserved_memory_mismatch", {"reservedMemory": []}, state()),
-    ("config_invalid", {"featureGates": {"MemoryQOS": True}}, state()),
-    ("config_invalid", {"systemReserved": {"memroy": "924Mi"}}, state()),
-    ("config_invalid", {"evictionHard": {"memory.available": "101%"}}, state()),
-    ("config_invalid", {"reservedMemory": RESERVED * 2}, state()),
-    ("assignment_numa_missing", {}, state(entries=pinned(1))),
-    ("machine_state_empty_with_assignments", {}, state(machineState={}, entries=pinned(0))),
-    ("kubelet_would_panic", {}, state(machineState={"0": None})),
-    ("memory_table_inconsistent", TOLERANT, state(machineState=SHRUNK)),
+    ("policy-unavailable", {"memoryManagerPolicy": "BestEffort"}, state()),
+    ("unknown-policy", {"memoryManagerPolicy": "static"}, state()),
+    ("reserved-memory-mismatch", {"kubeReserved": {"memory": "1Gi"}}, state()),
+    ("reserved-memory-mismatch", {"evictionHard": {"memory.available": "5%"}}, state()),
+    ("reserved-memory-mismatch", {"reservedMemory": []}, state()),
+    ("config-invalid", {"featureGates": {"MemoryQOS": True}}, state()),
+    ("config-invalid", {"systemReserved": {"memroy": "924Mi"}}, state()),
+    ("config-invalid", {"evictionHard": {"memory.available": "101%"}}, state()),
+    ("config-invalid", {"reservedMemory": RESERVED * 2}, state()),
+    ("assignment-numa-missing", {}, state(entries=pinned(1))),
+    ("machine-state-empty-with-assignments", {}, state(machineState={}, entries=pinned(0))),
+    ("kubelet-would-panic", {}, state(machineState={"0": None})),
+    ("memory-table-inconsistent", TOLERANT, state(machineState=SHRUNK)),
 ]
 
 
 def test_every_failure_reason_is_documented_and_tested() -> None:
     walked = {param.values[0]["expect"]["reason_kind"] for param in REFUSED}
     walked |= {reason for reason, _, _ in OTHERS}
-    walked.add("cpu_manager_failed")  # occurs only in logs; see test_memory_manager_verdicts.py
-    starts = {"equal", "initialized", "policy_none_not_validated", "drift_within_bound"}
+    walked.add("cpu-manager-failed")  # occurs only in logs; see test_memory_manager_verdicts.py
+    starts = {"equal", "initialized", "policy-none-not-validated", "drift-within-bound"}
 
     assert set(STEPS) == walked == set(Reason) - starts
 

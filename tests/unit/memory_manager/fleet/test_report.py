@@ -127,7 +127,7 @@ def document(**changes: Any) -> dict[str, Any]:
         "apiVersion": "memqos/v1",
         "kind": "CheckpointValidation",
         "verdict": "tolerated",
-        "reason": "drift_within_bound",
+        "reason": "drift-within-bound",
         "message": "kubelet starts",
         "toleranceBytes": 0,
         "kernelImageBytes": 46137344,
