@@ -20,11 +20,17 @@ from memqos_cli.output.progress import progress_bar
 from memqos_cli.output.terminal import error_lines
 
 
-def invoke(command: click.Command, arguments: list[str], name: str, obj: object = None) -> int:
+def invoke(
+    command: click.Command,
+    arguments: list[str],
+    name: str,
+    obj: object = None,
+    parent: click.Context | None = None,
+) -> int:
     """Run a click command with `obj` in its context, and return its exit status."""
     try:
         # Not command.main(): it turns a closed pipe into exit status 1, which means FAIL here.
-        with command.make_context(name, list(arguments), obj=obj) as context:
+        with command.make_context(name, list(arguments), parent, obj=obj) as context:
             command.invoke(context)
     except Exit as exit_request:
         return exit_request.exit_code

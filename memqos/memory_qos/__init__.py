@@ -55,7 +55,6 @@ if TYPE_CHECKING:
     from memqos.memory_qos.cluster import (
         ClusterStatus,
         FindingGroup,
-        Health,
         NodeChange,
         NodeProtection,
         NodeSettings,
@@ -90,7 +89,6 @@ __all__ = [
     "EffectiveProtection",
     "EventDelta",
     "FindingGroup",
-    "Health",
     "Measurement",
     "MeasurementComparison",
     "MemoryQOSConfig",
@@ -137,7 +135,7 @@ if not TYPE_CHECKING:  # A type checker would accept any name from __getattr__.
             "calculator": "ContainerMemory container_memory",
             "audit.auditor": "Audit AuditedContainer audit_cgroups",
             "audit.throttling": "ThrottledPod throttled_pods",
-            "cluster": "ClusterStatus FindingGroup Health NodeChange NodeProtection NodeSettings "
+            "cluster": "ClusterStatus FindingGroup NodeChange NodeProtection NodeSettings "
             "NodeStatus Proposal SettingDifference cluster_status",
             "audit.event_checks": "event_findings",
             "audit.events": "Window CgroupState EventDelta measure_events pod_events",

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, Final
 
 from attrs import evolve, field, frozen
 
-from memqos._util import StrEnum, parse_int
+from memqos._util import counted, parse_int
 from memqos.errors import InputError, MemqosError
-from memqos.findings import Finding, Report, Severity
+from memqos.findings import Finding, Note, Report, Severity
 from memqos.formats.api_fields import FieldValidation
 from memqos.formats.documents import Document
 from memqos.kubelet.configz import parse_configz
@@ -25,7 +26,8 @@ from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.planner import compare_plans, plan_cgroups
 from memqos.memory_qos.updates import When
-from memqos.results import MissingInput, SkippedCheck
+from memqos.results import MissingInput
+from memqos.serialize import document, pick
 from memqos.suppressions import (
     Suppressions,
     parse_ignore_annotations,
@@ -37,15 +39,8 @@ from memqos.versions import kubelet_warning
 #: Stands in for the policy before kubelet 1.36, which protects all requests with memory.min.
 LEGACY_POLICY: Final = "Legacy"
 _NO_SOURCE: Final = Document(None, 1, 1, lambda _path: None)
-
-
-class Health(StrEnum):
-    """The verdict on a node or a cluster. Windows nodes have no cgroups and are SKIPPED."""
-
-    OK = "OK"
-    FAIL = "FAIL"
-    UNKNOWN = "UNKNOWN"
-    SKIPPED = "SKIPPED"
+_MAX_NAMES: Final = 3
+_FINDING_KEYS: Final = ("container", "code", "severity", "message", "duplicateOf", "advice")
 
 
 @frozen(kw_only=True)
@@ -132,34 +127,26 @@ class NodeStatus:
 
     Attributes:
         node: The facts from the Node object.
-        health: The verdict.
-        reason: Why the node is UNKNOWN or SKIPPED.
+        report: The findings for the proposed state, or for the current state if there is no
+            proposal. `Report.unchecked` says why the node could not be checked.
         settings: The current settings.
         protection: The current protection.
         pods: The number of pods that have not finished.
         proposed: The state after the proposal. None without a proposal, or if kubelet would reject
             it.
-        findings: The findings for the proposed state. Without a proposal, they describe the
-            current state.
-        ignored: The number of findings that ``memqos/ignore`` annotations suppress.
-        skipped: The checks whose input the API does not provide.
     """
 
     node: NodeFacts
-    health: Health
-    reason: str | None = None
+    report: Report
     settings: NodeSettings | None = None
     protection: NodeProtection | None = None
     pods: int | None = None
     proposed: NodeChange | None = None
-    findings: tuple[Finding, ...] = ()
-    ignored: int = 0
-    skipped: tuple[SkippedCheck, ...] = ()
 
 
 @frozen(kw_only=True)
 class FindingGroup:
-    """The findings that share a workload, container, code and severity.
+    """The findings that share a workload, container, severity and codes.
 
     Findings about nodes are grouped only if their fixes make the same edit.
 
@@ -198,31 +185,55 @@ class ClusterStatus:
     """The result of `cluster_status`.
 
     Attributes:
-        nodes: The status of each node, sorted by name.
+        report: The verdict for the cluster, with the example of each group in `findings`.
+        nodes: The status of each Linux node, sorted by name.
         findings: The grouped findings, sorted by severity and then by workload.
         differences: The current settings that differ between nodes.
-        assumptions: Facts that were assumed because the API does not report them.
         proposal: The change that was evaluated, if any.
-        fail_on: The codes and severities that fail a node.
     """
 
+    report: Report
     nodes: tuple[NodeStatus, ...]
     findings: tuple[FindingGroup, ...]
     differences: tuple[SettingDifference, ...]
-    assumptions: tuple[str, ...]
     proposal: Proposal | None
-    fail_on: tuple[str, ...]
 
-    @property
-    def health(self) -> Health:
-        """The verdict for the cluster. FAIL takes precedence over UNKNOWN.
+    def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
+        """Return the ClusterStatus document. See `Report.failures` for `fail_on`."""
+        data = {
+            "findings": [
+                {**pick(group, "workload nodes pods"), **{key: item[key] for key in _FINDING_KEYS}}
+                for group in self.findings
+                for item in Report(findings=[group.example]).to_dict()["findings"]
+            ],
+            "nodes": [_node_fields(node, fail_on) for node in self.nodes],
+            "differences": [pick(item, "setting value common nodes") for item in self.differences],
+        }
+        return document("ClusterStatus", self.report.to_dict(fail_on), data)
 
-        The verdict is also UNKNOWN if no node was checked.
-        """
-        verdicts = {node.health for node in self.nodes} - {Health.SKIPPED}
-        if Health.FAIL in verdicts:
-            return Health.FAIL
-        return Health.OK if verdicts == {Health.OK} else Health.UNKNOWN
+
+def _node_fields(status: NodeStatus, fail_on: Collection[str]) -> dict[str, Any]:
+    change = status.proposed
+    return {
+        **pick(status.node, "name kubelet_version kernel runtime"),
+        **status.report.to_dict(fail_on),
+        "findings": Counter(code for item in status.report.findings for code in item.codes),
+        "pods": status.pods,
+        **_state_fields(status),
+        "proposed": change and {**_state_fields(change), "changedValues": change.changed_values},
+    }
+
+
+def _state_fields(state: NodeStatus | NodeChange) -> dict[str, Any]:
+    setting_names = (
+        "kubelet_version memory_throttling_factor factor_is_old_default "
+        "memory_reservation_policy memory_manager_policy swap_behavior"
+    )
+    protection_names = "min_bytes low_bytes allocatable_bytes share"
+    return {
+        "settings": state.settings and pick(state.settings, setting_names),
+        "protection": state.protection and pick(state.protection, protection_names),
+    }
 
 
 def cluster_status(
@@ -231,12 +242,12 @@ def cluster_status(
     pods: Iterable[Mapping[str, Any]] | MemqosError,
     *,
     proposal: Proposal | None = None,
-    fail_on: Collection[str] = (Severity.ERROR,),
     use_annotations: bool = True,
 ) -> ClusterStatus:
     """Plan the cgroups of every node and summarize the results.
 
-    Missing or unreadable input makes the affected node UNKNOWN; it does not raise.
+    Missing or unreadable input makes the affected node UNKNOWN; it does not raise. Windows nodes
+    have no cgroups, so they are only named in a note.
 
     Source: KEP-2570; see `plan_cgroups`.
 
@@ -247,7 +258,6 @@ def cluster_status(
         pods: The v1 Pod objects of all namespaces, or the error that prevented listing them.
             They are iterated once and not kept.
         proposal: A configuration change or upgrade to evaluate.
-        fail_on: The finding codes and minimum severities that fail a node. Errors always fail it.
         use_annotations: Whether a pod's ``memqos/ignore`` annotation suppresses its findings.
 
     Returns:
@@ -256,12 +266,16 @@ def cluster_status(
     Example:
         >>> from memqos.manifests import NodeFacts
         >>> node = NodeFacts(name="node-1", kubelet_version="v1.37.0", capacity_bytes=8 << 30)
-        >>> print(cluster_status([node], {"node-1": {"kubeletconfig": {"maxPods": 9}}}, []).health)
+        >>> configz = {"node-1": {"kubeletconfig": {"maxPods": 9}}}
+        >>> print(cluster_status([node], configz, []).report.status())
         OK
-        >>> print(cluster_status([node], {}, []).health)
+        >>> print(cluster_status([node], {}, []).report.status())
         UNKNOWN
     """
     by_name = {node.name or "": node for node in nodes}
+    windows = sorted(name for name, node in by_name.items() if node.system == "windows")
+    for name in windows:
+        del by_name[name]
     workloads, pod_errors = _pods_by_node(pods, by_name)
     results = []
     for name, node in sorted(by_name.items()):
@@ -269,17 +283,32 @@ def cluster_status(
         result = _evaluate_node(node, configz.get(name), node_pods, proposal)
         if use_annotations:
             result = _apply_annotations(result, workloads[name])
-        if Report(findings=result.findings).failures(fail_on):
-            result = evolve(result, health=Health.FAIL)
         results.append(result)
-    return ClusterStatus(
-        nodes=tuple(results),
-        findings=_group_findings(results, workloads),
-        differences=_differences(results),
-        assumptions=_assumptions(results, proposal),
-        proposal=proposal,
-        fail_on=tuple(fail_on),
+    groups = _group_findings(results, workloads)
+    notes = list(map(Note, _assumptions(results, proposal)))
+    if windows:
+        skipped = f"{counted(len(windows), 'Windows node')} ({abbreviate_names(windows)})"
+        notes.append(Note(f"skipped {skipped}, because Windows has no cgroups"))
+    report = Report(
+        findings=[group.example for group in groups],
+        skipped=[check for result in results for check in result.report.skipped],
+        notes=notes,
+        unchecked=_group_unchecked(results) if results else [Note("there is no Linux node")],
+        suppressed=tuple(item for result in results for item in result.report.suppressed),
     )
+    return ClusterStatus(
+        report=report,
+        nodes=tuple(results),
+        findings=groups,
+        differences=_differences(results),
+        proposal=proposal,
+    )
+
+
+def abbreviate_names(names: Sequence[str]) -> str:
+    """Join the first few names, and count the others."""
+    more = f" and {len(names) - _MAX_NAMES} more" if len(names) > _MAX_NAMES else ""
+    return ", ".join(names[:_MAX_NAMES]) + more
 
 
 def _pods_by_node(
@@ -312,19 +341,17 @@ def _evaluate_node(
     workloads: Sequence[Workload] | MemqosError,
     proposal: Proposal | None,
 ) -> NodeStatus:
-    if node.system == "windows":
-        return NodeStatus(node=node, health=Health.SKIPPED, reason="Windows has no cgroups")
-    unknown = NodeStatus(node=node, health=Health.UNKNOWN)
+    unknown = NodeStatus(node=node, report=Report())
     if isinstance(configz, MemqosError):
-        return evolve(unknown, reason=str(configz))
+        return _with_error(unknown, configz)
     pods = [] if isinstance(workloads, MemqosError) else [workload.pod for workload in workloads]
     try:
         config = parse_configz(configz, node.minor_version)
         plan = _plan_running_node(config, node, pods)
         unknown = evolve(unknown, settings=_settings(plan.config))
         if isinstance(workloads, MemqosError):
-            return evolve(unknown, reason=str(workloads))
-        result = evolve(unknown, health=Health.OK, protection=_protection(plan), pods=len(pods))
+            return _with_error(unknown, workloads)
+        result = evolve(unknown, protection=_protection(plan), pods=len(pods))
         if proposal is not None:
             patched = apply_overlay(config, ConfigFragment(fields=proposal.patch))
             kubelet = patched.parse("proposal", FieldValidation.IGNORE)
@@ -332,17 +359,21 @@ def _evaluate_node(
             plan = compare_plans(plan, proposed)
             result = evolve(result, proposed=_change(plan, proposal))
     except InputError as error:
-        return evolve(unknown, reason=str(error))
+        return _with_error(unknown, error)
     # The pod list is complete, even if it is empty.
     skipped = tuple(item for item in plan.report.skipped if item.needs is not MissingInput.PODS)
-    return evolve(result, findings=plan.report.findings, skipped=skipped)
+    # The cluster's report states the assumptions once, for all nodes.
+    return evolve(result, report=evolve(plan.report, skipped=skipped, notes=()))
+
+
+def _with_error(result: NodeStatus, error: MemqosError) -> NodeStatus:
+    return evolve(result, report=Report(unchecked=[Note.from_error(error)]))
 
 
 def _apply_annotations(result: NodeStatus, workloads: Iterable[Workload]) -> NodeStatus:
     # An invalid annotation suppresses nothing.
     annotations, _ = parse_ignore_annotations((item.pod for item in workloads), rules.CODES)
-    report = suppress(Report(findings=result.findings), Suppressions(annotations=annotations))
-    return evolve(result, findings=report.findings, ignored=len(report.suppressed))
+    return evolve(result, report=suppress(result.report, Suppressions(annotations=annotations)))
 
 
 def _plan_running_node(config: ConfigFragment, node: NodeFacts, pods: Sequence[Pod]) -> Plan:
@@ -397,16 +428,16 @@ def _group_findings(
     for result in results:
         node = result.node.name or ""
         owners = {workload.pod.path: _controller(workload) for workload in workloads[node]}
-        for finding in result.findings:
+        for finding in result.report.findings:
             owner = owners.get(finding.pod or "")
             # The fix for one node's configuration can be wrong for another node.
             edits = "" if owner else repr(finding.advice.edits)
-            key = (owner, finding.container, finding.code, finding.severity, edits)
+            key = (owner, finding.container, finding.codes, finding.severity, edits)
             occurrences[key].append((node, finding))
     groups = [
         FindingGroup(
             workload=owner,
-            example=_retarget(members[0][1], owner),
+            example=_retarget(_on_node(*members[0]), owner),
             nodes=tuple(dict.fromkeys(node for node, _ in members)),
             pods=len({finding.pod for _, finding in members} - {None}),
         )
@@ -415,6 +446,33 @@ def _group_findings(
     rank = list(reversed(Severity)).index
     groups.sort(key=lambda group: (rank(group.example.severity), group.workload or ""))
     return tuple(groups)
+
+
+def _on_node(node: str, finding: Finding) -> Finding:
+    """Add the node to a finding's cause, so that findings of different nodes are not merged."""
+    if finding.cause is None:
+        return finding
+    origin, setting = finding.cause
+    symptoms = tuple(_on_node(node, symptom) for symptom in finding.symptoms)
+    return evolve(finding, cause=(f"{node}:{origin}", setting), symptoms=symptoms)
+
+
+def _group_unchecked(results: Iterable[NodeStatus]) -> list[Note]:
+    """Return one note for each reason that nodes could not be checked."""
+    groups = defaultdict(list)
+    for result in results:
+        node = result.node.name or ""
+        for note in result.report.unchecked:
+            # The API server's errors quote the node's name or address.
+            reason = re.sub(r"(\d+\.){3}\d+", "", note.message.replace(f'"{node}"', ""))
+            groups[reason].append((node, note))
+    notes = []
+    for members in groups.values():
+        names = abbreviate_names([node for node, _ in members])
+        subject = f"node {names}" if len(members) == 1 else f"nodes {names}"
+        _, example = members[0]
+        notes.append(evolve(example, message=f"{subject}: {example.message}"))
+    return notes
 
 
 def _controller(workload: Workload) -> str:
@@ -459,22 +517,22 @@ def _differences(results: Iterable[NodeStatus]) -> tuple[SettingDifference, ...]
 
 
 def _assumptions(results: Sequence[NodeStatus], proposal: Proposal | None) -> tuple[str, ...]:
-    assumptions = ["Values are calculated for cgroup v2 and 4Ki pages, not read from nodes."]
+    assumptions = ["values are calculated for cgroup v2 and 4Ki pages, not read from nodes"]
     versions = {result.node.minor_version for result in results}
     versions.add(proposal.minor_version if proposal else None)
     warnings = map(kubelet_warning, sorted(filter(None, versions)))
-    assumptions += [f"{warning}." for warning in warnings if warning]
+    assumptions += filter(None, warnings)
     if proposal is None:
         return tuple(assumptions)
     if proposal.patch:
         assumptions.append(
-            "The proposal is merged into each node's configuration. Omitted fields keep their "
-            "values, and null removes a field."
+            "the proposal is merged into each node's configuration; omitted fields keep their "
+            "values, and null removes a field"
         )
     is_ambiguous = any(node.settings and node.settings.factor_is_old_default for node in results)
     if is_ambiguous and proposal.minor_version and "memoryThrottlingFactor" not in proposal.patch:
         assumptions.append(
-            "A memoryThrottlingFactor of 0.9 is assumed to be the old default. kubelet "
-            "1.37 has no default. To keep throttling, set the factor in the proposal."
+            "a memoryThrottlingFactor of 0.9 is assumed to be the old default, and kubelet "
+            "1.37 has no default; to keep throttling, set the factor in the proposal"
         )
     return tuple(assumptions)

@@ -5,12 +5,14 @@ import signal
 from collections.abc import Callable
 from contextlib import nullcontext
 from pathlib import Path
+from subprocess import CompletedProcess
 from typing import Any
 from unittest.mock import Mock
 
 import pytest
 
 from memqos.adapters.cluster.api import APIClient
+from memqos.adapters.cluster.kubectl import Kubectl
 from memqos.adapters.cluster.reader_pod import ReaderPod
 from memqos.errors import HostIOError
 from memqos.manifests import parse_node
@@ -112,11 +114,8 @@ def test_help_needs_no_cluster(plugin: Plugin, arguments: str, text: str) -> Non
 def fake_kubectl(monkeypatch: pytest.MonkeyPatch, system: str) -> Mock:
     """Replace kubectl with a mock that knows one node, which runs the given operating system."""
     mock = Mock()
-    mock.get.return_value = {
-        "kind": "Node",
-        "metadata": {"name": "node-1"},
-        "status": {"nodeInfo": {"operatingSystem": system}},
-    }
+    mock.get.return_value = node = node_object("node-1")
+    node["status"]["nodeInfo"]["operatingSystem"] = system
     mock.run.return_value.stdout = b"yes"
     mock.read.return_value = b'{"metadata": {"uid": "1"}}'
     monkeypatch.setattr("memqos_cli.plugin.inputs.Kubectl", lambda _options: mock)
@@ -151,6 +150,110 @@ def test_reader_pod_is_deleted_on_sigquit(plugin: Plugin, monkeypatch: pytest.Mo
     assert [call.args[0] for call in mock.read.call_args_list] == ["create", "delete"]
 
 
+def fake_cluster(monkeypatch: pytest.MonkeyPatch) -> dict[str, object]:
+    """Answer kubectl's requests for one healthy node.
+
+    Return the response for each resource. Bytes are sent unchanged, and None is forbidden.
+    """
+    pod = {"apiVersion": "v1", "kind": "Pod"} | pod_object("shop/web", "node-1", "1Gi", "2Gi")
+    responses: dict[str, object] = {
+        "version": {},
+        "node-1": {"apiVersion": "v1", "kind": "Node"} | node_object("node-1"),
+        "configz": {"kubeletconfig": TIERED},
+        "pods": {"items": [pod]},
+    }
+
+    def run(_self: Kubectl, *words: str, **_options: object) -> CompletedProcess[bytes]:
+        resource = words[2] if words[1] == "--raw" else words[1]
+        response = responses.get(resource.rpartition("/")[2])
+        if response is None:
+            return CompletedProcess(words, 1, b"", b"Error from server (Forbidden)")
+        output = response if isinstance(response, bytes) else json.dumps(response).encode()
+        return CompletedProcess(words, 0, output, b"")
+
+    monkeypatch.setattr(Kubectl, "run", run)
+    return responses
+
+
+@pytest.mark.parametrize("command", ["plan-cgroups", "compare-policies"])
+@pytest.mark.parametrize(
+    ("resource", "response"),
+    [
+        ("version", None),
+        ("configz", None),
+        ("configz", b"<html>"),
+        ("configz", {"kubeletconfig": {}}),
+        ("node-1", None),
+        ("node-1", b""),
+        ("node-1", {"kind": "Node"} | node_object("node-1", version="")),
+        ("pods", None),
+        ("pods", b'{"items": ['),
+    ],
+)
+def test_unreadable_input_is_never_replaced_with_a_default(
+    plugin: Plugin, monkeypatch: pytest.MonkeyPatch, command: str, resource: str, response: object
+) -> None:
+    responses = fake_cluster(monkeypatch)
+    assert plugin(f"{command} --node node-1").code == 0
+    responses[resource] = response
+
+    result = plugin(f"{command} --node node-1")
+
+    assert (result.code, result.out) == (3, "")
+    assert "internal error" not in result.err
+
+
+@pytest.mark.parametrize(
+    ("arguments", "kind"),
+    [
+        ("plan-cgroups --node node-1", "CgroupPlan"),
+        ("audit-cgroups --node node-1 --image memqos", "CgroupAudit"),
+        ("status", "ClusterStatus"),
+    ],
+)
+def test_json_is_valid_without_a_cluster(plugin: Plugin, arguments: str, kind: str) -> None:
+    result = plugin(f"{arguments} -ojson")
+
+    assert (result.code, result.json["kind"], result.json["status"]) == (3, kind, "UNKNOWN")
+    assert [note["unchecked"] for note in result.json["notes"]] == [True]
+
+
+@pytest.mark.parametrize("output", ["json", "yaml", "sarif", "junit", "github"])
+def test_report_names_the_input_that_is_forbidden(
+    plugin: Plugin, monkeypatch: pytest.MonkeyPatch, output: str
+) -> None:
+    fake_cluster(monkeypatch)["configz"] = None
+
+    result = plugin(f"plan-cgroups --node node-1 -o {output}")
+
+    assert result.code == 3
+    assert "Forbidden" in result.out
+
+
+def test_report_of_a_forbidden_reader_pod_is_unknown(
+    plugin: Plugin, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    fake_cluster(monkeypatch)
+
+    result = plugin("audit-cgroups --node node-1 --image memqos -o json")
+
+    assert (result.code, result.json["status"]) == (3, "UNKNOWN")
+    assert "kubectl create" in result.err
+
+
+@pytest.mark.parametrize("source", ["environment", "file"])
+def test_report_of_a_failure_has_the_format_from_the_settings(
+    plugin: Plugin, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, source: str
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    if source == "file":
+        Path(".memqos.yaml").write_text("output: json")
+    else:
+        monkeypatch.setenv("MEMQOS_OUTPUT", "json")
+
+    assert plugin("plan-cgroups --node node-1").json["status"] == "UNKNOWN"
+
+
 FACTOR = {"memoryThrottlingFactor": 0.9}
 
 
@@ -159,7 +262,7 @@ FACTOR = {"memoryThrottlingFactor": 0.9}
     [
         ("", {}, True, 0),
         ("", {}, False, 3),
-        ("--fail-on warning", {"fail_on": ["warning"]}, False, 1),
+        ("--fail-on warning", {}, False, 1),
         ("--diff next.json", {"proposal": Proposal(patch=FACTOR)}, True, 0),
         ("--diff-version 1.36", {"proposal": Proposal(minor_version=36)}, True, 1),
     ],
@@ -188,13 +291,6 @@ def test_status_matches_the_library(
     result = plugin(f"status -o json {options}")
     status = cluster_status(list(map(parse_node, nodes)), configz, pods, **arguments)
 
-    findings = [group.example for group in status.findings]
-    assert findings
+    assert status.findings
     assert result.code == exit_code
-    assert result.json["status"] == status.health
-    assert [node["status"] for node in result.json["nodes"]] == [
-        node.health for node in status.nodes
-    ]
-    assert [item["advice"] for item in result.json["findings"]] == [
-        finding.advice.to_dict() for finding in findings
-    ]
+    assert result.json == status.to_dict(["warning"] if "--fail-on" in options else [])

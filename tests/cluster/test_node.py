@@ -185,7 +185,7 @@ def test_audit_finds_only_the_planted_value(control_plane: ControlPlane, node: G
     result = read_node(control_plane, AUDIT)
 
     assert [
-        (finding["code"], finding["path"], finding["expected"], finding["actual"])
+        (finding["code"], finding["path"], *map(finding["evidence"].get, ("expected", "actual")))
         for finding in result.json["findings"]
         if finding["severity"] != "info"
     ] == [("value-differs", path, str(96 * MIB), str(200 * MIB))]
@@ -221,7 +221,7 @@ def test_rollback_check_lists_the_values_of_a_running_pod(control_plane: Control
     result = read_node(control_plane, snippet("docs/memory-qos.md", "--image"))
 
     stale = {
-        (finding["file"], finding["actual"])
+        (finding["evidence"]["file"], finding["evidence"]["actual"])
         for finding in result.json["findings"]
         if finding["code"].startswith("stale-")
     }

@@ -159,7 +159,8 @@ def test_status_continues_after_an_unreachable_node(
 def test_status_times_out_on_a_hanging_kubelet(cluster: ControlPlane) -> None:
     (node,) = plugin(cluster, "status -l pool=batch --timeout 500ms -o json").json["nodes"]
 
-    assert (node["status"], node["reason"]) == ("UNKNOWN", "configz: timed out after 0.5s")
+    assert node["status"] == "UNKNOWN"
+    assert [note["message"] for note in node["notes"]] == ["configz: timed out after 0.5s"]
 
 
 @pytest.mark.parametrize(
@@ -257,12 +258,29 @@ def test_compare_policies_counts_all_namespaces(cluster: ControlPlane) -> None:
 
 
 def test_plan_without_all_pods_reports_unknown_totals(cluster: ControlPlane) -> None:
-    with restricted_to(cluster, "get", "nodes"):
+    with restricted_to(cluster, "get", "nodes,nodes/proxy"):
         result = plugin(cluster, "plan-cgroups -n shop --node node-1", user="restricted")
 
     assert (result.code, result.out) == (3, "")
     assert "cannot calculate node totals" in result.err
-    assert "cannot read the running kubelet configuration" in result.err
+
+
+def test_plan_for_a_node_without_a_kubelet_is_unknown(
+    cluster: ControlPlane, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delitem(cluster.kubelets.configs, "10.1.0.3")
+
+    result = plugin(cluster, "plan-cgroups --node node-3 --fail-on warning")
+
+    assert (result.code, result.out) == (3, "")
+
+
+def test_plan_without_permission_for_configz_is_unknown(cluster: ControlPlane) -> None:
+    with restricted_to(cluster, "get,list", "nodes,pods"):
+        result = plugin(cluster, "plan-cgroups --node node-1 -o json", user="restricted")
+
+    assert (result.code, result.json["status"]) == (3, "UNKNOWN")
+    assert '"nodes/proxy"' in result.json["notes"][0]["message"]
 
 
 def test_plan_adds_manifests_to_a_node_without_pods(cluster: ControlPlane) -> None:

@@ -96,4 +96,7 @@ class ReportCommand(GroupedCommand):
         probe = click.Context(self, resilient_parsing=True, ignore_unknown_options=True)
         values, _, _ = self.make_parser(probe).parse_args(list(arguments))
         requested = values.get("output")
-        return requested if isinstance(requested, str) else ctx.lookup_default("output")
+        if isinstance(requested, str):
+            return requested
+        (option,) = (param for param in self.params if param.name == "output")
+        return option.resolve_envvar_value(ctx) or ctx.lookup_default("output")

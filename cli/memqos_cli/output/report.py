@@ -245,11 +245,11 @@ def _finding_text(finding: Finding, screen: Screen, *, verbose: bool) -> str:
             line = f"Same cause: {_symptom_name(symptom, finding)} in {subject}."
             text += paragraph(line, indent=2, hanging=2)
     else:
-        text += symptoms_text(finding)
+        text += _symptoms_text(finding)
     return text + advice_text(finding.advice, indent=2)
 
 
-def symptoms_text(finding: Finding) -> str:
+def _symptoms_text(finding: Finding) -> str:
     """Format a line that names the other findings with the same cause, if there are any."""
     counts = Counter(_symptom_name(item, finding) for item in finding.symptoms)
     names = [

@@ -103,7 +103,7 @@ def fetch_inputs(
     start_stage("Querying the cluster", waits=True)
 
     def save(option: str | None, name: str, document: object) -> list[str]:
-        if option is None or document is None:
+        if option is None:
             return []
         path = directory / f"{name}.json"
         path.write_text(json.dumps(document), encoding="utf-8")
@@ -119,15 +119,15 @@ def fetch_inputs(
     node = _get_node(kubectl, arguments)
     name = node["metadata"]["name"]
     facts = parse_node(node)
+    _require_facts(facts, inputs)
+    if image:
+        _require_live_kubelet(node)
     options = save(inputs.node, "node", node)
     if inputs.config:
         options += save(inputs.config, "configz", _get_configz(kubectl, facts))
     if inputs.version and facts.kubelet_version:
         options += [inputs.version, facts.kubelet_version]
     if image and inputs.snapshot:
-        if facts.system == "windows":
-            raise HostIOError(f"node {name}", "runs Windows; select a Linux node with --node")
-        _require_live_kubelet(node)
         snapshot, pods, hidden = _read_node(kubectl, command, arguments, name, image)
         # On standard input, so that results show the node's paths instead of a temporary file.
         sys.stdin = io.TextIOWrapper(io.BytesIO(snapshot))
@@ -172,15 +172,29 @@ def _get_node(kubectl: Kubectl, arguments: PluginArguments) -> Any:
     return kubectl.get(f"node/{names.pop()}")
 
 
+def _require_facts(node: NodeFacts, inputs: CommandInputs) -> None:
+    """Reject a Node that lacks a fact, because the command would assume a default for it."""
+    source = f"node {node.name}"
+    if node.system == "windows":
+        raise HostIOError(source, "runs Windows; select a Linux node with --node")
+    if (inputs.node or inputs.version) and node.minor_version is None:
+        raise HostIOError(source, "reports no valid kubelet version; check that kubelet runs")
+    if inputs.node and node.capacity_bytes is None:
+        raise HostIOError(source, "reports no memory capacity; check that kubelet runs")
+
+
 def _get_configz(kubectl: Kubectl, node: NodeFacts) -> object:
-    """Return kubelet's running configuration, or None if it is unavailable."""
+    """Return kubelet's running configuration."""
     url = f"/api/v1/nodes/{node.name}/proxy/configz"
     try:
         response = kubectl.read("get", "--raw", url, timeout=_CONFIGZ_TIMEOUT_SECONDS)
         config = parse_configz(json.loads(response), node.minor_version)
     except (MemqosError, ValueError) as error:
-        note(f"cannot read the running kubelet configuration of {node.name}: {error}")
-        return None
+        raise HostIOError(
+            f"node {node.name}",
+            f"cannot read the running kubelet configuration: {error}; check that kubelet runs "
+            "and that you can get nodes/proxy",
+        ) from None
     for assumption in config.notes:
         note(assumption)
     return config.document()

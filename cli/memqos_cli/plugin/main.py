@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Final
+from typing import Final, cast
 
 import click
 
@@ -12,6 +12,8 @@ from memqos.adapters.cluster.kubectl import Kubectl
 from memqos.adapters.process import exit_on_signals
 from memqos_cli.exit_codes import OK
 from memqos_cli.main import COMMANDS, cli
+from memqos_cli.options.hidden_pods import HiddenPods
+from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.progress import disable_progress, start_stage
 from memqos_cli.output.terminal import write
 from memqos_cli.plugin import status
@@ -95,13 +97,23 @@ def _dispatch(words: list[str], name: str) -> int:
         supplied = ", ".join(COMMAND_INPUTS[command].options)
         write(f"\n{_OPTIONS_HELP}\nThe plugin supplies {supplied}.\n")
         return OK
-    _check_syntax(command, options)
+    return _run_with_inputs(command, arguments, options)
+
+
+def _run_with_inputs(name: str, arguments: PluginArguments, options: list[str]) -> int:
+    """Run a memqos command on inputs from the cluster."""
+    # The context is built by hand, because the settings also apply to the report of a failure.
+    parent = click.Context(cli, info_name=_NAME, obj=HiddenPods(), **cli.context_settings)
+    command = cast("GroupedCommand", cli.resolve_command(parent, [name, *options])[1])
+    context = click.Context(command, parent, name)
+    _check_syntax(context, options)
     if "-q" in options or "--quiet" in options:
         disable_progress()
     with exit_on_signals(), TemporaryDirectory(prefix="memqos-") as directory:
-        inputs, hidden_pods = fetch_inputs(command, arguments, Path(directory))
+        with command.reporting_errors(context, options):
+            inputs, hidden_pods = fetch_inputs(name, arguments, Path(directory))
         start_stage("Working")
-        return invoke(cli, [command, *inputs, *options], name, hidden_pods)
+        return invoke(command, [*inputs, *options], name, hidden_pods, parent)
 
 
 def _acts_on_this_machine(command: str, options: list[str]) -> bool:
@@ -124,17 +136,15 @@ def _run_status(arguments: PluginArguments, options: list[str]) -> int:
         return invoke(status.command, options, f"{_NAME} status", kubectl)
 
 
-def _check_syntax(name: str, options: list[str]) -> None:
+def _check_syntax(context: click.Context, options: list[str]) -> None:
     """Reject invalid options before any request is made or a privileged pod is started."""
-    if command := cli.get_command(click.Context(cli), name):
-        context = click.Context(command, info_name=f"{_NAME} {name}", **cli.context_settings)
-        values, _, params = command.make_parser(context).parse_args(list(options))
-        if isinstance(values.get("snapshot"), str):
-            context.fail("SNAPSHOT is not supported through kubectl; select a node with --node")
-        for param in params:
-            if conflicts := {"--root", "--cgroup-root", "--node-file"}.intersection(param.opts):
-                context.fail(
-                    f"the plugin reads the node's data from the cluster; remove {conflicts.pop()}"
-                )
-            if isinstance(param.type, click.Choice):
-                param.type_cast_value(context, values[str(param.name)])
+    values, _, params = context.command.make_parser(context).parse_args(list(options))
+    if isinstance(values.get("snapshot"), str):
+        context.fail("SNAPSHOT is not supported through kubectl; select a node with --node")
+    for param in params:
+        if conflicts := {"--root", "--cgroup-root", "--node-file"}.intersection(param.opts):
+            context.fail(
+                f"the plugin reads the node's data from the cluster; remove {conflicts.pop()}"
+            )
+        if isinstance(param.type, click.Choice):
+            param.type_cast_value(context, values[str(param.name)])

@@ -7,40 +7,37 @@ from functools import partial
 from typing import Final
 
 import click
+from attrs import evolve
 
-from memqos import serialize
 from memqos.adapters.cluster.api import APIClient
 from memqos.adapters.cluster.kubectl import Kubectl
 from memqos.adapters.cluster.proxy import open_proxy
 from memqos.adapters.fs.files import read_input
 from memqos.errors import HostIOError, InputError
+from memqos.findings import Note, Report
 from memqos.kubelet.loader import parse_fragment
 from memqos.kubelet.rules import REJECTED
 from memqos.manifests import NodeFacts, parse_node
-from memqos.memory_qos import Health, Proposal, cluster_status
+from memqos.memory_qos import Proposal, cluster_status
 from memqos.memory_qos.rules import PLAN
-from memqos_cli.exit_codes import FAIL, OK, UNKNOWN
 from memqos_cli.options.common import (
     KubeletVersion,
     duration_option,
-    fail_on_option,
     file_option,
-    output_option,
     verbosity_options,
 )
-from memqos_cli.output import document
-from memqos_cli.output.help import CONTEXT_SETTINGS, GroupedCommand
-from memqos_cli.output.memory_qos.cluster import status_fields, status_text
+from memqos_cli.options.report import ReportCommand, report_options
+from memqos_cli.output.help import CONTEXT_SETTINGS
+from memqos_cli.output.memory_qos.cluster import STATUS_HINTS, status_screen
 from memqos_cli.output.progress import progress, start_stage
-from memqos_cli.output.terminal import is_verbose, note, write
+from memqos_cli.output.report import Output, finish
 
 
-_EXIT_CODES: Final = {Health.OK: OK, Health.FAIL: FAIL, Health.UNKNOWN: UNKNOWN}
 _ACTIVE_PODS: Final = "status.phase!=Succeeded,status.phase!=Failed"
 _CONCURRENCY: Final = 16
 
 
-@click.command(cls=GroupedCommand, context_settings=CONTEXT_SETTINGS)
+@click.command(cls=ReportCommand, kind="ClusterStatus", context_settings=CONTEXT_SETTINGS)
 @click.option("--node", metavar="NAME", help="Select one node by name.")
 @click.option("-l", "--selector", default="", help="Select nodes by label, such as pool=batch.")
 @click.option("--field-selector", default="", help="Select nodes by field, such as metadata.name.")
@@ -51,7 +48,6 @@ _CONCURRENCY: Final = 16
     "to null to remove it.",
 )
 @click.option("--diff-version", type=KubeletVersion(), help="Preview this kubelet version.")
-@fail_on_option(rule.code for rule in (*PLAN, *REJECTED))
 @click.option("--no-ignores", is_flag=True, help="Disable the memqos/ignore annotations.")
 @duration_option(
     "--timeout",
@@ -60,7 +56,7 @@ _CONCURRENCY: Final = 16
     above_zero=True,
     help_text="How long to wait for each kubelet.",
 )
-@output_option("wide")
+@report_options([PLAN, REJECTED], "wide")
 @verbosity_options
 @click.pass_obj
 def command(
@@ -70,10 +66,9 @@ def command(
     field_selector: str,
     diff: str | None,
     diff_version: int | None,
-    fail_on: tuple[str, ...],
     no_ignores: bool,
     timeout_ns: int,
-    output: str,
+    output: Output,
 ) -> None:
     """Show memory settings and findings for every node.
 
@@ -87,7 +82,7 @@ def command(
       kubectl memqos status -l pool=batch -o wide
       kubectl memqos status --diff-version 1.37 --diff kubelet-next.yaml
     """
-    proposal = _read_proposal(diff, diff_version)
+    proposal, notes = _read_proposal(diff, diff_version)
     if node:
         by_name = f"metadata.name={node}"
         field_selector = f"{field_selector},{by_name}" if field_selector else by_name
@@ -98,27 +93,23 @@ def command(
             raise InputError("no nodes found; check the context, --node and the selectors")
         configz = _fetch_configz(api, nodes, timeout_ns / 1e9)
         start_stage("Checking pods", waits=True)
-        evaluate = partial(
-            cluster_status, proposal=proposal, fail_on=fail_on, use_annotations=not no_ignores
-        )
+        evaluate = partial(cluster_status, proposal=proposal, use_annotations=not no_ignores)
         try:
             status = evaluate(nodes, configz, api.list("pods", fields=_ACTIVE_PODS))
         except HostIOError as error:
             status = evaluate(nodes, configz, error)
-    if output in ("text", "wide"):
-        write(status_text(status, wide=output == "wide", verbose=is_verbose()))
-    else:
-        write(document.render(serialize.document("ClusterStatus", status_fields(status)), output))
-    click.get_current_context().exit(_EXIT_CODES[status.health])
+    status = evolve(status, report=status.report + Report(notes=notes))
+    finish(status, output, partial(status_screen, status, output), hints=STATUS_HINTS)
 
 
-def _read_proposal(path: str | None, minor_version: int | None) -> Proposal | None:
+def _read_proposal(
+    path: str | None, minor_version: int | None
+) -> tuple[Proposal | None, list[Note]]:
     if path is None:
-        return None if minor_version is None else Proposal(minor_version=minor_version)
+        return None if minor_version is None else Proposal(minor_version=minor_version), []
     config = parse_fragment(read_input(path), path)
-    for warning in config.parse(path).notes:
-        note(warning)
-    return Proposal(patch=config.document(), minor_version=minor_version)
+    notes = list(map(Note, config.parse(path).notes))
+    return Proposal(patch=config.document(), minor_version=minor_version), notes
 
 
 def _fetch_configz(

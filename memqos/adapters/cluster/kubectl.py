@@ -37,7 +37,11 @@ class Kubectl:
 
     def get(self, *arguments: str) -> Any:
         """Return the decoded output of ``kubectl get``."""
-        return json.loads(self.read("get", *arguments, "--output=json"))
+        output = self.read("get", *arguments, "--output=json")
+        try:
+            return json.loads(output)
+        except (ValueError, RecursionError):
+            raise HostIOError("kubectl get", "the output is not valid JSON") from None
 
     def read(self, *arguments: str, **process_options: Any) -> bytes:
         """Run kubectl and return its standard output.

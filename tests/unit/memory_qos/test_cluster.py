@@ -1,16 +1,17 @@
 """Tests for the cluster status."""
 
+import json
 from typing import Any
 
 import pytest
 from attrs import evolve
 
-from memqos import serialize
 from memqos.errors import InputError
+from memqos.findings import Status
 from memqos.manifests import NodeFacts
-from memqos.memory_qos import ClusterStatus, Health, Proposal, cluster_status
-from memqos_cli.output import document
-from memqos_cli.output.memory_qos.cluster import status_fields, status_text
+from memqos.memory_qos import ClusterStatus, Proposal, cluster_status
+from memqos_cli.output.memory_qos.cluster import STATUS_HINTS, status_screen
+from memqos_cli.output.report import Output, report_text
 from tests.support.cluster import TIERED, pod_object
 from tests.support.program import CommandResult
 
@@ -29,8 +30,14 @@ def evaluate(config: object, version: str = "v1.37.0", **options: Any) -> Cluste
 
 def node_json(status: ClusterStatus) -> Any:
     """Return the first node of the JSON output, validated against the schema."""
-    output = document.render(serialize.document("ClusterStatus", status_fields(status)), "json")
-    return CommandResult(0, output, "").json["nodes"][0]
+    return CommandResult(0, json.dumps(status.to_dict()), "").json["nodes"][0]
+
+
+def status_text(status: ClusterStatus) -> str:
+    """Return the text output, without line breaks or alignment."""
+    output = Output(format="text", command="status")
+    text = report_text(status.report, output, status_screen(status, output), STATUS_HINTS)
+    return " ".join(text.split())
 
 
 @pytest.mark.parametrize(
@@ -55,7 +62,7 @@ def test_row_shows_the_effective_settings(
         "allocatableBytes": 14 * GIB,
         "share": (minimum + low) / 14,
     }
-    assert cells in " ".join(status_text(status, wide=False, verbose=False).split())
+    assert cells in status_text(status)
 
 
 @pytest.mark.parametrize(
@@ -73,19 +80,19 @@ def test_row_shows_the_effective_settings(
 def test_unusable_configz_makes_only_that_node_unknown(response: object) -> None:
     status = cluster_status([NODE, evolve(NODE, name="b")], {"a": response, "b": CONFIGZ}, PODS)
 
-    assert [node.health for node in status.nodes] == [Health.UNKNOWN, Health.OK]
+    assert [node.report.status() for node in status.nodes] == [Status.UNKNOWN, Status.OK]
     assert (node_json(status)["settings"], node_json(status)["protection"]) == (None, None)
-    assert (status.health, status.differences) == (Health.UNKNOWN, ())
-    assert "a: UNKNOWN" in status_text(status, wide=True, verbose=True)
+    assert (status.report.status(), status.differences) == (Status.UNKNOWN, ())
+    assert [note["unchecked"] for note in node_json(status)["notes"]] == [True]
 
 
 @pytest.mark.parametrize("version", ["", "v1.30.1"])
 def test_missing_or_unsupported_version_is_unknown(version: str) -> None:
-    assert evaluate(ALPHA, version).health is Health.UNKNOWN
+    assert evaluate(ALPHA, version).report.status() is Status.UNKNOWN
 
 
 def test_vendor_feature_gate_of_a_running_kubelet_is_accepted() -> None:
-    assert evaluate({"featureGates": {"AdminNetworkPolicy": True}}).health is Health.OK
+    assert evaluate({"featureGates": {"AdminNetworkPolicy": True}}).report.status() is Status.OK
 
 
 def test_unreadable_pod_leaves_totals_unknown() -> None:
@@ -94,13 +101,43 @@ def test_unreadable_pod_leaves_totals_unknown() -> None:
     node = node_json(cluster_status([NODE], {"a": CONFIGZ}, pods))
 
     assert (node["status"], node["protection"]) == ("UNKNOWN", None)
-    assert node["reason"].startswith("pod shop/bad: ")
+    assert node["notes"][0]["message"].startswith("pod shop/bad: ")
 
 
 def test_windows_node_does_not_change_the_verdict() -> None:
     status = cluster_status([NODE, NodeFacts(name="w", system="windows")], {"a": CONFIGZ}, [])
 
-    assert (status.health, status.nodes[1].health) == (Health.OK, Health.SKIPPED)
+    assert (status.report.status(), [node.node.name for node in status.nodes]) == (
+        Status.OK,
+        ["a"],
+    )
+    assert "1 Windows node (w)" in status.report.notes[-1].message
+
+
+def test_cluster_without_a_linux_node_is_unknown() -> None:
+    assert (
+        cluster_status([NodeFacts(name="w", system="windows")], {}, []).report.status()
+        is Status.UNKNOWN
+    )
+
+
+def test_nodes_with_the_same_error_share_one_note() -> None:
+    configz = {name: InputError(f'nodes "{name}" is forbidden') for name in "ab"}
+
+    status = cluster_status([evolve(NODE, name=name) for name in "abc"], configz, [])
+
+    assert len(status.report.unchecked) == 2
+
+
+def test_cluster_counts_one_finding_for_each_group() -> None:
+    configz = dict.fromkeys("ab", CONFIGZ)
+    pods = [pod_object(f"shop/{name}", name, "15800Mi", "16Gi") for name in configz]
+    nodes = [NODE, evolve(NODE, name="b", capacity_bytes=15 * GIB)]
+
+    status = cluster_status(nodes, configz, pods)
+
+    assert status.report.findings
+    assert status.report.findings == tuple(group.example for group in status.findings)
 
 
 def test_finished_and_unscheduled_pods_are_not_counted() -> None:
@@ -112,23 +149,24 @@ def test_finished_and_unscheduled_pods_are_not_counted() -> None:
 def test_findings_and_their_fixes_name_the_deployment() -> None:
     pods = [pod_object(f"shop/web-{name}", "a", "1Gi", "1Gi", "web") for name in "xy"]
 
-    status = cluster_status([NODE], {"a": CONFIGZ}, pods, fail_on=["min-equals-max"])
+    status = cluster_status([NODE], {"a": CONFIGZ}, pods)
 
     group = status.findings[0]
-    assert (status.health, group.workload, group.pods) == (Health.FAIL, "Deployment/shop/web", 2)
+    assert status.report.status(["min-equals-max"]) is Status.FAIL
+    assert (group.workload, group.pods) == ("Deployment/shop/web", 2)
     assert [edit.target for edit in group.example.advice.edits] == ["Deployment/shop/web"]
 
 
-@pytest.mark.parametrize(("use", "health"), [(True, Health.OK), (False, Health.FAIL)])
-def test_annotation_suppresses_a_finding(use: bool, health: Health) -> None:
+@pytest.mark.parametrize(("use", "verdict"), [(True, "OK"), (False, "FAIL")])
+def test_annotation_suppresses_a_finding(use: bool, verdict: str) -> None:
     pod = pod_object("shop/web", "a", "1Gi", "1Gi")
     pod["metadata"]["annotations"] = {"memqos/ignore": "min-equals-max: no page cache"}
 
-    status = cluster_status(
-        [NODE], {"a": CONFIGZ}, [pod], fail_on=["warning"], use_annotations=use
-    )
+    status = cluster_status([NODE], {"a": CONFIGZ}, [pod], use_annotations=use)
 
-    assert (status.health, status.nodes[0].ignored) == (health, use)
+    document = status.to_dict(["warning"])
+    for report in (document, *document["nodes"]):
+        assert (report["status"], report["suppressed"]) == (verdict, use)
 
 
 def test_minority_setting_is_a_difference() -> None:
@@ -154,7 +192,9 @@ def test_upgrade_drops_only_a_factor_that_may_be_the_default(
 
     assert node_json(status)["proposed"]["settings"]["memoryThrottlingFactor"] == expected
     assert ("throttling-dropped" in node_json(status)["findings"]) == (expected is None)
-    assert ("assumed to be the old default" in status.assumptions[-1]) == (expected is None)
+    assert ("assumed to be the old default" in status.report.notes[-1].message) == (
+        expected is None
+    )
 
 
 def test_patch_removes_null_fields_and_keeps_the_others() -> None:
@@ -162,31 +202,31 @@ def test_patch_removes_null_fields_and_keeps_the_others() -> None:
 
     status = evaluate(TIERED | {"memoryThrottlingFactor": 0.7}, proposal=proposal)
 
-    text = " ".join(status_text(status, wide=False, verbose=False).split())
+    text = status_text(status)
     assert "a 1.37 off Tiered None 44% 1 (1 delayed)" in text  # memory.high of batch/db
 
 
 def test_rejected_proposal_fails_at_any_threshold() -> None:
-    status = evaluate(TIERED, proposal=Proposal(patch={"memoryThrottlingFactor": 2}), fail_on=[])
+    status = evaluate(TIERED, proposal=Proposal(patch={"memoryThrottlingFactor": 2}))
 
-    assert (status.health, status.nodes[0].proposed) == (Health.FAIL, None)
+    assert (status.report.status(), status.nodes[0].proposed) == (Status.FAIL, None)
 
 
 def test_check_that_needs_the_nodes_files_is_listed_as_skipped() -> None:
     reserved = [{"numaNode": 0, "limits": {"memory": "100Mi"}}]
     status = evaluate({"memoryManagerPolicy": "Static", "reservedMemory": reserved})
 
-    assert status.health is Health.OK
+    assert status.report.status() is Status.OK
     assert "reserved-memory-nodes" in [
         item["check"] for item in node_json(status)["skippedChecks"]
     ]
-    assert "reserved-memory-nodes (1 node)" in status_text(status, wide=False, verbose=False)
+    assert "reserved-memory-nodes" in [item.check for item in status.report.skipped]
 
 
 def test_factor_that_a_proposal_sets_is_not_marked_as_an_old_default() -> None:
     status = evaluate({"maxPods": 9}, proposal=Proposal(patch={"memoryThrottlingFactor": 0.9}))
 
-    text = status_text(status, wide=False, verbose=False)
+    text = status_text(status)
     assert "0.9*" not in text
     assert "Memory QoS is inactive" in text
-    assert "merged into each node's configuration" in text
+    assert "merged into each node's configuration" in status.report.notes[-1].message

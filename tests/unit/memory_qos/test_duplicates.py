@@ -90,7 +90,7 @@ def test_oversized_pod_is_one_problem_in_a_plan_and_in_a_cluster() -> None:
     status = cluster_status([NODE], {"a": {"kubeletconfig": TIERED}}, [OVERSIZED])
 
     examples = [group.example for group in status.findings]
-    for findings in (plan.report.findings, status.nodes[0].findings, examples):
+    for findings in (plan.report.findings, status.nodes[0].report.findings, examples):
         assert [finding.codes for finding in Report(findings=findings).failures(["warning"])] == [
             ("protection-exceeds-allocatable", "request-above-allocatable")
         ]
