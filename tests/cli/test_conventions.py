@@ -26,7 +26,7 @@ OPTIONS = {
         (["plan-cgroup"], "unknown command 'plan-cgroup'; did you mean plan-cgroups?"),
         (["audit"], "did you mean audit-cgroups?"),
         (["help", "oom"], "did you mean explain-oom, check-oom-config or replay-oom?"),
-        (["explain", "exceeds"], "did you mean drift-exceeds-bound, "),
+        (["explain", "exceeds-bound"], "did you mean drift-exceeds-bound?"),
         (["plan-cgroups", "-f", "x", "-o", "jsn"], "did you mean json?"),
         (
             ["plan-cgroups", "-f", "x", "--fail-on", "min-equal-max"],
