@@ -108,6 +108,24 @@ def parse_kubelet_version(text: str) -> int:
     return parse_int(match[1])
 
 
+def parse_version_argument(version: object) -> int:
+    """Return the minor number of a ``kubelet_version`` argument, such as ``"1.38"`` or 38.
+
+    Raises:
+        TypeError: The version is not a string or an integer.
+        InputError: The version is malformed.
+    """
+    if isinstance(version, bool) or not isinstance(version, (str, int)):
+        kind = type(version).__name__
+        raise TypeError(f'kubelet_version must be a string such as "1.38", not {kind}')
+    if isinstance(version, int) and 0 < version < 1000:
+        return version
+    try:
+        return parse_kubelet_version(str(version))
+    except InputError as error:
+        raise error.locate(source="kubelet_version") from None
+
+
 def first_kubelet(feature: Feature) -> int:
     """Return the minor version that introduced a feature."""
     return _INTRODUCED_IN[feature]

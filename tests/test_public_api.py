@@ -5,6 +5,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 import memqos
 
 
@@ -65,3 +67,10 @@ def test_import_loads_no_subsystem_or_dependency(tmp_path: Path) -> None:
     own_modules = {name for name in modules if name.startswith("memqos.")}
     assert own_modules == {"memqos._util", "memqos.errors"}
     assert {"attrs", "celpy", "click", "yaml"}.isdisjoint(modules)
+
+
+@pytest.mark.parametrize("function", ["container_memory", "compare_drift", "parse_iomem"])
+def test_core_function_loads_few_modules(tmp_path: Path, function: str) -> None:
+    code = f"import sys; from memqos import {function}; print(*sys.modules)"
+    modules = run_python(tmp_path, "-c", code).split()
+    assert len([name for name in modules if name.partition(".")[0] == "memqos"]) <= 10

@@ -8,7 +8,7 @@ from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.kubelet.feature_gates import is_upstream_gate
 from memqos.kubelet.merge import ConfigFragment
-from memqos.kubelet.validation.features import ALPHA_FACTOR
+from memqos.qos import ALPHA_FACTOR
 from memqos.versions import Feature, kubelet_has
 
 

@@ -12,16 +12,9 @@ from attrs import frozen
 
 from memqos._util import StrEnum
 from memqos.manifests.affinity import ANY_NODE, NodeTerms
+from memqos.qos import QOSClass
 from memqos.quantity import MAX_INT64, NANO
 from memqos.versions import DEFAULT_KUBELET, Feature, kubelet_has
-
-
-class QOSClass(StrEnum):
-    """Kubernetes' quality of service classes."""
-
-    GUARANTEED = "Guaranteed"
-    BURSTABLE = "Burstable"
-    BEST_EFFORT = "BestEffort"
 
 
 class ContainerRole(StrEnum):

@@ -23,13 +23,13 @@ from memqos.manifests.pod import (
     DRAMemory,
     Hugepages,
     Pod,
-    QOSClass,
     Resize,
     ResizeState,
     Resources,
     to_bytes,
 )
 from memqos.manifests.resource_lists import Requirements, ResourceList
+from memqos.qos import QOSClass
 from memqos.quantity import is_hugepages
 
 

@@ -15,7 +15,6 @@ from attrs import evolve, frozen
 
 from memqos._util import parse_int
 from memqos.errors import InputError, require_type
-from memqos.memory_manager.drift import Difference
 from memqos.memory_manager.drift_cause import BOOT_NOISE_BYTES, explain_drift, is_crash_kernel_loss
 from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.log_lines import BOOT_MARKERS, is_json_line, startup_lines
@@ -23,6 +22,7 @@ from memqos.memory_manager.reasons import ConfigRejection, Reason, Verdict
 from memqos.memory_manager.remediation.advice import Action, Remedy, explain_large_drift
 from memqos.memory_manager.result import NodeDrift, ValidationResult
 from memqos.memory_manager.state import MEMORY
+from memqos.memory_manager.state_comparison import Difference
 from memqos.quantity import format_bytes, format_change
 from memqos.results import MissingInput, SkippedCheck
 from memqos.versions import Feature, first_kubelet

@@ -9,10 +9,10 @@ from memqos.memory_manager.assignments import AssignmentFailure
 from memqos.memory_manager.checkpoint.encoder import machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadFailure, LoadFailureKind
 from memqos.memory_manager.config import DriftAssumption, Tolerance
-from memqos.memory_manager.drift import Difference
 from memqos.memory_manager.other_managers import StartupFailure
 from memqos.memory_manager.reasons import ConfigRejection, Reason, Verdict
 from memqos.memory_manager.state import MachineState, memory_map
+from memqos.memory_manager.state_comparison import Difference
 from memqos.quantity import format_bytes, format_change
 from memqos.results import SkippedCheck
 

@@ -47,7 +47,7 @@ from memqos.memory_manager.config import (
     resolve_tolerance,
     settings_from_config,
 )
-from memqos.memory_manager.drift import Difference, compare_drift, compare_exactly, compare_within
+from memqos.memory_manager.drift import compare_drift
 from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.machine import Machine, default_state
 from memqos.memory_manager.other_managers import (
@@ -62,6 +62,7 @@ from memqos.memory_manager.other_managers import (
 from memqos.memory_manager.reasons import ConfigRejection, Reason, UnknownReason, Verdict
 from memqos.memory_manager.result import CORRUPT, STARTING, NodeDrift, ValidationResult
 from memqos.memory_manager.state import CheckpointContent, MachineState, memory_map, memory_totals
+from memqos.memory_manager.state_comparison import Difference, compare_exactly, compare_within
 from memqos.quantity import is_hugepages
 from memqos.results import MissingInput, MissingInputError, SkippedCheck
 from memqos.versions import DEFAULT_KUBELET, Feature, kubelet_has, kubelet_warning

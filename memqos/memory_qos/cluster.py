@@ -16,7 +16,6 @@ from memqos.formats.api_fields import FieldValidation
 from memqos.formats.documents import Document
 from memqos.kubelet.configz import parse_configz
 from memqos.kubelet.merge import ConfigFragment, apply_overlay
-from memqos.kubelet.validation.features import ALPHA_FACTOR
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.objects import APIObject
 from memqos.manifests.pod import Pod
@@ -26,6 +25,7 @@ from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.planner import compare_plans, plan_cgroups
 from memqos.memory_qos.updates import When
+from memqos.qos import ALPHA_FACTOR
 from memqos.results import MissingInput
 from memqos.serialize import document, pick
 from memqos.suppressions import (

@@ -12,8 +12,9 @@ from attrs import evolve, frozen
 from memqos._util import nearest
 from memqos.cgroup import parent_of
 from memqos.errors import InputError
-from memqos.manifests.pod import Pod, QOSClass
+from memqos.manifests.pod import Pod
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS
+from memqos.qos import QOSClass
 
 
 #: Prefix of the roles in the subtree that the gate NodeSystemPartition adds after 1.37.

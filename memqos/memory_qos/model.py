@@ -9,12 +9,12 @@ from attrs import evolve, field, frozen
 
 from memqos.findings import Report
 from memqos.kubelet import rules as kubelet_rules
-from memqos.kubelet.validation.features import Policy
 from memqos.manifests import NodeFacts
-from memqos.manifests.pod import Pod, QOSClass
+from memqos.manifests.pod import Pod
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.updates import When
+from memqos.qos import Policy, QOSClass
 from memqos.serialize import document, pick
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from memqos._util import StrEnum
-from memqos.manifests.pod import QOSClass
+from memqos.qos import QOSClass
 
 
 class Driver(StrEnum):

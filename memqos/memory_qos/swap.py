@@ -11,13 +11,13 @@ from memqos.manifests.pod import (
     Container,
     ContainerRole,
     Pod,
-    QOSClass,
     limits_declared,
     pod_limit,
     pod_request,
     to_bytes,
 )
 from memqos.memory_qos.config import MemoryQOSConfig
+from memqos.qos import QOSClass
 from memqos.versions import Feature, kubelet_has
 
 

@@ -11,7 +11,6 @@ from memqos.errors import InputError, require_type
 from memqos.manifests.pod import (
     ContainerRole,
     Pod,
-    QOSClass,
     limits_declared,
     pod_limit,
     qos_class,
@@ -21,6 +20,7 @@ from memqos.oom.candidates import EXAMPLE_UID, LARGE_BYTES, PARENTS, TYPICAL_BYT
 from memqos.oom.config import OOMConfig
 from memqos.oom.layout import OOMClass
 from memqos.oom.victim import Candidate, Eligibility, score_candidate
+from memqos.qos import QOSClass
 from memqos.quantity import format_bytes
 
 

@@ -6,35 +6,21 @@ from collections.abc import Collection, Iterable, Iterator
 
 from attrs import evolve
 
-from memqos._util import StrEnum, nearest
+from memqos._util import nearest
 from memqos.formats.fields import number_text, redact
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.feature_gates import describe_gate_repair, repair_gates, resolve_gates
 from memqos.kubelet.validation.error import INVALID, ConfigError, reject
+from memqos.qos import ALPHA_FACTOR, GATED_POLICIES, Policy
 from memqos.versions import Feature, first_kubelet, kubelet_has
-
-
-class Policy(StrEnum):
-    """The values of ``memoryReservationPolicy``."""
-
-    NONE = "None"
-    TIERED = "TieredReservation"
-    HARD = "Hard"
-    SOFT = "Soft"
 
 
 QOS_GATE = "MemoryQoS"
 POLICY_GATE = "NodeMemoryReservationPolicy"
-#: The policies that need `POLICY_GATE`.
-GATED_POLICIES = (Policy.HARD, Policy.SOFT)
 DRA_GATE = "DRANodeAllocatableResources"
 LIMITED_SWAP = "LimitedSwap"
 #: The name of both a swap behavior and its feature gate.
 WORKLOAD_SWAP = "WorkloadControlledSwap"
-
-
-#: The default of memoryThrottlingFactor while MemoryQoS was alpha.
-ALPHA_FACTOR = 0.9
 
 
 def gate_errors(

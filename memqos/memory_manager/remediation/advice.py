@@ -15,7 +15,6 @@ from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE
 from memqos.memory_manager.assignments import AssignmentFailure
 from memqos.memory_manager.checkpoint.loader import LoadFailure
 from memqos.memory_manager.config import POD_LEVEL_GATE
-from memqos.memory_manager.drift import Difference
 from memqos.memory_manager.drift_cause import explain_drift, is_crash_kernel_loss
 from memqos.memory_manager.iomem import ImageStatus, KernelImage
 from memqos.memory_manager.other_managers import CPU_CHECKPOINT, StartupFailure
@@ -29,6 +28,7 @@ from memqos.memory_manager.remediation.config_fixes import (
 from memqos.memory_manager.remediation.rebaseline import try_rebaseline
 from memqos.memory_manager.result import STARTING, ValidationResult
 from memqos.memory_manager.state import MEMORY
+from memqos.memory_manager.state_comparison import Difference
 from memqos.memory_manager.validate import ValidationInput, evaluate, require_verdict
 from memqos.quantity import (
     bytes_quantity,

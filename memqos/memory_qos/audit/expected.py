@@ -9,9 +9,7 @@ from collections.abc import Collection, Iterable, Mapping
 from attrs import evolve, frozen
 
 from memqos.cgroup import MAX, CgroupFiles, CgroupTree, parent_of, parse_size
-from memqos.kubelet.validation.features import GATED_POLICIES, Policy
 from memqos.manifests.pod import Container, ContainerRole, Pod
-from memqos.memory_qos.calculator import plan_files
 from memqos.memory_qos.hierarchy import PARTITION, Identity, stray_containers
 from memqos.memory_qos.model import (
     BESTEFFORT,
@@ -24,7 +22,9 @@ from memqos.memory_qos.model import (
     PlannedCgroup,
 )
 from memqos.memory_qos.paths import reserved_path
+from memqos.memory_qos.plan.values import plan_files
 from memqos.memory_qos.protection import CgroupMemory, EffectiveProtection, protect
+from memqos.qos import GATED_POLICIES, Policy
 
 
 PROTECTION = ("memory.min", "memory.low")

@@ -9,8 +9,8 @@ from memqos.findings import Finding, Rule, Severity
 from memqos.memory_qos import rules
 from memqos.memory_qos.advice import pod_command, while_drained, write_file
 from memqos.memory_qos.audit.expected import PROTECTION, SIZES, AuditedCgroup, AuditedNode
-from memqos.memory_qos.calculator import page_floor
 from memqos.memory_qos.model import BESTEFFORT, KERNEL_DEFAULTS, KUBE_RESERVED, SYSTEM_RESERVED
+from memqos.memory_qos.plan.values import page_floor
 from memqos.memory_qos.updates import When, describe_event, update_event
 from memqos.quantity import format_bytes
 from memqos.results import Advice, Command, Step, fix, workaround

@@ -11,7 +11,6 @@ from memqos.manifests.pod import (
     Container,
     ContainerRole,
     Pod,
-    QOSClass,
     largest_phase,
     pod_request,
     to_bytes,
@@ -21,6 +20,7 @@ from memqos.memory_qos.model import Plan, PlannedCgroup
 from memqos.memory_qos.plan.pod_edits import edit_memory, memory_field, scale_requests
 from memqos.memory_qos.plan.resize_checks import resize_findings
 from memqos.memory_qos.plan.swap_checks import container_swap_findings
+from memqos.qos import QOSClass
 from memqos.quantity import NANO, format_bytes
 from memqos.results import Advice, Edit, Step, fix, no_action
 

@@ -10,16 +10,16 @@ from memqos._util import parse_int
 from memqos.cgroup import MAX
 from memqos.errors import InputError
 from memqos.findings import Finding
-from memqos.kubelet.validation.features import GATED_POLICIES, Policy
 from memqos.manifests import NodeFacts
-from memqos.manifests.pod import Pod, QOSClass
+from memqos.manifests.pod import Pod
 from memqos.memory_qos import rules
-from memqos.memory_qos.calculator import plan_files
 from memqos.memory_qos.config import known_minor_version, resolve_config
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_plan
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS, Plan, PlannedCgroup
 from memqos.memory_qos.plan.planner import plan_cgroups
+from memqos.memory_qos.plan.values import plan_files
 from memqos.memory_qos.protection import CgroupMemory, protect
+from memqos.qos import GATED_POLICIES, Policy, QOSClass
 from memqos.results import MissingInput, SkippedCheck
 from memqos.versions import DEFAULT_KUBELET, Feature, first_kubelet, kubelet_has
 

@@ -8,12 +8,13 @@ from attrs import evolve
 
 from memqos.findings import Report
 from memqos.kubelet.config import KubeletConfig
-from memqos.manifests.pod import Pod, QOSClass, qos_class
-from memqos.memory_qos.calculator import plan_files
+from memqos.manifests.pod import Pod, qos_class
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.node_checks import node_findings
 from memqos.memory_qos.plan.pod_checks import pod_findings
 from memqos.memory_qos.plan.pod_edits import apply_edit
+from memqos.memory_qos.plan.values import plan_files
+from memqos.qos import QOSClass
 from memqos.results import Advice
 
 

@@ -9,12 +9,13 @@ from attrs import evolve
 from memqos._util import counted
 from memqos.findings import Finding, Severity
 from memqos.kubelet.validation.features import WORKLOAD_SWAP
-from memqos.manifests.pod import Container, Pod, QOSClass
+from memqos.manifests.pod import Container, Pod
 from memqos.memory_qos import rules
 from memqos.memory_qos.advice import disable_throttling
-from memqos.memory_qos.calculator import plan_files
 from memqos.memory_qos.model import Plan, PlannedCgroup
+from memqos.memory_qos.plan.values import plan_files
 from memqos.memory_qos.swap import explicit_swap_limit
+from memqos.qos import QOSClass
 from memqos.results import no_action
 
 

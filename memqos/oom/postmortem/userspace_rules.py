@@ -7,12 +7,13 @@ import re
 from attrs import evolve
 
 from memqos.errors import MissingDependencyError
-from memqos.manifests.pod import ContainerRole, Pod, QOSClass, qos_class
+from memqos.manifests.pod import ContainerRole, Pod, qos_class
 from memqos.oom.config import parse_config
 from memqos.oom.killable import find_killable
 from memqos.oom.postmortem.events import Eviction, Killer, KillOutcome
 from memqos.oom.postmortem.incident import Diagnosis, DiagnosisCode, Incident
 from memqos.oom.postmortem.remedies import kubectl_pod, run
+from memqos.qos import QOSClass
 from memqos.results import Advice, AdviceType, Command, MissingInput, SkippedCheck, Step, fix
 
 

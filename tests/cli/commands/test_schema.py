@@ -12,14 +12,13 @@ from jsonschema import Draft202012Validator
 from memqos.adapters.package_data import schema_kinds, schema_text
 from memqos.catalog import RULES
 from memqos.findings import Severity
-from memqos.kubelet.validation.features import Policy
-from memqos.manifests.pod import QOSClass
 from memqos.memory_manager.checkpoint.loader import ChecksumStatus, Format
 from memqos.memory_manager.config import ToleranceSource
 from memqos.memory_manager.iomem import ImageStatus
 from memqos.memory_manager.reasons import Reason, Verdict
 from memqos.memory_qos import CgroupState, When
 from memqos.oom.victim import Eligibility, Preference
+from memqos.qos import Policy, QOSClass
 from tests.support.program import memqos
 
 

@@ -10,7 +10,6 @@ from memqos.manifests.pod import (
     Container,
     ContainerRole,
     Pod,
-    QOSClass,
     Resources,
     limits_declared,
     pod_limit,
@@ -19,6 +18,7 @@ from memqos.manifests.pod import (
     to_bytes,
 )
 from memqos.manifests.pod_spec import parse_pod
+from memqos.qos import QOSClass
 from memqos.quantity import NANO
 
 

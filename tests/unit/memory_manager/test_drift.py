@@ -7,9 +7,9 @@ from attrs import evolve
 
 from memqos import compare_drift
 from memqos.errors import InputError
-from memqos.memory_manager.drift import Difference, compare_exactly, compare_within
 from memqos.memory_manager.reasons import Reason
 from memqos.memory_manager.state import MachineState, MemoryTable, NUMANodeState
+from memqos.memory_manager.state_comparison import Difference, compare_exactly, compare_within
 
 
 MEMORY = MemoryTable(1000, 100, 800, 50, 750)

@@ -3,9 +3,10 @@
 import pytest
 
 from memqos.errors import InputError
-from memqos.manifests.pod import Pod, QOSClass
+from memqos.manifests.pod import Pod
 from memqos.memory_qos import CgroupNames, name_cgroups
 from memqos.memory_qos.hierarchy import Identity, identify, pods_of_node
+from memqos.qos import QOSClass
 
 
 UID = "5f0c9a1e-0002-4b6d-9c3a-0d2e6f7a0002"

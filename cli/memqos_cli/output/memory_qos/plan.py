@@ -10,8 +10,8 @@ from itertools import groupby
 from attrs import evolve
 
 from memqos._util import counted, parse_int
-from memqos.manifests.pod import QOSClass
 from memqos.memory_qos import Plan, PlanChange, PlannedCgroup, When, describe_event
+from memqos.qos import QOSClass
 from memqos.results import MissingInput
 from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN, describe_finding
 from memqos_cli.output.memory_qos.labels import value_cell

@@ -1,0 +1,26 @@
+"""QoS classes and Memory QoS policies, which the parsers and the calculator share."""
+
+from memqos._util import StrEnum
+
+
+class QOSClass(StrEnum):
+    """Kubernetes' quality of service classes."""
+
+    GUARANTEED = "Guaranteed"
+    BURSTABLE = "Burstable"
+    BEST_EFFORT = "BestEffort"
+
+
+class Policy(StrEnum):
+    """The values of ``memoryReservationPolicy``."""
+
+    NONE = "None"
+    TIERED = "TieredReservation"
+    HARD = "Hard"
+    SOFT = "Soft"
+
+
+#: The policies that need the NodeMemoryReservationPolicy feature gate.
+GATED_POLICIES = (Policy.HARD, Policy.SOFT)
+#: The default of memoryThrottlingFactor while MemoryQoS was alpha.
+ALPHA_FACTOR = 0.9
