@@ -202,7 +202,6 @@ class MissingInput(StrEnum):
     QUERIES = "queries"
     POD_PLACEMENT = "pod-placement"
     POD_CGROUPS = "pod-cgroups"
-    EARLIER_SNAPSHOT = "earlier-snapshot"
     FINISHED_RESIZE = "finished-resize"
     KERNEL_VERSION = "kernel-version"
     GENERATED_PODS = "generated-pods"

@@ -24,7 +24,6 @@ COMMAND_GROUPS = {
     "Memory QoS": {
         "measure-events": "Measure throttling, stalls and OOM kills over time.",
         "compare-policies": "Compare what each reservation policy protects.",
-        "effective-protection": "Show the effective memory.min and memory.low.",
     },
     "Memory Manager": {
         "forecast-reboot": "Predict whether kubelet will start after a reboot.",
@@ -52,6 +51,8 @@ COMMAND_GROUPS = {
     },
 }
 COMMANDS = {name: summary for group in COMMAND_GROUPS.values() for name, summary in group.items()}
+#: The main help omits these commands, which few people type.
+HIDDEN = ("help", "record-boot", "schema", "version")
 
 #: These commands change a node or gate its startup or reboot, so a stray settings file or
 #: environment variable must not affect them.
@@ -81,8 +82,9 @@ class _LazyGroup(click.Group):
         """List the commands before the options."""
         width = max(map(len, COMMANDS))
         for heading, commands in COMMAND_GROUPS.items():
+            listed = [name for name in commands if name not in HIDDEN]
             with formatter.section(heading):
-                formatter.write_dl([(name.ljust(width), text) for name, text in commands.items()])
+                formatter.write_dl([(name.ljust(width), commands[name]) for name in listed])
         click.Command.format_options(self, ctx, formatter)
 
     def resolve_command(

@@ -9,9 +9,8 @@
 | `cluster_status` | Report the settings and findings of every node in a cluster. |
 | `audit_cgroups` | Find wrong, stale and ineffective values on a running node. |
 | `effective_protection` | Calculate the protection that the kernel actually applies. |
-| `measure_events` | Count memory events and stalls between two readings. |
-| `event_findings` | Report the problems among those events. |
-| `compare_measurements` | Compare two `measure_workloads` results. |
+| `measure_events` | Report memory events and stalls between two readings. |
+| `compare_measurements` | Compare the measurements of two `measure_events` results. |
 | `throttled_pods` | List the pods that have exceeded memory.high. |
 | `name_cgroups` | Map cgroups to pod and container names. |
 
@@ -26,14 +25,7 @@ from memqos._util import load_on_demand
 
 if TYPE_CHECKING:
     from memqos.memory_qos.audit.auditor import Audit, AuditedContainer, audit_cgroups
-    from memqos.memory_qos.audit.event_checks import event_findings
-    from memqos.memory_qos.audit.events import (
-        CgroupState,
-        EventDelta,
-        Window,
-        measure_events,
-        pod_events,
-    )
+    from memqos.memory_qos.audit.events import CgroupState, EventDelta, Window, pod_events
     from memqos.memory_qos.audit.throttling import ThrottledPod, throttled_pods
     from memqos.memory_qos.calculator import ContainerMemory, container_memory
     from memqos.memory_qos.canary.comparison import (
@@ -43,14 +35,10 @@ if TYPE_CHECKING:
         MeasurementComparison,
         QueryComparison,
         compare_measurements,
-        measurement_passes,
         require_window,
     )
-    from memqos.memory_qos.canary.measurement import (
-        ContainerSample,
-        Measurement,
-        measure_workloads,
-    )
+    from memqos.memory_qos.canary.measurement import ContainerSample, Measurement
+    from memqos.memory_qos.canary.report import MeasuredEvents, measure_events
     from memqos.memory_qos.canary.saved import parse_measurement
     from memqos.memory_qos.cluster import (
         ClusterStatus,
@@ -89,6 +77,7 @@ __all__ = [
     "EffectiveProtection",
     "EventDelta",
     "FindingGroup",
+    "MeasuredEvents",
     "Measurement",
     "MeasurementComparison",
     "MemoryQOSConfig",
@@ -116,10 +105,7 @@ __all__ = [
     "container_memory",
     "describe_event",
     "effective_protection",
-    "event_findings",
     "measure_events",
-    "measure_workloads",
-    "measurement_passes",
     "name_cgroups",
     "parse_measurement",
     "plan_cgroups",
@@ -137,12 +123,11 @@ if not TYPE_CHECKING:  # A type checker would accept any name from __getattr__.
             "audit.throttling": "ThrottledPod throttled_pods",
             "cluster": "ClusterStatus FindingGroup NodeChange NodeProtection NodeSettings "
             "NodeStatus Proposal SettingDifference cluster_status",
-            "audit.event_checks": "event_findings",
-            "audit.events": "Window CgroupState EventDelta measure_events pod_events",
-            "canary.comparison": "measurement_passes "
-            "Change ContainerComparison ContainerRates "
+            "audit.events": "Window CgroupState EventDelta pod_events",
+            "canary.comparison": "Change ContainerComparison ContainerRates "
             "MeasurementComparison QueryComparison compare_measurements require_window",
-            "canary.measurement": "ContainerSample Measurement measure_workloads",
+            "canary.measurement": "ContainerSample Measurement",
+            "canary.report": "MeasuredEvents measure_events",
             "canary.saved": "parse_measurement",
             "hierarchy": "CgroupNames name_cgroups",
             "model": "Plan PlanChange PlannedCgroup",

@@ -8,13 +8,14 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from attrs import frozen
 
 from memqos.cgroup import MAX, CgroupFiles, CgroupTree, parent_of, parse_size
 from memqos.errors import InputError, require_page_size, require_type
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
+from memqos.serialize import pick
 
 
 @frozen
@@ -85,6 +86,14 @@ class EffectiveProtection:
             if effective is not None and effective < claimed
         )
 
+    def to_dict(self) -> dict[str, Any]:
+        """Convert the protection to an entry of the ``effective`` list of a CgroupAudit."""
+        return {
+            **pick(self.cgroup, "path usage min low"),
+            **pick(self, "effective_min effective_low"),
+            "limitedBy": self.min_limited_by if self.cgroup.min else self.low_limited_by,
+        }
+
 
 def effective_protection(
     tree: CgroupTree, *, page_size: int | None = None, reclaim_root: str = "/"
@@ -118,21 +127,25 @@ def effective_protection(
         require_page_size(page_size)
     if tree.version == 1:
         raise InputError("a cgroup v1 hierarchy is not supported; use cgroup v2")
-    tree = tree.ordered()
-    cgroups = [_parse_memory(cgroup) for cgroup in tree.cgroups if cgroup.path != "/"]
-    if reclaim_root != "/" and reclaim_root not in {cgroup.path for cgroup in cgroups}:
-        raise InputError("there is no such cgroup", source=reclaim_root)
-    if all(cgroup.usage is None for cgroup in cgroups):
+    page_size = page_size or tree.page_size or DEFAULT_PAGE_SIZE
+    protections = tree_protection(tree.ordered(), page_size, reclaim_root)
+    if all(item.cgroup.usage is None for item in protections):
         raise InputError(
             "no child cgroup has memory.current; pass the node's cgroup tree, not the one "
             "visible inside a container"
         )
-    return protect(
-        cgroups,
-        recursive=tree.recursive is not False,
-        page_size=page_size or tree.page_size or DEFAULT_PAGE_SIZE,
-        reclaim_root=reclaim_root,
-    )
+    return protections
+
+
+def tree_protection(
+    tree: CgroupTree, page_size: int, reclaim_root: str
+) -> tuple[EffectiveProtection, ...]:
+    """Calculate `effective_protection`, but accept a tree without usage."""
+    cgroups = [_parse_memory(cgroup) for cgroup in tree.cgroups if cgroup.path != "/"]
+    if reclaim_root != "/" and reclaim_root not in {cgroup.path for cgroup in cgroups}:
+        raise InputError("there is no such cgroup", source=reclaim_root)
+    recursive = tree.recursive is not False
+    return protect(cgroups, recursive=recursive, page_size=page_size, reclaim_root=reclaim_root)
 
 
 def _parse_memory(cgroup: CgroupFiles) -> CgroupMemory:

@@ -143,7 +143,7 @@ def test_kustomize_option_suggests_a_pipe(option: str) -> None:
     assert "use 'kubectl kustomize DIR | memqos plan-cgroups -f -'" in result.err
 
 
-@pytest.mark.parametrize("name", ["audit-cgroups", "effective-protection", "select-victim"])
+@pytest.mark.parametrize("name", ["audit-cgroups", "select-victim"])
 def test_snapshot_argument_is_the_same_as_root(name: str) -> None:
     snapshot = ROOT / "examples/worker-1/before.tar.gz"
 
@@ -154,7 +154,7 @@ def test_snapshot_argument_is_the_same_as_root(name: str) -> None:
 @pytest.mark.parametrize(
     "line",
     [
-        "audit-cgroups - --before -",
+        "audit-cgroups - -f -",
         "derive-tolerance --root - --iomem -",
         "measure-events --before - --after -",
         "plan-cgroups - --baseline -",

@@ -26,7 +26,7 @@ SCREENS = {
     "check-oom-config recordings/node-pressure.yaml --fail-on warning": "FAIL",
     f"compare-policies {PLAN}": "OK",
     f"derive-tolerance {NODE}": "OK",
-    f"effective-protection {NODE}": "OK",
+    f"audit-cgroups -o tree {NODE}": "OK",
     "explain-oom dmesg.txt": "OK",
     f"forecast-reboot {NODE}": "FAIL",
     f"forecast-reboot {NODE} --rebaselined": "OK",

@@ -42,7 +42,6 @@ ARGUMENTS = {
     "plan-cgroups": PLAN,
     "compare-policies": PLAN,
     "audit-cgroups": "--cgroup-root {tree} -f {pods} --kubelet-config {config}",
-    "effective-protection": "--cgroup-root {tree}",
     "measure-events": "--before {tree} --after {tree}",
     "check-oom-config": "{oom}",
     "list-killable": "-f {pods} --config {oom}",

@@ -189,7 +189,7 @@ def test_audit_finds_only_the_planted_value(control_plane: ControlPlane, node: G
         for finding in result.json["findings"]
         if finding["severity"] != "info"
     ] == [("value-differs", path, str(96 * MIB), str(200 * MIB))]
-    assert [skipped["check"] for skipped in result.json["skippedChecks"]] == ["memory-events"]
+    assert result.json["skippedChecks"] == []
     names = [cgroup["path"].rpartition("/")[2] for cgroup in result.json["effective"]]
     assert sum(name.startswith("pod") for name in names) == 2, "the reader pod is excluded"
 

@@ -83,12 +83,13 @@ def assert_same_results(
     """Assert that the archive and the node produce the same results."""
     assert process.returncode == 0, process.stderr
     target.write_bytes(process.stdout)
-    for command in ("validate-checkpoint", "derive-tolerance", "effective-protection"):
+    for command in ("validate-checkpoint", "derive-tolerance", "audit-cgroups"):
         arguments = [command, "-o", "json"]
         if command == "validate-checkpoint":
             arguments += ["--kubelet-config", str(root / "etc/own.yaml")]
         on_node = memqos(*arguments, "--root", root)
-        assert on_node.code == 0, on_node.err
+        # The configuration enables no Memory QoS, so the audit finds stale values.
+        assert on_node.code == (1 if command == "audit-cgroups" else 0), on_node.err
         assert memqos(*arguments, "--root", target).json == on_node.json
         assert memqos(*arguments, "--root", "-", stdin=process.stdout).json == on_node.json
 

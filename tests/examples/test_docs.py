@@ -47,7 +47,6 @@ PLACEHOLDERS = {
 #: The inputs that commands in prose get in place of the reader's node, from examples/worker-1.
 PROSE_INPUTS = {
     "derive-tolerance": ["--root=before.tar.gz"],
-    "effective-protection": ["--root=before.tar.gz"],
     "explain-oom": ["../dmesg.txt"],
     "rebaseline-checkpoint": ["--root=rebooted"],
     "validate-checkpoint": ["--root=before.tar.gz"],

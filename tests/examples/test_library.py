@@ -117,8 +117,8 @@ def test_copied_cgroups_with_new_inodes_are_not_treated_as_recreated(tmp_path: P
         for time in ("t1-over-high", "t2-throttled")
     )
 
-    deltas = memory_qos.measure_events(before, after)
+    measured = memory_qos.measure_events(before, after)
 
-    assert {delta.state for delta in deltas.values()} == {CgroupState.SAME}
-    findings = memory_qos.audit_cgroups(after, before=before).report.findings
+    assert {delta.state for delta in measured.deltas.values()} == {CgroupState.SAME}
+    findings = measured.report.findings
     assert any("throttled" in finding.codes for finding in findings)

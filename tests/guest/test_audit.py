@@ -1,4 +1,4 @@
-"""Tests for audit-cgroups and effective-protection on a real kernel."""
+"""Tests for audit-cgroups on a real kernel."""
 
 import json
 from pathlib import Path

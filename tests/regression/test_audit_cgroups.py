@@ -95,11 +95,11 @@ def test_unit_inside_a_container_is_not_changed_through_the_host(
     assert row.endswith("error")
 
 
-@pytest.mark.parametrize("command", ["audit-cgroups", "effective-protection"])
-def test_cgroup_of_a_debug_container_gives_no_verdict(command: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize("output", ["text", "tree"])
+def test_cgroup_of_a_debug_container_gives_no_verdict(output: str, tmp_path: Path) -> None:
     root = write_tree(tmp_path, {"/": {"memory.current": "4096", "cgroup.controllers": "memory"}})
 
-    result = memqos(command, "--cgroup-root", root)
+    result = memqos("audit-cgroups", "-o", output, "--cgroup-root", root)
 
     assert result.code == 3
     assert "a container" in result.err

@@ -165,7 +165,7 @@ def test_talosctl_table_works_for_select_victim_but_not_for_audit() -> None:
         ("sys/fs/cgroup/memory/kubepods", "a cgroup v1 hierarchy is not supported; use cgroup v2"),
     ],
 )
-@pytest.mark.parametrize("command", ["select-victim", "effective-protection"])
+@pytest.mark.parametrize("command", ["select-victim", "measure-events"])
 def test_directory_that_is_not_cgroup_v2_exits_3(
     command: str, source: str, message: str, tmp_path: Path
 ) -> None:

@@ -400,9 +400,7 @@ def test_snapshot_stores_the_page_size() -> None:
         CASES / "audit-cgroups/page-size" / "node",
     )
 
-    assert (
-        memqos("effective-protection", "--root=copy.tar", "-o", "json").json["pageSize"] == 65536
-    )
+    assert memqos("audit-cgroups", "--root=copy.tar", "-o", "json").json["pageSize"] == 65536
 
 
 def test_finding_that_needs_no_action_cannot_be_a_warning() -> None:

@@ -9,13 +9,7 @@ from attrs import evolve
 
 from memqos.adapters.fs.files import write_atomically
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.cgroups import (
-    AUDIT_FILES,
-    EVENT_FILES,
-    read_capture,
-    read_cgroups,
-    read_facts,
-)
+from memqos.adapters.node.cgroups import AUDIT_FILES, EVENT_FILES, read_cgroups, read_facts
 from memqos.adapters.node.kubelet_config import read_kubelet_config
 from memqos.cgroup import CgroupTree
 from memqos.findings import Note, Report
@@ -48,6 +42,8 @@ from memqos_cli.options.suppressions import (
 from memqos_cli.output.memory_qos.audit import audit_screen
 from memqos_cli.output.memory_qos.labels import display_names
 from memqos_cli.output.memory_qos.metrics import audit_metrics
+from memqos_cli.output.memory_qos.protection_plot import draw
+from memqos_cli.output.plot import PlotFile
 from memqos_cli.output.report import Output, finish
 
 
@@ -62,14 +58,22 @@ from memqos_cli.output.report import Output, finish
     "--rollback", is_flag=True, help="List the values left over after disabling Memory QoS."
 )
 @click.option(
-    "--before",
-    type=click.Path(readable=False),
-    metavar="DIR|TAR",
-    help="Also report throttling and OOM kills since this earlier snapshot.",
+    "--reclaim-root",
+    default="/",
+    show_default=True,
+    metavar="PATH",
+    help="Show the effective protection when this cgroup reaches its memory limit. Use '/' for "
+    "node-wide pressure. Does not affect the findings.",
 )
 @suppression_options
 @validate_option
-@report_options([AUDIT, PLAN, REJECTED], "wide", "prometheus")
+@report_options([AUDIT, PLAN, REJECTED], "wide", "tree", "prometheus")
+@click.option(
+    "--plot",
+    type=PlotFile(),
+    metavar="FILE.svg|.html|.png",
+    help="Also save a plot of the effective protection. Requires matplotlib.",
+)
 @verbosity_options
 def command(
     host: Host,
@@ -79,12 +83,13 @@ def command(
     node: NodeOptions,
     recursive: bool | None,
     rollback: bool,
-    before: str | None,
+    reclaim_root: str,
     baseline: str | None,
     no_ignores: bool,
     validate: FieldValidation,
     output: Output,
     textfile: str | None,
+    plot: str | None,
 ) -> None:
     """Find wrong, stale or ineffective memory settings in a node's cgroups.
 
@@ -94,23 +99,24 @@ def command(
     a finding matches --fail-on. With --rollback, also exits 1 if a value left over from Memory QoS
     is still in effect.
 
+    -o tree shows the effective memory.min and memory.low of each cgroup, and the ancestors that
+    limit them. For throttling and OOM kills, use measure-events.
+
     SNAPSHOT is the same as --root. The default is the local node.
 
     \b
     Examples:
       kubectl get pods -A -o json | memqos audit-cgroups -f -
       memqos audit-cgroups --rollback
-      memqos audit-cgroups --before yesterday.tar --pod default/web
+      memqos audit-cgroups -o tree --pod default/web --plot web.svg
     """
-    require_one_stdin(*selection.filenames, *kubelet_config, node.file, before, baseline)
-    if rollback and before is not None:
-        raise click.UsageError("--rollback and --before cannot be used together")
+    require_one_stdin(*selection.filenames, *kubelet_config, node.file, baseline)
     selector = selection.load(host, cgroup_root)
     if cgroup_root is None:
         host.check()
 
     def read_tree() -> CgroupTree:
-        needs_events = before is not None or output.format == "prometheus" or textfile is not None
+        needs_events = output.format == "prometheus" or textfile is not None
         files = {*AUDIT_FILES, *EVENT_FILES} if needs_events else AUDIT_FILES
         tree = read_cgroups(host, files, root=cgroup_root)
         return tree if recursive is None else evolve(tree, recursive=recursive)
@@ -125,7 +131,7 @@ def command(
         kubelet,
         node.resolve(detected=detected, pod_node=names.node),
         selector.pods,
-        before=None if before is None else read_capture(before),
+        reclaim_root=reclaim_root,
         rollback=rollback,
         reread=read_tree,
     )
@@ -135,7 +141,8 @@ def command(
     audit = audit.without_pods(hidden_pods().uids)
     suppressions = load_suppressions(selector.pods or (), baseline, no_ignores=no_ignores)
     report = suppress(audit.report, suppressions, names.labels)
-    if selector.pods is not None and not (node.page_size or tree.page_size):
+    uses_pages = selector.pods is not None or output.format == "tree" or plot is not None
+    if uses_pages and not (node.page_size or tree.page_size):
         report += Report(notes=[PAGE_SIZE_ASSUMED])
     is_copy = cgroup_root is not None or host.root != "/"
     if is_copy and any(finding.advice.commands for finding in report.findings):
@@ -144,6 +151,8 @@ def command(
     if textfile is not None:
         metrics = audit_metrics(audit, tree) if audit.protected or report.findings else ""
         write_atomically(textfile, metrics.encode())
+    if plot is not None:
+        draw(audit.effective, plot, display_names(names))
     if output.format == "prometheus":
         finish(audit, output, partial(audit_metrics, audit, tree))
     finish(audit, output, partial(audit_screen, audit, display_names(names), output))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Iterator
-from itertools import islice
+from functools import partial
 from pathlib import Path
 
 import click
@@ -23,32 +23,31 @@ from memqos.adapters.node.cgroups import (
 )
 from memqos.cgroup import CgroupTree, is_below
 from memqos.errors import InputError
-from memqos.memory_qos import event_findings, measure_events, measure_workloads, rules
-from memqos_cli.exit_codes import BY_VERDICT
+from memqos.memory_qos import measure_events
+from memqos.memory_qos.rules import AUDIT
 from memqos_cli.options.cgroup import CgroupSelector, SelectorOptions, selector_options
 from memqos_cli.options.common import (
     cgroup_root_option,
     duration_option,
-    fail_on_option,
     live_root_option,
-    output_option,
     require_one_stdin,
     require_rereadable,
     verbosity_options,
 )
 from memqos_cli.options.comparison import ComparisonOptions, comparison_options
-from memqos_cli.output.help import GroupedCommand
-from memqos_cli.output.memory_qos.events import EventReport, render
+from memqos_cli.options.report import ReportCommand, report_options
+from memqos_cli.output.memory_qos.events import COMPARISON_HINTS, event_metrics, events_screen
 from memqos_cli.output.memory_qos.labels import display_names
 from memqos_cli.output.progress import progress
-from memqos_cli.output.terminal import write
+from memqos_cli.output.report import Output, finish, print_result
+from memqos_cli.output.results import HINTS
 
 
 _SNAPSHOT_HINT = "compare two snapshots with --before and --after"
 _SNAPSHOT_PATH = click.Path(readable=False)
 
 
-@click.command(cls=GroupedCommand)
+@click.command(cls=ReportCommand, kind="EventDeltas")
 @click.argument("paths", nargs=-1, metavar="[PATH...]")
 @live_root_option(f"; {_SNAPSHOT_HINT}")
 @cgroup_root_option
@@ -70,8 +69,7 @@ _SNAPSHOT_PATH = click.Path(readable=False)
     help="The later of two snapshots. Requires --before.",
 )
 @comparison_options
-@fail_on_option(rule.code for rule in rules.AUDIT)
-@output_option("wide", "prometheus")
+@report_options([AUDIT], "wide", "prometheus")
 @verbosity_options
 def command(
     paths: tuple[str, ...],
@@ -83,8 +81,7 @@ def command(
     before: str | None,
     after: str | None,
     comparison: ComparisonOptions,
-    fail_on: tuple[str, ...],
-    output: str,
+    output: Output,
     textfile: str | None,
 ) -> None:
     """Measure throttling, OOM kills and memory stalls over an interval.
@@ -105,7 +102,7 @@ def command(
         raise click.UsageError("pass both --before and --after")
     if paths and (selection.pod is not None or selection.pid is not None):
         raise click.UsageError("PATH, --pod and --pid cannot be used together")
-    if comparison.diff is not None and output == "prometheus":
+    if comparison.diff is not None and output.format == "prometheus":
         raise click.UsageError("--diff does not support -o prometheus")
     require_one_stdin(*selection.filenames, before, after, comparison.diff)
     require_rereadable(comparison.bearer_token_file)
@@ -123,23 +120,25 @@ def command(
         readings = _read_live(host, cgroup_root, interval / 1e9)
     old = next(readings)
     subtrees = _select_subtrees(host, old, paths, selector)
-    passed = None
-    for new in islice(readings, None if watch else 1):
+    hints = HINTS if baseline is None else COMPARISON_HINTS
+    for new in readings:
         if after is not None:
             subtrees += _select_subtrees(host, new, paths, selector)
         if after is None and not selection.filenames:
             selector = selection.load(host, cgroup_root)  # Restarted containers have new IDs.
-        report = _measure(old, new, selector, subtrees, fail_on)
+        names = selector.names(cgroup.path for cgroup in (*old.cgroups, *new.cgroups))
+        measured = measure_events(old, new, selector.pods, names=names, subtrees=subtrees)
         if after is None:
-            report = evolve(report, interval_seconds=interval / 1e9)
+            measured = evolve(measured, interval_seconds=interval / 1e9)
         if baseline is not None:
-            report = evolve(report, comparison=comparison.compare(baseline, report.measurement))
+            measured = comparison.compare(baseline, measured)
+        metrics = partial(event_metrics, measured.deltas)
         if textfile is not None:
-            write_atomically(textfile, render(report, "prometheus", stream=False).encode())
-        write(render(report, output, stream=watch))
-        passed = report.passed
+            write_atomically(textfile, metrics().encode())
+        text = partial(events_screen, measured, display_names(names), output)
+        show = print_result if watch else finish
+        show(measured, output, metrics if output.format == "prometheus" else text, hints=hints)
         old = new
-    click.get_current_context().exit(BY_VERDICT[passed])
 
 
 def _read_live(host: Host, cgroup_root: str | None, interval: float) -> Iterator[CgroupTree]:
@@ -176,24 +175,4 @@ def _select_subtrees(
         path
         for path in requested
         if not is_below(path, [other for other in requested if other != path])
-    )
-
-
-def _measure(
-    old: CgroupTree,
-    new: CgroupTree,
-    selector: CgroupSelector,
-    subtrees: tuple[str, ...],
-    fail_on: tuple[str, ...],
-) -> EventReport:
-    deltas = measure_events(old.below(subtrees), new.below(subtrees))
-    names = selector.names(cgroup.path for tree in (old, new) for cgroup in tree.cgroups)
-    measurement = measure_workloads(old, new, names, selector.pods or (), subtrees)
-    return EventReport(
-        deltas=deltas,
-        names=display_names(names),
-        findings=tuple(event_findings(measure_events(old, new), subtrees=subtrees)),
-        fail_on=fail_on,
-        measurement=measurement,
-        interval_seconds=round(measurement.window.seconds, 6) if measurement.window else None,
     )

@@ -12,10 +12,9 @@ from attrs import frozen
 from memqos.adapters.fs.files import read_input
 from memqos.errors import HostIOError
 from memqos.memory_qos import (
+    MeasuredEvents,
     Measurement,
-    MeasurementComparison,
     QueryComparison,
-    compare_measurements,
     parse_measurement,
     require_window,
 )
@@ -67,13 +66,13 @@ class ComparisonOptions:
         measurement = parse_measurement(read_input(self.diff), self.diff)
         return Baseline(measurement, self._query_means(measurement))
 
-    def compare(self, baseline: Baseline, current: Measurement) -> MeasurementComparison:
+    def compare(self, baseline: Baseline, current: MeasuredEvents) -> MeasuredEvents:
         """Compare the current measurement and its --query results with the earlier ones."""
         queries = [
             QueryComparison(name, self.query[name], baseline.means[name], mean)
-            for name, mean in self._query_means(current).items()
+            for name, mean in self._query_means(current.measurement).items()
         ]
-        return compare_measurements(baseline.measurement, current, queries)
+        return current.compared_with(baseline.measurement, queries)
 
     def _query_means(self, measurement: Measurement) -> dict[str, float | None]:
         if self.prometheus is None:

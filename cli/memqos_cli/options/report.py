@@ -7,7 +7,7 @@ from contextlib import contextmanager, suppress
 from typing import Any
 
 import click
-from attrs import frozen
+from attrs import evolve, frozen
 
 from memqos.errors import MemqosError
 from memqos.findings import Note, Report, RuleGroup, Severity
@@ -40,8 +40,13 @@ def report_options(groups: Sequence[RuleGroup], *formats: str) -> Callable[[Comm
 
 
 def _output(fail_on: tuple[str, ...], output: str) -> Output:
-    command = click.get_current_context().info_name or ""
-    return Output(format=output, command=command, fail_on=fail_on, verbose=is_verbose())
+    ctx = click.get_current_context()
+    return evolve(_plain_output(ctx, output), fail_on=fail_on, verbose=is_verbose())
+
+
+def _plain_output(ctx: click.Context, requested: str) -> Output:
+    is_stream = bool(ctx.params.get("watch"))
+    return Output(format=requested, command=ctx.info_name or "", is_stream=is_stream)
 
 
 @frozen
@@ -86,7 +91,7 @@ class ReportCommand(GroupedCommand):
             requested = ctx.params.get("output") or self._requested_format(ctx, arguments)
             if requested in (*DOCUMENT_FORMATS, *CI_FORMATS):
                 result = _Unchecked(self.kind, Report(unchecked=[Note.from_error(error)]))
-                output = Output(format=requested, command=ctx.info_name or "")
+                output = _plain_output(ctx, requested)
                 with suppress(OSError):  # the original error matters more
                     write_report(result, output)
             raise

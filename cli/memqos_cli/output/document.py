@@ -31,6 +31,14 @@ def render(document: Mapping[str, Any], output: str) -> str:
     return str(yaml.dump(document, Dumper=dumper, sort_keys=False, allow_unicode=False))
 
 
+def render_in_stream(document: Mapping[str, Any], output: str) -> str:
+    """Render one of several documents: JSON takes one line, and YAML starts with ``---``."""
+    text = render(document, output)
+    if output == "json":
+        return " ".join(line.strip() for line in text.split("\n")).strip() + "\n"
+    return f"---\n{text}"
+
+
 def _double_quoted(dumper: Any, text: str) -> Any:
     """Represent a string in the only YAML style in which escaping it preserves its value."""
     return dumper.represent_scalar("tag:yaml.org,2002:str", text, style='"')

@@ -54,6 +54,7 @@ class Output:
         command: The name of the command.
         fail_on: The codes and severities that fail the command, besides errors.
         verbose: Whether to list informational findings and all details.
+        is_stream: Whether the command prints one report after another.
         start_time: When the command started, in seconds since the epoch.
     """
 
@@ -61,6 +62,7 @@ class Output:
     command: str
     fail_on: tuple[str, ...] = ()
     verbose: bool = False
+    is_stream: bool = False
     start_time: float = Factory(now)
 
     @property
@@ -116,18 +118,30 @@ def finish(
         hints: How to supply each missing input.
         subjects: Returns what was checked, so that JUnit also lists the test cases that pass.
     """
+    print_result(result, output, screen, hints=hints, subjects=subjects)
+    raise Exit(BY_STATUS[result.report.status(output.fail_on)])
+
+
+def print_result(
+    result: Result,
+    output: Output,
+    screen: Callable[[], Screen | str] = Screen,
+    *,
+    hints: Mapping[MissingInput, str] = HINTS,
+    subjects: Callable[[], Mapping[str, Location | None]] = dict,
+) -> None:
+    """Print a result as `finish` does, but do not exit."""
     report = result.report
     if output.format in (*DOCUMENT_FORMATS, *CI_FORMATS):
         write_report(result, output, hints, subjects)
         _note_unchecked(report, hints)
     elif isinstance(text := screen(), Screen):
-        write(report_text(report, output, text, hints))
+        write(report_text(report, output, text, hints) + ("\n" if output.is_stream else ""))
     else:
         write(text)
         _note_omitted(report, output, hints)
     for item in report.notes:
         note(note_text(item, hints))
-    raise Exit(BY_STATUS[report.status(output.fail_on)])
 
 
 def write_report(
@@ -138,7 +152,8 @@ def write_report(
 ) -> None:
     """Print a result in one of the `DOCUMENT_FORMATS` or `CI_FORMATS`. See `finish`."""
     if output.format in DOCUMENT_FORMATS:
-        write(document.render(result.to_dict(output.fail_on), output.format))
+        render = document.render_in_stream if output.is_stream else document.render
+        write(render(result.to_dict(output.fail_on), output.format))
         return
     from memqos_cli.output import ci  # noqa: PLC0415 - slow to import
 

@@ -64,7 +64,6 @@ HINTS: Final = {
     MissingInput.QUERIES: "Latency was not measured. Pass --prometheus and --query.",
     MissingInput.POD_PLACEMENT: "Pass --replicas to place all pods on one node.",
     MissingInput.POD_CGROUPS: "Needs the node's kubepods cgroup, which is not in this tree.",
-    MissingInput.EARLIER_SNAPSHOT: "Pass an earlier snapshot with --before.",
     MissingInput.FINISHED_RESIZE: "Run again after the resize has finished.",
     MissingInput.KERNEL_VERSION: "Pass --kernel or --node-file.",
     MissingInput.SOURCE_DIRECTORY: "Pass the chart or kustomization directory with --source-dir.",

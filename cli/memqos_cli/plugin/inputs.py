@@ -65,9 +65,6 @@ COMMAND_INPUTS: Final = {
         reads_cgroups=True,
     ),
     "derive-tolerance": CommandInputs(snapshot="--root"),
-    "effective-protection": CommandInputs(
-        pods="--filename", snapshot="--root", reads_cgroups=True
-    ),
     "forecast-reboot": CommandInputs(
         pods="--filename", version="--kubelet-version", snapshot="--root"
     ),

@@ -37,11 +37,11 @@ MOUNT_TABLES = ("proc/1/mounts", "proc/mounts")
 #: The entries in these directories are named after pods and containers.
 LOG_DIRECTORIES = ("var/log/pods", "var/log/containers")
 
-#: The inputs of effective protection.
-PROTECTION_FILES = ("memory.current", "memory.min", "memory.low")
 #: The files that an audit checks.
 AUDIT_FILES = (
-    *PROTECTION_FILES,
+    "memory.current",
+    "memory.min",
+    "memory.low",
     "memory.high",
     "memory.max",
     "memory.swap.max",

@@ -10,7 +10,7 @@ from attrs import evolve, field, frozen
 
 from memqos._util import counted
 from memqos.cgroup import MAX, CgroupTree, is_below, parse_pressure
-from memqos.errors import InputError, require_booleans, require_optional, require_type
+from memqos.errors import InputError, require_booleans, require_type
 from memqos.findings import Finding, Note, Report, Severity, expand_findings
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
 from memqos.kubelet import rules as kubelet_rules
@@ -19,12 +19,7 @@ from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.memory_qos import rules
 from memqos.memory_qos.audit.event_checks import event_findings
-from memqos.memory_qos.audit.events import (
-    CounterSample,
-    event_delta,
-    event_deltas,
-    measurement_window,
-)
+from memqos.memory_qos.audit.events import CounterSample, event_delta
 from memqos.memory_qos.audit.expected import (
     AuditedNode,
     audited_node,
@@ -50,7 +45,7 @@ from memqos.memory_qos.model import KUBEPODS, Plan
 from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.planner import validate_and_calculate
 from memqos.memory_qos.plan.resize_checks import resize_findings
-from memqos.memory_qos.protection import EffectiveProtection
+from memqos.memory_qos.protection import EffectiveProtection, tree_protection
 from memqos.results import MissingInput, MissingInputError, SkippedCheck
 from memqos.serialize import document, pick
 
@@ -86,7 +81,12 @@ class Audit:
     Attributes:
         config: The Memory QoS settings that the values were compared with.
         report: The findings of the node, then those of each cgroup, and what was not checked.
-        protected: The effective protection under node-wide pressure, by cgroup path.
+        protected: The effective protection under node-wide pressure, by cgroup path. A cgroup
+            whose usage is unknown is assumed to use all of its protection.
+        effective: The effective protection when `reclaim_root` reaches its limit, with parents
+            before their children.
+        reclaim_root: The cgroup that `effective` starts at, or ``/`` for node-wide pressure.
+        page_size: The page size that the calculations used, in bytes.
         containers: The usage and settings of each container.
         labels: ``namespace/pod`` or ``namespace/pod container``, by cgroup path.
         cgroup_version: The tree's cgroup version.
@@ -99,6 +99,9 @@ class Audit:
     config: MemoryQOSConfig
     report: Report
     protected: Mapping[str, EffectiveProtection]
+    effective: tuple[EffectiveProtection, ...] = ()
+    reclaim_root: str = "/"
+    page_size: int = DEFAULT_PAGE_SIZE
     containers: tuple[AuditedContainer, ...] = ()
     labels: Mapping[str, str] = field(factory=dict)
     cgroup_version: int = 2
@@ -124,16 +127,27 @@ class Audit:
                 {"name": self.labels.get(item.path), **pick(item, "path usage min low high max")}
                 for item in self.containers
             ],
-            "effective": [
-                pick(item.cgroup, "path usage min low") | pick(item, "effective_min effective_low")
-                for _, item in sorted(self.protected.items())
-            ],
+            **pick(self, "page_size reclaim_root"),
+            "effective": [item.to_dict() for item in self.effective],
         }
         return document("CgroupAudit", self.report.to_dict(fail_on), fields)
 
     def below(self, roots: Collection[str]) -> Audit:
-        """Limit the audit to the given subtrees. Findings about the node are kept."""
-        return self._select(lambda path: is_below(path, roots))
+        """Limit the audit to the given subtrees. Findings about the node are kept.
+
+        `effective` also keeps the ancestors of the subtrees, because they limit the protection.
+
+        Raises:
+            InputError: The subtrees are outside `reclaim_root`.
+        """
+        if not any(_is_related(self.reclaim_root, root) for root in roots):
+            raise InputError(f"the selected cgroups are not below {self.reclaim_root}")
+        effective = tuple(
+            item
+            for item in self.effective
+            if any(_is_related(item.cgroup.path, root) for root in roots)
+        )
+        return evolve(self._select(lambda path: is_below(path, roots)), effective=effective)
 
     def without_pods(self, uids: Collection[str]) -> Audit:
         """Return the audit without the cgroups of the given pods.
@@ -150,7 +164,13 @@ class Audit:
             report=self.report.select(lambda item: item.path is None or keep(item.path)),
             containers=tuple(item for item in self.containers if keep(item.path)),
             protected={path: item for path, item in self.protected.items() if keep(path)},
+            effective=tuple(item for item in self.effective if keep(item.cgroup.path)),
         )
+
+
+def _is_related(first: str, second: str) -> bool:
+    """Return whether one of two cgroups contains the other."""
+    return is_below(first, [second]) or is_below(second, [first])
 
 
 def audit_cgroups(
@@ -160,7 +180,7 @@ def audit_cgroups(
     pods: PodsInput | None = None,
     *,
     kubelet_version: str | int | None = None,
-    before: CgroupTree | None = None,
+    reclaim_root: str = "/",
     rollback: bool = False,
     reread: Callable[[], CgroupTree] | None = None,
 ) -> Audit:
@@ -184,7 +204,8 @@ def audit_cgroups(
             supported versions. If one matches better, the audit assumes that version and adds a
             note and a skipped check. Values that would be stale in 1.37 still get a warning. A
             `rollback` audit never assumes another version.
-        before: An earlier reading of the tree, to report throttling and OOM kills since then.
+        reclaim_root: The cgroup whose limit `Audit.effective` simulates. The findings always
+            assume node-wide pressure.
         rollback: Report only the values that remain after Memory QoS is turned off. Without a
             configuration, the MemoryQoS feature gate is assumed to be off. A value that still
             throttles or protects is an error, and a skipped check makes the status UNKNOWN.
@@ -196,8 +217,8 @@ def audit_cgroups(
         The findings, each container's values, and the checks that lacked their input.
 
     Raises:
-        InputError: An input is malformed, the tree starts at kubepods, or the kubelet version is
-            not supported.
+        InputError: An input is malformed, the tree starts at kubepods or lacks `reclaim_root`,
+            or the kubelet version is not supported.
         MissingInputError: `node` was guessed from several Node objects (`NodeFacts.is_assumed`).
         TypeError: An argument has the wrong type.
 
@@ -209,7 +230,7 @@ def audit_cgroups(
         ['min-equals-max']
     """
     require_type(tree, CgroupTree, "tree")
-    require_optional(before, CgroupTree, "before")
+    require_type(reclaim_root, str, "reclaim_root")
     require_booleans(rollback=rollback)
     if reread is not None and not callable(reread):
         raise TypeError(f"reread is of type {type(reread).__name__}; expected a function")
@@ -229,14 +250,16 @@ def audit_cgroups(
         _audit,
         node=node,
         pods=None if pods is None else pods_to_audit(pods),
-        before=before,
         has_config=has_config,
         rollback=rollback,
     )
+    reclaim_root = tree.locate(reclaim_root)
 
     def audit_tree(reading: CgroupTree) -> Audit:
         audit = audit_with(reading, config)
-        return audit if rollback else _match_version(audit, partial(audit_with, reading))
+        if not rollback:
+            audit = _match_version(audit, partial(audit_with, reading))
+        return evolve(audit, effective=tree_protection(reading, node.page_size, reclaim_root))
 
     audit = audit_tree(tree.ordered())
     report = audit.report
@@ -253,6 +276,8 @@ def audit_cgroups(
     return evolve(
         audit,
         report=Report(notes=notes) + report,
+        reclaim_root=reclaim_root,
+        page_size=node.page_size,
         cgroup_version=tree.version,
         recursive=tree.recursive,
         has_config=has_config,
@@ -306,7 +331,6 @@ def _audit(
     config: MemoryQOSConfig,
     node: NodeFacts,
     pods: Sequence[Pod] | None,
-    before: CgroupTree | None,
     *,
     has_config: bool,
     rollback: bool,
@@ -350,7 +374,7 @@ def _audit(
         cgroups = expect_plan(tree, identities, plan, node_pods, sandboxed)
         notes += _pod_notes(pods, node_pods, sandboxed, identities, node)
     audited = audited_node(tree, plan, cgroups, node_pods, has_config=is_comparable)
-    findings = list(_run_checks(audited, before))
+    findings = list(_run_checks(audited))
     if not rollback and _needs_version(plan):
         notes += [
             f"assuming 1.{config.minor_version}, {item.message}" for item in plan.report.findings
@@ -361,12 +385,7 @@ def _audit(
     if rollback:
         findings = list(_rollback_findings(findings))
     else:
-        skipped += _skipped_checks(
-            audited,
-            has_config=has_config,
-            has_pods=pods is not None,
-            before=before,
-        )
+        skipped += _skipped_checks(audited, has_config=has_config, has_pods=pods is not None)
     has_kubepods = any(item.role == KUBEPODS for item in identities.values())
     if not has_kubepods:
         notes.append("there is no kubepods cgroup, so this tree contains no Kubernetes pods")
@@ -412,7 +431,7 @@ def _containers(node: AuditedNode) -> Iterator[AuditedContainer]:
 
 
 def _skipped_checks(
-    node: AuditedNode, *, has_config: bool, has_pods: bool, before: CgroupTree | None
+    node: AuditedNode, *, has_config: bool, has_pods: bool
 ) -> Iterator[SkippedCheck]:
     if not has_config:
         yield SkippedCheck("stale-values", MissingInput.KUBELET_CONFIG)
@@ -430,10 +449,6 @@ def _skipped_checks(
             yield SkippedCheck("memory-high-without-limit", MissingInput.NODE_CAPACITY)
     if node.plan.node.kernel_version is None:
         yield SkippedCheck("kernel-livelock", MissingInput.KERNEL_VERSION)
-    if before is None:
-        yield SkippedCheck("memory-events", MissingInput.EARLIER_SNAPSHOT)
-    elif measurement_window(before, node.tree) is None:
-        yield SkippedCheck("stall-percentage", MissingInput.CAPTURE_TIME)
     if not any("memory.pressure" in cgroup.files for cgroup in node.tree.cgroups):
         yield SkippedCheck("stalls", MissingInput.PRESSURE)
 
@@ -446,7 +461,7 @@ def _turned_off(config: MemoryQOSConfig) -> MemoryQOSConfig:
     )
 
 
-def _run_checks(node: AuditedNode, before: CgroupTree | None) -> Iterator[Finding]:
+def _run_checks(node: AuditedNode) -> Iterator[Finding]:
     findings: list[Finding] = []
     for cgroup in node.cgroups:
         findings += value_findings(cgroup, node)
@@ -455,26 +470,19 @@ def _run_checks(node: AuditedNode, before: CgroupTree | None) -> Iterator[Findin
         if cgroup.kind == "pod" and cgroup.pod is not None:
             resizes = resize_findings(node.pods[cgroup.pod])
             findings += (evolve(item, path=cgroup.path) for item in resizes)
-    findings += _event_findings(node.tree, before)
+    findings += _pressure_findings(node.tree)
     yield from environment_findings(node, findings)
     yield from findings
 
 
-def _event_findings(tree: CgroupTree, before: CgroupTree | None) -> Iterator[Finding]:
-    """Check the memory events since `before`. If `before` is None, check only memory.pressure."""
-    if before is not None:
-        old = evolve(before, local_events=tree.local_events)
-        deltas = event_deltas(old, tree)
-    else:
-        pressures = {
-            item.path: item.value("memory.pressure", parse_pressure) for item in tree.cgroups
-        }
-        deltas = {
-            path: event_delta(CounterSample(), CounterSample(pressure=pressure))
-            for path, pressure in pressures.items()
-            if pressure is not None and pressure.full and pressure.full.avg10
-        }
-    deltas = {path: delta for path, delta in deltas.items() if path != "/"}
+def _pressure_findings(tree: CgroupTree) -> Iterator[Finding]:
+    """Check the recent stalls. One reading cannot tell when the other events occurred."""
+    pressures = {item.path: item.value("memory.pressure", parse_pressure) for item in tree.cgroups}
+    deltas = {
+        path: event_delta(CounterSample(), CounterSample(pressure=pressure))
+        for path, pressure in pressures.items()
+        if path != "/" and pressure is not None and pressure.full and pressure.full.avg10
+    }
     return event_findings(deltas, mount=tree.mount)
 
 

@@ -126,7 +126,7 @@ def event_findings(
     The thresholds for a negligible stall (below both 1% and 10 seconds) are specific to memqos.
 
     Args:
-        deltas: The result of `measure_events`.
+        deltas: The change in each cgroup, by path.
         mount: The directory of the tree, for suggested commands.
         subtrees: Report only these cgroups and their descendants. A finding can still name an
             ancestor outside these subtrees as its cause.

@@ -7,20 +7,21 @@ restarted container gets a new cgroup whose counters start at 0.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from attrs import evolve, frozen
 
 from memqos._util import StrEnum
 from memqos.cgroup import CgroupFiles, CgroupTree, Pressure, parse_flat, parse_pressure, parse_size
-from memqos.errors import InputError, require_type
+from memqos.errors import InputError
+from memqos.formats.timestamps import format_timestamp
 from memqos.memory_qos.hierarchy import identify
 from memqos.memory_qos.model import KUBEPODS
+from memqos.serialize import pick
 
 
 # Copying a large tree takes time, so a stall can be somewhat longer than the recorded window.
 _CAPTURE_SKEW_SECONDS = 60
-_COUNTER_FILES = frozenset({"memory.events", "memory.events.local", "memory.pressure"})
 
 
 @frozen
@@ -49,6 +50,11 @@ class Window:
         if stall_seconds > self.seconds + _CAPTURE_SKEW_SECONDS:
             return None
         return min(100 * stall_seconds / self.seconds, 100.0)
+
+    def to_dict(self) -> dict[str, str]:
+        """Return the start and end times in RFC 3339 format, with microseconds."""
+        times = {"startTime": self.start, "endTime": self.end}
+        return {key: format_timestamp(round(time * 1e6) * 1000) for key, time in times.items()}
 
 
 def measurement_window(before: CgroupTree, after: CgroupTree) -> Window | None:
@@ -140,42 +146,28 @@ class EventDelta:
             return None
         return self.window.percent(self.stall_full_us)
 
+    def to_dict(self) -> dict[str, Any]:
+        """Convert the change to JSON."""
+        return {
+            **pick(self, "state events local"),
+            "stallSomeMicroseconds": self.stall_some_us,
+            "stallFullMicroseconds": self.stall_full_us,
+            "pressure": self.pressure and _averages(self.pressure),
+            **pick(self, "stall_percent usage usage_change"),
+        }
 
-def measure_events(before: CgroupTree, after: CgroupTree) -> Mapping[str, EventDelta]:
-    """Calculate each cgroup's events, stalls and usage between two readings.
 
-    Source: the kernel's ``admin-guide/cgroup-v2.rst`` and ``accounting/psi.rst``.
-
-    Args:
-        before: The earlier reading, with memory.events, memory.events.local, memory.pressure and
-            memory.current. Missing files yield None values.
-        after: The later reading.
-
-    Returns:
-        The change in each cgroup, by path.
-
-    Raises:
-        InputError: The trees are empty or out of order, or a file is malformed.
-
-    Example:
-        >>> from memqos.cgroup import CgroupFiles, CgroupTree
-        >>> trees = [
-        ...     CgroupTree(cgroups=(CgroupFiles("/a", 1, {"memory.events": f"oom_kill {count}"}),))
-        ...     for count in (1, 3)
-        ... ]
-        >>> measure_events(*trees)["/a"].events
-        {'oom_kill': 2}
-    """
-    require_type(before, CgroupTree, "before")
-    require_type(after, CgroupTree, "after")
-    cgroups = (*before.cgroups, *after.cgroups)
-    if all(_COUNTER_FILES.isdisjoint(cgroup.files) for cgroup in cgroups):
-        raise InputError("no cgroup has memory.events or memory.pressure")
-    return event_deltas(before, after)
+def _averages(pressure: Pressure) -> dict[str, Any]:
+    lines = {"some": pressure.some, "full": pressure.full}
+    return {kind: line and pick(line, "avg10 avg60 avg300") for kind, line in lines.items()}
 
 
 def event_deltas(before: CgroupTree, after: CgroupTree) -> Mapping[str, EventDelta]:
-    """Compare two readings as `measure_events` does, but accept empty trees."""
+    """Return the change in each cgroup between two readings, by path.
+
+    Raises:
+        InputError: The readings are out of order, or a file is malformed.
+    """
     roots = [{item.inode for item in tree.cgroups if item.path == "/"} for tree in (before, after)]
     if roots[0] != roots[1]:
         # A mount's root keeps its inode, so these are copies whose inodes are meaningless.

@@ -35,7 +35,7 @@ def environment_findings(
     """Check the node's cgroup driver, kernel, mount options and total protection."""
     codes = {code for finding in cgroup_findings for code in finding.codes}
     yield from _check_driver(node)
-    if livelock := kernel_livelock(node.plan.node, _livelock_severity(node, codes)):
+    if livelock := kernel_livelock(node.plan.node, _livelock_severity(node)):
         yield livelock
     if rules.INEFFECTIVE_ANCESTOR.code not in codes:
         yield from _check_mount_options(node)
@@ -69,9 +69,7 @@ def _check_driver(node: AuditedNode) -> Iterator[Finding]:
         )
 
 
-def _livelock_severity(node: AuditedNode, codes: set[str]) -> Severity:
-    if rules.THROTTLED.code in codes:
-        return Severity.ERROR
+def _livelock_severity(node: AuditedNode) -> Severity:
     for cgroup in node.cgroups:
         expects_high = cgroup.desired and cgroup.desired.get("memory.high", "max") != "max"
         if expects_high or cgroup.sizes["memory.high"] < MAX:

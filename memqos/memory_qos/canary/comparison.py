@@ -4,17 +4,18 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any
 
 from attrs import evolve, frozen
 
 from memqos._util import StrEnum
 from memqos.errors import InputError
-from memqos.findings import Finding, Report
 from memqos.memory_qos.audit.events import Window
 from memqos.memory_qos.canary.measurement import POD_LEVEL, ContainerSample, Measurement
 from memqos.quantity import format_bytes
 from memqos.results import MissingInput, SkippedCheck
+from memqos.serialize import pick
 
 
 #: Rates, requests and limits within this fraction of the larger value count as equal.
@@ -22,6 +23,10 @@ RELATIVE_TOLERANCE = 0.1
 #: Stalls within this many percentage points count as equal.
 STALL_TOLERANCE = 1.0
 NODE_STALL_TOLERANCE = 5.0
+_RATE_FIELDS = (
+    "replicas throttles_per_minute limit_hits_per_minute oom_kills_per_minute stall_percent "
+    "usage_bytes request_bytes limit_bytes partial"
+)
 
 
 class Change(StrEnum):
@@ -133,28 +138,20 @@ class MeasurementComparison:
     queries: tuple[QueryComparison, ...]
     skipped: tuple[SkippedCheck, ...]
 
-
-def measurement_passes(
-    findings: Sequence[Finding],
-    comparison: MeasurementComparison | None = None,
-    fail_on: Collection[str] = ("error",),
-) -> bool | None:
-    """Decide whether a measurement passes.
-
-    Args:
-        findings: The result of `event_findings`.
-        comparison: The comparison with an earlier measurement, if any.
-        fail_on: Finding codes and minimum severities; see `Report.failures`.
-
-    Returns:
-        False if a finding fails the check. None if the compared measurements have no container in
-        common. Otherwise True.
-    """
-    if Report(findings=findings).failures(fail_on):
-        return False
-    if comparison and all(item.change is Change.UNMATCHED for item in comparison.containers):
-        return None
-    return True
+    def to_dict(self) -> dict[str, Any]:
+        """Convert the comparison to JSON."""
+        return {
+            "earlier": self.earlier_window.to_dict(),
+            "containers": [
+                {
+                    **pick(item, "workload container change caveats"),
+                    "earlier": item.earlier and pick(item.earlier, _RATE_FIELDS),
+                    "current": item.current and pick(item.current, _RATE_FIELDS),
+                }
+                for item in self.containers
+            ],
+            "queries": [pick(query, "name query earlier current") for query in self.queries],
+        }
 
 
 def compare_measurements(
@@ -167,7 +164,7 @@ def compare_measurements(
     The thresholds for a significant change are specific to memqos.
 
     Args:
-        earlier: The baseline, from `measure_workloads` or `parse_measurement`.
+        earlier: The baseline, from `measure_events` or `parse_measurement`.
         current: The measurement after the change.
         queries: Application metrics, such as latency, to include in the result.
 

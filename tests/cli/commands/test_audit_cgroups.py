@@ -208,10 +208,13 @@ def arrange(case: Any, directory: Path) -> tuple[list[str | Path], Any, Any]:
         recursive = "memory_recursiveprot" in env["mountOptions"]
         arguments += ["--memory-recursiveprot" if recursive else "--no-memory-recursiveprot"]
         arguments += ["--kernel", env["kernel"], "--page-size", str(env["pageSize"])]
-    if inputs.get("events"):
-        arguments += ["--before", write_tree(directory / "before", counters(case, "before"))]
     config, item = PODS.get(case["name"], (TIERED, BURSTABLE))
     return arguments, [item] * bool(item) if inputs.get("desired") else None, config
+
+
+def measure(before: Path, after: Path, *options: str) -> CommandResult:
+    """Measure the events between two copies of a tree."""
+    return memqos("measure-events", "--before", before, "--after", after, "-o", "json", *options)
 
 
 @VECTOR
@@ -219,6 +222,13 @@ def test_findings_match_vector(case: Any, tmp_path: Path) -> None:
     arguments, items, config = arrange(case, tmp_path)
     pods = None if items is None else pod_list(*items)
     result = audit(tmp_path / "now", *arguments, pods=pods, config=config)
+    findings, code = result.json["findings"], result.code
+    if case["input"].get("events"):
+        before = write_tree(tmp_path / "before", counters(case, "before"))
+        measured = measure(before, tmp_path / "now", "--fail-on", "info")
+        findings = [item for item in findings if item["code"] != "pressure"]
+        findings += measured.json["findings"]
+        code = max(code, measured.code)
     roles = {path: role for role, path in PATHS.items()}
     # Unlike in the vectors, a leak needs no action, and a pod's problem is reported once.
     wanted = [
@@ -228,11 +238,10 @@ def test_findings_match_vector(case: Any, tmp_path: Path) -> None:
     ]
 
     assert {
-        (item["code"], item["severity"], roles.get(item["path"], ""))
-        for item in result.json["findings"]
+        (item["code"], item["severity"], roles.get(item["path"], "")) for item in findings
     } == {(item["code"], item["severity"], item.get("role", "")) for item in wanted}
-    assert len(result.json["findings"]) == len(wanted)
-    assert result.code == (1 if wanted else 0)
+    assert len(findings) == len(wanted)
+    assert code == (1 if wanted else 0)
 
 
 UIDS = {
@@ -312,12 +321,12 @@ def test_only_the_oom_killed_variant_gets_a_warning(
     }
 
 
-def test_earlier_snapshot_adds_throttling_findings(tmp_path: Path) -> None:
+def test_audit_reports_pressure_and_measurement_adds_throttling(tmp_path: Path) -> None:
     now = capture(tmp_path, "high-systemd", "t2-throttled")
     before = capture(tmp_path, "high-systemd", "t1-over-high")
     container = scenario("high-systemd")["containers"]["b1"]
     alone = reported(audit(now, "-o", "json"))
-    both = reported(audit(now, "-o", "json", "--before", before))
+    both = reported(measure(before, now))
 
     assert {item[:3] for item in alone if item[2] == container} == {
         ("pressure", "warning", container)
@@ -713,9 +722,7 @@ def test_metrics_include_the_event_counters_of_kubepods(tmp_path: Path) -> None:
         (["--fail-on", "bad"], 2, "bad"),
         (["-f", "-", "--kubelet-config", "-"], 2, "only one input"),
         (["-f", "/nowhere"], 3, "/nowhere"),
-        (["--before", "/nowhere"], 3, "/nowhere"),
         (["--container", "x"], 2, "--container needs --pod"),
-        (["--rollback", "--before", "x"], 2, "cannot be used together"),
         (["--kubelet-version", "2.0"], 2, "not a kubelet version"),
     ],
 )
@@ -868,7 +875,7 @@ def test_long_stall_without_events_or_capture_times_is_reported(tmp_path: Path) 
         for total in (0, 600_000_000)
     )
 
-    result = audit(after, "--before", before, "-o", "json")
+    result = measure(before, after)
 
     assert reported(result) == {("pressure", "warning", "/kubepods", None)}
     assert "stall-percentage" in [item["check"] for item in result.json["skippedChecks"]]

@@ -31,9 +31,8 @@ def compare(directory: Path, name: str, before: str, after: str, *arguments: str
 def reported(document: Any) -> set[tuple[str, str, str]]:
     """Return the (code, severity, path) of each finding that is not a duplicate."""
     return {
-        (item["code"], item["severity"], cgroup["path"])
-        for cgroup in document["cgroups"]
-        for item in cgroup["findings"]
+        (item["code"], item["severity"], item["path"])
+        for item in document["findings"]
         if not item["duplicateOf"]
     }
 
@@ -45,7 +44,9 @@ def test_throttling_is_reported_only_for_the_container(tmp_path: Path) -> None:
 
     assert reported(document) == {("livelock-suspected", "error", path)}
     assert document["intervalSeconds"] is None
-    symptoms = container["findings"][1:]
+    symptoms = [
+        item for item in document["findings"] if item["duplicateOf"] and item["path"] == path
+    ]
     assert [item["code"] for item in symptoms] == ["throttled", "pressure"]
     assert (container["state"], container["local"]["high"]) == ("same", 1962)
     assert container["stallFullMicroseconds"] > 6_000_000
@@ -56,11 +57,17 @@ def test_kill_at_the_pod_limit_is_reported_once_for_the_container(tmp_path: Path
     names = scenario("oom-systemd")
 
     assert reported(document) == {("oom-kill", "error", names["containers"]["g1"])}
-    (pod,) = [item for item in document["cgroups"] if item["path"] == names["pods"]["g1"]]
-    assert [(item["code"], item["duplicateOf"]) for item in pod["findings"]] == [
+    of_pod = [item for item in document["findings"] if item["path"] == names["pods"]["g1"]]
+    assert [(item["code"], item["duplicateOf"]) for item in of_pod] == [
         ("oom", "oom-kill"),
         ("max-hit", "oom-kill"),
     ]
+
+
+def test_unreadable_snapshot_gives_an_unknown_report() -> None:
+    result = memqos("measure-events", "--before", "/nowhere", "--after", "/nowhere", "-o", "json")
+
+    assert (result.code, result.json["status"]) == (3, "UNKNOWN")
 
 
 def test_idle_node_reports_no_events(tmp_path: Path) -> None:
@@ -116,7 +123,7 @@ def test_throttling_finding_reports_reclaimable_memory(
         "measure-events", "--before", tmp_path / "1", "--after", tmp_path / "2", "-o", "json"
     )
 
-    (finding,) = result.json["cgroups"][-1]["findings"]
+    (finding,) = result.json["findings"]
     assert finding["code"] == "throttled"
     assert expected in finding["message"] if expected else "reclaimed" not in finding["message"]
 

@@ -152,11 +152,11 @@ TREE_COMMANDS = [
     ["audit-cgroups"],
     ["audit-cgroups", "--rollback"],
     ["audit-cgroups", "--pod", "default/web"],
-    ["effective-protection"],
+    ["audit-cgroups", "--reclaim-root", "/kubepods.slice"],
     ["measure-events"],
     ["select-victim"],
 ]
-V2_COMMANDS = ["effective-protection", "measure-events", "select-victim"]
+V2_COMMANDS = ["measure-events", "select-victim"]
 
 
 def without_tree(root: Path) -> None:
@@ -249,12 +249,12 @@ def test_snapshot_omits_secrets_logs_and_processes(tmp_path: Path) -> None:
 
 # The commands that fail if this file is unreadable. "" is the cgroup's directory.
 REQUIRED_BY = {
-    "memory.min": {"audit-cgroups", "effective-protection"},
+    "memory.min": {"audit-cgroups"},
     "memory.events": {"measure-events"},
     "memory.pressure": {"audit-cgroups", "measure-events", "select-victim"},
     "memory.peak": {"select-victim"},
     "memory.swap.current": {"select-victim"},
-    "": {"audit-cgroups", "effective-protection", "measure-events", "select-victim"},
+    "": {"audit-cgroups", "measure-events", "select-victim"},
 }
 
 
@@ -391,18 +391,13 @@ def make_capture(directory: Path, kind: str) -> Path:
 def test_before_requires_a_cgroup_v2_tree(kind: str, message: str | None, tmp_path: Path) -> None:
     root = make_cgroup_host(tmp_path / "host")
     capture = make_capture(tmp_path, kind)
-    audited = memqos("audit-cgroups", "--root", root, "--before", capture, "-o", "json")
     measured = memqos("measure-events", "--before", capture, "--after", root)
     if message is None:
         assert measured.code == 0
-        # The host's configuration enables no Memory QoS, so its values are stale.
-        codes = {item["code"] for item in audited.json["findings"] if item["severity"] != "info"}
-        assert {code.partition("-")[0] for code in codes} == {"stale"}
         return
-    for result in (audited, measured):
-        assert (result.code, result.out, result.err.count("\n")) == (3, "", 1)
-        assert f"memqos: {capture}" in result.err
-        assert message in result.err
+    assert (measured.code, measured.out, measured.err.count("\n")) == (3, "", 1)
+    assert f"memqos: {capture}" in measured.err
+    assert message in measured.err
 
 
 def test_empty_root_exits_3_and_keeps_the_old_snapshot(tmp_path: Path) -> None:

@@ -162,7 +162,7 @@ def pressure(ancestors: bool) -> dict[str, Any]:
     for name, path in leaves.items():
         run(path, "memtool", "cache", f"/scratch/{name}")
         wait_for(partial(is_cached, path, 95 * MIB))
-    predicted = memqos("effective-protection")["cgroups"]
+    predicted = memqos("audit-cgroups")["effective"]
     before = {name: file_cache(path) for name, path in leaves.items()}
     size = available_mib() - 230
     run("hog", "memtool", "anon", str(size), "8", "20")

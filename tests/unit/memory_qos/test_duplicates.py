@@ -11,10 +11,10 @@ from memqos.memory_qos import (
     Proposal,
     audit_cgroups,
     cluster_status,
-    event_findings,
-    measure_events,
     plan_cgroups,
 )
+from memqos.memory_qos.audit.event_checks import event_findings
+from memqos.memory_qos.audit.events import event_deltas
 from memqos.suppressions import IgnoreRule, Suppressions, suppress
 from tests.unit.memory_qos.audit.test_auditor import ID, MIB, tree
 
@@ -41,7 +41,7 @@ def measure(events: dict[str, str], pod_limit: int = 4 * MIB, **options: Any) ->
     for path, names in events.items():
         counters = "".join(f"{name} 1\n" for name in names.split())
         after[path] = {**before[path], "events.local": counters}
-    return list(event_findings(measure_events(tree(before), tree(after)), **options))
+    return list(event_findings(event_deltas(tree(before), tree(after)), **options))
 
 
 @pytest.mark.parametrize(
@@ -153,7 +153,7 @@ def test_events_of_a_removed_cgroup_are_reported_once_at_its_parent(
     before = counters(event, 0, lineage[: depths[0]])
     after = counters(event, 1, lineage[: depths[1]])
 
-    findings = event_findings(measure_events(before, after), subtrees=[subtree])
+    findings = event_findings(event_deltas(before, after), subtrees=[subtree])
 
     assert [(finding.code, finding.path) for finding in findings] == expected
 
@@ -183,7 +183,7 @@ def test_kill_is_reported_once_if_a_capture_omits_a_level() -> None:
         for count in (0, 1)
     )
 
-    findings = event_findings(measure_events(before, after))
+    findings = event_findings(event_deltas(before, after))
 
     assert [finding.path for finding in findings] == [CONTAINER]
 
@@ -195,6 +195,6 @@ def test_pod_limit_is_not_blamed_if_a_removed_container_reached_its_own(
     before = tree({POD: {"events": "oom 0\noom_kill 0", "events.local": "oom 0"}})
     after = tree({POD: {"events": f"oom {failures}\noom_kill 1", "events.local": "oom 1"}})
 
-    findings = event_findings(measure_events(before, after))
+    findings = event_findings(event_deltas(before, after))
 
     assert any("reached its limit" in finding.message for finding in findings) is blames_pod

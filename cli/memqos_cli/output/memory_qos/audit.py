@@ -20,6 +20,7 @@ from memqos_cli.output.memory_qos.labels import (
     size_cell,
     value_cell,
 )
+from memqos_cli.output.memory_qos.protection import protection_tree
 from memqos_cli.output.memory_qos.state import state_text, version_text
 from memqos_cli.output.report import Output, Screen
 from memqos_cli.output.screen import labeled, sections
@@ -36,7 +37,7 @@ _CLEARED_BY = {
 
 
 def audit_screen(audit: Audit, names: Mapping[str, DisplayName], output: Output) -> Screen:
-    """Format the values of each container or, for a rollback, the stale values."""
+    """Format the values of each container, the protection tree, or a rollback's stale values."""
     screen = Screen(
         headline=None if audit.protected or audit.report.findings else "nothing was checked.",
         header=_state(audit),
@@ -44,6 +45,8 @@ def audit_screen(audit: Audit, names: Mapping[str, DisplayName], output: Output)
         describe=partial(describe_finding, names=names, wide=output.is_wide),
         scope=counted(len(audit.protected), "cgroup"),
     )
+    if output.format == "tree":
+        return evolve(screen, body=protection_tree(audit.effective, names))
     if audit.rollback:
         return _rollback_screen(screen, audit, names, output)
     return evolve(screen, body=_container_table(audit, names, wide=output.is_wide))

@@ -4,30 +4,22 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Sequence
-from typing import Any
 
 from memqos._util import counted
-from memqos.formats.timestamps import format_timestamp
 from memqos.memory_qos import (
     Change,
     ContainerComparison,
     ContainerRates,
     MeasurementComparison,
     QueryComparison,
-    Window,
 )
 from memqos.quantity import format_bytes
-from memqos.serialize import pick
 from memqos_cli.output.memory_qos.labels import short_text
 from memqos_cli.output.screen import sections
 from memqos_cli.output.terminal import printable, table, utc, wrap
 
 
 _HEADER = ("WINDOW", "PODS", "THROTTLED/MIN", "LIMIT HITS/MIN", "KILLS/MIN", "STALL", "USAGE")
-_RATE_FIELDS = (
-    "replicas throttles_per_minute limit_hits_per_minute oom_kills_per_minute stall_percent "
-    "usage_bytes request_bytes limit_bytes partial"
-)
 
 
 def comparison_text(comparison: MeasurementComparison) -> str:
@@ -46,30 +38,6 @@ def comparison_text(comparison: MeasurementComparison) -> str:
         _caveats(comparison.containers),
         _query_table(comparison.queries),
     )
-
-
-def comparison_fields(comparison: MeasurementComparison) -> dict[str, Any]:
-    """Convert a comparison to JSON."""
-    return {
-        "earlier": window_fields(comparison.earlier_window),
-        "containers": [
-            {
-                **pick(item, "workload container change caveats"),
-                "earlier": item.earlier and pick(item.earlier, _RATE_FIELDS),
-                "current": item.current and pick(item.current, _RATE_FIELDS),
-            }
-            for item in comparison.containers
-        ],
-        "queries": [pick(query, "name query earlier current") for query in comparison.queries],
-    }
-
-
-def window_fields(window: Window | None) -> dict[str, str | None]:
-    """Return a measurement's start and end times in RFC 3339 format, with microseconds."""
-    if window is None:
-        return {"startTime": None, "endTime": None}
-    times = {"startTime": window.start, "endTime": window.end}
-    return {key: format_timestamp(round(seconds * 1e6) * 1000) for key, seconds in times.items()}
 
 
 def comparison_summary(comparison: MeasurementComparison) -> str:

@@ -1,16 +1,14 @@
-"""Render effective protection as JSON fields and as an indented table."""
+"""Render effective protection as an indented table."""
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from typing import Any
 
 from memqos._util import counted
 from memqos.memory_qos import EffectiveProtection
-from memqos.serialize import pick
 from memqos_cli.output.memory_qos.labels import DisplayName, leaf_name, short_path, size_cell
-from memqos_cli.output.screen import paragraph, sections, verdict_line
+from memqos_cli.output.screen import paragraph, sections
 from memqos_cli.output.terminal import color, table
 
 
@@ -34,34 +32,16 @@ def protection_summary(cgroups: Sequence[EffectiveProtection]) -> str:
     )
 
 
-def protection_fields(item: EffectiveProtection) -> dict[str, Any]:
-    """Convert the protection of one cgroup to JSON."""
-    cgroup = item.cgroup
-    return {
-        **pick(cgroup, "path usage min low"),
-        **pick(item, "effective_min effective_low"),
-        "limitedBy": item.min_limited_by if cgroup.min else item.low_limited_by,
-    }
-
-
-def protection_text(
-    cgroups: Sequence[EffectiveProtection], names: Mapping[str, DisplayName], *, wide: bool
+def protection_tree(
+    cgroups: Sequence[EffectiveProtection], names: Mapping[str, DisplayName]
 ) -> str:
     """Format effective protection as text. In `cgroups`, parents must precede children."""
-    headline = f"calculated the protection of {counted(len(cgroups), 'cgroup')}"
-    if limited := sum(bool(item.shortfalls) for item in cgroups):
-        headline += f" ({limited} limited by an ancestor)"
-    return sections(
-        verdict_line(True, f"{headline}."),
-        _table(cgroups, names, wide=wide),
-        _causes(cgroups, names),
-        protection_summary(cgroups),
-    )
+    if not cgroups:
+        return ""
+    return sections(_table(cgroups, names), _causes(cgroups, names), protection_summary(cgroups))
 
 
-def _table(
-    cgroups: Sequence[EffectiveProtection], names: Mapping[str, DisplayName], *, wide: bool
-) -> str:
+def _table(cgroups: Sequence[EffectiveProtection], names: Mapping[str, DisplayName]) -> str:
     top_depth = min(item.cgroup.path.count("/") for item in cgroups)
     rows = []
     for item in cgroups:
@@ -70,12 +50,12 @@ def _table(
         markers = {shortfall.setting: "*" for shortfall in item.shortfalls}
         rows.append(
             (
-                cgroup.path if wide else indent + leaf_name(cgroup.path, names),
-                size_cell(cgroup.usage, exact=wide),
-                size_cell(cgroup.min, exact=wide),
-                size_cell(item.effective_min, exact=wide) + markers.get("min", ""),
-                size_cell(cgroup.low, exact=wide),
-                size_cell(item.effective_low, exact=wide) + markers.get("low", ""),
+                indent + leaf_name(cgroup.path, names),
+                size_cell(cgroup.usage),
+                size_cell(cgroup.min),
+                size_cell(item.effective_min) + markers.get("min", ""),
+                size_cell(cgroup.low),
+                size_cell(item.effective_low) + markers.get("low", ""),
             )
         )
     header, *lines = table(_HEADER, rows, align_right=range(1, len(_HEADER))).splitlines()
@@ -101,6 +81,4 @@ def _causes(cgroups: Sequence[EffectiveProtection], names: Mapping[str, DisplayN
         effect = "is reduced" if is_partial else "has no effect"
         text = f"* memory.{setting} {effect} in {counted(count, 'cgroup')}: limited by {ancestor}"
         footnotes.append(paragraph(text, hanging=2))
-    if footnotes:
-        footnotes.append("Run 'memqos audit-cgroups' to see how to fix this.")
     return "".join(footnotes)

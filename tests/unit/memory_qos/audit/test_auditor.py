@@ -113,16 +113,10 @@ def test_kubepods_min_warns_above_schedulable_and_fails_above_its_limit(
     assert [severity for _, severity, path in summarize(audit) if path] == expected
 
 
-@pytest.mark.parametrize("key", ["high", "oom_kill"])
-def test_old_kernel_is_an_error_only_after_throttling(key: str) -> None:
-    before, after = (
-        tree({"/a": {"high": MIB, "events": f"{key} {count}", "events.local": f"{key} {count}"}})
-        for count in (0, 1)
-    )
-    audit = audit_cgroups(after, node=NodeFacts(kernel="5.4.0"), before=before)
+def test_old_kernel_is_a_warning_if_a_cgroup_can_be_throttled() -> None:
+    audit = audit_cgroups(tree({"/a": {"high": MIB}}), node=NodeFacts(kernel="5.4.0"))
 
-    expected = "error" if key == "high" else "warning"
-    assert ("kernel-livelock", expected, None) in summarize(audit)
+    assert ("kernel-livelock", "warning", None) in summarize(audit)
 
 
 ON = KubeletConfig(feature_gates={"MemoryQoS": True})

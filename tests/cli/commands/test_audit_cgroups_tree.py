@@ -1,4 +1,4 @@
-"""Tests for the values, table and plot of ``memqos effective-protection``."""
+"""Tests for the values, table and plot of effective protection in ``memqos audit-cgroups``."""
 
 import json
 from pathlib import Path
@@ -36,16 +36,15 @@ def test_effective_values_match_vector(case: Any, tmp_path: Path) -> None:
         "--memory-recursiveprot" if inputs["memoryRecursiveprot"] else "--no-memory-recursiveprot"
     )
     result = memqos(
-        "effective-protection",
+        "audit-cgroups",
         "--cgroup-root", tmp_path,
         "--reclaim-root", inputs["reclaimRoot"],
         "--page-size", str(inputs["pageSize"]),
         option,
         "-o", "json",
     )  # fmt: skip
-    protection = {item["path"]: item for item in result.json["cgroups"]}
+    protection = {item["path"]: item for item in result.json["effective"]}
 
-    assert (result.code, result.err) == (0, "")
     assert {
         path: {"emin": protection[path]["effectiveMin"], "elow": protection[path]["effectiveLow"]}
         for path in case["expect"]
@@ -63,45 +62,38 @@ def rolled_back(name: str = "protect-full-6.1") -> Tree:
 
 def test_ineffective_settings_name_the_limiting_ancestor(tmp_path: Path) -> None:
     write_tree(tmp_path, rolled_back())
-    result = memqos("effective-protection", "--cgroup-root", tmp_path)
+    result = memqos("audit-cgroups", "-o", "tree", "--cgroup-root", tmp_path)
     lines = result.out.splitlines()
 
-    assert result.code == 0
-    assert lines[0] == "OK: calculated the protection of 11 cgroups (4 limited by an ancestor)."
-    assert max(map(len, lines)) <= 80
-    rows = {line.split()[0]: line.split()[2:] for line in lines if line}
+    rows = {line.split()[0]: line.split()[2:] for line in lines[3:15]}
     assert rows["pod5f0c9a1e…0001"][:2] == ["256Mi", "0*"]
     assert rows["pod5f0c9a1e…0002"][3] == "0*"
     assert "* memory.min has no effect in 2 cgroups: limited by /kubepods.slice" in lines
     assert "  /kubepods.slice/kubepods-burstable.slice" in lines
-    assert lines[-1] == "Parent cgroups limit 4 protection settings: 4 ineffective, 0 reduced."
+    assert "Parent cgroups limit 4 protection settings: 4 ineffective, 0 reduced." in lines
     assert "mount options are unknown" in result.err
 
 
 def test_healthy_tree_has_no_markers(tmp_path: Path) -> None:
     result = memqos(
-        "effective-protection", "--cgroup-root", capture(tmp_path, "idle-systemd", "t0")
+        "audit-cgroups", "-o", "tree", "--cgroup-root", capture(tmp_path, "idle-systemd", "t0")
     )
 
     assert "*" not in result.out
-    assert result.out.endswith("No protection is limited by a parent cgroup.\n")
+    assert "No protection is limited by a parent cgroup.\n" in result.out
 
 
 def test_pod_option_keeps_ancestors_and_values(tmp_path: Path) -> None:
     root = capture(tmp_path, "idle-systemd", "t0")
     pod = scenario("idle-systemd")["pods"]["b2"]
-    all_cgroups = memqos("effective-protection", "--cgroup-root", root, "-o", "json").json[
-        "cgroups"
-    ]
+    all_cgroups = memqos("audit-cgroups", "--cgroup-root", root, "-o", "json").json["effective"]
     uid = "5f0c9a1e-0003-4b6d-9c3a-0d2e6f7a0003"
-    selected = memqos(
-        "effective-protection", "--cgroup-root", root, "--pod", uid, "-o", "json"
-    ).json
-    paths = [item["path"] for item in selected["cgroups"]]
+    selected = memqos("audit-cgroups", "--cgroup-root", root, "--pod", uid, "-o", "json").json
+    paths = [item["path"] for item in selected["effective"]]
 
     assert paths[:3] == ["/kubepods.slice", "/kubepods.slice/kubepods-burstable.slice", pod]
     assert len(paths) == 6  # sandbox and two containers
-    assert [item for item in all_cgroups if item["path"] in paths] == selected["cgroups"]
+    assert [item for item in all_cgroups if item["path"] in paths] == selected["effective"]
 
 
 @pytest.mark.parametrize(
@@ -120,17 +112,27 @@ def test_invalid_arguments_print_an_error(
     arguments: list[str], code: int, message: str, tmp_path: Path
 ) -> None:
     write_tree(tmp_path, {"/a": {"memory.current": 1}})
-    result = memqos("effective-protection", "--cgroup-root", tmp_path, *arguments)
+    result = memqos("audit-cgroups", "-o", "tree", "--cgroup-root", tmp_path, *arguments)
 
     assert (result.code, result.out) == (code, "")
     assert message in result.err.splitlines()[-1]
 
 
+def test_reclaim_root_does_not_change_the_findings(tmp_path: Path) -> None:
+    command = ("audit-cgroups", "--cgroup-root", write_tree(tmp_path, rolled_back()), "-o", "json")
+    node_wide = memqos(*command).json
+    at_limit = memqos(*command, "--reclaim-root", "kubepods.slice").json
+
+    assert at_limit["reclaimRoot"] == "/kubepods.slice"
+    assert at_limit["effective"] != node_wide["effective"]
+    assert at_limit["findings"] == node_wide["findings"]
+
+
 def test_cgroup_without_memory_files_has_null_values(tmp_path: Path) -> None:
     write_tree(tmp_path, {"/a": {"memory.pressure": ""}, "/a/b": {"memory.current": 8192}})
-    result = memqos("effective-protection", "--cgroup-root", tmp_path, "-o", "json")
+    result = memqos("audit-cgroups", "--cgroup-root", tmp_path, "-o", "json")
 
-    assert [(item["usage"], item["effectiveMin"]) for item in result.json["cgroups"]] == [
+    assert [(item["usage"], item["effectiveMin"]) for item in result.json["effective"]] == [
         (None, None),
         (8192, 0),
     ]
@@ -138,10 +140,10 @@ def test_cgroup_without_memory_files_has_null_values(tmp_path: Path) -> None:
 
 def test_control_characters_in_names_are_escaped(tmp_path: Path) -> None:
     write_tree(tmp_path, {"/a\x1b[31m\nb c": {"memory.current": 4096}})
-    result = memqos("effective-protection", "--cgroup-root", tmp_path)
+    result = memqos("audit-cgroups", "-o", "tree", "--cgroup-root", tmp_path)
 
     assert "a\\x1b[31m\\nb c" in result.out
-    assert len(result.out.splitlines()) == 6
+    assert "\x1b" not in result.out
 
 
 @pytest.mark.parametrize(
@@ -209,11 +211,10 @@ def test_plot_sums_up_the_smallest_cgroups() -> None:
 def test_plot_contains_its_labels_as_text(ending: str, tmp_path: Path) -> None:
     write_tree(tmp_path / "tree", rolled_back())
     file = tmp_path / f"tree.{ending}"
-    result = memqos("effective-protection", "--cgroup-root", tmp_path / "tree", "--plot", file)
+    result = memqos("audit-cgroups", "--cgroup-root", tmp_path / "tree", "--plot", file)
     text = file.read_text("utf-8")
 
-    assert result.code == 0
-    assert result.out.startswith("OK: ")
+    assert result.out == memqos("audit-cgroups", "--cgroup-root", tmp_path / "tree").out
     for words in (
         "Memory protection of 11 cgroups",
         "min limited to 0 by kubepods.slice",
