@@ -187,6 +187,7 @@ class MissingInput(StrEnum):
     IOMEM = "iomem"
     MATCHING_MACHINE = "matching-machine"
     MANIFESTS_WITH_PODS = "manifests-with-pods"
+    KERNEL_LOG = "kernel-log"
     KERNEL_REPORT = "kernel-report"
     KUBELET_CONFIG = "kubelet-config"
     KUBELET_VERSION = "kubelet-version"

@@ -39,8 +39,7 @@ if TYPE_CHECKING:
     from memqos.oom.notices import Notice
     from memqos.oom.postmortem.accounting import Consumer, MemoryKind
     from memqos.oom.postmortem.events import KillCause, KillOutcome
-    from memqos.oom.postmortem.incident import Diagnosis, DiagnosisCode
-    from memqos.oom.postmortem.report import KillExplanation, KillGroup, OOMReport, explain_oom
+    from memqos.oom.postmortem.report import KillExplanation, KillGroup, OOMAnalysis, explain_oom
     from memqos.oom.recording import ReplaySummary, Sample, Step, replay, summarize
     from memqos.oom.variables import NEVER_NS
     from memqos.oom.victim import (
@@ -63,8 +62,6 @@ __all__ = [
     "Consumer",
     "Cycle",
     "CycleOutcome",
-    "Diagnosis",
-    "DiagnosisCode",
     "Eligibility",
     "Guards",
     "KillCause",
@@ -77,9 +74,9 @@ __all__ = [
     "LintWarning",
     "MemoryKind",
     "Notice",
+    "OOMAnalysis",
     "OOMClass",
     "OOMConfig",
-    "OOMReport",
     "Preference",
     "ProblemCode",
     "ReplaySummary",
@@ -120,8 +117,7 @@ if not TYPE_CHECKING:  # Otherwise, type checkers would accept any attribute.
             "lint": "LintCode LintWarning lint_config lint_variables",
             "postmortem.accounting": "Consumer MemoryKind",
             "postmortem.events": "KillCause KillOutcome",
-            "postmortem.incident": "Diagnosis DiagnosisCode",
-            "postmortem.report": "KillGroup KillExplanation OOMReport explain_oom",
+            "postmortem.report": "KillGroup KillExplanation OOMAnalysis explain_oom",
             "recording": "Sample Step replay ReplaySummary summarize",
             "config_loader": "field_lines",
             "notices": "Notice",

@@ -27,7 +27,7 @@ SCREENS = {
     f"compare-policies {PLAN}": "OK",
     f"derive-tolerance {NODE}": "OK",
     f"audit-cgroups -o tree {NODE}": "OK",
-    "explain-oom dmesg.txt": "OK",
+    "explain-oom dmesg.txt": "FAIL",
     f"forecast-reboot {NODE}": "FAIL",
     f"forecast-reboot {NODE} --rebaselined": "OK",
     "forecast-reboot nodes": "FAIL",

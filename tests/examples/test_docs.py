@@ -47,7 +47,7 @@ PLACEHOLDERS = {
 #: The inputs that commands in prose get in place of the reader's node, from examples/worker-1.
 PROSE_INPUTS = {
     "derive-tolerance": ["--root=before.tar.gz"],
-    "explain-oom": ["../dmesg.txt"],
+    "explain-oom": ["../quiet.log"],
     "rebaseline-checkpoint": ["--root=rebooted"],
     "validate-checkpoint": ["--root=before.tar.gz"],
 }
@@ -142,7 +142,7 @@ def test_command_in_prose_runs_on_the_example_node(
     command: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(shutil.copytree(EXAMPLES / "worker-1", tmp_path / "worker-1"))
-    shutil.copy(EXAMPLES / "dmesg.txt", tmp_path)
+    (tmp_path / "quiet.log").write_text("[    0.000000] Linux version 6.12\n")
     name, *arguments = (PLACEHOLDERS.get(word, word) for word in shlex.split(command))
     inputs = ["--help"] if name in DAEMONS else PROSE_INPUTS.get(name, [])
 

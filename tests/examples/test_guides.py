@@ -32,7 +32,9 @@ def test_quoted_error_is_in_the_log_of_a_real_kubelet() -> None:
 def test_journal_is_explained_from_standard_input() -> None:
     journalctl = "journalctl() { sed 's/^[^]]*]/Jan 05 12:00:00 worker-1 kernel:/' dmesg.txt; }\n"
 
-    output = run_shell(journalctl + snippet("docs/explain-oom.md", "journalctl"), EXAMPLES)
+    output = run_shell(
+        journalctl + snippet("docs/explain-oom.md", "journalctl"), EXAMPLES, exit_code=1
+    )
 
     assert "error[bystander]" in output
 

@@ -316,6 +316,6 @@ def test_filtered_kernel_log_asks_for_the_full_log(tmp_path: Path) -> None:
     assert lines
     (tmp_path / "log").write_text("\n".join(lines))
     result = memqos("explain-oom", tmp_path / "log")
-    assert result.code == 0
+    assert result.code == 1
     assert "An unidentified cgroup reached its memory limit" in result.out
     assert "Collect the unfiltered kernel log" in result.out

@@ -1,8 +1,10 @@
 """Real kernel OOM reports, and builders for variations of them."""
 
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from pathlib import Path
 
+from memqos.errors import InputError
 from memqos.oom import KillExplanation, explain_oom
 
 
@@ -114,6 +116,12 @@ def explain(*lines: str, prefix: str = DMESG_PREFIX) -> tuple[KillExplanation, .
     return explain_oom(log_text(lines, prefix)).events
 
 
+def assert_no_event(log: str) -> None:
+    """Assert that a log has no event. A log of unrelated programs may be rejected instead."""
+    with suppress(InputError):
+        assert explain_oom(log).events == (), log
+
+
 def pids(kill: KillExplanation) -> list[int]:
     """List the PIDs of the killed processes."""
     return [process.pid for process in kill.event.processes]
@@ -121,4 +129,4 @@ def pids(kill: KillExplanation) -> list[int]:
 
 def certain_causes(kill: KillExplanation) -> list[str]:
     """List the codes of the diagnoses that are stated as certain."""
-    return [diagnosis.code for diagnosis in kill.diagnoses if diagnosis.certain]
+    return [diagnosis.code for diagnosis in kill.diagnoses if diagnosis.evidence["certain"]]

@@ -9,19 +9,18 @@ from memqos.adapters.manifests import read_manifests
 from memqos.errors import InputError
 from memqos.manifests import ManifestReader
 from memqos.oom import explain_oom
-from memqos_cli.exit_codes import FAIL, OK
+from memqos.oom.postmortem.rules import CAUSES
 from memqos_cli.options.common import (
     file_option,
-    output_option,
     require_one_stdin,
     verbosity_options,
 )
-from memqos_cli.output.help import GroupedCommand
-from memqos_cli.output.oom.postmortem import render
-from memqos_cli.output.terminal import write
+from memqos_cli.options.report import ReportCommand, report_options
+from memqos_cli.output.oom.postmortem import LOG_HINTS, analysis_screen
+from memqos_cli.output.report import Output, finish
 
 
-@click.command(cls=GroupedCommand)
+@click.command(cls=ReportCommand, kind="OOMKills")
 @click.argument("log", type=click.Path(readable=False, allow_dash=True))
 @file_option(
     *("-f", "--filename", "filenames"),
@@ -30,15 +29,15 @@ from memqos_cli.output.terminal import write
     help="A PodList, used to show pod names and to explain kills by the Talos OOM handler. "
     "Repeatable.",
 )
-@output_option("wide")
+@report_options([CAUSES], "wide")
 @verbosity_options
-def command(log: str, filenames: tuple[str, ...], output: str) -> None:
+def command(log: str, filenames: tuple[str, ...], output: Output) -> None:
     """Find the cause of the OOM kills in LOG.
 
     LOG is the unfiltered kernel log of one or more nodes. It can also be a log of kubelet, Talos,
     earlyoom, nohang, systemd-oomd or memqos. Pod and Event objects in JSON or YAML are accepted
-    too. Kills are grouped by workload and cause; -o wide shows each kill. Exits 1 if LOG has no
-    OOM events.
+    too. Kills are grouped by workload and cause; -o wide shows each kill. Exits 1 if LOG has an
+    OOM event or an eviction, and 0 if it has none.
 
     \b
     Examples:
@@ -53,8 +52,12 @@ def command(log: str, filenames: tuple[str, ...], output: str) -> None:
         read_manifests(filenames, reader)
     pods = reader.running()
     try:
-        report = explain_oom(text, pods)
+        analysis = explain_oom(text, pods, source=log)
     except InputError as error:
         raise error.locate(source=log) from None
-    write(render(report, output, log))
-    click.get_current_context().exit(OK if report.events else FAIL)
+    finish(
+        analysis,
+        output,
+        lambda: analysis_screen(analysis, log, is_wide=output.is_wide),
+        hints=LOG_HINTS,
+    )

@@ -44,6 +44,7 @@ HINTS: Final = {
     MissingInput.HIGHER_SAMPLE_LIMIT: "Increase --max-samples.",
     MissingInput.HIGHER_SIZE_LIMIT: "Increase --max-size.",
     MissingInput.IOMEM: "Run as root, or pass the node's /proc/iomem with --iomem.",
+    MissingInput.KERNEL_LOG: "Pass the node's kernel log (dmesg or journalctl -k, as root).",
     MissingInput.KERNEL_REPORT: "Pass the unfiltered kernel log. The kernel skips OOM reports "
     "when kills are frequent. The kernel also omits the task table if vm.oom_dump_tasks is 0.",
     MissingInput.KUBELET_CONFIG: "Pass --kubelet-config.",

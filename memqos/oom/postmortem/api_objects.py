@@ -33,15 +33,31 @@ def parse_api_objects(documents: Iterable[Mapping[str, Any]]) -> list[OOMEvent]:
     """Return the OOM kills and evictions in Pods and Events, without duplicates."""
     from_pods: list[OOMEvent] = []
     from_events: list[OOMEvent] = []
-    for document in documents:
-        for item in _mappings(document, "items") or [document]:
-            if "involvedObject" in item or "regarding" in item:
-                from_events += _parse_event(item)
-            else:
-                from_pods += _parse_pod(item)
+    for item in _items(documents):
+        if _is_event(item):
+            from_events += _parse_event(item)
+        else:
+            from_pods += _parse_pod(item)
     evicted = {event.pod for event in from_pods if event.eviction}
     events = from_pods + [event for event in from_events if event.pod not in evicted]
     return sorted(events, key=lambda event: event.when)
+
+
+def has_pod_history(documents: Iterable[Mapping[str, Any]]) -> bool:
+    """Return whether any object could record a kill: an Event, or a Pod that has started."""
+    return any(
+        _is_event(item) or _mappings(_mapping(item, "status"), "containerStatuses")
+        for item in _items(documents)
+    )
+
+
+def _items(documents: Iterable[Mapping[str, Any]]) -> Iterator[Mapping[str, Any]]:
+    for document in documents:
+        yield from _mappings(document, "items") or [document]
+
+
+def _is_event(item: Mapping[str, Any]) -> bool:
+    return "involvedObject" in item or "regarding" in item
 
 
 def _parse_pod(pod: Mapping[str, Any]) -> Iterator[OOMEvent]:

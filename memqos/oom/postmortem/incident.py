@@ -4,60 +4,28 @@ from __future__ import annotations
 
 from attrs import frozen
 
-from memqos._util import StrEnum
+from memqos.findings import Finding, Rule
 from memqos.manifests.pod import Pod
 from memqos.oom.postmortem.accounting import MemoryAccount
 from memqos.oom.postmortem.events import KillCause, OOMEvent
-from memqos.results import Advice, SkippedCheck
+from memqos.results import Advice
 
 
-class DiagnosisCode(StrEnum):
-    """The possible causes of an OOM event. ``memqos explain CODE`` describes each cause."""
+def diagnosis(rule: Rule, message: str, advice: Advice, *, certain: bool = True) -> Finding:
+    """Build the finding for one cause of an OOM event.
 
-    PROCESS_MEMORY = "process-memory"
-    BYSTANDER = "bystander"
-    OVERCOMMITTED = "overcommitted"
-    KERNEL_MEMORY = "kernel-memory"
-    HUGEPAGES = "hugepages"
-    TMPFS = "tmpfs"
-    DIRTY_PAGES = "dirty-pages"
-    UNACCOUNTED = "unaccounted"
-    NUMA_EXHAUSTED = "numa-exhausted"
-    JVM_HEAP = "jvm-heap"
-    GROUP_KILL = "group-kill"
-    TALOS_SERVICE = "talos-service"
-    TALOS_PRESSURE = "talos-pressure"
-    NOTHING_KILLABLE = "nothing-killable"
-    SYSRQ = "sysrq"
-    HANDLER = "oom-handler"
-    EVICTION = "eviction"
-    UNDETERMINED = "undetermined"
-
-
-@frozen(kw_only=True)
-class Diagnosis:
-    """One cause of an OOM event.
-
-    Attributes:
-        code: The rule that matched.
-        certain: True if the log proves the cause, False if it only suggests it.
-        evidence: The facts that support it, in complete sentences.
+    Args:
+        rule: The cause.
+        message: The facts that support it, in complete sentences.
         advice: The remedy, or what to collect.
-        notes: Background that is the same for every event with this code.
-        skipped: The checks that lacked an input.
+        certain: True if the log proves the cause, False if it only suggests it.
     """
+    return Finding(rule=rule, message=message, advice=advice, evidence={"certain": certain})
 
-    code: DiagnosisCode
-    certain: bool = True
-    evidence: str
-    advice: Advice
-    notes: tuple[str, ...] = ()
-    skipped: tuple[SkippedCheck, ...] = ()
 
-    @property
-    def severity(self) -> str:
-        """The severity: ``error`` for a proven cause, otherwise ``warning``."""
-        return "error" if self.certain else "warning"
+def is_certain(finding: Finding) -> bool:
+    """Return whether the log proves a cause."""
+    return bool(finding.evidence["certain"])
 
 
 @frozen(kw_only=True)

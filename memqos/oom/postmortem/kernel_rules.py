@@ -11,10 +11,11 @@ import re
 from attrs import evolve
 
 from memqos._util import counted
-from memqos.oom.postmortem import remedies
+from memqos.findings import Finding, Rule, Severity
+from memqos.oom.postmortem import remedies, rules
 from memqos.oom.postmortem.accounting import Consumer, MemoryKind
 from memqos.oom.postmortem.events import KillCause, KilledProcess, KillOutcome
-from memqos.oom.postmortem.incident import Diagnosis, DiagnosisCode, Incident
+from memqos.oom.postmortem.incident import Incident, diagnosis, is_certain
 from memqos.quantity import format_bytes
 from memqos.results import Advice, MissingInput, SkippedCheck
 
@@ -35,85 +36,88 @@ _KERNEL_MEMORY = {
 }
 
 
-def diagnose_kernel_kill(incident: Incident) -> tuple[Diagnosis, ...]:
+def diagnose_kernel_kill(incident: Incident) -> tuple[Finding, ...]:
     """Return one or more diagnoses for a kernel OOM kill, with the main cause first."""
     if incident.cause is KillCause.SYSRQ:
         evidence = "No allocation failed: order=-1 in the report indicates a manual trigger."
-        return (Diagnosis(code=DiagnosisCode.SYSRQ, evidence=evidence, advice=remedies.SYSRQ),)
-    causes = [diagnosis for rule in CAUSE_RULES if (diagnosis := rule(incident))]
-    causes.sort(key=lambda diagnosis: not diagnosis.certain)
-    factors = [diagnosis for rule in FACTOR_RULES if (diagnosis := rule(incident))]
-    diagnoses = (*(causes or [_undetermined(incident)]), *factors)
+        return (diagnosis(rules.SYSRQ, evidence, remedies.SYSRQ),)
+    causes = [finding for check in CAUSE_RULES if (finding := check(incident))]
+    causes.sort(key=is_certain, reverse=True)
+    factors = [finding for check in FACTOR_RULES if (finding := check(incident))]
+    main, *others = (*(causes or [_undetermined(incident)]), *factors)
+    findings = (main, *(evolve(finding, severity=Severity.WARNING) for finding in others))
     if incident.event.outcome is KillOutcome.UNKNOWN:  # The rest of the report could disagree.
-        return tuple(evolve(diagnosis, certain=False) for diagnosis in diagnoses)
-    return diagnoses
+        return tuple(map(_as_possible, findings))
+    return findings
+
+
+def _as_possible(finding: Finding) -> Finding:
+    return evolve(finding, evidence={"certain": False})
 
 
 def _by_share(
     incident: Incident,
-    code: DiagnosisCode,
+    rule: Rule,
     size_bytes: int,
     holder: str,
     advice: Advice,
     detail: str = "",
-) -> Diagnosis | None:
+) -> Finding | None:
     """Return a diagnosis if `size_bytes` is a large enough share of total memory to matter."""
     share = incident.memory.share(size_bytes)
     if share <= POSSIBLE_SHARE:
         return None
     has_total = incident.memory.total_bytes is not None
     percentage = f" ({share:.0%})" if has_total else ""
-    return Diagnosis(
-        code=code,
+    return diagnosis(
+        rule,
+        f"{holder} used {format_bytes(size_bytes)}{percentage}. {detail}".rstrip(),
+        advice,
         certain=has_total and share > CERTAIN_SHARE,
-        evidence=f"{holder} used {format_bytes(size_bytes)}{percentage}. {detail}".rstrip(),
-        advice=advice,
     )
 
 
-def _nothing_killable(incident: Incident) -> Diagnosis | None:
+def _nothing_killable(incident: Incident) -> Finding | None:
     if incident.event.outcome is not KillOutcome.NO_VICTIM:
         return None
-    return Diagnosis(
-        code=DiagnosisCode.NOTHING_KILLABLE,
-        evidence="The kernel found no killable process. Every process either had oom_score_adj "
+    return diagnosis(
+        rules.NOTHING_KILLABLE,
+        "The kernel found no killable process. Every process either had oom_score_adj "
         "-1000 or was already exiting. Allocations stall or fail until memory is freed.",
-        advice=remedies.NOTHING_KILLABLE,
+        remedies.NOTHING_KILLABLE,
     )
 
 
-def _talos_service(incident: Incident) -> Diagnosis | None:
+def _talos_service(incident: Incident) -> Finding | None:
     match = _TALOS_SERVICE.fullmatch(incident.event.limited_cgroup or "")
     if match is None:
         return None
-    return Diagnosis(
-        code=DiagnosisCode.TALOS_SERVICE,
-        evidence=f"The limit of the {match[1]} service is built into Talos and cannot be set.",
-        advice=remedies.TALOS_SERVICE,
+    return diagnosis(
+        rules.TALOS_SERVICE,
+        f"The limit of the {match[1]} service is built into Talos and cannot be set.",
+        remedies.TALOS_SERVICE,
     )
 
 
-def _numa_exhausted(incident: Incident) -> Diagnosis | None:
+def _numa_exhausted(incident: Incident) -> Finding | None:
     if incident.event.numa_nodes is None:
         return None
-    return Diagnosis(
-        code=DiagnosisCode.NUMA_EXHAUSTED,
-        evidence="A cpuset or memory policy prevented the use of other NUMA nodes, which may "
+    return diagnosis(
+        rules.NUMA_EXHAUSTED,
+        "A cpuset or memory policy prevented the use of other NUMA nodes, which may "
         "have had free memory.",
-        advice=remedies.NUMA,
+        remedies.NUMA,
     )
 
 
-def _hugepages(incident: Incident) -> Diagnosis | None:
+def _hugepages(incident: Incident) -> Finding | None:
     size = incident.memory.size_of(MemoryKind.HUGEPAGES)
     idle = format_bytes(incident.event.free_hugepages_bytes)
     detail = f"{idle} of the hugepage pool was idle, but ordinary allocations cannot use it."
-    return _by_share(
-        incident, DiagnosisCode.HUGEPAGES, size, "Hugepages", remedies.HUGEPAGES, detail
-    )
+    return _by_share(incident, rules.HUGEPAGES, size, "Hugepages", remedies.HUGEPAGES, detail)
 
 
-def _kernel_memory(incident: Incident) -> Diagnosis | None:
+def _kernel_memory(incident: Incident) -> Finding | None:
     size = incident.memory.size_of(*_KERNEL_MEMORY)
     largest, advice = _KERNEL_MEMORY[max(_KERNEL_MEMORY, key=incident.memory.size_of)]
     holder = f"Kernel memory, mainly {largest},"
@@ -121,30 +125,26 @@ def _kernel_memory(incident: Incident) -> Diagnosis | None:
     if caches := incident.event.slab_caches:
         name, cache_bytes = max(caches.items(), key=lambda cache: cache[1])
         detail = f"The largest slab cache in the log is {name} ({format_bytes(cache_bytes)})."
-    return _by_share(incident, DiagnosisCode.KERNEL_MEMORY, size, holder, advice, detail)
+    return _by_share(incident, rules.KERNEL_MEMORY, size, holder, advice, detail)
 
 
-def _tmpfs(incident: Incident) -> Diagnosis | None:
+def _tmpfs(incident: Incident) -> Finding | None:
     size = incident.memory.size_of(MemoryKind.SHMEM)
     if not incident.memory.breakdown and incident.event.victim:
         size = incident.event.victim.shmem_bytes or 0
     advice = remedies.POD_TMPFS if incident.pod and not incident.is_shared else remedies.HOST_TMPFS
     detail = "Files in tmpfs survive the kill and container restarts."
-    return _by_share(
-        incident, DiagnosisCode.TMPFS, size, "tmpfs and shared memory", advice, detail
-    )
+    return _by_share(incident, rules.TMPFS, size, "tmpfs and shared memory", advice, detail)
 
 
-def _dirty_pages(incident: Incident) -> Diagnosis | None:
+def _dirty_pages(incident: Incident) -> Finding | None:
     size = incident.memory.size_of(MemoryKind.DIRTY)
     holder = "Dirty and writeback pages"
     detail = "The kernel cannot reclaim dirty pages until they are written to disk."
-    return _by_share(
-        incident, DiagnosisCode.DIRTY_PAGES, size, holder, remedies.DIRTY_PAGES, detail
-    )
+    return _by_share(incident, rules.DIRTY_PAGES, size, holder, remedies.DIRTY_PAGES, detail)
 
 
-def _bystander(incident: Incident) -> Diagnosis | None:
+def _bystander(incident: Incident) -> Finding | None:
     """Detect a victim that was much smaller than a process in another container."""
     victim, consumers = incident.event.victim, incident.memory.consumers
     if victim is None or not consumers or incident.cause is KillCause.CONTAINER_LIMIT:
@@ -156,10 +156,10 @@ def _bystander(incident: Incident) -> Diagnosis | None:
     advice = remedies.limit_other_process(largest.name)
     size = _private_bytes(incident, largest)
     detail = f"Its oom_score_adj was {largest.oom_score_adj}."
-    return _by_share(incident, DiagnosisCode.BYSTANDER, size, _describe(largest), advice, detail)
+    return _by_share(incident, rules.BYSTANDER, size, _describe(largest), advice, detail)
 
 
-def _bystander_by_next_kill(incident: Incident) -> Diagnosis | None:
+def _bystander_by_next_kill(incident: Incident) -> Finding | None:
     """Detect a victim that probably did not cause the memory shortage.
 
     The evidence is that the kernel killed a much larger process soon afterward. This rule applies
@@ -172,16 +172,16 @@ def _bystander_by_next_kill(incident: Incident) -> Diagnosis | None:
     largest = max(later_victims, key=lambda process: process.rss_bytes, default=victim)
     if largest.rss_bytes < max(_BYSTANDER_RATIO * victim.rss_bytes, _LARGE_PROCESS_BYTES):
         return None
-    return Diagnosis(
-        code=DiagnosisCode.BYSTANDER,
-        certain=False,
-        evidence=f"Within a minute the kernel also killed {largest.name}, which used "
+    return diagnosis(
+        rules.BYSTANDER,
+        f"Within a minute the kernel also killed {largest.name}, which used "
         f"{format_bytes(largest.rss_bytes)}.",
-        advice=remedies.limit_other_process(largest.name),
+        remedies.limit_other_process(largest.name),
+        certain=False,
     )
 
 
-def _own_limit(incident: Incident) -> Diagnosis | None:
+def _own_limit(incident: Incident) -> Finding | None:
     """Detect a workload whose own processes used up its memory limit."""
     if incident.is_shared or not incident.event.by_limit:
         return None
@@ -192,10 +192,10 @@ def _own_limit(incident: Incident) -> Diagnosis | None:
     )
     size = incident.event.cgroup_stats.get("anon", killed_bytes)
     advice = remedies.resize(incident)
-    return _by_share(incident, DiagnosisCode.PROCESS_MEMORY, size, "Its processes", advice)
+    return _by_share(incident, rules.PROCESS_MEMORY, size, "Its processes", advice)
 
 
-def _victim_filled_node(incident: Incident) -> Diagnosis | None:
+def _victim_filled_node(incident: Incident) -> Finding | None:
     victim = incident.event.victim
     if victim is None or not incident.is_shared or _bystander_by_next_kill(incident):
         return None
@@ -203,26 +203,26 @@ def _victim_filled_node(incident: Incident) -> Diagnosis | None:
     size = _private_bytes(incident, own)
     advice = remedies.resize(incident)
     if incident.memory.share(size):
-        return _by_share(incident, DiagnosisCode.PROCESS_MEMORY, size, _describe(own), advice)
+        return _by_share(incident, rules.PROCESS_MEMORY, size, _describe(own), advice)
     if size < _LARGE_PROCESS_BYTES:
         return None
-    return Diagnosis(
-        code=DiagnosisCode.PROCESS_MEMORY,
-        certain=False,
-        evidence=f"{_describe(own)} used {format_bytes(size)}. The log does not show what else "
+    return diagnosis(
+        rules.PROCESS_MEMORY,
+        f"{_describe(own)} used {format_bytes(size)}. The log does not show what else "
         "used memory.",
-        advice=advice,
+        advice,
+        certain=False,
     )
 
 
-def _largest_without_victim(incident: Incident) -> Diagnosis | None:
+def _largest_without_victim(incident: Incident) -> Finding | None:
     """If the OOM report names no victim, check whether the largest process used up the memory."""
     if incident.event.victim or not incident.is_shared or not incident.memory.consumers:
         return None
     largest = incident.memory.consumers[0]
     size = _private_bytes(incident, largest)
     advice = remedies.limit_other_process(largest.name)
-    return _by_share(incident, DiagnosisCode.PROCESS_MEMORY, size, _describe(largest), advice)
+    return _by_share(incident, rules.PROCESS_MEMORY, size, _describe(largest), advice)
 
 
 def _lacks_tasks(incident: Incident) -> bool:
@@ -233,7 +233,7 @@ def _lacks_tasks(incident: Incident) -> bool:
     return not memory.consumers or memory.share(unlisted_bytes) > POSSIBLE_SHARE
 
 
-def _overcommitted(incident: Incident) -> Diagnosis | None:
+def _overcommitted(incident: Incident) -> Finding | None:
     """Detect a node whose memory was exhausted by many processes rather than by one."""
     memory = incident.memory
     if not incident.is_shared or _lacks_tasks(incident) or incident.event.victim is None:
@@ -243,58 +243,54 @@ def _overcommitted(incident: Incident) -> Diagnosis | None:
     size = memory.size_of(MemoryKind.ANON)
     holder = "All processes together"
     detail = "No single process dominated."
-    return _by_share(
-        incident, DiagnosisCode.OVERCOMMITTED, size, holder, remedies.OVERCOMMITTED, detail
-    )
+    return _by_share(incident, rules.OVERCOMMITTED, size, holder, remedies.OVERCOMMITTED, detail)
 
 
-def _unaccounted(incident: Incident) -> Diagnosis | None:
+def _unaccounted(incident: Incident) -> Finding | None:
     if incident.cause is not KillCause.NODE:
         return None
     size = incident.memory.size_of(MemoryKind.UNEXPLAINED)
     holder = "Allocations that the kernel's report does not list"
-    diagnosis = _by_share(incident, DiagnosisCode.UNACCOUNTED, size, holder, remedies.UNACCOUNTED)
-    return evolve(diagnosis, certain=False) if diagnosis else None
+    finding = _by_share(incident, rules.UNACCOUNTED, size, holder, remedies.UNACCOUNTED)
+    return _as_possible(finding) if finding else None
 
 
-def _jvm_heap(incident: Incident) -> Diagnosis | None:
+def _jvm_heap(incident: Incident) -> Finding | None:
     victim = incident.event.victim
     if victim is None or victim.name != "java":
         return None
     lacks_statistics = not incident.is_shared and not incident.memory.breakdown
     if not (lacks_statistics or _own_limit(incident) or _victim_filled_node(incident)):
         return None
-    return Diagnosis(
-        code=DiagnosisCode.JVM_HEAP,
-        certain=False,
-        evidence="The JVM's maximum heap may exceed the available memory. Older JDKs do not "
+    return diagnosis(
+        rules.JVM_HEAP,
+        "The JVM's maximum heap may exceed the available memory. Older JDKs do not "
         "detect the limit on cgroup v2 and size the heap from the node's memory.",
-        advice=remedies.JVM_HEAP,
+        remedies.JVM_HEAP,
+        certain=False,
     )
 
 
-def _group_kill(incident: Incident) -> Diagnosis | None:
+def _group_kill(incident: Incident) -> Finding | None:
     event = incident.event
     if not event.is_group or incident.pod is None or len(event.processes) < 2:
         return None
     processes = counted(len(event.processes), "process")
-    return Diagnosis(
-        code=DiagnosisCode.GROUP_KILL,
-        evidence=f"memory.oom.group extended the kill to the whole container ({processes}).",
-        advice=remedies.GROUP_KILL,
+    return diagnosis(
+        rules.GROUP_KILL,
+        f"memory.oom.group extended the kill to the whole container ({processes}).",
+        remedies.GROUP_KILL,
     )
 
 
-def _undetermined(incident: Incident) -> Diagnosis:
+def _undetermined(incident: Incident) -> Finding:
     if missing_statistics(incident):
         evidence = "The input does not show what used the memory."
         advice = remedies.collect_log(incident)
     else:
         evidence = "The statistics do not point to a single cause."
         advice = remedies.COLLECT_STATISTICS
-    return Diagnosis(
-        code=DiagnosisCode.UNDETERMINED, certain=False, evidence=evidence, advice=advice
-    )
+    return diagnosis(rules.UNDETERMINED, evidence, advice, certain=False)
 
 
 #: Rules for what used the memory, most specific first.

@@ -10,12 +10,13 @@ from attrs import evolve, frozen
 
 from memqos.errors import InputError
 from memqos.formats.terminal import strip_colors
-from memqos.oom.postmortem.api_objects import is_api_object, parse_api_objects
+from memqos.oom.postmortem.api_objects import has_pod_history, is_api_object, parse_api_objects
 from memqos.oom.postmortem.events import OOMEvent
 from memqos.oom.postmortem.kernel_log import KILLED_PROCESS, KernelLogParser
-from memqos.oom.postmortem.log_lines import LogLine, parse_text_log, seconds_between
+from memqos.oom.postmortem.log_lines import KLOG_HEADER, LogLine, parse_text_log, seconds_between
 from memqos.oom.postmortem.log_records import extract_messages, parse_records
 from memqos.oom.postmortem.userspace_log import UserspaceLogParser
+from memqos.results import MissingInput, SkippedCheck
 
 
 _USE_KERNEL_LOG = "pass the node's kernel log (dmesg or journalctl -k, as root)"
@@ -35,6 +36,9 @@ _KILL_NOTICE = re.compile(
 _EXIT_137 = re.compile(r"[Ee]xit[ _]?(?:[Cc]ode|status)\"?[:= ] *137\b")
 _EVICTION_NOTICE = re.compile(r"Evicted\b|The node was low on resource")
 _RUNTIME_ERROR = re.compile(r"MemoryError\b|heap out of memory|runtime: out of memory")
+# The timestamps of dmesg, dmesg -T and dmesg -H. Any program may write the ISO format.
+_KERNEL_TIME = re.compile(r"[0-9]{1,9}\.[0-9]+|.* [0-9]{4}|[A-Z][a-z]{2} ?[0-9]+ [0-9:]{5}")
+_USERSPACE_KILLER = re.compile(r"(?:kubelet|earlyoom|nohang|systemd-oomd|memqos)\b")
 
 
 @frozen
@@ -43,6 +47,8 @@ class ParsedLog:
 
     events: tuple[OOMEvent, ...]
     unparsed_lines: int
+    #: What an input without events could not have shown.
+    skipped: tuple[SkippedCheck, ...] = ()
 
 
 def parse_log(text: str) -> ParsedLog:
@@ -63,12 +69,18 @@ def parse_log(text: str) -> ParsedLog:
     if _is_newest_first(lines):
         lines.reverse()
     log = _parse_lines(lines)
-    events = (*parse_api_objects(filter(is_api_object, documents)), *log.events)
-    if not events and log.unparsed_lines:
+    objects = list(filter(is_api_object, documents))
+    events = (*parse_api_objects(objects), *log.events)
+    if events:
+        return ParsedLog(events, log.unparsed_lines)
+    if log.unparsed_lines:
         raise InputError(f"the input mentions a kill in an unsupported format; {_USE_KERNEL_LOG}")
-    if not events:
-        _require_conclusive(text, lines)
-    return ParsedLog(events, log.unparsed_lines)
+    _reject_symptoms(text, lines)
+    if any(map(_is_from_kernel, lines)):
+        return log
+    if any(map(_is_from_userspace_killer, lines)) or has_pod_history(objects):
+        return evolve(log, skipped=(SkippedCheck("kernel-kills", MissingInput.KERNEL_LOG),))
+    raise _unsupported_input(text)
 
 
 def _record_messages(documents: Sequence[object], line_count: int) -> Iterator[LogLine]:
@@ -111,11 +123,22 @@ def _is_newest_first(lines: Sequence[LogLine]) -> bool:
     return False
 
 
-def _require_conclusive(text: str, lines: Sequence[LogLine]) -> None:
-    """Raise InputError unless the input supports the conclusion that no OOM kill occurred.
+def _is_from_kernel(line: LogLine) -> bool:
+    if line.program:
+        return line.program == "kernel"
+    return bool(_KERNEL_TIME.fullmatch(line.when)) or line.text.startswith("Linux version ")
 
-    This check runs only when no OOM events were found.
-    """
+
+def _is_from_userspace_killer(line: LogLine) -> bool:
+    return bool(
+        _USERSPACE_KILLER.match(line.program)
+        or KLOG_HEADER.match(line.text)
+        or line.text.startswith("[talos] ")
+    )
+
+
+def _reject_symptoms(text: str, lines: Sequence[LogLine]) -> None:
+    """Raise InputError if an input without OOM events still hints at a kill or an eviction."""
     if _KILL_NOTICE.search(text):
         raise InputError(f"the input reports an OOM kill but not its cause; {_USE_KERNEL_LOG}")
     if _EXIT_137.search(text) and not any(line.program == "kernel" for line in lines):
@@ -123,16 +146,17 @@ def _require_conclusive(text: str, lines: Sequence[LogLine]) -> None:
             "exit code 137 can come from any SIGKILL, for example after a failed probe; "
             f"{_USE_KERNEL_LOG}"
         )
-    if any(line.has_prefix for line in lines):
-        return
     if _EVICTION_NOTICE.search(text):
         raise InputError(
             f"the input mentions an eviction in an unsupported format; {_USE_OBJECTS}"
         )
+
+
+def _unsupported_input(text: str) -> InputError:
     if _RUNTIME_ERROR.search(text):
-        raise InputError(
+        return InputError(
             "the program was not OOM-killed; it reached its own limit (such as Java's -Xmx), so "
             "raise that limit"
         )
-    problem = "is not a log and shows no OOM kill" if text.strip() else "is empty"
-    raise InputError(f"the input {problem}; {_USE_KERNEL_LOG}")
+    problem = "is not a log that could show an OOM kill" if text.strip() else "is empty"
+    return InputError(f"the input {problem}; {_USE_KERNEL_LOG}")

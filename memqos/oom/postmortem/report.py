@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, Sequence
+from typing import Any
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from memqos.errors import require_type
+from memqos.findings import Finding, Location, Note, Report
 from memqos.manifests.owners import workload_name
 from memqos.manifests.pod import Pod
 from memqos.oom.postmortem.accounting import MemoryAccount, account_memory
@@ -20,7 +22,7 @@ from memqos.oom.postmortem.events import (
     OOMEvent,
     classify_trigger,
 )
-from memqos.oom.postmortem.incident import Diagnosis, Incident
+from memqos.oom.postmortem.incident import Incident, is_certain
 from memqos.oom.postmortem.kernel_rules import (
     diagnose_kernel_kill,
     explain_victim_choice,
@@ -31,8 +33,11 @@ from memqos.oom.postmortem.parser import parse_log
 from memqos.oom.postmortem.userspace_rules import diagnose_userspace_kill
 from memqos.quantity import format_bytes
 from memqos.results import MissingInput, SkippedCheck
+from memqos.serialize import document, pick
 
 
+#: How many of the largest processes are reported for an event.
+LISTED_CONSUMERS = 10
 _SHORT_ID_LENGTH = 12
 _SHORT_UID_LENGTH = 8
 _NEXT_KILL_SECONDS = 60
@@ -54,6 +59,7 @@ class KillExplanation:
         message: What happened, in complete sentences.
         memory: The breakdown of memory usage.
         diagnoses: Why it happened and what to do, starting with the main cause; never empty.
+            ``evidence["certain"]`` is False if the log only suggests a cause.
     """
 
     event: OOMEvent
@@ -63,7 +69,7 @@ class KillExplanation:
     container: str | None
     message: str
     memory: MemoryAccount
-    diagnoses: tuple[Diagnosis, ...]
+    diagnoses: tuple[Finding, ...]
 
 
 @frozen
@@ -91,28 +97,37 @@ class KillGroup:
         """The event with the most complete diagnosis. The latest event wins a tie."""
         return max(
             reversed(self.events),
-            key=lambda item: (item.diagnoses[0].certain, len(item.diagnoses)),
+            key=lambda item: (is_certain(item.diagnoses[0]), len(item.diagnoses)),
         )
 
 
 @frozen(kw_only=True)
-class OOMReport:
+class OOMAnalysis:
     """The analysis of a log.
 
     Attributes:
         events: Every event, oldest first, including those that found no victim.
         groups: The events by workload and cause, most frequent first.
-        notes: Assumptions and background, in complete sentences.
-        skipped: The checks that lacked an input for at least one event.
+        report: The causes of each group. The main cause is an error, so the status is OK only
+            for a log without events.
     """
 
     events: tuple[KillExplanation, ...]
     groups: tuple[KillGroup, ...]
-    notes: tuple[str, ...]
-    skipped: tuple[SkippedCheck, ...]
+    report: Report
+
+    def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
+        """Return the ``OOMKills`` document. See `Report.failures` for `fail_on`."""
+        events = [_event_fields(item) for item in self.events]
+        fields = {
+            "groups": [_group_fields(group) for group in self.groups],
+            "kills": [item for item in events if item["outcome"] != KillOutcome.NO_VICTIM],
+            "withoutVictim": [item for item in events if item["outcome"] == KillOutcome.NO_VICTIM],
+        }
+        return document("OOMKills", self.report.to_dict(fail_on), fields)
 
 
-def explain_oom(text: str, pods: Iterable[Pod] = ()) -> OOMReport:
+def explain_oom(text: str, pods: Iterable[Pod] = (), *, source: str = "-") -> OOMAnalysis:
     """Find the OOM kills and evictions in a log, and diagnose their causes.
 
     Source: the kernel's ``mm/oom_kill.c``, kubelet's eviction manager and the Talos OOM
@@ -123,6 +138,7 @@ def explain_oom(text: str, pods: Iterable[Pod] = ()) -> OOMReport:
             JSON or YAML.
         pods: Pods from the API server. They are used to look up pod and container names, and to
             explain why Talos chose a victim.
+        source: The name of the log, for the locations of findings.
 
     Returns:
         Every event with its diagnosis, and the events grouped by workload and cause.
@@ -136,25 +152,46 @@ def explain_oom(text: str, pods: Iterable[Pod] = ()) -> OOMReport:
         key: pod for pod in pods for key in (pod.uid, f"{pod.namespace}/{pod.name}") if key
     }
     incidents = [_build_incident(log.events, index, pod_index) for index in range(len(log.events))]
-    explanations = tuple(_explain_all(incidents))
-    groups: dict[Hashable, list[KillExplanation]] = defaultdict(list)
+    reports = list(_diagnose_all(incidents))
+    explanations = tuple(map(_explain, incidents, reports))
+    by_key: dict[Hashable, list[KillExplanation]] = defaultdict(list)
     for incident, explanation in zip(incidents, explanations):
-        groups[_group_key(incident, explanation)].append(explanation)
-    diagnoses = [diagnosis for item in explanations for diagnosis in item.diagnoses]
-    notes = [note for diagnosis in diagnoses for note in diagnosis.notes]
+        by_key[_group_key(incident, explanation)].append(explanation)
+    by_count = sorted(by_key.values(), key=len, reverse=True)
+    groups = tuple(KillGroup(tuple(events)) for events in by_count)
+    notes = [note for report in reports for note in report.notes]
     if any(event.page_size is None and (event.tasks or event.node_pages) for event in log.events):
-        notes.append("A page size of 4Ki is assumed.")
-    if log.unparsed_lines:
-        notes.append(f"Lines that mention a kill in an unsupported format: {log.unparsed_lines}.")
+        notes.append(Note("a page size of 4Ki is assumed"))
     skipped = [check for incident in incidents for check in _skipped_checks(incident)]
-    skipped += [check for diagnosis in diagnoses for check in diagnosis.skipped]
-    by_count = sorted(groups.values(), key=len, reverse=True)
-    return OOMReport(
-        events=explanations,
-        groups=tuple(KillGroup(tuple(events)) for events in by_count),
-        notes=tuple(dict.fromkeys(notes)),
-        skipped=tuple(dict.fromkeys(skipped)),
+    skipped += [check for report in reports for check in report.skipped]
+    unparsed = Note(f"lines that mention a kill in an unsupported format: {log.unparsed_lines}")
+    report = Report(
+        findings=[finding for group in groups for finding in _group_findings(group, source)],
+        skipped=[*log.skipped, *skipped],
+        notes=notes,
+        unchecked=[unparsed] if log.unparsed_lines else [],
     )
+    return OOMAnalysis(events=explanations, groups=groups, report=report)
+
+
+def _group_findings(group: KillGroup, source: str) -> Iterator[Finding]:
+    """Report the causes of a group once, from its most complete event."""
+    example = group.example
+    has_name = example.pod is not None and "/" in example.pod
+    for finding in example.diagnoses:
+        yield evolve(
+            finding,
+            message=f"{example.message} {finding.message}",
+            pod=f"Pod/{example.pod}" if has_name else None,
+            container=example.container,
+            path=example.event.cgroup or None,
+            location=Location(source, example.event.line),
+            evidence={
+                **finding.evidence,
+                "workload": example.workload,
+                "count": len(group.events),
+            },
+        )
 
 
 def _build_incident(events: Sequence[OOMEvent], index: int, pods: Mapping[str, Pod]) -> Incident:
@@ -199,35 +236,31 @@ def _container_name(child_cgroup: str, pod: Pod | None) -> str:
     return names.get(identifier, identifier[:_SHORT_ID_LENGTH])
 
 
-def _explain_all(incidents: Iterable[Incident]) -> Iterator[KillExplanation]:
+def _diagnose_all(incidents: Iterable[Incident]) -> Iterator[Report]:
     # Ranking a pod compiles and evaluates an expression, so repeated kills share the result.
-    userspace: dict[Hashable, Diagnosis] = {}
+    userspace: dict[Hashable, Report] = {}
     for incident in incidents:
         event = incident.event
         if event.killer is Killer.KERNEL:
-            diagnoses = diagnose_kernel_kill(incident)
-        else:
-            key = (
-                event.killer,
-                event.outcome,
-                event.node,
-                event.cgroup,
-                event.pod,
-                event.eviction,
-            )
-            if key not in userspace:
-                userspace[key] = diagnose_userspace_kill(incident)
-            diagnoses = (userspace[key],)
-        yield KillExplanation(
-            event=event,
-            cause=incident.cause,
-            workload=_workload(incident),
-            pod=incident.pod,
-            container=incident.container,
-            message=_describe_event(incident),
-            memory=incident.memory,
-            diagnoses=diagnoses,
-        )
+            yield Report(findings=diagnose_kernel_kill(incident))
+            continue
+        key = (event.killer, event.outcome, event.node, event.cgroup, event.pod, event.eviction)
+        if key not in userspace:
+            userspace[key] = diagnose_userspace_kill(incident)
+        yield userspace[key]
+
+
+def _explain(incident: Incident, report: Report) -> KillExplanation:
+    return KillExplanation(
+        event=incident.event,
+        cause=incident.cause,
+        workload=_workload(incident),
+        pod=incident.pod,
+        container=incident.container,
+        message=_describe_event(incident),
+        memory=incident.memory,
+        diagnoses=report.findings,
+    )
 
 
 def _has_pod_name(incident: Incident) -> bool:
@@ -316,3 +349,56 @@ def _describe_trigger(incident: Incident) -> str:
     holder = holders.get(incident.cause, f"Cgroup {event.limited_cgroup}")
     limit = "memory" if event.limit_bytes is None else format_bytes(event.limit_bytes)
     return f"{holder} reached its {limit} limit."
+
+
+def _group_fields(group: KillGroup) -> dict[str, Any]:
+    example = group.example
+    return {
+        **pick(example, "workload cause"),
+        "diagnosis": example.diagnoses[0].code,
+        "certain": is_certain(example.diagnoses[0]),
+        "count": len(group.events),
+        "first": group.events[0].event.when,
+        "last": group.events[-1].event.when,
+        **pick(group, "pods nodes"),
+    }
+
+
+def _event_fields(item: KillExplanation) -> dict[str, Any]:
+    event = item.event
+    return {
+        **pick(event, "node when killer outcome"),
+        **pick(item, "cause workload pod container"),
+        **pick(event, "cgroup limited_cgroup"),
+        "memoryUsage": event.usage_bytes,
+        "memoryLimit": event.limit_bytes,
+        "held": event.cgroup_stats,
+        "memory": {
+            **pick(item.memory, "total_bytes breakdown"),
+            "largestProcesses": [
+                pick(consumer, "name count rss_bytes oom_score_adj")
+                for consumer in item.memory.consumers[:LISTED_CONSUMERS]
+            ],
+        },
+        "processes": [
+            {
+                **pick(process, "pid name"),
+                "anon": process.anon_bytes,
+                "file": process.file_bytes,
+                "shmem": process.shmem_bytes,
+                "oomScoreAdj": process.oom_score_adj,
+            }
+            for process in event.processes
+        ],
+        "group": event.is_group,
+        "message": item.message,
+        "diagnoses": [
+            {
+                **pick(diagnosis, "code severity"),
+                "certain": is_certain(diagnosis),
+                "evidence": diagnosis.message,
+                "advice": diagnosis.advice.to_dict(),
+            }
+            for diagnosis in item.diagnoses
+        ],
+    }

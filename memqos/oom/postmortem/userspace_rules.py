@@ -7,11 +7,13 @@ import re
 from attrs import evolve
 
 from memqos.errors import MissingDependencyError
+from memqos.findings import Finding, Note, Report
 from memqos.manifests.pod import ContainerRole, Pod, qos_class
 from memqos.oom.config import parse_config
 from memqos.oom.killable import find_killable
+from memqos.oom.postmortem import rules
 from memqos.oom.postmortem.events import Eviction, Killer, KillOutcome
-from memqos.oom.postmortem.incident import Diagnosis, DiagnosisCode, Incident
+from memqos.oom.postmortem.incident import Incident, diagnosis
 from memqos.oom.postmortem.remedies import kubectl_pod, run
 from memqos.qos import QOSClass
 from memqos.results import Advice, AdviceType, Command, MissingInput, SkippedCheck, Step, fix
@@ -27,9 +29,9 @@ _HANDLER_ADVICE = {
     ),
 }
 _TALOS_NOTES = (
-    "Talos acts on memory pressure (PSI), not on free memory.",
-    "Reading oomactions needs the os:admin role, and the records are lost on reboot.",
-    "The default ranking of the current Talos release is assumed.",
+    Note("Talos acts on memory pressure (PSI), not on free memory"),
+    Note("reading oomactions needs the os:admin role, and the records are lost on reboot"),
+    Note("the default ranking of the current Talos release is assumed"),
 )
 _LIMIT_SIDE_EFFECT = "The kernel's OOM killer still kills a container that exceeds its limit."
 _NODE_ADDRESS = re.compile(r"\w[\w.:-]*", re.ASCII)
@@ -41,22 +43,21 @@ _NOT_ELIGIBLE = (
 )
 
 
-def diagnose_userspace_kill(incident: Incident) -> Diagnosis:
-    """Diagnose an eviction or a kill by a userspace OOM handler."""
+def diagnose_userspace_kill(incident: Incident) -> Report:
+    """Diagnose an eviction or a kill by a userspace OOM handler. The report has one finding."""
     event = incident.event
     if event.eviction is not None:
-        return _eviction(incident, event.eviction)
+        return Report(findings=[_eviction(incident, event.eviction)])
     if event.killer is Killer.TALOS:
         return evolve(_talos(incident), notes=_TALOS_NOTES)
-    return Diagnosis(
-        code=DiagnosisCode.HANDLER,
-        evidence=f"{event.killer} acted because its own thresholds were reached. "
-        "This was not a kernel OOM kill.",
-        advice=_HANDLER_ADVICE[event.killer],
+    evidence = (
+        f"{event.killer} acted because its own thresholds were reached. "
+        "This was not a kernel OOM kill."
     )
+    return Report(findings=[diagnosis(rules.OOM_HANDLER, evidence, _HANDLER_ADVICE[event.killer])])
 
 
-def _eviction(incident: Incident, eviction: Eviction) -> Diagnosis:
+def _eviction(incident: Incident, eviction: Eviction) -> Finding:
     if eviction.reason and eviction.reason.startswith("The node"):
         evidence = f"The pod was rejected before it started: {eviction.reason}."
         explanation = "Relieve the pressure on the node."
@@ -84,43 +85,51 @@ def _eviction(incident: Incident, eviction: Eviction) -> Diagnosis:
         advice = fix(f"Find what uses the node's {eviction.resource}.")
     else:
         get_pod = run("", *kubectl_pod("get", incident.pod or ""), "-o", "yaml")
-        return Diagnosis(
-            code=DiagnosisCode.UNDETERMINED,
+        return diagnosis(
+            rules.UNDETERMINED,
+            "The log does not name the resource that the node was low on.",
+            fix("Pass the pod's status to memqos explain-oom.", get_pod),
             certain=False,
-            evidence="The log does not name the resource that the node was low on.",
-            advice=fix("Pass the pod's status to memqos explain-oom.", get_pod),
         )
-    return Diagnosis(code=DiagnosisCode.EVICTION, evidence=evidence, advice=advice)
+    return diagnosis(rules.EVICTION, evidence, advice)
 
 
-def _talos(incident: Incident) -> Diagnosis:
+def _talos(incident: Incident) -> Report:
     replay = _replay_step(incident.event.node)
+    if incident.event.outcome is not KillOutcome.KILLED:
+        return Report(findings=[_talos_without_victim(incident, replay)])
+    missing = MissingInput.PODS
+    if incident.manifest is not None:
+        try:
+            return Report(findings=[_talos_by_manifest(incident.manifest, replay)])
+        except MissingDependencyError:
+            missing = MissingInput.CEL_ENGINE
+    return Report(
+        findings=[_talos_by_class(incident, replay)],
+        skipped=[SkippedCheck("talos-ranking", missing)],
+    )
+
+
+def _talos_without_victim(incident: Incident, replay: Step) -> Finding:
     if incident.event.outcome is KillOutcome.NO_VICTIM:
-        return Diagnosis(
-            code=DiagnosisCode.NOTHING_KILLABLE,
-            evidence='"no eligible cgroup to kill" means that no cgroup scored above 0. Pods with '
+        return diagnosis(
+            rules.NOTHING_KILLABLE,
+            '"no eligible cgroup to kill" means that no cgroup scored above 0. Pods with '
             "memory limits and system services score 0, so the pressure continued.",
-            advice=fix(
+            fix(
                 "Find the cgroup under pressure. Give it more memory, or reduce its load.",
                 run("", *_talosctl(incident.event.node), "cgroups", "--preset=psi"),
             ),
         )
-    if incident.event.outcome is KillOutcome.UNKNOWN:
-        return Diagnosis(
-            code=DiagnosisCode.UNDETERMINED,
-            certain=False,
-            evidence="The log does not show whether a pod was killed.",
-            advice=fix("Collect the Talos OOM handler's action records.", replay),
-        )
-    if incident.manifest is None:
-        return _talos_by_class(incident, replay, MissingInput.PODS)
-    try:
-        return _talos_by_manifest(incident.manifest, replay)
-    except MissingDependencyError:
-        return _talos_by_class(incident, replay, MissingInput.CEL_ENGINE)
+    return diagnosis(
+        rules.UNDETERMINED,
+        "The log does not show whether a pod was killed.",
+        fix("Collect the Talos OOM handler's action records.", replay),
+        certain=False,
+    )
 
 
-def _talos_by_class(incident: Incident, replay: Step, missing: MissingInput) -> Diagnosis:
+def _talos_by_class(incident: Incident, replay: Step) -> Finding:
     """Explain why Talos chose the victim, using only the QoS class in its cgroup path."""
     advice = _set_limits(replay)
     if "/besteffort/" in incident.event.cgroup:
@@ -129,15 +138,10 @@ def _talos_by_class(incident: Incident, replay: Step, missing: MissingInput) -> 
         evidence = "Talos can kill a Burstable pod if any container lacks a memory limit."
     else:
         return _talos_not_eligible("Guaranteed pods or system services", replay)
-    return Diagnosis(
-        code=DiagnosisCode.TALOS_PRESSURE,
-        evidence=evidence,
-        advice=advice,
-        skipped=(SkippedCheck("talos-ranking", missing),),
-    )
+    return diagnosis(rules.TALOS_PRESSURE, evidence, advice)
 
 
-def _talos_by_manifest(pod: Pod, replay: Step) -> Diagnosis:
+def _talos_by_manifest(pod: Pod, replay: Step) -> Finding:
     (ranking,) = find_killable(parse_config(), [evolve(pod, active=True)])
     if not ranking.eligible:
         return _talos_not_eligible("this pod, which has a memory limit", replay)
@@ -147,18 +151,18 @@ def _talos_by_manifest(pod: Pod, replay: Step) -> Diagnosis:
         if not container.limits.memory and container.role is not ContainerRole.EPHEMERAL
     )
     evidence = f"The pod is Burstable, with no memory limit on {unlimited}."
-    return Diagnosis(
-        code=DiagnosisCode.TALOS_PRESSURE,
-        evidence=_BEST_EFFORT if qos_class(pod) is QOSClass.BEST_EFFORT else evidence,
-        advice=_set_limits(replay),
+    return diagnosis(
+        rules.TALOS_PRESSURE,
+        _BEST_EFFORT if qos_class(pod) is QOSClass.BEST_EFFORT else evidence,
+        _set_limits(replay),
     )
 
 
-def _talos_not_eligible(victim: str, replay: Step) -> Diagnosis:
-    return Diagnosis(
-        code=DiagnosisCode.TALOS_PRESSURE,
-        evidence=_NOT_ELIGIBLE.format(victim=victim),
-        advice=fix("Upgrade Talos, or correct the ranking expression in its OOMConfig.", replay),
+def _talos_not_eligible(victim: str, replay: Step) -> Finding:
+    return diagnosis(
+        rules.TALOS_PRESSURE,
+        _NOT_ELIGIBLE.format(victim=victim),
+        fix("Upgrade Talos, or correct the ranking expression in its OOMConfig.", replay),
     )
 
 

@@ -22,7 +22,7 @@ from memqos.oom.config import ProblemCode, parse_config
 from memqos.oom.handler import CycleOutcome
 from memqos.oom.lint import LintCode, lint_config
 from memqos.oom.postmortem.events import KillCause
-from memqos.oom.postmortem.incident import DiagnosisCode
+from memqos.oom.postmortem.rules import CAUSES
 from memqos.oom.victim import Eligibility
 from memqos_cli import exit_codes
 from memqos_cli.main import cli
@@ -43,8 +43,7 @@ PAGES: dict[str, Iterable[str]] = {
         *CycleOutcome,
         *ActionOutcome,
         *Eligibility,
-        *KillCause,
-        *DiagnosisCode,
+        *(cause for cause in KillCause if cause not in {rule.code for rule in CAUSES}),
     ],
 }
 

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from memqos.oom import explain_oom
 from tests.support.oom_logs import (
     ID,
     REAL_LOGS,
@@ -38,30 +39,40 @@ def test_json_lists_each_kill_of_a_real_log() -> None:
 
 
 @pytest.mark.parametrize(
-    ("lines", "severity", "code"),
+    ("lines", "code", "certain"),
     [
-        (cgroup_report(), "error", "process-memory"),
-        (cgroup_report()[-1:], "warning", "undetermined"),
+        (cgroup_report(), "process-memory", True),
+        (cgroup_report()[-1:], "undetermined", False),
+        (cgroup_report()[:2], "undetermined", False),
     ],
 )
-def test_severity_shows_whether_the_cause_is_proven(
-    tmp_path: Path, lines: list[str], severity: str, code: str
+def test_event_is_an_error_even_if_its_cause_is_unproven(
+    lines: list[str], code: str, certain: bool
 ) -> None:
-    log = tmp_path / "dmesg"
-    log.write_text(log_text(lines))
+    result = memqos("explain-oom", "-", "-o", "json", stdin=log_text(lines).encode())
 
-    result = memqos("explain-oom", log)
-    (kill,) = memqos("explain-oom", log, "-o", "json").json["kills"]
+    (finding,) = result.json["findings"]
+    assert (result.code, result.json["status"]) == (1, "FAIL")
+    assert (finding["code"], finding["severity"]) == (code, "error")
+    assert finding["evidence"]["certain"] is certain
 
-    assert (result.code, result.out[:3]) == (0, "OK:")
-    assert f"{severity}[{code}]" in result.out
-    assert kill["diagnoses"][0]["severity"] == severity
+
+def test_library_returns_the_json_document_with_one_error_per_group() -> None:
+    log = log_text([*cgroup_report(name="java"), *cgroup_report(name="java", pid=8)])
+
+    document = explain_oom(log).to_dict()
+
+    assert document == memqos("explain-oom", "-", "-o", "json", stdin=log.encode()).json
+    assert [
+        (item["code"], item["severity"], item["evidence"]["count"])
+        for item in document["findings"]
+    ] == [("process-memory", "error", 2), ("jvm-heap", "warning", 2)]
 
 
 def test_json_separates_events_without_a_victim() -> None:
     result = memqos("explain-oom", REAL_LOGS / "nothing-killable.log", "-o", "json")
 
-    assert (result.code, result.json["kills"], len(result.json["withoutVictim"])) == (0, [], 1)
+    assert (result.code, result.json["kills"], len(result.json["withoutVictim"])) == (1, [], 1)
 
 
 @pytest.mark.parametrize(
@@ -92,7 +103,7 @@ def test_pod_list_names_the_container(status: dict[str, Any], tmp_path: Path) ->
 
     (kill,) = result.json["kills"]
     assert (kill["pod"], kill["container"]) == ("shop/web-0", "main")
-    assert "limits.memory of container main" in kill["next"]
+    assert "limits.memory of container main" in kill["diagnoses"][0]["advice"]["explanation"]
 
 
 @pytest.mark.parametrize(
@@ -158,13 +169,33 @@ def test_talos_kill_states_how_the_handler_works() -> None:
     result = memqos("explain-oom", "-", stdin=(TALOS_PREFIX + talos_kill_line()).encode())
 
     for fact in ("not on free memory", "kernel's OOM killer", "os:admin", "lost on reboot"):
-        assert fact in " ".join(result.out.split())
+        assert fact in " ".join((result.out + result.err).split())
 
 
-def test_log_without_kills_exits_1() -> None:
-    result = memqos("explain-oom", "-", stdin=b"[    0.000000] Linux version 6.12\n")
+@pytest.mark.parametrize(
+    ("text", "status", "skipped"),
+    [
+        ("[    0.000000] Linux version 6.12", "OK", []),
+        ("[Mon Jan 12 20:27:31 2026] eth0: link up", "OK", []),
+        ("Jan 12 20:27:31 node-a kernel: eth0: link up", "OK", []),
+        ("Jan 12 20:27:31 node-a kubelet[7]: Started", "OK", ["kernel-kills"]),
+        ('I0112 20:27:31.000001       7 server.go:1] "Started"', "OK", ["kernel-kills"]),
+        ('{"involvedObject": {"name": "a"}, "reason": "Pulled"}', "OK", ["kernel-kills"]),
+        ('{"apiVersion": "apps/v1", "kind": "Deployment"}', "UNKNOWN", []),
+        ("Jan 12 20:27:31 node-a nginx[7]: started", "UNKNOWN", []),
+        ("2026-01-12T20:27:31Z INFO listening on :8080", "UNKNOWN", []),
+        ("Jan 12 20:27:31 node-a kubelet[7]: The node was low on resource", "UNKNOWN", []),
+        ("-- No entries --", "UNKNOWN", []),
+        ("", "UNKNOWN", []),
+    ],
+)
+def test_input_without_kills_is_ok_only_if_it_could_show_one(
+    text: str, status: str, skipped: list[str]
+) -> None:
+    result = memqos("explain-oom", "-", "-o", "json", stdin=f"{text}\n".encode())
 
-    assert (result.code, result.out) == (1, "FAIL: found no OOM kill in the log.\n")
+    assert (result.json["status"], result.code) == (status, 0 if status == "OK" else 3)
+    assert [item["check"] for item in result.json["skippedChecks"]] == skipped
 
 
 def test_kubectl_describe_output_exits_3() -> None:

@@ -122,7 +122,7 @@ def test_explain_oom_lists_the_ranking_as_skipped(archive: Path) -> None:
     result = python(
         archive, "explain-oom", case / "log.txt", "-f", case / "pods.json", "-o", "json"
     )
-    assert result.returncode == 0, result.stderr
+    assert result.returncode == 1, result.stderr
     assert '"talos-ranking"' in result.stdout
 
 

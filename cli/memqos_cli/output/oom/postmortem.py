@@ -4,33 +4,29 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
-from typing import Any
 
 from attrs import evolve
 
-from memqos import serialize
 from memqos._util import counted
+from memqos.findings import Finding
 from memqos.oom import (
     Consumer,
-    Diagnosis,
-    DiagnosisCode,
     KillCause,
     KillExplanation,
     KillGroup,
     KillOutcome,
     MemoryKind,
-    OOMReport,
+    OOMAnalysis,
 )
+from memqos.oom.postmortem.incident import is_certain
+from memqos.oom.postmortem.report import LISTED_CONSUMERS
+from memqos.oom.postmortem.rules import UNDETERMINED
 from memqos.quantity import format_bytes
 from memqos.results import Advice, MissingInput
-from memqos.serialize import pick
-from memqos_cli.output import document
+from memqos_cli.output.report import Screen
 from memqos_cli.output.results import (
     HINTS,
     advice_text,
-    command_line,
-    skipped_fields,
-    skipped_text,
 )
 from memqos_cli.output.screen import (
     file_location,
@@ -38,18 +34,17 @@ from memqos_cli.output.screen import (
     finding_line,
     paragraph,
     sections,
-    summary_line,
-    verdict_line,
 )
 from memqos_cli.output.terminal import table
 
 
-_HINTS = HINTS | {MissingInput.PODS: "Pass the output of 'kubectl get pods -A -o json' with -f."}
+LOG_HINTS = HINTS | {
+    MissingInput.PODS: "Pass the output of 'kubectl get pods -A -o json' with -f."
+}
 _DETAILED_GROUPS = 5
 # From this many events in several groups, the default output is condensed to one screen.
 _STORM_EVENTS = 20
 _LISTED_NAMES = 3
-_LISTED_CONSUMERS = 10
 _MIN_SHOWN_SHARE = 0.01
 _NODE_KINDS = (
     MemoryKind.SLAB,
@@ -61,38 +56,38 @@ _NODE_KINDS = (
 _DAY_AND_TIME = re.compile(r"([0-9]{2}-[0-9]{2}|[A-Z][a-z]{2} +[0-9]+|[0-9]{4})[T ]([0-9:]{8})")
 
 
-def render(report: OOMReport, output: str, log: str) -> str:
-    """Format a report as ``text``, ``wide``, ``json`` or ``yaml``. `log` is the input's name."""
-    if output not in ("text", "wide"):
-        return document.render(serialize.document("OOMKills", _report_fields(report)), output)
-    if not report.events:
-        return verdict_line(False, "found no OOM kill in the log.")
-    if output == "wide":
-        details = [_event_text(item, log) for item in report.events]
-    elif len(report.groups) > 1 and len(report.events) >= _STORM_EVENTS:
-        details = ["".join(_storm_texts(report.groups, log))]
+def analysis_screen(analysis: OOMAnalysis, log: str, *, is_wide: bool) -> Screen:
+    """Build the text output. `log` is the input's name."""
+    events, groups = analysis.events, analysis.groups
+    if not events:
+        return Screen(headline="found no OOM kill or eviction in the input.")
+    if is_wide:
+        details = [_event_text(item, log) for item in events]
+    elif len(groups) > 1 and len(events) >= _STORM_EVENTS:
+        details = ["".join(_storm_texts(groups, log))]
     else:
-        details = list(_group_texts(report.groups, log))
-    notes = _paragraph(f"Note: {' '.join(report.notes)}", 0) if report.notes else ""
-    severities = [item.severity for group in report.groups for item in group.example.diagnoses]
-    summary = summary_line(counted(len(report.events), "event"), severities)
-    footer = notes + skipped_text(report.skipped, _HINTS) + summary
-    return sections(_verdict(report), _group_table(report.groups), *details, footer)
+        details = list(_group_texts(groups, log))
+    return Screen(
+        headline=_headline(analysis),
+        body=sections(_group_table(groups), *details),
+        findings=(),
+        scope=counted(len(events), "event"),
+    )
 
 
-def _verdict(report: OOMReport) -> str:
-    killed = [item for item in report.events if item.event.outcome is KillOutcome.KILLED]
+def _headline(analysis: OOMAnalysis) -> str:
+    killed = [item for item in analysis.events if item.event.outcome is KillOutcome.KILLED]
     evictions = sum(item.cause is KillCause.EVICTION for item in killed)
     counts = (
         (len(killed) - evictions, "OOM kill", ""),
         (evictions, "eviction", ""),
-        (len(report.events) - len(killed), "OOM event", " without a victim"),
+        (len(analysis.events) - len(killed), "OOM event", " without a victim"),
     )
     parts = [counted(count, noun) + suffix for count, noun, suffix in counts if count]
     events = ", ".join(parts)
-    if all(group.example.diagnoses[0].certain for group in report.groups):
-        return verdict_line(True, f"found the cause of {events}.")
-    return verdict_line(True, f"found {events}, but at least one cause is uncertain.")
+    if all(is_certain(group.example.diagnoses[0]) for group in analysis.groups):
+        return f"found {events}."
+    return f"found {events}; at least one cause is uncertain."
 
 
 def _group_table(groups: Sequence[KillGroup]) -> str:
@@ -114,12 +109,12 @@ def _group_table(groups: Sequence[KillGroup]) -> str:
     return table(header, rows, align_right=(1,))
 
 
-def _is_possible(diagnosis: Diagnosis) -> bool:
-    return not diagnosis.certain and diagnosis.code is not DiagnosisCode.UNDETERMINED
+def _is_possible(diagnosis: Finding) -> bool:
+    return not is_certain(diagnosis) and diagnosis.rule is not UNDETERMINED
 
 
-def _cause_cell(diagnosis: Diagnosis) -> str:
-    return f"{diagnosis.code}?" if _is_possible(diagnosis) else str(diagnosis.code)
+def _cause_cell(diagnosis: Finding) -> str:
+    return f"{diagnosis.code}?" if _is_possible(diagnosis) else diagnosis.code
 
 
 def _short_time(when: str) -> str:
@@ -132,12 +127,12 @@ def _storm_texts(groups: Sequence[KillGroup], log: str) -> Iterator[str]:
 
     Under each cause, show the evidence for the workloads that were affected most.
     """
-    causes: dict[tuple[DiagnosisCode, Advice], dict[tuple[str, str], list[KillExplanation]]] = {}
+    causes: dict[tuple[str, Advice], dict[tuple[str, str], list[KillExplanation]]] = {}
     for group in groups:
         example = group.example
         for diagnosis in example.diagnoses:
             evidence = causes.setdefault((diagnosis.code, _generic_advice(example, diagnosis)), {})
-            text = diagnosis.evidence + (" (Possible cause.)" if _is_possible(diagnosis) else "")
+            text = diagnosis.message + (" (Possible cause.)" if _is_possible(diagnosis) else "")
             evidence.setdefault((diagnosis.severity, text), []).append(example)
     for (code, advice), evidence in causes.items():
         for (severity, text), examples in list(evidence.items())[:_LISTED_NAMES]:
@@ -153,7 +148,7 @@ def _storm_texts(groups: Sequence[KillGroup], log: str) -> Iterator[str]:
     yield "Use -o wide to see every event with its memory breakdown and full advice.\n"
 
 
-def _generic_advice(item: KillExplanation, diagnosis: Diagnosis) -> Advice:
+def _generic_advice(item: KillExplanation, diagnosis: Finding) -> Advice:
     """Remove the container's name from advice, so that the text applies to several workloads."""
     text = diagnosis.advice.explanation.replace(
         f"of container {item.container}", "of the container"
@@ -167,7 +162,7 @@ def _group_texts(groups: Sequence[KillGroup], log: str) -> Iterator[str]:
     A smaller group is described only if it has a cause that has not been shown yet.
     """
     shown_advice: dict[Advice, str] = {}
-    shown_codes: set[DiagnosisCode] = set()
+    shown_codes: set[str] = set()
     hidden = 0
     for rank, group in enumerate(groups):
         example = group.example
@@ -229,11 +224,11 @@ def _event_text(item: KillExplanation, log: str) -> str:
     return text
 
 
-def _evidence_text(item: KillExplanation, diagnosis: Diagnosis) -> str:
+def _evidence_text(item: KillExplanation, diagnosis: Finding) -> str:
     label = "Possible cause: " if _is_possible(diagnosis) else ""
     if diagnosis is item.diagnoses[0]:  # its code is in the heading
-        return _paragraph((label or "Cause: ") + diagnosis.evidence)
-    return finding_line(diagnosis.severity, diagnosis.code, label + diagnosis.evidence, indent=2)
+        return _paragraph((label or "Cause: ") + diagnosis.message)
+    return finding_line(diagnosis.severity, diagnosis.code, label + diagnosis.message, indent=2)
 
 
 def _memory_text(item: KillExplanation, *, is_wide: bool) -> str:
@@ -252,7 +247,7 @@ def _memory_text(item: KillExplanation, *, is_wide: bool) -> str:
         total = f" ({format_bytes(memory.total_bytes)})" if memory.total_bytes else ""
         text += _paragraph(f"Memory{total}: {', '.join(parts)}")
     if len(item.event.tasks) > 1:
-        consumers = memory.consumers[: _LISTED_CONSUMERS if is_wide else _LISTED_NAMES]
+        consumers = memory.consumers[: LISTED_CONSUMERS if is_wide else _LISTED_NAMES]
         text += _paragraph(f"Largest processes: {', '.join(map(_consumer_text, consumers))}")
     return text
 
@@ -264,67 +259,3 @@ def _consumer_text(consumer: Consumer) -> str:
 
 def _paragraph(text: str, indent: int = 2) -> str:
     return paragraph(text, indent, hanging=2)
-
-
-def _report_fields(report: OOMReport) -> dict[str, Any]:
-    events = [_event_fields(item) for item in report.events]
-    return {
-        "groups": [_group_fields(group) for group in report.groups],
-        "kills": [event for event in events if event["outcome"] != KillOutcome.NO_VICTIM],
-        "withoutVictim": [event for event in events if event["outcome"] == KillOutcome.NO_VICTIM],
-        "notes": report.notes,
-        "skippedChecks": skipped_fields(report.skipped),
-    }
-
-
-def _group_fields(group: KillGroup) -> dict[str, Any]:
-    example = group.example
-    return {
-        **pick(example, "workload cause"),
-        "diagnosis": example.diagnoses[0].code,
-        "certain": example.diagnoses[0].certain,
-        "count": len(group.events),
-        "first": group.events[0].event.when,
-        "last": group.events[-1].event.when,
-        **pick(group, "pods nodes"),
-    }
-
-
-def _event_fields(item: KillExplanation) -> dict[str, Any]:
-    event = item.event
-    advice = item.diagnoses[0].advice
-    return {
-        **pick(event, "node when killer outcome"),
-        **pick(item, "cause workload pod container"),
-        **pick(event, "cgroup limited_cgroup"),
-        "memoryUsage": event.usage_bytes,
-        "memoryLimit": event.limit_bytes,
-        "held": event.cgroup_stats,
-        "memory": {
-            **pick(item.memory, "total_bytes breakdown"),
-            "largestProcesses": [
-                pick(consumer, "name count rss_bytes oom_score_adj")
-                for consumer in item.memory.consumers[:_LISTED_CONSUMERS]
-            ],
-        },
-        "processes": [
-            {
-                **pick(process, "pid name"),
-                "anon": process.anon_bytes,
-                "file": process.file_bytes,
-                "shmem": process.shmem_bytes,
-                "oomScoreAdj": process.oom_score_adj,
-            }
-            for process in event.processes
-        ],
-        "group": event.is_group,
-        "message": item.message,
-        "diagnoses": [
-            {
-                **pick(diagnosis, "code severity certain evidence"),
-                "advice": diagnosis.advice.to_dict(),
-            }
-            for diagnosis in item.diagnoses
-        ],
-        "next": " Run: ".join([advice.explanation, *map(command_line, advice.commands)]),
-    }

@@ -9,6 +9,7 @@ from tests.support.oom_logs import (
     ID,
     PROVOKED_CAUSES,
     REAL_LOGS,
+    assert_no_event,
     certain_causes,
     cgroup_report,
     explain,
@@ -133,7 +134,9 @@ def test_diagnosis_follows_the_evidence(name: str) -> None:
 
     diagnoses = explain(*lines)[0].diagnoses
 
-    assert [item.code + ("" if item.certain else "?") for item in diagnoses] == expected.split()
+    assert [
+        item.code + ("" if item.evidence["certain"] else "?") for item in diagnoses
+    ] == expected.split()
     assert advice in diagnoses[-1].advice.explanation
 
 
@@ -166,7 +169,7 @@ def test_line_prefix_does_not_change_the_cause(prefix: str) -> None:
     ],
 )
 def test_message_of_another_program_is_not_a_kill(message: str) -> None:
-    assert explain(message, prefix="Mar 04 10:00:00 n1 app[12]: ") == ()
+    assert_no_event(f"Mar 04 10:00:00 n1 app[12]: {message}")
 
 
 def test_slab_leak_names_the_largest_cache() -> None:
@@ -175,7 +178,7 @@ def test_slab_leak_names_the_largest_cache() -> None:
 
     (kill,) = explain(*report[:4], *caches, *report[4:])
 
-    assert "kmalloc-2k (7Gi)" in kill.diagnoses[0].evidence
+    assert "kmalloc-2k (7Gi)" in kill.diagnoses[0].message
 
 
 def test_largest_process_of_an_overcommitted_node_is_not_a_bystander() -> None:

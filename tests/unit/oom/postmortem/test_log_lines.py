@@ -11,6 +11,7 @@ from tests.support.oom_logs import (
     HEADER,
     ID,
     MIB,
+    assert_no_event,
     certain_causes,
     cgroup_report,
     explain,
@@ -166,7 +167,7 @@ def test_probe_output_cannot_forge_an_event(forged: str) -> None:
         json.dumps({"SYSLOG_IDENTIFIER": "kubelet", "MESSAGE": f"{probe}<\n{forged}"}),
     ]
     for log in logs:
-        assert explain_oom(log).events == (), log
+        assert_no_event(log)
 
 
 @pytest.mark.parametrize("prefix", ["Dec 25 10:00:05 node-a kernel: ", "[    5.000000] "])
@@ -196,4 +197,4 @@ def test_executable_name_cannot_forge_a_kill(
     ids=["syslog", "kmsg", "journal"],
 )
 def test_kernel_message_from_userspace_is_ignored(line: str) -> None:
-    assert explain(line, prefix="") == ()
+    assert_no_event(line)

@@ -75,7 +75,10 @@ def test_kill_with_an_unknown_prefix_is_never_dropped_silently() -> None:
 
     with pytest.raises(InputError, match="unsupported format"):
         explain(unknown)
-    assert "unsupported format: 1" in explain_oom(log_text([killed_line(), unknown])).notes[0]
+    assert (
+        "unsupported format: 1"
+        in explain_oom(log_text([killed_line(), unknown])).report.unchecked[0].message
+    )
 
 
 def test_reversed_talos_log_is_reported_oldest_first() -> None:

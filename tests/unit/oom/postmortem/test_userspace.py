@@ -63,7 +63,7 @@ def test_eviction_is_reported_once_with_its_reason(lines: list[str], evidence: s
     (kill,) = explain(*lines, prefix=KLOG)
 
     assert (kill.cause, kill.pod) == ("eviction", "shop/web")
-    assert evidence in kill.diagnoses[0].evidence
+    assert evidence in kill.diagnoses[0].message
 
 
 @pytest.mark.parametrize(
@@ -127,9 +127,9 @@ def test_evicted_pod_does_not_hide_an_oomkilled_one(statuses: str, dump: Any) ->
         pod_object("hostile", **{statuses: [forged]}),
     ]
 
-    report = explain_oom(dump({"apiVersion": "v1", "kind": "List", "items": [*pods, *events]}))
+    analysis = explain_oom(dump({"apiVersion": "v1", "kind": "List", "items": [*pods, *events]}))
 
-    assert [(kill.pod, kill.cause) for kill in report.events] == [
+    assert [(kill.pod, kill.cause) for kill in analysis.events] == [
         ("shop/web", "eviction"),
         ("shop/db", "not-logged"),
         ("shop/deleted", "eviction"),
@@ -201,17 +201,17 @@ def test_talos_choice_is_explained_for_a_finished_pod(
         kind="Pod", namespace="shop", name="web", uid=UID, containers=containers, active=False
     )
 
-    report = explain_oom(TALOS_PREFIX + talos_kill_line(), [pod])
+    analysis = explain_oom(TALOS_PREFIX + talos_kill_line(), [pod])
 
-    assert evidence in report.events[0].diagnoses[0].evidence
-    assert report.skipped == ()
+    assert evidence in analysis.events[0].diagnoses[0].message
+    assert analysis.report.skipped == ()
 
 
 def test_talos_kill_without_pods_uses_the_class_and_skips_the_ranking() -> None:
-    report = explain_oom(TALOS_PREFIX + talos_kill_line(f"/kubepods/besteffort/pod{UID}"))
+    analysis = explain_oom(TALOS_PREFIX + talos_kill_line(f"/kubepods/besteffort/pod{UID}"))
 
-    (diagnosis,) = report.events[0].diagnoses
-    assert "BestEffort" in diagnosis.evidence
+    (diagnosis,) = analysis.events[0].diagnoses
+    assert "BestEffort" in diagnosis.message
     assert diagnosis.advice.commands[0].argv[:5] == (
         "talosctl",
         "-n",
@@ -219,7 +219,7 @@ def test_talos_kill_without_pods_uses_the_class_and_skips_the_ranking() -> None:
         "get",
         "oomactions",
     )
-    assert "talos-ranking" in [skipped.check for skipped in report.skipped]
+    assert "talos-ranking" in [skipped.check for skipped in analysis.report.skipped]
 
 
 def test_ranking_is_skipped_without_celpy(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -227,7 +227,7 @@ def test_ranking_is_skipped_without_celpy(monkeypatch: pytest.MonkeyPatch) -> No
     monkeypatch.setattr("memqos.oom.postmortem.userspace_rules.parse_config", missing)
     pod = Pod(kind="Pod", namespace="shop", name="web", uid=UID)
 
-    (skipped,) = explain_oom(TALOS_PREFIX + talos_kill_line(), [pod]).skipped
+    (skipped,) = explain_oom(TALOS_PREFIX + talos_kill_line(), [pod]).report.skipped
 
     assert (skipped.check, skipped.needs) == ("talos-ranking", "cel-engine")
 

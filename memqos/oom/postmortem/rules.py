@@ -1,0 +1,199 @@
+"""The causes of OOM kills and evictions. Their codes are public."""
+
+from memqos.findings import RuleGroup, Severity
+
+
+CAUSES = RuleGroup(
+    page="oom-causes",
+    title="OOM handling: causes of kills and evictions",
+    introduction="`memqos explain-oom` reports these findings. The main cause of an event is an "
+    "error, even if the log only suggests it. Any further cause is a warning.",
+)
+
+PROCESS_MEMORY = CAUSES.add(
+    "process-memory",
+    severity=Severity.ERROR,
+    summary="The workload's own processes used the memory.",
+    cause="The workload has a memory leak, or needs more memory than is available to it.",
+    fix="Reduce its usage, or match its request and limit to the usage.",
+    example="63Mi of anonymous memory in a 64Mi limit",
+    correction="a limit above the peak usage, or a fix for the leak",
+    source="https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/",
+)
+BYSTANDER = CAUSES.add(
+    "bystander",
+    severity=Severity.ERROR,
+    summary="The kernel killed a small process instead of the one that used the memory.",
+    cause="Pods with small requests have a high `oom_score_adj`, which outweighs their size.",
+    fix="Limit the large process. Changing the victim only moves the kill to the next pod.",
+    example="a 5Mi sidecar is killed while a host process uses 11Gi",
+    correction="`MemoryMax=4G` in the host process's unit",
+    source="https://github.com/torvalds/linux/blob/master/mm/oom_kill.c",
+)
+OVERCOMMITTED = CAUSES.add(
+    "overcommitted",
+    severity=Severity.ERROR,
+    summary="The combined usage of many processes exhausted the node's memory.",
+    cause="The pods use more than they request, so too many were scheduled on the node.",
+    fix="Set requests to the real usage, and reserve memory for the host.",
+    example="twenty pods that each use 5% of the node",
+    correction="requests that match the usage of each pod",
+    source="https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/",
+)
+KERNEL_MEMORY = CAUSES.add(
+    "kernel-memory",
+    severity=Severity.ERROR,
+    summary="Slab, page tables or socket buffers used the memory.",
+    cause="The kernel or a driver leaks memory, or a workload creates many kernel objects.",
+    fix="Find the growing cache with `slabtop`, or the sockets with `ss --memory`.",
+    example="`slab_unreclaimable:32768000`",
+    correction="a kernel or driver without the leak",
+    source="https://docs.kernel.org/admin-guide/cgroup-v2.html",
+)
+HUGEPAGES = CAUSES.add(
+    "hugepages",
+    severity=Severity.ERROR,
+    summary="The hugepage pool left too little regular memory.",
+    cause="Preallocated hugepages are unavailable to other allocations, even when idle.",
+    fix="Shrink the pool to what the pods request.",
+    example="`hugepages_total=160 hugepages_free=160`",
+    correction="a pool of the size that the pods request",
+    source="https://docs.kernel.org/admin-guide/mm/hugetlbpage.html",
+)
+TMPFS = CAUSES.add(
+    "tmpfs",
+    severity=Severity.ERROR,
+    summary="Files in tmpfs, or shared memory, used the memory.",
+    cause="A memory-backed `emptyDir` or `/dev/shm` counts toward the limit and survives "
+    "container restarts.",
+    fix="Set `sizeLimit` below the memory limit, and delete the pod.",
+    example="`shmem 2138046464` in a 2Gi limit",
+    correction="`sizeLimit: 1Gi` on the `emptyDir`",
+    source="https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/",
+)
+DIRTY_PAGES = CAUSES.add(
+    "dirty-pages",
+    severity=Severity.ERROR,
+    summary="Data waiting to be written to disk used the memory.",
+    cause="A process writes faster than the disk, and dirty pages cannot be reclaimed.",
+    fix="Sync regularly, use direct I/O, or migrate to cgroup v2.",
+    example="`dirty:503316KB` in a 512Mi limit",
+    correction="a writer that calls `fsync` regularly",
+    source="https://docs.kernel.org/admin-guide/cgroup-v2.html",
+)
+UNACCOUNTED = CAUSES.add(
+    "unaccounted",
+    severity=Severity.ERROR,
+    summary="Much of the node's memory appears in none of the kernel's counters.",
+    cause="A hypervisor balloon, the ZFS ARC or a driver may hold the memory.",
+    fix="Collect `/proc/meminfo` and `/proc/vmallocinfo` while usage is high.",
+    example="the counters add up to 2Gi on a 16Gi node",
+    correction="a limit on the holder, such as `zfs_arc_max`",
+    source="https://github.com/torvalds/linux/blob/master/mm/oom_kill.c",
+)
+NUMA_EXHAUSTED = CAUSES.add(
+    "numa-exhausted",
+    severity=Severity.ERROR,
+    summary="The NUMA nodes that a process may use ran out of memory.",
+    cause="A cpuset or memory policy excludes the other NUMA nodes.",
+    fix="Free memory on those NUMA nodes, or widen the cpuset.",
+    example="`constraint=CONSTRAINT_CPUSET`",
+    correction="a cpuset that includes a NUMA node with free memory",
+    source="https://github.com/torvalds/linux/blob/master/mm/oom_kill.c",
+)
+JVM_HEAP = CAUSES.add(
+    "jvm-heap",
+    severity=Severity.WARNING,
+    summary="A JVM's maximum heap may exceed its memory limit.",
+    cause="`-Xmx` is too large, or the JDK does not detect the limit. The log cannot prove "
+    "either.",
+    fix="Keep the heap near 75% of the limit, and update the JDK.",
+    example="`Killed process 8800 (java)`",
+    correction="`-XX:MaxRAMPercentage=75`",
+    source="https://kubernetes.io/docs/concepts/architecture/cgroups/",
+)
+GROUP_KILL = CAUSES.add(
+    "group-kill",
+    severity=Severity.WARNING,
+    summary="The kernel killed every process in the container.",
+    cause="On cgroup v2, kubelet sets `memory.oom.group`.",
+    fix="To kill only one process, set `singleProcessOOMKill: true` (kubelet 1.32 or later).",
+    example="`are going to be killed due to memory.oom.group set`",
+    correction="`singleProcessOOMKill: true`",
+    source="https://kubernetes.io/docs/reference/config-api/kubelet-config.v1beta1/",
+)
+TALOS_SERVICE = CAUSES.add(
+    "talos-service",
+    severity=Severity.ERROR,
+    summary="A Talos service reached its built-in limit.",
+    cause="Talos limits services such as apid, trustd and the dashboard.",
+    fix="Upgrade Talos, or reduce the load on the service.",
+    example="`oom_memcg=/system/apid`",
+    correction="a Talos release with a higher limit for the service",
+    source="https://github.com/siderolabs/talos/issues/11046",
+)
+TALOS_PRESSURE = CAUSES.add(
+    "talos-pressure",
+    severity=Severity.ERROR,
+    summary="The Talos OOM handler killed a pod because of memory pressure.",
+    cause="The trigger fired, and the pod ranked highest. The default trigger reacts to stalls, "
+    "even if the node has free memory.",
+    fix="Set a memory limit on every container. The default ranking exempts such pods, but the "
+    "kernel still enforces their limits.",
+    example="an init container without a limit",
+    correction="`limits.memory` on the init container",
+    source="https://docs.siderolabs.com/talos/v1.13/configure-your-talos-cluster/system-configuration/oom",
+)
+NOTHING_KILLABLE = CAUSES.add(
+    "nothing-killable",
+    severity=Severity.ERROR,
+    summary="An OOM killer ran but found no victim.",
+    cause="Every process has `oom_score_adj` -1000 or, on Talos, every cgroup scores 0.",
+    fix="Stop the process that uses the memory, or raise its limit.",
+    example="`no eligible cgroup to kill`",
+    correction="an `oom_score_adj` above -1000 for the process that grows",
+    source="https://github.com/torvalds/linux/blob/master/mm/oom_kill.c",
+)
+SYSRQ = CAUSES.add(
+    "sysrq",
+    severity=Severity.ERROR,
+    summary="The OOM killer was triggered manually.",
+    cause="A program wrote `f` to `/proc/sysrq-trigger`, or a user pressed Alt+SysRq+F.",
+    fix="Find the program, such as a test or a watchdog.",
+    example="`invoked oom-killer: gfp_mask=0xcc0(GFP_KERNEL), order=-1`",
+    correction="a watchdog that does not write to `/proc/sysrq-trigger`",
+    source="https://docs.kernel.org/admin-guide/sysrq.html",
+)
+OOM_HANDLER = CAUSES.add(
+    "oom-handler",
+    severity=Severity.ERROR,
+    summary="A userspace OOM handler killed the victim before the kernel OOM killer ran.",
+    cause="A threshold of Talos, systemd-oomd, earlyoom, nohang or `memqos watch-oom` was "
+    "reached.",
+    fix="Check the handler's configuration. For Talos and memqos, pass the action log to `memqos "
+    "replay-oom`.",
+    example="`Sending SIGKILL to cgroup`",
+    correction="thresholds that the node does not reach in normal operation",
+    source="https://docs.siderolabs.com/talos/v1.13/configure-your-talos-cluster/system-configuration/oom",
+)
+EVICTION = CAUSES.add(
+    "eviction",
+    severity=Severity.ERROR,
+    summary="kubelet evicted the pod because the node was low on memory, disk space or PIDs.",
+    cause="The resource fell below its eviction threshold. Pods that exceed their requests are "
+    "evicted first.",
+    fix="For a memory eviction, set the pod's request to its real usage.",
+    example="`The node was low on resource: memory`",
+    correction="`requests.memory` at the pod's real usage",
+    source="https://kubernetes.io/docs/concepts/scheduling-eviction/node-pressure-eviction/",
+)
+UNDETERMINED = CAUSES.add(
+    "undetermined",
+    severity=Severity.ERROR,
+    summary="The input does not show what used the memory.",
+    cause="The report is filtered, truncated or rate-limited, or no kind of memory dominates.",
+    fix="Collect the unfiltered kernel log, `/proc/meminfo` and the cgroup's `memory.stat`.",
+    example="`dmesg | grep Killed`",
+    correction="`journalctl -k --no-pager`",
+    source="https://github.com/torvalds/linux/blob/master/mm/oom_kill.c",
+)
