@@ -252,7 +252,8 @@ class SkippedCheck:
     """A check that did not run.
 
     Attributes:
-        check: A stable name, such as ``cpu-manager-state``.
+        check: A stable name that ``memqos explain`` accepts: the code of the rule that was not
+            tested, or a name from ``memqos/codes/skipped-checks.md``.
         needs: The input that was missing.
     """
 

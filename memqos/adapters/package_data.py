@@ -62,6 +62,11 @@ def code_texts() -> tuple[CodeText, ...]:
     return (*(_describe(rule, group) for group in RULE_GROUPS for rule in group), *outcomes)
 
 
+def check_names() -> set[str]:
+    """Return the names that a skipped check can have: a rule's code, or a name of its own."""
+    return {*RULES, *(text.code for text in code_texts() if text.page == "skipped-checks")}
+
+
 def _describe(rule: Rule, group: RuleGroup) -> CodeText:
     return CodeText(
         code=rule.code,
@@ -112,6 +117,7 @@ def schema_text(kind: str) -> str:
     """Return the JSON Schema of an output kind, including the shared definitions that it uses."""
     schema, shared = _read_schema(kind), _read_schema(_SHARED)
     shared["code"] = {"enum": sorted(RULES)}
+    shared["checkName"] = {"enum": sorted(check_names())}
     definitions = schema.setdefault("$defs", {})
     text = json.dumps(schema)
     while missing := set(re.findall(r'"#/\$defs/(\w+)"', text)) - definitions.keys():

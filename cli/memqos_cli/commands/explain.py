@@ -24,11 +24,13 @@ def _complete(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> 
 def command(code: str | None, list_all: bool) -> None:
     """Explain a code that memqos reports, including its cause and fix.
 
-    CODE identifies a finding, a reason, an outcome or an exit status.
+    CODE identifies a finding, a skipped check, a reason, an outcome or an exit status. It can also
+    be a word that kubectl shows, such as OOMKilled or 137, or a cgroup file, such as memory.high.
 
     \b
     Examples:
       memqos explain min-equals-max
+      memqos explain OOMKilled
       memqos explain --list
     """
     if list_all == (code is not None):
@@ -42,7 +44,7 @@ def command(code: str | None, list_all: bool) -> None:
 def _look_up(code: str) -> list[CodeText]:
     """Look up the explanations of a code.
 
-    If no code matches exactly, try again, ignoring case and separators.
+    If no code matches exactly, try again, ignoring case, separators and the prefix ``memory.``.
     """
     entries = code_texts()
     if exact := [entry for entry in entries if entry.code == code]:
@@ -53,9 +55,9 @@ def _look_up(code: str) -> list[CodeText]:
     # The argument may be a phrase from the text output, which the examples quote.
     quoted_by = [entry.code for entry in entries if code.lower() in entry.example.lower()]
     is_phrase = " " in code and bool(quoted_by)
-    hint = did_you_mean(quoted_by[0] if is_phrase else _normalize(code), codes)
+    hint = did_you_mean(quoted_by[0] if is_phrase else code.lower().replace("_", "-"), codes)
     raise click.UsageError(f"unknown code {code!r}; {hint or 'use --list to see all codes'}")
 
 
 def _normalize(code: str) -> str:
-    return code.lower().replace("_", "-")
+    return code.lower().replace("_", "-").removeprefix("memory.")

@@ -1,13 +1,14 @@
 """Tests for explain, help, version and completion, and for the code reference."""
 
 import re
+from pathlib import Path
 from collections.abc import Iterable
 
 import pytest
 from click.shell_completion import ShellComplete
 
 from memqos import __version__, plan_cgroups
-from memqos.adapters.package_data import CodeText, code_texts
+from memqos.adapters.package_data import CodeText, check_names, code_texts
 from memqos.catalog import RULE_GROUPS
 from memqos.findings import Rule
 from memqos.kubelet.rules import REJECTED
@@ -33,6 +34,10 @@ EXPLANATIONS = code_texts()
 EXITS = [str(code) for code in vars(exit_codes).values() if isinstance(code, int)]
 PAGES: dict[str, Iterable[str]] = {
     "exit-status": EXITS,
+    "kubernetes-terms": [
+        *("137", "OOMKilled", "Evicted", "UnexpectedAdmissionError", "TopologyAffinityError"),
+        *("memory.min", "memory.low", "memory.high", "memory.max"),
+    ],
     "memory-manager": [*Verdict, *Reason, CPU_STATE_CHECK, NUMA_LIMIT_CHECK, *UnknownReason],
     **{group.page: [rule.code for rule in group] for group in RULE_GROUPS},
     "oom-config": LintCode,
@@ -61,7 +66,7 @@ def test_every_code_is_explained_exactly_once(page: str) -> None:
 
 
 def test_every_entry_has_a_known_page_a_source_and_a_meaning() -> None:
-    assert {text.page for text in EXPLANATIONS} == set(PAGES)
+    assert {text.page for text in EXPLANATIONS} == {*PAGES, "skipped-checks"}
     for text in EXPLANATIONS:
         assert text.source == "memqos" or text.source.startswith("https://"), text.code
         assert text.meaning.endswith("."), text.code
@@ -111,6 +116,41 @@ def test_explain_prints_all_sections_and_ignores_case() -> None:
     for name in ("Cause:", "Fix:", "Example:", "Source:"):
         assert f"\n{name} " in result.out
     assert memqos("explain", "Drift-Exceeds-Bound").out == result.out
+
+
+def test_skipped_checks_in_the_source_and_the_reference_agree() -> None:
+    package = Path(__file__).parents[3] / "memqos"
+    source = "".join(path.read_text(encoding="utf-8") for path in package.rglob("*.py"))
+
+    assert set(re.findall(r'SkippedCheck\(\s*"(.*?)"', source)) <= check_names()
+    assert [text.code for text in page_entries("skipped-checks") if f'"{text.code}"' not in source] == []
+
+
+def test_skipped_checks_and_terms_lead_to_a_command_with_existing_options() -> None:
+    for text in (*page_entries("skipped-checks"), *page_entries("kubernetes-terms")):
+        program, command, *words = text.example.strip("`").split()
+        result = memqos("help", command)
+        options = re.findall(r"--?[a-z][a-z-]*", result.out)
+
+        assert (program, result.code) == ("memqos", 0), text.code
+        assert {word for word in words if re.match("--?[a-z]", word)} <= set(options), text.code
+
+
+@pytest.mark.parametrize(
+    ("word", "command"),
+    [
+        ("oomkilled", "explain-oom"),
+        ("Evicted", "explain-oom"),
+        ("UnexpectedAdmissionError", "reserve-memory"),
+        ("memory.min", "audit-cgroups"),
+        ("high", "measure-events"),
+    ],
+)
+def test_word_that_users_see_leads_to_the_command_that_answers(word: str, command: str) -> None:
+    result = memqos("explain", word)
+
+    assert result.code == 0
+    assert f"memqos {command}" in result.out
 
 
 def test_ambiguous_code_prints_every_meaning() -> None:
