@@ -81,10 +81,10 @@ def check_swap(
     if has_swap is False or (config is not None and not config.fail_swap_on):
         return None
     if has_swap is None:
-        return SkippedCheck("swap", MissingInput.SWAP_DEVICES)
+        return SkippedCheck(SWAP_CHECK, MissingInput.SWAP_DEVICES)
     if config is not None and (error := active_swap_error(config)):
         return _failure(SWAP_CHECK, error)
-    return SkippedCheck("swap", MissingInput.KUBELET_CONFIG)
+    return SkippedCheck(SWAP_CHECK, MissingInput.KUBELET_CONFIG)
 
 
 def check_cgroup_version(
@@ -95,7 +95,7 @@ def check_cgroup_version(
     version_assumed: bool,
 ) -> StartupFailure | SkippedCheck | None:
     """Check the settings that require cgroup v2. `cgroup_version` is None if it is unknown."""
-    check = "cgroup-version"
+    check = CGROUP_V1_CHECK
     settings = config or KubeletConfig(is_partial=True)
     error = next(cgroup_v1_errors(settings), None)
     if cgroup_version == 2 or not (error or requires_cgroup_v2(settings, minor_version)):

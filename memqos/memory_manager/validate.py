@@ -577,12 +577,12 @@ def _node_drifts(stored: MachineState, current: MachineState) -> tuple[NodeDrift
 
 def _skipped_checks(inputs: ValidationInput, result: ValidationResult) -> Iterator[SkippedCheck]:
     if inputs.config is None:
-        yield SkippedCheck("configuration", MissingInput.KUBELET_CONFIG)
+        yield SkippedCheck("kubelet-startup", MissingInput.KUBELET_CONFIG)
     if inputs.checkpoint is None:
         yield SkippedCheck("memory-manager-state", MissingInput.CHECKPOINT)
     is_relative = inputs.config is not None and inputs.config.has_relative_threshold
     if is_relative and inputs.settings.policy_name == "Static" and not inputs.machine_known:
-        yield SkippedCheck("reserved-memory-sum", MissingInput.NUMA_TOPOLOGY)
+        yield SkippedCheck("reserved-memory-total", MissingInput.NUMA_TOPOLOGY)
     if not inputs.machine_known:
         for check in ("reservation-fits-machine", NUMA_LIMIT_CHECK):
             yield SkippedCheck(check, MissingInput.NUMA_TOPOLOGY)

@@ -197,7 +197,7 @@ def _skipped_checks(plan: Plan, pods: Sequence[Pod], *, colocated: bool) -> Iter
         yield SkippedCheck("kernel-livelock", MissingInput.KERNEL_VERSION)
     yield from _skipped_swap_checks(config, node)
     if config.kubelet.memory_manager_policy == "Static":
-        yield SkippedCheck("reserved-memory-nodes", MissingInput.NUMA_TOPOLOGY)
+        yield SkippedCheck("reservation-fits-machine", MissingInput.NUMA_TOPOLOGY)
         if config.kubelet.unspecified_fields:
             yield SkippedCheck("reserved-memory-total", MissingInput.KUBELET_CONFIG)
         elif config.kubelet.has_relative_threshold and node.capacity_bytes is None:

@@ -1,8 +1,8 @@
 """Tests for explain, help, version and completion, and for the code reference."""
 
 import re
-from pathlib import Path
 from collections.abc import Iterable
+from pathlib import Path
 
 import pytest
 from click.shell_completion import ShellComplete
@@ -123,7 +123,9 @@ def test_skipped_checks_in_the_source_and_the_reference_agree() -> None:
     source = "".join(path.read_text(encoding="utf-8") for path in package.rglob("*.py"))
 
     assert set(re.findall(r'SkippedCheck\(\s*"(.*?)"', source)) <= check_names()
-    assert [text.code for text in page_entries("skipped-checks") if f'"{text.code}"' not in source] == []
+    assert [
+        text.code for text in page_entries("skipped-checks") if f'"{text.code}"' not in source
+    ] == []
 
 
 def test_skipped_checks_and_terms_lead_to_a_command_with_existing_options() -> None:

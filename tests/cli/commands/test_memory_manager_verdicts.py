@@ -262,7 +262,7 @@ def test_swap_fails_only_with_a_swap_device_and_a_known_configuration(
 
     for result in (validate(root), validate(tmp_path / "node.tar")):
         skipped = {item["check"]: item["needs"] for item in result.json["skippedChecks"]}
-        assert (result.code, skipped.get("swap")) == (exit_code, needs)
+        assert (result.code, skipped.get("swap-refused")) == (exit_code, needs)
     resize(root, -1)
     assert memqos("rebaseline-checkpoint", "--root", root, "--write", "-o", "json").json["written"]
 
@@ -380,7 +380,7 @@ def test_configuration_alone_skips_the_machine_checks(
     skipped = {item["check"] for item in result.json["skippedChecks"]}
     assert (result.code, result.json["stateAfter"]) == (code, None)
     assert {"memory-manager-state", "reservation-fits-machine"} <= skipped
-    assert ("reserved-memory-sum" in skipped) == (threshold == "5%")
+    assert ("reserved-memory-total" in skipped) == (threshold == "5%")
 
 
 @pytest.mark.parametrize("command", ["validate-checkpoint", "forecast-reboot"])
@@ -516,8 +516,8 @@ def test_configuration_alone_is_not_compared_with_the_local_machine(
     result = memqos(command, "--root", tmp_path, "--kubelet-config", "-", stdin=config.encode())
     assert result.code == 0
     assert result.out.startswith("OK: the configuration checks pass.")
-    assert "Skipped: swap." in result.out
-    assert "Skipped: cgroup-version." in result.out
+    assert "Skipped: swap-refused." in result.out
+    assert "Skipped: cgroup-v1-refused." in result.out
     assert ("reboot-forecast" in result.out) == (command == "forecast-reboot")
 
 

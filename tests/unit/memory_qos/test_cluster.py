@@ -217,10 +217,10 @@ def test_check_that_needs_the_nodes_files_is_listed_as_skipped() -> None:
     status = evaluate({"memoryManagerPolicy": "Static", "reservedMemory": reserved})
 
     assert status.report.status() is Status.OK
-    assert "reserved-memory-nodes" in [
+    assert "reservation-fits-machine" in [
         item["check"] for item in node_json(status)["skippedChecks"]
     ]
-    assert "reserved-memory-nodes" in [item.check for item in status.report.skipped]
+    assert "reservation-fits-machine" in [item.check for item in status.report.skipped]
 
 
 def test_factor_that_a_proposal_sets_is_not_marked_as_an_old_default() -> None:
