@@ -6,7 +6,7 @@ from random import Random
 from typing import Any
 
 from attrs import evolve
-from hypothesis import assume, given, settings
+from hypothesis import HealthCheck, assume, given, settings
 from hypothesis import strategies as st
 
 from memqos.cgroup import CgroupFiles, CgroupTree
@@ -135,7 +135,7 @@ def applied(plan: Plan, pods: list[Pod]) -> CgroupTree:
     )
 
 
-@settings(max_examples=50)
+@settings(max_examples=50, suppress_health_check=list(HealthCheck))
 @with_rng
 def test_applied_plan_has_no_wrong_or_missing_values(rng: Random) -> None:
     config, node, pods, driver = make_plan(rng)

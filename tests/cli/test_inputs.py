@@ -91,7 +91,8 @@ def try_input(name: str, option: str, directory: Path) -> str:
     result = memqos(*command)
     assert "internal error" not in result.err
     if result.code == 3:
-        assert (result.out, result.err.count("\n")) == ("", 1), result
+        is_error = (result.out, result.err.count("\n")) == ("", 1)
+        assert is_error or result.out.startswith("UNKNOWN"), result
         return "refused"
     assert result.code in (0, 1), result
     return "read"

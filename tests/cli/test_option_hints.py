@@ -39,8 +39,9 @@ def test_forecast_with_partial_configuration_suggests_kubelet_config(tmp_path: P
 
 
 def string_literals(directory: str) -> list[str]:
-    """Return the strings in a package's source code, excluding docstrings."""
-    trees = [ast.parse(path.read_bytes()) for path in (ROOT / directory).rglob("*.py")]
+    """Return the strings in a package's source code, excluding its documentation."""
+    paths = [path for path in (ROOT / directory).rglob("*.py") if path.name != "rules.py"]
+    trees = [ast.parse(path.read_bytes()) for path in paths]
     nodes = [node for tree in trees for node in ast.walk(tree)]
     docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
     values = [

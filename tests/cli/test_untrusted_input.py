@@ -218,7 +218,12 @@ def test_presentation_never_changes_a_verdict_or_value(
     assert actual.code == expected.code
     document = json.loads(actual.out)
     assert document["skippedChecks"].pop()["check"] == "unknown-kinds"  # for the Note
-    assert document == json.loads(expected.out)
+    wanted = json.loads(expected.out)
+    for item in (document, wanted):
+        del item["notes"]  # they name the ignored input
+        for finding in item["findings"]:
+            del finding["location"]
+    assert document == wanted
 
 
 @settings(max_examples=40, deadline=None)

@@ -46,6 +46,7 @@ PLACEHOLDERS = {
 }
 #: The inputs that commands in prose get in place of the reader's node, from examples/worker-1.
 PROSE_INPUTS = {
+    "audit-cgroups": ["--root=before.tar.gz"],
     "derive-tolerance": ["--root=before.tar.gz"],
     "explain-oom": ["../quiet.log"],
     "rebaseline-checkpoint": ["--root=rebooted"],

@@ -182,7 +182,7 @@ def test_configuration_alone_passes_and_lists_skipped_checks() -> None:
     assert result.code == 0
     assert {item["needs"] for item in result.json["skippedChecks"]} == {"pods", "node-capacity"}
     assert "Skipped: pod-values. Pass manifests with -f." in plan({}, None, output="text").out
-    assert "Skipped: pod-values" in plan({}, None, output="sarif").err
+    assert "Skipped: pod-values" in plan({}, None, output="sarif").out
 
 
 @pytest.mark.parametrize("objects", [[], [{"apiVersion": "v1", "kind": "Service"}]])
@@ -325,7 +325,7 @@ def test_plan_and_audit_agree_on_what_a_resize_clears(
     Path("next.json").write_text(json.dumps({"kind": "KubeletConfiguration", **config}))
     changes = plan(TIERED | FACTOR, [workload()], "--diff=next.json").json["changes"]
     assert {
-        item["evidence"]["file"]: item["when"] for item in changes if "container:" in item["role"]
+        item["file"]: item["when"] for item in changes if "container:" in item["role"]
     } == expected
 
     tree = write_tree(tmp_path / "tree", rolled_back())

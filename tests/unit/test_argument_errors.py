@@ -8,6 +8,7 @@ import pytest
 from attrs import evolve
 
 import memqos
+import memqos.findings
 from memqos.cgroup import CgroupTree
 from memqos.errors import InputError
 from memqos.manifests import NodeFacts
@@ -102,6 +103,7 @@ VALID_ARGUMENTS: dict[str, dict[str, Any]] = {
     "validate_checkpoint": {"inputs": validation_input(checkpoint=b"{")},
 }
 RETURNED_RECORDS = {"DriftResult", "KernelImage", "OOMConfig", "ValidationResult"}
+RETURNED_RECORDS |= {*memqos.findings.__all__}
 
 
 @pytest.mark.parametrize("name", sorted({*memqos.__all__} - RETURNED_RECORDS - {"__version__"}))

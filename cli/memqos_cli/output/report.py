@@ -63,7 +63,7 @@ class Output:
     fail_on: tuple[str, ...] = ()
     verbose: bool = False
     is_stream: bool = False
-    start_time: float = Factory(now)
+    start_time: float = Factory(lambda: now())  # noqa: PLW0108 - tests replace the clock
 
     @property
     def is_wide(self) -> bool:

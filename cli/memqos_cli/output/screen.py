@@ -120,5 +120,5 @@ def summary_line(
     if counts["info"]:
         parts.append(f"{counts['info']} info")
     hint = f" ({hidden} hidden; show with -v)" if hidden else ""
-    ignored = f", {suppressed} suppressed" if suppressed else ""
-    return paragraph(", ".join(filter(None, parts)) + hint + ignored, hanging=2)
+    ignored = f"{counted(suppressed, 'finding')} suppressed\n" if suppressed else ""
+    return paragraph(", ".join(filter(None, parts)) + hint, hanging=2) + ignored

@@ -87,7 +87,7 @@ def audit(
 def reported(result: CommandResult) -> set[tuple[str, str, str | None, str | None]]:
     """Return the (code, severity, path, file) of each finding."""
     return {
-        (item["code"], item["severity"], item["path"], item["evidence"]["file"])
+        (item["code"], item["severity"], item["path"], item["evidence"].get("file"))
         for item in result.json["findings"]
     }
 
@@ -346,7 +346,9 @@ def test_rollback_with_reset_ancestors_leaves_memory_high_active(tmp_path: Path)
     result = audit(tmp_path / "t", "--rollback", "-o", "json", config=OFF)
     by_code: dict[str, set[str]] = {}
     for item in result.json["findings"]:
-        by_code.setdefault(item["code"], set()).add(f"{item['path'].count('/')} {item['file']}")
+        by_code.setdefault(item["code"], set()).add(
+            f"{item['path'].count('/')} {item['evidence']['file']}"
+        )
     containers = scenario("idle-systemd")["containers"]
 
     assert result.code == 1  # memory.high
@@ -395,7 +397,7 @@ def test_rollback_table_has_one_row_per_stale_value(tmp_path: Path) -> None:
         "* This memory.min still applies when the pod reaches its own memory limit.",
         "warning[min-equals-max] pod5f0c9a1e…0001",
     }
-    assert lines[-1] == "Found 12 stale values (5 active) in 25 cgroups."
+    assert lines[-1].startswith("Found 12 stale values (5 active) in 25 cgroups, 5 errors")
 
 
 def test_stale_min_of_a_reserved_cgroup_is_never_cleared(tmp_path: Path) -> None:
@@ -415,7 +417,7 @@ def test_stale_min_of_a_reserved_cgroup_is_never_cleared(tmp_path: Path) -> None
     result = audit(tmp_path / "t", "--rollback", "-o", "json", config=config)
 
     assert reported(result) == {
-        ("stale-protection-effective", "warning", "/system.slice", "memory.min")
+        ("stale-protection-effective", "error", "/system.slice", "memory.min")
     }
     assert result.json["findings"][0]["evidence"]["clearedBy"] == "never"
 
@@ -426,7 +428,7 @@ def test_complete_rollback_exits_0(tmp_path: Path) -> None:
 
     assert (result.code, result.out.splitlines()[-1]) == (
         0,
-        "Found 0 stale values (0 active) in 1 cgroup.",
+        "Found 0 stale values (0 active) in 1 cgroup, 0 errors, 0 warnings",
     )
 
 
@@ -596,7 +598,7 @@ def test_list_without_running_pods_exits_3(tmp_path: Path) -> None:
     for inputs in (items, items[:1]):
         result = audit(tmp_path / "t", "-o", "json", pods=pod_list(*inputs), config=OFF)
 
-        assert (result.code, result.out) == (3, "")
+        assert (result.code, result.json["status"]) == (3, "UNKNOWN")
         assert "no pods with a UID found" in result.err
 
 

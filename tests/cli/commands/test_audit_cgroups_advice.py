@@ -147,7 +147,7 @@ class Node:
 
 def key(finding: Any) -> tuple[str, str | None, str | None]:
     """Return the fields that identify a finding."""
-    return finding["code"], finding["path"], finding["evidence"]["file"]
+    return finding["code"], finding["path"], finding["evidence"].get("file")
 
 
 def resolve_each_finding(make: Callable[[Path], Node], directory: Path) -> set[str]:
@@ -327,8 +327,11 @@ def test_commands_use_sudo_for_other_users(
     root = write_tree(tmp_path / "now", {"/kubepods": files(high=MIB, min=2 * MIB)})
 
     (finding,) = audit(root, "-o", "json").json["findings"]
-    command = f"sudo sh -c 'echo max > {root}/kubepods/memory.high'"
-    assert finding["advice"]["command"] == command
+    command = f"echo max > {root}/kubepods/memory.high"
+    assert [(step["command"], step["needsRoot"]) for step in finding["advice"]["steps"]] == [
+        (command, True)
+    ]
+    assert f"sudo sh -c '{command}'" in audit(root).out
 
 
 def test_every_finding_code_has_an_advice_test() -> None:

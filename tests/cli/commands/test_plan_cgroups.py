@@ -321,7 +321,7 @@ def test_diff_timing_matches_vector(case: Any, write: Any) -> None:
     )
 
     changes = {
-        (item["role"].replace("Pod/default/", ""), item["evidence"]["file"]): item
+        (item["role"].replace("Pod/default/", ""), item["file"]): item
         for item in result.json["changes"]
     }
     reached = set().union(*(REACHED[event] for event in inputs["events"]))
@@ -566,7 +566,7 @@ def test_diff_reports_when_each_value_changes(
     )
 
     actual = {
-        (item["role"], item["evidence"]["file"]): (item["before"], item["after"], item["when"])
+        (item["role"], item["file"]): (item["before"], item["after"], item["when"])
         for item in result.json["changes"]
     }
     assert actual == changes
@@ -886,7 +886,7 @@ def test_unknown_kinds_are_noted_or_rejected(write: Any) -> None:
         "Prometheus.monitoring.coreos.com (2), StatefulSet.apps.kruise.io (1); if they create "
         "pods, pass the output of 'kubectl get pods -o yaml' or 'oc process'\n"
     )
-    assert (strict.code, strict.out) == (3, "")
+    assert (strict.code, strict.json["status"]) == (3, "UNKNOWN")
     assert strict.err.startswith("memqos: -: document 3: line 6: $.kind: unknown kind")
     assert plan(stream(*objects[:2], pod()), "--fail-on-unknown-kinds").code == 0
 
@@ -1012,7 +1012,7 @@ def test_sums_are_capped_at_int64(write: Any) -> None:
 def test_empty_input_exits_3_unless_an_empty_list_is_allowed() -> None:
     for text in (b"", b"# nothing\n---\n"):
         result = plan(text)
-        assert (result.code, result.out) == (3, "")
+        assert (result.code, result.json["status"]) == (3, "UNKNOWN")
     assert plan(stream()).code == 3
     result = plan(stream(), "--allow-empty")
     assert (result.code, roles(result)) == (0, [])
@@ -1067,7 +1067,7 @@ def test_unknown_cgroup_driver_exits_3(text: str, tmp_path: Path) -> None:
 
     result = plan(stream(pod()), "--kubelet-config", tmp_path / "k.yaml")
 
-    assert (result.code, result.out, result.err.count("\n")) == (3, "", 1)
+    assert (result.code, result.json["status"], result.err.count("\n")) == (3, "UNKNOWN", 1)
     assert f"{tmp_path}/k.yaml: line 2: $.cgroupDriver: " in result.err
 
 
@@ -1090,7 +1090,7 @@ def test_mistyped_capacity_gets_a_suggestion(capacity: str, message: str) -> Non
 def test_missing_file_exits_3_with_its_name(option: str, tmp_path: Path) -> None:
     result = plan(stream(pod()), option, tmp_path / "missing")
 
-    assert (result.code, result.out, result.err.count("\n")) == (3, "", 1)
+    assert (result.code, result.json["status"], result.err.count("\n")) == (3, "UNKNOWN", 1)
     assert str(tmp_path / "missing") in result.err
 
 

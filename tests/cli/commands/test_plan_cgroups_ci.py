@@ -9,7 +9,7 @@ from xml.etree import ElementTree as ET
 import pytest
 from jsonschema import Draft4Validator, FormatChecker
 
-from memqos_cli.commands import plan_cgroups
+from memqos_cli.output import report
 from tests.support.program import CommandResult, memqos
 from tests.support.tools import run_tool
 
@@ -77,7 +77,8 @@ def test_junit_fails_cases_that_match_fail_on() -> None:
     root = ET.fromstring(run("junit", "--fail-on=warning").out)
 
     (suite,) = root
-    cases = {case.get("name"): case for case in suite}
+    cases = {case.get("name"): case for case in suite.iter("testcase")}
+    assert cases.pop("kernel-livelock").find("skipped") is not None
     assert (root.tag, suite.tag) == ("testsuites", "testsuite")
     assert list(cases) == [
         *("node", "Pod/default/guaranteed", "Deployment/shop/web", "Pod/default/quiet")
@@ -90,9 +91,9 @@ def test_junit_fails_cases_that_match_fail_on() -> None:
         "Deployment/shop/web": None,
         "Pod/default/quiet": None,
     }
-    assert int(suite.get("tests", 0)) == len(cases) == 4
+    assert int(suite.get("tests", 0)) == 5
     assert int(suite.get("failures", 0)) == 2
-    assert (suite.get("errors"), suite.get("skipped")) == ("0", "0")
+    assert (suite.get("errors"), suite.get("skipped")) == ("0", "1")
     assert "info request-near-limit" in (cases["Deployment/shop/web"].findtext("system-out") or "")
     step = 'containers[c].resources.requests.memory: "'
     assert step in (cases["Pod/default/guaranteed"].findtext("failure") or "")
@@ -100,13 +101,18 @@ def test_junit_fails_cases_that_match_fail_on() -> None:
 
 @pytest.mark.usefixtures("workspace")
 def test_junit_has_the_attributes_for_gitlab_and_jenkins(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(plan_cgroups, "now", iter([1e9, 1e9 + 2.5]).__next__)
+    monkeypatch.setattr(report, "now", iter([1e9, 1e9 + 2.5]).__next__)
 
     (suite,) = ET.fromstring(run("junit").out)
 
-    assert [case.get("file") for case in suite] == ["kubelet.yaml", *3 * ["./my pods/100%.yaml"]]
+    cases = suite.findall("testcase")
+    assert [case.get("file") for case in cases] == [
+        "kubelet.yaml",
+        *3 * ["./my pods/100%.yaml"],
+        None,
+    ]
     assert (suite.get("timestamp"), suite.get("time")) == ("2001-09-09T01:46:40", "2.500")
-    assert sum(float(case.get("time", "nan")) for case in suite) == 2.5
+    assert sum(float(case.get("time", "nan")) for case in cases) == 2.5
     assert suite.get("hostname")
 
 
@@ -252,7 +258,7 @@ def test_sarif_has_the_fields_for_code_scanning() -> None:
     assert log["version"] == "2.1.0"
     assert log["$schema"].endswith("/sarif-schema-2.1.0.json")
     (result_run,) = log["runs"]
-    assert set(result_run) == {"tool", "results"}
+    assert set(result_run) == {"tool", "invocations", "results", "properties"}
     driver = result_run["tool"]["driver"]
     assert driver["name"] == "memqos"
     rules = [rule["id"] for rule in driver["rules"]]
@@ -313,8 +319,9 @@ def test_sarif_uses_a_file_uri_for_an_absolute_path(workspace: Path) -> None:
 def test_github_annotations_escape_their_properties() -> None:
     result = run("github")
 
-    lines = result.out.splitlines()
+    *lines, skipped = result.out.splitlines()
     assert len(lines) == 5
+    assert skipped.startswith("::notice title=memqos::Skipped: kernel-livelock.")
     pattern = r"::(notice|warning|error) ((?:[a-z]+=[^,:]*,?)+)::(.+)"
     by_code = {}
     for line in lines:
@@ -357,10 +364,9 @@ def test_hostile_file_names_are_escaped(output: str, tmp_path: Path) -> None:
     assert result.code == 0
     assert "\x1b" not in result.out
     if output == "junit":
-        names = [case.get("name") for case in ET.fromstring(result.out).iter("testcase")]
-        assert len(names) == 2
+        assert len(ET.fromstring(result.out).findall(".//testcase[@file]")) == 2
     elif output == "github":
-        assert len(result.out.splitlines()) == 2
+        assert len(result.out.splitlines()) == 3
         assert not any(line.startswith("::error") for line in result.out.splitlines())
     elif output in ("json", "sarif"):
         assert json.loads(result.out)

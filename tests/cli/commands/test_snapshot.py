@@ -17,6 +17,7 @@ from typing import Any
 
 import pytest
 
+from memqos.findings import Report
 from tests.support.cgroups import MOUNTS, make_cgroup_host, write_tree
 from tests.support.program import PROGRAM, CommandResult, memqos, run_program
 
@@ -128,6 +129,8 @@ def outcome(command: list[str], root: Path) -> tuple[int, Any]:
         assert result.err.count("\n") == 1
         return result.code, None
     fields = result.json
+    if result.code == 3 and len(fields) == len(Report().to_dict()) + 2:  # unusable input
+        return result.code, None
     for name in ("warnings", "failures", "next"):
         fields.pop(name, None)
     return result.code, json.loads(json.dumps(fields).replace(str(root), "ROOT"))

@@ -230,7 +230,7 @@ def test_baseline_suppresses_only_existing_findings(directory: Path) -> None:
 
 
 def test_baseline_accepts_concatenated_documents(directory: Path) -> None:
-    empty = '{"kind": "CgroupAudit", "findings": []}'
+    empty = '{"status": "OK", "findings": []}'
     (directory / "baseline.json").write_text(f"{empty}\n{plan('-o', 'json').out}")
 
     assert plan("--baseline", "baseline.json").code == 0
@@ -245,7 +245,7 @@ def test_baseline_accepts_concatenated_documents(directory: Path) -> None:
         ('{"status": "OK", "findings": ["x"]}', "$.findings[0]: expected an object"),
         ('{"status": "OK", "findings": {"x": 1}}', "$.findings: expected an array"),
         (
-            '{"kind": "CgroupAudit", "findings": [{"code": []}]}',
+            '{"status": "OK", "findings": [{"code": []}]}',
             "$.findings[0].code: expected a string",
         ),
     ],
@@ -270,7 +270,7 @@ def test_annotation_with_generate_name_does_not_cover_other_pods(
     (directory / "pod.yaml").write_text(f"{annotated}---\n{POD.format(name='web', ignore='')}")
     result = memqos("plan-cgroups", "-f", "pod.yaml", "--fail-on", "request-below-page")
     assert result.code == 1
-    assert "1 finding suppressed" in result.err
+    assert result.out.endswith("\n1 finding suppressed\n")
 
 
 def test_quiet_still_names_settings_and_counts_suppressions(
@@ -280,9 +280,10 @@ def test_quiet_still_names_settings_and_counts_suppressions(
         settings.write("ignore: [{code: request-below-page, reason: a test}]\n")
     monkeypatch.setenv("MEMQOS_KUBELET_VERSION", "1.37")
     monkeypatch.setenv("MEMQOS_CAPACITY", "")
-    assert memqos("plan-cgroups", "-f", "pod.yaml", "--quiet").err.splitlines() == [
+    result = memqos("plan-cgroups", "-f", "pod.yaml", "--quiet")
+    assert result.out.endswith("\n1 finding suppressed\n")
+    assert result.err.splitlines() == [
         "memqos: environment variable MEMQOS_KUBELET_VERSION sets kubelet-version",
         "memqos: .memqos.yaml sets kubelet-config, capacity",
         "memqos: .memqos.yaml sets 1 ignore rule",
-        "memqos: 1 finding suppressed",
     ]

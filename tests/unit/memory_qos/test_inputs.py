@@ -49,9 +49,8 @@ def test_plan_with_two_equal_nodes_uses_the_first_and_says_so() -> None:
 
 
 def test_plan_of_manifests_without_pods_needs_allow_empty() -> None:
-    with pytest.raises(InputError, match="define no pods"):
-        plan_cgroups(CONFIG, pods=NODE)
-    assert plan_cgroups(CONFIG, pods=NODE, allow_empty=True).kubelet_starts
+    assert plan_cgroups(CONFIG, pods=NODE).report.status() == "UNKNOWN"
+    assert plan_cgroups(CONFIG, pods=NODE, allow_empty=True).report.status() == "OK"
 
 
 @pytest.mark.parametrize("name", ["kubelet", "node", "pods", "kubelet_version"])

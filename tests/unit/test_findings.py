@@ -1,0 +1,68 @@
+"""Tests for the verdict rule, and for combining reports."""
+
+import pytest
+
+from memqos import Finding, Report, Severity, Status
+from memqos.findings import Note
+from memqos.kubelet.rules import FACTOR_RANGE
+from memqos.memory_qos.rules import MIN_EQUALS_MAX
+from memqos.results import MissingInput, SkippedCheck
+from memqos.suppressions import IgnoreRule, Suppressions, suppress
+
+
+ERROR = Finding(rule=FACTOR_RANGE, message="Too large.", setting="memoryThrottlingFactor")
+WARNING = Finding(rule=MIN_EQUALS_MAX, message="Equal.", pod="Pod/default/web")
+UNREADABLE = Note("cannot read pods.yaml")
+
+
+def test_severities_are_ordered_by_level_and_not_by_name() -> None:
+    assert Severity.ERROR >= Severity.WARNING > Severity.INFO
+    assert Severity.WARNING < Severity.ERROR <= Severity.ERROR
+    assert sorted(Severity, reverse=True) == ["error", "warning", "info"]
+
+
+@pytest.mark.parametrize(
+    ("report", "fail_on", "status"),
+    [
+        (Report(), [], Status.OK),
+        (Report(skipped=[SkippedCheck("pod-values", MissingInput.PODS)]), [], Status.OK),
+        (Report(findings=[WARNING]), [], Status.OK),
+        (Report(findings=[WARNING]), ["info"], Status.FAIL),
+        (Report(findings=[WARNING]), ["min-equals-max"], Status.FAIL),
+        (Report(findings=[ERROR]), ["min-equals-max"], Status.FAIL),
+        (Report(findings=[WARNING], unchecked=[UNREADABLE]), [], Status.UNKNOWN),
+        (Report(findings=[ERROR], unchecked=[UNREADABLE]), [], Status.FAIL),
+    ],
+)
+def test_status_follows_the_verdict_rule(
+    report: Report, fail_on: list[str], status: Status
+) -> None:
+    assert report.status(fail_on) is status
+    assert report.to_dict(fail_on)["status"] == status
+
+
+def test_one_string_for_fail_on_is_rejected_instead_of_being_split() -> None:
+    with pytest.raises(TypeError, match="fail_on"):
+        Report(findings=[WARNING]).status("warning")
+
+
+def test_combined_reports_count_a_problem_once_at_its_highest_severity() -> None:
+    milder = Finding(
+        rule=FACTOR_RANGE, severity=Severity.WARNING, message="Other.", setting=ERROR.setting
+    )
+    first = Report(findings=[milder, WARNING])
+    second = Report(findings=[ERROR, WARNING], unchecked=[UNREADABLE])
+
+    assert (first + second).findings == (WARNING, ERROR)
+    assert (second + first).findings == (ERROR, WARNING)
+    assert not (first + second).is_conclusive
+
+
+def test_finding_that_stops_kubelet_is_never_suppressed() -> None:
+    rules = [
+        IgnoreRule(code=item.code, reason="accepted", source="test") for item in (ERROR, WARNING)
+    ]
+
+    report = suppress(Report(findings=[ERROR, WARNING]), Suppressions(rules=tuple(rules)))
+
+    assert (report.findings, report.suppressed) == ((ERROR,), (WARNING,))
