@@ -10,7 +10,7 @@ from functools import lru_cache
 from attrs import evolve, frozen
 
 from memqos._util import nearest
-from memqos.cgroup import parent_of
+from memqos.cgroup.paths import is_kubepods, parent_of, parse_pod_name
 from memqos.errors import InputError
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS
@@ -20,13 +20,8 @@ from memqos.qos import QOSClass
 #: Prefix of the roles in the subtree that the gate NodeSystemPartition adds after 1.37.
 PARTITION = "system:"
 
-_KUBEPODS = re.compile(r"(?:.*-)?kubepods(?:\.slice)?")
 _PARTITION = re.compile(r"(?:(?:.*-)?kubepods-)?system(?:\.slice)?")
 _QOS = re.compile(r"(?:(?:.*-)?kubepods-(?:system-)?)?(burstable|besteffort)(?:\.slice)?")
-_POD = re.compile(
-    r"(?:(?:.*-)?kubepods(?:-system)?(?:-burstable|-besteffort)?-)?"
-    r"pod([0-9a-zA-Z_-]+?)(\.slice)?"
-)
 _CONTAINER = re.compile(r"(?:cri-containerd-|crio-|docker-)?([0-9a-f]{12,64})(?:\.scope)?")
 # With the cgroupfs driver, runc uses systemd's "slice:prefix:name" literally as a directory name.
 _STRAY = re.compile(r"[^:]+\.slice:[^:]+:([0-9a-f]{12,64})")
@@ -66,14 +61,14 @@ def identify(paths: Iterable[str]) -> Mapping[str, Identity]:
     return _identify_all(tuple(paths))
 
 
-def is_kubepods(paths: Iterable[str]) -> bool:
+def starts_at_kubepods(paths: Iterable[str]) -> bool:
     """Return whether the tree starts at kubepods instead of the root cgroup."""
     return any(_QOS.fullmatch(path[1:]) for path in paths if parent_of(path) == "/")
 
 
 @lru_cache(maxsize=1)  # One command identifies the same tree several times.
 def _identify_all(paths: tuple[str, ...]) -> Mapping[str, Identity]:
-    kubepods_paths = {path for path in paths if _KUBEPODS.fullmatch(path.rpartition("/")[2])}
+    kubepods_paths = {path for path in paths if is_kubepods(path)}
     depth = min((path.count("/") for path in kubepods_paths), default=0)
     identities: dict[str, Identity] = {}
     for path in paths:
@@ -99,8 +94,7 @@ def _identify(path: str, parent: Identity) -> Identity:
     prefix = parent.role.removesuffix(base)
     if base == KUBEPODS and (match := _QOS.fullmatch(name)):
         return Identity(prefix + (BURSTABLE if match[1] == "burstable" else BESTEFFORT))
-    if match := _POD.fullmatch(name):
-        uid = match[1].replace("_", "-") if match[2] else match[1]
+    if uid := parse_pod_name(name):
         qos = _CLASSES.get(base.removeprefix("qos:"), QOSClass.GUARANTEED)
         return Identity(f"pod:{uid}", uid, None, qos)
     if parent.role == KUBEPODS and _PARTITION.fullmatch(name):

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from memqos.oom.expression import expression_names
     from memqos.oom.handler import Cycle, CycleOutcome, run_cycle
     from memqos.oom.killable import KillablePod, find_killable
-    from memqos.oom.layout import LAYOUTS, Layout, OOMClass, detect_layout, pod_uid
+    from memqos.oom.layout import LAYOUTS, Layout, OOMClass, detect_layout
     from memqos.oom.lint import LintCode, LintWarning, lint_config, lint_variables
     from memqos.oom.notices import Notice
     from memqos.oom.postmortem.accounting import Consumer, MemoryKind
@@ -95,7 +95,6 @@ __all__ = [
     "lint_variables",
     "parse_actions",
     "parse_config",
-    "pod_uid",
     "replay",
     "run_cycle",
     "select_victim",
@@ -113,7 +112,7 @@ if not TYPE_CHECKING:  # Otherwise, type checkers would accept any attribute.
             "expression": "expression_names",
             "handler": "Cycle CycleOutcome run_cycle",
             "killable": "KillablePod find_killable",
-            "layout": "Layout pod_uid LAYOUTS OOMClass detect_layout",
+            "layout": "Layout LAYOUTS OOMClass detect_layout",
             "lint": "LintCode LintWarning lint_config lint_variables",
             "postmortem.accounting": "Consumer MemoryKind",
             "postmortem.events": "KillCause KillOutcome",

@@ -13,12 +13,11 @@ from typing import Final
 from attrs import Factory, evolve, frozen
 
 from memqos._util import parse_int
-from memqos.cgroup import MOUNT
+from memqos.cgroup import MOUNT, CgroupTree, TreeFiles
 from memqos.errors import InputError, require_type
 from memqos.oom.config import OOMConfig
 from memqos.oom.layout import (
     Layout,
-    Tree,
     children,
     detect_layout,
     expand_selectors,
@@ -108,7 +107,7 @@ def preference_of(
     return max(matches, default=Preference.DEFAULT)
 
 
-def find_candidates(tree: Tree, layout: Layout) -> tuple[Candidate, ...]:
+def find_candidates(tree: TreeFiles, layout: Layout) -> tuple[Candidate, ...]:
     """Return the cgroups that can be ranked, in the order in which Talos lists them."""
     return tuple(
         Candidate(
@@ -123,7 +122,7 @@ def find_candidates(tree: Tree, layout: Layout) -> tuple[Candidate, ...]:
     )
 
 
-def _file_size(tree: Tree, path: str, name: str) -> int | None:
+def _file_size(tree: TreeFiles, path: str, name: str) -> int | None:
     return parse_cgroup_size(tree.get(path, {}).get(name, ""))
 
 
@@ -167,7 +166,7 @@ NO_GUARDS: Final = Guards()
 
 
 def guarded_candidates(
-    tree: Tree,
+    tree: TreeFiles,
     layout: Layout,
     guards: Guards,
     attributes: Callable[[str], Iterable[str]] | None = None,
@@ -219,7 +218,7 @@ def unknown_uid_warnings(guards: Guards, paths: Iterable[str]) -> Iterator[str]:
 
 
 def _unclassified_memory_warnings(
-    layout: Layout, tree: Tree, scored: Iterable[ScoredCandidate]
+    layout: Layout, tree: TreeFiles, scored: Iterable[ScoredCandidate]
 ) -> Iterator[str]:
     """Warn if a cgroup that has no OOM class uses more memory than every kill candidate."""
     known = {path.partition("/")[0] for path in layout.protected}
@@ -237,9 +236,9 @@ def _unclassified_memory_warnings(
 
 def select_victim_in_tree(
     config: OOMConfig,
-    tree: Tree,
+    tree: CgroupTree | TreeFiles,
     *,
-    layout: Callable[[Tree], Layout] = detect_layout,
+    layout: Callable[[TreeFiles], Layout] = detect_layout,
     guards: Guards = NO_GUARDS,
     attributes: Callable[[str], Iterable[str]] | None = None,
     has_real_paths: bool = True,
@@ -250,7 +249,8 @@ def select_victim_in_tree(
 
     Args:
         config: The OOM configuration.
-        tree: The cgroup files, including at least ``memory.current`` and ``memory.max``.
+        tree: The cgroups or their `CgroupTree.files`, with at least ``memory.current`` and
+            ``memory.max``.
         layout: Detects the layout of the tree.
         guards: The restrictions to apply.
         attributes: Returns the `ATTRIBUTES` set on a path.
@@ -264,6 +264,8 @@ def select_victim_in_tree(
             while `has_real_paths` is False.
     """
     require_type(config, OOMConfig, "config")
+    if isinstance(tree, CgroupTree):
+        tree = tree.files
     require_type(tree, Mapping, "tree")
     if "path" in config.ranking.names and not has_real_paths:
         raise InputError(

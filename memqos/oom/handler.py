@@ -9,11 +9,11 @@ from attrs import Factory, evolve, frozen
 
 from memqos._util import StrEnum
 from memqos.cel import EvaluationError
-from memqos.cgroup import has_mglru
+from memqos.cgroup import TreeFiles, has_mglru
 from memqos.oom.candidates import find_candidates
 from memqos.oom.config import OOMConfig
 from memqos.oom.expression import CompiledExpression
-from memqos.oom.layout import Layout, Members, Tree, children, detect_layout, expand_selectors
+from memqos.oom.layout import Layout, Members, children, detect_layout, expand_selectors
 from memqos.oom.talos_versions import DEFAULT_TRIGGER
 from memqos.oom.variables import (
     NEVER_NS,
@@ -45,7 +45,7 @@ class HandlerState:
         members_key: The layout and directories for which `members` is valid.
     """
 
-    previous: Tree = Factory(dict)
+    previous: TreeFiles = Factory(dict)
     last_trigger_ns: int | None = None
     members: Members = ()
     members_key: tuple[object, ...] = ()
@@ -103,7 +103,7 @@ _FIRST = initial_cycle()
 
 def run_cycle(
     config: OOMConfig,
-    tree: Tree,
+    tree: TreeFiles,
     now_ns: int,
     *,
     before: Cycle = _FIRST,

@@ -9,12 +9,10 @@ from functools import lru_cache
 
 from attrs import evolve, frozen
 
+from memqos.cgroup import TreeFiles
+from memqos.cgroup.paths import is_kubepods
 from memqos.errors import InputError
 from memqos.oom.notices import Notice
-
-
-#: File contents by cgroup path and file name. The root cgroup's path is ``""``.
-Tree = Mapping[str, Mapping[str, str]]
 
 
 class OOMClass(IntEnum):
@@ -89,9 +87,6 @@ _RUNTIME = rf"(snap\.[^.]+\.)?(daemon-)?({_UNITS})\.service"
 _RUNTIME_SLICES = {
     f"{name}.slice" for name in ("runtime", "podruntime", "kubereserved", "kube-reserved")
 }
-# With a custom cgroupRoot, the systemd driver prefixes the name with those of its parents.
-_PODS = re.compile(r"kubepods|(?:.+-)?kubepods\.slice")
-_POD_CGROUP = re.compile(r"pod([0-9a-f_-]{32,36})(?:\.slice)?$")
 #: The search depth for kubepods and the runtime, which is enough for a kind node in a container.
 MAX_DEPTH = 4
 
@@ -180,26 +175,6 @@ def _with_parents(directories: Iterable[str]) -> set[str]:
             paths.add(path)
             path = path.rpartition("/")[0]
     return paths
-
-
-def pod_uid(path: str) -> str | None:
-    """Extract the pod UID from a cgroup path.
-
-    Source: ``GetPodContainerName`` in kubelet's cm package.
-
-    Args:
-        path: The cgroup path, in the format of either cgroup driver.
-
-    Returns:
-        The UID, or None if the path is not a pod's cgroup.
-    """
-    match = _POD_CGROUP.search(path)
-    return match[1].replace("_", "-") if match else None
-
-
-def is_kubepods(path: str) -> bool:
-    """Return whether a path names the kubepods cgroup, the ancestor of all pods."""
-    return _PODS.fullmatch(path.rpartition("/")[2]) is not None
 
 
 def _find_kubepods(paths: Collection[str], name: str) -> str | None:
@@ -327,7 +302,7 @@ def _bytewise_key(name: str) -> tuple[bytes, str]:
 def expand_selectors(
     selectors: Iterable[CgroupSelector],
     child_names: Mapping[str, list[str]],
-    tree: Tree | None = None,
+    tree: TreeFiles | None = None,
 ) -> Iterator[tuple[str, OOMClass]]:
     """Yield the path and class of each selected cgroup.
 
@@ -346,7 +321,7 @@ def expand_selectors(
 
 
 def _selects_parent(
-    selector: CgroupSelector, child_names: Mapping[str, list[str]], tree: Tree | None
+    selector: CgroupSelector, child_names: Mapping[str, list[str]], tree: TreeFiles | None
 ) -> bool:
     """Return whether a selector applies to the cgroup it names, not to that cgroup's children."""
     if not selector.select_children:
@@ -369,7 +344,7 @@ def _matches(pattern: str, name: str) -> bool:
     return re.fullmatch(pattern, name) is not None
 
 
-def class_sources(layout: Layout, tree: Tree) -> dict[OOMClass, tuple[str, ...]]:
+def class_sources(layout: Layout, tree: TreeFiles) -> dict[OOMClass, tuple[str, ...]]:
     """Return the paths of the cgroups that are measured for each OOM class.
 
     A path that ends in ``/*`` means that the values of the child cgroups are added up.
@@ -389,7 +364,7 @@ def class_sources(layout: Layout, tree: Tree) -> dict[OOMClass, tuple[str, ...]]
 
 
 def missing_cgroup_warnings(
-    layout: Layout, tree: Tree, keys: Collection[int] | None = None
+    layout: Layout, tree: TreeFiles, keys: Collection[int] | None = None
 ) -> list[str]:
     """Warn if the cgroups of pods, the container runtime or system services are missing.
 

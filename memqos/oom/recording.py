@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 from attrs import frozen
 
 from memqos._util import counted
-from memqos.cgroup import MGLRU, MOUNT, has_mglru
+from memqos.cgroup import MGLRU, MOUNT, TreeFiles, has_mglru
 from memqos.errors import InputError, require_type
 from memqos.formats import fields
 from memqos.formats.meminfo import meminfo_bytes
@@ -29,7 +29,6 @@ from memqos.oom.handler import (
 from memqos.oom.layout import (
     Layout,
     OOMClass,
-    Tree,
     class_sources,
     detect_layout,
     missing_cgroup_warnings,
@@ -60,7 +59,7 @@ class Sample:
     """
 
     seconds: float
-    tree: Tree
+    tree: TreeFiles
     proc: Mapping[str, str]
     acted: float | None = None
     restarts: bool = False
@@ -169,7 +168,7 @@ def parse_sample(document: object) -> Sample:
     )
 
 
-def _parse_tree(value: object) -> Tree:
+def _parse_tree(value: object) -> TreeFiles:
     """Validate a sample's cgroup files, and make their paths relative to the mount."""
     tree: Mapping[str, Any] = fields.mapping(value, "$.tree")
     # Check the types in bulk, and use the slow validation only to locate an error.
@@ -206,7 +205,7 @@ def replay(
     config: OOMConfig,
     samples: Iterable[Sample],
     *,
-    layout: Callable[[Tree], Layout] = detect_layout,
+    layout: Callable[[TreeFiles], Layout] = detect_layout,
     guards: Guards = NO_GUARDS,
     since_trigger_ns: int | None = None,
     follow_kills: bool = False,
@@ -283,7 +282,10 @@ class _DetectedLayout(NamedTuple):
 
 
 def _redetect_layout(
-    tree: Tree, detect: Callable[[Tree], Layout], config: OOMConfig, before: _DetectedLayout | None
+    tree: TreeFiles,
+    detect: Callable[[TreeFiles], Layout],
+    config: OOMConfig,
+    before: _DetectedLayout | None,
 ) -> _DetectedLayout:
     try:
         layout = detect(tree)
@@ -321,7 +323,7 @@ def _make_step(
     )
 
 
-def _remove_cgroups(tree: Tree, killed: set[str]) -> dict[str, Mapping[str, str]]:
+def _remove_cgroups(tree: TreeFiles, killed: set[str]) -> dict[str, Mapping[str, str]]:
     return {
         path: files
         for path, files in tree.items()

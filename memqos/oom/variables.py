@@ -14,8 +14,11 @@ from typing import Any, NamedTuple
 from attrs import Factory, field, frozen
 
 from memqos._util import parse_int
+from memqos.cgroup import TreeFiles
+from memqos.cgroup.pressure import pressure_fields
+from memqos.errors import InputError
 from memqos.formats.meminfo import meminfo_bytes
-from memqos.oom.layout import CgroupSelector, Members, OOMClass, Tree
+from memqos.oom.layout import CgroupSelector, Members, OOMClass
 
 
 #: time_since_trigger before the first trigger: the largest Go duration.
@@ -36,13 +39,12 @@ _CLASSES = tuple(map(int, OOMClass))
 _ROOT: Members = (("", OOMClass.SYSTEM),)
 _MAX_BASELINE_CGROUPS = 2_000
 _INTEGER = re.compile(r"-?[0-9]{1,19}")
-_DECIMAL = re.compile(r"-?[0-9]{1,20}(\.[0-9]{1,20})?")
 
 
 class CollectError(Exception):
     """A pressure file is incomplete, so the cycle is skipped."""
 
-    def __init__(self, message: str, previous: Tree) -> None:
+    def __init__(self, message: str, previous: TreeFiles) -> None:
         super().__init__(message)
         self.message = message
         #: The baseline for the next derivatives, including the cgroups read before the error.
@@ -64,8 +66,8 @@ class Variables(Mapping[str, Any]):
         meminfo: The contents of /proc/meminfo, used for the swap totals.
     """
 
-    tree: Tree = Factory(dict)
-    previous: Tree = Factory(dict)
+    tree: TreeFiles = Factory(dict)
+    previous: TreeFiles = Factory(dict)
     members: Members = ()
     interval_ns: int = 1
     since_trigger_ns: int = NEVER_NS
@@ -148,7 +150,7 @@ def trigger_inputs(
     )
 
 
-def is_psi_missing(names: frozenset[str], tree: Tree) -> bool:
+def is_psi_missing(names: frozenset[str], tree: TreeFiles) -> bool:
     """Return whether the trigger needs PSI, but no cgroup has a ``memory.pressure`` file."""
     return _needs_psi(names) and not any(_PRESSURE in files for files in tree.values())
 
@@ -158,7 +160,7 @@ def _needs_psi(names: frozenset[str]) -> bool:
     return any("_some_" in name or "_full_" in name for name in names)
 
 
-def derivative_baseline(variables: Variables) -> Tree:
+def derivative_baseline(variables: Variables) -> TreeFiles:
     """Validate a sample, and return the values that the next cycle uses to calculate rates.
 
     Talos keeps the values of removed cgroups forever. memqos prunes them to bound its memory.
@@ -172,7 +174,7 @@ def derivative_baseline(variables: Variables) -> Tree:
     for path in ("", *(path for path, _ in variables.members)):
         files = variables.tree.get(path, {})
         try:
-            _parse_pressure(files.get(_PRESSURE))
+            _pressure_variables(files.get(_PRESSURE))
         except ValueError as error:
             location = path or "the root cgroup"
             message = f"cannot populate PSI context: {location}: {error}"
@@ -186,12 +188,12 @@ def derivative_baseline(variables: Variables) -> Tree:
 def _metric_value(files: Mapping[str, str], name: str) -> float:
     if name in _FILES:
         return _int64(files.get(_FILES[name], ""))
-    return _parse_pressure(files.get(_PRESSURE))[name]
+    return _pressure_variables(files.get(_PRESSURE))[name]
 
 
 @lru_cache(maxsize=1024)  # Most files do not change on an idle node.
-def _parse_pressure(text: str | None) -> Mapping[str, float]:
-    """Parse a pressure file. All values are 0 if the file is missing or malformed.
+def _pressure_variables(text: str | None) -> Mapping[str, float]:
+    """Return a pressure file's variables. All are 0 if the file is missing or malformed.
 
     Raises:
         ValueError: A line or a field is missing, or a field is ``max``.
@@ -200,15 +202,12 @@ def _parse_pressure(text: str | None) -> Mapping[str, float]:
         return _NO_PRESSURE
     values = {}
     for line in filter(None, text.splitlines()):
-        key, space, psi_fields = line.partition(" ")
-        for pair in psi_fields.split():
-            psi_field, _, number = pair.partition("=")
-            if _DECIMAL.fullmatch(number):
-                values[f"memory_{key}_{psi_field}"] = float(number)
-            elif number != "max":
-                return _NO_PRESSURE
-        if not space:
+        try:
+            kind, fields = pressure_fields(line)
+        except InputError:
             return _NO_PRESSURE
+        for psi_field, number in fields.items():
+            values[f"memory_{kind}_{psi_field}"] = float(number)
     for name in _NO_PRESSURE:
         if name not in values:
             _, key, psi_field = name.split("_")

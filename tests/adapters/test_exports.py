@@ -32,4 +32,4 @@ def test_cgroup_readers_accept_a_compressed_snapshot() -> None:
     snapshot = ROOT / "examples/memory-qos.tar.gz"
 
     assert len(read_cgroups(snapshot).cgroups) == 26
-    assert "kubepods.slice" in read_oom_tree(snapshot)
+    assert "kubepods.slice" in read_oom_tree(snapshot).files

@@ -18,6 +18,7 @@ from memqos import cgroup, manifests, oom, quantity
 from memqos import memory_manager as manager
 from memqos.adapters.fs.archive import Archive, Listing
 from memqos.adapters.oom.reader import read_history
+from memqos.cgroup.listing import table_to_listing
 from memqos.formats import compression as gzipped
 from memqos.formats import documents, duration, gojson
 from memqos.formats.cpu_list import parse_cpu_list
@@ -219,7 +220,7 @@ TARGETS = (
     Target("flat", text(cgroup.parse_flat), words("low 0\nhigh 12\n", "populated 1\n")),
     Target(
         "cgroup-table",
-        text(cgroup.table_to_listing),
+        text(table_to_listing),
         files("tests/data/inputs/oom/talosctl-cgroups.txt"),
     ),
     Target(

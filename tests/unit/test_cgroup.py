@@ -3,6 +3,7 @@
 import pytest
 
 from memqos.cgroup import MAX, parse_flat, parse_pressure, parse_size
+from memqos.cgroup.paths import find_pod
 from memqos.errors import InputError
 
 
@@ -77,3 +78,20 @@ def test_missing_pressure_line_is_none() -> None:
 def test_parse_pressure_rejects_malformed_lines(text: str) -> None:
     with pytest.raises(InputError, match="expected a line of PSI data"):
         parse_pressure(text)
+
+
+UID = "5f0c9a1e-0002-4b6d-9c3a-0d2e6f7a0002"
+SLICE = f"kubelet-kubepods-burstable-pod{UID.replace('-', '_')}.slice"
+
+
+@pytest.mark.parametrize(
+    ("path", "expected"),
+    [
+        (f"/kubepods/pod{UID}", (UID, "")),
+        (f"/kubelet.slice/{SLICE}/a.scope/container", (UID, "a.scope/container")),
+        (f"/kubepods/pod{UID}/a/pod{'0' * 32}", (UID, f"a/pod{'0' * 32}")),
+        ("/podruntime/kubelet", None),
+    ],
+)
+def test_find_pod_returns_the_outermost_pod(path: str, expected: tuple[str, str] | None) -> None:
+    assert find_pod(path) == expected

@@ -51,7 +51,7 @@ def open_host(root: Root) -> Host:
 def _open_file_root(name: str) -> Host:
     """Open a file that contains a tar archive or a cgroup listing."""
     from memqos.adapters.fs.archive import Archive, Listing  # noqa: PLC0415  # slow to import
-    from memqos.cgroup import table_to_listing  # noqa: PLC0415  # slow to import
+    from memqos.cgroup.listing import table_to_listing  # noqa: PLC0415  # slow to import
 
     with open_file(name) as file:
         head = file.read(1 << 16)

@@ -30,11 +30,13 @@ from memqos.adapters.node.cgroups import (
     read_tree,
     require_cgroups,
 )
+from memqos.cgroup import CgroupTree, TreeFiles
+from memqos.cgroup.paths import is_kubepods
 from memqos.errors import HostIOError, InputError
 from memqos.formats.compression import GZIP_MAGIC
 from memqos.oom.action_log import ActionRecord, parse_actions
 from memqos.oom.candidates import ATTRIBUTES, parse_preferences
-from memqos.oom.layout import MAX_DEPTH, CgroupSelector, Tree, expand_selectors, is_kubepods
+from memqos.oom.layout import MAX_DEPTH, CgroupSelector, expand_selectors
 from memqos.oom.recording import Sample, parse_sample
 from memqos.oom.victim import Preference
 from memqos.results import MissingInput, MissingInputError
@@ -90,7 +92,7 @@ def _read_attribute(directory: str, name: str) -> bytes | None:
         return None  # unset (ENODATA), unsupported (ENOTSUP) or removed (ENOENT)
 
 
-def read_oom_tree(host: Root = "/", *, root: str | None = None) -> Tree:
+def read_oom_tree(host: Root = "/", *, root: str | None = None) -> CgroupTree:
     """Read a node's cgroup tree for `memqos.oom.select_victim_in_tree`.
 
     Args:
@@ -98,8 +100,8 @@ def read_oom_tree(host: Root = "/", *, root: str | None = None) -> Tree:
         root: A directory with a cgroup tree to read instead of the node's.
 
     Returns:
-        The file contents, keyed first by relative cgroup path and then by file name. The root
-        cgroup's path is ``""``.
+        The tree, without mount options. Unlike `read_cgroups`, this accepts the rounded sizes of
+        a ``talosctl cgroups`` table.
 
     Raises:
         HostIOError: The tree cannot be read, has no cgroups, or uses cgroup v1.
@@ -108,7 +110,7 @@ def read_oom_tree(host: Root = "/", *, root: str | None = None) -> Tree:
     check_v2(host, root=root)
     tree = tuple(read_tree(host, (*OOM_FILES, *SWAP_FILES), root=root))
     require_cgroups(tree, root or host.display(CGROUP_MOUNT))
-    return {cgroup.path.strip("/"): cgroup.files for cgroup in tree}
+    return CgroupTree(cgroups=tree)
 
 
 def read_layout(
@@ -118,7 +120,7 @@ def read_layout(
     inodes: dict[str, int] | None = None,
     *,
     root: bool = True,
-) -> Tree:
+) -> TreeFiles:
     """Read files from the selected cgroups, skipping any that are missing or unreadable.
 
     Args:

@@ -20,7 +20,7 @@ from memqos.adapters.oom.kill import (
     open_target,
 )
 from memqos.adapters.oom.reader import list_layout_cgroups, read_attributes, read_layout
-from memqos.cgroup import MGLRU, MOUNT
+from memqos.cgroup import MGLRU, MOUNT, TreeFiles
 from memqos.errors import HostIOError, InputError
 from memqos.formats.meminfo import meminfo_bytes
 from memqos.oom.action_log import ActionOutcome, ActionRecord, trigger_context
@@ -34,7 +34,7 @@ from memqos.oom.handler import (
     next_tick,
     run_cycle,
 )
-from memqos.oom.layout import CgroupSelector, Layout, Tree, missing_cgroup_warnings
+from memqos.oom.layout import CgroupSelector, Layout, missing_cgroup_warnings
 from memqos.oom.variables import trigger_inputs
 from memqos.oom.victim import Candidate, ScoredCandidate, Selection, select_victim
 
@@ -65,7 +65,7 @@ class Observation(NamedTuple):
 
     time_ns: int
     time: float
-    tree: Tree
+    tree: TreeFiles
     proc: dict[str, str]
     cycle: Cycle
     action: ActionRecord | None = None
@@ -205,7 +205,7 @@ class Watcher:
         with suppress(InputError, HostIOError):
             self.layout = self.detect(list_layout_cgroups(self.mount))
 
-    def _read_metrics(self) -> Tree:
+    def _read_metrics(self) -> TreeFiles:
         """Read the files that the trigger needs. When recording, read all metrics instead."""
         if self.record:
             parts = (*self.layout.metrics, *self.layout.candidates)
@@ -214,12 +214,12 @@ class Watcher:
         inputs = trigger_inputs(trigger.names, trigger.keys, self.layout.metrics)
         return read_layout(self.mount, inputs.parts, inputs.files, root=inputs.root)
 
-    def _read_candidates(self, parts: tuple[CgroupSelector, ...]) -> Tree:
+    def _read_candidates(self, parts: tuple[CgroupSelector, ...]) -> TreeFiles:
         files = (*OOM_FILES, *SWAP_FILES) if self.config.swap else OOM_FILES
         self._inodes.clear()
         return read_layout(self.mount, parts, files, self._inodes)
 
-    def _candidates(self, tree: Tree | None = None) -> Iterator[Candidate]:
+    def _candidates(self, tree: TreeFiles | None = None) -> Iterator[Candidate]:
         if tree is None:
             tree = self._read_candidates(self.layout.candidates)
         attributes = partial(read_attributes, self.mount) if self.xattrs else None

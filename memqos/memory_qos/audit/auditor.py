@@ -39,7 +39,13 @@ from memqos.memory_qos.audit.version_match import (
     possibly_stale,
 )
 from memqos.memory_qos.config import MemoryQOSConfig, known_minor_version, resolve_config
-from memqos.memory_qos.hierarchy import Identity, identify, is_kubepods, node_of, pods_of_node
+from memqos.memory_qos.hierarchy import (
+    Identity,
+    identify,
+    node_of,
+    pods_of_node,
+    starts_at_kubepods,
+)
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_audit
 from memqos.memory_qos.model import KUBEPODS, Plan
 from memqos.memory_qos.paths import Driver
@@ -339,7 +345,7 @@ def _audit(
         report = Report(findings=[cgroup_v1(tree, node.name)])
         return Audit(config=config, report=report, protected={})
     identities = identify(cgroup.path for cgroup in tree.cgroups)
-    if is_kubepods(identities):
+    if starts_at_kubepods(identities):
         raise InputError("the tree starts at kubepods; pass the complete cgroup tree")
     notes = []
     if pods is not None and not pods and any(item.uid for item in identities.values()):

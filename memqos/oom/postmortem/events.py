@@ -8,11 +8,9 @@ from collections.abc import Mapping
 from attrs import field, frozen
 
 from memqos._util import StrEnum
+from memqos.cgroup.paths import find_pod
 
 
-_UID = r"[0-9a-f]{8}(?:[-_][0-9a-f]{4}){3}[-_][0-9a-f]{12}|[0-9a-f]{32}"
-#: A pod's cgroup, or a cgroup below it, with either cgroup driver.
-POD_CGROUP = re.compile(rf"pod(?P<uid>{_UID})(?:\.slice)?(?:/(?P<child>.+))?$")
 CONTAINER_ID = re.compile(r"[0-9a-f]{64}")
 
 
@@ -198,11 +196,11 @@ def classify_trigger(event: OOMEvent) -> KillCause:
 
 
 def _classify_limit(cgroup: str) -> KillCause:
-    match = POD_CGROUP.search(cgroup)
-    if match is None:
+    pod = find_pod(cgroup)
+    if pod is None:
         return KillCause.PODS_LIMIT if "kubepods" in cgroup else KillCause.OTHER_LIMIT
-    if match["child"] is None:
+    if not pod.child:
         return KillCause.POD_LIMIT
     # crun adds a child named "container". Any other child was created by the container itself.
-    is_nested = "/" in match["child"].removesuffix("/container")
+    is_nested = "/" in pod.child.removesuffix("/container")
     return KillCause.OTHER_LIMIT if is_nested else KillCause.CONTAINER_LIMIT

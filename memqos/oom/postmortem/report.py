@@ -8,6 +8,7 @@ from typing import Any
 
 from attrs import evolve, frozen
 
+from memqos.cgroup.paths import find_pod
 from memqos.errors import require_type
 from memqos.findings import Finding, Location, Note, Report
 from memqos.manifests.owners import workload_name
@@ -15,7 +16,6 @@ from memqos.manifests.pod import Pod
 from memqos.oom.postmortem.accounting import MemoryAccount, account_memory
 from memqos.oom.postmortem.events import (
     CONTAINER_ID,
-    POD_CGROUP,
     KillCause,
     Killer,
     KillOutcome,
@@ -197,12 +197,12 @@ def _group_findings(group: KillGroup, source: str) -> Iterator[Finding]:
 def _build_incident(events: Sequence[OOMEvent], index: int, pods: Mapping[str, Pod]) -> Incident:
     event = events[index]
     cause = classify_trigger(event)
-    match = POD_CGROUP.search(event.cgroup or event.limited_cgroup or "")
-    pod = match["uid"].replace("_", "-") if match else event.pod
+    in_pod = find_pod(event.cgroup or event.limited_cgroup or "")
+    pod = in_pod.uid if in_pod else event.pod
     manifest = pods.get(pod or "")
     container = event.container
-    if match and match["child"]:
-        container = _container_name(match["child"], manifest)
+    if in_pod and in_pod.child:
+        container = _container_name(in_pod.child, manifest)
     elif event.eviction and len(event.eviction.containers) == 1:
         container = event.eviction.containers[0].name
     needs_context = cause is KillCause.NODE and not event.tasks

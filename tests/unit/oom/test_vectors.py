@@ -13,11 +13,12 @@ from attrs import evolve
 
 from memqos import oom
 from memqos.cel import CompileError, EvaluationError
+from memqos.cgroup import TreeFiles
 from memqos.oom.candidates import find_candidates
 from memqos.oom.config import OOMConfig, parse_config
 from memqos.oom.expression import compile_ranking, compile_trigger
 from memqos.oom.handler import CycleOutcome, HandlerState, initial_cycle, run_cycle
-from memqos.oom.layout import OOMClass, Tree, detect_layout
+from memqos.oom.layout import OOMClass, detect_layout
 from memqos.oom.talos_versions import DEFAULT_RANKING, DEFAULT_TRIGGER
 from memqos.oom.variables import NEVER_NS, Variables
 from memqos.oom.victim import select_victim
@@ -116,7 +117,7 @@ def run_samples(case: Mapping[str, Any]) -> CycleOutcome:
     """Run the handler over a case's samples; compare the last one's metrics."""
     now, since = 10**12, case["time_since_trigger_s"]
     last = None if since is None else now - nanoseconds(since)
-    previous: Tree = files(case.get("previous_values", {}))
+    previous: TreeFiles = files(case.get("previous_values", {}))
     for sample in case["samples"]:
         state = HandlerState(previous=previous, last_trigger_ns=last)
         before = evolve(initial_cycle(), state=state)

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from memqos.cgroup import MOUNT
-from memqos.oom import Notice, OOMClass, pod_uid
+from memqos.cgroup.paths import pod_uid
+from memqos.oom import Notice, OOMClass
 from memqos.quantity import format_bytes
 from memqos.results import Advice, AdviceType
 from memqos_cli.output.results import advice_text

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 from attrs import asdict, evolve
 
 from memqos._util import counted
+from memqos.cgroup.paths import pod_uid
 from memqos.oom import (
     NEVER_NS,
     ActionRecord,
@@ -17,7 +18,6 @@ from memqos.oom import (
     OOMClass,
     ReplaySummary,
     Step,
-    pod_uid,
     summarize,
 )
 from memqos.serialize import number

@@ -1,0 +1,139 @@
+"""The cgroup tree that all subsystems read."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping
+from typing import TypeVar
+
+from attrs import evolve, frozen
+
+from memqos.cgroup.paths import MOUNT, is_below
+from memqos.errors import InputError, require_items
+
+
+Value = TypeVar("Value")
+
+#: The plain form of a `CgroupTree`: file contents by relative cgroup path and file name. The root
+#: cgroup's path is ``""``. Recordings store this form, and the OOM handler reads it in each cycle.
+TreeFiles = Mapping[str, Mapping[str, str]]
+
+
+@frozen
+class CgroupFiles:
+    """The interface files of one cgroup.
+
+    Attributes:
+        path: The absolute path within the cgroup mount.
+        inode: The inode number, which changes if the cgroup is recreated at the same path. It is 0
+            if unknown, as in a snapshot.
+        files: The content of each file, by name.
+    """
+
+    path: str
+    inode: int
+    files: Mapping[str, str]
+
+    def value(self, name: str, parser: Callable[[str], Value]) -> Value | None:
+        """Parse one file, or return None if it is missing or empty.
+
+        Raises:
+            InputError: The content is invalid.
+        """
+        text = self.files.get(name)
+        if not text:
+            return None
+        try:
+            return parser(text)
+        except InputError as error:
+            raise error.locate(source=f"{self.path.rstrip('/')}/{name}") from None
+
+
+@frozen(kw_only=True)
+class CgroupTree:
+    """The cgroups of a node at one point in time, with the properties of their mount.
+
+    Attributes:
+        cgroups: The cgroups, including all ancestors. The root, ``/``, is optional.
+        version: 1 or 2. With cgroup v1, `cgroups` is empty.
+        hybrid: Whether cgroup v1 and v2 are both mounted.
+        recursive: Whether the mount option memory_recursiveprot is set; None if unknown.
+        local_events: Whether the mount option memory_localevents is set.
+        mglru: Whether the multi-generational LRU is enabled; None if unknown.
+        swap_bytes: The node's swap capacity; None if unknown.
+        page_size: The node's page size in bytes, None if unknown.
+        captured_at: When it was read, in seconds since the epoch; None if unknown.
+        mount: The mount point, for use in suggested commands.
+    """
+
+    cgroups: tuple[CgroupFiles, ...] = ()
+    version: int = 2
+    hybrid: bool = False
+    recursive: bool | None = None
+    local_events: bool = False
+    mglru: bool | None = None
+    swap_bytes: int | None = None
+    page_size: int | None = None
+    captured_at: float | None = None
+    mount: str = MOUNT
+
+    def __attrs_post_init__(self) -> None:
+        require_items(self.cgroups, CgroupFiles, "cgroups")
+
+    def ordered(self) -> CgroupTree:
+        """Return the tree with parents before their children.
+
+        Raises:
+            InputError: A parent is missing.
+        """
+        seen = {"/"}
+        for cgroup in self.cgroups:
+            if (cgroup.path.rpartition("/")[0] or "/") not in seen:
+                break
+            seen.add(cgroup.path)
+        else:
+            return self
+        paths = {"/", *(cgroup.path for cgroup in self.cgroups)}
+        for path in paths:
+            parent = path.rpartition("/")[0] or "/"
+            if parent not in paths:
+                raise InputError(f"missing cgroup {parent}, the parent of {path}")
+        by_path = sorted(self.cgroups, key=lambda cgroup: cgroup.path.split("/"))
+        return evolve(self, cgroups=tuple(by_path))
+
+    def locate(self, path: str) -> str:
+        """Normalize a cgroup path, which may start with the mount point."""
+        relative = path.removeprefix(self.mount) if is_below(path, [self.mount]) else path
+        return "/" + relative.strip("/")
+
+    def below(self, roots: Collection[str]) -> CgroupTree:
+        """Return a tree with only the cgroups in `roots` and their descendants."""
+        cgroups = (cgroup for cgroup in self.cgroups if is_below(cgroup.path, roots))
+        return evolve(self, cgroups=tuple(cgroups))
+
+    @property
+    def files(self) -> TreeFiles:
+        """The file contents, by relative cgroup path and file name. The root's path is ``""``."""
+        return {cgroup.path.strip("/"): cgroup.files for cgroup in self.cgroups}
+
+    @property
+    def is_subtree(self) -> bool:
+        """Whether the tree starts below the real root cgroup, as it does inside a container.
+
+        The real root cgroup has no memory.current.
+        """
+        return any(
+            item.path == "/" and "memory.current" in item.files for item in self.cgroups[:1]
+        )
+
+    @property
+    def notes(self) -> tuple[str, ...]:
+        """The assumptions that memqos makes about this tree."""
+        notes = []
+        if self.recursive is None:
+            notes.append("mount options are unknown; assuming memory_recursiveprot")
+        if self.is_subtree:
+            notes.append(
+                "only part of the cgroup tree is visible, as in a container; hidden parent "
+                "cgroups may make the actual memory protection lower than shown"
+            )
+        return tuple(notes)
