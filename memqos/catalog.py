@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from memqos.findings import Rule
 from memqos.kubelet.rules import REJECTED
+from memqos.memory_manager.rules import FLEET, SIZING
 from memqos.memory_qos.rules import AUDIT, PLAN
 from memqos.oom.postmortem.rules import CAUSES
 
 
-RULE_GROUPS = (PLAN, AUDIT, REJECTED, CAUSES)
+RULE_GROUPS = (PLAN, AUDIT, REJECTED, FLEET, SIZING, CAUSES)
 #: Every rule, by code.
 RULES: dict[str, Rule] = {rule.code: rule for group in RULE_GROUPS for rule in group}

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
+from functools import partial
 from itertools import chain
 from operator import attrgetter
 from typing import Any
 
 import click
+from attrs import evolve
 
-from memqos import serialize
 from memqos.adapters.fleet.reader import (
     FleetOptions,
     Input,
@@ -20,32 +21,31 @@ from memqos.adapters.fleet.reader import (
     find_inputs,
     read_fleet,
 )
-from memqos.memory_manager import NodeFailure, NodeResult, report_drift
-from memqos_cli.exit_codes import BY_VERDICT, UNKNOWN
+from memqos.findings import Note, Report
+from memqos.memory_manager import report_drift
+from memqos.memory_manager.fleet.results import NodeOutcome
+from memqos.memory_manager.rules import FLEET
 from memqos_cli.options.common import (
     kubelet_version_option,
-    output_option,
     valid_drift_tolerance_option,
     verbosity_options,
 )
 from memqos_cli.options.prometheus import prometheus_options, read_prometheus, require_prometheus
-from memqos_cli.output import document
-from memqos_cli.output.help import GroupedCommand
+from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.output.memory_manager.drift import (
     csv_header,
     csv_rows,
-    report_assumptions,
-    report_fields,
-    report_problems,
-    report_text,
+    drift_hints,
+    drift_screen,
 )
 from memqos_cli.output.memory_manager.drift_plot import save_drift_plot
 from memqos_cli.output.plot import PlotFile
 from memqos_cli.output.progress import progress
+from memqos_cli.output.report import DOCUMENT_FORMATS, Output, finish
 from memqos_cli.output.terminal import note, write
 
 
-@click.command(cls=GroupedCommand)
+@click.command(cls=ReportCommand, kind="DriftReport")
 @click.argument(
     "snapshots",
     metavar="[SNAPSHOT]...",
@@ -68,7 +68,7 @@ from memqos_cli.output.terminal import note, write
     is_flag=True,
     help="Omit names and other identifying data, so that you can share the report.",
 )
-@output_option("wide", "csv")
+@report_options([FLEET], "wide", "csv")
 @click.option(
     "--plot",
     type=PlotFile(),
@@ -97,7 +97,7 @@ def command(
     drift_tolerance: str | None,
     kubelet_version: int | None,
     anonymous: bool,
-    output: str,
+    output: Output,
     plot: str | None,
     attention: int,
     jobs: int | None,
@@ -110,8 +110,8 @@ def command(
     results from standard input. Add a "name" field to a result to identify its node. -o wide adds
     exact bytes and a histogram. -o csv prints one row per NUMA node.
 
-    Exits 1 if kubelet would fail on any node. Otherwise, exits 3 if the result for any node is
-    unknown.
+    Exits 1 if kubelet would fail on any node, or if a finding matches --fail-on. Otherwise, exits
+    3 if the result for any node is unknown.
 
     \b
     Examples:
@@ -141,43 +141,27 @@ def command(
         anonymized = [outcome.anonymize(key) for outcome in outcomes]
         # The input order could identify nodes.
         outcomes = iter(sorted(anonymized, key=attrgetter("name")))
-    nodes: list[NodeResult] = []
-    report = report_drift(_tee(outcomes, output, nodes), attention=attention)
+    summary = report_drift(
+        _print_csv(outcomes) if output.format == "csv" else outcomes,
+        attention=attention,
+        keep_nodes=output.format in DOCUMENT_FORMATS,
+    )
     if plot is not None:
-        save_drift_plot(plot, report)
-    notes = [*report_problems(report), *fleet.warnings]
-    if output in ("text", "wide"):
-        write(report_text(report, wide=output == "wide"))
-    else:
-        notes += report_assumptions(report)
-    if output in ("json", "yaml"):
-        write(
-            document.render(
-                serialize.document("DriftReport", report_fields(report, nodes)), output
-            )
-        )
+        save_drift_plot(plot, summary)
+    summary = evolve(summary, report=summary.report + Report(notes=map(Note, fleet.warnings)))
     snapshot_only = {"--drift-tolerance": drift_tolerance, "--kubelet-version": kubelet_version}
     for option, value in snapshot_only.items():
         if value is not None and ResultDocument in input_types:
-            notes.append(f"{option} has no effect on saved results; pass snapshots instead")
-    code = BY_VERDICT[report.passed]
-    for text in notes[:1] if code == UNKNOWN else notes:  # exit code 3 has a single error line
-        note(text)
-    click.get_current_context().exit(code)
+            note(f"{option} has no effect on saved results; pass snapshots instead")
+    if output.format == "csv":
+        finish(summary, output, lambda: "", hints=drift_hints(summary))
+    finish(summary, output, partial(drift_screen, summary, output), hints=drift_hints(summary))
 
 
-def _tee(
-    outcomes: Iterator[NodeResult | NodeFailure], output: str, nodes: list[NodeResult]
-) -> Iterator[NodeResult | NodeFailure]:
-    """Yield each node's validation outcome, while printing or collecting it for the output.
-
-    For CSV, print the rows immediately. For JSON and YAML, append each `NodeResult` to `nodes`.
-    """
+def _print_csv(outcomes: Iterator[NodeOutcome]) -> Iterator[NodeOutcome]:
+    """Yield each outcome unchanged, and print its rows at once."""
     for number, outcome in enumerate(outcomes):
-        if output == "csv":
-            write(("" if number else csv_header()) + csv_rows(outcome))
-        elif output in ("json", "yaml") and isinstance(outcome, NodeResult):
-            nodes.append(outcome)
+        write(("" if number else csv_header()) + csv_rows(outcome))
         yield outcome
 
 

@@ -7,28 +7,29 @@ from pathlib import Path
 
 import click
 
-from memqos import serialize
 from memqos._util import counted
 from memqos.adapters.fs.files import read_input
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.snapshot import save_snapshot, take_snapshot, write_archive
+from memqos.adapters.node.snapshot import (
+    SavedSnapshot,
+    save_snapshot,
+    take_snapshot,
+    write_archive,
+)
 from memqos.adapters.process import exit_on_signals
 from memqos.errors import HostIOError, InputError
-from memqos_cli.exit_codes import OK
 from memqos_cli.options.common import (
     file_option,
-    output_option,
     require_one_stdin,
     root_option,
     verbosity_options,
 )
-from memqos_cli.output import document
-from memqos_cli.output.help import GroupedCommand
-from memqos_cli.output.screen import verdict_line
-from memqos_cli.output.terminal import note, note_replaced, printable, write, write_bytes
+from memqos_cli.options.report import ReportCommand, answer_options
+from memqos_cli.output.report import Output, Screen, finish
+from memqos_cli.output.terminal import note, note_replaced, printable, write_bytes
 
 
-@click.command(cls=GroupedCommand)
+@click.command(cls=ReportCommand, kind="Snapshot")
 @click.argument("target", metavar="FILE.tar|DIR")
 @root_option
 @click.option(
@@ -46,10 +47,15 @@ from memqos_cli.output.terminal import note, note_replaced, printable, write, wr
     is_flag=True,
     help="Save the snapshot even if required files are missing.",
 )
-@output_option()
+@answer_options()
 @verbosity_options
 def command(
-    target: str, host: Host, cgroups: bool, iomem: str | None, allow_incomplete: bool, output: str
+    target: str,
+    host: Host,
+    cgroups: bool,
+    iomem: str | None,
+    allow_incomplete: bool,
+    output: Output,
 ) -> None:
     """Save a node's files for offline analysis with --root.
 
@@ -73,26 +79,17 @@ def command(
         raise HostIOError(host.root, f"there is nothing to save: {snapshot.needed[0]}")
     if snapshot.needed and not allow_incomplete:
         raise InputError(f"{snapshot.needed[0]}; use --allow-incomplete to save the other files")
-    missing = [*snapshot.needed, *snapshot.missing]
-    for text in missing:
-        note(f"not saved: {text}")
     if target == "-":
+        for item in snapshot.notes:
+            note(item.message)
         buffer = io.BytesIO()  # avoid partial output if the archive is too large
         write_archive(snapshot, buffer, "standard output")
         write_bytes(buffer.getbuffer())
-    else:
-        note_replaced(target)
-        with exit_on_signals():
-            save_snapshot(snapshot, target)
-        if output == "text":
-            slash = "/" if Path(target).is_dir() else ""  # show that "node.zip" is a directory
-            files = counted(len(snapshot.files), "file")
-            write(verdict_line(True, f"saved {files} to {printable(target)}{slash}"))
-        else:
-            fields = {
-                "path": target,
-                "files": sorted(snapshot.files),
-                "missing": missing,
-            }
-            write(document.render(serialize.document("Snapshot", fields), output))
-    click.get_current_context().exit(OK)
+        return
+    note_replaced(target)
+    with exit_on_signals():
+        save_snapshot(snapshot, target)
+    slash = "/" if Path(target).is_dir() else ""  # show that "node.zip" is a directory
+    headline = f"saved {counted(len(snapshot.files), 'file')} to {printable(target)}{slash}"
+    screen = Screen(headline=headline, has_summary=False)
+    finish(SavedSnapshot(snapshot, target), output, lambda: screen)

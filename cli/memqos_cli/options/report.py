@@ -39,7 +39,12 @@ def report_options(groups: Sequence[RuleGroup], *formats: str) -> Callable[[Comm
     return option_group("output", _output, {"fail_on": fail_on, "output": output_option(*formats)})
 
 
-def _output(fail_on: tuple[str, ...], output: str) -> Output:
+def answer_options(*formats: str) -> Callable[[Command], Command]:
+    """Like `report_options`, but without ``--fail-on``, for a command that answers a question."""
+    return option_group("output", _output, {"output": output_option(*formats)})
+
+
+def _output(output: str, fail_on: tuple[str, ...] = ()) -> Output:
     ctx = click.get_current_context()
     return evolve(_plain_output(ctx, output), fail_on=fail_on, verbose=is_verbose())
 

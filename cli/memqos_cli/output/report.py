@@ -89,6 +89,7 @@ class Screen:
         always_shown: The codes of informational findings that are listed without -v.
         describe: Returns the subject and the message of a finding.
         scope: What was checked, such as ``3 pods``. It starts the summary line.
+        has_summary: Whether to print the summary line. The answer to a question has none.
     """
 
     headline: str | None = None
@@ -98,6 +99,7 @@ class Screen:
     always_shown: Collection[str] = ()
     describe: Callable[[Finding], tuple[str, str]] = describe
     scope: str = ""
+    has_summary: bool = True
 
 
 def finish(
@@ -210,7 +212,7 @@ def report_text(
         status_line(report.status(output.fail_on), headline) + screen.header,
         screen.body,
         _findings_text(visible, screen, verbose=output.verbose),
-        unchecked + skipped_text(report.skipped, hints) + summary,
+        unchecked + skipped_text(report.skipped, hints) + (summary if screen.has_summary else ""),
     )
 
 

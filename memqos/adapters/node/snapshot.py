@@ -14,14 +14,14 @@ import os
 import stat
 import tarfile
 import time
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
 from itertools import chain
 from shutil import rmtree
 from tempfile import mkdtemp
-from typing import BinaryIO
+from typing import Any, BinaryIO
 
-from attrs import define, field
+from attrs import define, field, frozen
 
 from memqos.adapters.fs.archive import ArchiveLimits, TooLargeError
 from memqos.adapters.fs.files import MAX_INPUT_BYTES, atomic_writer, host_io_error
@@ -65,10 +65,12 @@ from memqos.adapters.node.node_name import NODE_NAME_RECORD, read_node_name
 from memqos.adapters.node.page_size import SMAPS, read_page_size
 from memqos.adapters.node.swap import SWAPS
 from memqos.errors import HostIOError, InputError, MemqosError
+from memqos.findings import Note, Report
 from memqos.kubelet.config import FIELDS
 from memqos.memory_manager import parse_iomem
 from memqos.memory_manager.other_managers import CPU_CHECKPOINT
 from memqos.memory_manager.reboot.history import encode_boots
+from memqos.serialize import document
 
 
 _STAGING_PREFIX = ".memqos-"
@@ -90,6 +92,33 @@ class Snapshot:
     directories: set[str] = field(factory=set)
     missing: list[str] = field(factory=list)
     needed: list[str] = field(factory=list)
+
+    @property
+    def notes(self) -> tuple[Note, ...]:
+        """The inputs that are not in the snapshot, required ones first."""
+        return tuple(Note(f"not saved: {text}") for text in (*self.needed, *self.missing))
+
+
+@frozen
+class SavedSnapshot:
+    """A snapshot and the path that it was saved to."""
+
+    snapshot: Snapshot
+    path: str
+
+    @property
+    def report(self) -> Report:
+        """A note for each input that was not saved."""
+        return Report(notes=self.snapshot.notes)
+
+    def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
+        """Return the ``Snapshot`` document. See `Report.failures` for `fail_on`."""
+        fields = {
+            "path": self.path,
+            "files": sorted(self.snapshot.files),
+            "missing": [*self.snapshot.needed, *self.snapshot.missing],
+        }
+        return document("Snapshot", self.report.to_dict(fail_on), fields)
 
 
 class _Recorder(Host):

@@ -3,18 +3,23 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from fractions import Fraction
 from heapq import nsmallest
 from typing import Any, ClassVar, Generic, TypeVar
 
-from attrs import asdict, astuple, define, field, frozen
+from attrs import asdict, astuple, define, evolve, field, frozen
 
+from memqos._util import counted
+from memqos.findings import Finding, Note, Report
+from memqos.memory_manager import rules
 from memqos.memory_manager.config import DriftAssumption
 from memqos.memory_manager.fleet.results import NodeFailure, NodeOutcome, NodeResult
 from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.reasons import Reason, UnknownReason, Verdict
-from memqos.results import SkippedCheck
+from memqos.results import MissingInput, SkippedCheck
+from memqos.serialize import document
+from memqos.versions import kubelet_warning
 
 
 Item = TypeVar("Item")
@@ -28,9 +33,11 @@ class DriftReport:
     """A summary of checkpoint validation across many nodes.
 
     Attributes:
+        report: The findings, the assumptions, and the inputs that produced no verdict.
+        nodes: Every readable input, in order, unless ``keep_nodes`` was False.
         verdicts: The number of nodes by verdict.
         unknown: The number of nodes without a verdict, by reason.
-        reasons: The number of nodes with a verdict, by reason.
+        reasons: The number of nodes with a verdict, by reason, most frequent first.
         starting: The number of nodes that pass the startup checks.
         refused: The number of nodes on which kubelet refuses to start.
         failures: The number of unreadable inputs.
@@ -39,6 +46,7 @@ class DriftReport:
             processes pods.
         assumed: The number of nodes with an assumed configuration.
         skipped: The number of nodes on which each check was skipped.
+        missing_inputs: The number of nodes that skipped a check for lack of each input.
         drift_assumptions: The number of verdicts that assume KEP-6232, by reason.
         newest_kubelet: The highest kubelet minor version, or 0.
         histogram: The number of drifted NUMA nodes by bucket. Bucket n starts at an absolute drift
@@ -61,6 +69,8 @@ class DriftReport:
     BUCKET_BYTES: ClassVar = 1024 * 1024
     OVERFLOW_BYTES: ClassVar = 1024 * BUCKET_BYTES
 
+    report: Report = field(factory=Report)
+    nodes: tuple[NodeResult, ...] = ()
     verdicts: Mapping[Verdict, int] = field(factory=dict)
     unknown: Mapping[UnknownReason, int] = field(factory=dict)
     reasons: Mapping[Reason, int] = field(factory=dict)
@@ -71,6 +81,7 @@ class DriftReport:
     order_dependent: int = 0
     assumed: int = 0
     skipped: Mapping[SkippedCheck, int] = field(factory=dict)
+    missing_inputs: Mapping[MissingInput, int] = field(factory=dict)
     drift_assumptions: Mapping[DriftAssumption, int] = field(factory=dict)
     newest_kubelet: int = 0
     histogram: Mapping[int, int] = field(factory=dict)
@@ -90,22 +101,6 @@ class DriftReport:
         return sum(self.verdicts.values()) + sum(self.unknown.values())
 
     @property
-    def passed(self) -> bool | None:
-        """The verdict for the fleet.
-
-        False if kubelet fails on any node. Otherwise, None if any verdict is unknown or there are
-        no nodes. True if every node passes.
-        """
-        if self.refused:
-            return False
-        return True if self.results and self.is_complete else None
-
-    @property
-    def is_complete(self) -> bool:
-        """Whether every input produced a verdict."""
-        return not self.failures and not any(self.unknown.values())
-
-    @property
     def numa_nodes(self) -> int:
         """The number of NUMA nodes whose drift is known."""
         return self.unchanged + sum(self.histogram.values())
@@ -115,13 +110,25 @@ class DriftReport:
         """The number of NUMA nodes whose drift exceeds the automatic tolerance."""
         return sum(self.histogram_over_tolerance.values())
 
+    def share(self, count: int) -> str:
+        """Format a number of nodes as a part of the fleet, such as ``2 of 6 nodes``."""
+        return f"{count:,} of {counted(self.results, 'node')}"
 
-def report_drift(outcomes: Iterable[NodeOutcome], *, attention: int = 20) -> DriftReport:
-    """Summarize the results of many nodes without keeping all of them in memory.
+    def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
+        """Return the ``DriftReport`` document. See `Report.failures` for `fail_on`."""
+        return document("DriftReport", self.report.to_dict(fail_on), _summary_fields(self))
+
+
+def report_drift(
+    outcomes: Iterable[NodeOutcome], *, attention: int = 20, keep_nodes: bool = True
+) -> DriftReport:
+    """Summarize the results of many nodes.
 
     Args:
         outcomes: The results, in any order. They are iterated once.
         attention: The maximum number of nodes to list in `DriftReport.attention`.
+        keep_nodes: Whether to list every node in `DriftReport.nodes`. Without that list, memory
+            use does not grow with the number of nodes.
 
     Returns:
         The verdict counts, the drift histogram and the nodes that need attention.
@@ -130,6 +137,8 @@ def report_drift(outcomes: Iterable[NodeOutcome], *, attention: int = 20) -> Dri
     unknown: Counter[UnknownReason] = Counter()
     reasons: Counter[Reason] = Counter()
     skipped: Counter[SkippedCheck] = Counter()
+    missing_inputs: Counter[MissingInput] = Counter()
+    nodes: list[NodeResult] = []
     totals: Counter[str] = Counter()
     failures: _Smallest[NodeFailure] = _Smallest(_MAX_LISTED_FAILURES, lambda failure: failure)
     most_urgent: _Smallest[NodeResult] = _Smallest(attention, _attention_key)
@@ -140,6 +149,8 @@ def report_drift(outcomes: Iterable[NodeOutcome], *, attention: int = 20) -> Dri
             totals["failures"] += 1
             failures.add(outcome)
             continue
+        if keep_nodes:
+            nodes.append(outcome)
         if isinstance(outcome.reason, UnknownReason):
             unknown[outcome.reason] += 1
         elif outcome.verdict is not None:
@@ -150,6 +161,7 @@ def report_drift(outcomes: Iterable[NodeOutcome], *, attention: int = 20) -> Dri
         totals["order_dependent"] += outcome.order_dependent
         totals["assumed"] += outcome.assumed
         skipped.update(outcome.skipped)
+        missing_inputs.update({item.needs for item in outcome.skipped})
         if outcome.drift_assumption is not None:
             totals[outcome.drift_assumption] += 1
         totals["kubelet"] = max(totals["kubelet"], outcome.kubelet_version or 0)
@@ -159,10 +171,11 @@ def report_drift(outcomes: Iterable[NodeOutcome], *, attention: int = 20) -> Dri
         drifts.add(outcome)
         if outcome.needs_attention:
             most_urgent.add(outcome)
-    return DriftReport(
+    summary = DriftReport(
+        nodes=tuple(nodes),
         verdicts=verdicts,
         unknown={reason: unknown[reason] for reason in UnknownReason},
-        reasons=reasons,
+        reasons=dict(sorted(reasons.items(), key=lambda item: (-item[1], item[0]))),
         first_failures=failures.items(),
         largest_move_bytes=largest_move,
         attention=most_urgent.items(),
@@ -172,11 +185,136 @@ def report_drift(outcomes: Iterable[NodeOutcome], *, attention: int = 20) -> Dri
         order_dependent=totals["order_dependent"],
         assumed=totals["assumed"],
         skipped={item: skipped[item] for item in sorted(skipped, key=astuple)},
+        missing_inputs=missing_inputs,
         drift_assumptions={reason: totals[reason] for reason in DriftAssumption if totals[reason]},
         newest_kubelet=totals["kubelet"],
         reboots=totals["reboots"],
         **asdict(drifts, recurse=False),
     )
+    report = Report(
+        findings=_findings(summary),
+        skipped=summary.skipped,
+        notes=_assumptions(summary),
+        unchecked=_unchecked(summary),
+    )
+    return evolve(summary, report=report)
+
+
+def _findings(summary: DriftReport) -> Iterator[Finding]:
+    if summary.refused:
+        yield Finding(
+            rule=rules.NODES_FAIL_TO_START,
+            message=f"The startup checks fail on {summary.share(summary.refused)}.",
+            evidence={"nodes": summary.refused},
+        )
+    if count := summary.order_dependent:
+        yield Finding(
+            rule=rules.NODES_ORDER_DEPENDENT,
+            message=f"The order of pods decides the verdict on {summary.share(count)}.",
+            evidence={"nodes": count},
+        )
+
+
+def _unchecked(summary: DriftReport) -> Iterator[Note]:
+    for failure in summary.first_failures:
+        yield Note(_utf8(failure.message), failure.needs)
+    if unlisted := summary.failures - len(summary.first_failures):
+        yield Note(f"{counted(unlisted, 'more input')} could not be read")
+    for reason, count in summary.unknown.items():
+        if count:
+            yield Note(f"{summary.share(count)}: {reason.message}")
+    if not summary.results and not summary.failures:
+        yield Note("the input contains no nodes")
+
+
+def _assumptions(summary: DriftReport) -> Iterator[Note]:
+    if summary.assumed:
+        yield Note(
+            f"{summary.share(summary.assumed)}: no kubelet configuration found; the policy and "
+            "reservations are assumed from the checkpoint"
+        )
+    assumptions = summary.drift_assumptions
+    # Saved results and metrics do not carry the assumption, but this verdict implies it.
+    if not assumptions and (tolerated := summary.verdicts.get(Verdict.TOLERATED)):
+        assumptions = {DriftAssumption.NEWER_VERSION: tolerated}
+    for assumption, count in assumptions.items():
+        is_unknown = assumption is DriftAssumption.UNKNOWN_VERSION
+        needs = MissingInput.KUBELET_VERSION if is_unknown else None
+        yield Note(f"{summary.share(count)}: {assumption.message}", needs)
+    if warning := kubelet_warning(summary.newest_kubelet):
+        yield Note(warning)
+
+
+def _summary_fields(report: DriftReport) -> dict[str, Any]:
+    bounds = report.tolerance_range or (None, None)
+    drifts = report.drift_range or (None, None)
+    return {
+        "nodes": [_node_fields(result) for result in report.nodes],
+        "snapshots": report.results,
+        "unreadable": report.failures,
+        "refused": report.refused,
+        "unknown": report.unknown,
+        "orderDependent": report.order_dependent,
+        "assumedConfiguration": report.assumed,
+        "verdicts": {str(verdict): report.verdicts.get(verdict, 0) for verdict in Verdict},
+        "reasons": report.reasons,
+        "autoBoundBytes": {"min": bounds[0], "max": bounds[1]},
+        "graceBytes": KernelImage.GRACE_BYTES,
+        "drift": {
+            "numaNodes": report.numa_nodes,
+            "unchanged": report.unchanged,
+            "graceUsedBytes": report.grace_used_bytes,
+            "overBound": report.over_tolerance,
+            "boundUnknown": report.tolerance_unknown,
+            "minBytes": drifts[0],
+            "maxBytes": drifts[1],
+            "bucketBytes": DriftReport.BUCKET_BYTES,
+            "histogram": [_bucket_fields(report, bucket) for bucket in sorted(report.histogram)],
+        },
+        "reboots": {
+            "recorded": report.reboots,
+            "largestMoveBytes": report.largest_move_bytes,
+        },
+        "attention": [_node_fields(result) for result in report.attention],
+        "failures": [
+            {"name": _utf8(failure.name), "message": _utf8(failure.message)}
+            for failure in report.first_failures
+        ],
+    }
+
+
+def _bucket_fields(report: DriftReport, bucket: int) -> dict[str, Any]:
+    start = bucket * DriftReport.BUCKET_BYTES
+    is_last = start >= DriftReport.OVERFLOW_BYTES
+    return {
+        "fromBytes": start,
+        "toBytes": None if is_last else start + DriftReport.BUCKET_BYTES,
+        "numaNodes": report.histogram[bucket],
+        "overBound": report.histogram_over_tolerance.get(bucket, 0),
+    }
+
+
+def _node_fields(result: NodeResult) -> dict[str, Any]:
+    return {
+        "name": _utf8(result.name),
+        "verdict": result.verdict,
+        "reason": result.reason,
+        "message": result.message and _utf8(result.message),
+        "kubeletStarts": result.starts,
+        "orderDependent": result.order_dependent,
+        "toleranceBytes": result.tolerance_bytes,
+        "autoBoundBytes": result.auto_tolerance_bytes,
+        "driftPerNode": {str(drift.numa_node): drift.drift_bytes for drift in result.drifts},
+        "kubeletVersion": result.kubelet_release,
+        "kernelRelease": result.kernel_release,
+        "recordedReboots": result.reboots,
+        "largestMoveBytes": result.largest_move_bytes,
+    }
+
+
+def _utf8(text: str) -> str:
+    """Return a file name with a question mark in place of each invalid UTF-8 byte."""
+    return text.encode("utf-8", "replace").decode()
 
 
 @define

@@ -87,6 +87,11 @@ class NodeResult:
         return self.starts is False
 
     @property
+    def kubelet_release(self) -> str | None:
+        """The kubelet version, such as ``1.37``, if known."""
+        return None if self.kubelet_version is None else f"1.{self.kubelet_version}"
+
+    @property
     def worst_bytes(self) -> int:
         """The largest absolute drift of any NUMA node."""
         return max((abs(drift.drift_bytes) for drift in self.drifts), default=0)

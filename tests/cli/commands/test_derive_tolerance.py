@@ -17,7 +17,7 @@ def test_vector_has_the_expected_size_and_status(case: Case) -> None:
     result = memqos(COMMAND, "--iomem", "-", "-o", "json", stdin=case["iomem"].encode())
 
     document = result.json
-    assert document["status"] == case["status"]
+    assert document["imageStatus"] == case["status"]
     assert document["kernelImageBytes"] == case["image_bytes"]
     assert document["toleranceBytes"] == case["bound_bytes"]
     text = memqos(COMMAND, "--iomem", "-", "-o", "wide", stdin=case["iomem"].encode())
@@ -32,7 +32,7 @@ def test_hidden_addresses_exit_1_and_suggest_root() -> None:
     iomem = BOOTS_DIR / "2node-6.12-cloud/01/proc-iomem-as-nobody"
     result = memqos(COMMAND, "--iomem", iomem, "-o", "json")
 
-    assert (result.code, result.json["status"]) == (1, "hidden")
+    assert (result.code, result.json["imageStatus"]) == (1, "hidden")
     assert "as root" in result.err
     text = memqos(COMMAND, "--iomem", iomem).out
     assert "addresses of the kernel image are hidden" in text
@@ -52,7 +52,7 @@ def test_line_with_invalid_utf8_is_ignored() -> None:
     text = b"\xff1-2 : Kernel code\n"
     result = memqos(COMMAND, "--iomem", "-", "-o", "json", stdin=b"1-2 : System RAM\n" + text)
 
-    assert result.json["status"] == "absent"
+    assert result.json["imageStatus"] == "absent"
 
 
 def test_unrelated_file_exits_3_but_empty_copy_exits_1() -> None:

@@ -30,6 +30,11 @@ DRIFTED, LOST = 38559744, -547006464
 BOUND = 113246208
 
 
+def unchecked(report: dict[str, Any]) -> list[str]:
+    """Return the messages of the notes that make a report inconclusive."""
+    return [note["message"] for note in report["notes"] if note["unchecked"]]
+
+
 def problems(stderr: str) -> str:
     """Remove the note that every node in NODES assumes KEP-6232."""
     return "".join(line for line in stderr.splitlines(keepends=True) if "KEP-6232" not in line)
@@ -108,8 +113,9 @@ def test_node_results_match_validate_checkpoint() -> None:
 
     for node in report["nodes"]:
         single = memqos("validate-checkpoint", "--root", node["name"], "-o", "json").json
-        same = (node.keys() & single.keys()) - {"name"}
-        assert len(same) == 8
+        same = (node.keys() & single.keys()) - {"name", "message"}
+        assert len(same) == 7
+        assert single["message"].startswith(node["message"])
         assert {key: node[key] for key in same} == {key: single[key] for key in same}
         assert node["autoBoundBytes"] == single["kernelImageBytes"] + (64 << 20)
 
@@ -148,13 +154,13 @@ def test_text_reports_unknown_tolerances_pod_order_and_assumptions() -> None:
     )
     result = memqos(COMMAND, "-", "-o", "wide", stdin=lines.encode())
 
-    assert "3 of 3 nodes: This verdict assumes a kubelet with KEP-6232" in result.out
+    assert "3 of 3 nodes: This verdict assumes a kubelet with KEP-6232" in result.err
     assert "unknown for 2 NUMA nodes" in " ".join(result.out.split())
     assert "108Mi to 128Mi, exceeded by 1 NUMA node" in result.out
-    assert "decides the verdict on 1 node\n" in result.out
+    assert "decides the verdict on 1 of 3 nodes." in result.out
     assert "may fail" in result.out
     assert "1024Mi or more" in result.out
-    assert "1 of 3 nodes: no kubelet configuration" in result.out
+    assert "1 of 3 nodes: no kubelet configuration" in result.err
 
 
 def test_csv_has_one_row_per_numa_node_in_input_order(tmp_path: Path) -> None:
@@ -180,7 +186,7 @@ def test_csv_has_one_row_per_numa_node_in_input_order(tmp_path: Path) -> None:
         ["n00000", "tolerated", "drift-within-bound", "1", "", "4096", "", bound, "", ""],
     ]  # fmt: skip
     assert result.code == 1
-    assert problems(result.err) == f"memqos: {tmp_path}/no: No such file or directory\n"
+    assert result.err.startswith(f"memqos: {tmp_path}/no: No such file or directory\n")
 
 
 @pytest.mark.parametrize(
@@ -214,7 +220,7 @@ def test_file_name_with_invalid_utf8_is_printed(output: str, tmp_path: Path) -> 
 
     result = memqos(COMMAND, tmp_path, "-o", output)
 
-    assert (result.code, problems(result.err)) == (0, "")
+    assert result.code == 0
     assert f"{tmp_path}/" in result.out
 
 
@@ -257,18 +263,14 @@ def test_verdict_is_unknown_without_kernel_addresses(iomem: str | None, tmp_path
 
     report = result.json
     assert result.code == 3
-    assert (
-        result.err == "memqos: 1 of 1 node: collected without /proc/iomem, which requires root\n"
-    )
+    assert report["status"] == "UNKNOWN"
+    assert unchecked(report) == ["1 of 1 node: collected without /proc/iomem, which requires root"]
     assert (report["refused"], sum(report["verdicts"].values())) == (0, 0)
     assert report["unknown"]["kernel-image-not-collected"] == 1
     (only,) = report["nodes"]
     assert (only["verdict"], only["kubeletStarts"], only["toleranceBytes"]) == (None, None, None)
     assert only["driftPerNode"] == {"0": -DRIFTED, "1": DRIFTED}
-    assert (
-        "Unknown for 1 of 1 node: collected without /proc/iomem, which requires root"
-        in memqos(COMMAND, node).out
-    )
+    assert "Not checked: 1 of 1 node: collected without" in memqos(COMMAND, node).out
 
 
 def test_exact_comparison_needs_no_kernel_addresses(tmp_path: Path) -> None:
@@ -381,27 +383,37 @@ def test_exit_code_prefers_failure_over_unreadable_input(
     result = memqos(COMMAND, *(NODES / name for name in names), "-o", output)
 
     assert result.code == code
-    assert problems(result.err).count("\n") == names.count("no")
-    assert result.out.count("Unreadable inputs") == (output == "text" and "no" in names)
+    assert (result.out if output == "text" else result.err).count(f"{NODES}/no:") == names.count(
+        "no"
+    )
 
 
 def test_at_most_twenty_unreadable_inputs_are_listed() -> None:
-    result = memqos(COMMAND, "-", stdin=b"{}\n" * 23)
+    result = memqos(COMMAND, "-", "-o", "json", stdin=b"{}\n" * 23)
 
-    assert (result.code, result.err.count("\n")) == (3, 1)
-    assert result.err.startswith("memqos: -: line 1: $: not a CheckpointValidation")
-    assert "(and 22 more that could not be read)" in result.err
-    assert result.out.count("not a CheckpointValidation") == 20
-    assert "  and 3 more\n" in result.out
+    *listed, others = unchecked(result.json)
+    assert (result.code, result.json["unreadable"], len(listed)) == (3, 23, 20)
+    assert others == "3 more inputs could not be read"
 
 
-def test_exit_3_prints_one_error_line_and_keeps_assumptions(tmp_path: Path) -> None:
-    lines = results(1, assumptions=["none found"]) + "{}\n"
-    result = memqos(COMMAND, tmp_path, "-", "--drift-tolerance", "off", stdin=lines.encode())
+@pytest.mark.parametrize(
+    ("fail_on", "status", "code"),
+    [("error", "OK", 0), ("warning", "FAIL", 1), ("nodes-order-dependent", "FAIL", 1)],
+)
+def test_fail_on_selects_order_dependent_nodes(fail_on: str, status: str, code: int) -> None:
+    lines = results(1, orderDependent=True).encode()
+    result = memqos(COMMAND, "-", "--fail-on", fail_on, "-o", "json", stdin=lines)
 
-    assert (result.code, result.err.count("\n")) == (3, 1)
-    assert result.err.startswith("memqos: -: line 2:")
-    assert "1 of 1 node: no kubelet configuration" in result.out
+    validator("DriftReport").validate(result.json)
+    assert (result.code, result.json["status"]) == (code, status)
+    assert [finding["code"] for finding in result.json["findings"]] == ["nodes-order-dependent"]
+    assert memqos(COMMAND, "-", "--fail-on", fail_on, stdin=lines).out.startswith(f"{status}: ")
+
+
+def test_failing_nodes_are_a_finding_even_if_none_is_listed() -> None:
+    (finding,) = memqos(COMMAND, NODES, "--attention", "0", "-o", "json").json["findings"]
+
+    assert (finding["code"], finding["evidence"]) == ("nodes-fail-to-start", {"nodes": 2})
 
 
 @pytest.mark.parametrize(
@@ -430,7 +442,7 @@ def test_directory_without_snapshots_exits_3(output: str, tmp_path: Path) -> Non
         result = memqos(COMMAND, tmp_path, *extra, "-o", output)
 
         assert result.code == 3
-        assert result.err == f"memqos: {tmp_path}: contains no snapshots or results\n"
+        assert "contains no snapshots or results" in " ".join((result.out + result.err).split())
 
 
 @pytest.mark.parametrize("output", ["text", "json", "yaml", "csv"])
@@ -520,7 +532,7 @@ def test_plot_names_failing_nodes_and_leaves_the_output_unchanged(
     plot = file.read_text("utf-8")
 
     assert result.out == memqos(COMMAND, NODES, "-o", output).out
-    assert (result.code, problems(result.err)) == (1, "")
+    assert result.code == 1
     for label in (
         "Memory drift of 4 NUMA nodes in 3 snapshots",
         "0 exact, 1 tolerated, 1 rejected, 1 error",
@@ -566,4 +578,6 @@ def test_skipped_checks_are_listed_in_text_and_json() -> None:
     skipped = memqos(COMMAND, NODES, "-o", "json").json["skippedChecks"]
 
     assert "cpu-manager-state" in [item["check"] for item in skipped]
-    assert "Skipped on 3 nodes: cpu-manager-state." in memqos(COMMAND, NODES).out
+    assert "cpu_manager_state file. Affects 3 nodes." in " ".join(
+        memqos(COMMAND, NODES).out.split()
+    )

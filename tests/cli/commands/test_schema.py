@@ -57,7 +57,7 @@ AUDIT = ("CgroupAudit", "EventDeltas")
         ("CheckpointValidation", "properties.toleranceSource", [*ToleranceSource, None]),
         ("DriftReport", "$defs.reason", Reason),
         ("DriftReport", "$defs.verdict", Verdict),
-        ("DriftTolerance", "properties.status", ImageStatus),
+        ("DriftTolerance", "properties.imageStatus", ImageStatus),
         ("CgroupPlan", "$defs.code", RULES),
         ("CgroupPlan", "$defs.severity", Severity),
         ("CgroupPlan", "$defs.change.properties.when", When),

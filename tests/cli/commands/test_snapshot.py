@@ -131,7 +131,7 @@ def outcome(command: list[str], root: Path) -> tuple[int, Any]:
     fields = result.json
     if result.code == 3 and len(fields) == len(Report().to_dict()) + 2:  # unusable input
         return result.code, None
-    for name in ("warnings", "failures", "next"):
+    for name in ("warnings", "notes", "failures", "next"):
         fields.pop(name, None)
     return result.code, json.loads(json.dumps(fields).replace(str(root), "ROOT"))
 
