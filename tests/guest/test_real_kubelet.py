@@ -47,7 +47,7 @@ def boot(guest: Guest, command: str, files: dict[str, bytes]) -> dict[str, Any]:
 
 @pytest.fixture(scope="module")
 def first(guest: Guest, kubelet: bytes) -> dict[str, Any]:
-    """Start kubelet, and turn Memory QoS off."""
+    """Start kubelet, turn Memory QoS off, and reset the state files."""
     return boot(guest, "first", {"kubelet": kubelet})
 
 
@@ -128,6 +128,37 @@ def test_rollback_leaves_only_predicted_values(first: dict[str, Any]) -> None:
     assert (
         left == stale(first["predicted"]) == stale(first["rollback"]) == stale(first["inferred"])
     )
+
+
+@with_qos
+@pytest.mark.parametrize("state_file", ["cpu_manager_state", "memory_manager_state"])
+def test_reset_under_default_policies_restarts_no_container(
+    first: dict[str, Any], state_file: str
+) -> None:
+    reset = first[state_file]
+    programs = [step["argv"][0] for step in reset["advice"]["steps"] if step["argv"]]
+
+    assert reset["refused"] != 0
+    assert programs == ["mv"]
+    assert reset["containers"] == first["undamaged"]
+
+
+@with_qos
+def test_change_to_static_policy_leaves_no_pod_rejected_or_unpinned(first: dict[str, Any]) -> None:
+    reset = first["static"]
+    pods = reset["pods"]["items"]
+    entries = json.loads(reset["checkpoint"])["entries"]
+    guaranteed = [pod for pod in pods if pod["status"]["qosClass"] == "Guaranteed"]
+
+    assert reset["refused"] != 0
+    assert [pod["status"]["phase"] for pod in pods] == ["Running"] * 4
+    assert len(guaranteed) == 2
+    for pod in guaranteed:
+        uid = pod["metadata"]["uid"]
+        (status,) = pod["status"]["containerStatuses"]
+        (block,) = entries[uid][status["name"]]
+        mems = reset["pinning"][uid][status["containerID"].rpartition("/")[2]]
+        assert [mems] == [str(node) for node in block["numaAffinity"]]
 
 
 def test_kubelet_rejects_checkpoint_with_predicted_totals(later: dict[str, Any]) -> None:

@@ -1,7 +1,8 @@
 """Guest script: run a standalone kubelet with containerd and static pods.
 
 Usage:
-    real_kubelet.py first    start kubelet, compare its cgroup values, disable Memory QoS
+    real_kubelet.py first    start kubelet, compare its cgroup values, disable Memory QoS,
+                             follow the advice to reset its state files
     real_kubelet.py later    start kubelet after a reboot, with the first boot's checkpoint
 
 Writes the results as JSON to the file `answer`.
@@ -64,6 +65,11 @@ CONFIG: dict[str, Any] = {
     "memoryThrottlingFactor": 0.9,
     "memoryReservationPolicy": "TieredReservation",  # earlier than 1.36, kubelet ignores it
 }
+QOS_OFF: dict[str, Any] = {
+    "featureGates": {"MemoryQoS": False},
+    "memoryThrottlingFactor": None,
+    "memoryReservationPolicy": None,
+}
 BOTH = {"cpu": "100m", "memory": "64Mi"}
 PODS: dict[str, list[dict[str, Any]]] = {
     "sure": [{"requests": BOTH, "limits": BOTH}],
@@ -73,6 +79,8 @@ PODS: dict[str, list[dict[str, Any]]] = {
     ],
     "best": [{}],
 }
+# The second pod is added while the Memory Manager's policy is None.
+GUARANTEED = ("sure", "unpinned")
 
 
 def wait_for(what: str, condition: Callable[[], object]) -> None:
@@ -129,7 +137,7 @@ def start_containerd() -> None:
 
 def write_pods() -> None:
     """Write the static pods."""
-    (WORK / "pods").mkdir()
+    (WORK / "pods").mkdir(exist_ok=True)
     for name, containers in PODS.items():
         spec = {
             "hostNetwork": True,
@@ -194,6 +202,11 @@ class Kubelet:
             requests = f"{48 << 20}\n"
             wait_for("the QoS cgroups", lambda: requests in [file.read_text() for file in files])
 
+    def container_ids(self) -> list[str]:
+        """Return the IDs of the containers, which change if a container restarts."""
+        statuses = (pod["status"]["containerStatuses"] for pod in self.pods()["items"])
+        return sorted(status["containerID"] for pod in statuses for status in pod)
+
     def stop(self) -> None:
         """Stop kubelet and leave its pods running."""
         self.process.terminate()
@@ -255,13 +268,79 @@ def first() -> dict[str, Any]:
     answer["validation"] = memqos("validate-checkpoint")
     answer["predicted"] = memqos("audit-cgroups", "--rollback", "-f", "-", pods=pods)
     kubelet.stop()
-    off = {"featureGates": {"MemoryQoS": False}}
-    kubelet = Kubelet("off", memoryThrottlingFactor=None, memoryReservationPolicy=None, **off)
+    kubelet = Kubelet("off", **QOS_OFF)
     kubelet.wait()
     answer["off_tree"] = tree()
     answer["inferred"] = memqos("audit-cgroups")
     answer["rollback"] = memqos("audit-cgroups", "--rollback", "-f", "-", pods=kubelet.pods())
     kubelet.stop()
+    return answer | reset_state_files()
+
+
+def pinning() -> dict[str, dict[str, str]]:
+    """Return cpuset.mems of the Guaranteed pods' containers and sandboxes, by pod UID and ID."""
+    return {
+        pod.name.removeprefix("pod"): {
+            file.parent.name: file.read_text().strip() for file in pod.glob("*/cpuset.mems")
+        }
+        for pod in CGROUPS.glob("kubepods/pod*")
+    }
+
+
+def guaranteed_pods_are_gone() -> bool:
+    """Return whether kubelet has removed the cgroups of all Guaranteed pods."""
+    return not any(path.name.startswith("pod") for path in (CGROUPS / "kubepods").iterdir())
+
+
+def follow_advice(policy: str) -> dict[str, Any]:
+    """Let kubelet fail to start with a Memory Manager policy, and follow the steps of memqos.
+
+    All pods are static, so a drain consists of what memqos advises for static pods.
+    """
+    settings = {**QOS_OFF, "memoryManagerPolicy": policy}
+    kubelet = Kubelet("refused", **settings)
+    code = kubelet.process.wait(TIMEOUT_SECONDS)
+    advice = memqos("validate-checkpoint")["next"]
+    for step in advice["steps"]:
+        verb = step["description"].split()[0]
+        if verb == "Drain":
+            for name in GUARANTEED:
+                (WORK / "pods" / f"{name}.json").unlink()
+        elif verb == "Uncordon":
+            wait_for("the Guaranteed pods to stop", guaranteed_pods_are_gone)
+            write_pods()
+        elif verb == "Stop":
+            kubelet.stop()
+        elif verb == "Start":
+            kubelet = Kubelet("reset", **settings)
+        else:
+            subprocess.run(step["argv"], check=True)
+    kubelet.wait()
+    answer = {
+        "refused": code,
+        "advice": advice,
+        "pods": kubelet.pods(),
+        "containers": kubelet.container_ids(),
+        "pinning": pinning(),
+        "checkpoint": CHECKPOINT.read_text(),
+    }
+    kubelet.stop()
+    return answer
+
+
+def reset_state_files() -> dict[str, Any]:
+    """Damage each state file under the default policies, then change to the Static policy."""
+    CHECKPOINT.unlink()
+    PODS["unpinned"] = PODS["sure"]
+    write_pods()
+    kubelet = Kubelet("none", **QOS_OFF, memoryManagerPolicy="None")
+    kubelet.wait()
+    answer: dict[str, Any] = {"undamaged": kubelet.container_ids()}
+    kubelet.stop()
+    for name in ("cpu_manager_state", "memory_manager_state"):
+        (KUBELET / name).write_text("")
+        answer[name] = follow_advice("None")
+    answer["static"] = follow_advice("Static")
     return answer
 
 
