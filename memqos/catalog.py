@@ -7,8 +7,9 @@ from memqos.kubelet.rules import REJECTED
 from memqos.memory_manager.rules import FLEET, SIZING
 from memqos.memory_qos.rules import AUDIT, PLAN
 from memqos.oom.postmortem.rules import CAUSES
+from memqos.oom.rules import KILLABLE, LINT
 
 
-RULE_GROUPS = (PLAN, AUDIT, REJECTED, FLEET, SIZING, CAUSES)
+RULE_GROUPS = (PLAN, AUDIT, REJECTED, FLEET, SIZING, LINT, KILLABLE, CAUSES)
 #: Every rule, by code.
 RULES: dict[str, Rule] = {rule.code: rule for group in RULE_GROUPS for rule in group}

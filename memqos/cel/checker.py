@@ -136,7 +136,8 @@ class Checker:
             None, [self._missing.get(name), suggestion and f"did you mean {names[suggestion]}?"]
         )
         message = f"undeclared reference to '{name}' (in container '')"
-        return CompileError(message, offset, "write !" if name == "not" else "; ".join(advice))
+        hint = "write !" if name == "not" else "; ".join(advice)
+        return CompileError(message, offset, hint, undeclared=name)
 
     def _literal(self, token: Any, offset: int) -> Type:
         kind, text = token.type, token.value

@@ -21,12 +21,14 @@ class CompileError(MemqosError):
     Attributes:
         offset: 0-based position of the error in the expression.
         hint: A suggested correction, or an empty string.
+        undeclared: The name that is not declared, if that is the error.
     """
 
-    def __init__(self, message: str, offset: int, hint: str = "") -> None:
+    def __init__(self, message: str, offset: int, hint: str = "", undeclared: str = "") -> None:
         super().__init__(message)
         self.offset = offset
         self.hint = hint
+        self.undeclared = undeclared
 
     def position(self, text: str) -> tuple[int, int]:
         """Return the 1-based line and column of the error in the expression."""

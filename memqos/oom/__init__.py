@@ -2,8 +2,8 @@
 
 - `select_victim` ranks candidates and selects the one that Talos would kill.
 - `select_victim_in_tree` does the same for the files of a cgroup tree.
-- `parse_config` validates an OOMConfig, and `lint_config` warns about risky expressions.
-- `find_killable` determines from their manifests which pods can be killed.
+- `parse_config` validates an OOMConfig, and `check_config` also warns about risky expressions.
+- `check_killable` determines from their manifests which pods can be killed.
 - `replay` and `summarize` test a policy against a recording.
 - `evaluate_action` evaluates a trigger on the values of a logged action.
 - `run_cycle` runs one cycle of the handler.
@@ -26,17 +26,15 @@ if TYPE_CHECKING:
     from memqos.oom.config import (
         ConfigError,
         OOMConfig,
-        ProblemCode,
         UnsupportedExpressionError,
         parse_config,
     )
-    from memqos.oom.config_loader import field_lines
+    from memqos.oom.config_check import ConfigCheck, check_config
     from memqos.oom.expression import expression_names
     from memqos.oom.handler import Cycle, CycleOutcome, run_cycle
-    from memqos.oom.killable import KillablePod, find_killable
+    from memqos.oom.killable import KillablePod, KillablePods, check_killable, find_killable
     from memqos.oom.layout import LAYOUTS, Layout, OOMClass, detect_layout
-    from memqos.oom.lint import LintCode, LintWarning, lint_config, lint_variables
-    from memqos.oom.notices import Notice
+    from memqos.oom.lint import lint_config
     from memqos.oom.postmortem.accounting import Consumer, MemoryKind
     from memqos.oom.postmortem.events import KillCause, KillOutcome
     from memqos.oom.postmortem.report import KillExplanation, KillGroup, OOMAnalysis, explain_oom
@@ -58,6 +56,7 @@ __all__ = [
     "ActionOutcome",
     "ActionRecord",
     "Candidate",
+    "ConfigCheck",
     "ConfigError",
     "Consumer",
     "Cycle",
@@ -69,30 +68,27 @@ __all__ = [
     "KillGroup",
     "KillOutcome",
     "KillablePod",
+    "KillablePods",
     "Layout",
-    "LintCode",
-    "LintWarning",
     "MemoryKind",
-    "Notice",
     "OOMAnalysis",
     "OOMClass",
     "OOMConfig",
     "Preference",
-    "ProblemCode",
     "ReplaySummary",
     "Sample",
     "ScoredCandidate",
     "Selection",
     "Step",
     "UnsupportedExpressionError",
+    "check_config",
+    "check_killable",
     "detect_layout",
     "evaluate_action",
     "explain_oom",
     "expression_names",
-    "field_lines",
     "find_killable",
     "lint_config",
-    "lint_variables",
     "parse_actions",
     "parse_config",
     "replay",
@@ -108,18 +104,17 @@ if not TYPE_CHECKING:  # Otherwise, type checkers would accept any attribute.
         {
             "action_log": "ActionOutcome ActionRecord evaluate_action parse_actions",
             "candidates": "Guards select_victim_in_tree",
-            "config": "ProblemCode ConfigError OOMConfig UnsupportedExpressionError parse_config",
+            "config": "ConfigError OOMConfig UnsupportedExpressionError parse_config",
             "expression": "expression_names",
             "handler": "Cycle CycleOutcome run_cycle",
-            "killable": "KillablePod find_killable",
+            "killable": "KillablePod KillablePods check_killable find_killable",
             "layout": "Layout LAYOUTS OOMClass detect_layout",
-            "lint": "LintCode LintWarning lint_config lint_variables",
+            "lint": "lint_config",
             "postmortem.accounting": "Consumer MemoryKind",
             "postmortem.events": "KillCause KillOutcome",
             "postmortem.report": "KillGroup KillExplanation OOMAnalysis explain_oom",
             "recording": "Sample Step replay ReplaySummary summarize",
-            "config_loader": "field_lines",
-            "notices": "Notice",
+            "config_check": "ConfigCheck check_config",
             "variables": "NEVER_NS",
             "victim": "Eligibility ScoredCandidate Candidate Preference Selection select_victim",
         },

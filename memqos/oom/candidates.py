@@ -15,7 +15,9 @@ from attrs import Factory, evolve, frozen
 from memqos._util import parse_int
 from memqos.cgroup import MOUNT, CgroupTree, TreeFiles
 from memqos.errors import InputError, require_type
+from memqos.findings import Note, Report
 from memqos.oom.config import OOMConfig
+from memqos.oom.config_loader import RANKING_FIELD
 from memqos.oom.layout import (
     Layout,
     children,
@@ -23,6 +25,7 @@ from memqos.oom.layout import (
     expand_selectors,
     missing_cgroup_warnings,
 )
+from memqos.oom.lint_names import lint_variables
 from memqos.oom.victim import Candidate, Preference, ScoredCandidate, Selection, select_victim
 from memqos.quantity import format_bytes
 
@@ -200,7 +203,7 @@ def guarded_candidates(
         yield evolve(candidate, preference=preference)
 
 
-def unknown_uid_warnings(guards: Guards, paths: Iterable[str]) -> Iterator[str]:
+def unknown_uid_warnings(guards: Guards, paths: Iterable[str]) -> Iterator[Note]:
     """Warn about pod UIDs that are listed in `guards` but appear in no cgroup path.
 
     A recreated pod gets a new UID, and would otherwise lose its protection silently.
@@ -210,7 +213,7 @@ def unknown_uid_warnings(guards: Guards, paths: Iterable[str]) -> Iterator[str]:
     absent = [uid for uid in named if not any(uid in name for name in names)]
     if absent:
         suffix = f" and {len(absent) - 3} more" if absent[3:] else ""
-        yield (
+        yield Note(
             f"no pod has the UID {', '.join(absent[:3])}{suffix}, so the setting has no effect; "
             "for a static pod, use the value of its kubernetes.io/config.hash annotation as the "
             "UID"
@@ -219,7 +222,7 @@ def unknown_uid_warnings(guards: Guards, paths: Iterable[str]) -> Iterator[str]:
 
 def _unclassified_memory_warnings(
     layout: Layout, tree: TreeFiles, scored: Iterable[ScoredCandidate]
-) -> Iterator[str]:
+) -> Iterator[Note]:
     """Warn if a cgroup that has no OOM class uses more memory than every kill candidate."""
     known = {path.partition("/")[0] for path in layout.protected}
     sizes = {
@@ -231,7 +234,7 @@ def _unclassified_memory_warnings(
     largest_candidate = max((item.candidate.memory_current or 0 for item in scored), default=0)
     if path and sizes[path] > largest_candidate:
         size = format_bytes(sizes[path])
-        yield f"cgroup {path} uses {size} but belongs to no class, so it is never killed"
+        yield Note(f"cgroup {path} uses {size} but belongs to no class, so it is never killed")
 
 
 def select_victim_in_tree(
@@ -279,9 +282,14 @@ def select_victim_in_tree(
     selection = select_victim(candidates, config)
     absent = unknown_uid_warnings(guards, (item.path for item in selection.scored))
     unclassified = _unclassified_memory_warnings(node_layout, tree, selection.scored)
-    warnings = [*missing_cgroup_warnings(node_layout, tree), *unclassified, *absent]
+    notes = [*missing_cgroup_warnings(node_layout, tree), *unclassified, *absent]
+    unchecked: list[Note] = []
     if selection.scored and all(
         item.candidate.memory_current is None for item in selection.scored
     ):
-        warnings.append("no cgroup has a memory.current file, so memory usage is unknown")
-    return evolve(selection, layout=node_layout.name, warnings=tuple(warnings))
+        unknown = Note("no cgroup has a memory.current file, so memory usage is unknown")
+        (unchecked if "memory_current" in config.ranking.names else notes).append(unknown)
+    # The trigger is not evaluated here.
+    findings = (item for item in lint_variables(config) if item.setting == RANKING_FIELD)
+    report = selection.report + Report(findings=findings, notes=notes, unchecked=unchecked)
+    return evolve(selection, layout=node_layout.name, report=report)

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from attrs import Factory, evolve, frozen
 
-from memqos._util import StrEnum, nearest
+from memqos._util import nearest
 from memqos.cel import CompileError, UnsupportedError
 from memqos.errors import (
     InputError,
@@ -19,6 +19,7 @@ from memqos.errors import (
     require_type,
     require_unsigned,
 )
+from memqos.findings import Finding, Note, Report
 from memqos.formats import fields
 from memqos.formats.duration import parse_duration
 from memqos.oom.config_loader import (
@@ -31,69 +32,62 @@ from memqos.oom.config_loader import (
     find_configs,
     set_expressions,
 )
-from memqos.oom.expression import CompiledExpression, compile_ranking, compile_trigger
+from memqos.oom.expression import SWAP_NAMES, CompiledExpression, compile_ranking, compile_trigger
+from memqos.oom.rules import INVALID_CONFIG, UNSUPPORTED_EXPRESSION
 from memqos.oom.talos_versions import DEFAULT_RANKING, TalosRules, talos_rules
+from memqos.results import MissingInput
 
 
 DEFAULT_INTERVAL_NS = 500_000_000
 
 
-class ProblemCode(StrEnum):
-    """The reason why an OOMConfig cannot be used."""
+def describe_problem(problem: Finding) -> str:
+    """Format an error in an OOMConfig on one line, with its position."""
+    position = problem_position(problem)
+    return f"{position}: {problem.message}" if position else problem.message
 
-    INVALID = "invalid-oom-config"
-    UNSUPPORTED = "unsupported-expression"
 
-
-@frozen
-class ConfigProblem:
-    """An error or an unsupported construct in an OOMConfig.
-
-    Attributes:
-        field: The field name, or an empty string for the document as a whole.
-        message: A description of the problem.
-        line: The 1-based line within an expression. None for other fields.
-        column: The 1-based column within that line.
-        excerpt: That line with a caret under the problem, as cel-go prints it.
-    """
-
-    field: str
-    message: str
-    line: int | None = None
-    column: int | None = None
-    excerpt: str = ""
-
-    @property
-    def position(self) -> str:
-        """The name of the field that has the problem.
-
-        If the problem is in an expression, the line and column are appended.
-        """
-        return self.field if self.line is None else f"{self.field}:{self.line}:{self.column}"
-
-    def __str__(self) -> str:
-        """Return the position and the message on one line."""
-        return f"{self.position}: {self.message}" if self.position else self.message
+def problem_position(problem: Finding) -> str:
+    """Return a finding's field, followed by any line and column within its expression."""
+    parts = (problem.setting, problem.evidence.get("line"), problem.evidence.get("column"))
+    return ":".join(str(part) for part in parts if part)
 
 
 class ConfigError(InputError):
-    """Talos would reject the OOMConfig. `problems` lists the errors."""
+    """Talos would reject the OOMConfig.
 
-    def __init__(self, problems: Sequence[ConfigProblem]) -> None:
-        super().__init__("; ".join(f"{problem.field}: {problem.message}" for problem in problems))
-        self.problems = tuple(problems)
+    Attributes:
+        report: The errors. For an error in an expression, the evidence has the 1-based ``line``
+            and ``column`` within that expression, and an ``excerpt`` with a caret.
+    """
+
+    def __init__(self, problems: Sequence[Finding]) -> None:
+        super().__init__("; ".join(map(describe_problem, problems)))
+        notes = [
+            Note(f"{name} is a swap variable", MissingInput.SWAP_VARIABLES)
+            for name in (problem.evidence.get("undeclared") for problem in problems)
+            if name in SWAP_NAMES
+        ]
+        self.report = Report(findings=problems, notes=notes)
 
 
 class UnsupportedExpressionError(InputError):
     """An OOMConfig uses CEL that memqos cannot evaluate. Talos may accept it.
 
     Attributes:
-        problems: The first unsupported construct of each affected expression.
+        report: The first unsupported construct of each affected expression, with evidence as in
+            `ConfigError`. The report is inconclusive.
     """
 
-    def __init__(self, problems: Sequence[ConfigProblem]) -> None:
-        super().__init__("; ".join(map(str, problems)))
-        self.problems = tuple(problems)
+    def __init__(self, problems: Sequence[Finding]) -> None:
+        super().__init__("; ".join(map(describe_problem, problems)))
+        unchecked = (
+            Note(
+                f"{problem.setting} is an unsupported expression; check it with talosctl validate"
+            )
+            for problem in problems
+        )
+        self.report = Report(findings=problems, unchecked=unchecked)
 
 
 @frozen(kw_only=True)
@@ -117,7 +111,7 @@ class OOMConfig:
     strict: bool = True
     interval_ns: int = DEFAULT_INTERVAL_NS
     swap: bool = False
-    notes: tuple[str, ...] = ()
+    notes: tuple[Note, ...] = ()
     talos: TalosRules = Factory(TalosRules)
     default_fields: tuple[str, ...] = ()
     reset_fields: tuple[str, ...] = ()
@@ -195,7 +189,7 @@ def parse_config(
     document, reset_fields, notes = apply_patches(documents[:1], patches)
     problems = []
     if len(documents) > 1:
-        problems.append(ConfigProblem("", f"duplicate document {KIND} is not allowed"))
+        problems.append(_invalid(None, f"duplicate document {KIND} is not allowed"))
     if source is not None and not documents:
         notes.insert(0, f"no {KIND} in this machine configuration: Talos' defaults apply")
     notes += rules.notes()
@@ -219,7 +213,7 @@ def parse_config(
         strict=is_strict,
         interval_ns=interval if interval_ns is None else interval_ns or DEFAULT_INTERVAL_NS,
         swap=swap,
-        notes=tuple(notes),
+        notes=tuple(map(Note, notes)),
         talos=rules,
         default_fields=tuple(name for name in EXPRESSIONS if not sources[name]),
         reset_fields=tuple(name for name in reset_fields if not sources[name]),
@@ -238,7 +232,7 @@ def _with_single_expression(config: OOMConfig, name: str, *, version_known: bool
     bug = _SINGLE_EXPRESSION_BUGS[name]
     if not version_known:
         note = f"Talos 1.12 before 1.12.10, and 1.13 before 1.13.6, {bug} (siderolabs/talos#12526)"
-        return evolve(config, notes=(*config.notes, note))
+        return evolve(config, notes=(*config.notes, Note(note)))
     if not config.talos.needs_both_expressions:
         return config
     uses_default = name == TRIGGER_FIELD
@@ -247,14 +241,14 @@ def _with_single_expression(config: OOMConfig, name: str, *, version_known: bool
         config,
         trigger=compile_trigger(text, legacy_cel=config.talos.legacy_cel),
         default_fields=EXPRESSIONS if uses_default else (),
-        notes=(f"this Talos version {bug}", *config.notes),
+        notes=(Note(f"this Talos version {bug}"), *config.notes),
     )
 
 
 def _class_ordering(
     document: Mapping[str, object],
     rules: TalosRules,
-    problems: list[ConfigProblem],
+    problems: list[Finding],
     *,
     override: bool | None,
 ) -> bool:
@@ -262,33 +256,33 @@ def _class_ordering(
     if not rules.has_class_ordering:
         if name in document:
             message = "unknown field in this Talos version; upgrade to 1.12.9 or 1.13.4"
-            problems.append(ConfigProblem(name, message))
+            problems.append(_invalid(name, message))
         return False
     value = document.get(name)
     if value is not None and not isinstance(value, bool):
-        problems.append(ConfigProblem(name, "expected true or false"))
+        problems.append(_invalid(name, "expected true or false"))
     if override is not None:
         return override
     return value is not False
 
 
-def _validate_fields(document: Mapping[str, object]) -> list[ConfigProblem]:
+def _validate_fields(document: Mapping[str, object]) -> list[Finding]:
     problems = []
     for key in document:
         if key not in FIELDS:
             suggestion = nearest(str(key), FIELDS)
             hint = f"; did you mean {suggestion}?" if suggestion else ""
-            problems.append(ConfigProblem(str(key), f"unknown field {str(key)!r}{hint}"))
+            problems.append(_invalid(str(key), f"unknown field {str(key)!r}{hint}"))
     version = document.get("apiVersion")
     if document and not version:
-        problems.append(ConfigProblem("apiVersion", "missing; add apiVersion: v1alpha1"))
+        problems.append(_invalid("apiVersion", "missing; add apiVersion: v1alpha1"))
     elif document and version != "v1alpha1":
-        problems.append(ConfigProblem("apiVersion", f"expected v1alpha1, found {version!r}"))
+        problems.append(_invalid("apiVersion", f"expected v1alpha1, found {version!r}"))
     return problems
 
 
 def _expression_text(
-    document: Mapping[str, object], name: str, problems: list[ConfigProblem]
+    document: Mapping[str, object], name: str, problems: list[Finding]
 ) -> str | None:
     value = document.get(name)
     if value is None or value == "":
@@ -298,17 +292,17 @@ def _expression_text(
     try:
         return fields.string(value, name)
     except InputError as error:
-        problems.append(ConfigProblem(name, error.message))
+        problems.append(_invalid(name, error.message))
         return None
 
 
 def _compile(
     sources: Mapping[str, str | None],
     rules: TalosRules,
-    problems: list[ConfigProblem],
+    problems: list[Finding],
     *,
     swap: bool,
-) -> tuple[dict[str, CompiledExpression], list[ConfigProblem]]:
+) -> tuple[dict[str, CompiledExpression], list[Finding]]:
     """Compile the trigger and the ranking, and append any errors to `problems`.
 
     Return the compiled expressions by field, and a list of unsupported constructs.
@@ -329,36 +323,44 @@ def _compile(
             problems.append(_expression_problem(name, text, error, prefix))
     if TRIGGER_FIELD in expressions and not rules.has_qos_variables:
         problems += [
-            ConfigProblem(TRIGGER_FIELD, f"{name} requires Talos 1.12.2 or later")
+            _invalid(TRIGGER_FIELD, f"{name} requires Talos 1.12.2 or later")
             for name in sorted(expressions[TRIGGER_FIELD].names)
             if "qos_" in name
         ]
     return expressions, unsupported
 
 
-def _expression_problem(
-    name: str, text: str, error: CompileError, prefix: str = ""
-) -> ConfigProblem:
+def _invalid(name: str | None, message: str) -> Finding:
+    return Finding(rule=INVALID_CONFIG, setting=name, message=message)
+
+
+def _expression_problem(name: str, text: str, error: CompileError, prefix: str = "") -> Finding:
     line, column = error.position(text)
     hint = f"; {error.hint}" if error.hint else ""
-    return ConfigProblem(name, f"{prefix}{error}{hint}", line, column, error.excerpt(text))
+    evidence = {"line": line, "column": column, "excerpt": error.excerpt(text)}
+    if error.undeclared:
+        evidence["undeclared"] = error.undeclared
+    return Finding(
+        rule=UNSUPPORTED_EXPRESSION if isinstance(error, UnsupportedError) else INVALID_CONFIG,
+        setting=name,
+        message=f"{prefix}{error}{hint}",
+        evidence=evidence,
+    )
 
 
-def _parse_interval(document: Mapping[str, object], problems: list[ConfigProblem]) -> int:
+def _parse_interval(document: Mapping[str, object], problems: list[Finding]) -> int:
     value = document.get("sampleInterval")
     if value is None or (type(value) is int and value == 0):
         return DEFAULT_INTERVAL_NS
     if type(value) in (int, float):
         message = f"the number {value} has no unit; write {value}s for seconds"
-        problems.append(ConfigProblem("sampleInterval", message))
+        problems.append(_invalid("sampleInterval", message))
         return DEFAULT_INTERVAL_NS
     try:
         nanoseconds = parse_duration(fields.string(value, "sampleInterval"))
     except InputError as error:
-        problems.append(ConfigProblem("sampleInterval", error.message))
+        problems.append(_invalid("sampleInterval", error.message))
         return DEFAULT_INTERVAL_NS
     if nanoseconds < 0:
-        problems.append(
-            ConfigProblem("sampleInterval", "OOM sample interval must be longer than 0")
-        )
+        problems.append(_invalid("sampleInterval", "OOM sample interval must be longer than 0"))
     return nanoseconds or DEFAULT_INTERVAL_NS

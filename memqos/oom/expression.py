@@ -15,7 +15,7 @@ from memqos.cel.signatures import SIGNATURES
 from memqos.cel.types import BOOL, DOUBLE, DURATION, INT, STRING, UINT, Type, map_of, optional_of
 from memqos.errors import MissingDependencyError
 from memqos.oom.layout import OOMClass
-from memqos.oom.notices import Notice
+from memqos.serialize import document
 
 
 class Variable(NamedTuple):
@@ -73,6 +73,10 @@ RANKING_NAMES: Final = {
     "path": Variable(STRING, "", "cgroup path, with the pod UID"),
     "class": Variable(INT, "", "class of the cgroup"),
 }
+#: The variables that memqos adds to those of Talos.
+SWAP_NAMES: Final = frozenset(
+    name for name, variable in (TRIGGER_NAMES | RANKING_NAMES).items() if variable.is_swap
+)
 #: The class constants, available in both expressions.
 CLASSES: Final = {oom_class.label: int(oom_class) for oom_class in OOMClass}
 #: The size constants, in bytes.
@@ -122,7 +126,7 @@ def _environment(names: Mapping[str, Variable], *, swap: bool, legacy_cel: bool)
         functions={signature: function.run for signature, function in functions.items()},
         missing={
             **dict.fromkeys(other_names, f"this variable is available only in {other_field}"),
-            **dict.fromkeys(swap_names, Notice.NO_SWAP_VARIABLES.value),
+            **dict.fromkeys(swap_names, "Talos has no swap variables"),
         },
         legacy_cel=legacy_cel,
     )
@@ -229,7 +233,7 @@ def expression_names(*, swap: bool = False) -> dict[str, Any]:
         swap: Whether to include the swap variables, which Talos does not have.
 
     Returns:
-        The fields of an OOMExpressionNames document.
+        An OOMExpressionNames document.
     """
 
     def variables(names: Mapping[str, Variable]) -> list[dict[str, str]]:
@@ -245,7 +249,7 @@ def expression_names(*, swap: bool = False) -> dict[str, Any]:
         ]
 
     functions = {"has", *(signature.name.lstrip(".") for signature in SIGNATURES)}
-    return {
+    names = {
         "triggerVariables": variables(TRIGGER_NAMES),
         "triggerFunctions": [
             {"signature": signature, "help": function.help}
@@ -256,3 +260,4 @@ def expression_names(*, swap: bool = False) -> dict[str, Any]:
         "units": UNITS,
         "functions": sorted(name for name in functions if name[0].isalpha()),
     }
+    return document("OOMExpressionNames", names)

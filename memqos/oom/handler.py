@@ -10,6 +10,7 @@ from attrs import Factory, evolve, frozen
 from memqos._util import StrEnum
 from memqos.cel import EvaluationError
 from memqos.cgroup import TreeFiles, has_mglru
+from memqos.findings import Note, Status
 from memqos.oom.candidates import find_candidates
 from memqos.oom.config import OOMConfig
 from memqos.oom.expression import CompiledExpression
@@ -207,6 +208,20 @@ def _evaluate_clause(clause: CompiledExpression, values: Mapping[str, Any]) -> b
         return None
 
 
+def trigger_status(outcomes: Mapping[str, int], cycles: int, *, is_psi_missing: bool) -> Status:
+    """Return FAIL if the trigger fired, and OK only if it was false in all `cycles` cycles.
+
+    Args:
+        outcomes: The number of cycles for each `CycleOutcome`.
+        cycles: The number of cycles that should have run.
+        is_psi_missing: Whether the last cycle lacked the pressure data that the trigger needs.
+    """
+    if outcomes.get(CycleOutcome.FIRE):
+        return Status.FAIL
+    is_evaluated = outcomes.get(CycleOutcome.NO_FIRE, 0) >= cycles and not is_psi_missing
+    return Status.OK if is_evaluated else Status.UNKNOWN
+
+
 def next_tick(tick_ns: int, interval_ns: int, now_ns: int) -> tuple[int, int]:
     """Return the time of the next cycle, and the number of dropped ticks.
 
@@ -223,10 +238,10 @@ def next_tick(tick_ns: int, interval_ns: int, now_ns: int) -> tuple[int, int]:
     return due + dropped * interval_ns, dropped
 
 
-def mglru_warnings(config: OOMConfig, lru_gen: str) -> Iterator[str]:
+def mglru_warnings(config: OOMConfig, lru_gen: str) -> Iterator[Note]:
     """Warn if the multi-generational LRU could keep the trigger from firing."""
     if config.trigger.text == DEFAULT_TRIGGER and has_mglru(lru_gen):
-        yield (
+        yield Note(
             "the multi-generational LRU is on and can hide stalls in system services, "
             "so the default trigger may never fire"
         )

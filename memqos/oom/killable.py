@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections import Counter
+from collections.abc import Collection, Iterable
 from fnmatch import fnmatchcase
+from typing import Any
 
 from attrs import evolve, frozen
 
+from memqos._util import counted
 from memqos.errors import InputError, require_type
+from memqos.findings import Finding, Note, Report
 from memqos.manifests.pod import (
     ContainerRole,
     Pod,
@@ -16,12 +20,16 @@ from memqos.manifests.pod import (
     qos_class,
     to_bytes,
 )
+from memqos.oom import rules
 from memqos.oom.candidates import EXAMPLE_UID, LARGE_BYTES, PARENTS, TYPICAL_BYTES
 from memqos.oom.config import OOMConfig
 from memqos.oom.layout import OOMClass
+from memqos.oom.lint_names import lint_variables
 from memqos.oom.victim import Candidate, Eligibility, score_candidate
 from memqos.qos import QOSClass
 from memqos.quantity import format_bytes
+from memqos.results import fix
+from memqos.serialize import document, pick
 
 
 _CLASSES = {
@@ -43,6 +51,7 @@ class KillablePod:
         order: The position of its class in the kill order, from 1. None if it is not eligible.
         reason: An explanation of `eligible`.
         remedy: How to protect the pod, or None if it is already protected.
+        node: The node that runs the pod, or None if it is not scheduled.
     """
 
     pod: str
@@ -52,6 +61,7 @@ class KillablePod:
     order: int | None
     reason: str
     remedy: str | None
+    node: str | None = None
 
     @property
     def name(self) -> str:
@@ -62,12 +72,88 @@ class KillablePod:
         """Return whether the pod's ``namespace/name`` matches a glob pattern."""
         return fnmatchcase(self.name, pattern)
 
-    def violates(self, protected: Iterable[str]) -> bool:
-        """Return whether the pod matches a pattern in `protected` and yet can be killed.
+    def to_dict(self) -> dict[str, Any]:
+        """Convert the result to JSON."""
+        return {
+            **pick(self, "pod node"),
+            "class": self.oom_class.label,
+            **pick(self, "memory_max eligible order reason remedy"),
+        }
 
-        If the ranking expression fails for the pod, the pod is treated as killable.
-        """
-        return self.eligible is not False and any(map(self.matches, protected))
+
+@frozen(kw_only=True)
+class KillablePods:
+    """The result of `check_killable`.
+
+    Attributes:
+        pods: One result for each pod that has not finished, in input order.
+        report: A finding for each pod that can be killed, in kill order.
+    """
+
+    pods: tuple[KillablePod, ...]
+    report: Report
+
+    def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
+        """Return the KillablePods document. See `Report.failures` for `fail_on`."""
+        pods = [pod.to_dict() for pod in self.pods]
+        return document("KillablePods", self.report.to_dict(fail_on), {"pods": pods})
+
+
+def check_killable(
+    config: OOMConfig, pods: Iterable[Pod], *, protected: Collection[str] = ()
+) -> KillablePods:
+    """Report the pods that the OOM handler can kill. See `find_killable` for the method.
+
+    Source: the Talos OOM controller.
+
+    Args:
+        config: The OOM configuration.
+        pods: Pods with the API server's defaults applied; see `memqos.manifests`.
+        protected: Glob patterns for the ``namespace/name`` of pods that must not be killed.
+
+    Returns:
+        The result for each pod, and a report. It is an error if a protected pod can be killed, or
+        if the ranking fails for it. Otherwise, the report is UNKNOWN if the ranking fails for any
+        pod, or if a pattern matches no pod.
+
+    Raises:
+        InputError: `pods` is empty, or every pod has finished.
+    """
+    results = find_killable(config, pods)
+    failures = Counter(pod.reason for pod in results if pod.eligible is None)
+    unchecked = [f"for {counted(count, 'pod')}, {reason}" for reason, count in failures.items()]
+    unchecked += (
+        f"the protected pattern {pattern} matches no pod"
+        for pattern in protected
+        if not any(pod.matches(pattern) for pod in results)
+    )
+    notes = list(config.notes)
+    if config.trigger.constant is False:
+        notes.append(Note("the trigger never fires, so no pod can be killed"))
+    findings = (
+        _finding(pod, is_protected=any(map(pod.matches, protected)))
+        for pod in sorted(results, key=kill_order)
+        if pod.eligible is not False
+    )
+    report = Report(
+        findings=(*lint_variables(config), *findings), notes=notes, unchecked=map(Note, unchecked)
+    )
+    return KillablePods(pods=results, report=report)
+
+
+def kill_order(pod: KillablePod) -> tuple[bool, bool, int, str]:
+    """Return a key that sorts pods by kill order, followed by unknown and exempt pods."""
+    return (pod.eligible is False, pod.eligible is None, pod.order or 0, pod.pod)
+
+
+def _finding(pod: KillablePod, *, is_protected: bool) -> Finding:
+    remedy = pod.remedy or ""
+    return Finding(
+        rule=rules.PROTECTED_POD_KILLABLE if is_protected else rules.KILLABLE_POD,
+        pod=pod.pod,
+        message=f"The pod {'can' if pod.eligible else 'might'} be killed: {pod.reason}.",
+        advice=fix(f"{remedy[:1].upper()}{remedy[1:]}."),
+    )
 
 
 def find_killable(config: OOMConfig, pods: Iterable[Pod]) -> tuple[KillablePod, ...]:
@@ -116,7 +202,9 @@ def _evaluate_pod(pod: Pod, config: OOMConfig) -> KillablePod:
         )
         if scored.is_positive or scored.error is not None:
             break
-    result = KillablePod(pod.path, oom_class, limit or None, scored.eligible, None, "", None)
+    result = KillablePod(
+        pod.path, oom_class, limit or None, scored.eligible, None, "", None, pod.node or None
+    )
     if config.trigger.constant is False:
         return evolve(result, eligible=False, reason="the trigger never fires")
     if scored.error is not None:

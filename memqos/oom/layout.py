@@ -12,7 +12,8 @@ from attrs import evolve, frozen
 from memqos.cgroup import TreeFiles
 from memqos.cgroup.paths import is_kubepods
 from memqos.errors import InputError
-from memqos.oom.notices import Notice
+from memqos.findings import Note
+from memqos.results import MissingInput, MissingInputError
 
 
 class OOMClass(IntEnum):
@@ -187,7 +188,9 @@ def _find_kubepods(paths: Collection[str], name: str) -> str | None:
     if len(matches) > 1:
         problem = f"both {matches[0]} and {matches[1]} exist"
         if depth == 0:
-            raise InputError(f"{problem}, so {Notice.AMBIGUOUS_LAYOUT}")
+            raise MissingInputError(
+                MissingInput.CGROUP_LAYOUT, f"{problem}, so the cgroup layout is ambiguous"
+            )
         raise InputError(
             f"{problem}, so this host appears to run several Kubernetes nodes; run memqos in "
             "one of the nodes"
@@ -365,7 +368,7 @@ def class_sources(layout: Layout, tree: TreeFiles) -> dict[OOMClass, tuple[str, 
 
 def missing_cgroup_warnings(
     layout: Layout, tree: TreeFiles, keys: Collection[int] | None = None
-) -> list[str]:
+) -> Iterator[Note]:
     """Warn if the cgroups of pods, the container runtime or system services are missing.
 
     Args:
@@ -374,17 +377,16 @@ def missing_cgroup_warnings(
         keys: The classes that the trigger reads, or None for all classes.
     """
     sources = class_sources(layout, tree)
-    warnings = []
     pod_classes = (OOMClass.BESTEFFORT, OOMClass.BURSTABLE, OOMClass.GUARANTEED)
     if not layout.has_pods and not any(sources[oom_class] for oom_class in pod_classes):
         if kubepods := min(filter(is_kubepods, tree), default=None):
-            warnings.append(f"no pods found: {kubepods} does not match the {layout.name} layout")
+            yield Note(f"no pods found: {kubepods} does not match the {layout.name} layout")
         else:
-            warnings.append("no pods found: there is no kubepods or kubepods.slice cgroup")
-    for oom_class, notice in (
-        (OOMClass.PODRUNTIME, Notice.NO_RUNTIME_CGROUP),
-        (OOMClass.SYSTEM, Notice.NO_SYSTEM_CGROUP),
+            yield Note("no pods found: there is no kubepods or kubepods.slice cgroup")
+    for oom_class, cgroup, needs in (
+        (OOMClass.PODRUNTIME, "container runtime or kubelet cgroup", MissingInput.RUNTIME_CGROUP),
+        (OOMClass.SYSTEM, "cgroup for system services", MissingInput.SYSTEM_CGROUP),
     ):
         if not sources[oom_class] and (keys is None or oom_class in keys):
-            warnings.append(notice.value)
-    return warnings
+            message = f"found no {cgroup}, so the {oom_class.label} class has no pressure data"
+            yield Note(message, needs)

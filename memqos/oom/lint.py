@@ -1,24 +1,26 @@
-"""Warn about risky expressions in a valid OOMConfig. codes/oom-config.md lists the sources."""
+"""Warn about risky expressions in a valid OOMConfig."""
 
 from __future__ import annotations
 
-import re
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
 from itertools import chain, islice, product
 from math import inf
 
-from attrs import evolve, frozen
+from attrs import evolve
 
-from memqos._util import StrEnum
 from memqos.cel import EvaluationError
+from memqos.findings import Finding, Rule
+from memqos.oom import rules
 from memqos.oom.candidates import EXAMPLE_UID, LARGE_BYTES, PARENTS, TYPICAL_BYTES
 from memqos.oom.config import OOMConfig
 from memqos.oom.config_loader import RANKING_FIELD, TRIGGER_FIELD
 from memqos.oom.expression import CompiledExpression
 from memqos.oom.layout import OOMClass
+from memqos.oom.lint_names import lint_variables
 from memqos.oom.variables import NEVER_NS, Variables
 from memqos.oom.victim import Candidate, ScoredCandidate, score_candidate
+from memqos.results import fix
 
 
 _MIN_INTERVAL_NS = 100_000_000
@@ -31,106 +33,20 @@ _TIME = "time_since_trigger"
 _MAX_BRANCHES = 32
 _MAX_QUOTE_LENGTH = 60
 _LINES = ("some", "full")
-# Talos never stores the previous sample of these.
-_ZERO_ON_TALOS = frozenset({"d_qos_memory_current", "d_qos_memory_peak", "d_qos_memory_max"})
-# Every directory name in a Talos cgroup path, except for the pods' own.
-_DIRECTORY_NAMES = (
-    "sys fs cgroup kubepods besteffort burstable podruntime kubelet etcd "
-    "system apid dashboard extensions trustd udevd"
-)
-_SERVICE_PATH = re.compile(r"(?:^|/)(?:system|podruntime)/|\.(?:slice|scope|service)|kubepods-")
-_PATH_SEPARATOR_OR_REGEX = re.compile(r"\[[^]]*\]|\\.|\(\?\w*|[^\w-]")
-_UID_FRAGMENT = re.compile(r"(?:pod|(?=.*[0-9]|.{8}|[_-]$))[0-9a-f_-]*")
 
 
-class LintCode(StrEnum):
-    """The warning codes of `lint_config`."""
-
-    NO_COOLDOWN = "no-cool-down"
-    SHORT_COOLDOWN = "short-cool-down"
-    NO_GROWTH_TERM = "no-growth-term"
-    ROOT_PRESSURE = "root-pressure"
-    TRUE_ON_ZERO = "true-on-zero"
-    NEVER_FIRES = "never-fires"
-    TRIGGER_CONSTANT = "trigger-constant"
-    TRIGGER_FAILS = "trigger-fails"
-    RANKING_CONSTANT = "ranking-constant"
-    RANKING_FAILS = "ranking-fails"
-    SCORE_INFINITE = "score-infinite"
-    KILLS_NOTHING = "kills-nothing"
-    KILLS_LIMITED = "kills-limited"
-    KILLS_SYSTEM = "kills-system"
-    PEAK_ONLY = "peak-only"
-    INTERVAL_EXTREME = "interval-extreme"
-    PATCH_RESETS = "patch-resets"
-    DERIVATIVE_ALWAYS_ZERO = "derivative-always-zero"
-    PATH_HAS_NO_NAMES = "path-has-no-names"
-    KILLS_AT_RANDOM = "kills-at-random"
-
-
-_FIXES = {
-    LintCode.NO_COOLDOWN: 'Add && time_since_trigger > duration("5s").',
-    LintCode.SHORT_COOLDOWN: "Wait at least 2s between triggers, preferably 5s.",
-    LintCode.NO_GROWTH_TERM: "Also require rising pressure (a d_* variable above 0), "
-    "or wait 10s between triggers.",
-    LintCode.ROOT_PRESSURE: "Trigger on the qos_* variables of the System and Podruntime classes.",
-    LintCode.TRUE_ON_ZERO: "Reverse the comparison, or also require pressure to be above 0.",
-    LintCode.NEVER_FIRES: "Check the thresholds, and write class names without quotes.",
-    LintCode.TRIGGER_CONSTANT: "Use a pressure variable, unless you want to disable the handler.",
-    LintCode.TRIGGER_FAILS: "Guard each division and map lookup with a condition.",
-    LintCode.RANKING_CONSTANT: "Rank pods by class and memory_current.",
-    LintCode.RANKING_FAILS: "Use .orValue(0u) for optional values, and handle all five classes.",
-    LintCode.SCORE_INFINITE: "Make sure that the divisor cannot be 0.",
-    LintCode.KILLS_NOTHING: "Return a positive score for the pods that the handler may kill.",
-    LintCode.KILLS_LIMITED: "To exempt pods with a limit, "
-    "write memory_max.hasValue() ? 0.0 : SCORE.",
-    LintCode.KILLS_SYSTEM: "Return 0.0 for the Podruntime and System classes.",
-    LintCode.PEAK_ONLY: "Use memory_peak.or(memory_current).",
-    LintCode.INTERVAL_EXTREME: "Set sampleInterval to 500ms.",
-    LintCode.PATCH_RESETS: "Repeat the expression in the patch.",
-    LintCode.DERIVATIVE_ALWAYS_ZERO: "Use a pressure derivative such as d_qos_memory_full_total.",
-    LintCode.PATH_HAS_NO_NAMES: "Select pods by the class or memory_max variable instead.",
-    LintCode.KILLS_AT_RANDOM: 'To disable the handler, also set triggerExpression to "false".',
-}
-
-
-@frozen
-class LintWarning:
-    """A risk in a valid OOMConfig.
-
-    Attributes:
-        code: The kind of risk.
-        field: The OOMConfig field that causes it.
-        message: A description of the problem.
-        fix: How to remove the risk.
-    """
-
-    code: LintCode
-    field: str
-    message: str
-    fix: str
-
-    def matches(self, fail_on: Collection[str]) -> bool:
-        """Return whether `fail_on` selects this warning.
-
-        A warning is selected by its own code. The severities ``warning`` and ``info`` select every
-        warning.
-        """
-        return not {"warning", "info", self.code}.isdisjoint(fail_on)
-
-
-def _warning(field: str, code: LintCode, message: str) -> LintWarning:
-    return LintWarning(code, field, message, _FIXES[code])
+def _warning(field: str, rule: Rule, message: str) -> Finding:
+    return Finding(rule=rule, setting=field, message=message)
 
 
 _trigger_warning = partial(_warning, TRIGGER_FIELD)
 _ranking_warning = partial(_warning, RANKING_FIELD)
 
 
-def lint_config(config: OOMConfig) -> Iterator[LintWarning]:
+def lint_config(config: OOMConfig) -> Iterator[Finding]:
     """Check a valid OOM configuration for risky expressions.
 
-    Source: see the references in ``memqos/codes/oom-config.md``.
+    Source: each rule in `memqos.oom.rules` names its own.
 
     Args:
         config: The result of `parse_config`.
@@ -141,62 +57,30 @@ def lint_config(config: OOMConfig) -> Iterator[LintWarning]:
     for field in config.reset_fields:
         yield _warning(
             field,
-            LintCode.PATCH_RESETS,
-            f"a patch omits {field}, so Talos uses the default expression; this can turn a "
-            "disabled OOM handler back on",
+            rules.PATCH_RESETS,
+            f"A patch omits {field}, so Talos uses the default expression; this can turn a "
+            "disabled OOM handler back on.",
         )
     yield from lint_variables(config)
     for warning in chain(_lint_trigger(config), _lint_ranking(config)):
-        if warning.field in config.default_fields:
+        if warning.setting in config.default_fields:
             yield evolve(
                 warning,
-                message=f"in this Talos version's default expression, {warning.message}",
-                fix="Upgrade Talos, or set both expressions to override the default.",
+                message=f"{warning.message} This is the Talos version's default expression.",
+                advice=fix("Upgrade Talos, or set both expressions to override the default."),
             )
         else:
             yield warning
     if not _MIN_INTERVAL_NS <= config.interval_ns <= _MAX_INTERVAL_NS:
-        message = f"{config.interval_ns / 1e9:g}s is outside the useful range of 100ms to 10s"
-        yield _warning("sampleInterval", LintCode.INTERVAL_EXTREME, message)
+        message = f"{config.interval_ns / 1e9:g}s is outside the useful range of 100ms to 10s."
+        yield _warning("sampleInterval", rules.INTERVAL_EXTREME, message)
 
 
-def lint_variables(config: OOMConfig) -> Iterator[LintWarning]:
-    """Check for variables that do not behave on Talos as their names suggest.
-
-    Source: the Talos OOM controller.
-
-    Args:
-        config: The result of `parse_config`.
-
-    Yields:
-        Warnings about derivatives that are always 0, and about pod names compared with ``path``.
-    """
-    for name in sorted(config.trigger.names & _ZERO_ON_TALOS):
-        yield _trigger_warning(
-            LintCode.DERIVATIVE_ALWAYS_ZERO,
-            f"{name} is always 0 on Talos; only memqos computes the documented value",
-        )
-    for literal in filter(_looks_like_name, config.ranking.path_literals):
-        yield _ranking_warning(
-            LintCode.PATH_HAS_NO_NAMES,
-            f"{literal!r} cannot identify a pod: its cgroup path contains the pod UID, not the "
-            "name or namespace",
-        )
-
-
-def _looks_like_name(literal: str) -> bool:
-    """Return whether a string seems to be a pod name rather than part of a cgroup path."""
-    if _SERVICE_PATH.search(literal):
-        return False
-    words = _PATH_SEPARATOR_OR_REGEX.split(literal)
-    return not all(word in _DIRECTORY_NAMES or _UID_FRAGMENT.fullmatch(word) for word in words)
-
-
-def _lint_trigger(config: OOMConfig) -> Iterator[LintWarning]:
+def _lint_trigger(config: OOMConfig) -> Iterator[Finding]:
     trigger = config.trigger
     if trigger.constant is not None:
         effect = "fires at every sample" if trigger.constant else "never fires"
-        yield _trigger_warning(LintCode.TRIGGER_CONSTANT, f"the trigger {effect}")
+        yield _trigger_warning(rules.TRIGGER_CONSTANT, f"The trigger {effect}.")
         return
     yield from _lint_extremes(config)
     branches = list(filter(_can_be_true, _branches(trigger)))
@@ -204,27 +88,26 @@ def _lint_trigger(config: OOMConfig) -> Iterator[LintWarning]:
         text = " ".join(branch[0].text.split())
         if len(text) > _MAX_QUOTE_LENGTH:
             text = f"{text[:_MAX_QUOTE_LENGTH]}..."
-        prefix = f"branch {number} ({text}): " if len(branches) > 1 else ""
+        prefix = f"Branch {number} ({text}): " if len(branches) > 1 else ""
         for warning in _lint_branch(branch):
             yield evolve(warning, message=prefix + warning.message)
 
 
-def _lint_extremes(config: OOMConfig) -> Iterator[LintWarning]:
+def _lint_extremes(config: OOMConfig) -> Iterator[Finding]:
     """Evaluate the trigger for an idle node and for a completely stalled node."""
     trigger = config.trigger
     scenario = "an idle node"
     try:
         if trigger.evaluate(Variables(swap=config.swap)):
-            message = "the trigger fires on a node without any pressure"
-            if {"swap_total", "swap_free"} & trigger.names:
-                message += " or without swap"
-            yield _trigger_warning(LintCode.TRUE_ON_ZERO, message)
+            swap = " or without swap" if {"swap_total", "swap_free"} & trigger.names else ""
+            message = f"The trigger fires on a node without any pressure{swap}."
+            yield _trigger_warning(rules.TRUE_ON_ZERO, message)
         scenario = "a completely stalled node"
         if not trigger.evaluate(_stalled_node(config)):
-            message = f"the trigger does not fire even on {scenario}"
-            yield _trigger_warning(LintCode.NEVER_FIRES, message)
+            message = f"The trigger does not fire even on {scenario}."
+            yield _trigger_warning(rules.NEVER_FIRES, message)
     except EvaluationError as error:
-        yield _trigger_warning(LintCode.TRIGGER_FAILS, f"the trigger fails on {scenario}: {error}")
+        yield _trigger_warning(rules.TRIGGER_FAILS, f"The trigger fails on {scenario}: {error}.")
 
 
 def _stalled_node(config: OOMConfig) -> Variables:
@@ -275,7 +158,7 @@ def _can_be_true(branch: Sequence[CompiledExpression]) -> bool:
     return all(clause.constant is not False for clause in branch)
 
 
-def _lint_branch(branch: Sequence[CompiledExpression]) -> Iterator[LintWarning]:
+def _lint_branch(branch: Sequence[CompiledExpression]) -> Iterator[Finding]:
     """Check how often one trigger branch can fire, and which pressure variables it reads.
 
     A branch is a set of clauses that fires the trigger when all of them are true.
@@ -283,26 +166,26 @@ def _lint_branch(branch: Sequence[CompiledExpression]) -> Iterator[LintWarning]:
     names = {name for clause in branch for name in clause.names}
     cooldown_ns = _cooldown(branch)
     if cooldown_ns == 0:
-        yield _trigger_warning(LintCode.NO_COOLDOWN, "the handler can kill a pod at every sample")
+        yield _trigger_warning(rules.NO_COOLDOWN, "The handler can kill a pod at every sample.")
     elif cooldown_ns is not None and cooldown_ns < _PSI_UPDATE_NS:
         yield _trigger_warning(
-            LintCode.SHORT_COOLDOWN,
-            f"the handler can kill again after {cooldown_ns / 1e9:g}s, before the kernel has "
-            "updated its pressure averages",
+            rules.SHORT_COOLDOWN,
+            f"The handler can kill again after {cooldown_ns / 1e9:g}s, before the kernel has "
+            "updated its pressure averages.",
         )
     has_derivative = any(name.startswith("d_") for name in names)
     if not has_derivative and (cooldown_ns or 0) < _DECAYED_NS:
         yield _trigger_warning(
-            LintCode.NO_GROWTH_TERM,
-            "the handler can keep killing after the pressure ends, "
-            "because the pressure average falls slowly",
+            rules.NO_GROWTH_TERM,
+            "The handler can keep killing after the pressure ends, "
+            "because the pressure average falls slowly.",
         )
     pressure = {name for name in names if "_some_" in name or "_full_" in name}
     if pressure and not any("qos_" in name for name in pressure):
         yield _trigger_warning(
-            LintCode.ROOT_PRESSURE,
-            "the node-wide pressure includes pods that stall at their own limit, so unrelated "
-            "pods can be killed",
+            rules.ROOT_PRESSURE,
+            "The node-wide pressure includes pods that stall at their own limit, so unrelated "
+            "pods can be killed.",
         )
 
 
@@ -343,22 +226,22 @@ def _test_candidates() -> Iterator[Candidate]:
 
 
 _KILLS_AT_RANDOM = _ranking_warning(
-    LintCode.KILLS_AT_RANDOM,
-    "no cgroup scores above 0, so this Talos version kills a random cgroup, possibly kubelet or "
-    "etcd",
+    rules.KILLS_AT_RANDOM,
+    "No cgroup scores above 0, so this Talos version kills a random cgroup, possibly kubelet or "
+    "etcd.",
 )
 
 
-def _lint_ranking(config: OOMConfig) -> Iterator[LintWarning]:
+def _lint_ranking(config: OOMConfig) -> Iterator[Finding]:
     ranking = config.ranking
     always_kills = config.kills_zero_scores and config.trigger.constant is not False
     if ranking.constant is not None:
-        message = f"every cgroup scores {ranking.constant!r}"
+        message = f"Every cgroup scores {ranking.constant!r}"
         if ranking.constant <= 0 and always_kills:
             yield _KILLS_AT_RANDOM
         elif ranking.constant <= 0:
             message += ", so nothing is ever killed"
-        yield _ranking_warning(LintCode.RANKING_CONSTANT, message)
+        yield _ranking_warning(rules.RANKING_CONSTANT, f"{message}.")
         return
 
     scores = []
@@ -366,33 +249,33 @@ def _lint_ranking(config: OOMConfig) -> Iterator[LintWarning]:
         scored = score_candidate(candidate, config)
         scores.append(scored)
         if scored.error is not None:
-            message = f"the ranking fails for class {candidate.oom_class.label}: {scored.error}"
-            yield _ranking_warning(LintCode.RANKING_FAILS, message)
+            message = f"The ranking fails for class {candidate.oom_class.label}: {scored.error}."
+            yield _ranking_warning(rules.RANKING_FAILS, message)
             break  # Each failure can use up the whole evaluation budget.
     if not any(scored.is_positive or scored.error for scored in scores):
-        message = "no cgroup scores above 0, so nothing is ever killed"
+        message = "No cgroup scores above 0, so nothing is ever killed."
         if "path" in ranking.names:
-            message = "cgroups with typical paths score 0, so the handler may never kill anything"
+            message = "Cgroups with typical paths score 0, so the handler may never kill anything."
         if always_kills:
             yield _KILLS_AT_RANDOM
         else:
-            yield _ranking_warning(LintCode.KILLS_NOTHING, message)
+            yield _ranking_warning(rules.KILLS_NOTHING, message)
     yield from _lint_scores(scores)
     if "memory_peak" in ranking.names and "memory_current" not in ranking.names:
-        message = "the ranking depends on memory.peak, which requires Linux 5.19 or later"
-        yield _ranking_warning(LintCode.PEAK_ONLY, message)
+        message = "The ranking depends on memory.peak, which requires Linux 5.19 or later."
+        yield _ranking_warning(rules.PEAK_ONLY, message)
 
 
-def _lint_scores(scores: Sequence[ScoredCandidate]) -> Iterator[LintWarning]:
+def _lint_scores(scores: Sequence[ScoredCandidate]) -> Iterator[Finding]:
     """Warn about infinite scores, killable node services, and killable pods that have limits."""
     if any(scored.score == inf for scored in scores):
-        message = "a cgroup can get an infinite score and be killed before larger ones"
-        yield _ranking_warning(LintCode.SCORE_INFINITE, message)
+        message = "A cgroup can get an infinite score and be killed before larger ones."
+        yield _ranking_warning(rules.SCORE_INFINITE, message)
     eligible = [scored.candidate for scored in scores if scored.is_positive]
     pods = [candidate for candidate in eligible if candidate.oom_class < OOMClass.PODRUNTIME]
     if any(pod.memory_max is not None for pod in pods):
-        yield _ranking_warning(LintCode.KILLS_LIMITED, "pods with a memory limit can be killed")
+        yield _ranking_warning(rules.KILLS_LIMITED, "Pods with a memory limit can be killed.")
     for oom_class in (OOMClass.PODRUNTIME, OOMClass.SYSTEM):
         if any(candidate.oom_class is oom_class for candidate in eligible):
-            message = f"class {oom_class.label} scores above 0, so node services can be killed"
-            yield _ranking_warning(LintCode.KILLS_SYSTEM, message)
+            message = f"Class {oom_class.label} scores above 0, so node services can be killed."
+            yield _ranking_warning(rules.KILLS_SYSTEM, message)

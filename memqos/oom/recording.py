@@ -13,6 +13,7 @@ from attrs import frozen
 from memqos._util import counted
 from memqos.cgroup import MGLRU, MOUNT, TreeFiles, has_mglru
 from memqos.errors import InputError, require_type
+from memqos.findings import Note, Report
 from memqos.formats import fields
 from memqos.formats.meminfo import meminfo_bytes
 from memqos.oom.candidates import NO_GUARDS, Guards, guarded_candidates
@@ -33,8 +34,8 @@ from memqos.oom.layout import (
     detect_layout,
     missing_cgroup_warnings,
 )
-from memqos.oom.notices import Notice
 from memqos.oom.victim import Candidate, ScoredCandidate, Selection
+from memqos.results import MissingInput
 
 
 # Larger than any real clock value.
@@ -103,7 +104,7 @@ class Step:
     total_bytes: int | None
     layout: Layout
     sources: Mapping[OOMClass, tuple[str, ...]]
-    warnings: tuple[str, ...]
+    warnings: tuple[Note, ...]
     is_psi_missing: bool
     has_mglru: bool | None
 
@@ -278,7 +279,7 @@ class _DetectedLayout(NamedTuple):
     directories: Collection[str]
     layout: Layout
     sources: Mapping[OOMClass, tuple[str, ...]]
-    warnings: tuple[str, ...]
+    warnings: tuple[Note, ...]
 
 
 def _redetect_layout(
@@ -332,7 +333,7 @@ def _remove_cgroups(tree: TreeFiles, killed: set[str]) -> dict[str, Mapping[str,
 
 
 #: The warning for a kernel that has PSI disabled.
-NO_PRESSURE = (
+NO_PRESSURE = Note(
     "the trigger cannot fire because PSI is off (no cgroup has a memory.pressure file); "
     "boot the kernel with psi=1"
 )
@@ -351,8 +352,8 @@ class ReplaySummary:
         outcomes: The number of steps for each outcome.
         fires: The monotonic times, in seconds, at which the trigger fired.
         victims: The victims' cgroup paths, in order.
-        notes: Warnings about repeated kills, incomplete data, and memory shortages during which
-            the trigger did not fire.
+        report: Notes about repeated kills, incomplete data, and memory shortages during which
+            the trigger did not fire. It is UNKNOWN if no sample could be evaluated.
         layout: The name of the layout in the last step.
         sources: The cgroups that were read for each class in the last step.
     """
@@ -361,7 +362,7 @@ class ReplaySummary:
     outcomes: Mapping[str, int]
     fires: tuple[float, ...]
     victims: tuple[str, ...]
-    notes: tuple[str, ...]
+    report: Report
     layout: str
     sources: Mapping[OOMClass, tuple[str, ...]]
 
@@ -370,7 +371,7 @@ class ReplaySummary:
 _QUIET_REASONS = {
     True: "MGLRU is on, so the kernel can underreport stalls (it counts only refaults of active "
     "pages)",
-    False: Notice.PRESSURE_TOO_LOW.value,
+    False: "the pressure stayed below the trigger's thresholds",
     None: "if MGLRU is on, the kernel can underreport stalls (it counts only refaults of active "
     "pages)",
 }
@@ -390,6 +391,7 @@ def summarize(steps: Iterable[Step]) -> ReplaySummary:
     """
     fires: list[Step] = []
     outcomes: Counter[str] = Counter()
+    errors: Counter[str] = Counter()
     starved = 0
     previous_seconds = 0.0
     lacks_psi = True
@@ -399,7 +401,10 @@ def summarize(steps: Iterable[Step]) -> ReplaySummary:
         intervals.append(step.seconds - previous_seconds)
         previous_seconds = step.seconds
         outcomes[str(step.outcome)] += 1
-        lacks_psi = lacks_psi and step.is_psi_missing
+        if step.error is None:
+            lacks_psi = lacks_psi and step.is_psi_missing
+        else:
+            errors[step.error] += 1
         if step.fired:
             fires.append(step)
         share = _share_available(step)
@@ -408,31 +413,43 @@ def summarize(steps: Iterable[Step]) -> ReplaySummary:
     if step is None:
         raise InputError("the recording has no samples")
     notes = [*_repeated_fires(fires), *step.warnings, *_interval_warnings(step, intervals[1:])]
-    if lacks_psi:
-        notes.append(NO_PRESSURE)
-    elif starved and not fires and not step.warnings:
-        notes.append(
-            f"almost no memory is available in {counted(starved, 'sample')}, but the trigger "
-            "never fires: " + _QUIET_REASONS[step.has_mglru]
-        )
+    failures = [
+        Note(f"skipped {counted(count, 'sample')}: {text}") for text, count in errors.items()
+    ]
+    if sum(errors.values()) == len(intervals):
+        report = Report(notes=notes, unchecked=failures)
+    elif lacks_psi and not fires:
+        report = Report(notes=[*failures, *notes], unchecked=[NO_PRESSURE])
+    else:  # Talos also skips a sample that it cannot evaluate.
+        if starved and not fires and not step.warnings:
+            notes.append(_quiet_note(starved, has_mglru=step.has_mglru))
+        report = Report(notes=[*failures, *notes])
     return ReplaySummary(
         steps=sum(outcomes.values()),
         outcomes=dict(sorted(outcomes.items())),
         fires=tuple(step.seconds for step in fires),
         victims=tuple(step.victim.candidate.path for step in fires if step.victim is not None),
-        notes=tuple(notes),
+        report=report,
         layout=step.layout.name,
         sources=step.sources,
     )
 
 
-def _interval_warnings(step: Step, intervals: Sequence[float]) -> Iterator[str]:
+def _quiet_note(starved: int, *, has_mglru: bool | None) -> Note:
+    return Note(
+        f"almost no memory is available in {counted(starved, 'sample')}, but the trigger never "
+        f"fires: {_QUIET_REASONS[has_mglru]}",
+        MissingInput.TRIGGER_VALUES if has_mglru is False else None,
+    )
+
+
+def _interval_warnings(step: Step, intervals: Sequence[float]) -> Iterator[Note]:
     """Warn if the recording's interval differs from the configured one."""
     if not intervals or not any(name.startswith("d_") for name in step.trigger.names):
         return
     median, configured = sorted(intervals)[len(intervals) // 2], step.interval_ns / 1e9
     if median > 0 and not 2 / 3 < median / configured < 3 / 2:
-        yield (
+        yield Note(
             f"samples are {median:.3g}s apart but the configured interval is {configured:.3g}s, "
             f"so d_* rates are {median / configured:.3g} times their real value; "
             "set the sample interval to match the recording"
@@ -445,7 +462,7 @@ def _share_available(step: Step) -> float | None:
     return step.available_bytes / step.total_bytes
 
 
-def _repeated_fires(fires: Sequence[Step]) -> Iterator[str]:
+def _repeated_fires(fires: Sequence[Step]) -> Iterator[Note]:
     repeats: list[float] = []
     for previous, step in zip(fires, fires[1:]):
         if not 0 <= (step.seconds - previous.seconds) * 1e9 < _CACHE_REFILL_NS:
@@ -460,14 +477,15 @@ def _repeated_fires(fires: Sequence[Step]) -> Iterator[str]:
         free = (
             "" if share is None or share < _RECOVERED_SHARE else " although memory is free again"
         )
-        yield (
+        yield Note(
             f"the trigger fired at {previous.seconds:.1f}s "
             f"and again at {step.seconds:.1f}s{free}; "
             "the pressure may come from caches that refill after the earlier kill, so killing "
             f"{path.rpartition('/')[2]} may be unnecessary"
         )
     if repeats:
-        yield (
+        yield Note(
             f"starting at {repeats[0]:.1f}s, {counted(len(repeats), 'trigger')} "
-            f"{Notice.REPEATED_VICTIM}"
+            "selected a pod that would already have been killed",
+            MissingInput.SIMULATED_KILLS,
         )

@@ -11,13 +11,15 @@ from math import inf
 from operator import attrgetter
 from typing import Any
 
-from attrs import Attribute, evolve, field, frozen
+from attrs import Attribute, Factory, evolve, field, frozen
 
 from memqos._util import StrEnum
 from memqos.cel import EvaluationError
 from memqos.errors import InputError, require_type
+from memqos.findings import Note, Report
 from memqos.oom.config import OOMConfig, parse_config
 from memqos.oom.layout import OOMClass
+from memqos.serialize import document, pick
 
 
 _CLASS_NAMES = {"BestEffort": OOMClass.BESTEFFORT, **{member.label: member for member in OOMClass}}
@@ -136,6 +138,19 @@ class ScoredCandidate:
             Eligibility.OTHER_CLASS,
         )
 
+    def to_dict(self) -> dict[str, Any]:
+        """Convert the candidate and its score to JSON."""
+        candidate = self.candidate
+        return {
+            "path": candidate.path,
+            "class": candidate.oom_class.label,
+            **pick(candidate, "memory_current memory_peak memory_max memory_swap_current"),
+            **pick(self, "score eligible"),
+            "reason": self.eligibility.value,
+            "error": self.error,
+            "preference": candidate.preference.label,
+        }
+
 
 @frozen(kw_only=True)
 class Selection:
@@ -146,7 +161,9 @@ class Selection:
         scored: Every candidate, in input order.
         tied: The candidates that tie with the victim. Talos chooses among them at random.
         layout: The name of the cgroup layout, if the candidates came from a tree.
-        warnings: Warnings about missing cgroups, unknown pod UIDs and unclassified memory.
+        strict: Whether only the least important eligible class competed.
+        report: Notes about ranking errors, missing cgroups, unknown pod UIDs and unclassified
+            memory. It is UNKNOWN if the ranking failed and no victim was found.
     """
 
     # Any stands for None, as in typeshed, so that selection.victim.path passes type checks.
@@ -154,7 +171,24 @@ class Selection:
     scored: tuple[ScoredCandidate, ...]
     tied: tuple[ScoredCandidate, ...] = ()
     layout: str = ""
-    warnings: tuple[str, ...] = ()
+    strict: bool = True
+    report: Report = Factory(Report)
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the VictimSelection document."""
+        victim = self.victim and {
+            "path": self.victim.path,
+            "class": self.victim.candidate.oom_class.label,
+            "score": self.victim.score,
+        }
+        fields = {
+            "outcome": "victim" if victim else "none",
+            "victim": victim,
+            "candidates": [item.to_dict() for item in self.scored],
+            "tied": [item.path for item in self.tied],
+            **pick(self, "layout strict"),
+        }
+        return document("VictimSelection", self.report.to_dict(), fields)
 
 
 def select_victim(
@@ -194,11 +228,16 @@ def select_victim(
     if config.strict:
         scored = _keep_first_group(scored, "oom_class", Eligibility.OTHER_CLASS)
     eligible = [item for item in scored if item.eligibility is Eligibility.ELIGIBLE]
+    errors = [
+        Note(f"the ranking expression failed: {item.error}") for item in scored if item.error
+    ]
     if not eligible:
-        return Selection(victim=None, scored=scored)
+        report = Report(unchecked=errors)
+        return Selection(victim=None, scored=scored, strict=config.strict, report=report)
     victim = min(eligible, key=_kill_order)
     tied = tuple(item for item in eligible if item.score == victim.score and item is not victim)
-    return Selection(victim=victim, scored=scored, tied=tied)
+    report = Report(notes=errors)  # Talos also skips these candidates.
+    return Selection(victim=victim, scored=scored, tied=tied, strict=config.strict, report=report)
 
 
 def score_candidate(candidate: Candidate, config: OOMConfig) -> ScoredCandidate:

@@ -29,7 +29,8 @@ MACHINE_INFO = {
     "topology": [{"node_id": 0, "memory": 1 << 34, "hugepages": []}],
 }
 FETCHED = {"metadata": {"type": "MachineConfigs.config.talos.dev", "id": "v1alpha1"}}
-SAMPLE = {"t": 0, "tree": {"": {"memory.pressure": ""}, "kubepods/besteffort/pod1": {}}}
+PRESSURE = "".join(f"{line} avg10=0 avg60=0 avg300=0 total=0\n" for line in ("some", "full"))
+SAMPLE = {"t": 0, "tree": {"": {"memory.pressure": PRESSURE}, "kubepods/besteffort/pod1": {}}}
 INPUTS = {
     "KubeletConfiguration": json.dumps(TYPED),
     "`configz`": json.dumps({"kubeletconfig": CONFIG}),

@@ -5,8 +5,9 @@ import re
 import pytest
 
 from memqos.cel import CompileError, EvaluationError, UnsupportedError
-from memqos.oom import lint_variables, parse_config
+from memqos.oom import parse_config
 from memqos.oom.expression import TRIGGER, compile_expression, expression_names
+from memqos.oom.lint_names import lint_variables
 from tests.support.screens import PAGES, code_blocks
 
 

@@ -83,7 +83,7 @@ def test_units_are_summed_only_on_request() -> None:
     assert result["steps"][0]["metrics"]["qos_memory_full_avg10"]["System"] == 1.0
     assert result["sources"]["System"] == ["init.scope", "system.slice"]
     assert result["summary"]["fires"] == []
-    assert "container runtime or kubelet" in result["summary"]["notes"][0]
+    assert result["notes"][0]["needs"] == "runtime-cgroup"
     summed = replay(name, "--metrics", "--sum-children")
     average = summed["steps"][0]["metrics"]["qos_memory_full_avg10"]["System"]
     assert average == pytest.approx(5.6)
@@ -96,7 +96,7 @@ def test_runtime_slice_is_detected_by_its_units() -> None:
     assert result["summary"]["victims"][0].endswith(POD)
     named = replay("recording-runtime-slice.jsonl", "--runtime-cgroup", "/sys/fs/cgroup/x.slice")
     assert named["summary"]["fires"] == []
-    assert "--runtime-cgroup" in named["summary"]["notes"][0]
+    assert named["notes"][0]["needs"] == "runtime-cgroup"
 
 
 def test_k0s_unit_is_classified_as_runtime() -> None:
@@ -106,9 +106,11 @@ def test_k0s_unit_is_classified_as_runtime() -> None:
     assert result["summary"]["fires"] == []
 
 
-def test_recording_without_psi_gets_one_note() -> None:
-    (note,) = replay("recording-without-psi.jsonl")["summary"]["notes"]
-    assert "PSI is off" in note
+def test_recording_without_psi_is_unknown() -> None:
+    result = memqos("replay-oom", REPORTS / "recording-without-psi.jsonl", "-o", "json")
+    (note,) = result.json["notes"]
+    assert (result.code, note["unchecked"]) == (3, True)
+    assert "PSI is off" in note["message"]
 
 
 def test_pods_under_a_custom_cgroup_root_are_candidates() -> None:
@@ -233,10 +235,10 @@ def test_action_from_older_talos_suggests_talos_version(tmp_path: Path) -> None:
     result = memqos("replay-oom", path)
     assert "Action 7 on a: no eligible pod (score 0)" in result.out
     assert "time_since_trigger = 0.501s" in result.out
-    assert "pass --config or --talos-version" in result.err
+    assert "pass --config or --talos-version" in result.out
     result = memqos("replay-oom", path, "--talos-version", "1.12.1")
     assert "Trigger: fire" in result.out
-    assert "pass --config" not in result.err
+    assert "pass --config" not in result.out
 
 
 def test_action_log_from_watch_oom_can_be_replayed(tmp_path: Path) -> None:
@@ -287,7 +289,7 @@ def test_oversized_recording_names_the_line_and_the_option(
     assert (result.code, result.out, result.err.count("\n")) == (3, "", 1)
     assert f"line {line}: " in result.err
     assert option in result.err
-    assert memqos("replay-oom", path).code == 0
+    assert "1,000 samples" in memqos("replay-oom", path).out
     path.write_bytes(gzip.compress(b"\n" * 1000))
     assert "line 11: more than 10 samples" in memqos("replay-oom", path, "--max-samples", "10").err
 

@@ -2,30 +2,37 @@
 
 from __future__ import annotations
 
-import click
+from functools import partial
 
-from memqos import serialize
+import click
+from attrs import evolve
+
 from memqos.adapters.manifests import read_manifests
 from memqos.adapters.source_map import SourceMap
 from memqos.errors import InputError
+from memqos.findings import Note, Report
 from memqos.manifests import ManifestReader
-from memqos.oom import find_killable, lint_variables
-from memqos_cli.exit_codes import FAIL, OK
-from memqos_cli.options.common import (
-    manifests_option,
-    output_option,
-    require_one_stdin,
-    verbosity_options,
-)
+from memqos.oom import KillablePods, check_killable
+from memqos.oom.rules import KILLABLE, LINT
+from memqos_cli.options.common import file_option, require_one_stdin, verbosity_options
+from memqos_cli.options.hidden_pods import HiddenPods
 from memqos_cli.options.oom import Policy, policy_options
-from memqos_cli.output import document
-from memqos_cli.output.help import GroupedCommand
-from memqos_cli.output.oom.killable import killable_fields, killable_text
-from memqos_cli.output.terminal import note, write
+from memqos_cli.options.report import ReportCommand, report_options
+from memqos_cli.output.oom.config import config_screen
+from memqos_cli.output.oom.killable import killable_screen
+from memqos_cli.output.report import CI_FORMATS, Output, finish
 
 
-@click.command(cls=GroupedCommand)
-@manifests_option
+@click.command(cls=ReportCommand, kind="KillablePods")
+@click.argument(
+    "paths", nargs=-1, metavar="[PATH]...", type=click.Path(readable=False, allow_dash=True)
+)
+@file_option(
+    *("-f", "--filename", "filenames"),
+    multiple=True,
+    metavar="FILE|DIR|-",
+    help="Manifests or a PodList; the same as PATH. Repeatable.",
+)
 @policy_options("config", "talos", "swap")
 @click.option(
     "--protect",
@@ -33,67 +40,59 @@ from memqos_cli.output.terminal import note, write
     metavar="NAMESPACE/NAME",
     help="Exit 1 if a matching pod could be killed. Supports * and ? wildcards. Repeatable.",
 )
-@output_option("wide")
+@report_options([KILLABLE, LINT], "wide", *CI_FORMATS)
 @verbosity_options
 def command(
+    paths: tuple[str, ...],
     filenames: tuple[str, ...],
     policy: Policy,
     protect: tuple[str, ...],
-    output: str,
+    output: Output,
 ) -> None:
     """List the pods that the Talos OOM handler can kill.
 
-    Shows the kill order, and how to protect each pod. Needs only manifests, not a node.
+    Shows the kill order, and how to protect each pod. Needs only manifests, not a node. PATH is
+    a file, a directory, or - for standard input.
 
     \b
     Examples:
-      memqos list-killable -f deploy/ --protect 'kube-system/*'
-      kubectl get pods -A -o json | memqos list-killable -f - --config oom.yaml
+      memqos list-killable deploy/ --protect 'kube-system/*'
+      kubectl get pods -A -o json | memqos list-killable - --config oom.yaml
     """
+    filenames = (*paths, *filenames)
+    if not filenames:
+        raise click.UsageError("no manifests; pass them as PATH or with -f")
     require_one_stdin(*filenames, policy.config)
     for pattern in protect:
         if pattern.count("/") != 1:
             raise click.BadParameter(f"{pattern!r} is not of the form NAMESPACE/NAME")
-    config = policy.require()
-    is_text = output in ("text", "wide")
-    reader = ManifestReader(lines=is_text)
+    talos = policy.talos_label
+    check = policy.check()
+    if check.config is None:
+        screen = partial(config_screen, check, output.fail_on, talos=talos)
+        finish(KillablePods(pods=(), report=check.report), output, screen)
+    reader = ManifestReader(lines=True)
     read_manifests(filenames, reader)
     workloads = list(reader.workloads())
-    specs = [workload.pod for workload in workloads]
     try:
-        pods = find_killable(config, specs)
+        result = check_killable(check.config, [item.pod for item in workloads], protected=protect)
     except InputError as error:  # the reader can explain why there are no pods
         reason = next(reader.notes(), "pass pods or workloads")
         raise InputError(f"{error}: {reason}", source=filenames[0]) from None
-    nodes = {spec.path: spec.node for spec in specs if spec.node}
-    violations = [pod for pod in pods if pod.violates(protect)]
-    if is_text:
-        sources = SourceMap(workloads={workload.pod.path: workload for workload in workloads})
-        write(
-            killable_text(
-                pods,
-                nodes,
-                set(violations),
-                sources,
-                talos=policy.talos_label,
-                is_wide=output == "wide",
-            )
-        )
-    else:
-        write(
-            document.render(
-                serialize.document("KillablePods", killable_fields(pods, nodes)), output
-            )
-        )
-        for pod in violations:
-            note(f"{pod.pod} matches --protect and could be killed: {pod.reason}")
-    for warning in lint_variables(config):
-        note(f"warning: {warning.message}. {warning.fix}")
-    if config.trigger.constant is False:
-        note("the trigger never fires, so no pod can be killed")
-    for text in reader.notes(has_totals=False):
-        note(text)
-    for pattern in protect:
-        if not any(pod.matches(pattern) for pod in pods):
-            note(f"--protect {pattern} matches no pod", always=True)
-    click.get_current_context().exit(FAIL if violations else OK)
+    # The kubectl plugin passes a temporary file, whose line numbers would not help anyone.
+    is_plugin = click.get_current_context().find_object(HiddenPods) is not None
+    sources = SourceMap(workloads={} if is_plugin else {item.pod.path: item for item in workloads})
+    findings = (
+        evolve(item, location=sources.locate(item)) if item.pod else check.locate(item)
+        for item in result.report.findings
+    )
+    omitted = Report(
+        skipped=reader.skipped_checks(), notes=map(Note, reader.notes(has_totals=False))
+    )
+    result = evolve(result, report=evolve(result.report, findings=findings) + omitted)
+    finish(
+        result,
+        output,
+        partial(killable_screen, result, talos=talos, is_wide=output.is_wide),
+        subjects=lambda: {pod.pod: sources.locate_pod(pod.pod) for pod in result.pods},
+    )

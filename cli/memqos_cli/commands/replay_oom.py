@@ -2,26 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable
 from functools import partial
 from typing import Any
 
 import click
 from attrs import evolve
 
-from memqos import serialize
 from memqos.adapters.oom.reader import RecordingLimits, read_history
 from memqos.errors import InputError
 from memqos.oom import (
-    ActionRecord,
-    CycleOutcome,
-    OOMConfig,
-    evaluate_action,
-    lint_variables,
     replay,
 )
-from memqos.versions import DEFAULT_TALOS
-from memqos_cli.exit_codes import OK
+from memqos.oom.replay_results import RecordingResult, collect_replay, replay_actions
 from memqos_cli.options.common import (
     duration_option,
     file_option,
@@ -39,19 +32,13 @@ from memqos_cli.options.oom import (
     timed_guard_options,
 )
 from memqos_cli.options.pod_names import load_pod_names, pod_names_option
-from memqos_cli.output import document
 from memqos_cli.output.help import GroupedCommand
-from memqos_cli.output.oom.replay import (
-    action_fields,
-    actions_text,
-    collect_replay,
-    replay_fields,
-    replay_text,
-)
+from memqos_cli.output.oom.answer import finish_answer
+from memqos_cli.output.oom.replay import actions_text, replay_text
 from memqos_cli.output.oom.replay_plot import draw
 from memqos_cli.output.plot import PlotFile
 from memqos_cli.output.progress import progress
-from memqos_cli.output.terminal import note, write
+from memqos_cli.output.terminal import note
 
 
 @click.command(cls=GroupedCommand)
@@ -119,7 +106,8 @@ def command(
     Shows when the trigger would fire and which pod would be killed. RECORDING is a file from
     "memqos watch-oom --record", optionally gzipped. It can also be an action log from
     "watch-oom --actions" or "talosctl get oomactions -o yaml". For an action log, the command
-    shows why the trigger fired.
+    shows why the trigger fired. Exits 3 if the trigger cannot be evaluated for any sample, or for
+    one of the logged actions.
 
     \b
     Examples:
@@ -132,13 +120,10 @@ def command(
     if diff is not None:
         require_rereadable(recording)
     pod_names = load_pod_names(filenames)
-    configs = [policy.require()]
+    configs = [policy.require(output)]
     if diff is not None:
         other = evolve(policy, config=diff, trigger=None, ranking=None, strict=None)
-        configs.append(other.require())
-    for config in configs:
-        for warning in lint_variables(config):
-            note(f"warning: {warning.message}. {warning.fix}")
+        configs.append(other.require(output))
     run = partial(
         replay,
         layout=partial(detect, summed=sum_children),
@@ -152,8 +137,8 @@ def command(
         if isinstance(source, tuple):
             if plot is not None:
                 raise click.UsageError("--plot needs a recording, not an action log")
-            _replay_actions(source, configs, pod_names, output, uses_defaults=policy == Policy())
-            return
+            actions = replay_actions(configs, source, is_assumed=policy == Policy())
+            finish_answer(actions, output, partial(actions_text, actions, pod_names))
         keep_all = output in ("json", "yaml") or plot is not None
         try:
             steps = progress(run(config, source), "Replaying")
@@ -161,33 +146,11 @@ def command(
         except InputError as error:
             raise error.locate(source=recording) from None
     if plot is not None:
-        draw([result.steps for result in replays], pod_names, plot)
-    if output in ("text", "wide"):
-        write(replay_text(replays, pod_names, talos=policy.talos_label, is_wide=output == "wide"))
-    else:
-        fields = replay_fields(replays, metrics=metrics, summed=bool(sum_children))
-        write(document.render(serialize.document("OOMReplay", fields), output))
-    click.get_current_context().exit(OK)
-
-
-def _replay_actions(
-    actions: Sequence[ActionRecord],
-    configs: Sequence[OOMConfig],
-    pod_names: Mapping[str, str],
-    output: str,
-    *,
-    uses_defaults: bool,
-) -> None:
-    """Evaluate each configuration's trigger on the logged actions, and print the results."""
-    results = [[evaluate_action(config, action) for config in configs] for action in actions]
-    if output in ("text", "wide"):
-        write(actions_text(actions, results, pod_names))
-    else:
-        fields = {"actions": list(map(action_fields, actions, results))}
-        write(document.render(serialize.document("OOMActions", fields), output))
-    if uses_defaults and any(cycles[0].outcome is not CycleOutcome.FIRE for cycles in results):
-        note(
-            f"the default trigger of Talos {DEFAULT_TALOS} would not fire for some "
-            "logged actions; to use the node's trigger, pass --config or "
-            "--talos-version"
-        )
+        draw([item.steps for item in replays], pod_names, plot)
+    result = RecordingResult(
+        configs=configs, replays=replays, metrics=metrics, summed=bool(sum_children)
+    )
+    text = partial(
+        replay_text, result, pod_names, talos=policy.talos_label, is_wide=output == "wide"
+    )
+    finish_answer(result, output, text)

@@ -8,14 +8,12 @@ from typing import Any
 
 import click
 
-from memqos import serialize
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.cgroups import CGROUP_MOUNT
 from memqos.adapters.node.checkpoint_reader import read_pod_names
 from memqos.adapters.oom.reader import read_attributes, read_oom_tree
 from memqos.errors import InputError
-from memqos.oom import LintCode, lint_variables, select_victim_in_tree
-from memqos_cli.exit_codes import OK
+from memqos.oom import select_victim_in_tree
 from memqos_cli.options.common import (
     cgroup_root_option,
     output_option,
@@ -32,10 +30,9 @@ from memqos_cli.options.oom import (
     xattrs_option,
 )
 from memqos_cli.options.pod_names import load_pod_names, pod_names_option
-from memqos_cli.output import document
 from memqos_cli.output.help import GroupedCommand
-from memqos_cli.output.oom.victim import selection_fields, selection_text
-from memqos_cli.output.terminal import note, write
+from memqos_cli.output.oom.answer import finish_answer
+from memqos_cli.output.oom.victim import selection_text
 
 
 @click.command(cls=GroupedCommand)
@@ -72,7 +69,7 @@ def command(
       talosctl cgroups --preset memory | memqos select-victim --root -
     """
     require_one_stdin(*filenames, policy.config, guard_args.preferences)
-    config = policy.require()
+    config = policy.require(output)
     if xattrs and cgroup_root is None and host.is_archive:
         raise click.UsageError("--xattrs does not work with a snapshot; run it on the node")
     guards = guard_args.read()
@@ -91,25 +88,7 @@ def command(
         )
     except InputError as error:
         raise error.locate(source=cgroup_root or host.display(CGROUP_MOUNT)) from None
-    if output in ("text", "wide"):
-        write(
-            selection_text(
-                selection,
-                pod_names,
-                strict=config.strict,
-                talos=policy.talos_label,
-                is_wide=output == "wide",
-            )
-        )
-    else:
-        preferred = xattrs or guard_args.preferences is not None or bool(guards.protected)
-        fields = selection_fields(selection, swap=policy.swap, preferred=preferred)
-        write(
-            document.render(
-                serialize.document("VictimSelection", {**fields, "strict": config.strict}), output
-            )
-        )
-    for warning in lint_variables(config):
-        if warning.code is LintCode.PATH_HAS_NO_NAMES:  # the trigger is not evaluated here
-            note(f"warning: {warning.message}. {warning.fix}")
-    click.get_current_context().exit(OK)
+    text = partial(
+        selection_text, selection, pod_names, talos=policy.talos_label, is_wide=output == "wide"
+    )
+    finish_answer(selection, output, text)

@@ -26,6 +26,7 @@ from memqos.adapters.oom.watcher import PATHS, Watcher
 from memqos.adapters.process import SignalClock, has_watchdog, lock_memory, notify
 from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.oom import ConfigError
+from memqos.oom.config import describe_problem
 from memqos.versions import DEFAULT_TALOS
 from memqos_cli.options.common import (
     cgroup_root_option,
@@ -44,9 +45,9 @@ from memqos_cli.options.oom import (
 )
 from memqos_cli.options.watch import Destinations, Hooks, destination_options, hook_options
 from memqos_cli.output.help import GroupedCommand
-from memqos_cli.output.oom.labels import with_hint
 from memqos_cli.output.oom.watch import WatchOutputs, announce
 from memqos_cli.output.progress import disable_progress
+from memqos_cli.output.results import note_text
 from memqos_cli.output.terminal import note
 
 
@@ -122,15 +123,15 @@ def reload_config(watcher: Watcher, policy: Policy) -> None:
         _require_file(policy.config)
         config = policy.read()
     except ConfigError as error:
-        for problem in error.problems:
+        for problem in map(describe_problem, error.report.findings):
             announce(f"reload failed; keeping the previous configuration: {problem}")
     except MemqosError as error:
         announce(f"reload failed; keeping the previous configuration: {error}")
     else:
         watcher.replace_config(config)
         announce("reloaded the configuration")
-        for text in config.notes:
-            announce(f"{policy.config}: {text}")
+        for item in config.notes:
+            announce(f"{policy.config}: {note_text(item)}")
 
 
 def reload_preferences(watcher: Watcher, name: str) -> None:
@@ -143,8 +144,8 @@ def reload_preferences(watcher: Watcher, name: str) -> None:
         return
     watcher.guards = evolve(watcher.guards, preferences=preferences)
     announce("reloaded the preferences")
-    for text in watcher.missing_pod_warnings():
-        announce(text)
+    for item in watcher.missing_pod_warnings():
+        announce(note_text(item))
 
 
 def _require_file(name: str | None) -> None:
@@ -237,8 +238,8 @@ def command(
     except InputError as error:
         raise error.locate(source=mount) from None
     require_cgroups(read_tree(host, OOM_FILES, root=mount, unreadable=lambda *_: None), mount)
-    for text in watcher.startup_warnings():
-        note(with_hint(text))
+    for item in watcher.startup_warnings():
+        note(note_text(item))
     outputs = destinations.open(context, clock.now_ns(), kill=kill)
     if sys.stdout.isatty() and not kill:
         _prepare_preview(outputs, host, once=once)

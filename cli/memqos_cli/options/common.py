@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import stat
 import sys
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import partial, wraps
 from typing import Any, TypeVar
@@ -254,20 +254,6 @@ verbosity_options = combine(
         "--debug", is_flag=True, expose_value=False, help="Show a traceback on internal errors."
     ),
 )
-
-
-def fail_on_option(codes: Iterable[str]) -> Callable[[Command], Command]:
-    """Create ``--fail-on``, whose value is a tuple of severities and finding `codes`."""
-    return click.option(
-        "--fail-on",
-        type=click.Choice([*sorted(map(str, codes)), "info", "warning", "error"]),
-        multiple=True,
-        default=["error"],
-        show_default=True,
-        metavar="CODE|SEVERITY",
-        help="A finding code or a minimum severity (info, warning). Exit 1 if any finding "
-        "matches. Findings of severity error always cause exit code 1. Repeatable.",
-    )
 
 
 def require_distinct_files(*named: tuple[str, str | None]) -> None:

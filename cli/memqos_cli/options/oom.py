@@ -6,14 +6,13 @@ Guards are rules that prevent a kill or change which pod is killed first.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from functools import partial
-from typing import Any
+from typing import Any, TypeVar
 
 import click
 from attrs import asdict, evolve, frozen
 
-from memqos import serialize
 from memqos.adapters.fs.files import read_input
 from memqos.adapters.oom.reader import read_preferences
 from memqos.errors import InputError
@@ -21,14 +20,15 @@ from memqos.oom import (
     LAYOUTS,
     ConfigError,
     Guards,
-    Layout,
     OOMConfig,
     UnsupportedExpressionError,
     detect_layout,
     parse_config,
 )
+from memqos.oom.config import describe_problem
+from memqos.oom.config_check import ConfigCheck, check_config
 from memqos.versions import DEFAULT_TALOS, parse_talos_version
-from memqos_cli.exit_codes import FAIL, UNKNOWN
+from memqos_cli.exit_codes import BY_STATUS
 from memqos_cli.options.common import (
     Command,
     duration_option,
@@ -37,11 +37,11 @@ from memqos_cli.options.common import (
     size_option,
 )
 from memqos_cli.output import document
-from memqos_cli.output.oom.config import config_fields
-from memqos_cli.output.oom.labels import with_hint
+from memqos_cli.output.results import note_text
 from memqos_cli.output.terminal import note, printable, write
 
 
+_T = TypeVar("_T")
 # A pod UID, or a prefix that is long enough to identify one pod.
 _UID = re.compile(r"[0-9a-f][0-9a-f-]{7,35}")
 
@@ -133,17 +133,10 @@ def _parse_cgroup_paths(_ctx: Any, _param: Any, values: tuple[str, ...]) -> tupl
     return paths
 
 
-def _detect_layout(directories: Iterable[str], **options: Any) -> Layout:
-    try:
-        return detect_layout(directories, **options)
-    except InputError as error:
-        raise InputError(with_hint(error.message)) from None
-
-
 #: Passes `detect_layout`, with these options applied, to the command as `detect`.
 layout_options = option_group(
     "detect",
-    lambda **options: partial(_detect_layout, **options),
+    lambda **options: partial(detect_layout, **options),
     {
         "name": click.option(
             "--layout",
@@ -196,58 +189,63 @@ class Policy:
         return f"Talos {self.talos}" if self.talos else f"Talos {DEFAULT_TALOS} (assumed)"
 
     def read(self) -> OOMConfig:
-        """Read the configuration file and pass it to `parse`."""
-        return self.parse(None if self.config is None else read_input(self.config))
-
-    def parse(self, source: bytes | None) -> OOMConfig:
-        """Parse a configuration, and apply the patches and overrides.
+        """Read and parse the configuration, and apply the patches and overrides.
 
         Raises:
-            HostIOError: A patch cannot be read.
+            HostIOError: A file cannot be read.
             InputError: The configuration is missing, invalid or unsupported.
         """
+        return self._load(parse_config)
+
+    def check(self) -> ConfigCheck:
+        """Like `read`, but return a report, even for an invalid or unsupported configuration."""
+        patches = (
+            "--config-patch" if _is_inline_patch(patch) else patch.removeprefix("@")
+            for patch in self.patches
+        )
+        names = () if self.config is None else (self.config, *patches)
+        return self._load(partial(check_config, names=names))
+
+    def _load(self, parse: Callable[..., _T]) -> _T:
         arguments = asdict(self)
         del arguments["config"]
+        source = None if self.config is None else read_input(self.config)
         # Like talosctl, accept either @FILE or an inline patch.
         arguments["patches"] = [
-            patch if is_inline_patch(patch) else read_input(patch.removeprefix("@"))
+            patch if _is_inline_patch(patch) else read_input(patch.removeprefix("@"))
             for patch in self.patches
         ]
         try:
-            return parse_config(source, **arguments)
+            return parse(source, **arguments)
         except ConfigError:
             raise
         except InputError as error:
             raise error.locate(source=self.config) from None
 
-    def require(self) -> OOMConfig:
+    def require(self, output: str = "text") -> OOMConfig:
         """Read the OOM configuration and print any notes about it.
 
-        Exit if the configuration is invalid or unsupported.
+        Exit if the configuration is invalid or unsupported. `output` is the value of -o.
         """
         try:
             config = self.read()
         except (ConfigError, UnsupportedExpressionError) as error:
-            for problem in error.problems:
-                note(with_hint(str(problem)), always=True)
+            for problem in error.report.findings:
+                note(describe_problem(problem), always=True)
                 if isinstance(error, UnsupportedExpressionError):
-                    click.echo("\n".join(map(printable, problem.excerpt.splitlines())), err=True)
-            output = click.get_current_context().params.get("output", "text")
+                    for line in problem.evidence["excerpt"].splitlines():
+                        click.echo(printable(line), err=True)
+            for item in error.report.notes:
+                note(note_text(item), always=True)
             if output in ("json", "yaml"):
-                write(
-                    document.render(
-                        serialize.document("OOMConfigCheck", config_fields(error)), output
-                    )
-                )
-            raise click.exceptions.Exit(
-                FAIL if isinstance(error, ConfigError) else UNKNOWN
-            ) from None
-        for text in config.notes:
+                write(document.render(ConfigCheck(report=error.report).to_dict(), output))
+            raise click.exceptions.Exit(BY_STATUS[error.report.status()]) from None
+        for text in map(note_text, config.notes):
             note(text if self.config is None else f"{self.config}: {text}")
         return config
 
 
-def is_inline_patch(patch: str) -> bool:
+def _is_inline_patch(patch: str) -> bool:
     """Return whether a --config-patch value is the patch itself rather than a file name."""
     return patch[:1] in "{[" or "\n" in patch
 

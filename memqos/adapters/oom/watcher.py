@@ -22,6 +22,7 @@ from memqos.adapters.oom.kill import (
 from memqos.adapters.oom.reader import list_layout_cgroups, read_attributes, read_layout
 from memqos.cgroup import MGLRU, MOUNT, TreeFiles
 from memqos.errors import HostIOError, InputError
+from memqos.findings import Note
 from memqos.formats.meminfo import meminfo_bytes
 from memqos.oom.action_log import ActionOutcome, ActionRecord, trigger_context
 from memqos.oom.candidates import Guards, guarded_candidates, unknown_uid_warnings
@@ -121,7 +122,7 @@ class Watcher:
         """Detect the layout, and raise InputError if it is ambiguous."""
         self.layout = self.detect(list_layout_cgroups(self.mount))
 
-    def startup_warnings(self) -> Iterator[str]:
+    def startup_warnings(self) -> Iterator[Note]:
         """Yield warnings about OOM handler settings that will not work on this node.
 
         This covers the trigger expression and the rules in `guards`.
@@ -130,10 +131,10 @@ class Watcher:
         yield from missing_cgroup_warnings(self.layout, tree, self.config.trigger.keys)
         yield from mglru_warnings(self.config, self._read_proc(MGLRU).get(MGLRU, ""))
         if self.guards.available_bytes is not None and self._available_bytes() is None:
-            yield "cannot read MemAvailable; the available-memory threshold is ignored"
+            yield Note("cannot read MemAvailable; the available-memory threshold is ignored")
         yield from self.missing_pod_warnings()
 
-    def missing_pod_warnings(self) -> Iterator[str]:
+    def missing_pod_warnings(self) -> Iterator[Note]:
         """Warn about pod UIDs that are listed in `guards` but are not on the node."""
         if self.guards.protected or self.guards.preferences:
             yield from unknown_uid_warnings(

@@ -102,7 +102,7 @@ def test_foreign_syntax_suggests_the_cel_equivalent(
     [
         ("triggerExpression", "False", "did you mean false?"),
         ("triggerExpression", "class == Burstable", "only in cgroupRankingExpression"),
-        ("triggerExpression", "swap_free < 9u", "no swap variables; pass --swap-variables"),
+        ("triggerExpression", "swap_free < 9u", "Talos has no swap variables"),
         ("cgroupRankingExpression", "memory_full_avg10", "only in triggerExpression"),
         ("cgroupRankingExpression", "0", "write a number with a decimal point"),
         (
@@ -132,7 +132,7 @@ def test_valid_config_reports_effective_values(tmp_path: Path) -> None:
     assert result.json["valid"] is True
     assert result.json["effective"]["triggerExpression"] == DEFAULT_TRIGGER
     assert result.json["effective"]["sampleIntervalNanoseconds"] == 10**9
-    assert result.json["warnings"] == []
+    assert result.json["findings"] == []
 
 
 def test_invalid_config_reports_each_error_with_its_position(tmp_path: Path) -> None:
@@ -140,7 +140,7 @@ def test_invalid_config_reports_each_error_with_its_position(tmp_path: Path) -> 
     result = memqos("check-oom-config", path, "-o", "json")
     assert result.code == 1
     assert result.json["effective"] is None
-    actual = [(error["field"], error["line"]) for error in result.json["errors"]]
+    actual = [(item["setting"], item["evidence"]["line"]) for item in result.json["findings"]]
     assert ("cgroupRankingExpression", 1) in actual
     assert any(field == "triggerExpression" for field, _ in actual)
     text = memqos("check-oom-config", path)
@@ -179,16 +179,30 @@ def test_patch_is_accepted_inline_or_as_a_file(tmp_path: Path) -> None:
         assert result.json["effective"]["sampleIntervalNanoseconds"] == 2 * 10**9
 
 
+def test_finding_points_to_the_patch_that_sets_the_field(tmp_path: Path) -> None:
+    patch = b"apiVersion: v1alpha1\nkind: OOMConfig\nsampleInterval: 5m\n"
+    base = config_file(tmp_path, sampleInterval="1s")
+    result = memqos("check-oom-config", base, "--config-patch", "-", "-o", "json", stdin=patch)
+    assert [item["location"] for item in result.json["findings"]] == [{"file": "-", "line": 3}]
+
+
+@pytest.mark.parametrize("command", ["check-oom-config", "list-killable"])
+def test_unreadable_input_gives_an_unknown_report(command: str, tmp_path: Path) -> None:
+    result = memqos(command, tmp_path / "missing", "-o", "json")
+    assert (result.code, result.json["status"]) == (3, "UNKNOWN")
+
+
 def test_swap_variables_are_rejected_unless_enabled(tmp_path: Path) -> None:
     trigger = 'swap_free < MiB && time_since_trigger > duration("5s")'
     path = config_file(tmp_path, triggerExpression=trigger)
     rejected = memqos("check-oom-config", path)
     assert rejected.code == 1
     assert "undeclared reference to 'swap_free'" in rejected.out
+    assert "--swap-variables" in rejected.err
     result = memqos("check-oom-config", path, "--swap-variables", "-o", "json")
     assert result.code == 0
-    (warning, *_) = result.json["warnings"]
-    assert (warning["code"], warning["message"].endswith("or without swap")) == (
+    (warning, *_) = result.json["findings"]
+    assert (warning["code"], warning["message"].endswith("or without swap.")) == (
         "true-on-zero",
         True,
     )

@@ -19,9 +19,7 @@ from memqos.memory_manager.reboot.forecast import RebootOutcome
 from memqos.memory_manager.remediation.advice import Action
 from memqos.memory_qos.rules import PLAN
 from memqos.oom.action_log import ActionOutcome
-from memqos.oom.config import ProblemCode, parse_config
 from memqos.oom.handler import CycleOutcome
-from memqos.oom.lint import LintCode, lint_config
 from memqos.oom.postmortem.events import KillCause
 from memqos.oom.postmortem.rules import CAUSES
 from memqos.oom.victim import Eligibility
@@ -40,11 +38,9 @@ PAGES: dict[str, Iterable[str]] = {
     ],
     "memory-manager": [*Verdict, *Reason, CPU_STATE_CHECK, NUMA_LIMIT_CHECK, *UnknownReason],
     **{group.page: [rule.code for rule in group] for group in RULE_GROUPS},
-    "oom-config": LintCode,
     "next-steps": Action,
     "reboot-forecast": RebootOutcome,
     "oom-outcomes": [
-        *ProblemCode,
         *CycleOutcome,
         *ActionOutcome,
         *Eligibility,
@@ -70,20 +66,6 @@ def test_every_entry_has_a_known_page_a_source_and_a_meaning() -> None:
     for text in EXPLANATIONS:
         assert text.source == "memqos" or text.source.startswith("https://"), text.code
         assert text.meaning.endswith("."), text.code
-
-
-@pytest.mark.parametrize("text", page_entries("oom-config"), ids=lambda text: text.code)
-def test_oom_warning_example_triggers_that_warning(text: CodeText) -> None:
-    header = "apiVersion: v1alpha1\nkind: OOMConfig\n"
-    example = header + text.example.strip("`")
-    if text.code == "patch-resets":
-        config = parse_config(f"{header}triggerExpression: 'false'", patches=[example])
-    elif text.code == "kills-at-random":
-        config = parse_config(example, trigger="true", talos="1.13.2")
-    else:
-        config = parse_config(example)
-
-    assert text.code in {warning.code for warning in lint_config(config)}
 
 
 def config_in(example: str) -> str:

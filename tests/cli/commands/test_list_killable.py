@@ -44,14 +44,14 @@ def test_table_lists_pods_in_kill_order(manifests: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("pattern", "code"), [("prod/*", 0), ("batch/job", 1), ("*/*", 1), ("batch/jo", 0)]
+    ("pattern", "code"), [("prod/*", 0), ("batch/job", 1), ("*/*", 1), ("batch/jo", 3)]
 )
 def test_protect_exits_1_if_a_matching_pod_is_killable(
     manifests: Path, pattern: str, code: int
 ) -> None:
     result = memqos("list-killable", "-f", manifests, "--protect", pattern)
     assert result.code == code
-    assert ("error[eligible] batch/job" in unwrap(result.out)) is (code == 1)
+    assert ("error[protected-pod-killable] batch/job" in unwrap(result.out)) is (code == 1)
 
 
 def test_trigger_without_ranking_warns_about_older_talos(manifests: Path, tmp_path: Path) -> None:
@@ -75,23 +75,24 @@ def test_failing_ranking_makes_eligibility_unknown(manifests: Path, tmp_path: Pa
     assert (pod["eligible"], pod["order"]) == (None, None)
 
 
-def test_failing_ranking_without_protect_is_ok(manifests: Path, tmp_path: Path) -> None:
+def test_failing_ranking_without_protect_is_unknown(manifests: Path, tmp_path: Path) -> None:
     config = config_file(tmp_path, cgroupRankingExpression="double(memory_max.value())")
     result = memqos("list-killable", "-f", manifests, "--config", config)
-    assert (result.code, result.out[:3]) == (0, "OK:")
+    assert (result.code, result.out[:8]) == (3, "UNKNOWN:")
     assert "The ranking expression fails for 1 pod." in unwrap(result.out)
 
 
 def test_namespace_in_path_gets_a_warning(manifests: Path, tmp_path: Path) -> None:
     config = config_file(tmp_path, cgroupRankingExpression='path.contains("prod") ? 0.0 : 1.0')
     result = memqos("list-killable", "-f", manifests, "--config", config)
-    assert "contains the pod UID" in unwrap(result.err)
+    assert "contains the pod UID" in unwrap(result.out)
 
 
 def test_malformed_or_unmatched_protect_pattern_is_reported(manifests: Path) -> None:
     assert memqos("list-killable", "-f", manifests, "--protect", "prod").code == 2
     misspelled = memqos("list-killable", "-f", manifests, "--protect", "kube-sytem/*")
-    assert "--protect kube-sytem/* matches no pod" in misspelled.err
+    assert misspelled.code == 3
+    assert "kube-sytem/* matches no pod" in misspelled.out
 
 
 def test_swap_ranking_assumes_that_pods_use_swap(manifests: Path, tmp_path: Path) -> None:
@@ -107,7 +108,18 @@ def test_invalid_config_exits_1_without_listing_pods(manifests: Path, tmp_path: 
     config = config_file(tmp_path, cgroupRankingExpression="1")
     arguments = ("list-killable", "-f", manifests, "--config", config)
     result = memqos(*arguments)
-    assert (result.code, result.out) == (1, "")
+    assert (result.code, result.out[:5]) == (1, "FAIL:")
     document = memqos(*arguments, "-o", "json").json
-    assert (document["kind"], document["valid"]) == ("OOMConfigCheck", False)
-    assert "expected double" in document["errors"][0]["message"]
+    assert (document["kind"], document["pods"]) == ("KillablePods", [])
+    assert [item["code"] for item in document["findings"]] == ["invalid-oom-config"]
+
+
+def test_ci_formats_locate_the_pod_and_honor_fail_on(manifests: Path) -> None:
+    github = memqos("list-killable", manifests, "-o", "github")
+    assert (github.code, github.out.split(",")[:2]) == (
+        0,
+        [f"::warning file={manifests}", "line=7"],
+    )
+    junit = memqos("list-killable", manifests, "-o", "junit", "--fail-on", "killable-pod")
+    assert junit.code == 1
+    assert 'tests="2" failures="1"' in junit.out

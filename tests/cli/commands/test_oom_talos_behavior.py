@@ -30,14 +30,15 @@ def check(text: str, *options: str) -> CommandResult:
 
 def warnings(text: str, *options: str) -> dict[str, str]:
     """Return the warning messages by code."""
-    return {item["code"]: item["message"] for item in check(text, *options).json["warnings"]}
+    return {item["code"]: item["message"] for item in check(text, *options).json["findings"]}
 
 
 def test_unsupported_expression_has_no_verdict_in_json() -> None:
     result = check(config("true &&\n  type(1) == int"))
-    assert (result.code, result.json["valid"], result.json["errors"]) == (3, None, [])
-    (problem,) = result.json["unsupported"]
-    assert (problem["field"], problem["line"], problem["column"]) == ("triggerExpression", 2, 7)
+    assert (result.code, result.json["valid"], result.json["status"]) == (3, None, "UNKNOWN")
+    (problem,) = result.json["findings"]
+    assert (problem["code"], problem["setting"]) == ("unsupported-expression", "triggerExpression")
+    assert (problem["evidence"]["line"], problem["evidence"]["column"]) == (2, 7)
 
 
 @pytest.mark.parametrize(
@@ -66,7 +67,7 @@ def test_invalid_ranking_outweighs_unsupported_trigger() -> None:
 def test_patch_resets_the_expressions_it_omits(patches: list[str], reset: list[str]) -> None:
     result = check(config("false", "0.0"), *(f"--config-patch={patch}" for patch in patches)).json
     assert [
-        item["field"] for item in result["warnings"] if item["code"] == "patch-resets"
+        item["setting"] for item in result["findings"] if item["code"] == "patch-resets"
     ] == reset
     assert all("memory_" in result["effective"][field] for field in reset)
 
@@ -171,4 +172,4 @@ def test_name_in_path_gets_the_same_warning_from_both_commands(literal: str, cou
     ):
         result = memqos(*arguments, "--config", "-", stdin=json.dumps(config).encode())
         assert result.code == 0
-        assert result.err.count(f"warning: '{literal}' cannot identify a pod") == count
+        assert (result.out + result.err).count(f"'{literal}' cannot identify a pod") == count

@@ -162,8 +162,10 @@ def test_plot_succeeds_when_every_sample_fails(tmp_path: Path) -> None:
     recording = tmp_path / "r.jsonl"
     broken = {"system": {"memory.pressure": "some avg10=0.00\n"}}
     recording.write_text("".join(f'{{"t": {t}, "tree": {json.dumps(broken)}}}\n' for t in (0, 1)))
-    assert memqos("replay-oom", recording, "--plot", tmp_path / "x.svg").code == 0
-    assert "2 collect-error" in memqos("replay-oom", recording).out
+    assert memqos("replay-oom", recording, "--plot", tmp_path / "x.svg").code == 3
+    text = memqos("replay-oom", recording).out
+    assert text.startswith("UNKNOWN: ")
+    assert "2 collect-error" in text
 
 
 @pytest.mark.parametrize(

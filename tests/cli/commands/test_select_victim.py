@@ -119,7 +119,7 @@ def test_extended_attributes_apply_only_on_request_to_a_live_tree(
     monkeypatch.setattr(os, "getxattr", getxattr)
     plain = memqos("select-victim", "--cgroup-root", tree, "-o", "json").json
     assert plain["victim"]["path"].endswith("/pod1")
-    assert "preference" not in plain["candidates"][0]
+    assert plain["candidates"][0]["preference"] == "plain"
     with_xattrs = memqos("select-victim", "--cgroup-root", tree, "--xattrs", "-o", "json").json
     assert with_xattrs["victim"]["path"].endswith("/pod2")
     archive = tmp_path / "node.tar"
@@ -137,7 +137,12 @@ def test_swap_usage_is_ranked_and_reported_only_when_enabled(tree: Path) -> None
     assert document["victim"]["path"] == "/sys/fs/cgroup/kubepods/burstable/pod2"
     assert [c["memorySwapCurrent"] for c in document["candidates"]] == [None, 64] + [None] * 3
     assert memqos(*arguments, *ranking).code == 1
-    assert "memorySwapCurrent" not in memqos(*arguments).json["candidates"][1]
+
+
+def test_ranking_that_fails_for_every_cgroup_is_unknown(tree: Path) -> None:
+    ranking = ("--ranking", "double(1 / (class - class))")
+    result = memqos("select-victim", "--cgroup-root", tree, *ranking, "-o", "json")
+    assert (result.code, result.json["status"], result.json["victim"]) == (3, "UNKNOWN", None)
 
 
 def test_ambiguous_layout_exits_3_and_names_the_option(tree: Path) -> None:

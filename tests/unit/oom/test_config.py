@@ -22,7 +22,7 @@ def problems(*documents: Any, **options: Any) -> list[str]:
     """Parse invalid documents and return each problem as ``field: message``."""
     with pytest.raises(ConfigError) as raised:
         parse_config(documents, **options)
-    return [f"{problem.field}: {problem.message}" for problem in raised.value.problems]
+    return [f"{item.setting or ''}: {item.message}" for item in raised.value.report.findings]
 
 
 def test_missing_or_empty_fields_use_the_defaults() -> None:
@@ -121,13 +121,14 @@ def test_patch_keeps_omitted_fields_but_resets_expressions() -> None:
     assert repeated.reset_fields == ()
     deleted = parse_config(base, patches=[*patches, [document(**{"$patch": "delete"})]])
     assert (deleted.trigger.text, deleted.strict) == (DEFAULT_TRIGGER, True)
-    assert "removes the OOMConfig" in deleted.notes[-1]
+    assert "removes the OOMConfig" in deleted.notes[-1].message
 
 
 def test_machine_config_without_oom_config_notes_the_defaults() -> None:
     config = parse_config([MACHINE, None, {"kind": "HostnameConfig"}])
     assert config.trigger.text == DEFAULT_TRIGGER
-    assert config.notes == ("no OOMConfig in this machine configuration: Talos' defaults apply",)
+    (note,) = config.notes
+    assert note.message == "no OOMConfig in this machine configuration: Talos' defaults apply"
 
 
 @pytest.mark.parametrize(
@@ -251,7 +252,7 @@ def test_older_talos_needs_both_expressions(version: str, has_bug: bool) -> None
     # An expression that is not set makes the handler fail.
     assert never == ([None, False, False] if has_bug else [False, False, None])
     (note,) = parse_config([alone]).notes
-    assert "before 1.13.6, ignores triggerExpression unless" in note
+    assert "before 1.13.6, ignores triggerExpression unless" in note.message
     assert parse_config([both]).notes == ()
     assert parse_config([alone], ranking="1.0").notes == ()
 

@@ -8,6 +8,7 @@ from memqos.errors import InputError
 from memqos.oom import OOMClass, detect_layout
 from memqos.oom.candidates import find_candidates
 from memqos.oom.layout import children, class_sources, missing_cgroup_warnings
+from memqos.results import MissingInput
 
 
 SYSTEM, RUNTIME = OOMClass.SYSTEM, OOMClass.PODRUNTIME
@@ -123,11 +124,11 @@ def test_summed_argument_overrides_detection() -> None:
 def test_missing_cgroups_warn_only_for_classes_in_use() -> None:
     tree = {"init.scope": FILES}
     pods, runtime = missing_cgroup_warnings(detect_layout(tree), tree)
-    assert pods.startswith("no pods found")
-    assert "container runtime" in runtime
-    assert missing_cgroup_warnings(detect_layout(tree), tree, {int(SYSTEM)}) == [pods]
+    assert pods.message.startswith("no pods found")
+    assert runtime.needs is MissingInput.RUNTIME_CGROUP
+    assert list(missing_cgroup_warnings(detect_layout(tree), tree, {int(SYSTEM)})) == [pods]
     tree |= {POD: FILES, "runtime.slice": FILES}
-    assert missing_cgroup_warnings(detect_layout(tree), tree) == []
+    assert list(missing_cgroup_warnings(detect_layout(tree), tree)) == []
 
 
 def test_candidates_are_listed_once_in_class_order() -> None:

@@ -67,23 +67,25 @@ def test_real_recording_triggers_at_the_known_samples(
 def test_second_trigger_soon_after_a_kill_gets_a_note() -> None:
     summary = summarize(run("starve-classic", summed=True))
     assert summary.outcomes["fire"] == 2
-    assert "1 trigger selected a pod that would already have been killed" in "".join(summary.notes)
+    assert "1 trigger selected a pod that would already have been killed" in str(
+        summary.report.notes
+    )
     followed = summarize(run("starve-classic", summed=True, follow_kills=True))
     first, second = followed.victims
     assert first != second
-    assert f"{Path(second).name} may be unnecessary" in "".join(followed.notes)
-    assert summarize(run("starve-classic")).notes == ()
+    assert f"{Path(second).name} may be unnecessary" in str(followed.report.notes)
+    assert summarize(run("starve-classic")).report.notes == ()
 
 
 def test_starved_node_without_a_trigger_gets_a_note() -> None:
-    (note,) = summarize(run("mglru-silent")).notes
-    assert "never fires" in note
-    assert summarize(run("quiet")).notes == ()
+    (note,) = summarize(run("mglru-silent")).report.notes
+    assert "never fires" in note.message
+    assert summarize(run("quiet")).report.notes == ()
 
 
 def test_failed_cycles_do_not_count_as_missed_shortages() -> None:
     failing = "1 / int(memory_full_avg300 * 0.0) > 0"
-    assert summarize(run("mglru-silent", trigger=failing)).notes == ()
+    assert summarize(run("mglru-silent", trigger=failing)).report.notes == ()
 
 
 def test_follow_kills_never_selects_a_victim_twice() -> None:
@@ -141,7 +143,7 @@ def test_step_back_in_time_resets_the_cooldown() -> None:
     config = parse_config(trigger='time_since_trigger > duration("5s")')
     steps = list(replay(config, recording, layout=lambda _: TALOS))
     assert fires(steps) == [0, 1, 3]
-    assert "again" not in "".join(summarize(steps).notes)  # nobody was killed
+    assert "again" not in str(summarize(steps).report.notes)  # nobody was killed
 
 
 def test_samples_in_reverse_order_are_rejected() -> None:
@@ -203,8 +205,10 @@ def test_missed_shortage_gets_exactly_one_explanation(
 ) -> None:
     meminfo = {"proc/meminfo": "MemTotal: 1000 kB\nMemAvailable: 1 kB\n"}
     tree = dict.fromkeys(("", "system", "podruntime", "kubepods/besteffort"), files)
-    (note,) = summarize(replay(parse_config(trigger=trigger), [Sample(0.0, tree, meminfo)])).notes
-    assert expected in note
+    steps = replay(parse_config(trigger=trigger), [Sample(0.0, tree, meminfo)])
+    report = summarize(steps).report
+    (note,) = (*report.unchecked, *report.notes)
+    assert expected in note.message
 
 
 @pytest.mark.parametrize(
@@ -218,8 +222,8 @@ def test_missed_shortage_note_follows_the_recorded_mglru_state(
     proc |= {"sys/kernel/mm/lru_gen/enabled": enabled} if enabled else {}
     files = {"memory.pressure": "garbled"}
     tree = dict.fromkeys(("system", "podruntime", "kubepods"), files)
-    (note,) = summarize(replay(parse_config(), [Sample(0.0, tree, proc)])).notes
-    assert expected in note
+    (note,) = summarize(replay(parse_config(), [Sample(0.0, tree, proc)])).report.notes
+    assert expected in note.message
 
 
 def test_enough_available_memory_prevents_the_kill() -> None:
@@ -250,5 +254,5 @@ def test_interval_mismatch_warns_if_the_trigger_uses_derivatives(
     tree = dict.fromkeys(("", "system", "podruntime", "kubepods/besteffort"), files)
     fields = {"triggerExpression": trigger, "sampleInterval": interval}
     config = parse_config([{"apiVersion": "v1alpha1", "kind": "OOMConfig", **fields}])
-    notes = summarize(replay(config, [Sample(n / 2, tree, {}) for n in range(5)])).notes
-    assert [str(factor) in note for note in notes] == ([] if factor is None else [True])
+    notes = summarize(replay(config, [Sample(n / 2, tree, {}) for n in range(5)])).report.notes
+    assert [str(factor) in note.message for note in notes] == ([] if factor is None else [True])

@@ -8,6 +8,7 @@ import pytest
 
 from memqos.cgroup import MOUNT
 from memqos.errors import InputError
+from memqos.findings import Report
 from memqos.oom.candidates import (
     ATTRIBUTES,
     Guards,
@@ -317,15 +318,15 @@ def test_tree_selection_follows_the_class_order_setting() -> None:
         config = parse_config(ranking="double(memory_current.value())", strict=strict)
         selection = select_victim_in_tree(config, TREE)
         assert victim(selection) == f"{MOUNT}/{expected}"
-        assert (selection.layout, selection.warnings) == ("systemd", ())
+        assert (selection.layout, selection.report.status()) == ("systemd", "OK")
 
 
 def test_unknown_usage_warns_only_if_no_candidate_has_a_value() -> None:
     tree: dict[str, dict[str, str]] = {path: {} for path in TREE}
-    (warning,) = select_victim_in_tree(parse_config(), tree).warnings
-    assert warning.startswith("no cgroup has a memory.current")
+    (note,) = select_victim_in_tree(parse_config(), tree).report.unchecked
+    assert note.message.startswith("no cgroup has a memory.current")
     tree[LARGE_SLICE] = {"memory.current": "9\n"}
-    assert select_victim_in_tree(parse_config(), tree).warnings == ()
+    assert select_victim_in_tree(parse_config(), tree).report == Report()
 
 
 @pytest.mark.parametrize(
@@ -339,10 +340,12 @@ def test_unknown_usage_warns_only_if_no_candidate_has_a_value() -> None:
 )
 def test_protected_uid_without_a_pod_warns(uids: list[str], named: str | None) -> None:
     selection = select_victim_in_tree(parse_config(), TREE, guards=Guards(protected=(*uids,)))
-    assert [f"UID {named}" in warning for warning in selection.warnings] == (
+    assert [f"UID {named}" in warning.message for warning in selection.report.notes] == (
         [True] if named else []
     )
-    assert all("kubernetes.io/config.hash" in warning for warning in selection.warnings)
+    assert all(
+        "kubernetes.io/config.hash" in warning.message for warning in selection.report.notes
+    )
 
 
 @pytest.mark.parametrize(
@@ -365,10 +368,12 @@ def test_large_unclassified_cgroup_warns() -> None:
         "podruntime/kubelet": {"memory.current": str(1 << 20)},
         "docker": {"memory.current": str(7 << 20)},
     }
-    (warning,) = select_victim_in_tree(parse_config(), tree).warnings
-    assert warning == "cgroup docker uses 7Mi but belongs to no class, so it is never killed"
+    (warning,) = select_victim_in_tree(parse_config(), tree).report.notes
+    assert (
+        warning.message == "cgroup docker uses 7Mi but belongs to no class, so it is never killed"
+    )
     tree["docker"] = {"memory.current": str(4 << 20)}
-    assert select_victim_in_tree(parse_config(), tree).warnings == ()
+    assert select_victim_in_tree(parse_config(), tree).report == Report()
 
 
 @pytest.mark.parametrize("spelling", ["BestEffort", "Besteffort"])

@@ -2,44 +2,28 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 
 from memqos.cgroup import MOUNT
 from memqos.cgroup.paths import pod_uid
-from memqos.oom import Notice, OOMClass
+from memqos.findings import Note, Report
+from memqos.oom import OOMClass
 from memqos.quantity import format_bytes
-from memqos.results import Advice, AdviceType
-from memqos_cli.output.results import advice_text
-from memqos_cli.output.screen import paragraph, sentence
+from memqos_cli.output.results import note_text
+from memqos_cli.output.screen import paragraph
 
 
 _SHORT_UID_LENGTH = 13
-_HINTS = {
-    Notice.AMBIGUOUS_LAYOUT: "choose one with --layout",
-    Notice.NO_RUNTIME_CGROUP: "pass --runtime-cgroup",
-    Notice.NO_SYSTEM_CGROUP: "pass --system-cgroup",
-    Notice.NO_SWAP_VARIABLES: "pass --swap-variables to enable the swap variables in memqos",
-    Notice.PRESSURE_TOO_LOW: "show the values with --metrics -o json",
-    Notice.REPEATED_VICTIM: "pass --follow-kills to see the next victim",
-}
 
 
-def with_hint(message: str) -> str:
-    """If a command-line option helps with the problem in `message`, append a hint about it."""
-    for notice, hint in _HINTS.items():
-        if message.endswith(notice):
-            return f"{message}; {hint}"
-    return message
-
-
-def notes_text(notes: Iterable[str]) -> str:
-    """Format each note as a paragraph."""
-    return "".join(paragraph(f"Note: {with_hint(note)}.", hanging=2) for note in notes)
-
-
-def fix_text(fix: str) -> str:
-    """Format the fix of a finding."""
-    return advice_text(Advice(AdviceType.FIX, sentence(fix)), 2)
+def notes_text(report: Report, *others: Note) -> str:
+    """Format what was not checked, and each note, as paragraphs."""
+    groups = (("Not checked", report.unchecked), ("Note", (*others, *report.notes)))
+    return "".join(
+        paragraph(f"{label}: {note_text(note).removesuffix('.')}.", hanging=2)
+        for label, notes in groups
+        for note in notes
+    )
 
 
 def class_label(oom_class: OOMClass) -> str:

@@ -2,152 +2,56 @@
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Any, NamedTuple
-
-from attrs import asdict, evolve
+from collections.abc import Mapping, Sequence
+from typing import Any
 
 from memqos._util import counted
 from memqos.cgroup.paths import pod_uid
+from memqos.findings import Note
 from memqos.oom import (
     NEVER_NS,
     ActionRecord,
     Cycle,
     CycleOutcome,
     OOMClass,
-    ReplaySummary,
     Step,
-    summarize,
 )
-from memqos.serialize import number
+from memqos.oom.replay_results import ActionsResult, RecordingResult, Replay
 from memqos_cli.output.oom.labels import (
     cgroup_label,
     class_label,
     notes_text,
     score_label,
     size_label,
-    with_hint,
 )
-from memqos_cli.output.screen import paragraph, sections, verdict_line
+from memqos_cli.output.screen import paragraph, sections, status_line
 from memqos_cli.output.terminal import table, utc
 
 
-class Replay(NamedTuple):
-    """The replay steps selected for display, and a summary of the entire replay."""
-
-    steps: list[Step]
-    summary: ReplaySummary
-
-
-def collect_replay(steps: Iterable[Step], *, keep_all: bool, metrics: bool) -> Replay:
-    """Run a replay and keep only the data to display.
-
-    The rest is discarded to save memory, because a one-day recording has about 170,000 steps.
-
-    Args:
-        steps: The steps of the replay.
-        keep_all: Whether to keep the steps in which the trigger did not fire.
-        metrics: Whether to keep the variables that the trigger does not read.
-    """
-    kept: list[Step] = []
-
-    def keep() -> Iterator[Step]:
-        for step in steps:
-            if keep_all or step.outcome is not CycleOutcome.NO_FIRE:
-                names = step.values if metrics else step.trigger.names.intersection(step.values)
-                kept.append(evolve(step, values={name: step.values[name] for name in names}))
-            yield step
-
-    return Replay(summary=summarize(keep()), steps=kept)
-
-
-def replay_fields(replays: Sequence[Replay], *, metrics: bool, summed: bool) -> dict[str, Any]:
-    """Return the fields of an OOMReplay document for one or two replays."""
-    summary = replays[0].summary
-    results = [_result_fields(replay, metrics=metrics) for replay in replays]
-    return {
-        "layout": summary.layout,
-        "sumChildren": summed,
-        "sources": _sources(summary),
-        **results[0],
-        **({"compared": results[1]} if results[1:] else {}),
-    }
-
-
-def _result_fields(replay: Replay, *, metrics: bool) -> dict[str, Any]:
-    summary = asdict(replay.summary)
-    del summary["layout"], summary["sources"]
-    summary["notes"] = list(map(with_hint, summary["notes"]))
-    return {
-        "steps": [_step_fields(step, metrics=metrics) for step in replay.steps],
-        "summary": summary,
-    }
-
-
-def _sources(summary: ReplaySummary) -> dict[str, Sequence[str]]:
-    """Return the paths of the cgroups that the replay read, keyed by OOM class name."""
-    return {oom_class.label: paths for oom_class, paths in summary.sources.items()}
-
-
-def _step_fields(step: Step, *, metrics: bool) -> dict[str, Any]:
-    victim = step.victim
-    return {
-        "t": step.seconds,
-        **({} if step.time is None else {"time": step.time}),
-        "outcome": step.outcome,
-        "victim": None if victim is None else victim.candidate.path,
-        "score": None if victim is None else number(victim.score),
-        "error": step.error,
-        "clauses": _clauses(step),
-        **(_trigger_fields(step) if step.fired else {}),
-        **({"metrics": _metrics(step.values)} if metrics else {}),
-    }
-
-
-def _trigger_fields(step: Step) -> dict[str, Any]:
-    spared = step.spared
-    return {
-        "memoryAvailable": step.available_bytes,
-        "heldBack": step.is_inhibited,
-        "largestExempt": None
-        if spared is None
-        else {"path": spared.path, "memoryCurrent": spared.memory_current},
-    }
-
-
-def _clauses(cycle: Step | Cycle) -> list[dict[str, Any]]:
-    return [{"text": clause.text, "value": clause.value} for clause in cycle.clauses]
-
-
-def _metrics(values: Mapping[str, Any]) -> dict[str, Any]:
-    return {
-        name: {OOMClass(key).label: number(item) for key, item in value.items()}
-        if isinstance(value, Mapping)
-        else number(value)
-        for name, value in values.items()
-    }
-
-
 def replay_text(
-    replays: Sequence[Replay], pod_names: Mapping[str, str], *, talos: str, is_wide: bool
+    result: RecordingResult, pod_names: Mapping[str, str], *, talos: str, is_wide: bool
 ) -> str:
     """Format one replay, or a comparison of the current and proposed configurations."""
+    replays = result.replays
     counts = [counted(len(replay.summary.fires), "time") for replay in replays]
     verdict = f"the trigger would fire {counts[0]}"
     titles = [""]
     if len(replays) > 1:
         verdict += f" (current) and {counts[1]} (proposed)"
         titles = ["Current configuration (A):\n", "Proposed configuration (B):\n"]
-    has_errors = any(step.error for replay in replays for step in replay.steps)
-    if has_errors:
+    if not any(replay.summary.report.is_conclusive for replay in replays):
+        verdict = "the trigger could not be evaluated for any sample"
+    elif not result.report.is_conclusive:
+        verdict = "one of the triggers could not be evaluated for any sample"
+    elif any(step.error for replay in replays for step in replay.steps):
         verdict += ", but some samples were skipped"
-    sources = _sources(replays[0].summary)
+    sources = replays[0].summary.sources
     cgroups = [
-        f"{', '.join(sources[name]) or 'none'} ({name})" for name in ("System", "Podruntime")
+        f"{', '.join(sources[oom_class]) or 'none'} ({oom_class.label})"
+        for oom_class in (OOMClass.SYSTEM, OOMClass.PODRUNTIME)
     ]
     return sections(
-        verdict_line(True, f"{verdict}."),
+        status_line(result.report.status(), f"{verdict}."),
         *(
             title + _replay_section(replay, pod_names, is_wide=is_wide)
             for title, replay in zip(titles, replays)
@@ -158,15 +62,15 @@ def replay_text(
 
 def _replay_section(replay: Replay, pod_names: Mapping[str, str], *, is_wide: bool) -> str:
     fired = [step for step in replay.steps if step.fired]
-    errors = Counter(step.error for step in replay.steps if step.error)
-    notes = [f"skipped {counted(count, 'sample')}: {error}" for error, count in errors.items()]
+    notes = []
     uids = {pod_uid(step.victim.path) for step in fired if step.victim}
     if not is_wide and any(uid and uid not in pod_names for uid in uids):
-        notes.append(
+        message = (
             "a victim is not in the pod list; pass a list from the time of the recording"
             if pod_names
             else "a recording has only pod UIDs; pass a pod list with -f to show names"
         )
+        notes.append(Note(message))
     summary = replay.summary
     outcomes = ", ".join(f"{count} {name}" for name, count in summary.outcomes.items())
     # By default, show each combination of true clauses only once.
@@ -177,7 +81,7 @@ def _replay_section(replay: Replay, pod_names: Mapping[str, str], *, is_wide: bo
     return sections(
         _trigger_table(fired, pod_names, is_wide=is_wide) if fired else "",
         *(_step_text(step, pod_names) for step in detailed),
-        notes_text([*notes, *summary.notes]) + f"{counted(summary.steps, 'sample')}: {outcomes}",
+        notes_text(summary.report, *notes) + f"{counted(summary.steps, 'sample')}: {outcomes}",
     )
 
 
@@ -220,47 +124,23 @@ def _clause_lines(cycle: Step | Cycle) -> str:
     )
 
 
-def action_fields(action: ActionRecord, verdicts: Sequence[Cycle]) -> dict[str, Any]:
-    """Convert an entry of the OOM action log to JSON.
-
-    The result includes whether each configuration's trigger would have fired.
-    """
-    return {
-        "id": str(action.id),
-        "node": action.node,
-        "t": action.time,
-        "outcome": action.outcome,
-        "victim": action.path,
-        "score": number(action.score),
-        "processes": action.processes,
-        "verdicts": [
-            {
-                "outcome": verdict.outcome,
-                "error": verdict.error,
-                "clauses": _clauses(verdict),
-                "metrics": _metrics(verdict.values),
-            }
-            for verdict in verdicts
-        ],
-    }
-
-
-def actions_text(
-    actions: Sequence[ActionRecord],
-    results: Sequence[Sequence[Cycle]],
-    pod_names: Mapping[str, str],
-) -> str:
+def actions_text(result: ActionsResult, pod_names: Mapping[str, str]) -> str:
     """Format the entries of the OOM action log.
 
     For each entry, show the clauses and variables of each configuration's trigger expression.
     """
+    actions, results = result.actions, result.cycles
     fired = sum(cycles[0].outcome is CycleOutcome.FIRE for cycles in results)
     failures = sum(any(cycle.error for cycle in cycles) for cycles in results)
     verdict = f"the trigger would fire for {fired} of {counted(len(actions), 'logged action')}."
-    if failures:
+    if failures and failures == len(actions):
+        verdict = "the trigger could not be evaluated for any logged action."
+    elif failures:
         verdict += f" Evaluation failed for {counted(failures, 'action')}."
     details = (_action_text(action, cycles, pod_names) for action, cycles in zip(actions, results))
-    return sections(verdict_line(True, verdict), *details)
+    return sections(
+        status_line(result.report.status(), verdict), *details, notes_text(result.report)
+    )
 
 
 def _action_text(

@@ -16,11 +16,13 @@ from memqos.adapters.fs.files import host_io_error, write_atomically
 from memqos.adapters.oom.recorder import ActionLog, Recorder
 from memqos.adapters.oom.watcher import Observation
 from memqos.errors import HostIOError, MemqosError
+from memqos.findings import Status
 from memqos.oom import ActionOutcome, ActionRecord, Cycle, CycleOutcome, Sample
-from memqos_cli.exit_codes import FAIL, OK, UNKNOWN
+from memqos.oom.handler import trigger_status
+from memqos_cli.exit_codes import BY_STATUS
 from memqos_cli.output.oom.labels import cgroup_label, score_label
 from memqos_cli.output.prometheus import counter, render
-from memqos_cli.output.screen import verdict_line
+from memqos_cli.output.screen import status_line
 from memqos_cli.output.terminal import error_lines, printable, write_nonblocking
 
 
@@ -115,6 +117,7 @@ class WatchOutputs:
     counters: Counters = field(factory=Counters)
     _next_textfile: float = 0
     _next_late_warning: float = 0
+    _is_psi_missing: bool = False
     _problems: dict[str, str] = field(factory=dict)
 
     def report(self, observation: Observation) -> None:
@@ -123,6 +126,7 @@ class WatchOutputs:
         A failed write, for example to a full disk, is logged and does not stop the watcher.
         """
         self.counters.add(observation.cycle, observation.action)
+        self._is_psi_missing = observation.cycle.is_psi_missing
         self.warn_once(
             "cycle", _NO_PRESSURE if observation.cycle.is_psi_missing else observation.cycle.error
         )
@@ -158,16 +162,16 @@ class WatchOutputs:
 
     def report_verdict(self, cycles: int, *, kill: bool) -> int:
         """Print the verdict for a run of `cycles` cycles, and return the exit code."""
-        if fired := self.counters.cycles[CycleOutcome.FIRE]:
-            suffix = "" if kill else " Dry run: nothing was killed."
-            text = f"the OOM trigger fired in {fired} of {cycles} cycles.{suffix}"
-            self._print(verdict_line(False, text))
-            return FAIL
-        if self.counters.cycles[CycleOutcome.NO_FIRE] < cycles or "cycle" in self._problems:
-            self._print(verdict_line(None, "the OOM trigger could not be evaluated."))
-            return UNKNOWN
-        self._print(verdict_line(True, f"the OOM trigger did not fire in {cycles} cycles."))
-        return OK
+        outcomes = self.counters.cycles
+        status = trigger_status(outcomes, cycles, is_psi_missing=self._is_psi_missing)
+        suffix = "" if kill else " Dry run: nothing was killed."
+        texts = {
+            Status.FAIL: f"fired in {outcomes[CycleOutcome.FIRE]} of {cycles} cycles.{suffix}",
+            Status.UNKNOWN: "could not be evaluated.",
+            Status.OK: f"did not fire in {cycles} cycles.",
+        }
+        self._print(status_line(status, f"the OOM trigger {texts[status]}"))
+        return BY_STATUS[status]
 
     def _print(self, text: str) -> None:
         with self._warn_on_write_error("output"):

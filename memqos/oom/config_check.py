@@ -1,0 +1,103 @@
+"""Check an OOMConfig: validate it, and warn about risky expressions."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Any
+
+from attrs import evolve, field, frozen
+
+from memqos.findings import Finding, Location, Report
+from memqos.oom.config import ConfigError, OOMConfig, UnsupportedExpressionError, parse_config
+from memqos.oom.config_loader import field_lines
+from memqos.oom.lint import lint_config
+from memqos.serialize import document
+
+
+@frozen(kw_only=True)
+class ConfigCheck:
+    """The result of `check_config`.
+
+    Attributes:
+        report: The errors, or the warnings about a valid configuration.
+        config: The effective configuration, or None if it is invalid or unsupported.
+        locations: Where each field is set. The key None has the file as a whole.
+    """
+
+    report: Report
+    config: OOMConfig | None = None
+    locations: Mapping[str | None, Location] = field(factory=dict)
+
+    @property
+    def is_valid(self) -> bool | None:
+        """Whether Talos accepts the configuration. None if an expression is unsupported."""
+        return self.config is not None if self.report.is_conclusive else None
+
+    def locate(self, finding: Finding) -> Finding:
+        """Return a finding about the configuration with its location filled in."""
+        location = self.locations.get(finding.setting, self.locations.get(None))
+        return evolve(finding, location=location)
+
+    def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
+        """Return the OOMConfigCheck document. See `Report.failures` for `fail_on`."""
+        effective = self.config and {
+            "triggerExpression": self.config.trigger.text,
+            "cgroupRankingExpression": self.config.ranking.text,
+            "strictCgroupClassOrdering": self.config.strict,
+            "sampleIntervalNanoseconds": self.config.interval_ns,
+        }
+        fields = {"valid": self.is_valid, "effective": effective}
+        return document("OOMConfigCheck", self.report.to_dict(fail_on), fields)
+
+
+def check_config(
+    source: str | bytes | Iterable[object] | None = None,
+    *,
+    patches: Sequence[str | bytes | Iterable[object]] = (),
+    names: Sequence[str] = (),
+    **options: Any,
+) -> ConfigCheck:
+    """Validate an OOMConfig as Talos does, and warn about risky expressions.
+
+    Source: the ``OOMConfig`` document of Talos; each rule in `memqos.oom.rules` names its own.
+
+    >>> [finding.code for finding in check_config({"sampleInterval": "5m"}).report.findings]
+    ['interval-extreme']
+
+    Args:
+        source: The configuration; see `parse_config`.
+        patches: OOMConfig patches, applied in order.
+        names: The file names of `source` and of each patch, for the locations of findings.
+        **options: The other arguments of `parse_config`, such as ``talos``.
+
+    Returns:
+        The report, and the effective configuration. The report is FAIL if Talos rejects the
+        configuration, and UNKNOWN if memqos cannot evaluate an expression.
+
+    Raises:
+        InputError: The input holds no OOMConfig, or the Talos version is malformed.
+        MissingDependencyError: celpy is not installed, as in the zipapp.
+    """
+    locations = _field_locations(names, (source, *patches))
+    config = None
+    try:
+        config = parse_config(source, patches=patches, **options)
+    except (ConfigError, UnsupportedExpressionError) as error:
+        report = error.report
+    else:
+        report = Report(findings=lint_config(config), notes=config.notes)
+        for name in config.default_fields:
+            locations.pop(name, None)
+    check = ConfigCheck(report=report, config=config, locations=locations)
+    return evolve(check, report=evolve(report, findings=map(check.locate, report.findings)))
+
+
+def _field_locations(names: Sequence[str], texts: Iterable[object]) -> dict[str | None, Location]:
+    """Locate each field in the last input that sets it."""
+    locations: dict[str | None, Location] = {None: Location(names[0])} if names else {}
+    for name, text in zip(names, texts):
+        data = text.encode("utf-8", "surrogatepass") if isinstance(text, str) else text
+        if isinstance(data, bytes):
+            for key, line in field_lines(data).items():
+                locations[key] = Location(name, line)
+    return locations

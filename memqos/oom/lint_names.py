@@ -1,0 +1,57 @@
+"""Warn about expression variables that do not behave on Talos as their names suggest."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+from memqos.findings import Finding
+from memqos.oom import rules
+from memqos.oom.config import OOMConfig
+from memqos.oom.config_loader import RANKING_FIELD, TRIGGER_FIELD
+
+
+# Talos never stores the previous sample of these.
+_ZERO_ON_TALOS = frozenset({"d_qos_memory_current", "d_qos_memory_peak", "d_qos_memory_max"})
+# Every directory name in a Talos cgroup path, except for the pods' own.
+_DIRECTORY_NAMES = (
+    "sys fs cgroup kubepods besteffort burstable podruntime kubelet etcd "
+    "system apid dashboard extensions trustd udevd"
+)
+_SERVICE_PATH = re.compile(r"(?:^|/)(?:system|podruntime)/|\.(?:slice|scope|service)|kubepods-")
+_PATH_SEPARATOR_OR_REGEX = re.compile(r"\[[^]]*\]|\\.|\(\?\w*|[^\w-]")
+_UID_FRAGMENT = re.compile(r"(?:pod|(?=.*[0-9]|.{8}|[_-]$))[0-9a-f_-]*")
+
+
+def lint_variables(config: OOMConfig) -> Iterator[Finding]:
+    """Check for variables that do not behave on Talos as their names suggest.
+
+    Source: the Talos OOM controller.
+
+    Args:
+        config: The result of `parse_config`.
+
+    Yields:
+        Warnings about derivatives that are always 0, and about pod names compared with ``path``.
+    """
+    for name in sorted(config.trigger.names & _ZERO_ON_TALOS):
+        yield Finding(
+            rule=rules.DERIVATIVE_ALWAYS_ZERO,
+            setting=TRIGGER_FIELD,
+            message=f"{name} is always 0 on Talos; only memqos computes the documented value.",
+        )
+    for literal in filter(_looks_like_name, config.ranking.path_literals):
+        yield Finding(
+            rule=rules.PATH_HAS_NO_NAMES,
+            setting=RANKING_FIELD,
+            message=f"{literal!r} cannot identify a pod: its cgroup path contains the pod UID, "
+            "not the name or namespace.",
+        )
+
+
+def _looks_like_name(literal: str) -> bool:
+    """Return whether a string seems to be a pod name rather than part of a cgroup path."""
+    if _SERVICE_PATH.search(literal):
+        return False
+    words = _PATH_SEPARATOR_OR_REGEX.split(literal)
+    return not all(word in _DIRECTORY_NAMES or _UID_FRAGMENT.fullmatch(word) for word in words)

@@ -1,0 +1,216 @@
+"""The results of testing OOM configurations against a recording or an action log."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from attrs import evolve, frozen
+
+from memqos._util import counted
+from memqos.findings import Note, Report
+from memqos.oom.action_log import ActionRecord, evaluate_action
+from memqos.oom.config import OOMConfig
+from memqos.oom.handler import Cycle, CycleOutcome
+from memqos.oom.layout import OOMClass
+from memqos.oom.lint_names import lint_variables
+from memqos.oom.recording import ReplaySummary, Step, summarize
+from memqos.results import MissingInput
+from memqos.serialize import document, pick
+from memqos.versions import DEFAULT_TALOS
+
+
+class Replay(NamedTuple):
+    """The replay steps selected for display, and a summary of the entire replay."""
+
+    steps: list[Step]
+    summary: ReplaySummary
+
+
+def collect_replay(steps: Iterable[Step], *, keep_all: bool, metrics: bool) -> Replay:
+    """Run a replay and keep only the data to display.
+
+    The rest is discarded to save memory, because a one-day recording has about 170,000 steps.
+
+    Args:
+        steps: The steps of the replay.
+        keep_all: Whether to keep the steps in which the trigger did not fire.
+        metrics: Whether to keep the variables that the trigger does not read.
+    """
+    kept: list[Step] = []
+
+    def keep() -> Iterator[Step]:
+        for step in steps:
+            if keep_all or step.outcome is not CycleOutcome.NO_FIRE:
+                names = step.values if metrics else step.trigger.names.intersection(step.values)
+                kept.append(evolve(step, values={name: step.values[name] for name in names}))
+            yield step
+
+    return Replay(summary=summarize(keep()), steps=kept)
+
+
+@frozen(kw_only=True)
+class RecordingResult:
+    """The replays of one recording.
+
+    Attributes:
+        configs: The current configuration, and optionally a proposed one.
+        replays: The result of `collect_replay` for each configuration.
+        metrics: Whether `to_dict` includes the variables of each step.
+        summed: Whether each class's pressure was calculated from its child cgroups.
+    """
+
+    configs: Sequence[OOMConfig]
+    replays: Sequence[Replay]
+    metrics: bool = False
+    summed: bool = False
+
+    @property
+    def report(self) -> Report:
+        """The notes of all replays. It is UNKNOWN if one of them could evaluate no sample."""
+        return sum((replay.summary.report for replay in self.replays), _lint(self.configs))
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the OOMReplay document."""
+        summary = self.replays[0].summary
+        current, *proposed = (_replay_fields(item, metrics=self.metrics) for item in self.replays)
+        fields = {
+            "layout": summary.layout,
+            "sumChildren": self.summed,
+            "sources": {oom_class.label: paths for oom_class, paths in summary.sources.items()},
+            **current,
+            **({"compared": proposed[0]} if proposed else {}),
+        }
+        return document("OOMReplay", self.report.to_dict(), fields)
+
+
+@frozen(kw_only=True)
+class ActionsResult:
+    """The result of `replay_actions`.
+
+    Attributes:
+        actions: The logged actions.
+        cycles: For each action, the result of each configuration's trigger.
+        report: It is UNKNOWN if a trigger could not be evaluated for an action.
+    """
+
+    actions: Sequence[ActionRecord]
+    cycles: Sequence[Sequence[Cycle]]
+    report: Report
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the OOMActions document."""
+        fields = {"actions": list(map(_action_fields, self.actions, self.cycles))}
+        return document("OOMActions", self.report.to_dict(), fields)
+
+
+def replay_actions(
+    configs: Sequence[OOMConfig], actions: Sequence[ActionRecord], *, is_assumed: bool = False
+) -> ActionsResult:
+    """Evaluate each configuration's trigger on the logged actions; see `evaluate_action`.
+
+    Args:
+        configs: The current configuration, and optionally a proposed one.
+        actions: The result of `parse_actions`.
+        is_assumed: Whether the current configuration is a default, because the node's is unknown.
+
+    Raises:
+        InputError: An action's ``triggerContext`` is malformed.
+    """
+    results = [[evaluate_action(config, action) for config in configs] for action in actions]
+    errors = Counter(
+        error for cycles in results for error in dict.fromkeys(cycle.error for cycle in cycles)
+    )
+    unchecked = [
+        Note(f"cannot evaluate the trigger for {counted(count, 'action')}: {error}")
+        for error, count in errors.items()
+        if error is not None
+    ]
+    notes = []
+    if is_assumed and any(cycles[0].outcome is not CycleOutcome.FIRE for cycles in results):
+        message = (
+            f"the default trigger of Talos {DEFAULT_TALOS} would not fire for some logged actions"
+        )
+        notes.append(Note(message, MissingInput.OOM_CONFIG))
+    report = _lint(configs) + Report(notes=notes, unchecked=unchecked)
+    return ActionsResult(actions=actions, cycles=results, report=report)
+
+
+def _lint(configs: Iterable[OOMConfig]) -> Report:
+    return sum((Report(findings=lint_variables(config)) for config in configs), Report())
+
+
+def _replay_fields(replay: Replay, *, metrics: bool) -> dict[str, Any]:
+    summary = replay.summary
+    return {
+        "steps": [_step_fields(step, metrics=metrics) for step in replay.steps],
+        "summary": {
+            **pick(summary, "steps outcomes fires victims"),
+            "notes": summary.report.to_dict()["notes"],
+        },
+    }
+
+
+def _step_fields(step: Step, *, metrics: bool) -> dict[str, Any]:
+    victim = step.victim
+    return {
+        "t": step.seconds,
+        **({} if step.time is None else {"time": step.time}),
+        "outcome": step.outcome,
+        "victim": None if victim is None else victim.candidate.path,
+        "score": None if victim is None else victim.score,
+        "error": step.error,
+        "clauses": _clauses(step),
+        **(_trigger_fields(step) if step.fired else {}),
+        **({"metrics": _metrics(step.values)} if metrics else {}),
+    }
+
+
+def _trigger_fields(step: Step) -> dict[str, Any]:
+    spared = step.spared
+    return {
+        "memoryAvailable": step.available_bytes,
+        "heldBack": step.is_inhibited,
+        "largestExempt": None
+        if spared is None
+        else {"path": spared.path, "memoryCurrent": spared.memory_current},
+    }
+
+
+def _clauses(cycle: Step | Cycle) -> list[dict[str, Any]]:
+    return [{"text": clause.text, "value": clause.value} for clause in cycle.clauses]
+
+
+def _metrics(values: Mapping[str, Any]) -> dict[str, Any]:
+    return {
+        name: {OOMClass(key).label: item for key, item in value.items()}
+        if isinstance(value, Mapping)
+        else value
+        for name, value in values.items()
+    }
+
+
+def _action_fields(action: ActionRecord, verdicts: Sequence[Cycle]) -> dict[str, Any]:
+    """Convert an entry of the OOM action log to JSON.
+
+    The result includes whether each configuration's trigger would have fired.
+    """
+    return {
+        "id": str(action.id),
+        "node": action.node,
+        "t": action.time,
+        "outcome": action.outcome,
+        "victim": action.path,
+        "score": action.score,
+        "processes": action.processes,
+        "verdicts": [
+            {
+                "outcome": verdict.outcome,
+                "error": verdict.error,
+                "clauses": _clauses(verdict),
+                "metrics": _metrics(verdict.values),
+            }
+            for verdict in verdicts
+        ],
+    }

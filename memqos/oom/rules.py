@@ -1,0 +1,288 @@
+"""The rules of userspace OOM handling. Their codes are public."""
+
+from memqos.findings import RuleGroup, Severity
+
+
+LINT = RuleGroup(
+    page="oom-config",
+    title="OOM configuration: findings",
+    introduction="`memqos check-oom-config` reports these findings for configurations that are "
+    "invalid or risky.",
+)
+
+INVALID_CONFIG = LINT.add(
+    "invalid-oom-config",
+    severity=Severity.ERROR,
+    summary="Talos rejects the OOMConfig.",
+    cause="A field is unknown or has the wrong type, or an expression does not compile.",
+    fix="Correct the field named in the message.",
+    example="`sampleInterval: 5`",
+    correction="`sampleInterval: 5s`",
+    source="https://docs.siderolabs.com/talos/v1.13/configure-your-talos-cluster/system-configuration/oom",
+)
+UNSUPPORTED_EXPRESSION = LINT.add(
+    "unsupported-expression",
+    severity=Severity.WARNING,
+    summary="memqos cannot evaluate an expression. Talos may still accept it.",
+    cause="The expression uses a CEL feature for which memqos cannot guarantee the same result as "
+    "Talos.",
+    fix="Rewrite the marked part, or check the configuration with `talosctl validate`.",
+    example='`cgroupRankingExpression: "type(class) == int ? 1.0 : 0.0"`',
+    correction='`cgroupRankingExpression: "class == Besteffort ? 1.0 : 0.0"`',
+    source="memqos",
+)
+NO_COOLDOWN = LINT.add(
+    "no-cool-down",
+    severity=Severity.WARNING,
+    summary="The trigger can fire at every sample.",
+    cause="No clause tests `time_since_trigger`. The pressure averages lag, so one shortage kills "
+    "several pods.",
+    fix='Add `&& time_since_trigger > duration("5s")`.',
+    example="`triggerExpression: qos_memory_full_avg10[System] > 10.0`",
+    correction="`triggerExpression: qos_memory_full_avg10[System] > 10.0 && time_since_trigger > "
+    'duration("5s")`',
+    source="https://github.com/siderolabs/talos/issues/13622",
+)
+SHORT_COOLDOWN = LINT.add(
+    "short-cool-down",
+    severity=Severity.WARNING,
+    summary="The trigger can fire again before the kernel has updated its averages.",
+    cause="The kernel updates pressure averages only every 2s, so a second kill reacts to old "
+    "data.",
+    fix="Wait at least 2s between triggers, preferably 5s.",
+    example="`triggerExpression: d_memory_full_avg10 > 0.0 && time_since_trigger > "
+    'duration("500ms")`',
+    correction="`triggerExpression: d_memory_full_avg10 > 0.0 && time_since_trigger > "
+    'duration("5s")`',
+    source="https://docs.kernel.org/accounting/psi.html",
+)
+NO_GROWTH_TERM = LINT.add(
+    "no-growth-term",
+    severity=Severity.WARNING,
+    summary="The trigger keeps firing while an average decays, although the shortage is over.",
+    cause="No clause tests a derivative (a `d_*` variable).",
+    fix="Add a clause such as `d_memory_full_avg10 > 0.0`, or wait at least 10s between triggers.",
+    example='`triggerExpression: memory_full_avg10 > 12.0 && time_since_trigger > duration("5s")`',
+    correction="`triggerExpression: memory_full_avg10 > 12.0 && d_memory_full_avg10 > 0.0 && "
+    'time_since_trigger > duration("5s")`',
+    source="https://github.com/siderolabs/talos/issues/12077",
+)
+ROOT_PRESSURE = LINT.add(
+    "root-pressure",
+    severity=Severity.WARNING,
+    summary="The trigger uses node-wide memory pressure.",
+    cause="Node-wide pressure includes pods that stall at their own limit, so unrelated pods can "
+    "be killed.",
+    fix="Test the `qos_*` variables of the System and Podruntime classes.",
+    example="`triggerExpression: memory_full_avg10 > 12.0 && time_since_trigger > "
+    'duration("10s")`',
+    correction="`triggerExpression: qos_memory_full_avg10[System] > 12.0 && time_since_trigger > "
+    'duration("10s")`',
+    source="https://github.com/siderolabs/talos/issues/13746",
+)
+TRUE_ON_ZERO = LINT.add(
+    "true-on-zero",
+    severity=Severity.WARNING,
+    summary="The trigger fires on a node without any pressure.",
+    cause="A comparison is reversed, or the trigger tests free swap on a node without swap.",
+    fix="Reverse the comparison, or test that the total is above 0.",
+    example="`triggerExpression: memory_full_avg10 < 12.0`",
+    correction="`triggerExpression: memory_full_avg10 > 12.0`",
+    source="https://docs.kernel.org/accounting/psi.html",
+)
+NEVER_FIRES = LINT.add(
+    "never-fires",
+    severity=Severity.WARNING,
+    summary="The trigger does not fire even on a completely stalled node.",
+    cause="A threshold is above 100%, a comparison is reversed, or a class name is quoted.",
+    fix="Check the thresholds, which are percentages, and write class names without quotes.",
+    example="`triggerExpression: memory_full_avg10 > 750.0`",
+    correction="`triggerExpression: memory_full_avg10 > 75.0`",
+    source="https://docs.kernel.org/accounting/psi.html",
+)
+TRIGGER_CONSTANT = LINT.add(
+    "trigger-constant",
+    severity=Severity.WARNING,
+    summary="The trigger is always true or always false.",
+    cause="The result does not depend on any variable.",
+    fix="Test a pressure variable, unless you want to disable the handler.",
+    example="`triggerExpression: 2 > 1`",
+    correction="`triggerExpression: d_qos_memory_full_total[System] > 0.0 && time_since_trigger > "
+    'duration("5s")`',
+    source="https://docs.siderolabs.com/talos/v1.13/configure-your-talos-cluster/system-configuration/oom",
+)
+TRIGGER_FAILS = LINT.add(
+    "trigger-fails",
+    severity=Severity.WARNING,
+    summary="The trigger fails to evaluate on an idle or a stalled node.",
+    cause="The trigger divides an integer by zero or reads a missing map key. Before Talos 1.14, "
+    "comparing NaN (`0.0 / 0.0`) with `<` or `>` also fails.",
+    fix="Guard the operation with a condition, as in `a != 0 ? b / a > 2 : false`.",
+    example="`triggerExpression: 100 / int(memory_full_avg10) < 5`",
+    correction='`triggerExpression: "int(memory_full_avg10) != 0 ? 100 / int(memory_full_avg10) < '
+    '5 : false"`',
+    source="https://github.com/google/cel-spec/blob/master/doc/langdef.md",
+)
+RANKING_CONSTANT = LINT.add(
+    "ranking-constant",
+    severity=Severity.WARNING,
+    summary="Every cgroup has the same score.",
+    cause="The ranking does not depend on any variable. From Talos 1.13.4, a score of 0 means "
+    "that nothing is killed.",
+    fix="Rank pods by `class` and `memory_current`.",
+    example="`cgroupRankingExpression: 2.0 * 0.5`",
+    correction='`cgroupRankingExpression: "memory_max.hasValue() || class >= Podruntime ? 0.0 : '
+    'double(memory_current.orValue(0u))"`',
+    source="https://docs.siderolabs.com/talos/v1.13/configure-your-talos-cluster/system-configuration/oom",
+)
+RANKING_FAILS = LINT.add(
+    "ranking-fails",
+    severity=Severity.WARNING,
+    summary="The ranking fails for some cgroups, so they are never killed.",
+    cause="A cgroup file such as `memory.peak` is missing, or a map has no entry for a class.",
+    fix="Use `.orValue(0u)` for optional values, and handle all five classes.",
+    example="`cgroupRankingExpression: double(memory_peak.value())`",
+    correction="`cgroupRankingExpression: double(memory_peak.orValue(0u))`",
+    source="https://github.com/google/cel-spec/blob/master/doc/langdef.md",
+)
+SCORE_INFINITE = LINT.add(
+    "score-infinite",
+    severity=Severity.WARNING,
+    summary="A cgroup can get an infinite score and be killed before larger ones.",
+    cause="The ranking divides by 0.0, for example when usage equals the peak.",
+    fix="Make sure that the divisor cannot be 0.",
+    example="`cgroupRankingExpression: 1.0 / double(memory_peak.orValue(0u) - "
+    "memory_current.orValue(0u))`",
+    correction="`cgroupRankingExpression: 1.0 / (double(memory_current.orValue(0u)) + 1.0)`",
+    source="https://github.com/google/cel-spec/blob/master/doc/langdef.md",
+)
+KILLS_NOTHING = LINT.add(
+    "kills-nothing",
+    severity=Severity.WARNING,
+    summary="The ranking gives no cgroup a score above 0, so nothing is ever killed.",
+    cause="The ranking compares an optional value with `null`, or expects `path` without its "
+    "`/sys/fs/cgroup` prefix.",
+    fix="Return a positive score for the pods that the handler may kill. Test "
+    "`memory_max.hasValue()` and `class` rather than `null` and `path`.",
+    example='`cgroupRankingExpression: "memory_max != null ? 0.0 : 1.0"`',
+    correction='`cgroupRankingExpression: "memory_max.hasValue() ? 0.0 : 1.0"`',
+    source="https://docs.siderolabs.com/talos/v1.13/configure-your-talos-cluster/system-configuration/oom",
+)
+KILLS_LIMITED = LINT.add(
+    "kills-limited",
+    severity=Severity.WARNING,
+    summary="Pods with a memory limit can be killed.",
+    cause="The ranking scores them above 0, although the kernel already enforces their limit.",
+    fix="To exempt them as the default does, write `memory_max.hasValue() ? 0.0 : SCORE`.",
+    example="`cgroupRankingExpression: double(memory_current.orValue(0u))`",
+    correction='`cgroupRankingExpression: "memory_max.hasValue() || class >= Podruntime ? 0.0 : '
+    'double(memory_current.orValue(0u))"`',
+    source="https://docs.siderolabs.com/talos/v1.13/configure-your-talos-cluster/system-configuration/oom",
+)
+KILLS_SYSTEM = LINT.add(
+    "kills-system",
+    severity=Severity.WARNING,
+    summary="Node services such as kubelet can be killed.",
+    cause="The ranking gives the class Podruntime or System a score above 0.",
+    fix="Return 0.0 for both classes, as in `class >= Podruntime ? 0.0 : SCORE`.",
+    example="`cgroupRankingExpression: double(memory_current.orValue(0u))`",
+    correction='`cgroupRankingExpression: "memory_max.hasValue() || class >= Podruntime ? 0.0 : '
+    'double(memory_current.orValue(0u))"`',
+    source="https://docs.siderolabs.com/talos/v1.13/configure-your-talos-cluster/system-configuration/oom",
+)
+PEAK_ONLY = LINT.add(
+    "peak-only",
+    severity=Severity.WARNING,
+    summary="The ranking depends on `memory.peak`, which requires Linux 5.19 or later.",
+    cause="Older kernels do not have the file, so no pod would be killed.",
+    fix="Write `memory_peak.or(memory_current)`.",
+    example="`cgroupRankingExpression: double(memory_peak.orValue(0u))`",
+    correction="`cgroupRankingExpression: double(memory_peak.or(memory_current).orValue(0u))`",
+    source="https://docs.kernel.org/admin-guide/cgroup-v2.html",
+)
+INTERVAL_EXTREME = LINT.add(
+    "interval-extreme",
+    severity=Severity.WARNING,
+    summary="`sampleInterval` is not between 100 ms and 10 s.",
+    cause="A shorter interval wastes CPU time, and a longer one reacts too late.",
+    fix="Use the default of `500ms`, or at most a few seconds.",
+    example="`sampleInterval: 5m`",
+    correction="`sampleInterval: 500ms`",
+    source="https://docs.kernel.org/accounting/psi.html",
+)
+PATCH_RESETS = LINT.add(
+    "patch-resets",
+    severity=Severity.WARNING,
+    summary="A patch resets an expression to Talos' default, which can turn a disabled handler "
+    "back on.",
+    cause="Talos replaces both expressions with those of the patch, even if the patch omits them.",
+    fix="Repeat both expressions in every OOMConfig patch.",
+    example='`sampleInterval: 1s` as a patch for `triggerExpression: "false"`',
+    correction='`sampleInterval: 1s` and `triggerExpression: "false"` in the patch',
+    source="https://github.com/siderolabs/talos/tree/v1.13.2/pkg/machinery/config/configpatcher",
+)
+DERIVATIVE_ALWAYS_ZERO = LINT.add(
+    "derivative-always-zero",
+    severity=Severity.WARNING,
+    summary="The trigger reads a derivative that is always 0 on Talos.",
+    cause="Talos does not keep the previous sample of memory.current, memory.peak or memory.max. "
+    "`watch-oom` and `replay-oom` do.",
+    fix="On Talos, use a pressure derivative such as `d_qos_memory_full_total`.",
+    example="`triggerExpression: d_qos_memory_current[Besteffort] > 1e8`",
+    correction="`triggerExpression: d_qos_memory_full_total[System] > 0.0 && time_since_trigger > "
+    'duration("5s")`',
+    source="https://github.com/siderolabs/talos/tree/v1.13.2/internal/app/machined/pkg/controllers/runtime",
+)
+PATH_HAS_NO_NAMES = LINT.add(
+    "path-has-no-names",
+    severity=Severity.WARNING,
+    summary="The ranking looks for a pod name or namespace in `path`, where it never occurs.",
+    cause="A pod's cgroup is named after its UID. `talosctl cgroups` substitutes names only for "
+    "display.",
+    fix="Test `class` or `memory_max`. The default ranking spares pods that have a memory limit.",
+    example="`cgroupRankingExpression: \"path.contains('kube-system') ? 0.0 : 1.0\"`",
+    correction='`cgroupRankingExpression: "memory_max.hasValue() ? 0.0 : 1.0"`',
+    source="https://github.com/siderolabs/talos/tree/v1.13.2/internal/app/machined/pkg/controllers/runtime",
+)
+KILLS_AT_RANDOM = LINT.add(
+    "kills-at-random",
+    severity=Severity.WARNING,
+    summary="No cgroup scores above 0, and the chosen Talos version kills one anyway, possibly "
+    "kubelet or etcd.",
+    cause="Before Talos 1.13.4, the highest score wins even if it is 0. Talos 1.12.9 and later "
+    "1.12 releases avoid this with `strictCgroupClassOrdering`.",
+    fix='To disable the handler, also set `triggerExpression: "false"`. Otherwise, upgrade Talos.',
+    example='`cgroupRankingExpression: "0.0"` and `triggerExpression: memory_full_avg10 > 12.0` '
+    "on Talos 1.13.2",
+    correction='`cgroupRankingExpression: "0.0"` and `triggerExpression: "false"` on Talos 1.13.2',
+    source="https://github.com/siderolabs/talos/tree/v1.13.2/internal/app/machined/pkg/controllers/runtime",
+)
+
+KILLABLE = RuleGroup(
+    page="killable-pods",
+    title="Killable pods: findings",
+    introduction="`memqos list-killable` reports these findings for pods that the Talos OOM "
+    "handler can kill.",
+)
+
+KILLABLE_POD = KILLABLE.add(
+    "killable-pod",
+    severity=Severity.WARNING,
+    summary="The OOM handler can kill this pod.",
+    cause="The ranking scores the pod above 0. By default, this applies to pods without a memory "
+    "limit.",
+    fix="Set a memory limit on every container and init container, or change the ranking.",
+    example="`resources: {requests: {memory: 1Gi}}`",
+    correction="`resources: {requests: {memory: 1Gi}, limits: {memory: 2Gi}}`",
+    source="https://docs.siderolabs.com/talos/v1.13/configure-your-talos-cluster/system-configuration/oom",
+)
+PROTECTED_POD_KILLABLE = KILLABLE.add(
+    "protected-pod-killable",
+    severity=Severity.ERROR,
+    summary="The OOM handler could kill a pod that must be protected.",
+    cause="The pod is listed as protected, but the ranking does not exempt it or fails for it.",
+    fix="Set a memory limit on every container and init container, or change the ranking.",
+    example="`resources: {requests: {memory: 1Gi}}`",
+    correction="`resources: {requests: {memory: 1Gi}, limits: {memory: 2Gi}}`",
+    source="https://docs.siderolabs.com/talos/v1.13/configure-your-talos-cluster/system-configuration/oom",
+)

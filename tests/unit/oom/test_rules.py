@@ -1,0 +1,44 @@
+"""Each rule's example triggers that rule, and its correction does not."""
+
+import re
+
+import pytest
+
+from memqos.findings import Rule
+from memqos.manifests import parse_manifests
+from memqos.oom import check_config, check_killable, parse_config, rules
+
+
+HEADER = "apiVersion: v1alpha1\nkind: OOMConfig\n"
+
+
+def config_codes(example: str) -> set[str]:
+    """Check the fields that an example quotes, and return the codes of the findings."""
+    patch, _, base = example.partition(" as a patch for ")
+    if " in the patch" in example:
+        base = '`triggerExpression: "false"`'
+    texts = [HEADER + "\n".join(re.findall("`(.*?)`", part)) for part in (base, patch) if part]
+    version = re.search(r"on Talos ([\d.]+)", example)
+    check = check_config(texts[0], patches=texts[1:], talos=version and version[1])
+    return {finding.code for finding in check.report.findings}
+
+
+@pytest.mark.parametrize("rule", list(rules.LINT), ids=repr)
+def test_config_example_and_correction(rule: Rule) -> None:
+    assert rule.code in config_codes(rule.example)
+    unusable = {rules.INVALID_CONFIG.code, rules.UNSUPPORTED_EXPRESSION.code}
+    assert config_codes(rule.correction).isdisjoint({rule.code, *unusable})
+
+
+@pytest.mark.parametrize("rule", list(rules.KILLABLE), ids=repr)
+def test_pod_example_and_correction(rule: Rule) -> None:
+    def codes(example: str) -> list[str]:
+        manifests = parse_manifests(
+            "apiVersion: v1\nkind: Pod\nmetadata: {name: a}\n"
+            f"spec: {{containers: [{{name: c, {example.strip('`')}}}]}}"
+        )
+        protected = ["*/a"] if rule is rules.PROTECTED_POD_KILLABLE else []
+        result = check_killable(parse_config(), manifests.pods, protected=protected)
+        return [finding.code for finding in result.report.findings]
+
+    assert (codes(rule.example), codes(rule.correction)) == ([rule.code], [])
