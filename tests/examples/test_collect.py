@@ -85,7 +85,7 @@ def assert_same_results(
     target.write_bytes(process.stdout)
     for command in ("validate-checkpoint", "derive-tolerance", "audit-cgroups"):
         arguments = [command, "-o", "json"]
-        if command == "validate-checkpoint":
+        if command != "derive-tolerance":
             arguments += ["--kubelet-config", str(root / "etc/own.yaml")]
         on_node = memqos(*arguments, "--root", root)
         # The configuration enables no Memory QoS, so the audit finds stale values.
