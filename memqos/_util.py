@@ -62,6 +62,17 @@ def counted(number: int, noun: str) -> str:
 _MAX_SUGGESTIONS = 3
 
 
+def sentence(text: str) -> str:
+    """Format text as a sentence that starts with a capital letter and ends with punctuation.
+
+    If the first word is an identifier, it is not capitalized.
+    """
+    word = text.partition(" ")[0]
+    if word.isalpha() and word.islower() and word not in ("kubelet", "memqos"):
+        text = text[0].upper() + text[1:]
+    return text if text.endswith((".", "?", "?)")) else f"{text}."
+
+
 def nearest(word: str, words: Iterable[str], cutoff: float = 0.6) -> str | None:
     """Return the closest match for a misspelled word, or None if nothing is close.
 

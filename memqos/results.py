@@ -107,11 +107,13 @@ class Step:
         description: An imperative sentence; may be empty if the step has a command or an edit.
         command: The command to run, if any.
         edit: The fields to change, if any.
+        always: Whether to run the command even if an earlier one failed.
     """
 
     description: str = ""
     command: Command | None = None
     edit: Edit | None = None
+    always: bool = False
 
     def to_dict(self) -> dict[str, Any]:
         """Convert the step to JSON."""
@@ -164,9 +166,17 @@ class Advice:
             "explanation": self.explanation,
             "steps": [step.to_dict() for step in self.steps],
             "sideEffects": list(self.side_effects),
-            "command": " && ".join(map(str, self.commands)) or None,
+            "command": self._command_line() or None,
             **_edit_fields(next(iter(self.edits), None)),
         }
+
+    def _command_line(self) -> str:
+        line = ""
+        for step in self.steps:
+            if step.command:
+                separator = "; " if step.always else " && "
+                line += f"{separator if line else ''}{step.command}"
+        return line
 
 
 class MissingInput(StrEnum):

@@ -103,7 +103,7 @@ def config_source_in_log(log: str) -> str | None:
     return f"kubelet-arg of /etc/rancher/{match[1] or 'k3s'}/config.yaml"
 
 
-def edited_setting(advice: Advice) -> str | None:
-    """Return the first KubeletConfiguration field that the advice changes, or None."""
+def edited_fields(advice: Advice) -> dict[str, object]:
+    """Return the KubeletConfiguration fields that the advice changes, with their new values."""
     edits = (edit for edit in advice.edits if edit.target == KUBELET_CONFIGURATION)
-    return next((name for edit in edits for name in edit.fields), None)
+    return {name: value for edit in edits for name, value in edit.fields.items()}

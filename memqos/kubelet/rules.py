@@ -235,12 +235,24 @@ SWAP_BEHAVIOR_UNKNOWN = REJECTED.add(
 MANAGER_POLICY_INVALID = REJECTED.add(
     "manager-policy-invalid",
     severity=Severity.ERROR,
-    summary="kubelet rejects a Memory Manager or Topology Manager setting.",
+    summary="kubelet rejects a setting of the CPU, Memory or Topology Manager.",
     cause="A policy, scope or option is invalid, or the policy exists only on Windows.",
     fix="Use a supported name. Names are case-sensitive.",
     example="`memoryManagerPolicy: static`",
     correction="`memoryManagerPolicy: Static`",
     source="https://kubernetes.io/docs/tasks/administer-cluster/memory-manager/",
+    stops_kubelet=True,
+)
+NUMA_NODE_LIMIT = REJECTED.add(
+    "numa-node-limit",
+    severity=Severity.ERROR,
+    summary="The machine has more NUMA nodes than the Topology Manager allows.",
+    cause="The limit is 8 by default. It applies unless `topologyManagerPolicy` is none.",
+    fix="Raise `max-allowable-numa-nodes` in `topologyManagerPolicyOptions`. Pod admission can "
+    "become slow.",
+    example="12 NUMA nodes after enabling sub-NUMA clustering",
+    correction="the option `max-allowable-numa-nodes` set to 12",
+    source="https://kubernetes.io/docs/tasks/administer-cluster/topology-manager/",
     stops_kubelet=True,
 )
 RESERVED_MEMORY_INVALID = REJECTED.add(

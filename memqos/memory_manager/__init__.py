@@ -3,6 +3,7 @@
 - `parse_iomem` measures the kernel image and calculates the automatic drift tolerance.
 - `compare_drift` compares the memory of each NUMA node with its recorded size.
 - `validate_checkpoint` runs kubelet's startup checks, and `advise` recommends a fix.
+- `report_validation` turns that result into findings, and into JSON.
 - `explain_log` diagnoses a failed start from kubelet's log alone.
 - `rebaseline` updates a checkpoint to match the current boot.
 - `forecast_reboot` predicts whether kubelet starts after the next reboot.
@@ -42,7 +43,6 @@ if TYPE_CHECKING:
         Placement,
         RebootOutcome,
         forecast_reboot,
-        forecasts_pass,
         prepare_reboot,
     )
     from memqos.memory_manager.reboot.history import Boot
@@ -59,6 +59,7 @@ if TYPE_CHECKING:
         reserve_memory,
     )
     from memqos.memory_manager.remediation.steps import NodeAccess, plan_steps
+    from memqos.memory_manager.report import CheckpointValidation, NodeContext, report_validation
     from memqos.memory_manager.result import NodeDrift, ValidationResult
     from memqos.memory_manager.validate import (
         NothingCheckedError,
@@ -74,6 +75,7 @@ __all__ = [
     "Admission",
     "Allocation",
     "Boot",
+    "CheckpointValidation",
     "DriftAssumption",
     "DriftReport",
     "DriftResult",
@@ -85,6 +87,7 @@ __all__ = [
     "Machine",
     "NUMANode",
     "NodeAccess",
+    "NodeContext",
     "NodeDrift",
     "NodeFailure",
     "NodeResult",
@@ -108,7 +111,6 @@ __all__ = [
     "explain_drift",
     "explain_log",
     "forecast_reboot",
-    "forecasts_pass",
     "keep_reservation",
     "memory_loss_warnings",
     "node_result",
@@ -120,6 +122,7 @@ __all__ = [
     "prepare_reboot",
     "rebaseline",
     "report_drift",
+    "report_validation",
     "reserve_memory",
     "summarize_allocation",
     "validate_checkpoint",
@@ -141,13 +144,13 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
             "machine": "Hugepages Machine NUMANode parse_machine_info",
             "reasons": "Reason Verdict",
             "drift": "DriftResult compare_drift",
-            "reboot.forecast": "Forecast forecast_reboot forecasts_pass Placement "
-            "RebootOutcome prepare_reboot",
+            "reboot.forecast": "Forecast forecast_reboot Placement RebootOutcome prepare_reboot",
             "reboot.history": "Boot",
             "remediation.advice": "advise_failure Action Remedy advise",
             "remediation.rebaseline": "RebaselineResult rebaseline",
             "remediation.reserved_memory": "keep_reservation Reservation reserve_memory",
             "drift_cause": "explain_drift",
+            "report": "CheckpointValidation NodeContext report_validation",
             "result": "NodeDrift ValidationResult",
             "validate": "NothingCheckedError "
             "UnknownVerdictError ValidationInput evaluate validate_checkpoint",

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import Any
 
 from attrs import frozen
 
 from memqos.memory_manager.assignments import assignments
 from memqos.memory_manager.state import CheckpointContent, NUMANodeState
+from memqos.serialize import pick, plain
 
 
 @frozen(kw_only=True)
@@ -29,6 +31,10 @@ class Holding:
     resource: str
     size_bytes: int
     numa_nodes: tuple[int, ...]
+
+    def to_dict(self) -> dict[str, Any]:
+        """Convert the holding to JSON."""
+        return {"uid": self.pod_uid, **pick(self, "pod container resource size_bytes numa_nodes")}
 
 
 @frozen(kw_only=True)
@@ -64,6 +70,17 @@ class Allocation:
     def groups(self) -> tuple[tuple[int, ...], ...]:
         """The distinct sets of NUMA nodes that assignments span."""
         return tuple(sorted({node.group for node in self.nodes if node.group}))
+
+    def to_dict(self) -> dict[str, Any]:
+        """Convert the allocation to JSON."""
+        return {
+            "assignments": [holding.to_dict() for holding in self.holdings],
+            "groups": plain(self.groups),
+            "numaNodes": [
+                {"numaNode": node.id, **pick(node, "allocatable_bytes free_bytes")}
+                for node in self.nodes
+            ],
+        }
 
 
 def summarize_allocation(

@@ -8,6 +8,7 @@ from attrs import evolve, frozen
 
 from memqos._util import StrEnum
 from memqos.errors import InputError, QuantityError
+from memqos.findings import Note
 from memqos.kubelet.config import KubeletConfig, MemoryReservation
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
 from memqos.kubelet.reservations import allocatable_reservation
@@ -21,6 +22,7 @@ from memqos.memory_manager.machine import Machine, NUMANode, SystemReserved
 from memqos.memory_manager.reasons import ConfigRejection, Reason
 from memqos.memory_manager.state import memory_map
 from memqos.quantity import Quantity, parse_quantity
+from memqos.results import MissingInput
 from memqos.versions import DEFAULT_KUBELET, NEWEST_KUBELET, may_have_kep_6232
 
 
@@ -45,6 +47,12 @@ class DriftAssumption(StrEnum):
             f"{subject} assumes a kubelet with KEP-6232; releases up to 1.{NEWEST_KUBELET} "
             "reject its feature gate and tolerate no drift"
         )
+
+    @property
+    def note(self) -> Note:
+        """The assumption, with the input that makes it unnecessary."""
+        is_unknown = self is DriftAssumption.UNKNOWN_VERSION
+        return Note(self.message, MissingInput.KUBELET_VERSION if is_unknown else None)
 
 
 def configured_assumption(
@@ -115,13 +123,14 @@ def settings_from_config(
     if drift_tolerance is not None:
         options[DRIFT_TOLERANCE] = drift_tolerance
     reserved: SystemReserved | ConfigRejection
+    rejection = None
     try:
         rejection = _first_config_error(config, minor_version, kep_6232=kep_6232)
         is_sum_known = machine_known or not config.has_relative_threshold
         reservation = node_reservation(config, machine) if is_sum_known else None
         reserved = check_reserved_memory(config.reserved_memory, reservation, machine)
     except (InputError, QuantityError) as error:
-        rejection = ConfigRejection(Reason.CONFIG_INVALID, str(error))
+        rejection = rejection or ConfigRejection(Reason.CONFIG_INVALID, str(error))
         reserved = rejection
     return MemoryManagerConfig(
         policy_name=config.memory_manager_policy,
@@ -194,7 +203,7 @@ def _first_config_error(
 ) -> ConfigRejection | None:
     """Return the first error that kubelet finds in its configuration."""
     errors = validate_config(config, minor_version, kep_6232=kep_6232)
-    return ConfigRejection(Reason.CONFIG_INVALID, errors[0].message) if errors else None
+    return ConfigRejection(Reason.CONFIG_INVALID, errors[0].message, errors) if errors else None
 
 
 def node_reservation(config: KubeletConfig, machine: Machine) -> Mapping[str, Quantity]:

@@ -6,20 +6,19 @@ in `memqos.kubelet.validation`.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from typing import Final
 
-from attrs import evolve, field, frozen
+from attrs import evolve
 
 from memqos.errors import InputError
+from memqos.findings import Finding
 from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
 from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.validation import ConfigError
+from memqos.kubelet.rules import CGROUP_V1_REFUSED, NUMA_NODE_LIMIT, SWAP_REFUSED
 from memqos.kubelet.validation.cpu_manager import cpu_manager_error
-from memqos.kubelet.validation.error import describe_changes
+from memqos.kubelet.validation.error import describe_changes, reject
 from memqos.kubelet.validation.node import (
-    CGROUP_V1_CHECK,
-    SWAP_CHECK,
     active_swap_error,
     cgroup_v1_errors,
     requires_cgroup_v2,
@@ -27,13 +26,12 @@ from memqos.kubelet.validation.node import (
 )
 from memqos.kubelet.validation.topology import DEFAULT_NUMA_LIMIT, numa_limit_error
 from memqos.memory_manager.checkpoint.cpu import CPUState, parse_cpu_state
+from memqos.memory_manager.rules import CPU_MANAGER_STATE
 from memqos.quantity import Quantity, parse_quantity
-from memqos.results import MissingInput, SkippedCheck
+from memqos.results import MissingInput, SkippedCheck, fix
 
 
 CPU_CHECKPOINT: Final = "cpu_manager_state"
-CPU_STATE_CHECK: Final = "cpu-manager-state"
-NUMA_LIMIT_CHECK: Final = "numa-node-limit"
 #: The KubeletConfiguration fields that decide these checks, and do not affect the Memory Manager.
 CHECKED_FIELDS: Final = (
     "cpuManagerPolicy",
@@ -46,45 +44,27 @@ CHECKED_FIELDS: Final = (
 )
 
 
-@frozen
-class StartupFailure:
-    """An error outside the Memory Manager that prevents kubelet from starting.
-
-    Attributes:
-        check: The name of the check, such as ``cpu-manager-state`` or ``numa-node-limit``.
-        message: The problem.
-        fields: The KubeletConfiguration fields that fix it; empty if the state file is stale.
-        side_effects: What else the fix changes.
-    """
-
-    check: str
-    message: str
-    fields: Mapping[str, object] = field(factory=dict)
-    side_effects: tuple[str, ...] = ()
-
-
 def check_numa_limit(
     config: KubeletConfig | None, node_count: int, minor_version: int
-) -> StartupFailure | SkippedCheck | None:
+) -> Finding | SkippedCheck | None:
     """Check the number of NUMA nodes against the Topology Manager's limit."""
     if config is None or (config.is_partial and config.topology_manager_policy == "none"):
-        skipped = SkippedCheck(NUMA_LIMIT_CHECK, MissingInput.KUBELET_CONFIG)
+        skipped = SkippedCheck(NUMA_NODE_LIMIT.code, MissingInput.KUBELET_CONFIG)
         return skipped if node_count > DEFAULT_NUMA_LIMIT else None
-    error = numa_limit_error(config, minor_version, node_count)
-    return _failure(NUMA_LIMIT_CHECK, error) if error else None
+    return numa_limit_error(config, minor_version, node_count)
 
 
 def check_swap(
     config: KubeletConfig | None, *, has_swap: bool | None
-) -> StartupFailure | SkippedCheck | None:
+) -> Finding | SkippedCheck | None:
     """Check that ``failSwapOn`` is false if the node has swap. `has_swap` is None if unknown."""
     if has_swap is False or (config is not None and not config.fail_swap_on):
         return None
     if has_swap is None:
-        return SkippedCheck(SWAP_CHECK, MissingInput.SWAP_DEVICES)
+        return SkippedCheck(SWAP_REFUSED.code, MissingInput.SWAP_DEVICES)
     if config is not None and (error := active_swap_error(config)):
-        return _failure(SWAP_CHECK, error)
-    return SkippedCheck(SWAP_CHECK, MissingInput.KUBELET_CONFIG)
+        return error
+    return SkippedCheck(SWAP_REFUSED.code, MissingInput.KUBELET_CONFIG)
 
 
 def check_cgroup_version(
@@ -93,9 +73,9 @@ def check_cgroup_version(
     minor_version: int,
     *,
     version_assumed: bool,
-) -> StartupFailure | SkippedCheck | None:
+) -> Finding | SkippedCheck | None:
     """Check the settings that require cgroup v2. `cgroup_version` is None if it is unknown."""
-    check = CGROUP_V1_CHECK
+    check = CGROUP_V1_REFUSED.code
     settings = config or KubeletConfig(is_partial=True)
     error = next(cgroup_v1_errors(settings), None)
     if cgroup_version == 2 or not (error or requires_cgroup_v2(settings, minor_version)):
@@ -103,20 +83,22 @@ def check_cgroup_version(
     if cgroup_version is None:
         return SkippedCheck(check, MissingInput.CGROUP_VERSION)
     if error is not None:
-        return _failure(CGROUP_V1_CHECK, error)
+        return error
     if settings.fail_cgroup_v1 is None and settings.is_partial:
         return SkippedCheck(check, MissingInput.KUBELET_CONFIG)
     if settings.fail_cgroup_v1 is None and version_assumed:
         return SkippedCheck(check, MissingInput.KUBELET_VERSION)
-    return StartupFailure(
-        CGROUP_V1_CHECK,
+    return reject(
+        CGROUP_V1_REFUSED,
         "the node uses cgroup v1, but failCgroupV1 is true",
         {"failCgroupV1": False},
-        ("The node stays on cgroup v1, which is deprecated and does not support Memory QoS.",),
+        side_effects=(
+            "The node stays on cgroup v1, which is deprecated and does not support Memory QoS.",
+        ),
     )
 
 
-def check_reserved_cgroups(config: KubeletConfig | None) -> StartupFailure | SkippedCheck | None:
+def check_reserved_cgroups(config: KubeletConfig | None) -> Finding | SkippedCheck | None:
     """Check that kubeReserved and systemReserved can be enforced with the cgroup driver."""
     if config is None or config.cgroup_driver == "cgroupfs":
         return None
@@ -125,7 +107,7 @@ def check_reserved_cgroups(config: KubeletConfig | None) -> StartupFailure | Ski
         return None
     if not config.cgroup_driver:
         return SkippedCheck(error.code, MissingInput.CGROUP_DRIVER)
-    return _failure(error.code, error)
+    return error
 
 
 def check_cpu_state(
@@ -135,13 +117,13 @@ def check_cpu_state(
     *,
     minor_version: int,
     pod_level_gate: bool,
-) -> StartupFailure | SkippedCheck | None:
+) -> Finding | SkippedCheck | None:
     """Check that ``cpu_manager_state`` is intact and matches the policy and the online CPUs."""
     if config is not None and (error := cpu_manager_error(config, online_cpus)):
-        return _failure(CPU_STATE_CHECK, error)
+        return error
     # Text before the JSON comes from the tool that copied the file.
     if checkpoint is None or checkpoint.lstrip(b"\0 \r\n")[:1] not in b"{":
-        return SkippedCheck(CPU_STATE_CHECK, MissingInput.CPU_CHECKPOINT)
+        return SkippedCheck(CPU_MANAGER_STATE.code, MissingInput.CPU_CHECKPOINT)
     try:
         state = parse_cpu_state(checkpoint, minor_version)
     except InputError:
@@ -152,14 +134,14 @@ def check_cpu_state(
         outcome = _check_without_config(state, online_cpus)
     else:
         outcome = _check_with_config(state, config, online_cpus)
-    if isinstance(outcome, StartupFailure) or state.has_valid_checksum:
+    if isinstance(outcome, Finding) or state.has_valid_checksum:
         return outcome
     return _stale("is corrupted: its checksum does not match its contents")
 
 
 def _check_without_config(
     state: CPUState, online: frozenset[int] | None
-) -> StartupFailure | SkippedCheck | None:
+) -> Finding | SkippedCheck | None:
     """Check that every CPU in ``cpu_manager_state`` is still online.
 
     An online CPU that is missing from the file is not an error. kubelet omits reserved CPUs from
@@ -168,27 +150,27 @@ def _check_without_config(
     recorded = state.shared | state.assigned
     if state.policy == "static" and online is not None and not recorded <= online:
         return _changed_cpus(recorded, online)
-    return SkippedCheck(CPU_STATE_CHECK, MissingInput.KUBELET_CONFIG)
+    return SkippedCheck(CPU_MANAGER_STATE.code, MissingInput.KUBELET_CONFIG)
 
 
 def _check_with_config(
     state: CPUState, config: KubeletConfig, online: frozenset[int] | None
-) -> StartupFailure | SkippedCheck | None:
+) -> Finding | SkippedCheck | None:
     if state.policy != "static" and _lacks_reserved_cpus(config):
         # A drain and a new state file would not be enough.
-        return StartupFailure(
-            CPU_STATE_CHECK,
+        return reject(
+            CPU_MANAGER_STATE,
             f"{CPU_CHECKPOINT} was written with the policy {state.policy}, and the new "
             "cpuManagerPolicy static also requires a CPU reservation",
             {"systemReserved": {**config.system_reserved, "cpu": "1"}},
+            setting="cpuManagerPolicy",
         )
     if state.policy != config.cpu_manager_policy:
-        failure = _stale(
+        return _stale(
             f"was written with the policy {state.policy}, but cpuManagerPolicy is now "
-            f"{config.cpu_manager_policy}"
+            f"{config.cpu_manager_policy}",
+            describe_changes({"cpuManagerPolicy": config.cpu_manager_policy}),
         )
-        effects = describe_changes({"cpuManagerPolicy": config.cpu_manager_policy})
-        return evolve(failure, side_effects=effects)
     if state.policy != "static":
         return None
     if not state.shared:
@@ -196,7 +178,7 @@ def _check_with_config(
     if overlap := state.shared & state.assigned:
         return _stale(f"lists CPUs {format_cpu_list(overlap)} as both shared and exclusive")
     if online is None:
-        return SkippedCheck(CPU_STATE_CHECK, MissingInput.CPU_TOPOLOGY)
+        return SkippedCheck(CPU_MANAGER_STATE.code, MissingInput.CPU_TOPOLOGY)
     if config.reserved_system_cpus:
         return _compare_reserved_cpus(state, config, online)
     return _compare_cpu_count(state, config, online)
@@ -204,7 +186,7 @@ def _check_with_config(
 
 def _compare_reserved_cpus(
     state: CPUState, config: KubeletConfig, online: frozenset[int]
-) -> StartupFailure | None:
+) -> Finding | None:
     recorded = state.shared | state.assigned
     reserved = parse_cpu_list(config.reserved_system_cpus)
     available = online - reserved if _is_strict(config) else online
@@ -217,7 +199,7 @@ def _compare_reserved_cpus(
 
 def _compare_cpu_count(
     state: CPUState, config: KubeletConfig, online: frozenset[int]
-) -> StartupFailure | SkippedCheck | None:
+) -> Finding | SkippedCheck | None:
     """Check ``cpu_manager_state`` against the number of reserved CPUs.
 
     The IDs of the reserved CPUs are not checked, because kubelet chooses them based on the CPU
@@ -227,7 +209,7 @@ def _compare_cpu_count(
     try:
         count = _reserved_cpu_count(config)
     except InputError:
-        return SkippedCheck(CPU_STATE_CHECK, MissingInput.VALID_KUBELET_CONFIG)
+        return SkippedCheck(CPU_MANAGER_STATE.code, MissingInput.VALID_KUBELET_CONFIG)
     if _is_strict(config):
         if not recorded <= online or len(online - recorded) != count:
             return _stale(
@@ -263,16 +245,16 @@ def _reserved_cpu_count(config: KubeletConfig) -> int:
     return Quantity(nanos).value  # rounds up, as kubelet does
 
 
-def _changed_cpus(recorded: Iterable[int], available: Iterable[int]) -> StartupFailure:
+def _changed_cpus(recorded: Iterable[int], available: Iterable[int]) -> Finding:
     return _stale(
         f"records CPUs {format_cpu_list(recorded)}, but CPUs {format_cpu_list(available)} are "
         "available"
     )
 
 
-def _stale(problem: str) -> StartupFailure:
-    return StartupFailure(CPU_STATE_CHECK, f"{CPU_CHECKPOINT} {problem}")
-
-
-def _failure(check: str, error: ConfigError) -> StartupFailure:
-    return StartupFailure(check, error.message, error.fields, error.side_effects)
+def _stale(problem: str, side_effects: Iterable[str] = ()) -> Finding:
+    return Finding(
+        rule=CPU_MANAGER_STATE,
+        message=f"{CPU_CHECKPOINT} {problem}",
+        advice=fix(f"Let kubelet write a new {CPU_CHECKPOINT}.", side_effects=side_effects),
+    )

@@ -5,6 +5,7 @@ from __future__ import annotations
 from attrs import frozen
 
 from memqos._util import StrEnum
+from memqos.findings import Finding
 
 
 class Verdict(StrEnum):
@@ -67,6 +68,21 @@ class Reason(StrEnum):
     CONFIG_INVALID = "config-invalid"
 
 
+POLICY_ERRORS = (Reason.UNKNOWN_POLICY, Reason.POLICY_UNAVAILABLE)
+RESERVATION_ERRORS = (
+    Reason.NO_SYSTEM_RESERVED_MEMORY,
+    Reason.RESERVED_MEMORY_MISMATCH,
+    Reason.RESERVED_MEMORY_UNKNOWN_NODE,
+)
+OPTION_ERRORS = (
+    Reason.OPTION_UNKNOWN,
+    Reason.OPTION_REQUIRES_GATE,
+    Reason.OPTION_BAD_VALUE,
+    Reason.OPTION_NEGATIVE,
+    Reason.OPTION_UNSUPPORTED_FOR_POLICY,
+)
+
+
 class UnknownReason(StrEnum):
     """The missing data that prevents a verdict."""
 
@@ -86,7 +102,14 @@ class UnknownReason(StrEnum):
 
 @frozen
 class ConfigRejection:
-    """A configuration error that stops kubelet, with its reason code and message."""
+    """A configuration error that stops kubelet, with its reason code and message.
+
+    Attributes:
+        reason: The reason code.
+        message: The problem, in kubelet's words.
+        findings: All errors of kubelet's configuration validation, if that is what failed.
+    """
 
     reason: Reason
     message: str
+    findings: tuple[Finding, ...] = ()

@@ -5,12 +5,21 @@ from __future__ import annotations
 from attrs import field, frozen
 
 from memqos._util import counted
+from memqos.findings import Finding, Note
+from memqos.kubelet import rules as kubelet_rules
+from memqos.memory_manager import rules
 from memqos.memory_manager.assignments import AssignmentFailure
 from memqos.memory_manager.checkpoint.encoder import machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadFailure, LoadFailureKind
 from memqos.memory_manager.config import DriftAssumption, Tolerance
-from memqos.memory_manager.other_managers import StartupFailure
-from memqos.memory_manager.reasons import ConfigRejection, Reason, Verdict
+from memqos.memory_manager.reasons import (
+    OPTION_ERRORS,
+    POLICY_ERRORS,
+    RESERVATION_ERRORS,
+    ConfigRejection,
+    Reason,
+    Verdict,
+)
 from memqos.memory_manager.state import MachineState, memory_map
 from memqos.memory_manager.state_comparison import Difference
 from memqos.quantity import format_bytes, format_change
@@ -19,6 +28,20 @@ from memqos.results import SkippedCheck
 
 STARTING = (Verdict.EXACT, Verdict.TOLERATED)
 CORRUPT = (LoadFailureKind.CORRUPTED, LoadFailureKind.V3_CORRUPTED)
+
+_PASSES = "the startup checks pass"
+#: The rule for each reason why kubelet does not start. Plans use the same rules for settings.
+_RULES = {
+    **{reason: rule for rule in rules.CHECKPOINT for reason in Reason if reason == rule.code},
+    Reason.CPU_MANAGER_FAILED: rules.CPU_MANAGER_STATE,
+    **dict.fromkeys(POLICY_ERRORS + OPTION_ERRORS, kubelet_rules.MANAGER_POLICY_INVALID),
+    **dict.fromkeys(RESERVATION_ERRORS, kubelet_rules.RESERVED_MEMORY_INVALID),
+}
+_SETTINGS = {
+    **dict.fromkeys((*POLICY_ERRORS, Reason.POLICY_MISMATCH), "memoryManagerPolicy"),
+    **dict.fromkeys(OPTION_ERRORS, "memoryManagerPolicyOptions"),
+    **dict.fromkeys(RESERVATION_ERRORS, "reservedMemory"),
+}
 
 
 @frozen(order=True)
@@ -76,7 +99,7 @@ class ValidationResult:
     order_dependent: bool = False
     other_order: tuple[Verdict, Reason] | None = None
     excess: str | None = None
-    other_failures: tuple[StartupFailure, ...] = ()
+    other_failures: tuple[Finding, ...] = ()
     skipped: tuple[SkippedCheck, ...] = ()
     assumption: DriftAssumption | None = None
     log_line: int | None = field(default=None, eq=False)
@@ -98,6 +121,27 @@ class ValidationResult:
     def rejects_config(self) -> bool:
         """Whether the Memory Manager's checks fail because of a kubelet setting."""
         return self.excess is not None or isinstance(self.cause, ConfigRejection)
+
+    @property
+    def memory_failures(self) -> tuple[Finding, ...]:
+        """Why `memory_checks_pass` is false. Use `report_validation` to get advice for a node."""
+        if self.memory_checks_pass:
+            return ()
+        if isinstance(self.cause, ConfigRejection) and self.cause.findings:
+            return self.cause.findings
+        rule = kubelet_rules.RESERVATION_EXCEEDS_CAPACITY if self.excess else _RULES[self.reason]
+        return (Finding(rule=rule, message=self.detail, setting=_SETTINGS.get(self.reason)),)
+
+    @property
+    def failure_codes(self) -> tuple[str, ...]:
+        """The distinct codes of all failed checks."""
+        failures = (*self.memory_failures, *self.other_failures)
+        return tuple(dict.fromkeys(failure.code for failure in failures))
+
+    @property
+    def detail(self) -> str:
+        """What the Memory Manager's checks found, without the verdict."""
+        return _describe(self)
 
     @property
     def largest_drift_bytes(self) -> int:
@@ -148,8 +192,8 @@ class ValidationResult:
         return self.cause if isinstance(self.cause, Difference) else None
 
     @property
-    def warnings(self) -> list[str]:
-        """Warnings about integer overflows that kubelet does not report."""
+    def notes(self) -> tuple[Note, ...]:
+        """Integer overflows that kubelet does not report."""
         warnings = []
         if self.tolerance is not None and self.tolerance.saturated:
             warnings.append(
@@ -164,7 +208,7 @@ class ValidationResult:
                         f"total. kubelet's subtraction underflows and yields {table.allocatable} "
                         "bytes allocatable"
                     )
-        return warnings
+        return tuple(map(Note, warnings))
 
     @property
     def drift_metric(self) -> dict[int, int]:
@@ -179,17 +223,24 @@ class ValidationResult:
 
 
 def _message(decision: ValidationResult) -> str:
-    reason = decision.reason
     if decision.excess is not None:
-        return f"the Memory Manager starts, but kubelet does not: {decision.excess}"
-    if reason is Reason.INITIALIZED and decision.state_after is None:
+        return f"the Memory Manager starts, but kubelet does not: {decision.detail}"
+    if decision.reason is Reason.INITIALIZED and decision.state_after is None:
         return "the configuration checks pass"
+    prefix = {Verdict.EXACT: f"{_PASSES}:", Verdict.TOLERATED: f"{_PASSES}, and"}
+    return f"{prefix.get(decision.verdict, 'kubelet refuses to start:')} {decision.detail}"
+
+
+def _describe(decision: ValidationResult) -> str:
+    if decision.excess is not None:
+        return decision.excess
+    if decision.reason is Reason.INITIALIZED and decision.state_after is None:
+        return "only the configuration was checked"
     if decision.verdict is Verdict.EXACT:
         return {
-            Reason.INITIALIZED: "the startup checks pass: kubelet creates a new machine state",
-            Reason.POLICY_NONE_NOT_VALIDATED: "the startup checks pass: policy None does not "
-            "compare the machine state",
-        }.get(reason, "the startup checks pass: the checkpoint matches this machine exactly")
+            Reason.INITIALIZED: "kubelet creates a new machine state",
+            Reason.POLICY_NONE_NOT_VALIDATED: "policy None does not compare the machine state",
+        }.get(decision.reason, "the checkpoint matches this machine exactly")
     tolerance = decision.tolerance.bytes if decision.tolerance else 0
     if decision.verdict is Verdict.TOLERATED:
         worst = max(decision.drifts, key=lambda drift: abs(drift.drift_bytes), default=None)
@@ -200,10 +251,10 @@ def _message(decision: ValidationResult) -> str:
             else "only the distribution of assignments across NUMA nodes differs"
         )
         return (
-            f"the startup checks pass, and kubelet re-baselines the checkpoint: {drifted}, "
+            f"kubelet re-baselines the checkpoint: {drifted}, "
             f"within the tolerance of {_format_size(tolerance)}"
         )
-    return f"kubelet refuses to start: {_describe_cause(decision, tolerance)}"
+    return _describe_cause(decision, tolerance)
 
 
 def _describe_cause(decision: ValidationResult, tolerance: int) -> str:

@@ -20,9 +20,11 @@ from memqos.errors import (
     require_type,
     require_unsigned,
 )
+from memqos.findings import Finding, Note
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
 from memqos.kubelet.loader import parse_kubelet
+from memqos.kubelet.rules import NUMA_NODE_LIMIT
 from memqos.kubelet.validation.memory_manager import policy_error
 from memqos.kubelet.validation.policy_options import option_error
 from memqos.memory_manager.assignments import (
@@ -51,8 +53,6 @@ from memqos.memory_manager.drift import compare_drift
 from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.machine import Machine, default_state
 from memqos.memory_manager.other_managers import (
-    NUMA_LIMIT_CHECK,
-    StartupFailure,
     check_cgroup_version,
     check_cpu_state,
     check_numa_limit,
@@ -68,6 +68,8 @@ from memqos.results import MissingInput, MissingInputError, SkippedCheck
 from memqos.versions import DEFAULT_KUBELET, Feature, kubelet_has, kubelet_warning
 
 
+#: The skipped check of a result that rests on an assumed kubelet configuration.
+NO_CONFIGURATION = SkippedCheck("kubelet-startup", MissingInput.KUBELET_CONFIG)
 _NO_TOLERANCE = Tolerance(0, ToleranceSource.UNSET)
 
 
@@ -180,30 +182,27 @@ class ValidationInput:
         return configured_assumption(self.gates, options, self._minor_version)
 
     @property
-    def assumptions(self) -> tuple[str, ...]:
-        """The assumptions made because the configuration is unknown."""
-        if self.config is not None:
-            return ()
-        return (
-            "no kubelet configuration found: policy and reservations are taken from the checkpoint"
-            if isinstance(self.loaded, LoadedCheckpoint)
-            else "no kubelet configuration found: the policy is assumed to be Static, without "
-            "reservations",
-        )
+    def notes(self) -> tuple[Note, ...]:
+        """The assumptions, and the inputs that kubelet ignores or handles unexpectedly."""
+        return (*self._assumptions(), *map(Note, self._warnings()))
 
-    @property
-    def warnings(self) -> tuple[str, ...]:
-        """Warnings about inputs that kubelet ignores or handles unexpectedly."""
-        warnings = []
-        if isinstance(self.loaded, LoadedCheckpoint) and self.loaded.dropped_pod_entries:
-            warnings.append(
-                "kubelet drops the podEntries of the checkpoint because it loads the file as v1"
+    def _assumptions(self) -> Iterator[Note]:
+        if self.config is None:
+            assumption = "the policy is assumed to be Static, without reservations"
+            if isinstance(self.loaded, LoadedCheckpoint):
+                assumption = "policy and reservations are taken from the checkpoint"
+            yield Note(
+                f"no kubelet configuration found: {assumption}", MissingInput.KUBELET_CONFIG
             )
-        if self.config is not None:
-            warnings += config_warnings(self.config)
-        return (*warnings, *self._version_warnings())
+        for name in self.missing_inputs:
+            yield Note("some node files are missing, so this result is based on assumptions", name)
 
-    def _version_warnings(self) -> Iterator[str]:
+    def _warnings(self) -> Iterator[str]:
+        if isinstance(self.loaded, LoadedCheckpoint) and self.loaded.dropped_pod_entries:
+            yield "kubelet drops the podEntries of the checkpoint because it loads the file as v1"
+        if self.config is not None:
+            yield from self.config.notes
+            yield from config_warnings(self.config)
         if warning := kubelet_warning(self.minor_version):
             yield warning
         if self.configured_assumption is not None:
@@ -362,7 +361,7 @@ def evaluate(
     other_skipped = [check for check in other_checks if isinstance(check, SkippedCheck)]
     result = evolve(
         result,
-        other_failures=tuple(check for check in other_checks if isinstance(check, StartupFailure)),
+        other_failures=tuple(check for check in other_checks if isinstance(check, Finding)),
         skipped=(*_skipped_checks(inputs, result), *other_skipped),
         assumption=assumption,
     )
@@ -577,14 +576,14 @@ def _node_drifts(stored: MachineState, current: MachineState) -> tuple[NodeDrift
 
 def _skipped_checks(inputs: ValidationInput, result: ValidationResult) -> Iterator[SkippedCheck]:
     if inputs.config is None:
-        yield SkippedCheck("kubelet-startup", MissingInput.KUBELET_CONFIG)
+        yield NO_CONFIGURATION
     if inputs.checkpoint is None:
         yield SkippedCheck("memory-manager-state", MissingInput.CHECKPOINT)
     is_relative = inputs.config is not None and inputs.config.has_relative_threshold
     if is_relative and inputs.settings.policy_name == "Static" and not inputs.machine_known:
         yield SkippedCheck("reserved-memory-total", MissingInput.NUMA_TOPOLOGY)
     if not inputs.machine_known:
-        for check in ("reservation-fits-machine", NUMA_LIMIT_CHECK):
+        for check in ("reservation-fits-machine", NUMA_NODE_LIMIT.code):
             yield SkippedCheck(check, MissingInput.NUMA_TOPOLOGY)
     image_bytes = inputs.kernel_image.size_bytes if inputs.kernel_image else None
     if image_bytes is None and any(drift.drift_bytes for drift in result.drifts):

@@ -17,6 +17,7 @@ from memqos.manifests import NodeFacts
 from memqos.manifests.admission import default_requests
 from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_qos import Plan, compare_plans, plan_cgroups
+from tests.support.fixes import first_fix
 from tests.support.program import memqos
 
 
@@ -67,7 +68,7 @@ def test_drift_gate_stops_a_known_version(drifted: Path, version: str, *, enable
 
     assert (result["kubeletVersion"], result["kubeletStarts"]) == (version, False)
     assert f"unrecognized feature gate: {DRIFT_GATE}" in result["message"]
-    assert result["next"]["kubeletConfiguration"] == {"featureGates": {}}
+    assert first_fix(result)["fields"] == {"featureGates": {}}
 
 
 @pytest.mark.parametrize("version", ["1.37", "1.38"])
@@ -77,7 +78,7 @@ def test_drift_option_alone_is_ignored_by_a_known_version(drifted: Path, version
     result = validate(drifted, "--kubelet-version", version)
 
     assert result["reason"] == "total-differs"
-    assert f"kubelet {version} ignores memoryManagerPolicyOptions" in result["warnings"]
+    assert f"kubelet {version} ignores memoryManagerPolicyOptions" in str(result["notes"])
 
 
 @pytest.mark.parametrize("version", [(), ("--kubelet-version", "1.39")])
@@ -174,7 +175,7 @@ def test_fix_for_wrong_hugepages_keeps_the_checkpoint(tmp_path: Path, amount: st
     configure(root / CONFIG, systemReserved=reserved | {"hugepages-2Mi": amount})
 
     result = validate(root)
-    configure(root / CONFIG, **result["next"]["kubeletConfiguration"])
+    configure(root / CONFIG, **first_fix(result)["fields"])
 
     assert not result["kubeletStarts"]
     assert "hugepages-2Mi" in result["message"]
@@ -190,7 +191,7 @@ def test_recorded_hugepages_are_not_removed_for_an_assumed_version(tmp_path: Pat
     result = validate(root)
 
     assert "before kubelet 1.38" in result["message"]
-    assert result["next"]["kubeletConfiguration"] is None
+    assert first_fix(result)["fields"] is None
 
 
 @pytest.mark.parametrize("case", ["k138-workload-swap", "k138-pod-pids-limit"])

@@ -27,7 +27,7 @@ def test_machine_info_without_iomem_suggests_iomem_on_stderr_only() -> None:
         "validate-checkpoint", checkpoint, "--machine-info", "-", "-o", "json", stdin=machine
     )
     assert "/proc/iomem. Pass a copy of /proc/iomem with --iomem." in result.err
-    assert "--iomem" not in "".join(result.json["warnings"])
+    assert "--iomem" not in str(result.json["notes"])
 
 
 def test_forecast_with_partial_configuration_suggests_kubelet_config(tmp_path: Path) -> None:

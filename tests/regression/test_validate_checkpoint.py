@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.fixes import first_fix
 from tests.support.program import memqos
 
 
@@ -166,7 +167,7 @@ def test_insufficient_what_if_tolerance_suggests_a_rebaseline() -> None:
         "validate-checkpoint", "--root", DRIFTED, "--drift-tolerance", "1Mi", "-o", "json"
     )
 
-    assert result.json["next"]["command"] == (
+    assert first_fix(result.json)["command"] == (
         f"memqos rebaseline-checkpoint --root {shlex.quote(str(DRIFTED))} --write"
     )
 

@@ -7,7 +7,6 @@ from typing import Any
 import click
 from attrs import evolve
 
-from memqos import serialize
 from memqos.adapters.fleet.forecast import (
     ForecastOptions,
     forecast_fleet,
@@ -16,16 +15,17 @@ from memqos.adapters.fleet.forecast import (
 from memqos.adapters.fleet.reader import LatestPerNode
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import open_host
+from memqos.adapters.node.config_files import ConfigFiles
 from memqos.errors import InputError
-from memqos.memory_manager import forecasts_pass
+from memqos.findings import Note
+from memqos.memory_manager.reboot.report import report_forecasts
+from memqos.memory_manager.rules import FORECAST
 from memqos.memory_qos import name_cgroups
-from memqos_cli.exit_codes import BY_VERDICT
 from memqos_cli.options.cgroup import read_pods
 from memqos_cli.options.common import (
     file_option,
     kubelet_config_option,
     kubelet_version_option,
-    output_option,
     require_one_stdin,
     require_rereadable,
     root_option,
@@ -33,20 +33,15 @@ from memqos_cli.options.common import (
     valid_drift_tolerance_option,
     verbosity_options,
 )
-from memqos_cli.output import document
-from memqos_cli.output.help import GroupedCommand
-from memqos_cli.output.memory_manager.forecast import (
-    fleet_text,
-    fleet_warnings,
-    forecast_error,
-    forecast_fields,
-    node_text,
-)
+from memqos_cli.options.report import ReportCommand, report_options
+from memqos_cli.output.memory_manager.forecast import FORECAST_HINTS, forecast_screen
+from memqos_cli.output.memory_manager.next_step import memqos_command
 from memqos_cli.output.progress import progress
-from memqos_cli.output.terminal import note, write
+from memqos_cli.output.report import Output, finish
+from memqos_cli.output.results import note_text
 
 
-@click.command(cls=GroupedCommand)
+@click.command(cls=ReportCommand, kind="RebootForecast")
 @click.argument("snapshots", metavar="[SNAPSHOT]...", nargs=-1, type=click.Path(readable=False))
 @root_option
 @file_option(
@@ -71,14 +66,14 @@ from memqos_cli.output.terminal import note, write
 @valid_drift_tolerance_option
 @kubelet_config_option
 @kubelet_version_option
-@output_option("wide")
+@report_options((FORECAST,), "wide")
 @verbosity_options
 def command(
     *,
     snapshots: tuple[str, ...],
     host: Host,
     filenames: tuple[str, ...],
-    output: str,
+    output: Output,
     **options: Any,
 ) -> None:
     """Predict whether kubelet will start after the next reboot.
@@ -110,23 +105,16 @@ def command(
     reports = list(fleet)
     if not reports:
         raise InputError(f"no snapshots found in {', '.join(snapshots)}")
-    if len(reports) == 1 and reports[0].error is not None:
-        raise InputError(forecast_error(reports[0]))
+    if len(reports) == 1 and (error := reports[0].unchecked):
+        raise InputError(note_text(error))
     if filenames:
         names = name_cgroups((), read_pods(*filenames)).pods
         reports = [evolve(report, pods=names) for report in reports]
-    if output not in ("text", "wide"):
-        write(
-            document.render(serialize.document("RebootForecast", forecast_fields(reports)), output)
-        )
-    elif len(reports) > 1:
-        write(fleet_text(reports, wide=output == "wide"))
-    else:
+    result = report_forecasts(reports, list(map(Note, fleet.warnings)), memqos_command)
+    if len(reports) == 1 and result.report.findings:
         node = open_host(reports[0].name) if snapshots else host
-        write(node_text(reports[0], node, wide=output == "wide"))
-    for text in fleet.warnings:
-        note(text)
-    for text in fleet_warnings(reports) if len(reports) > 1 else reports[0].warnings:
-        note(text)
-    is_safe = forecasts_pass(report.forecast for report in reports)
-    click.get_current_context().exit(BY_VERDICT[is_safe])
+        files = ConfigFiles(node, settings.kubelet_config, reports[0].access.flag_fields)
+        result = evolve(result, report=files.add_locations(result.report))
+    finish(
+        result, output, lambda: forecast_screen(reports, wide=output.is_wide), hints=FORECAST_HINTS
+    )

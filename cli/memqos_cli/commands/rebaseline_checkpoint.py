@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import Any
+from typing import Any, NoReturn
 
 import click
 from attrs import evolve
 
-from memqos import serialize
 from memqos.adapters.fs.files import write_atomically
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.boot_history import read_boots
-from memqos.adapters.node.checkpoint_reader import WARNING_NEEDS, NodeInputs
+from memqos.adapters.node.checkpoint_reader import NodeInputs
+from memqos.adapters.node.checkpoint_report import report_node
 from memqos.adapters.node.checkpoint_writer import (
     KubeletRunningError,
     StateFileError,
@@ -24,29 +24,24 @@ from memqos.adapters.node.memory import read_kernel
 from memqos.errors import HostIOError, InputError
 from memqos.memory_manager import (
     RebaselineResult,
-    Remedy,
     ValidationInput,
-    advise,
     evaluate,
     rebaseline,
     what_if,
 )
-from memqos_cli.exit_codes import FAIL, OK
+from memqos.memory_manager.report import CheckpointRebaseline, WriteResult
 from memqos_cli.options.common import output_option, textfile_option
-from memqos_cli.options.kubelet import checkpoint_options, note_missing_inputs, read_node
-from memqos_cli.output import document
+from memqos_cli.options.kubelet import CheckpointCommand, checkpoint_options, read_node
 from memqos_cli.output.memory_manager.metrics import validation_metrics
-from memqos_cli.output.memory_manager.next_step import CheckpointCommand
+from memqos_cli.output.memory_manager.next_step import suggest_command
 from memqos_cli.output.memory_manager.rebaseline import (
-    WriteResult,
-    rebaseline_fields,
-    rebaseline_text,
+    rebaseline_screen,
 )
-from memqos_cli.output.results import append_hint
-from memqos_cli.output.terminal import note, write
+from memqos_cli.output.report import DOCUMENT_FORMATS, Output, finish
+from memqos_cli.output.terminal import is_verbose, note
 
 
-@click.command(cls=CheckpointCommand)
+@click.command(cls=CheckpointCommand, kind="CheckpointRebaseline")
 @checkpoint_options
 @textfile_option
 @output_option("wide")
@@ -122,11 +117,8 @@ def command(
             _publish(
                 textfile, options["host"], inputs, validation, update, written=outcome.written
             )
-    _report(inputs, update, advise(validation, update.decision), outcome, output)
-    for warning in (*validation.assumptions, *inputs.warnings, *update.decision.warnings):
-        note(append_hint(warning, WARNING_NEEDS.get(warning)))
-    note_missing_inputs(inputs)
-    click.get_current_context().exit(FAIL if outcome.refusal else OK)
+    checked = report_node(inputs, result=update.decision, command=suggest_command(inputs))
+    _finish(CheckpointRebaseline(checked, update, outcome), inputs, output)
 
 
 def _write(
@@ -183,23 +175,17 @@ def _publish(
         note(f"cannot write the metrics: {error}")
 
 
-def _report(
-    inputs: NodeInputs, update: RebaselineResult, remedy: Remedy, outcome: WriteResult, output: str
-) -> None:
-    if is_text := output in ("text", "wide"):
-        text = rebaseline_text(inputs, update, remedy, outcome, wide=output == "wide")
-    else:
-        fields = rebaseline_fields(inputs, update, remedy, outcome)
-        text = document.render(serialize.document("CheckpointRebaseline", fields), output)
+def _finish(result: CheckpointRebaseline, inputs: NodeInputs, output_format: str) -> NoReturn:
+    output = Output(format=output_format, command="rebaseline-checkpoint", verbose=is_verbose())
+    if result.outcome.refusal and output_format in DOCUMENT_FORMATS:
+        note(f"refused: {result.outcome.refusal}")
     try:
-        write(text)
+        finish(result, output, lambda: rebaseline_screen(result, inputs, wide=output.is_wide))
     except OSError:
-        if outcome.written:
+        if result.outcome.written:
             file = inputs.checkpoint_file
             note(f"{file} was re-baselined, but writing to standard output failed")
         raise
-    if outcome.refusal and not is_text:
-        note(f"refused: {outcome.refusal}")
 
 
 def _clean_up(path: str, backup_dir: str | None) -> None:

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import os
 from typing import Any
 
 import click
 
 from memqos.adapters.fs.host import Host
+from memqos.adapters.fs.roots import ARCHIVES, open_host
 from memqos.adapters.node.checkpoint_reader import NodeInputs, read_node_inputs
 from memqos.adapters.node.memory import IOMEM
 from memqos.errors import InputError
@@ -22,8 +24,32 @@ from memqos_cli.options.common import (
     snapshot_options,
     verbosity_options,
 )
-from memqos_cli.output.results import HINTS
+from memqos_cli.options.report import ReportCommand
 from memqos_cli.output.terminal import note
+
+
+class CheckpointCommand(ReportCommand):
+    """A CLI command that saves its unparsed arguments.
+
+    memqos reuses the arguments when it suggests which command to run next.
+    """
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Save the arguments, then parse them.
+
+        If the CHECKPOINT argument is a snapshot, treat it as if it had been passed with --root.
+        """
+        ctx.meta["arguments"] = tuple(args)
+        remaining = super().parse_args(ctx, args)
+        path = None if ctx.resilient_parsing else ctx.params["checkpoint"]
+        if path and _is_snapshot(path) and ctx.params["host"].root == "/":
+            with self.reporting_errors(ctx, ctx.meta["arguments"]):
+                ctx.params.update(checkpoint=None, host=open_host(path))
+        return remaining
+
+
+def _is_snapshot(path: str) -> bool:
+    return path.endswith(tuple(ARCHIVES)) or os.path.isdir(os.path.join(path, "sys"))
 
 
 def _flag(help_text: str, *, metavar: str, repeatable: bool = False) -> dict[str, Any]:
@@ -145,10 +171,3 @@ def read_node(
         iomem=iomem,
         flags={name: value for fields in flags.values() for name, value in fields.items()},
     )
-
-
-def note_missing_inputs(inputs: NodeInputs) -> None:
-    """If node files are missing, print a note that names the options that can supply them."""
-    if inputs.validation is not None and inputs.validation.missing_inputs:
-        hints = " ".join(HINTS[name] for name in inputs.validation.missing_inputs)
-        note(f"some node files are missing, so this result is based on assumptions. {hints}")

@@ -11,7 +11,7 @@ from attrs import Factory, frozen
 from click.exceptions import Exit
 
 from memqos._util import counted
-from memqos.findings import Finding, Location, Report, Severity, Status
+from memqos.findings import Finding, Location, Note, Report, Severity, Status
 from memqos.results import MissingInput
 from memqos_cli.exit_codes import BY_STATUS
 from memqos_cli.output import document
@@ -88,8 +88,10 @@ class Screen:
         findings: The findings to list, if `body` shows the others. By default, all.
         always_shown: The codes of informational findings that are listed without -v.
         describe: Returns the subject and the message of a finding.
+        footer: Lines above the summary line.
         scope: What was checked, such as ``3 pods``. It starts the summary line.
         has_summary: Whether to print the summary line. The answer to a question has none.
+        shown_notes: The notes that these parts already show.
     """
 
     headline: str | None = None
@@ -98,8 +100,10 @@ class Screen:
     findings: Sequence[Finding] | None = None
     always_shown: Collection[str] = ()
     describe: Callable[[Finding], tuple[str, str]] = describe
+    footer: str = ""
     scope: str = ""
     has_summary: bool = True
+    shown_notes: Collection[Note] = ()
 
 
 def finish(
@@ -134,15 +138,17 @@ def print_result(
 ) -> None:
     """Print a result as `finish` does, but do not exit."""
     report = result.report
+    notes = report.notes
     if output.format in (*DOCUMENT_FORMATS, *CI_FORMATS):
         write_report(result, output, hints, subjects)
         _note_unchecked(report, hints)
     elif isinstance(text := screen(), Screen):
         write(report_text(report, output, text, hints) + ("\n" if output.is_stream else ""))
+        notes = tuple(item for item in notes if item not in text.shown_notes)
     else:
         write(text)
         _note_omitted(report, output, hints)
-    for item in report.notes:
+    for item in notes:
         note(note_text(item, hints))
 
 
@@ -212,7 +218,10 @@ def report_text(
         status_line(report.status(output.fail_on), headline) + screen.header,
         screen.body,
         _findings_text(visible, screen, verbose=output.verbose),
-        unchecked + skipped_text(report.skipped, hints) + (summary if screen.has_summary else ""),
+        unchecked
+        + skipped_text(report.skipped, hints)
+        + screen.footer
+        + (summary if screen.has_summary else ""),
     )
 
 
@@ -256,6 +265,8 @@ def _finding_text(finding: Finding, screen: Screen, *, verbose: bool) -> str:
     )
     for line in finding.evidence.get("excerpt", "").splitlines():
         text += f" {printable(line)}\n"
+    if diagnosis := finding.evidence.get("diagnosis"):
+        text += paragraph(f"Cause: {diagnosis}", indent=2, hanging=2)
     if verbose:
         for symptom in finding.symptoms:
             subject, _ = screen.describe(symptom)

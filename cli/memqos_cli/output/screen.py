@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from memqos._util import counted
+from memqos._util import sentence as sentence  # noqa: PLC0414 - part of the layout
 from memqos_cli.output.terminal import color, fill
 
 
@@ -23,17 +24,6 @@ _COLORS: Final = {
 def sections(*parts: str) -> str:
     """Join the non-empty parts of a screen with blank lines."""
     return "\n".join(part.rstrip("\n") + "\n" for part in parts if part)
-
-
-def sentence(text: str) -> str:
-    """Format text as a sentence that starts with a capital letter and ends with punctuation.
-
-    If the first word is an identifier, it is not capitalized.
-    """
-    word = text.partition(" ")[0]
-    if word.isalpha() and word.islower() and word not in ("kubelet", "memqos"):
-        text = text[0].upper() + text[1:]
-    return text if text.endswith((".", "?", "?)")) else f"{text}."
 
 
 def paragraph(text: str, indent: int = 0, hanging: int = 0) -> str:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterable, Mapping
+from collections.abc import Generator, Iterable
 from functools import partial
 
-from attrs import field, frozen
+from attrs import frozen
 
 from memqos.adapters.fleet.reader import (
     Input,
@@ -19,17 +19,17 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import open_host
 from memqos.adapters.node.boot_history import is_rebaselined, read_boots
 from memqos.adapters.node.checkpoint_reader import read_node_inputs
+from memqos.findings import Note
 from memqos.kubelet.edits import fields_to_set_as_flags
 from memqos.memory_manager import (
-    Forecast,
     NodeAccess,
     NodeFailure,
     NothingCheckedError,
-    Remedy,
     forecast_reboot,
     prepare_reboot,
 )
-from memqos.results import MissingInput, MissingInputError
+from memqos.memory_manager.reboot.report import NodeForecast
+from memqos.results import MissingInputError
 
 
 @frozen(kw_only=True)
@@ -49,39 +49,6 @@ class ForecastOptions:
     drift_tolerance: str | None = None
     kernel_image_size: int | None = None
     rebaselined: bool | None = None
-
-
-@frozen(kw_only=True)
-class NodeForecast:
-    """The forecast for one node.
-
-    Attributes:
-        name: The path of the root directory or snapshot.
-        forecast: The forecast, or None if there is an error.
-        steps: The remedies to apply before the reboot.
-        access: The paths and the systemd unit that those remedies act on.
-        checkpoint_path: The checkpoint's path, for display.
-        error: Why there is no forecast.
-        needs: The input that would resolve the error, if known.
-        kubelet_version: The minor version whose rules were applied.
-        rebaselined: Whether the checkpoint is re-baselined at boot.
-        pods: The known ``namespace/name`` of each pod, by UID.
-        warnings: Assumptions, and problems found while reading.
-        boot_ids: The boot IDs that identify the node, oldest first.
-    """
-
-    name: str
-    forecast: Forecast | None = None
-    steps: tuple[Remedy, ...] = ()
-    access: NodeAccess = field(factory=NodeAccess)
-    checkpoint_path: str = ""
-    error: str | None = None
-    needs: MissingInput | None = None
-    kubelet_version: int | None = None
-    rebaselined: bool = False
-    pods: Mapping[str, str] = field(factory=dict)
-    warnings: tuple[str, ...] = ()
-    boot_ids: tuple[str, ...] = ()
 
 
 def forecast_fleet(names: Iterable[str], options: ForecastOptions) -> Generator[NodeForecast]:
@@ -158,10 +125,6 @@ def forecast_node(name: str, host: Host, options: ForecastOptions) -> NodeForeca
         rebaselined=rebaselined,
         checkpoint_path=inputs.checkpoint_path,
         pods=inputs.pod_names,
-        warnings=(
-            *validation.assumptions,
-            *inputs.warnings,
-            *filter(None, [warning]),
-        ),
+        notes=(*validation.notes, *inputs.notes, *([Note(warning)] if warning else ())),
         boot_ids=tuple(boot.boot_id for boot in boots) or (name,),
     )

@@ -46,6 +46,7 @@ from memqos.adapters.node.node_name import read_node_name
 from memqos.adapters.node.processes import find_kubelet
 from memqos.adapters.node.swap import has_swap
 from memqos.errors import HostIOError, InputError
+from memqos.findings import Note
 from memqos.formats.documents import parse_documents
 from memqos.kubelet.config import KubeletConfig
 from memqos.memory_manager import (
@@ -63,22 +64,23 @@ from memqos.memory_manager.validate import require_matching_machine
 from memqos.results import MissingInput, MissingInputError
 
 
-_LOCAL_MACHINE = (
+_LOCAL_MACHINE = Note(
     "the checkpoint is compared with this machine's memory, "
-    "but the file may come from a different node"
+    "but the file may come from a different node",
+    MissingInput.MATCHING_MACHINE,
 )
-_NO_IOMEM = "the kernel image size is unknown without the node's /proc/iomem"
-#: The input that resolves a warning in `NodeInputs.warnings`.
-WARNING_NEEDS = {
-    _LOCAL_MACHINE: MissingInput.MATCHING_MACHINE,
-    _NO_IOMEM: MissingInput.REMOTE_IOMEM,
-}
+_NO_IOMEM = Note(
+    "the kernel image size is unknown without the node's /proc/iomem", MissingInput.REMOTE_IOMEM
+)
 
 
 class NodeInputs(NamedTuple):
     """The inputs of checkpoint validation, and their sources.
 
     Attributes:
+        host: The node's root filesystem.
+        config_files: The kubelet configuration files that were read instead of the node's.
+        is_stdin: Whether the checkpoint or log came from standard input.
         validation: The data to validate, or None if a kubelet log was passed instead.
         log: The kubelet log, if one was passed.
         image: The kernel image, if known.
@@ -91,9 +93,12 @@ class NodeInputs(NamedTuple):
         unit: kubelet's systemd unit, if known.
         pod_names: The known ``namespace/name`` of each pod, by UID.
         version_source: A description of how the kubelet version was determined.
-        warnings: Problems found while reading.
+        notes: Problems found while reading.
     """
 
+    host: Host
+    config_files: Sequence[str]
+    is_stdin: bool
     validation: ValidationInput | None
     log: str | None
     image: KernelImage | None
@@ -105,7 +110,7 @@ class NodeInputs(NamedTuple):
     unit: str | None
     pod_names: Mapping[str, str]
     version_source: str
-    warnings: tuple[str, ...]
+    notes: tuple[Note, ...]
 
 
 def read_validation_input(root: Root = "/") -> ValidationInput:
@@ -174,11 +179,14 @@ def read_node_inputs(
     is_log = data is not None and checkpoint is not None and _is_log(data)
     # A log or a MachineInfo file usually comes from a different machine.
     is_remote = host.root == "/" and (is_log or machine_info is not None)
-    image, image_warning = _read_image(host, iomem, is_remote=is_remote)
+    image, image_note = _read_image(host, iomem, is_remote=is_remote)
     is_live = _is_live(host, checkpoint, root_dir)
     # A copied checkpoint may belong to a different node than this machine.
     is_own = host.root != "/" or is_live
     inputs = NodeInputs(
+        host=host,
+        config_files=kubelet_config,
+        is_stdin=checkpoint == "-",
         validation=None,
         log=decode_log(data or b"", path) if is_log else None,
         image=image,
@@ -190,13 +198,13 @@ def read_node_inputs(
         unit=None if is_remote else find_unit(host),
         pod_names=read_pod_names(host),
         version_source="",
-        warnings=(image_warning,) if image_warning and (iomem or not is_log) else (),
+        notes=(image_note,) if image_note and (iomem or not is_log) else (),
     )
     if is_log:
         return inputs
     if len(data or b"") > MAX_INPUT_BYTES:
         raise HostIOError(path, f"larger than {MAX_INPUT_BYTES} bytes")
-    content, notes = _check_checkpoint(
+    content, warnings = _check_checkpoint(
         data,
         path,
         is_explicit=checkpoint is not None,
@@ -226,19 +234,18 @@ def read_node_inputs(
     if is_node and is_own and not is_remote:  # not for a laptop or a CI runner
         validation = _add_node_state(validation, host, has_user_config=bool(kubelet_config))
     if machine is None:
-        notes, inputs = (), inputs._replace(warnings=())
-    local_warnings = _check_local_machine(host, checkpoint, machine_info, validation)
-    warnings = (
-        *notes,
-        *local_warnings,
-        *(validation.config.notes if validation.config else ()),
+        warnings, inputs = (), inputs._replace(notes=())
+    warnings += (
         *machine_warnings,
-        *validation.warnings,
         *check_memory_loss(None if is_remote else host, file, validation),
     )
+    notes = (
+        *map(Note, warnings),
+        *_check_local_machine(host, checkpoint, machine_info, validation),
+    )
     if validation.settings.policy_name == "Static":  # other policies ignore the kernel image
-        warnings += inputs.warnings
-    return inputs._replace(validation=validation, version_source=source, warnings=warnings)
+        notes += inputs.notes
+    return inputs._replace(validation=validation, version_source=source, notes=notes)
 
 
 def _missing_inputs(
@@ -371,7 +378,7 @@ def _check_checkpoint(
 
 def _check_local_machine(
     host: Host, checkpoint: str | None, machine_info: str | None, inputs: ValidationInput
-) -> tuple[str, ...]:
+) -> tuple[Note, ...]:
     """Warn if a copied checkpoint is being validated against the local machine."""
     if checkpoint is None or machine_info is not None or host.root != "/":
         return ()
@@ -482,8 +489,8 @@ def _read_machine(host: Host, machine_info: str | None) -> tuple[Machine, tuple[
 
 def _read_image(
     host: Host, iomem: str | None, *, is_remote: bool
-) -> tuple[KernelImage | None, str | None]:
-    """Return the kernel image and a warning about it. Either can be None."""
+) -> tuple[KernelImage | None, Note | None]:
+    """Return the kernel image and a note about it. Either can be None."""
     if iomem is None and is_remote:
         return None, _NO_IOMEM
     if iomem is not None:
@@ -493,6 +500,5 @@ def _read_image(
         try:
             image = read_image(host)
         except HostIOError as error:
-            return None, f"{error}; the kernel image's size is unknown"
-    warning = f"{iomem}: {image.warning}" if image.warning else None
-    return image, warning
+            return None, Note(f"{error}; the kernel image's size is unknown")
+    return image, Note(f"{iomem}: {image.warning}") if image.warning else None

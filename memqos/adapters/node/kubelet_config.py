@@ -24,6 +24,7 @@ from memqos.adapters.node.kubelet_flags import (
     read_unit_flags,
 )
 from memqos.errors import HostIOError, MemqosError
+from memqos.findings import Location
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.flags import flag_name, has_flag, parse_flags, split_flags
@@ -374,8 +375,8 @@ def find_edit_target(names: Sequence[str]) -> tuple[str, ConfigFragment]:
     return next(iter(config.fields_by_file), files[-1]), config
 
 
-def locate_setting(keys: Iterable[str], names: Sequence[str], host: Host) -> str | None:
-    """Return the ``file:line`` of a setting in kubelet's configuration.
+def locate_setting(keys: Iterable[str], names: Sequence[str], host: Host) -> Location | None:
+    """Return the file and line of a setting in kubelet's configuration.
 
     The `keys` are tried in order, and the first key that is set is used.
 
@@ -385,8 +386,8 @@ def locate_setting(keys: Iterable[str], names: Sequence[str], host: Host) -> str
         host: The node to discover the configuration on if `names` is empty.
 
     Returns:
-        The location. If none of the keys is set, this is the name of the first file, without a
-        line number. If there are no files either, it is None.
+        The location. If none of the keys is set, this is the first file, without a line number.
+        It is None if there are no files, or if a flag of the running kubelet sets the key.
     """
     try:
         texts, flags = _read_texts(names, host)
@@ -396,11 +397,10 @@ def locate_setting(keys: Iterable[str], names: Sequence[str], host: Host) -> str
         # Flags override fields, and later files override earlier ones.
         flag = find_last_flag(key, texts)
         if flag is None and key in flags:
-            return "kubelet's flags"
+            return None
         if location := flag or find_last_key(key, texts):
-            file, line = location
-            return f"{file}:{line}"
-    return next(iter(texts), None)
+            return Location(*location)
+    return next(map(Location, texts), None)
 
 
 def _read_texts(names: Sequence[str], host: Host) -> tuple[dict[str, str], Mapping[str, Any]]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
+from memqos.findings import Finding
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
 from memqos.kubelet.validation.allocatable import (
@@ -12,7 +13,6 @@ from memqos.kubelet.validation.allocatable import (
     reservation_errors,
 )
 from memqos.kubelet.validation.cpu_manager import cpu_manager_error
-from memqos.kubelet.validation.error import ConfigError
 from memqos.kubelet.validation.eviction import eviction_errors
 from memqos.kubelet.validation.features import gate_errors, gated_field_errors, swap_errors
 from memqos.kubelet.validation.memory_manager import memory_manager_errors, reserved_memory_errors
@@ -21,12 +21,12 @@ from memqos.kubelet.validation.policy_options import policy_option_errors
 from memqos.kubelet.validation.topology import numa_limit_error, topology_errors
 
 
-__all__ = ["ConfigError", "manager_errors", "validate_config"]
+__all__ = ["manager_errors", "validate_config"]
 
 
 def validate_config(
     config: KubeletConfig, minor_version: int, *, kep_6232: bool = False
-) -> tuple[ConfigError, ...]:
+) -> tuple[Finding, ...]:
     """Return the configuration errors that prevent kubelet from starting on any machine.
 
     If there are none, kubelet goes on to the checks of `manager_errors`. With `kep_6232`,
@@ -59,7 +59,7 @@ def manager_errors(
     capacity_bytes: int | None = None,
     hugepages: Mapping[str, int] | None = None,
     kep_6232: bool = False,
-) -> Iterator[ConfigError]:
+) -> Iterator[Finding]:
     """Yield the startup errors of kubelet's resource managers.
 
     Checks that need the node's NUMA topology are skipped.

@@ -6,9 +6,11 @@ import re
 from collections.abc import Iterator
 
 from memqos._util import nearest
+from memqos.findings import Finding, Rule
+from memqos.kubelet import rules
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.reservations import repair_reservation, reservation_error
-from memqos.kubelet.validation.error import INVALID, ConfigError, reject
+from memqos.kubelet.validation.error import INVALID, reject
 
 
 _ENFORCE_KEYS = (
@@ -21,7 +23,7 @@ _ENFORCE_KEYS = (
 )
 
 
-def enforce_errors(config: KubeletConfig) -> Iterator[ConfigError]:
+def enforce_errors(config: KubeletConfig) -> Iterator[Finding]:
     """Validate ``enforceNodeAllocatable``."""
     keys = config.enforce_node_allocatable
     if config.reserved_system_cpus and (
@@ -29,16 +31,16 @@ def enforce_errors(config: KubeletConfig) -> Iterator[ConfigError]:
     ):
         fields = dict.fromkeys(("systemReservedCgroup", "kubeReservedCgroup"))
         yield reject(
-            "reservation-invalid",
+            rules.RESERVATION_INVALID,
             f"{INVALID}can't use reservedSystemCPUs with systemReservedCgroup or "
             "kubeReservedCgroup",
-            enforceNodeAllocatable=enforceable_keys(config),
-            **fields,
+            {"enforceNodeAllocatable": enforceable_keys(config), **fields},
+            setting="reservedSystemCPUs",
         )
     is_rejected = False
-    for code, message in _enforce_problems(config):
+    for rule, message in _enforce_problems(config):
         is_rejected = True
-        yield reject(code, INVALID + message, enforceNodeAllocatable=enforceable_keys(config))
+        yield reject(rule, INVALID + message, {"enforceNodeAllocatable": enforceable_keys(config)})
     if is_rejected:
         return
     # kubelet makes the remaining checks only after validation has passed.
@@ -48,43 +50,43 @@ def enforce_errors(config: KubeletConfig) -> Iterator[ConfigError]:
     ):
         if {name, f"{name}-compressible"} & set(keys) and not amounts:
             yield reject(
-                "enforce-nothing-reserved",
+                rules.ENFORCE_NOTHING_RESERVED,
                 f'{INVALID}"{name}" in enforceNodeAllocatable requires a matching reservation',
-                enforceNodeAllocatable=enforceable_keys(config),
+                {"enforceNodeAllocatable": enforceable_keys(config)},
             )
 
 
-def _enforce_problems(config: KubeletConfig) -> Iterator[tuple[str, str]]:
+def _enforce_problems(config: KubeletConfig) -> Iterator[tuple[Rule, str]]:
     keys = config.enforce_node_allocatable
     for key in sorted(set(keys) - set(_ENFORCE_KEYS)):
-        yield "enforce-unknown", f'unknown option "{key}" for enforceNodeAllocatable'
+        yield rules.ENFORCE_UNKNOWN, f'unknown option "{key}" for enforceNodeAllocatable'
     for key in sorted({key for key in keys if keys.count(key) > 1}):
-        yield "enforce-duplicate", f'enforceNodeAllocatable has "{key}" twice'
+        yield rules.ENFORCE_DUPLICATE, f'enforceNodeAllocatable has "{key}" twice'
     if "none" in keys and len(set(keys)) > 1:
         yield (
-            "enforce-none-exclusive",
+            rules.ENFORCE_NONE_EXCLUSIVE,
             'enforceNodeAllocatable cannot combine "none" with other values',
         )
-    for name, cgroup, code in (
+    for name, cgroup, rule in (
         (
             "system-reserved",
             config.system_reserved_cgroup,
-            "system-reserved-cgroup-missing",
+            rules.SYSTEM_RESERVED_CGROUP_MISSING,
         ),
-        ("kube-reserved", config.kube_reserved_cgroup, "kube-reserved-cgroup-missing"),
+        ("kube-reserved", config.kube_reserved_cgroup, rules.KUBE_RESERVED_CGROUP_MISSING),
     ):
         both = {name, f"{name}-compressible"}
         if both & set(keys) and not cgroup:
             field = name.replace("-reserved", "ReservedCgroup")
-            yield code, f'"{name}" in enforceNodeAllocatable requires {field}'
+            yield rule, f'"{name}" in enforceNodeAllocatable requires {field}'
         if both <= set(keys):
             yield (
-                "enforce-compressible-conflict",
+                rules.ENFORCE_COMPRESSIBLE_CONFLICT,
                 f'enforceNodeAllocatable has both "{name}" and "{name}-compressible"',
             )
     if not config.cgroups_per_qos and set(keys) - {"none"}:
         yield (
-            "enforce-needs-cgroups-per-qos",
+            rules.ENFORCE_NEEDS_CGROUPS_PER_QOS,
             "enforceNodeAllocatable requires cgroupsPerQOS",
         )
 
@@ -107,7 +109,7 @@ def enforceable_keys(config: KubeletConfig) -> list[str]:
     return keys or ["none"]
 
 
-def reservation_errors(config: KubeletConfig, minor_version: int) -> Iterator[ConfigError]:
+def reservation_errors(config: KubeletConfig, minor_version: int) -> Iterator[Finding]:
     """Validate every amount of ``systemReserved`` and ``kubeReserved``."""
     for name, amounts in (
         ("systemReserved", config.system_reserved),
@@ -118,10 +120,10 @@ def reservation_errors(config: KubeletConfig, minor_version: int) -> Iterator[Co
         )
         if message := "; ".join(filter(None, errors)):
             fields = {name: repair_reservation(amounts, minor_version)}
-            yield reject("reservation-invalid", f"{name}: {message}", **fields)
+            yield reject(rules.RESERVATION_INVALID, f"{name}: {message}", fields)
 
 
-def qos_reserved_errors(config: KubeletConfig) -> Iterator[ConfigError]:
+def qos_reserved_errors(config: KubeletConfig) -> Iterator[Finding]:
     """Validate ``qosReserved``, which kubelet parses even if its feature gate is off."""
     valid = {
         resource: percent
@@ -130,4 +132,4 @@ def qos_reserved_errors(config: KubeletConfig) -> Iterator[ConfigError]:
     }
     if valid != config.qos_reserved:
         message = "qosReserved accepts only memory, as an integer percentage from 0% to 100%"
-        yield reject("reservation-invalid", message, qosReserved=valid or None)
+        yield reject(rules.RESERVATION_INVALID, message, {"qosReserved": valid or None})

@@ -3,42 +3,44 @@
 from __future__ import annotations
 
 from memqos.errors import InputError
+from memqos.findings import Finding
 from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
+from memqos.kubelet import rules
 from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.validation.error import ConfigError, reject
+from memqos.kubelet.validation.error import reject
 
 
 def cpu_manager_error(
     config: KubeletConfig, online_cpus: frozenset[int] | None = None
-) -> ConfigError | None:
+) -> Finding | None:
     """Return the first error in the CPU Manager's settings, or None."""
     policy = config.cpu_manager_policy
     if policy not in ("none", "static"):
         return reject(
-            "manager-policy-invalid",
+            rules.MANAGER_POLICY_INVALID,
             "cpuManagerPolicy must be none or static",
-            cpuManagerPolicy="static" if policy.lower().startswith("s") else "none",
+            {"cpuManagerPolicy": "static" if policy.lower().startswith("s") else "none"},
         )
     if policy == "none" and config.cpu_manager_policy_options and not config.is_partial:
         return reject(
-            "manager-policy-invalid",
+            rules.MANAGER_POLICY_INVALID,
             "cpuManagerPolicyOptions requires cpuManagerPolicy static",
-            cpuManagerPolicyOptions=None,
+            {"cpuManagerPolicyOptions": None},
         )
     try:
         reserved = parse_cpu_list(config.reserved_system_cpus)
     except InputError as error:
         return reject(
-            "reservation-invalid",
+            rules.RESERVATION_INVALID,
             f"reservedSystemCPUs: {error.message}",
-            reservedSystemCPUs=_nearest_cpu_list(config.reserved_system_cpus),
+            {"reservedSystemCPUs": _nearest_cpu_list(config.reserved_system_cpus)},
         )
     if online_cpus and not reserved <= online_cpus:
         return reject(
-            "reservation-invalid",
+            rules.RESERVATION_INVALID,
             f"reservedSystemCPUs includes {format_cpu_list(reserved - online_cpus)}, but only "
             f"CPUs {format_cpu_list(online_cpus)} are online",
-            reservedSystemCPUs=format_cpu_list(reserved & online_cpus or [min(online_cpus)]),
+            {"reservedSystemCPUs": format_cpu_list(reserved & online_cpus or [min(online_cpus)])},
         )
     return None
 

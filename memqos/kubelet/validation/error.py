@@ -1,10 +1,13 @@
-"""Records of rejected settings, and the side effects of correcting them."""
+"""Findings about rejected settings, and the side effects of correcting them."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from attrs import frozen
+
+from memqos.findings import Finding, Rule
+from memqos.results import KUBELET_CONFIGURATION, Edit, Step, fix
 
 
 #: The prefix of kubelet's validation messages.
@@ -26,25 +29,6 @@ _EFFECT_OF_NO_POLICY = {
 
 
 @frozen
-class ConfigError:
-    """A setting that kubelet rejects.
-
-    Attributes:
-        code: The finding code, such as ``factor-range``.
-        message: The problem.
-        fields: KubeletConfiguration fields that correct it; None removes a field.
-        fix: An imperative sentence that describes the correction.
-        side_effects: What else the correction changes.
-    """
-
-    code: str
-    message: str
-    fields: Mapping[str, object]
-    fix: str = "Correct the configuration."
-    side_effects: tuple[str, ...] = ()
-
-
-@frozen
 class ManagerError:
     """An error of the Memory Manager. `reason` is a value of `memqos.memory_manager.Reason`."""
 
@@ -52,9 +36,32 @@ class ManagerError:
     message: str
 
 
-def reject(code: str, message: str, **fields: object) -> ConfigError:
-    """Build a `ConfigError` whose fix is to set `fields`."""
-    return ConfigError(code, message, fields)
+def reject(
+    rule: Rule,
+    message: str,
+    fields: Mapping[str, object],
+    explanation: str = "Correct the configuration.",
+    side_effects: Iterable[str] = (),
+    *,
+    setting: str | None = None,
+) -> Finding:
+    """Build the finding for a setting that kubelet rejects.
+
+    Args:
+        rule: The kind of error.
+        message: The problem, in kubelet's words where it has any.
+        fields: The KubeletConfiguration fields that correct it; None removes a field.
+        explanation: An imperative sentence that describes the correction.
+        side_effects: What else the correction changes, besides `describe_changes`.
+        setting: The rejected field, if it is not the first of `fields`.
+    """
+    step = Step(edit=Edit(KUBELET_CONFIGURATION, fields))
+    return Finding(
+        rule=rule,
+        message=message,
+        advice=fix(explanation, step, side_effects=(*describe_changes(fields), *side_effects)),
+        setting=setting or next(iter(fields), None),
+    )
 
 
 def describe_changes(fields: Mapping[str, object]) -> tuple[str, ...]:

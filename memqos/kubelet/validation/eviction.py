@@ -6,7 +6,9 @@ from collections.abc import Callable, Iterator, Mapping
 
 from memqos._util import nearest
 from memqos.errors import InputError
+from memqos.findings import Finding
 from memqos.formats.duration import parse_duration
+from memqos.kubelet import rules
 from memqos.kubelet.config import (
     EVICTION_SIGNALS,
     MEMORY_AVAILABLE,
@@ -14,17 +16,16 @@ from memqos.kubelet.config import (
     eviction_threshold_bytes,
     parse_percentage,
 )
-from memqos.kubelet.validation.error import ConfigError, reject
+from memqos.kubelet.validation.error import reject
 from memqos.quantity import nearest_quantity
 
 
-_CODE = "eviction-invalid"
 _DEFAULT_THRESHOLD = "100Mi"
 _ADVISED_GRACE_PERIOD = "1m30s"
 _DISABLED = ("0%", "100%")
 
 
-def eviction_errors(config: KubeletConfig) -> Iterator[ConfigError]:
+def eviction_errors(config: KubeletConfig) -> Iterator[Finding]:
     """Yield the errors in the eviction settings.
 
     Each field produces at most one error. One more error is yielded if any soft eviction threshold
@@ -49,15 +50,20 @@ def eviction_errors(config: KubeletConfig) -> Iterator[ConfigError]:
     ]
     if missing and not errors:
         yield reject(
-            _CODE,
+            rules.EVICTION_INVALID,
             f"grace period must be specified for the soft eviction threshold {missing[0]}",
-            evictionSoftGracePeriod={**periods, **dict.fromkeys(missing, _ADVISED_GRACE_PERIOD)},
+            {
+                "evictionSoftGracePeriod": {
+                    **periods,
+                    **dict.fromkeys(missing, _ADVISED_GRACE_PERIOD),
+                }
+            },
         )
 
 
 def _field_errors(
     field: str, values: Mapping[str, str], check: Callable[[str], None], fallback: str
-) -> Iterator[ConfigError]:
+) -> Iterator[Finding]:
     """Validate one eviction field, such as ``evictionHard``.
 
     If an invalid memory value cannot be corrected, the suggested fix uses `fallback` instead.
@@ -81,7 +87,7 @@ def _field_errors(
     if MEMORY_AVAILABLE in values:
         repaired.setdefault(MEMORY_AVAILABLE, fallback)
     if problems:
-        yield ConfigError(_CODE, f"{field}: {'; '.join(problems)}", {field: repaired})
+        yield reject(rules.EVICTION_INVALID, f"{field}: {'; '.join(problems)}", {field: repaired})
 
 
 def _problem(check: Callable[[str], None], text: str) -> str | None:

@@ -7,10 +7,13 @@ from collections.abc import Collection, Iterable, Iterator
 from attrs import evolve
 
 from memqos._util import nearest
+from memqos.findings import Finding
 from memqos.formats.fields import number_text, redact
+from memqos.kubelet import rules
 from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.feature_gates import describe_gate_repair, repair_gates, resolve_gates
-from memqos.kubelet.validation.error import INVALID, ConfigError, reject
+from memqos.kubelet.validation.error import INVALID, reject
 from memqos.qos import ALPHA_FACTOR, GATED_POLICIES, Policy
 from memqos.versions import Feature, first_kubelet, kubelet_has
 
@@ -21,22 +24,28 @@ DRA_GATE = "DRANodeAllocatableResources"
 LIMITED_SWAP = "LimitedSwap"
 #: The name of both a swap behavior and its feature gate.
 WORKLOAD_SWAP = "WorkloadControlledSwap"
+_SWAP_BEHAVIOR = "memorySwap.swapBehavior"
 
 
 def gate_errors(
     config: KubeletConfig, errors: tuple[str, ...], minor_version: int
-) -> Iterator[ConfigError]:
+) -> Iterator[Finding]:
     """Validate ``featureGates``. Each fix also corrects the fields that depend on the gates."""
     gates = repair_gates(config.feature_gates, minor_version)
     fields: dict[str, object] = {"featureGates": gates}
     for error in gated_field_errors(evolve(config, feature_gates=gates), minor_version):
-        fields.update(error.fields)
+        fields.update(edited_fields(error.advice))
     explanation = f"{describe_gate_repair(config.feature_gates, minor_version)}."
     for text in errors:
-        yield ConfigError("gate-invalid", text, fields, explanation)
+        settings = (
+            f"featureGates.{name}"
+            for name, value in config.feature_gates.items()
+            if text in resolve_gates({name: value}, minor_version).errors
+        )
+        yield reject(rules.GATE_INVALID, text, fields, explanation, setting=next(settings, None))
 
 
-def gated_field_errors(config: KubeletConfig, minor_version: int) -> Iterator[ConfigError]:
+def gated_field_errors(config: KubeletConfig, minor_version: int) -> Iterator[Finding]:
     """Validate the fields that depend on the MemoryQoS gate."""
     gates = resolve_gates(config.feature_gates, minor_version).on
     beta = kubelet_has(minor_version, Feature.MEMORY_QOS_BETA)
@@ -45,7 +54,7 @@ def gated_field_errors(config: KubeletConfig, minor_version: int) -> Iterator[Co
         yield from policy_errors(config, gates, minor_version)
 
 
-def factor_errors(config: KubeletConfig, *, enabled: bool, beta: bool) -> Iterator[ConfigError]:
+def factor_errors(config: KubeletConfig, *, enabled: bool, beta: bool) -> Iterator[Finding]:
     """Validate ``memoryThrottlingFactor``.
 
     `enabled` is whether the MemoryQoS feature gate is on. `beta` is whether that gate has reached
@@ -58,24 +67,24 @@ def factor_errors(config: KubeletConfig, *, enabled: bool, beta: bool) -> Iterat
         # The value may be meant as a percentage, but 1.5 must not become 0.015.
         usable = factor / 100 if 50 <= factor <= 100 else ALPHA_FACTOR
         yield reject(
-            "factor-range",
+            rules.FACTOR_RANGE,
             f"{INVALID}memoryThrottlingFactor {number_text(factor)} must be greater than 0 and "
             "less than or equal to 1.0",
-            memoryThrottlingFactor=None if beta and not enabled else usable,
+            {"memoryThrottlingFactor": None if beta and not enabled else usable},
         )
     elif beta and not enabled and factor != ALPHA_FACTOR:
         # 0.9 is accepted, so that files written for 1.36 still start.
         yield reject(
-            "factor-gate-off",
+            rules.FACTOR_GATE_OFF,
             f"{INVALID}memoryThrottlingFactor {number_text(factor)} requires MemoryQoS feature "
             "gate to be enabled",
-            memoryThrottlingFactor=None,
+            {"memoryThrottlingFactor": None},
         )
 
 
 def policy_errors(
     config: KubeletConfig, gates: Collection[str], minor_version: int
-) -> Iterator[ConfigError]:
+) -> Iterator[Finding]:
     """Validate ``memoryReservationPolicy`` against the enabled feature gates."""
     policy = config.memory_reservation_policy or Policy.NONE
     has_gated_policies = kubelet_has(minor_version, Feature.HARD_AND_SOFT)
@@ -89,10 +98,12 @@ def policy_errors(
     if QOS_GATE in gates:
         fields = {"featureGates": {**config.feature_gates, gate: True}}
     message = f'memoryReservationPolicy "{policy}" requires {gate} feature gate to be enabled'
-    yield reject("policy-gate-off", INVALID + message, **fields)
+    yield reject(
+        rules.POLICY_GATE_OFF, INVALID + message, fields, setting="memoryReservationPolicy"
+    )
 
 
-def _unknown_policy(policy: str, gates: Collection[str], minor_version: int) -> ConfigError:
+def _unknown_policy(policy: str, gates: Collection[str], minor_version: int) -> Finding:
     valid = [Policy.NONE, Policy.TIERED]
     if POLICY_GATE in gates:
         valid += [Policy.SOFT, Policy.HARD]
@@ -106,7 +117,7 @@ def _unknown_policy(policy: str, gates: Collection[str], minor_version: int) -> 
     names = {name.lower(): name for name in valid}
     similar = nearest(policy.lower(), names, 0.5)
     replacement = names[similar] if similar and QOS_GATE in gates else Policy.NONE
-    return reject("policy-unknown", message, memoryReservationPolicy=str(replacement))
+    return reject(rules.POLICY_UNKNOWN, message, {"memoryReservationPolicy": str(replacement)})
 
 
 def _alternatives(values: Iterable[str]) -> str:
@@ -116,7 +127,7 @@ def _alternatives(values: Iterable[str]) -> str:
 
 def swap_errors(
     config: KubeletConfig, gates: Collection[str], minor_version: int
-) -> Iterator[ConfigError]:
+) -> Iterator[Finding]:
     """Validate ``memorySwap.swapBehavior`` against the enabled feature gates."""
     behavior = config.swap_behavior
     valid = ["", LIMITED_SWAP, "NoSwap"]
@@ -125,21 +136,25 @@ def swap_errors(
     usable = [name for name in valid if name != WORKLOAD_SWAP or WORKLOAD_SWAP in gates]
     if behavior in usable or not kubelet_has(minor_version, Feature.NO_UNLIMITED_SWAP):
         return
-    subject = f'{INVALID}memorySwap.swapBehavior "{redact(behavior)}"'
+    subject = f'{INVALID}{_SWAP_BEHAVIOR} "{redact(behavior)}"'
     if behavior in valid:
         yield reject(
-            "swap-behavior-unknown",
+            rules.SWAP_BEHAVIOR_UNKNOWN,
             f"{subject} requires feature gate {WORKLOAD_SWAP}",
-            featureGates={
-                **repair_gates(config.feature_gates, minor_version),
-                WORKLOAD_SWAP: True,
+            {
+                "featureGates": {
+                    **repair_gates(config.feature_gates, minor_version),
+                    WORKLOAD_SWAP: True,
+                }
             },
+            setting=_SWAP_BEHAVIOR,
         )
         return
     names = {name.lower(): name for name in usable}
     similar = nearest(behavior.lower(), names, 0.5)
     yield reject(
-        "swap-behavior-unknown",
+        rules.SWAP_BEHAVIOR_UNKNOWN,
         f"{subject} must be one of: {_alternatives(valid)}",
-        memorySwap={"swapBehavior": names[similar] if similar else "NoSwap"},
+        {"memorySwap": {"swapBehavior": names[similar] if similar else "NoSwap"}},
+        setting=_SWAP_BEHAVIOR,
     )

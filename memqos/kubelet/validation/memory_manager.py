@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
+from memqos.findings import Finding
 from memqos.formats.fields import redact
+from memqos.kubelet import rules
 from memqos.kubelet.config import (
     MEMORY_AVAILABLE,
     KubeletConfig,
@@ -12,7 +14,7 @@ from memqos.kubelet.config import (
     eviction_threshold_bytes,
 )
 from memqos.kubelet.reservations import allocatable_reservation
-from memqos.kubelet.validation.error import ConfigError, ManagerError, reject
+from memqos.kubelet.validation.error import ManagerError, reject
 from memqos.quantity import Quantity, bytes_quantity, is_hugepages, parse_quantity
 
 
@@ -94,7 +96,7 @@ def _fraction_error(reserved_memory: Sequence[MemoryReservation]) -> str | None:
 
 def memory_manager_errors(
     config: KubeletConfig, capacity_bytes: int | None, hugepages: Collection[str] | None = None
-) -> Iterator[ConfigError]:
+) -> Iterator[Finding]:
     """Validate the Memory Manager settings that do not depend on the node's NUMA topology.
 
     The ``reservedMemory`` totals are not checked if a partial configuration omits a Memory Manager
@@ -108,8 +110,8 @@ def memory_manager_errors(
     """
     policy = config.memory_manager_policy
     if message := policy_error(policy):
-        yield ConfigError(
-            "manager-policy-invalid",
+        yield reject(
+            rules.MANAGER_POLICY_INVALID,
             f"memoryManagerPolicy: {message}",
             {"memoryManagerPolicy": _nearest_policy(config)},
             side_effects=(_INVALIDATES_CHECKPOINT,),
@@ -131,17 +133,18 @@ def memory_manager_errors(
         threshold = bytes_quantity(threshold_bytes) if threshold_bytes else "100Mi"
         fields["evictionHard"] = {**(config.eviction_hard or {}), MEMORY_AVAILABLE: str(threshold)}
     reservation = allocatable_reservation(config.with_fields(fields), capacity, hugepages)
-    yield ConfigError(
-        "reserved-memory-invalid",
+    yield reject(
+        rules.RESERVED_MEMORY_INVALID,
         f"reservedMemory: {error.message}",
         {**fields, "reservedMemory": _matching_entries(config.reserved_memory, reservation)},
         "Use whole numbers in reservedMemory. Their total must equal the sum of "
         "systemReserved, kubeReserved and evictionHard.",
         (_INVALIDATES_CHECKPOINT,),
+        setting="reservedMemory",
     )
 
 
-def reserved_memory_errors(config: KubeletConfig) -> Iterator[ConfigError]:
+def reserved_memory_errors(config: KubeletConfig) -> Iterator[Finding]:
     """Validate each entry of ``reservedMemory``.
 
     kubelet runs these checks regardless of the Memory Manager policy.
@@ -161,7 +164,7 @@ def reserved_memory_errors(config: KubeletConfig) -> Iterator[ConfigError]:
                 valid.setdefault(item.numa_node, {})[resource] = str(quantity)
     if problems:
         yield reject(
-            "reserved-memory-invalid", "; ".join(problems), reservedMemory=_entries(valid)
+            rules.RESERVED_MEMORY_INVALID, "; ".join(problems), {"reservedMemory": _entries(valid)}
         )
 
 

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
+from memqos.findings import Finding
+from memqos.kubelet import rules
 from memqos.kubelet.config import KubeletConfig, smaller_reservations
 from memqos.kubelet.reservations import (
     allocatable_reservation,
@@ -14,27 +16,22 @@ from memqos.kubelet.reservations import (
     without_reservation,
 )
 from memqos.kubelet.validation.allocatable import enforceable_keys
-from memqos.kubelet.validation.error import ConfigError, reject
+from memqos.kubelet.validation.error import reject
 from memqos.kubelet.validation.features import LIMITED_SWAP, WORKLOAD_SWAP
 from memqos.quantity import bytes_quantity, format_bytes
 from memqos.versions import Feature, kubelet_has
 
 
-SWAP_CHECK = "swap-refused"
-CGROUP_V1_CHECK = "cgroup-v1-refused"
-
-
 def capacity_errors(
     config: KubeletConfig, capacity_bytes: int | None, hugepages: Mapping[str, int] | None
-) -> Iterator[ConfigError]:
+) -> Iterator[Finding]:
     """Check that the memory and hugepage reservations do not exceed the node's capacity."""
-    code = "reservation-exceeds-capacity"
     reserved = reserved_hugepages(config)
     for resource, capacity in (hugepages or {}).items():
         if reserved.get(resource, 0) > capacity:
             fixed = without_reservation(config, resource)
-            yield ConfigError(
-                code,
+            yield reject(
+                rules.RESERVATION_EXCEEDS_CAPACITY,
                 f"systemReserved and kubeReserved reserve {bytes_quantity(reserved[resource])} of "
                 f"{resource}, but the node has {bytes_quantity(capacity)}",
                 {"systemReserved": fixed.system_reserved, "kubeReserved": fixed.kube_reserved},
@@ -44,8 +41,8 @@ def capacity_errors(
         return
     memory = allocatable_reservation(config, capacity_bytes, hugepages).get("memory")
     if memory is not None and memory.value > capacity_bytes:
-        yield ConfigError(
-            code,
+        yield reject(
+            rules.RESERVATION_EXCEEDS_CAPACITY,
             f"systemReserved, kubeReserved and evictionHard reserve {format_bytes(memory.value)}, "
             f"but the node has {format_bytes(capacity_bytes)}",
             smaller_reservations(config, capacity_bytes),
@@ -53,7 +50,7 @@ def capacity_errors(
         )
 
 
-def active_swap_error(config: KubeletConfig) -> ConfigError | None:
+def active_swap_error(config: KubeletConfig) -> Finding | None:
     """Return the error that stops kubelet from starting on a node with swap, or None.
 
     Return None if only part of the configuration is known, because ``failSwapOn`` may be set
@@ -61,8 +58,8 @@ def active_swap_error(config: KubeletConfig) -> ConfigError | None:
     """
     if not config.fail_swap_on or config.is_partial:
         return None
-    return ConfigError(
-        SWAP_CHECK,
+    return reject(
+        rules.SWAP_REFUSED,
         "the node has swap, but failSwapOn is true (the default)",
         {"failSwapOn": False},
         "Allow kubelet to start with swap, or turn swap off.",
@@ -77,17 +74,17 @@ def requires_cgroup_v2(config: KubeletConfig, minor_version: int) -> bool:
     return config.fail_cgroup_v1
 
 
-def cgroup_v1_errors(config: KubeletConfig) -> Iterator[ConfigError]:
+def cgroup_v1_errors(config: KubeletConfig) -> Iterator[Finding]:
     """Yield an error for each setting that requires cgroup v2."""
     if config.single_process_oom_kill is False:
         message = "singleProcessOOMKill must not be false on cgroup v1"
-        yield reject(CGROUP_V1_CHECK, message, singleProcessOOMKill=None)
+        yield reject(rules.CGROUP_V1_REFUSED, message, {"singleProcessOOMKill": None})
     if config.swap_behavior in (LIMITED_SWAP, WORKLOAD_SWAP):
         message = f"{config.swap_behavior} is not supported on cgroup v1"
-        yield reject(CGROUP_V1_CHECK, message, memorySwap={"swapBehavior": "NoSwap"})
+        yield reject(rules.CGROUP_V1_REFUSED, message, {"memorySwap": {"swapBehavior": "NoSwap"}})
 
 
-def systemd_driver_errors(config: KubeletConfig) -> Iterator[ConfigError]:
+def systemd_driver_errors(config: KubeletConfig) -> Iterator[Finding]:
     """Check that the systemd cgroup driver can find the cgroups for reserved resources.
 
     ``systemReservedCgroup`` and ``kubeReservedCgroup`` are checked only if their reservation is
@@ -104,8 +101,8 @@ def systemd_driver_errors(config: KubeletConfig) -> Iterator[ConfigError]:
             others = [
                 name for name in enforceable_keys(config) if not name.startswith(tuple(services))
             ]
-            yield ConfigError(
-                "reserved-service",
+            yield reject(
+                rules.RESERVED_SERVICE,
                 f"the {key} cgroup {unit}.slice does not exist; the systemd driver requires a "
                 "slice, not a service",
                 {"enforceNodeAllocatable": others or ["none"]},

@@ -7,9 +7,11 @@ from collections.abc import Iterator, Mapping
 
 from memqos._util import nearest, parse_int
 from memqos.errors import QuantityError
+from memqos.findings import Finding
+from memqos.kubelet import rules
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE
-from memqos.kubelet.validation.error import ConfigError, ManagerError
+from memqos.kubelet.validation.error import ManagerError, reject
 from memqos.quantity import parse_quantity
 
 
@@ -40,12 +42,12 @@ def option_error(policy: str, options: Mapping[str, str], *, gate: bool) -> Mana
     return _tolerance_error(options[DRIFT_TOLERANCE])
 
 
-def policy_option_errors(config: KubeletConfig, *, gate: bool) -> Iterator[ConfigError]:
+def policy_option_errors(config: KubeletConfig, *, gate: bool) -> Iterator[Finding]:
     """Yield the first error in ``memoryManagerPolicyOptions``, with the corrected options."""
     options = config.memory_manager_policy_options
     if error := option_error(config.memory_manager_policy, options, gate=gate):
-        yield ConfigError(
-            "manager-policy-invalid",
+        yield reject(
+            rules.MANAGER_POLICY_INVALID,
             f"memoryManagerPolicyOptions: {error.message}",
             {"memoryManagerPolicyOptions": repair_options(config) or None},
         )

@@ -6,15 +6,16 @@ import re
 from collections.abc import Collection, Iterator
 
 from memqos._util import nearest, parse_int
+from memqos.findings import Finding
 from memqos.formats.fields import redact
+from memqos.kubelet import rules
 from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.validation.error import INVALID, ConfigError, reject
+from memqos.kubelet.validation.error import INVALID, reject
 from memqos.versions import NEWEST_KUBELET, Feature, kubelet_has
 
 
 DEFAULT_NUMA_LIMIT = 8
 
-_CODE = "manager-policy-invalid"
 _POLICIES = ("none", "best-effort", "restricted", "single-numa-node")
 _SCOPES = ("container", "pod")
 _STRATEGIES = ("none", "most-allocated", "least-allocated")
@@ -32,7 +33,7 @@ _WEIGHT = r"\+?0*([0-9]{1,2}|100)|-0+"
 
 def topology_errors(
     config: KubeletConfig, gates: Collection[str], minor_version: int
-) -> Iterator[ConfigError]:
+) -> Iterator[Finding]:
     """Validate the Topology Manager's policy, scope and policy options.
 
     The option ``max-allowable-numa-nodes`` is validated separately.
@@ -43,13 +44,19 @@ def topology_errors(
     ):
         if value not in choices:
             message = f'{INVALID}{field} "{redact(value)}" must be one of: {", ".join(choices)}'
-            yield ConfigError(
-                _CODE, message, {field: nearest(value.lower(), choices) or choices[0]}
+            yield reject(
+                rules.MANAGER_POLICY_INVALID,
+                message,
+                {field: nearest(value.lower(), choices) or choices[0]},
             )
     options = config.topology_manager_policy_options
     if options and config.feature_gates.get(_OPTIONS_GATE) is False:
         message = f"topologyManagerPolicyOptions requires the feature gate {_OPTIONS_GATE}"
-        yield reject(_CODE, message, featureGates={**config.feature_gates, _OPTIONS_GATE: True})
+        yield reject(
+            rules.MANAGER_POLICY_INVALID,
+            message,
+            {"featureGates": {**config.feature_gates, _OPTIONS_GATE: True}},
+        )
     if config.topology_manager_policy == "none":
         return
     problems = []
@@ -61,12 +68,14 @@ def topology_errors(
             valid[name] = value
     if problems:
         message = f"topologyManagerPolicyOptions: {'; '.join(problems)}"
-        yield reject(_CODE, message, topologyManagerPolicyOptions=valid or None)
+        yield reject(
+            rules.MANAGER_POLICY_INVALID, message, {"topologyManagerPolicyOptions": valid or None}
+        )
 
 
 def numa_limit_error(
     config: KubeletConfig, minor_version: int, node_count: int = 1
-) -> ConfigError | None:
+) -> Finding | None:
     """Validate ``max-allowable-numa-nodes``, and check that it allows `node_count` NUMA nodes."""
     if config.topology_manager_policy == "none":
         return None
@@ -74,8 +83,10 @@ def numa_limit_error(
     options = config.topology_manager_policy_options if is_configurable else {}
     limit = options.get(_LIMIT_OPTION, str(DEFAULT_NUMA_LIMIT))
     if not re.fullmatch(r"\+?[0-9]{1,18}", limit) or parse_int(limit) < DEFAULT_NUMA_LIMIT:
+        rule = rules.MANAGER_POLICY_INVALID
         message = f"{_LIMIT_OPTION} must be an integer of at least {DEFAULT_NUMA_LIMIT}"
     elif node_count > parse_int(limit):
+        rule = rules.NUMA_NODE_LIMIT
         message = (
             f"this machine has {node_count} NUMA nodes, but the Topology Manager allows {limit} "
             f"({_LIMIT_OPTION})"
@@ -83,13 +94,13 @@ def numa_limit_error(
     else:
         return None
     if not is_configurable:
-        return reject(_CODE, message, topologyManagerPolicy="none")
+        return reject(rule, message, {"topologyManagerPolicy": "none"})
     raised = {**options, _LIMIT_OPTION: str(max(node_count, DEFAULT_NUMA_LIMIT))}
     side_effects: tuple[str, ...] = ()
     if node_count > DEFAULT_NUMA_LIMIT:
         side_effects = ("With more than 8 NUMA nodes, pod admission can be slow.",)
     fields = {"topologyManagerPolicyOptions": raised}
-    return ConfigError(_CODE, message, fields, side_effects=side_effects)
+    return reject(rule, message, fields, side_effects=side_effects)
 
 
 def _option_problem(

@@ -18,6 +18,7 @@ from memqos.memory_manager.reasons import Reason, UnknownReason, Verdict
 from memqos.memory_manager.reboot.history import Boot, largest_move
 from memqos.memory_manager.result import STARTING, NodeDrift
 from memqos.memory_manager.validate import (
+    NO_CONFIGURATION,
     UnknownVerdictError,
     ValidationInput,
     evaluate,
@@ -199,8 +200,8 @@ def node_result(
         else tolerance.bytes,
         auto_tolerance_bytes=image.tolerance_bytes if image else None,
         order_dependent=decision.other_order is not None,
-        assumed=bool(inputs.assumptions),
-        failed_checks=tuple(failure.check for failure in decision.other_failures),
+        assumed=inputs.config is None,
+        failed_checks=tuple(failure.code for failure in decision.other_failures),
         skipped=decision.skipped,
         drift_assumption=decision.assumption,
         kubelet_version=inputs.minor_version,
@@ -291,6 +292,9 @@ def parse_validation(document: object, name: str) -> NodeResult:
             path="$",
         )
 
+    if data.get("status") == "UNKNOWN" and "verdict" not in data:
+        raise InputError("validate-checkpoint could not check this node; see its notes", path="$")
+
     def count(key: str) -> int | None:
         if data.get(key) is None:
             return None
@@ -299,6 +303,7 @@ def parse_validation(document: object, name: str) -> NodeResult:
     drifts = mapping(data.get("driftPerNode"), "$.driftPerNode")
     image = count("kernelImageBytes")
     verdict = _parse_code(data, "verdict", Verdict)
+    skipped = tuple(_parse_skipped(data.get("skippedChecks")))
     return NodeResult(
         name=string(data.get("name", name), "$.name"),
         verdict=verdict,
@@ -309,20 +314,23 @@ def parse_validation(document: object, name: str) -> NodeResult:
         tolerance_bytes=count("toleranceBytes"),
         auto_tolerance_bytes=None if image is None else image + KernelImage.GRACE_BYTES,
         order_dependent=boolean(data.get("orderDependent", False), "$.orderDependent"),
-        assumed=bool(items(data.get("assumptions"), "$.assumptions")),
-        failed_checks=tuple(_parse_failed(data.get("otherFailures"))),
-        skipped=tuple(_parse_skipped(data.get("skippedChecks"))),
+        assumed=NO_CONFIGURATION in skipped,
+        failed_checks=tuple(_parse_failed(data.get("findings"))),
+        skipped=skipped,
         kubelet_version=_minor_version(data.get("kubeletVersion")),
     )
 
 
-def _parse_failed(failures: object) -> Iterator[str]:
-    for index, item in enumerate(items(failures, "$.otherFailures")):
-        path = f"$.otherFailures[{index}]"
-        check = string(mapping(item, path).get("check"), f"{path}.check")
-        if not re.fullmatch(_CHECK_NAME, check):
-            raise InputError("expected a check name", path=f"{path}.check")
-        yield check
+def _parse_failed(findings: object) -> Iterator[str]:
+    """Yield the codes of the failures outside the Memory Manager, which have no ``reason``."""
+    for index, item in enumerate(items(findings, "$.findings")):
+        path = f"$.findings[{index}]"
+        finding = mapping(item, path)
+        code = string(finding.get("code"), f"{path}.code")
+        if not re.fullmatch(_CHECK_NAME, code):
+            raise InputError("expected a finding code", path=f"{path}.code")
+        if "reason" not in mapping(finding.get("evidence"), f"{path}.evidence"):
+            yield code
 
 
 def _parse_skipped(checks: object) -> Iterator[SkippedCheck]:

@@ -6,7 +6,7 @@ node, which changes the memory totals that kubelet compares with its checkpoint.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 
 from attrs import evolve, frozen
 
@@ -325,15 +325,22 @@ class Forecast:
     @property
     def message(self) -> str:
         """A short summary of the forecast."""
+        assumption = self.decision.assumption
+        if assumption is None or self.is_config_only:
+            return self.detail
+        return f"{self.detail}. {assumption.message}"
+
+    @property
+    def detail(self) -> str:
+        """The summary, without the assumption that kubelet implements KEP-6232."""
         if self.is_config_only:
             return (
                 "only the configuration was checked; with the Static policy, a reboot can still "
                 "invalidate the checkpoint"
             )
         if not self.placements:
-            return f"even without a reboot, {self.decision.message}"
-        assumption = self.decision.assumption
-        return f"{self._summary()}. {assumption.message}" if assumption else self._summary()
+            return f"even without a reboot, {evolve(self.decision, assumption=None).message}"
+        return self._summary()
 
     def _summary(self) -> str:
         failing, uncertain = (
@@ -460,32 +467,6 @@ def forecast_reboot(
         image_source=source,
         placements=placements,
     )
-
-
-def forecasts_pass(forecasts: Iterable[Forecast | None]) -> bool | None:
-    """Return whether the forecast of every node passes.
-
-    True does not prove that a reboot is safe. If a node's NUMA topology is unknown, only its
-    configuration is checked, and its forecast can still pass. Use `Forecast.is_config_only` to
-    detect that case.
-
-    Args:
-        forecasts: The forecast for each node, or None for a node that could not be read.
-
-    Returns:
-        False if any outcome is `FAILS` or `UNCERTAIN`. Otherwise, None if a forecast is missing or
-        there are no nodes. True if every outcome is `STARTS`.
-
-    Raises:
-        TypeError: An item is neither a `Forecast` nor None.
-    """
-    outcomes = set()
-    for forecast in forecasts:
-        require_optional(forecast, Forecast, "forecast")
-        outcomes.add(forecast.outcome if forecast else None)
-    if outcomes - {RebootOutcome.STARTS, None}:
-        return False
-    return True if outcomes == {RebootOutcome.STARTS} else None
 
 
 def _is_decided(inputs: ValidationInput, current: ValidationResult) -> bool:

@@ -9,6 +9,8 @@ from attrs import evolve, field, frozen
 
 from memqos._util import StrEnum
 from memqos.errors import require_type
+from memqos.findings import Finding
+from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.feature_gates import describe_gate_repair
 from memqos.kubelet.validation.error import UNPINNED
 from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE
@@ -17,8 +19,14 @@ from memqos.memory_manager.checkpoint.loader import LoadFailure
 from memqos.memory_manager.config import POD_LEVEL_GATE
 from memqos.memory_manager.drift_cause import explain_drift, is_crash_kernel_loss
 from memqos.memory_manager.iomem import ImageStatus, KernelImage
-from memqos.memory_manager.other_managers import CPU_CHECKPOINT, StartupFailure
-from memqos.memory_manager.reasons import Reason, Verdict
+from memqos.memory_manager.other_managers import CPU_CHECKPOINT
+from memqos.memory_manager.reasons import (
+    OPTION_ERRORS,
+    POLICY_ERRORS,
+    RESERVATION_ERRORS,
+    Reason,
+    Verdict,
+)
 from memqos.memory_manager.remediation.config_fixes import (
     describe_side_effects,
     explain_reservation,
@@ -43,19 +51,7 @@ from memqos.results import AdviceType
 # Kernel images reach about 130Mi. A much larger tolerance could hide failed memory.
 _MAX_TOLERANCE_BYTES = 256 * 1024 * 1024
 
-_CONFIG_ERRORS = (
-    Reason.UNKNOWN_POLICY,
-    Reason.POLICY_UNAVAILABLE,
-    Reason.NO_SYSTEM_RESERVED_MEMORY,
-    Reason.RESERVED_MEMORY_MISMATCH,
-    Reason.RESERVED_MEMORY_UNKNOWN_NODE,
-    Reason.OPTION_UNKNOWN,
-    Reason.OPTION_REQUIRES_GATE,
-    Reason.OPTION_BAD_VALUE,
-    Reason.OPTION_NEGATIVE,
-    Reason.OPTION_UNSUPPORTED_FOR_POLICY,
-    Reason.CONFIG_INVALID,
-)
+_CONFIG_ERRORS = (*POLICY_ERRORS, *RESERVATION_ERRORS, *OPTION_ERRORS, Reason.CONFIG_INVALID)
 _ASSIGNMENTS = (
     Reason.ASSIGNMENT_COUNT_DIFFERS,
     Reason.CELLS_DIFFER,
@@ -162,13 +158,13 @@ def advise(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     elif remedy.fields:
         remedy = evolve(remedy, side_effects=describe_side_effects(inputs, remedy.fields))
     elif decision.other_failures and remedy.action in (Action.RESET, Action.REBASELINE):
-        checks = " and ".join(failure.check for failure in decision.other_failures)
+        checks = " and ".join(failure.code for failure in decision.other_failures)
         caution = f"Also fix {checks} before you start kubelet, or it will still fail."
         remedy = evolve(remedy, side_effects=(*remedy.side_effects, caution))
     return evolve(remedy, what_if=_try_tolerances(inputs))
 
 
-def advise_failure(inputs: ValidationInput, failure: StartupFailure) -> Remedy:
+def advise_failure(inputs: ValidationInput, failure: Finding) -> Remedy:
     """Recommend a remedy for a failure outside the Memory Manager.
 
     Source: the Kubernetes documentation on changing the CPU Manager policy.
@@ -181,20 +177,21 @@ def advise_failure(inputs: ValidationInput, failure: StartupFailure) -> Remedy:
         A configuration change if one fixes the failure, otherwise a reset of
         ``cpu_manager_state``. A reset is never advised if inputs are missing.
     """
-    if not failure.fields:
+    fields, effects = edited_fields(failure.advice), failure.advice.side_effects
+    if not fields:
         action = Action.INVESTIGATE if inputs.missing_inputs else Action.RESET
         return Remedy(
             action=action,
             explanation=failure.message,
-            side_effects=failure.side_effects,
+            side_effects=effects,
             needs_drain=reset_needs_drain(inputs, CPU_CHECKPOINT),
             state_file=CPU_CHECKPOINT,
         )
     return Remedy(
         action=Action.CONFIGURE,
         explanation=failure.message,
-        fields=failure.fields,
-        side_effects=(*failure.side_effects, *describe_side_effects(inputs, failure.fields)),
+        fields=fields,
+        side_effects=tuple(dict.fromkeys((*effects, *describe_side_effects(inputs, fields)))),
     )
 
 

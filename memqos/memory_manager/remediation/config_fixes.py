@@ -14,6 +14,7 @@ from memqos.kubelet.config import (
     eviction_threshold_bytes,
     smaller_reservations,
 )
+from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.reservations import reserved_hugepages, without_reservation
 from memqos.kubelet.validation import validate_config
 from memqos.kubelet.validation.error import describe_changes
@@ -53,11 +54,7 @@ def describe_side_effects(
     effects = list(describe_changes(fields))
     gates = {} if "featureGates" in fields else inputs.feature_gates
     fixed = evolve(inputs, config=inputs.config.with_fields(fields), feature_gates=gates)
-    decision = evaluate(fixed)
-    failures = [failure.check for failure in decision.other_failures]
-    if not decision.memory_checks_pass:
-        failures.insert(0, "reservation-exceeds-capacity" if decision.excess else decision.reason)
-    if failures:
+    if failures := evaluate(fixed).failure_codes:
         effects.append(
             f"kubelet will still fail, with {' and '.join(failures)}. Apply this change, then "
             "run this check again for the next step."
@@ -80,7 +77,7 @@ def repair_config(inputs: ValidationInput) -> dict[str, object]:
     has_kep = inputs.configured_assumption is not None
     for _ in range(_VALIDATION_STAGES):
         for error in validate_config(fixed, inputs.minor_version, kep_6232=has_kep):
-            corrections.update(error.fields)
+            corrections.update(edited_fields(error.advice))
         fixed = fixed.with_fields(corrections)
     for repair in (
         _fix_policy,
@@ -243,7 +240,7 @@ def _fix_reserved_memory(inputs: ValidationInput, config: KubeletConfig) -> Kube
         return config if settings.config_rejection is None else evolve(config, reserved_memory=())
     if config.has_relative_threshold and not inputs.machine_known:
         error = next(memory_manager_errors(config, None), None)
-        return config.with_fields(error.fields) if error else config
+        return config.with_fields(edited_fields(error.advice)) if error else config
     nodes = [node.id for node in inputs.machine.nodes]
     required = node_reservation(config, inputs.machine)[MEMORY].value
     shares = dict.fromkeys(nodes, 0)

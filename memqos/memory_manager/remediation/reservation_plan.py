@@ -8,6 +8,7 @@ from attrs import evolve, frozen
 
 from memqos.errors import require_type
 from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.validation import validate_config
 from memqos.memory_manager.admission import Admission, admit_container
 from memqos.memory_manager.allocation import Allocation, summarize_allocation
@@ -137,5 +138,5 @@ def _unrelated_errors(inputs: ValidationInput, reservation: Reservation) -> Iter
         return
     has_kep = inputs.drift_assumption is not None
     for error in validate_config(inputs.config, inputs.minor_version, kep_6232=has_kep):
-        if not error.fields.keys() & reservation.fields.keys():
+        if not edited_fields(error.advice).keys() & reservation.fields.keys():
             yield f"kubelet rejects another setting: {error.message}"

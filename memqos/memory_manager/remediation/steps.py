@@ -5,7 +5,7 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Iterator
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from memqos.manifests.names import node_argument
 from memqos.memory_manager.remediation.advice import Action, Remedy
@@ -88,7 +88,7 @@ def plan_steps(remedy: Remedy, node: NodeAccess, command: Command | None = None)
         steps = [_control("stop", node), rebaseline]
         if node.local_copy is not None:
             steps.append(Step(f"Copy {node.local_copy} to {node.checkpoint} on the node."))
-        steps.append(_control("start", node))
+        steps.append(evolve(_control("start", node), always=True))  # even after a refusal
         if remedy.suggests_boot_unit:
             steps.append(_ENABLE_UNIT)
     return Advice(remedy.type, summary, tuple(steps), effects)

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from memqos._util import counted, parse_int
 from memqos.cgroup import MOUNT
 from memqos.findings import Finding, Rule
-from memqos.kubelet.edits import edited_setting
+from memqos.kubelet.edits import edited_fields
 from memqos.memory_qos import rules
 from memqos.memory_qos.advice import configure, while_drained, write_file
 from memqos.memory_qos.model import KERNEL_DEFAULTS, Plan, PlanChange
@@ -109,4 +109,5 @@ def _stale_protection(change: PlanChange) -> Finding:
 
 
 def _warning(rule: Rule, message: str, advice: Advice) -> Finding:
-    return Finding(rule=rule, message=message, advice=advice, setting=edited_setting(advice))
+    setting = next(iter(edited_fields(advice)), None)
+    return Finding(rule=rule, message=message, advice=advice, setting=setting)

@@ -10,9 +10,8 @@ from attrs import evolve
 from memqos._util import parse_int
 from memqos.findings import Finding, Rule, Severity
 from memqos.kubelet import rules as kubelet_rules
-from memqos.kubelet.edits import edited_setting
-from memqos.kubelet.validation import ConfigError, manager_errors
-from memqos.kubelet.validation.error import describe_changes
+from memqos.kubelet.edits import edited_fields
+from memqos.kubelet.validation import manager_errors
 from memqos.kubelet.validation.features import DRA_GATE
 from memqos.kubelet.validation.node import (
     active_swap_error,
@@ -66,14 +65,13 @@ def startup_errors(plan: Plan, *, is_running: bool) -> Iterator[Finding]:
     memoryManagerPolicyOptions, so that field is not checked.
     """
     config, node = plan.config, plan.node
-    errors = config.errors or manager_errors(
+    yield from config.errors or manager_errors(
         config.kubelet,
         config.minor_version,
         capacity_bytes=node.capacity_bytes,
         hugepages=dict(node.hugepages_by_size or ()) or None,
         kep_6232=config.may_have_kep_6232 and not is_running,
     )
-    yield from map(_rejection, errors)
     if node.cgroup_version == 1 and requires_cgroup_v2(config.kubelet, config.minor_version):
         yield _finding(
             kubelet_rules.CGROUP_V1_REFUSED,
@@ -83,9 +81,9 @@ def startup_errors(plan: Plan, *, is_running: bool) -> Iterator[Finding]:
             enable_cgroup_v2(node.name),
         )
     elif node.cgroup_version == 1:
-        yield from map(_rejection, cgroup_v1_errors(config.kubelet))
+        yield from cgroup_v1_errors(config.kubelet)
     if plan.driver is Driver.SYSTEMD:
-        yield from map(_rejection, systemd_driver_errors(config.kubelet))
+        yield from systemd_driver_errors(config.kubelet)
 
 
 def swap_rejection(plan: Plan, *, may_have_flag: bool) -> Iterator[Finding]:
@@ -93,10 +91,9 @@ def swap_rejection(plan: Plan, *, may_have_flag: bool) -> Iterator[Finding]:
 
     The finding is an error, or a warning if a kubelet flag might override the field.
     """
-    error = active_swap_error(plan.config.kubelet)
-    if error is None or not plan.node.swap_bytes:
+    finding = active_swap_error(plan.config.kubelet)
+    if finding is None or not plan.node.swap_bytes:
         return
-    finding = _rejection(error)
     if may_have_flag:
         message = (
             "The Node reports swap, but failSwapOn is true in this configuration. kubelet "
@@ -104,16 +101,6 @@ def swap_rejection(plan: Plan, *, may_have_flag: bool) -> Iterator[Finding]:
         )
         finding = evolve(finding, severity=Severity.WARNING, message=message)
     yield finding
-
-
-def _rejection(error: ConfigError) -> Finding:
-    side_effects = (*describe_changes(error.fields), *error.side_effects)
-    return _finding(
-        next(rule for rule in kubelet_rules.REJECTED if rule.code == error.code),
-        Severity.ERROR,
-        f"kubelet refuses to start: {error.message}",
-        configure(error.fix, *side_effects, **error.fields),
-    )
 
 
 def node_findings(
@@ -151,7 +138,7 @@ def _finding(
     rule: Rule, severity: Severity, message: str, advice: Advice, setting: str | None = None
 ) -> Finding:
     """Build a finding about `setting`, which defaults to the field that the advice changes."""
-    setting = setting or edited_setting(advice)
+    setting = setting or next(iter(edited_fields(advice)), None)
     return Finding(rule=rule, severity=severity, message=message, advice=advice, setting=setting)
 
 

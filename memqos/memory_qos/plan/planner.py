@@ -11,7 +11,7 @@ from memqos.findings import Finding, Note, Report
 from memqos.kubelet import rules as kubelet_rules
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.edits import redirect_to_flags
-from memqos.kubelet.validation.node import SWAP_CHECK
+from memqos.kubelet.rules import SWAP_REFUSED
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.memory_qos import rules
@@ -210,11 +210,11 @@ def _skipped_checks(plan: Plan, pods: Sequence[Pod], *, colocated: bool) -> Iter
 def _skipped_swap_checks(config: MemoryQOSConfig, node: NodeFacts) -> Iterator[SkippedCheck]:
     kubelet = config.kubelet
     if node.swap_bytes and kubelet.fail_swap_on and kubelet.is_partial:
-        yield SkippedCheck(SWAP_CHECK, MissingInput.KUBELET_CONFIG)
+        yield SkippedCheck(SWAP_REFUSED.code, MissingInput.KUBELET_CONFIG)
     if node.swap_bytes is not None or not config.allows_swap:
         return
     if kubelet.fail_swap_on:
-        yield SkippedCheck(SWAP_CHECK, MissingInput.SWAP_CAPACITY)
+        yield SkippedCheck(SWAP_REFUSED.code, MissingInput.SWAP_CAPACITY)
         return
     yield SkippedCheck("swap-limits", MissingInput.SWAP_CAPACITY)
     if config.throttles:
@@ -248,7 +248,7 @@ def compare_plans(current: Plan, proposed: Plan) -> Plan:
         others = report.select(lambda finding: finding.rule != kubelet_rules.SWAP_REFUSED)
         report = Report(findings=swap_rejection(proposed, may_have_flag=False)) + others
         if proposed.config.kubelet.fail_swap_on and proposed.node.swap_bytes is None:
-            report += Report(skipped=[SkippedCheck(SWAP_CHECK, MissingInput.SWAP_CAPACITY)])
+            report += Report(skipped=[SkippedCheck(SWAP_REFUSED.code, MissingInput.SWAP_CAPACITY)])
     changes = changes_between(current, proposed)
     report = Report(findings=change_findings(current, proposed, changes)) + report
     return evolve(proposed, changes=changes, report=report)

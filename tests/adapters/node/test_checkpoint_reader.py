@@ -51,7 +51,8 @@ def test_only_an_external_checkpoint_warns_about_the_local_machine(tmp_path: Pat
     local_host, copied_host = Host("/"), Host(str(tmp_path))
     same = read_validation_input(str(DRIFTED))
 
-    assert "with this machine" in _check_local_machine(local_host, "state.json", None, same)[0]
+    (note,) = _check_local_machine(local_host, "state.json", None, same)
+    assert note.needs == "matching-machine"
     assert _check_local_machine(local_host, None, None, same) == ()
     assert (
         _check_local_machine(

@@ -9,11 +9,10 @@ from click.shell_completion import ShellComplete
 
 from memqos import __version__, plan_cgroups
 from memqos.adapters.package_data import CodeText, check_names, code_texts
-from memqos.catalog import RULE_GROUPS
+from memqos.catalog import RULE_GROUPS, RULES
 from memqos.findings import Rule
 from memqos.kubelet.rules import REJECTED
 from memqos.manifests import NodeFacts
-from memqos.memory_manager.other_managers import CPU_STATE_CHECK, NUMA_LIMIT_CHECK
 from memqos.memory_manager.reasons import Reason, UnknownReason, Verdict
 from memqos.memory_manager.reboot.forecast import RebootOutcome
 from memqos.memory_manager.remediation.advice import Action
@@ -36,10 +35,11 @@ PAGES: dict[str, Iterable[str]] = {
         *("137", "OOMKilled", "Evicted", "UnexpectedAdmissionError", "TopologyAffinityError"),
         *("memory.min", "memory.low", "memory.high", "memory.max"),
     ],
-    "memory-manager": [*Verdict, *Reason, CPU_STATE_CHECK, NUMA_LIMIT_CHECK, *UnknownReason],
+    "memory-manager": [
+        code for code in (*Verdict, *Reason, *UnknownReason, *RebootOutcome) if code not in RULES
+    ],
     **{group.page: [rule.code for rule in group] for group in RULE_GROUPS},
     "next-steps": Action,
-    "reboot-forecast": RebootOutcome,
     "oom-outcomes": [
         *CycleOutcome,
         *ActionOutcome,
@@ -94,7 +94,7 @@ def test_explain_prints_all_sections_and_ignores_case() -> None:
     result = memqos("explain", "drift-exceeds-bound")
 
     assert result.code == 0
-    assert result.out.startswith("drift-exceeds-bound (Memory Manager: verdicts and reasons)\n")
+    assert result.out.startswith("drift-exceeds-bound (Memory Manager: checkpoint findings)\n")
     for name in ("Cause:", "Fix:", "Example:", "Source:"):
         assert f"\n{name} " in result.out
     assert memqos("explain", "Drift-Exceeds-Bound").out == result.out

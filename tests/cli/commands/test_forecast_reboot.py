@@ -10,6 +10,7 @@ import pytest
 
 from memqos.adapters.fleet import forecast as forecasts
 from memqos.adapters.node.boot_history import BOOTS
+from memqos.memory_manager.reboot.report import NodeForecast
 from tests.support.boots import EXAMPLE, running_node
 from tests.support.examples import EXAMPLES
 from tests.support.program import memqos
@@ -147,7 +148,7 @@ def test_pods_that_no_longer_fit_are_named(root: Path) -> None:
     assert re.search(
         r"shop/db-0 \S+ lacks \S+Mi of memory if the kernel is on NUMA node ", result.out
     )
-    assert "  shop/db-1 " in listed.out
+    assert "\nshop/db-1 " in listed.out
 
 
 def test_fleet_has_one_row_per_node_worst_first(root: Path, tmp_path: Path) -> None:
@@ -173,9 +174,9 @@ def test_fleet_has_one_row_per_node_worst_first(root: Path, tmp_path: Path) -> N
     ]
     assert "KEP-6232" in lines[1]
     assert "Fix 1 (1 node): Enable memqos-rebaseline.service" in result.out
-    assert "/proc/iomem" in result.out.partition("Unknown:")[2]
-    assert "Skipped on 2 nodes: cpu-manager-state." in result.out
-    assert lines[-1] == "With the same kernel, expect about 1 node to fail."
+    assert "/proc/iomem" in result.out.partition("Not checked:")[2]
+    assert "Skipped: cpu-manager-state." in result.out
+    assert lines[-2] == "With the same kernel, expect about 1 node to fail."
     upgrade = memqos("forecast-reboot", directory, "--kernel-image-size", "60Mi")
     assert "With the new kernel, expect at least 1 node to fail." in upgrade.out
 
@@ -192,7 +193,7 @@ def test_internal_error_on_one_node_does_not_stop_the_others(
     monkeypatch.setattr(forecasts, "available_cores", lambda: 1)
     forecast = forecasts.forecast_node
 
-    def crash(name: str, *rest: Any) -> forecasts.NodeForecast:
+    def crash(name: str, *rest: Any) -> NodeForecast:
         if name != str(root):
             raise ZeroDivisionError("what")
         return forecast(name, *rest)

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 import yaml
 
+from tests.support.fixes import fixes
 from tests.support.program import memqos
 
 
@@ -137,9 +138,9 @@ def test_forecast_passes_after_the_suggested_fixes(
     (node,) = result.json["nodes"]
     assert (result.code, node["outcome"]) == (1, "stays-down")
 
-    for step in node["next"]:
+    for step in fixes(result.json):
         if step["action"] == "configure":
-            configure(root, step["kubeletConfiguration"])
+            configure(root, step["fields"])
         elif step["action"] == "rebaseline":
             unit = root / "etc/systemd/system/kubelet.service.wants/memqos-rebaseline.service"
             unit.parent.mkdir(parents=True)

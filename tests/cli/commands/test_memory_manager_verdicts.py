@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 import yaml
 
+from tests.support.fixes import first_fix, fixes, other_failures
 from tests.support.program import CommandResult, memqos
 
 
@@ -110,7 +111,7 @@ def test_reset_needs_a_drain_if_the_old_or_new_policy_is_static(
     configure(root, {"reservedSystemCPUs": "0", **policies})
     write_files(root, {f"{KUBELET}/{manager}_manager_state": state})
 
-    assert drains(validate(root).json["next"]) is expected
+    assert drains(first_fix(validate(root).json)) is expected
 
 
 @pytest.mark.parametrize(
@@ -137,14 +138,14 @@ def test_drain_is_omitted_only_if_the_cgroups_show_no_guaranteed_pod(
         "reserve-memory", "--root", root, "--system-reserved", "memory=3Gi", "-o", "json"
     )
 
-    assert drains(validate(root).json["next"]) is expected
+    assert drains(first_fix(validate(root).json)) is expected
     assert drains(reserved.json["next"]) is expected
 
 
 def test_cpu_state_advice_drains_first_and_fixes_the_node(tmp_path: Path) -> None:
     root = copy_node("cpu-state", tmp_path)
     drain, move, uncordon = (
-        step["argv"] for step in validate(root).json["next"]["steps"] if step["argv"]
+        step["argv"] for step in first_fix(validate(root).json)["steps"] if step["argv"]
     )
     assert (drain[1], move[0], uncordon[1]) == ("drain", "mv", "uncordon")
     assert move[1] == "/var/lib/kubelet/cpu_manager_state"  # the node's file, not the copy
@@ -163,8 +164,8 @@ def test_other_failure_is_reported_but_allows_a_rebaseline(
 ) -> None:
     root = copy_node(case, tmp_path)
     resize(root, -1)
-    assert text in validate(root).json["otherFailures"][0]["message"]
-    assert "before you start kubelet" in validate(root).json["next"]["sideEffects"][0]
+    assert text in other_failures(validate(root).json)[0]["message"]
+    assert "before you start kubelet" in first_fix(validate(root).json)["sideEffects"][0]
     result = memqos("rebaseline-checkpoint", "--root", root, "--write", "-o", "json")
     assert (result.code, result.json["written"], result.json["kubeletStarts"]) == (0, True, False)
 
@@ -192,7 +193,7 @@ def test_configuration_fix_works_and_announces_what_follows(
     case: str, fields: dict[str, Any], side_effect: str, tmp_path: Path
 ) -> None:
     root = copy_node(case, tmp_path, **fields)
-    advice = validate(root).json["next"]
+    advice = first_fix(validate(root).json)
     announced = " ".join(advice["sideEffects"])
     configure(root, advice["steps"][0]["fields"])
     after = validate(root)
@@ -205,7 +206,7 @@ def test_memory_options_alone_do_not_imply_a_cpu_policy(tmp_path: Path) -> None:
     (root / KUBELET / "config.yaml").unlink()
     options = ("--root", root, "--memory-manager-policy", "Static", "-o", "json")
     result = memqos("validate-checkpoint", *options).json
-    assert result["otherFailures"] == []
+    assert other_failures(result) == []
     assert [item["check"] for item in result["skippedChecks"]] == ["cpu-manager-state"]
 
 
@@ -217,7 +218,7 @@ def test_cpu_state_edited_by_hand_fails_its_checksum(tmp_path: Path) -> None:
         result = memqos(
             "validate-checkpoint", "--root", root, "--kubelet-version", version, "-o", "json"
         )
-        assert "checksum does not match" in result.json["otherFailures"][0]["message"]
+        assert "checksum does not match" in other_failures(result.json)[0]["message"]
 
 
 @pytest.mark.parametrize(("name", "drained"), [("worker-7", "worker-7"), ("--all", "NODE")])
@@ -274,7 +275,7 @@ def test_skipped_checks_survive_in_saved_results_and_metrics(tmp_path: Path) -> 
     report = memqos("report-drift", "-", stdin=validate(root).out.encode())
     metrics = memqos("validate-checkpoint", "--root", root, "-o", "prometheus")
 
-    assert "Skipped on 1 node: cpu-manager-state" in report.out
+    assert "Skipped: cpu-manager-state" in report.out
     assert 'skipped_check{check="cpu-manager-state",needs="cpu-checkpoint"} 1' in metrics.out
 
 
@@ -282,17 +283,17 @@ def test_forecast_advises_no_drain_if_a_rebaseline_before_the_reboot_avoids_it(
     tmp_path: Path,
 ) -> None:
     root = copy_node("loss-called-move", tmp_path)
-    (node,) = memqos("forecast-reboot", "--root", root, "-o", "json").json["nodes"]
+    result = memqos("forecast-reboot", "--root", root, "-o", "json")
 
-    assert [step["action"] for step in node["next"]] == ["rebaseline", "rebaseline"]
-    assert json.dumps(node["next"]).count("memqos-rebaseline.service") == 1
-    assert "fell by 200Mi" in node["next"][0]["explanation"]
+    assert [step["action"] for step in fixes(result.json)] == ["rebaseline", "rebaseline"]
+    assert json.dumps(fixes(result.json)).count("memqos-rebaseline.service") == 1
+    assert "fell by 200Mi" in fixes(result.json)[0]["diagnosis"]
     memqos("rebaseline-checkpoint", "--root", root, "--write")
     assert memqos("forecast-reboot", "--root", root, "--rebaselined").code == 0
 
 
 def test_cpu_state_reset_announces_the_loss_of_exclusive_cpus(tmp_path: Path) -> None:
-    advice = validate(copy_node("cpu-state", tmp_path, cpuManagerPolicy="none")).json["next"]
+    advice = first_fix(validate(copy_node("cpu-state", tmp_path, cpuManagerPolicy="none")).json)
     assert "no longer get exclusive CPUs" in advice["sideEffects"][0]
 
 
@@ -335,13 +336,13 @@ def test_drift_cause_follows_the_sizes(
 ) -> None:
     root = copy_node("loss-called-move", tmp_path)  # both NUMA nodes are 100Mi short
     resize(root, *(drift + 100 for drift in drifts_mib))
-    assert cause in validate(root).json["next"]["explanation"]
+    assert cause.lower() in first_fix(validate(root).json)["diagnosis"].lower()
 
 
 def test_kdump_is_not_blamed_for_a_loss_of_a_different_size(tmp_path: Path) -> None:
     root = copy_node("crashkernel", tmp_path)
     resize(root, -512)
-    assert "kdump has" not in validate(root).json["next"]["explanation"]
+    assert "kdump has" not in first_fix(validate(root).json)["diagnosis"]
 
 
 def test_kdump_loss_in_two_ranges_is_repaired_by_the_advised_command(tmp_path: Path) -> None:
@@ -349,9 +350,9 @@ def test_kdump_loss_in_two_ranges_is_repaired_by_the_advised_command(tmp_path: P
     resize(root, -256)
     with (root / "proc/iomem").open("a") as iomem:
         iomem.write("  200000000-20fffffff : Crash kernel\n")
-    advice = validate(root).json["next"]
+    advice = first_fix(validate(root).json)
     (argv,) = (step["argv"] for step in advice["steps"] if step["argv"])
-    assert "768Mi equals the Crash kernel" in advice["explanation"]
+    assert "768Mi equals the Crash kernel" in advice["diagnosis"]
     assert memqos(*argv[1:]).code == 0
     assert validate(root).code == 0
 
@@ -362,7 +363,9 @@ def test_advice_names_the_enabled_unit_while_kubelet_is_down(tmp_path: Path) -> 
     for directory in (wants, root / "run/systemd/system"):
         directory.mkdir(parents=True)
     (wants / "k3s-agent.service").symlink_to("/etc/systemd/system/k3s-agent.service")
-    assert validate(root).json["next"]["steps"][0]["description"] == "Stop k3s-agent on the node."
+    assert (
+        first_fix(validate(root).json)["steps"][0]["description"] == "Stop k3s-agent on the node."
+    )
 
 
 @pytest.mark.parametrize(("threshold", "code"), [("1Gi", 0), ("2Gi", 1), ("5%", 0)])
@@ -453,9 +456,7 @@ def test_throttling_factor_is_read_as_a_percentage_only_if_plausible(
     factor: float, advised: float, tmp_path: Path
 ) -> None:
     root = copy_node("admission", tmp_path, memoryThrottlingFactor=factor)
-    assert validate(root).json["next"]["kubeletConfiguration"] == {
-        "memoryThrottlingFactor": advised
-    }
+    assert first_fix(validate(root).json)["fields"] == {"memoryThrottlingFactor": advised}
 
 
 def test_wide_output_names_the_holder_if_its_log_directory_exists(tmp_path: Path) -> None:
@@ -557,7 +558,7 @@ def test_flags_in_an_environment_file_override_any_configuration_file(
 ) -> None:
     root = copy_node("cpu-state", tmp_path, cpuManagerPolicy=None)
     write_files(root, {"sys/devices/system/cpu/online": "0-3\n", "proc/swaps": ACTIVE_SWAP})
-    assert len(validate(root).json["otherFailures"]) == 2
+    assert len(other_failures(validate(root).json)) == 2
 
     write_files(
         root, {file: 'KUBELET_EXTRA_ARGS="--fail-swap-on=false --cpu-manager-policy=static"\n'}
@@ -610,7 +611,8 @@ def test_healthy_node_with_swap_passes_in_each_layout(
     write_files(root, files | {"proc/swaps": ACTIVE_SWAP})
     memqos("snapshot", "--root", root, tmp_path / "node.tar")
     for result in (validate(root), validate(tmp_path / "node.tar")):
-        assert (result.code, result.json["reason"], result.json["assumptions"]) == (0, "equal", [])
+        assert (result.code, result.json["reason"]) == (0, "equal")
+        assert not any(note["needs"] for note in result.json["notes"])
 
 
 def test_fix_for_a_running_rke2_avoids_its_generated_files(tmp_path: Path) -> None:
@@ -647,7 +649,8 @@ def test_cgroup_v1_fails_only_if_kubelet_is_known_to_refuse_it(
     assert memqos("rebaseline-checkpoint", "--root", root, "--write").code == 0
     result = validate(root)
     assert result.code == code
-    configure(root, result.json["next"]["kubeletConfiguration"] or {})
+    for fix in fixes(result.json):
+        configure(root, fix["fields"])
     assert validate(root).code == 0
 
 
@@ -655,11 +658,11 @@ def test_switch_to_static_cpus_adds_a_reservation_before_the_drain(tmp_path: Pat
     root = copy_node("cpu-state", tmp_path, reservedSystemCPUs=None)
     state = '{"policyName":"none","defaultCpuSet":"","checksum":1353318690}'
     (root / KUBELET / "cpu_manager_state").write_text(state)
-    advice = validate(root).json["next"]
-    assert advice["kubeletConfiguration"] == {"systemReserved": {"memory": "1Gi", "cpu": "1"}}
+    advice = first_fix(validate(root).json)
+    assert advice["fields"] == {"systemReserved": {"memory": "1Gi", "cpu": "1"}}
     assert "will still fail" in advice["sideEffects"][-1]
-    configure(root, advice["kubeletConfiguration"])
-    assert validate(root).json["next"]["action"] == "reset"
+    configure(root, advice["fields"])
+    assert first_fix(validate(root).json)["action"] == "reset"
 
 
 @pytest.mark.parametrize(

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from memqos.kubelet.rules import REJECTED
 from memqos.memory_qos import When
 from tests.support.program import CommandResult, memqos
 
@@ -183,7 +184,7 @@ def test_config_validation_matches_vector(case: Any, write: Any) -> None:
     rejections = [
         warning
         for warning in result.json["findings"]
-        if warning["message"].startswith("kubelet refuses to start: ")
+        if warning["code"] in {rule.code for rule in REJECTED}
     ]
     expect = case["expect"]
     assert result.code == (1 if expect["errors"] else 0)

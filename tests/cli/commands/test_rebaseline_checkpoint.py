@@ -198,7 +198,7 @@ def test_excess_reservation_is_reported_when_there_is_nothing_to_write(root: Pat
 
     assert result.code == 0
     assert result.out.startswith("OK: nothing to re-baseline, but another check fails.")
-    assert "error[reservation-exceeds-capacity]" in result.out
+    assert "warning[reservation-exceeds-capacity]" in result.out
 
 
 def test_refusal_goes_to_stderr_with_json_output(root: Path) -> None:

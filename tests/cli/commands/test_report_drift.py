@@ -150,7 +150,11 @@ def test_text_reports_unknown_tolerances_pod_order_and_assumptions() -> None:
     lines = (
         results(1, kernelImageBytes=None)
         + results(1, orderDependent=True, kernelImageBytes=64 << 20)
-        + results(1, driftPerNode={"0": 1 << 31}, assumptions=["none found"])
+        + results(
+            1,
+            driftPerNode={"0": 1 << 31},
+            skippedChecks=[{"check": "kubelet-startup", "needs": "kubelet-config"}],
+        )
     )
     result = memqos(COMMAND, "-", "-o", "wide", stdin=lines.encode())
 

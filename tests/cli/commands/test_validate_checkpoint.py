@@ -538,7 +538,8 @@ def test_all_inputs_are_found_under_the_root(root: Path) -> None:
     result = memqos(COMMAND, "--root", root, "-o", "json")
 
     document = result.json
-    assert (result.code, document["reason"], result.err) == (0, "equal", "")
+    assert (result.code, document["reason"]) == (0, "equal")
+    assert [note["needs"] for note in document["notes"]] == ["kubelet-version"]  # for KEP-6232
     assert document["checkpoint"] == {
         "format": "v3",
         "checksum": "valid",
@@ -561,7 +562,7 @@ def test_missing_configuration_is_assumed_from_the_checkpoint(root: Path) -> Non
 
     assert result.json["verdict"] == "tolerated"
     assert "no kubelet configuration" in result.err
-    assert result.json["assumptions"]
+    assert "kubelet-config" in [note["needs"] for note in result.json["notes"]]
 
 
 def test_flags_override_the_configuration_file(root: Path) -> None:
@@ -639,3 +640,28 @@ def test_control_characters_in_a_checkpoint_are_escaped(root: Path) -> None:
         assert "\u202e" not in result.out + result.err
     for result in documents:
         assert yaml.safe_load(result.out)["checkpoint"]["policyName"] == "\x1b[2J\n\u202e"
+
+
+def test_ci_formats_point_to_the_rejected_feature_gate(tmp_path: Path) -> None:
+    config = tmp_path / "kubelet.yaml"
+    config.write_text(
+        "kind: KubeletConfiguration\nfeatureGates:\n  MemoryQoS: true\n  NoSuchGate: true\n"
+    )
+    sarif, junit, github = (
+        memqos(COMMAND, "--kubelet-config", config, "-o", name)
+        for name in ("sarif", "junit", "github")
+    )
+
+    assert sarif.code == junit.code == github.code == 1
+    (result,) = json.loads(sarif.out)["runs"][0]["results"]
+    region = result["locations"][0]["physicalLocation"]["region"]
+    assert (result["ruleId"], region) == ("gate-invalid", {"startLine": 4})
+    assert '<failure type="gate-invalid"' in junit.out
+    assert github.out.startswith(f"::error file={config},line=4,title=memqos gate-invalid::")
+
+
+def test_unreadable_input_gives_an_unknown_report_that_fails_a_fleet(tmp_path: Path) -> None:
+    result = memqos(COMMAND, tmp_path / "missing.tar.gz", "-o", "json")
+
+    assert (result.code, result.json["status"]) == (3, "UNKNOWN")
+    assert memqos("report-drift", "-", stdin=result.out.encode()).code == 3

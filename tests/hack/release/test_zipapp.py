@@ -16,6 +16,7 @@ from hack.release.zipapp import build, install
 from memqos.adapters.package_data import schema_kinds, schema_text
 from memqos_cli.main import cli
 from tests.support.debian import debian_root
+from tests.support.fixes import first_fix
 from tests.support.program import memqos
 
 
@@ -87,7 +88,7 @@ def test_suggested_command_works_without_memqos_on_path(archive: Path, tmp_path:
     root = shutil.copytree(NODE, tmp_path / "node")
     options = ("--root", root, "--drift-tolerance", "off", "-o", "json")
     refused = python(archive, "validate-checkpoint", *options)
-    words = shlex.split(json.loads(refused.stdout)["next"]["command"])
+    words = shlex.split(first_fix(json.loads(refused.stdout))["command"])
 
     result = subprocess.run(words, capture_output=True, check=False, env={}, timeout=120)
 

@@ -19,6 +19,7 @@ from memqos.memory_manager import (
     ValidationInput,
     ValidationResult,
     advise,
+    report_validation,
     validate_checkpoint,
 )
 from memqos.memory_manager.config import placeholder_machine
@@ -60,11 +61,12 @@ def first_start(
     )
 
 
-def failure_codes(result: ValidationResult) -> set[str]:
-    codes = {failure.check for failure in result.other_failures}
+def failure_reasons(result: ValidationResult) -> set[str]:
+    """Return the Memory Manager's reason, and the codes of the other failures."""
+    reasons = {failure.code for failure in result.other_failures}
     if not result.memory_checks_pass:
-        codes.add("reservation-exceeds-capacity" if result.excess else result.reason)
-    return codes
+        reasons.add(result.failure_codes[0] if result.excess else result.reason)
+    return reasons
 
 
 def apply_fixes(inputs: ValidationInput) -> set[str]:
@@ -78,22 +80,27 @@ def apply_fixes(inputs: ValidationInput) -> set[str]:
         inputs = evolve(inputs, config=inputs.config.with_fields(remedy.fields))
         after = validate_checkpoint(inputs)
         assert after.message != result.message
-        assert all(code in " ".join(remedy.side_effects) for code in failure_codes(after))
-        assert not failure_codes(after) & fixed
-        fixed |= failure_codes(result) - failure_codes(after)
+        assert all(code in " ".join(remedy.side_effects) for code in after.failure_codes)
+        assert not failure_reasons(after) & fixed
+        fixed |= failure_reasons(result) - failure_reasons(after)
         result = after
     return fixed
 
 
 @NODES
-def test_plan_and_checkpoint_validation_reject_the_same_configurations(
+def test_plan_and_checkpoint_validation_reject_the_same_configurations_with_the_same_codes(
     minor_version: int | None, machine: Machine | None
 ) -> None:
     node = NodeFacts(capacity_bytes=machine.capacity_bytes if machine else None)
     verdicts = []
     for config in configurations():
-        result = validate_checkpoint(first_start(config, minor_version, machine))
+        inputs = first_start(config, minor_version, machine)
+        result = validate_checkpoint(inputs)
         plan = plan_cgroups(config, node, kubelet_version=minor_version)
+        planned = {item.code for item in plan.report.findings if item.prevents_startup}
+        validated = {item.code for item in report_validation(inputs, result).report.failures()}
+        # After the first error, the commands differ in which other checks they still run.
+        assert planned <= validated or validated <= planned, config
         assert plan.kubelet_starts == result.starts, config
         verdicts.append(result.starts)
     assert min(verdicts.count(True), verdicts.count(False)) > 30
@@ -114,7 +121,13 @@ def test_every_configuration_reason_has_an_applied_fix() -> None:
         fixed |= apply_fixes(first_start(config, None, MACHINE))
     reasons = list(Reason)
     expected = {*reasons[reasons.index(Reason.UNKNOWN_POLICY) :]} - {Reason.KUBELET_WOULD_PANIC}
-    checks = {"cpu-manager-state", "numa-node-limit", "swap-refused", "reserved-service"}
+    checks = {
+        "manager-policy-invalid",
+        "reservation-invalid",
+        "numa-node-limit",
+        "swap-refused",
+        "reserved-service",
+    }
     assert fixed == {*expected, *checks, "reservation-exceeds-capacity"}
 
 

@@ -15,18 +15,6 @@ if TYPE_CHECKING:
     from memqos.memory_manager import Admission, Allocation, Holding
 
 
-def allocation_fields(allocation: Allocation) -> dict[str, Any]:
-    """Convert an allocation to JSON."""
-    return {
-        "assignments": [_holding_fields(holding) for holding in allocation.holdings],
-        "groups": allocation.groups,
-        "numaNodes": [
-            {"numaNode": node.id, **pick(node, "allocatable_bytes free_bytes")}
-            for node in allocation.nodes
-        ],
-    }
-
-
 def allocation_text(allocation: Allocation) -> str:
     """Format the assignments and the free memory as two tables."""
     if not allocation.holdings:
@@ -40,7 +28,7 @@ def admission_fields(admission: Admission, requests: Mapping[str, int]) -> dict[
         "sizeBytes": requests["memory"],
         "requests": requests,
         **pick(admission, "admitted numa_nodes rejection message assumptions"),
-        "blockedBy": [_holding_fields(holding) for holding in admission.blocked_by],
+        "blockedBy": [holding.to_dict() for holding in admission.blocked_by],
     }
 
 
@@ -55,11 +43,6 @@ def admission_text(admission: Admission, allocation: Allocation) -> str:
         parts.append(f"Blocked by:\n{_holdings_table(admission.blocked_by)}")
     parts.append("".join(map(paragraph, admission.assumptions)))
     return sections(*parts)
-
-
-def _holding_fields(holding: Holding) -> dict[str, Any]:
-    names = "pod container resource size_bytes numa_nodes"
-    return {"uid": holding.pod_uid, **pick(holding, names)}
 
 
 def _holdings_table(holdings: Iterable[Holding]) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from memqos.findings import Finding
 from memqos.memory_manager import DriftAssumption
 from memqos_cli.output.screen import paragraph, sentence
 
@@ -18,3 +19,9 @@ def assumption_text(assumption: DriftAssumption | None) -> str:
     if assumption is None:
         return ""
     return paragraph(sentence(verdict_message(assumption.message, assumption)), indent=2)
+
+
+def describe_finding(finding: Finding) -> tuple[str, str]:
+    """Return the pod that a finding concerns, if any, and its message."""
+    pod = (finding.pod or "").removeprefix("Pod/")
+    return f"{pod}, container {finding.container}" if finding.container else pod, finding.message

@@ -1,90 +1,51 @@
-"""Render the result of a re-baseline as JSON or text."""
+"""Render the result of a re-baseline as text."""
 
 from __future__ import annotations
 
-from typing import Any
-
-from attrs import frozen
-
 from memqos._util import counted
 from memqos.adapters.node.checkpoint_reader import NodeInputs
-from memqos.memory_manager import RebaselineResult, Remedy, explain_drift
-from memqos.serialize import pick
+from memqos.memory_manager import RebaselineResult, explain_drift
+from memqos.memory_manager.report import CheckpointRebaseline, WriteResult
+from memqos.memory_manager.rules import REBASELINE_REFUSED
 from memqos_cli.output.memory_manager.checkpoint import (
     drift_table,
-    findings_text,
-    validation_fields,
 )
-from memqos_cli.output.results import skipped_text
-from memqos_cli.output.screen import labeled, paragraph, sections, sentence, verdict_line
+from memqos_cli.output.memory_manager.formatting import describe_finding
+from memqos_cli.output.report import Screen
+from memqos_cli.output.screen import labeled, paragraph, sections, sentence
 from memqos_cli.output.terminal import table
 
 
-@frozen(kw_only=True)
-class WriteResult:
-    """The outcome of an attempt to replace the checkpoint.
-
-    Attributes:
-        written: Whether the file was replaced.
-        backup: The path of the backup, if one was saved.
-        refusal: The reason that memqos declined to write the file.
-    """
-
-    written: bool = False
-    backup: str | None = None
-    refusal: str | None = None
-
-
-def rebaseline_fields(
-    inputs: NodeInputs, update: RebaselineResult, remedy: Remedy, outcome: WriteResult
-) -> dict[str, Any]:
-    """Convert a result to a CheckpointRebaseline document."""
-    changes = () if outcome.refusal else update.changes
-    return validation_fields(inputs, update.decision, remedy) | {
-        "written": outcome.written,
-        "backup": outcome.backup,
-        "changes": [pick(change, "path recorded now") for change in changes],
-    }
-
-
-def rebaseline_text(
-    inputs: NodeInputs,
-    update: RebaselineResult,
-    remedy: Remedy,
-    outcome: WriteResult,
-    *,
-    wide: bool,
-) -> str:
-    """Format the changes that a re-baseline makes to the checkpoint.
+def rebaseline_screen(result: CheckpointRebaseline, inputs: NodeInputs, *, wide: bool) -> Screen:
+    """Lay out the changes that a re-baseline makes to the checkpoint.
 
     If there are no changes, explain why. `wide` lists every changed field.
     """
-    result = update.decision
-    tolerance_bytes = result.tolerance.bytes if result.tolerance else None
-    has_findings = result.order_dependent or not result.starts
-    return sections(
-        _verdict(update, outcome),
-        drift_table(result.drifts, tolerance_bytes, wide=wide),
-        _changes_table(update) if wide and update.changes else "",
-        findings_text(inputs, result, remedy) if has_findings else "",
-        skipped_text(result.skipped),
-        _summary(inputs, update, outcome),
+    update, outcome = result.update, result.outcome
+    return Screen(
+        headline=_headline(update, outcome),
+        header=paragraph(sentence(outcome.refusal), indent=2) if outcome.refusal else "",
+        body=sections(
+            drift_table(update.decision, wide=wide),
+            _changes_table(update) if wide and update.changes else "",
+            _files_text(inputs, update, outcome),
+        ),
+        findings=[item for item in result.report.findings if item.rule is not REBASELINE_REFUSED],
+        describe=describe_finding,
+        footer=paragraph(_status(inputs, update, outcome)),
     )
 
 
-def _verdict(update: RebaselineResult, outcome: WriteResult) -> str:
+def _headline(update: RebaselineResult, outcome: WriteResult) -> str:
     if outcome.refusal is not None:
-        reason = paragraph(sentence(outcome.refusal), indent=2)
-        return verdict_line(False, "refused to re-baseline the checkpoint.") + reason
+        return "refused to re-baseline the checkpoint."
     if update.checkpoint is None:
         text = "nothing to re-baseline"
     elif outcome.written:
         text = "re-baselined the checkpoint"
     else:
         text = "the checkpoint can be re-baselined"
-    if not update.decision.starts:
-        text += ", but another check fails"
-    return verdict_line(True, f"{text}.")
+    return f"{text}." if update.decision.starts else f"{text}, but another check fails."
 
 
 def _changes_table(update: RebaselineResult) -> str:
@@ -92,21 +53,23 @@ def _changes_table(update: RebaselineResult) -> str:
     return table(("FIELD", "CHECKPOINT", "CURRENT"), rows, align_right=(1, 2))
 
 
-def _summary(inputs: NodeInputs, update: RebaselineResult, outcome: WriteResult) -> str:
+def _files_text(inputs: NodeInputs, update: RebaselineResult, outcome: WriteResult) -> str:
     text = ""
     if update.checkpoint is not None:
         text += labeled("Cause", sentence(explain_drift(update.decision.drifts, inputs.image)))
     text += labeled("File", inputs.checkpoint_path)
     if outcome.backup is not None:
         text += labeled("Backup", outcome.backup)
+    return text
+
+
+def _status(inputs: NodeInputs, update: RebaselineResult, outcome: WriteResult) -> str:
     if outcome.written:
-        status = (
+        return (
             f"Updated {counted(len(update.changes), 'field')}. Pods keep their NUMA assignments."
         )
-    elif outcome.refusal is not None or update.checkpoint is None:
-        status = "No changes were made."
-    elif inputs.checkpoint_file is None:
-        status = "Dry run. Re-run with --write on the node, or on the unpacked files."
-    else:
-        status = "Dry run. Re-run with --write to apply."
-    return sections(text, paragraph(status))
+    if outcome.refusal is not None or update.checkpoint is None:
+        return "No changes were made."
+    if inputs.checkpoint_file is None:
+        return "Dry run. Re-run with --write on the node, or on the unpacked files."
+    return "Dry run. Re-run with --write to apply."

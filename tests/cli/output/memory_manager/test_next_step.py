@@ -15,6 +15,7 @@ import pytest
 from memqos.memory_manager.reasons import Reason
 from memqos_cli.output.memory_manager import next_step
 from tests.cli.commands.test_validate_checkpoint import SEEN, inputs
+from tests.support.fixes import first_fix
 from tests.support.program import memqos
 from tests.support.vectors import Case, v3_text, vectors
 
@@ -30,8 +31,8 @@ STEPS = {
 
 def follow(step: dict[str, Any], config: Path) -> None:
     """Apply a fix from the JSON output, skipping its kubectl commands."""
-    if step["kubeletConfiguration"] is not None:
-        document = json.loads(config.read_text()) | step["kubeletConfiguration"]
+    if step["fields"] is not None:
+        document = json.loads(config.read_text()) | step["fields"]
         config.write_text(json.dumps(document))
         return
     commands = [item["argv"] for item in step["steps"] if item["argv"]]
@@ -42,6 +43,12 @@ def follow(step: dict[str, Any], config: Path) -> None:
         assert step_result.code == 0, step_result
     else:
         subprocess.run([program, *arguments], check=True)
+
+
+def memqos_step(document: dict[str, Any]) -> dict[str, Any]:
+    """Return the only step of the first fix that has a command."""
+    (step,) = (step for step in first_fix(document)["steps"] if step["command"])
+    return dict(step)
 
 
 def walk(command: list[str | Path], config: Path) -> list[str]:
@@ -56,10 +63,10 @@ def walk(command: list[str | Path], config: Path) -> list[str]:
         document = result.json
         if document["kubeletStarts"]:
             return reasons
-        if step.get("kubeletConfiguration"):  # an edit must announce the failure that follows it
-            assert document["reason"] in " ".join(step["sideEffects"])
+        if step.get("fields"):  # an edit must announce the failure that follows it
+            assert document["findings"][0]["code"] in " ".join(step["sideEffects"])
         reasons.append(document["reason"])
-        step = document["next"]
+        step = first_fix(document)
         assert step["action"] in STEPS[document["reason"]], document
         if step["action"] == "look":
             # There is no safe fix for an unrelated file or an unknown kernel image.
@@ -167,7 +174,7 @@ def test_fix_corrects_only_the_misspelled_word(
     options += ["--machine-info", tmp_path / "machine.json"]
     result = memqos("validate-checkpoint", tmp_path / "state", *options)
 
-    assert result.json["next"]["kubeletConfiguration"] == corrected
+    assert first_fix(result.json)["fields"] == corrected
 
 
 def test_fix_resolves_a_reservation_above_capacity(tmp_path: Path) -> None:
@@ -187,12 +194,12 @@ def test_fix_resolves_a_reservation_above_capacity(tmp_path: Path) -> None:
     assert "What if" not in memqos(*command, "-o", "wide").out
     (tmp_path / "result.json").write_text(result.out)
     assert memqos("report-drift", tmp_path / "result.json", "-o", "json").json["refused"] == 1
-    step = result.json["next"]
+    step = first_fix(result.json)
     assert step["action"] == "configure"
     follow(step, config)
 
     repaired = memqos(*command)
-    assert (repaired.code, repaired.json["next"]["action"]) == (0, "nothing")
+    assert (repaired.code, repaired.json["findings"]) == (0, [])
 
 
 def test_one_fix_covers_both_drift_and_excess_reservation(tmp_path: Path) -> None:
@@ -209,10 +216,10 @@ def test_one_fix_covers_both_drift_and_excess_reservation(tmp_path: Path) -> Non
     iomem = ROOT / "examples/nodes/drifted/proc/iomem"
     command += ["--kubelet-config", config, "--iomem", iomem, "-o", "json"]
 
-    step = memqos(*command).json["next"]
+    step = first_fix(memqos(*command).json)
 
     assert step["action"] == "configure"
-    assert set(step["kubeletConfiguration"]) > {"memoryManagerPolicyOptions", "systemReserved"}
+    assert set(step["fields"]) > {"memoryManagerPolicyOptions", "systemReserved"}
 
 
 def test_fix_for_kubelet_arg_is_printed_as_a_flag(tmp_path: Path) -> None:
@@ -240,7 +247,7 @@ def test_fix_for_a_misspelled_unit_keeps_the_amount(tmp_path: Path) -> None:
     options = ("--machine-info", tmp_path / "machine.json", "--kubelet-config", config)
 
     command = ("validate-checkpoint", tmp_path / "state", "--first-start", *options, "-o", "json")
-    fields = memqos(*command).json["next"]["kubeletConfiguration"]
+    fields = first_fix(memqos(*command).json)["fields"]
 
     assert fields["kubeReserved"] == {"memory": "2G"}
     assert fields["evictionHard"] == {"memory.available": "1Gi"}
@@ -282,13 +289,10 @@ def test_command_uses_the_full_path_if_memqos_is_not_on_path(
     monkeypatch.setattr(next_step, "_SYSTEM_PATH", bin_directory if is_on_path else other)
 
     options = ["--root", str(DRIFTED), "--drift-tolerance", "off", "-o", "json"]
-    command = memqos("validate-checkpoint", *options).json["next"]["command"]
-    sudo = "" if is_root else "sudo "
-    executable = "memqos" if is_on_path else shlex.quote(str(program))
-    assert (
-        command
-        == f"{sudo}{executable} rebaseline-checkpoint --root {shlex.quote(str(DRIFTED))} --write"
-    )
+    step = memqos_step(memqos("validate-checkpoint", *options).json)
+    executable = "memqos" if is_on_path else str(program)
+    assert step["argv"] == [executable, "rebaseline-checkpoint", "--root", str(DRIFTED), "--write"]
+    assert step["needsRoot"]
 
 
 LOG = (
@@ -317,8 +321,8 @@ def test_command_for_a_remote_node_has_no_local_paths(
     result = memqos("validate-checkpoint", *options, "--drift-tolerance", "off", "-o", "json")
 
     step = "validate-checkpoint" if source == "hidden" else "rebaseline-checkpoint --write"
-    expected = f"memqos {step}" if is_root else f"sudo memqos {step}"
-    assert result.json["next"]["command"] == expected
+    assert memqos_step(result.json)["command"] == f"memqos {step}"
+    assert memqos_step(result.json)["needsRoot"]
 
 
 def test_hidden_kernel_addresses_suggest_sudo(
@@ -332,7 +336,8 @@ def test_hidden_kernel_addresses_suggest_sudo(
     options = ["--root", str(root), "--drift-tolerance", "off", "-o", "json"]
     document = memqos("validate-checkpoint", *options).json
 
-    assert document["next"]["command"] == f"sudo memqos validate-checkpoint --root {root}"
+    assert memqos_step(document)["command"] == f"memqos validate-checkpoint --root {root}"
+    assert memqos_step(document)["needsRoot"]
 
 
 def test_fix_edits_the_flag_that_overrides_the_file(tmp_path: Path) -> None:

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.fixes import first_fix
 from tests.support.program import memqos
 
 
@@ -56,7 +57,7 @@ def test_drift_table_has_exact_bytes_only_in_wide_output(output: str, row: str) 
 def test_json_command_drains_before_it_moves_the_checkpoint(node: str) -> None:
     result = memqos("validate-checkpoint", "--root", f"examples/nodes/{node}", "-o", "json")
 
-    assert re.match(r"kubectl drain .* && (sudo )?mv ", result.json["next"]["command"])
+    assert re.match(r"kubectl drain .* && (sudo )?mv ", first_fix(result.json)["command"])
 
 
 def test_json_has_no_command_if_a_step_edits_the_configuration() -> None:

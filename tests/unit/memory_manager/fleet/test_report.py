@@ -133,7 +133,7 @@ def document(**changes: Any) -> dict[str, Any]:
         "kernelImageBytes": 46137344,
         "driftPerNode": {"10": 4096, "9": -8192},
         "orderDependent": False,
-        "assumptions": [],
+        "findings": [],
     } | changes
 
 
@@ -160,7 +160,7 @@ def document(**changes: Any) -> dict[str, Any]:
         (document(driftPerNode={"9" * 5000: 1}), "$.driftPerNode"),
         (document(driftPerNode=[]), "$.driftPerNode"),
         (document(orderDependent=1), "$.orderDependent"),
-        (document(assumptions="no"), "$.assumptions"),
+        (document(findings="no"), "$.findings"),
     ],
 )
 def test_invalid_document_is_rejected_with_its_path(wrong: object, path: str) -> None:

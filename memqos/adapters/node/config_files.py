@@ -1,0 +1,92 @@
+"""Find the files and lines of kubelet's configuration that findings and their fixes refer to."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+
+from attrs import evolve, frozen
+
+from memqos.adapters.fs.host import Host
+from memqos.adapters.node.kubelet_config import find_edit_target, find_node_config, locate_setting
+from memqos.adapters.node.memory import KUBELET_CONFIG
+from memqos.errors import MemqosError
+from memqos.findings import Finding, Location, Report
+from memqos.kubelet.edits import config_source_in_log, edited_fields, locate_edits
+from memqos.kubelet.merge import ConfigFragment
+from memqos.results import Advice, Edit, Step
+
+
+#: The setting to point to if a field that it requires is absent.
+_REQUIRED_BY = {
+    "reservedMemory": "memoryManagerPolicy",
+    "topologyManagerPolicyOptions": "topologyManagerPolicy",
+}
+
+
+@frozen
+class ConfigFiles:
+    """The sources of a kubelet's configuration.
+
+    Attributes:
+        host: The node to discover the configuration on if `names` is empty.
+        names: The files that the user supplied, as for `read_kubelet_config`.
+        flag_fields: The fields that must be changed with kubelet's flags.
+        log: kubelet's log, if that was the input.
+    """
+
+    host: Host
+    names: Sequence[str] = ()
+    flag_fields: Collection[str] = ()
+    log: str = ""
+
+    def add_locations(self, report: Report) -> Report:
+        """Return the report with the line of each setting, and the file or flag of each edit."""
+        findings = [
+            evolve(
+                finding,
+                location=finding.location or self._locate(finding),
+                advice=self.place_edits(finding.advice),
+            )
+            for finding in report.findings
+        ]
+        return evolve(report, findings=findings)
+
+    def place_edits(self, advice: Advice) -> Advice:
+        """Return the advice with each edit aimed at the file or flags that it belongs in."""
+        return evolve(advice, steps=tuple(self._placed_steps(advice)))
+
+    def edits(self, fields: Mapping[str, object]) -> list[Edit]:
+        """Return the edits that set KubeletConfiguration fields."""
+        source, config = self._read()
+        return locate_edits(fields, config, source)
+
+    def _placed_steps(self, advice: Advice) -> Iterator[Step]:
+        for step in advice.steps:
+            if step.edit is None:
+                yield step
+            else:
+                edits = self.edits(step.edit.fields)
+                yield from (Step(f"Set in {edit.target}:", edit=edit) for edit in edits)
+
+    def _locate(self, finding: Finding) -> Location | None:
+        path = finding.setting.split(".") if finding.setting else []
+        keys = [*reversed(path), *edited_fields(finding.advice)]
+        keys += [_REQUIRED_BY[key] for key in keys if key in _REQUIRED_BY]
+        return locate_setting(keys, self.names, self.host)
+
+    def _read(self) -> tuple[str, ConfigFragment | None]:
+        """Return the name of the configuration file, and its content if readable."""
+        host = self.host
+        if not self.names:
+            if source := config_source_in_log(self.log):
+                return source, ConfigFragment()
+            on_node = f"/{KUBELET_CONFIG}" if host.is_archive else host.display(KUBELET_CONFIG)
+            source, config = find_node_config(host) or (on_node, None)
+            if host.is_archive and config is not None:  # a snapshot merges the files and flags
+                return "the node's kubelet configuration", evolve(config, fields_by_file={})
+            return source, config
+        try:
+            source, config = find_edit_target(self.names)
+        except MemqosError:  # standard input or a pipe was already read
+            source, config = "kubelet's configuration file", ConfigFragment(fields={})
+        return source, evolve(config, flags=dict.fromkeys(self.flag_fields))

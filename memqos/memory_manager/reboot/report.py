@@ -1,0 +1,204 @@
+"""Turn the reboot forecasts of one or more nodes into a report."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from typing import Any
+
+from attrs import evolve, field, frozen
+
+from memqos._util import sentence
+from memqos.findings import Finding, Note, Report
+from memqos.memory_manager import rules
+from memqos.memory_manager.reboot.forecast import Forecast, Placement, RebootOutcome
+from memqos.memory_manager.remediation.advice import Remedy
+from memqos.memory_manager.remediation.steps import NodeAccess
+from memqos.memory_manager.report import NodeContext
+from memqos.results import Command, MissingInput
+from memqos.serialize import document, pick
+
+
+_RULES = {RebootOutcome.FAILS: rules.STAYS_DOWN, RebootOutcome.UNCERTAIN: rules.UNCERTAIN}
+_NEXT_PROBLEM = "After the previous fix, another problem remains."
+_CONFIG_INPUTS = (MissingInput.KUBELET_CONFIG, MissingInput.COMPLETE_KUBELET_CONFIG)
+
+
+@frozen(kw_only=True)
+class NodeForecast:
+    """The forecast for one node.
+
+    Attributes:
+        name: The path of the root directory or snapshot.
+        forecast: The forecast, or None if there is an error.
+        steps: The remedies to apply before the reboot.
+        access: The paths and the systemd unit that those remedies act on.
+        checkpoint_path: The checkpoint's path, for display.
+        error: Why there is no forecast.
+        needs: The input that would resolve the error, if known.
+        kubelet_version: The minor version whose rules were applied.
+        rebaselined: Whether the checkpoint is re-baselined at boot.
+        pods: The known ``namespace/name`` of each pod, by UID.
+        notes: Assumptions, and problems found while reading.
+        boot_ids: The boot IDs that identify the node, oldest first.
+    """
+
+    name: str
+    forecast: Forecast | None = None
+    steps: tuple[Remedy, ...] = ()
+    access: NodeAccess = field(factory=NodeAccess)
+    checkpoint_path: str = ""
+    error: str | None = None
+    needs: MissingInput | None = None
+    kubelet_version: int | None = None
+    rebaselined: bool = False
+    pods: Mapping[str, str] = field(factory=dict)
+    notes: tuple[Note, ...] = ()
+    boot_ids: tuple[str, ...] = ()
+
+    @property
+    def unchecked(self) -> Note | None:
+        """The error, with the node's name. None if there is a forecast."""
+        if self.error is None:
+            return None
+        message = self.error if self.error.startswith(self.name) else f"{self.name}: {self.error}"
+        # Of the inputs that can be missing, only the configuration can be supplied separately.
+        return Note(message, MissingInput.KUBELET_CONFIG if self.needs in _CONFIG_INPUTS else None)
+
+
+@frozen
+class RebootForecast:
+    """The result of `report_forecasts`.
+
+    Attributes:
+        nodes: The forecast of each node.
+        report: One finding for each fix, in the order in which to apply them. The ``node`` in its
+            evidence is the node's name.
+    """
+
+    nodes: tuple[NodeForecast, ...]
+    report: Report
+
+    def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
+        """Return the ``RebootForecast`` document. See `Report.failures` for `fail_on`."""
+        nodes = [_node_fields(node) for node in self.nodes]
+        return document("RebootForecast", self.report.to_dict(fail_on), {"nodes": nodes})
+
+
+def report_forecasts(
+    nodes: Sequence[NodeForecast],
+    notes: Sequence[Note] = (),
+    command: Callable[[Remedy], Command] | None = None,
+) -> RebootForecast:
+    """Combine forecasts. The report fails if kubelet may not start on any of the nodes.
+
+    Otherwise, it is inconclusive if a forecast is missing or there are no nodes.
+
+    Args:
+        nodes: The forecast of each node.
+        notes: Notes about the set of nodes.
+        command: See `NodeContext.command`.
+    """
+    decisions = [node.forecast.decision for node in nodes if node.forecast]
+    unchecked = [node.unchecked for node in nodes] or [Note("there is no node to forecast")]
+    report = Report(
+        findings=[finding for node in nodes for finding in _findings(node, command)],
+        skipped=[check for decision in decisions for check in decision.skipped],
+        notes=[
+            *notes,
+            *(nodes[0].notes if len(nodes) == 1 else _fleet_notes(nodes)),
+            *(decision.assumption.note for decision in decisions if decision.assumption),
+        ],
+        unchecked=filter(None, unchecked),
+    )
+    return RebootForecast(tuple(nodes), report)
+
+
+def _findings(
+    node: NodeForecast, command: Callable[[Remedy], Command] | None
+) -> Iterator[Finding]:
+    forecast = node.forecast
+    if forecast is None or forecast.outcome is RebootOutcome.STARTS:
+        return
+    context = NodeContext(access=node.access, source=node.checkpoint_path, command=command)
+    finding = Finding(
+        rule=_RULES[forecast.outcome],
+        message=sentence(forecast.detail),
+        evidence={"node": node.name},
+    )
+    if not node.steps:
+        yield finding
+    # The first remedies correct the current failures, in this order.
+    failures = (*forecast.decision.other_failures, *forecast.decision.memory_failures[:1])
+    rejected = (failure.setting for failure in failures)
+    for remedy in node.steps:
+        setting = next(rejected, None) or next(iter(remedy.fields), None)
+        location = None if setting else context.state_location(remedy.state_file)
+        located = context.with_remedy(evolve(finding, setting=setting, location=location), remedy)
+        if remedy.at_every_boot:  # its explanation only repeats the advice
+            located = evolve(located, evidence={**located.evidence, "diagnosis": None})
+        yield located
+        finding = evolve(finding, message=_NEXT_PROBLEM)
+
+
+def _fleet_notes(nodes: Sequence[NodeForecast]) -> Iterator[Note]:
+    """Yield each distinct note once, with the first affected node and the number of others."""
+    names: dict[Note, list[str]] = {}
+    for node in nodes:
+        for note in node.notes:
+            general = evolve(note, message=note.message.replace(f"{node.name}/", ""))
+            names.setdefault(general, []).append(node.name)
+    for note, (first, *others) in names.items():
+        suffix = f" and {len(others):,} more" if others else ""
+        yield evolve(note, message=f"{first}{suffix}: {note.message}")
+
+
+def _node_fields(node: NodeForecast) -> dict[str, Any]:
+    forecast = node.forecast
+    return {
+        "name": node.name,
+        "outcome": forecast.outcome if forecast else None,
+        "message": forecast.message if forecast else node.error,
+        "kubeletVersion": node.kubelet_version and f"1.{node.kubelet_version}",
+        "rebaselined": node.rebaselined,
+        "kernelImage": _image_fields(forecast),
+        "landings": [
+            _placement_fields(placement, node.pods)
+            for placement in (forecast.placements if forecast else ())
+        ],
+        "skippedChecks": [
+            pick(item, "check needs") for item in (forecast.decision.skipped if forecast else ())
+        ],
+    }
+
+
+def _image_fields(forecast: Forecast | None) -> dict[str, Any] | None:
+    if forecast is None or forecast.image_bytes is None:
+        return None
+    return {
+        "numaNode": forecast.image_node,
+        "lowestBytes": forecast.image_bytes.lowest,
+        "highestBytes": forecast.image_bytes.highest,
+        "source": forecast.image_source,
+    }
+
+
+def _placement_fields(placement: Placement, pods: Mapping[str, str]) -> dict[str, Any]:
+    return {
+        "numaNode": placement.numa_node,
+        "chance": round(placement.probability, 3),
+        **pick(placement, "outcome reason"),
+        "memory": [
+            pick(node, "numa_node now_bytes lowest_bytes highest_bytes")
+            for node in placement.memory
+        ],
+        "misfits": [
+            {
+                "uid": assignment.pod,
+                "pod": pods.get(assignment.pod),
+                "container": assignment.container or None,
+                "resource": assignment.resource,
+                "missingBytes": assignment.missing_bytes,
+            }
+            for assignment in placement.unsatisfiable
+        ],
+    }

@@ -1,0 +1,270 @@
+"""Turn the result of checkpoint validation or of a re-baseline into a report."""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Callable, Collection, Iterator, Mapping
+from typing import TYPE_CHECKING, Any
+
+from attrs import evolve, field, frozen
+
+from memqos._util import sentence
+from memqos.findings import Finding, Location, Note, Report, Severity
+from memqos.memory_manager import rules
+from memqos.memory_manager.iomem import KernelImage
+from memqos.memory_manager.remediation.advice import Remedy, advise, advise_failure
+from memqos.memory_manager.remediation.rebaseline import RebaselineResult
+from memqos.memory_manager.remediation.steps import NodeAccess, plan_steps
+from memqos.memory_manager.result import ValidationResult
+from memqos.memory_manager.validate import ValidationInput
+from memqos.results import Command
+from memqos.serialize import document, pick
+
+
+if TYPE_CHECKING:
+    from memqos.memory_manager.allocation import Allocation
+    from memqos.memory_manager.kubelet_log import LogDiagnosis
+
+
+@frozen(kw_only=True)
+class NodeContext:
+    """What a report needs to know about a node, besides the data that was validated.
+
+    Attributes:
+        access: The paths and privileges to use in commands.
+        source: The checkpoint or log that findings point to. ``-`` is standard input.
+        pod_names: The known ``namespace/name`` of each pod, by UID.
+        notes: Problems found while reading the node.
+        command: Returns the command that re-baselines the checkpoint or repeats the check, as the
+            remedy requires. If None, those steps have only a description.
+    """
+
+    access: NodeAccess = field(factory=NodeAccess)
+    source: str = NodeAccess().checkpoint
+    pod_names: Mapping[str, str] = field(factory=dict)
+    notes: tuple[Note, ...] = ()
+    command: Callable[[Remedy], Command] | None = None
+
+    def with_remedy(self, finding: Finding, remedy: Remedy) -> Finding:
+        """Give a finding the steps of its remedy, and the remedy's diagnosis as evidence."""
+        is_new = remedy.explanation.lower() not in finding.message.lower()
+        return evolve(
+            finding,
+            advice=plan_steps(remedy, self.access, self.command(remedy) if self.command else None),
+            evidence={
+                **finding.evidence,
+                "action": remedy.action,
+                "diagnosis": sentence(remedy.explanation) if is_new else None,
+            },
+        )
+
+    def state_location(self, name: str | None = None) -> Location:
+        """Return the location of the checkpoint, or of the state file `name` next to it."""
+        directory = posixpath.dirname(self.source)
+        return Location(posixpath.join(directory, name) if name else self.source, 1)
+
+
+@frozen(kw_only=True)
+class CheckpointValidation:
+    """The result of `report_validation`.
+
+    Attributes:
+        report: The findings, skipped checks and notes.
+        result: The verdict and its details.
+        remedy: The first thing to do.
+        inputs: The node, or None if the result comes from a kubelet log.
+        image: The kernel image, if known.
+        pod_names: The known ``namespace/name`` of each pod, by UID.
+    """
+
+    report: Report
+    result: ValidationResult
+    remedy: Remedy
+    inputs: ValidationInput | None
+    image: KernelImage | None
+    pod_names: Mapping[str, str]
+
+    @property
+    def allocation(self) -> Allocation:
+        """The assignments and the free memory that the checkpoint records."""
+        # The default output does not need this module.
+        from memqos.memory_manager import allocation  # noqa: PLC0415
+
+        if self.inputs is None:
+            return allocation.Allocation()
+        return allocation.summarize_allocation(self.inputs.content, self.pod_names)
+
+    def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
+        """Return the ``CheckpointValidation`` document. See `Report.failures` for `fail_on`."""
+        return document("CheckpointValidation", self.report.to_dict(fail_on), _fields(self))
+
+
+def report_validation(
+    inputs: ValidationInput, result: ValidationResult, node: NodeContext | None = None
+) -> CheckpointValidation:
+    """Describe each failed startup check as a finding, with the steps that fix it.
+
+    A rejected setting has the same code as in `memqos.plan_cgroups`.
+
+    Args:
+        inputs: The node that was validated.
+        result: The result of `validate_checkpoint` for those inputs.
+        node: The paths and names to use. By default, those of a kubeadm node.
+
+    Returns:
+        The report, whose status is FAIL unless `ValidationResult.starts` is true.
+
+    Raises:
+        MissingInputError: The advice depends on unknown configuration fields or node data.
+
+    >>> from memqos.memory_manager import Machine, NUMANode, validate_checkpoint
+    >>> machine = Machine((NUMANode(0, memory_bytes=8 << 30, hugepages=()),), 8 << 30)
+    >>> inputs = ValidationInput(machine=machine, checkpoint=b"{", kernel_image=None, config=None)
+    >>> report_validation(inputs, validate_checkpoint(inputs)).report.findings[0].code
+    'checkpoint-invalid-json'
+    """
+    node = node or NodeContext()
+    remedy = advise(inputs, result)
+    findings = list(_memory_findings(result, remedy, node))
+    for failure in result.other_failures:
+        fix = advise_failure(inputs, failure)
+        location = node.state_location(fix.state_file) if fix.state_file else None
+        finding = evolve(failure, message=sentence(failure.message), location=location)
+        findings.append(node.with_remedy(finding, fix))
+    notes = [*inputs.notes, *node.notes, *result.notes]
+    if result.assumption:
+        notes.append(result.assumption.note)
+    return CheckpointValidation(
+        report=Report(findings=findings, skipped=result.skipped, notes=notes),
+        result=result,
+        remedy=remedy,
+        inputs=inputs,
+        image=inputs.kernel_image,
+        pod_names=node.pod_names,
+    )
+
+
+def report_log(
+    diagnosis: LogDiagnosis, image: KernelImage | None, node: NodeContext
+) -> CheckpointValidation:
+    """Describe the failure in a kubelet log, as `report_validation` does for a node."""
+    result = diagnosis.decision
+    findings = [
+        evolve(finding, location=Location(node.source, result.log_line))
+        for finding in _memory_findings(result, diagnosis.advice, node)
+    ]
+    return CheckpointValidation(
+        report=Report(findings=findings, skipped=result.skipped, notes=node.notes),
+        result=result,
+        remedy=diagnosis.advice,
+        inputs=None,
+        image=image,
+        pod_names=node.pod_names,
+    )
+
+
+def _memory_findings(
+    result: ValidationResult, remedy: Remedy, node: NodeContext
+) -> Iterator[Finding]:
+    """Yield the Memory Manager's findings. One remedy corrects all of them."""
+    findings = result.memory_failures
+    if result.order_dependent and not findings:
+        findings = (Finding(rule=rules.ORDER_DEPENDENT, message=result.detail),)
+    where = {key: str(value) for key, value in (result.where or {}).items()}
+    pod = where.get("pod")
+    quotes_kubelet = not result.memory_checks_pass and result.difference is None
+    for finding in findings:
+        setting = finding.setting or next(iter(remedy.fields), None)
+        located = evolve(
+            finding,
+            message=finding.message if quotes_kubelet else sentence(finding.message),
+            pod=f"Pod/{node.pod_names[pod]}" if pod and pod in node.pod_names else pod,
+            container=where.get("container") or None,
+            setting=setting if result.rejects_config else None,
+            location=None if result.rejects_config else node.state_location(),
+            evidence={"reason": result.reason},
+        )
+        yield node.with_remedy(located, remedy)
+
+
+def _fields(validation: CheckpointValidation) -> dict[str, Any]:
+    result, inputs = validation.result, validation.inputs
+    tolerance, other = result.tolerance, result.other_order
+    loaded = inputs.loaded if inputs else None
+    return {
+        **pick(result, "verdict reason message"),
+        "kubeletStarts": result.starts,
+        "toleranceBytes": None if tolerance is None else tolerance.bytes,
+        "toleranceSource": None if tolerance is None else tolerance.source,
+        "kernelImageBytes": validation.image.size_bytes if validation.image else None,
+        "driftPerNode": {str(drift.numa_node): drift.drift_bytes for drift in result.drifts},
+        "where": result.where,
+        "difference": result.difference and pick(result.difference, "field recorded expected"),
+        "orderDependent": result.order_dependent,
+        "otherOrder": None if other is None else {"verdict": other[0], "reason": other[1]},
+        "checkpoint": {
+            "format": loaded.format if loaded else "none",
+            "checksum": loaded.checksum_status if loaded else "absent",
+            "policyName": loaded.policy_name if loaded else None,
+            "assignments": loaded.assignments if loaded else None,
+        },
+        "fileRewritten": result.file_rewritten,
+        "stateAfter": result.state_document,
+        "whatIf": [pick(item, "option verdict reason") for item in validation.remedy.what_if],
+        "allocation": validation.allocation.to_dict(),
+        "kubeletVersion": f"1.{inputs.minor_version}" if inputs else None,
+    }
+
+
+@frozen(kw_only=True)
+class WriteResult:
+    """The outcome of an attempt to replace the checkpoint.
+
+    Attributes:
+        written: Whether the file was replaced.
+        backup: The path of the backup, if one was saved.
+        refusal: The reason that memqos declined to write the file.
+    """
+
+    written: bool = False
+    backup: str | None = None
+    refusal: str | None = None
+
+
+@frozen
+class CheckpointRebaseline:
+    """A re-baseline, and what became of it.
+
+    Attributes:
+        validation: The validation of the original file, under the re-baseline's tolerance.
+        update: The new checkpoint.
+        outcome: Whether it was written.
+    """
+
+    validation: CheckpointValidation
+    update: RebaselineResult
+    outcome: WriteResult
+
+    @property
+    def report(self) -> Report:
+        """The report, which fails only if the re-baseline was refused.
+
+        Otherwise, problems that a re-baseline does not repair are warnings.
+        """
+        report = self.validation.report
+        if self.outcome.refusal is None:
+            warnings = (evolve(item, severity=Severity.WARNING) for item in report.findings)
+            return evolve(report, findings=warnings)
+        refusal = Finding(rule=rules.REBASELINE_REFUSED, message=sentence(self.outcome.refusal))
+        return evolve(report, findings=(*report.findings, refusal))
+
+    def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
+        """Return the ``CheckpointRebaseline`` document. See `Report.failures` for `fail_on`."""
+        changes = () if self.outcome.refusal else self.update.changes
+        return document(
+            "CheckpointRebaseline",
+            self.report.to_dict(fail_on),
+            _fields(self.validation),
+            pick(self.outcome, "written backup"),
+            {"changes": [pick(change, "path recorded now") for change in changes]},
+        )
