@@ -171,6 +171,8 @@ class Advice:
         }
 
     def _command_line(self) -> str:
+        if self.edits:  # running only the commands would restart or drain a node for nothing
+            return ""
         line = ""
         for step in self.steps:
             if step.command:

@@ -15,10 +15,12 @@ from attrs import evolve, frozen
 
 from memqos._util import StrEnum
 from memqos.errors import InputError
+from memqos.findings import Note
 from memqos.kubelet.config import KubeletConfig
 from memqos.memory_manager.allocation import Allocation, Holding, NUMAUsage
 from memqos.memory_manager.state import MEMORY
 from memqos.quantity import bytes_quantity, is_hugepages, parse_quantity
+from memqos.results import MissingInput
 from memqos.versions import DEFAULT_KUBELET, Feature, kubelet_has
 
 
@@ -50,14 +52,14 @@ class Admission:
         rejection: None if it is admitted.
         blocked_by: The assignments that prevent admission. Empty if the container would not fit on
             an empty machine either.
-        assumptions: The limits of this prediction.
+        notes: The limits of this prediction.
     """
 
     message: str
     numa_nodes: tuple[int, ...] = ()
     rejection: Rejection | None = None
     blocked_by: tuple[Holding, ...] = ()
-    assumptions: tuple[str, ...] = ()
+    notes: tuple[Note, ...] = ()
 
     @property
     def admitted(self) -> bool:
@@ -140,17 +142,21 @@ def admit_container(
         minor_version, Feature.OUT_OF_MEMORY_REASON
     ):
         admission = evolve(admission, rejection=Rejection.OUT_OF_MEMORY)
-    assumptions = ["CPUs and devices are not modeled.", *admission.assumptions]
+    notes = [Note("CPUs and devices are not modeled"), *admission.notes]
     if config is None:
-        assumptions.append("topologyManagerPolicy is assumed to be none.")
-    elif "prefer-closest-numa-nodes" in config.topology_manager_policy_options:
-        assumptions.append("NUMA distances are not modeled; kubelet may choose closer NUMA nodes.")
-    if admission.blocked_by:
-        assumptions.append(
-            "The listed pods are assumed to be running. kubelet releases the memory of deleted "
-            "pods before it admits the next one."
+        notes.append(
+            Note("topologyManagerPolicy is assumed to be none", MissingInput.KUBELET_CONFIG)
         )
-    return evolve(admission, assumptions=tuple(assumptions))
+    elif "prefer-closest-numa-nodes" in config.topology_manager_policy_options:
+        notes.append(Note("NUMA distances are not modeled; kubelet may choose closer NUMA nodes"))
+    if admission.blocked_by:
+        notes.append(
+            Note(
+                "the blocking pods are assumed to be running; kubelet releases the memory of "
+                "deleted pods before it admits the next one"
+            )
+        )
+    return evolve(admission, notes=tuple(notes))
 
 
 def _decide(allocation: Allocation, requests: Mapping[str, int], policy: str) -> Admission:
@@ -249,7 +255,7 @@ def _admit_best_effort(hints: list[_Affinity], resource_count: int) -> Admission
     narrowest hint that contains the intersection.
     """
     if resource_count > 1 and len(hints) > _MAX_MERGED_HINTS:
-        return evolve(_admit(hints[0]), assumptions=("kubelet may choose different NUMA nodes.",))
+        return evolve(_admit(hints[0]), notes=(Note("kubelet may choose different NUMA nodes"),))
     merged = set(hints)
     for _ in range(resource_count - 1):
         merged = {affinity & hint for affinity in merged for hint in hints}

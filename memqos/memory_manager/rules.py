@@ -368,3 +368,24 @@ TOLERANCE_UNAVAILABLE = SIZING.add(
     correction="`sudo memqos derive-tolerance`",
     source="https://github.com/kubernetes/enhancements/issues/6232",
 )
+RESERVATION_REJECTED = SIZING.add(
+    "reservation-rejected",
+    severity=Severity.ERROR,
+    summary="kubelet accepts no `reservedMemory` for these reservations.",
+    cause="An amount is invalid, or the total does not fit on the selected NUMA nodes.",
+    fix="Correct `systemReserved`, `kubeReserved` or `evictionHard`, or reserve memory on more "
+    "NUMA nodes.",
+    example="`systemReserved: {memory: 20Gi}` on a 4Gi node",
+    correction="`systemReserved: {memory: 1Gi}`",
+    source="https://kubernetes.io/docs/tasks/administer-cluster/memory-manager/",
+)
+POD_REJECTED = SIZING.add(
+    "pod-rejected",
+    severity=Severity.ERROR,
+    summary="kubelet would not admit a Guaranteed pod of this size.",
+    cause="No set of NUMA nodes that the topology policy allows has enough free memory.",
+    fix="Request less memory, or run the pod on a node with more free memory.",
+    example="a 200Gi pod on a node with two NUMA nodes of 64Gi",
+    correction="a 100Gi pod",
+    source="https://kubernetes.io/docs/tasks/administer-cluster/memory-manager/",
+)

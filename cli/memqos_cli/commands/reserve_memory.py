@@ -2,35 +2,27 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 import click
-from attrs import evolve
 
-from memqos import serialize
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.checkpoint_reader import (
-    read_node_access,
     read_pod_names,
     read_reservation_input,
 )
+from memqos.adapters.node.checkpoint_report import place_reservation
 from memqos.errors import InputError
-from memqos.kubelet.edits import fields_to_set_as_flags
 from memqos.memory_manager import (
-    NodeAccess,
     parse_requests,
     plan_reservation,
 )
-from memqos_cli.exit_codes import FAIL, OK
-from memqos_cli.options.common import kubelet_version_option, output_option, require_one_stdin
+from memqos_cli.options.common import kubelet_version_option, require_one_stdin
 from memqos_cli.options.kubelet import reservation_options
-from memqos_cli.output import document
-from memqos_cli.output.help import GroupedCommand
-from memqos_cli.output.memory_manager.reservation import (
-    plan_fields,
-    plan_text,
-)
-from memqos_cli.output.terminal import note, write
+from memqos_cli.options.report import ReportCommand, answer_options
+from memqos_cli.output.memory_manager.reservation import RESERVATION_HINTS, reservation_screen
+from memqos_cli.output.report import Output, finish
 
 
 def _parse_pod_size(_ctx: Any, _param: Any, value: str | None) -> dict[str, int] | None:
@@ -40,7 +32,7 @@ def _parse_pod_size(_ctx: Any, _param: Any, value: str | None) -> dict[str, int]
         raise click.BadParameter(error.message) from None
 
 
-@click.command(cls=GroupedCommand)
+@click.command(cls=ReportCommand, kind="MemoryReservation")
 @reservation_options
 @click.option(
     "--numa-node",
@@ -59,7 +51,7 @@ def _parse_pod_size(_ctx: Any, _param: Any, value: str | None) -> dict[str, int]
     help="Show whether kubelet admits a Guaranteed pod with one container of this size.",
 )
 @kubelet_version_option
-@output_option("wide")
+@answer_options("wide")
 def command(
     *,
     system_reserved: dict[str, Any],
@@ -68,7 +60,7 @@ def command(
     numa_nodes: tuple[int, ...],
     requests: dict[str, int] | None,
     kubelet_version: int | None,
-    output: str,
+    output: Output,
     host: Host,
     kubelet_config: tuple[str, ...],
     machine_info: str | None,
@@ -110,19 +102,6 @@ def command(
         requests=requests,
         pod_names=read_pod_names(host),
     )
-    node = NodeAccess()
-    if plan.rollout:
-        supplied = validation.config if kubelet_config else None
-        node = read_node_access(host, supplied.root_dir if supplied else None)
-    node = evolve(node, flag_fields=fields_to_set_as_flags(validation.config))
-    if output in ("text", "wide"):
-        write(plan_text(plan, node, wide=output == "wide"))
-    else:
-        write(
-            document.render(
-                serialize.document("MemoryReservation", plan_fields(plan, node, requests)), output
-            )
-        )
-    for warning in plan.warnings:
-        note(warning)
-    click.get_current_context().exit(OK if plan.accepted else FAIL)
+    plan = place_reservation(plan, host, validation.config, kubelet_config)
+    screen = partial(reservation_screen, plan, wide=output.is_wide)
+    finish(plan, output, screen, hints=RESERVATION_HINTS)

@@ -3,16 +3,25 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from attrs import evolve
 
 from memqos import memory_manager
-from memqos.adapters.node.checkpoint_reader import NodeInputs
+from memqos.adapters.fs.host import Host
+from memqos.adapters.node.checkpoint_reader import NodeInputs, read_node_access
 from memqos.adapters.node.config_files import ConfigFiles
 from memqos.errors import InputError
+from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.edits import fields_to_set_as_flags
-from memqos.memory_manager import NodeAccess, Remedy, ValidationResult, validate_checkpoint
+from memqos.memory_manager import (
+    NodeAccess,
+    Remedy,
+    ReservationPlan,
+    ValidationResult,
+    plan_steps,
+    validate_checkpoint,
+)
 from memqos.memory_manager.report import (
     CheckpointValidation,
     NodeContext,
@@ -85,3 +94,24 @@ def report_node(
         inputs.host, inputs.config_files, node.access.flag_fields, inputs.log or ""
     )
     return evolve(validation, report=files.add_locations(validation.report))
+
+
+def place_reservation(
+    plan: ReservationPlan, host: Host, config: KubeletConfig | None, names: Sequence[str]
+) -> ReservationPlan:
+    """Return the plan with the node's own files, flags and commands in its advice.
+
+    Args:
+        plan: The result of `plan_reservation`.
+        host: The node.
+        config: kubelet's current configuration.
+        names: The files that `config` was read from. Empty if it was discovered on the node.
+    """
+    advice = plan.advice
+    if advice is None:
+        return plan
+    if plan.rollout:
+        root_dir = config.root_dir if config and names else None
+        advice = plan_steps(plan.rollout, read_node_access(host, root_dir))
+    files = ConfigFiles(host, names, fields_to_set_as_flags(config))
+    return evolve(plan, advice=files.place_edits(advice))

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
+from typing import Any
 
-from attrs import evolve, frozen
+from attrs import frozen
 
 from memqos.errors import require_type
+from memqos.findings import Finding, Note, Report
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.validation import validate_config
+from memqos.memory_manager import rules
 from memqos.memory_manager.admission import Admission, admit_container
 from memqos.memory_manager.allocation import Allocation, summarize_allocation
 from memqos.memory_manager.remediation.advice import Remedy
@@ -18,17 +21,23 @@ from memqos.memory_manager.remediation.reserved_memory import (
     keep_reservation,
     reserve_memory,
 )
+from memqos.memory_manager.remediation.steps import NodeAccess, plan_steps
 from memqos.memory_manager.validate import ValidationInput, evaluate
 from memqos.quantity import format_bytes
+from memqos.results import KUBELET_CONFIGURATION, Advice, Edit, MissingInput, Step, fix
+from memqos.serialize import document, pick
 from memqos.versions import kubelet_warning
 
 
-_NO_CONFIG = "no kubelet configuration found; defaults are assumed for unset fields"
+_NO_CONFIG = Note(
+    "no kubelet configuration found; defaults are assumed for unset fields",
+    MissingInput.KUBELET_CONFIG,
+)
 _NOT_STATIC = "memoryManagerPolicy is {}: kubelet uses reservedMemory only with Static"
-_NO_HUGEPAGES = (
+_NO_HUGEPAGES = Note(
     "the machine's hugepages are unknown; any hugepages reduce the memory left for pods"
 )
-_STALE = "kubelet will fail at its next start; run memqos validate-checkpoint"
+_STALE = Note("kubelet will fail at its next start; run memqos validate-checkpoint")
 
 
 @frozen(kw_only=True)
@@ -38,23 +47,46 @@ class ReservationPlan:
     Attributes:
         reservation: The proposed or current reservation.
         rollout: The checkpoint reset that the reservation requires, if any.
-        warnings: Assumptions, and other problems with the configuration.
+        advice: How to apply the reservation. None if it is rejected, or already in effect.
+        report: Why kubelet rejects the reservation or the pod, and the assumptions.
+        requests: The bytes that the pod requests, by resource name. None if no pod was given.
         allocation: The memory that pods already hold. None if no pod was tested.
         admission: Whether kubelet admits the pod. None if no pod was tested.
     """
 
     reservation: Reservation
     rollout: Remedy | None
-    warnings: tuple[str, ...]
+    advice: Advice | None
+    report: Report
+    requests: Mapping[str, int] | None = None
     allocation: Allocation | None = None
     admission: Admission | None = None
 
-    @property
-    def accepted(self) -> bool:
-        """Whether kubelet accepts the reservation and admits the pod."""
-        if self.admission is not None:
-            return self.admission.admitted
-        return self.reservation.refusal is None
+    def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
+        """Return the ``MemoryReservation`` document. See `Report.failures` for `fail_on`."""
+        reservation = self.reservation
+        fields = {
+            "kubeletConfiguration": reservation.fields,
+            "explanation": reservation.explanation,
+            "kernelImageBytes": reservation.image_bytes,
+            "numaNodes": [
+                pick(node, "numa_node memory_bytes reserved_bytes pods_bytes")
+                for node in reservation.nodes
+            ],
+            "pod": self._pod_fields(),
+            "advice": self.advice and self.advice.to_dict(),
+        }
+        return document("MemoryReservation", self.report.to_dict(fail_on), fields)
+
+    def _pod_fields(self) -> dict[str, Any] | None:
+        if self.admission is None or self.requests is None:
+            return None
+        return {
+            "sizeBytes": self.requests["memory"],
+            "requests": self.requests,
+            **pick(self.admission, "admitted numa_nodes rejection message"),
+            "blockedBy": [holding.to_dict() for holding in self.admission.blocked_by],
+        }
 
 
 def plan_reservation(
@@ -99,23 +131,52 @@ def plan_reservation(
             numa_nodes=numa_nodes,
             minor_version=inputs.minor_version,
         )
-    plan = ReservationPlan(
+    allocation = admission = None
+    if requests and not reservation.refusal:
+        allocation = summarize_allocation(reservation.state, pod_names or {})
+        admission = admit_container(allocation, requests, inputs.config, inputs.minor_version)
+    rollout = reservation.rollout(inputs)
+    return ReservationPlan(
         reservation=reservation,
-        rollout=reservation.rollout(inputs),
-        warnings=tuple(_warnings(inputs, reservation)),
+        rollout=rollout,
+        advice=_advice(reservation, rollout),
+        report=Report(
+            findings=_findings(reservation, admission),
+            skipped=reservation.skipped,
+            notes=(*_notes(inputs, reservation), *(admission.notes if admission else ())),
+        ),
+        requests=requests,
+        allocation=allocation,
+        admission=admission,
     )
-    if not requests or reservation.refusal:
-        return plan
-    allocation = summarize_allocation(reservation.state, pod_names or {})
-    admission = admit_container(allocation, requests, inputs.config, inputs.minor_version)
-    return evolve(plan, allocation=allocation, admission=admission)
 
 
-def _warnings(inputs: ValidationInput, reservation: Reservation) -> Iterator[str]:
+def _advice(reservation: Reservation, rollout: Remedy | None) -> Advice | None:
+    if rollout:
+        return plan_steps(rollout, NodeAccess())
+    if reservation.refusal or not reservation.fields:
+        return None
+    return fix("Set the reservation.", Step(edit=Edit(KUBELET_CONFIGURATION, reservation.fields)))
+
+
+def _findings(reservation: Reservation, admission: Admission | None) -> Iterator[Finding]:
+    if reservation.refusal:
+        yield Finding(
+            rule=rules.RESERVATION_REJECTED, message=reservation.refusal, setting="reservedMemory"
+        )
+    if admission and not admission.admitted:
+        yield Finding(
+            rule=rules.POD_REJECTED,
+            message=admission.message,
+            evidence={"rejection": admission.rejection},
+        )
+
+
+def _notes(inputs: ValidationInput, reservation: Reservation) -> Iterator[Note]:
     config = inputs.config
-    yield from config.notes if config else ()
+    yield from map(Note, config.notes if config else ())
     if warning := kubelet_warning(inputs.minor_version):
-        yield warning
+        yield Note(warning)
     if not reservation.fields:
         if not evaluate(inputs).starts:
             yield _STALE
@@ -124,19 +185,19 @@ def _warnings(inputs: ValidationInput, reservation: Reservation) -> Iterator[str
     if config is None:
         yield _NO_CONFIG
     elif config.memory_manager_policy != "Static":
-        yield _NOT_STATIC.format(config.memory_manager_policy)
+        yield Note(_NOT_STATIC.format(config.memory_manager_policy))
     if inputs.kernel_image is None or inputs.kernel_image.size_bytes is None:
         headroom = format_bytes(reservation.image_bytes)
-        yield f"the kernel image size is unknown; assuming {headroom}"
+        yield Note(f"the kernel image size is unknown; assuming {headroom}")
     if any(node.hugepages is None for node in inputs.machine.nodes):
         yield _NO_HUGEPAGES
 
 
-def _unrelated_errors(inputs: ValidationInput, reservation: Reservation) -> Iterator[str]:
+def _unrelated_errors(inputs: ValidationInput, reservation: Reservation) -> Iterator[Note]:
     """Yield the configuration errors that the new reservation does not fix."""
     if inputs.config is None:
         return
     has_kep = inputs.drift_assumption is not None
     for error in validate_config(inputs.config, inputs.minor_version, kep_6232=has_kep):
         if not edited_fields(error.advice).keys() & reservation.fields.keys():
-            yield f"kubelet rejects another setting: {error.message}"
+            yield Note(f"kubelet rejects another setting: {error.message}")

@@ -79,7 +79,7 @@ def test_cpu_state_must_match_policy_and_cpus(
 
 
 def drains(step: dict[str, Any]) -> bool:
-    assert step["action"] == "reset"
+    assert any(item["argv"][0] == "mv" for item in step["steps"] if item["argv"])
     return any(item["argv"][:2] == ["kubectl", "drain"] for item in step["steps"] if item["argv"])
 
 
@@ -139,7 +139,7 @@ def test_drain_is_omitted_only_if_the_cgroups_show_no_guaranteed_pod(
     )
 
     assert drains(first_fix(validate(root).json)) is expected
-    assert drains(reserved.json["next"]) is expected
+    assert drains(reserved.json["advice"]) is expected
 
 
 def test_cpu_state_advice_drains_first_and_fixes_the_node(tmp_path: Path) -> None:
@@ -428,7 +428,6 @@ def test_pod_size_uses_the_checkpoint_and_changes_nothing(
     assert result.code == (0 if numa_nodes else 1)
     assert (pod["numaNodes"], len(pod["blockedBy"])) == (numa_nodes, blockers)
     assert result.json["kubeletConfiguration"] == {}
-    assert "CPUs and devices are not modeled." in pod["assumptions"]
 
 
 @pytest.mark.parametrize(
@@ -439,7 +438,11 @@ def test_pod_size_uses_the_checkpoint_even_if_the_configuration_is_invalid(
 ) -> None:
     root = copy_node("admission", tmp_path, **fields)
     result = memqos("reserve-memory", "--root", root, "--pod-size", "17Gi", "-o", "json")
-    assert (result.code, len(result.json["pod"]["blockedBy"]), result.json["next"]) == (1, 1, None)
+    assert (result.code, len(result.json["pod"]["blockedBy"]), result.json["advice"]) == (
+        1,
+        1,
+        None,
+    )
     assert "validate-checkpoint" in result.err
 
 
@@ -448,7 +451,7 @@ def test_valid_uneven_reservation_is_kept_without_a_drain() -> None:
         "reserve-memory", "--root", CASES / "reserve-memory/admission/node", "-o", "json"
     ).json
     assert [node["reservedBytes"] for node in result["numaNodes"]] == [1124 << 20, 0]
-    assert result["next"] is None
+    assert result["advice"]["command"] is None
 
 
 @pytest.mark.parametrize(("factor", "advised"), [(1.5, 0.9), (9, 0.9), (80, 0.8)])

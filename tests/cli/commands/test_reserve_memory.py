@@ -11,7 +11,7 @@ from tests.support.examples import EXAMPLES
 from tests.support.program import memqos
 
 
-REJECTED = "FAIL: kubelet would reject this reservation.\n  "
+REJECTED = "FAIL: kubelet would reject this reservation.\n"
 MACHINE = Path(__file__).parents[2] / "data/inputs/memory-manager/machine.json"
 
 
@@ -61,6 +61,7 @@ def test_pod_size_works_with_machine_info_alone(size: str, code: int, nodes: lis
 
     assert result.code == code
     assert result.json["pod"]["numaNodes"] == nodes
+    assert [finding["code"] for finding in result.json["findings"]] == ["pod-rejected"] * code
     assert "kernel image size is unknown; assuming 128Mi" in result.err
 
 
@@ -86,7 +87,8 @@ def test_reservation_above_capacity_exits_1() -> None:
     result = memqos("reserve-memory", "--root", EXAMPLE, "--system-reserved", "memory=20Gi")
 
     assert result.code == 1
-    assert result.out.startswith(f"{REJECTED}20.2Gi must be reserved")
+    assert result.out.startswith(REJECTED)
+    assert "error[reservation-rejected]\n  20.2Gi must be reserved" in result.out
 
 
 def test_output_includes_the_fields_set_by_options() -> None:
@@ -144,7 +146,8 @@ def test_invalid_reservation_exits_1_with_the_kubelet_message(amount: str, messa
     result = memqos("reserve-memory", "--machine-info", MACHINE, "--system-reserved", amount)
 
     assert result.code == 1
-    assert result.out.startswith(f"{REJECTED}systemReserved: {message}")
+    assert result.out.startswith(REJECTED)
+    assert f"systemReserved: {message}" in result.out
 
 
 def test_changed_reservation_drains_before_moving_the_checkpoint(tmp_path: Path) -> None:

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterable, Sequence
+from typing import TYPE_CHECKING
 
 from memqos.quantity import format_bytes
-from memqos.serialize import pick
-from memqos_cli.output.screen import paragraph, sections, verdict_line
+from memqos_cli.output.screen import sections
 from memqos_cli.output.terminal import table
 
 
@@ -22,27 +21,12 @@ def allocation_text(allocation: Allocation) -> str:
     return f"{_holdings_table(allocation.holdings)}\n{_free_table(allocation)}"
 
 
-def admission_fields(admission: Admission, requests: Mapping[str, int]) -> dict[str, Any]:
-    """Convert an admission decision to JSON."""
-    return {
-        "sizeBytes": requests["memory"],
-        "requests": requests,
-        **pick(admission, "admitted numa_nodes rejection message assumptions"),
-        "blockedBy": [holding.to_dict() for holding in admission.blocked_by],
-    }
-
-
 def admission_text(admission: Admission, allocation: Allocation) -> str:
-    """Format an admission decision, the free memory, and the assignments that block the pod."""
-    outcome = "admitted" if admission.admitted else f"rejected with {admission.rejection}"
-    verdict = verdict_line(admission.admitted, f"the pod is {outcome}.")
-    parts = [verdict + paragraph(admission.message, indent=2)]
-    if allocation.nodes:
-        parts.append(_free_table(allocation))
-    if admission.blocked_by:
-        parts.append(f"Blocked by:\n{_holdings_table(admission.blocked_by)}")
-    parts.append("".join(map(paragraph, admission.assumptions)))
-    return sections(*parts)
+    """Format the free memory, and the assignments that block a pod."""
+    return sections(
+        _free_table(allocation) if allocation.nodes else "",
+        f"Blocked by:\n{_holdings_table(admission.blocked_by)}" if admission.blocked_by else "",
+    )
 
 
 def _holdings_table(holdings: Iterable[Holding]) -> str:

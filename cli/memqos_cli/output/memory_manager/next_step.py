@@ -1,24 +1,18 @@
-"""Render the steps that fix a failed check, using the current node's paths and commands."""
+"""Build the memqos commands that advice suggests, from the current command line."""
 
 from __future__ import annotations
 
-import json
 import os
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from functools import partial
-from typing import Any
 
 import click
 
 from memqos.adapters.node.checkpoint_reader import NodeInputs
 from memqos.adapters.node.checkpoint_report import node_access
-from memqos.adapters.node.config_files import ConfigFiles
-from memqos.memory_manager import Action, NodeAccess, Remedy, plan_steps
-from memqos.results import Advice, Command
-from memqos_cli.output.results import advice_text, command_line, edit_lines
-from memqos_cli.output.screen import paragraph
-from memqos_cli.output.terminal import escape
+from memqos.memory_manager import Action, Remedy
+from memqos.results import Command
 
 
 #: The directories that are in sudo's PATH on every distribution.
@@ -52,63 +46,6 @@ def memqos_command(
     if remedy.tolerance:
         options += ("--drift-tolerance", remedy.tolerance)
     return Command((*program, "rebaseline-checkpoint", *options, "--write"), needs_root)
-
-
-def remedy_fields(remedy: Remedy, node: NodeAccess) -> dict[str, Any]:
-    """Convert a remedy to JSON, as ``nextStep`` in the shared schema defines it."""
-    advice = plan_steps(remedy, node, memqos_command(remedy))
-    fields = advice.to_dict()
-    return {
-        "action": remedy.action,
-        "explanation": remedy.explanation,
-        **{key: fields[key] for key in ("type", "steps", "sideEffects")},
-        "command": _one_line(remedy, advice),
-        "kubeletConfiguration": dict(remedy.fields) or None,
-    }
-
-
-def _one_line(remedy: Remedy, advice: Advice) -> str | None:
-    """Join all of a remedy's commands, including any node drain, into one shell command line.
-
-    Return None if there is no command, or if a step edits the configuration.
-    """
-    commands = [command_line(command) for command in advice.commands]
-    if not commands or advice.edits or remedy.action is Action.CONFIGURE:
-        return None
-    if remedy.action is Action.REBASELINE and len(commands) > 1:
-        stop, rebaseline, start = commands
-        return f"{stop} && {rebaseline}; {start}"  # start kubelet even after a refusal
-    return " && ".join(commands)
-
-
-def remedy_text(remedy: Remedy, node: NodeAccess) -> str:
-    """Format the steps of a remedy, naming the file or flags that each edit belongs in."""
-    return advice_text(_files(node).place_edits(plan_steps(remedy, node, memqos_command(remedy))))
-
-
-def config_text(fields: Mapping[str, object], node: NodeAccess) -> str:
-    """Format configuration fields for the user to copy, under the name of the file to edit."""
-    text = ""
-    for edit in _files(node).edits(fields):
-        text += paragraph(f"Set in {edit.target}:")
-        lines = edit_lines(edit) if edit.as_flags else _yaml_lines(edit.fields)
-        text += "".join(f"  {escape(line)}\n" for line in lines)
-    return text
-
-
-def _yaml_lines(fields: Mapping[str, object]) -> list[str]:
-    lines = []
-    for name, value in fields.items():
-        if value and isinstance(value, list):
-            lines += [f"{name}:", *(f"- {json.dumps(item)}" for item in value)]
-        else:
-            lines.append(f"{name}: {json.dumps(value)}")
-    return lines
-
-
-def _files(node: NodeAccess) -> ConfigFiles:
-    params = click.get_current_context().params
-    return ConfigFiles(params["host"], params["kubelet_config"], node.flag_fields)
 
 
 def _program(*, as_root: bool) -> list[str]:

@@ -1,78 +1,79 @@
-"""Render a proposed reservedMemory as JSON or text."""
+"""Render a proposed reservedMemory."""
 
 from __future__ import annotations
 
-from typing import Any
+import json
+from collections.abc import Mapping
 
 from memqos._util import counted
-from memqos.memory_manager import NodeAccess, Reservation, ReservationPlan
+from memqos.memory_manager import Reservation, ReservationPlan
 from memqos.quantity import format_bytes
-from memqos.results import MissingInput
-from memqos.serialize import pick
-from memqos_cli.output.memory_manager.allocation import admission_fields, admission_text
-from memqos_cli.output.memory_manager.next_step import config_text, remedy_fields, remedy_text
-from memqos_cli.output.results import HINTS, skipped_fields, skipped_text
-from memqos_cli.output.screen import paragraph, sections, sentence, verdict_line
-from memqos_cli.output.terminal import table
+from memqos.results import Edit, MissingInput
+from memqos_cli.output.memory_manager.allocation import admission_text
+from memqos_cli.output.report import Screen
+from memqos_cli.output.results import HINTS, advice_text, edit_lines
+from memqos_cli.output.screen import paragraph, sections, sentence
+from memqos_cli.output.terminal import escape, table
 
 
-_HINTS = HINTS | {MissingInput.CHECKPOINT: "Run on the node, or pass a snapshot with --root."}
+RESERVATION_HINTS = HINTS | {
+    MissingInput.CHECKPOINT: "Run on the node, or pass a snapshot with --root."
+}
 
 
-def plan_fields(
-    plan: ReservationPlan, node: NodeAccess, requests: dict[str, int] | None
-) -> dict[str, object]:
-    """Convert a reservation plan to the fields of a MemoryReservation document."""
-    return {
-        **_reservation_fields(plan.reservation),
-        "pod": admission_fields(plan.admission, requests) if plan.admission and requests else None,
-        "next": remedy_fields(plan.rollout, node) if plan.rollout else None,
-        "warnings": list(plan.warnings),
-        "skippedChecks": skipped_fields(plan.reservation.skipped),
-    }
-
-
-def plan_text(plan: ReservationPlan, node: NodeAccess, *, wide: bool) -> str:
-    """Format the verdict, the proposed reservation and the steps that apply it."""
-    reservation = plan.reservation
-    verdict = _reservation_verdict(reservation)
-    if plan.admission and plan.allocation:
-        verdict = admission_text(plan.admission, plan.allocation)
+def reservation_screen(plan: ReservationPlan, *, wide: bool) -> Screen:
+    """Build the screen with the verdict, the proposed reservation and the steps that apply it."""
+    reservation, admission = plan.reservation, plan.admission
+    header = memory = ""
+    if admission and plan.allocation:
+        header = paragraph(admission.message, indent=2) if admission.admitted else ""
+        memory = admission_text(admission, plan.allocation)
         if reservation.fields:
-            verdict += (
-                "This result assumes that the node has no pods and uses the reservation below.\n"
+            memory += (
+                "\nThis result assumes that the node has no pods and uses the reservation below.\n"
             )
     proposal = _reservation_text(reservation, wide=wide) if reservation.fields else ""
-    steps = ""
-    if rollout := plan.rollout:
-        steps = paragraph(sentence(rollout.explanation)) + remedy_text(rollout, node)
-    elif reservation.refusal is None:
-        steps = config_text(reservation.fields, node)
-    return sections(verdict, proposal, steps, skipped_text(reservation.skipped, _HINTS))
+    return Screen(
+        headline=_headline(plan),
+        header=header,
+        body=sections(memory, proposal, _steps_text(plan)),
+        describe=lambda finding: ("", finding.message),
+        has_summary=False,
+    )
 
 
-def _reservation_fields(reservation: Reservation) -> dict[str, Any]:
-    """Convert a reservation to the fields of a MemoryReservation document."""
-    return {
-        "kubeletConfiguration": dict(reservation.fields),
-        "explanation": reservation.explanation,
-        "refusal": reservation.refusal,
-        "kernelImageBytes": reservation.image_bytes,
-        "numaNodes": [
-            pick(node, "numa_node memory_bytes reserved_bytes pods_bytes")
-            for node in reservation.nodes
-        ],
-    }
+def _headline(plan: ReservationPlan) -> str:
+    if admission := plan.admission:
+        outcome = "admitted" if admission.admitted else f"rejected with {admission.rejection}"
+        return f"the pod is {outcome}."
+    if plan.reservation.refusal is not None:
+        return "kubelet would reject this reservation."
+    sizes = [node.reserved_bytes for node in plan.reservation.nodes if node.reserved_bytes]
+    return f"reserve a total of {format_bytes(sum(sizes))} on {counted(len(sizes), 'NUMA node')}."
 
 
-def _reservation_verdict(reservation: Reservation) -> str:
-    """Format the verdict line. If no memory reservation is possible, also explain why."""
-    if reservation.refusal is not None:
-        reason = paragraph(reservation.refusal, indent=2)
-        return verdict_line(False, "kubelet would reject this reservation.") + reason
-    sizes = [node.reserved_bytes for node in reservation.nodes if node.reserved_bytes]
-    nodes = counted(len(sizes), "NUMA node")
-    return verdict_line(True, f"reserve a total of {format_bytes(sum(sizes))} on {nodes}.")
+def _steps_text(plan: ReservationPlan) -> str:
+    if plan.advice is None:
+        return ""
+    if plan.rollout:
+        return paragraph(sentence(plan.rollout.explanation)) + advice_text(plan.advice)
+    return "".join(map(_edit_text, plan.advice.edits))
+
+
+def _edit_text(edit: Edit) -> str:
+    """Format configuration fields for the user to copy, under the name of the file to edit."""
+    lines = edit_lines(edit) if edit.as_flags else _yaml_lines(edit.fields)
+    return paragraph(f"Set in {edit.target}:") + "".join(f"  {escape(line)}\n" for line in lines)
+
+
+def _yaml_lines(fields: Mapping[str, object]) -> list[str]:
+    lines = []
+    for name, value in fields.items():
+        if value and isinstance(value, list):
+            lines += [f"{name}:", *(f"- {json.dumps(item)}" for item in value)]
+        else:
+            lines.append(f"{name}: {json.dumps(value)}")
+    return lines
 
 
 def _reservation_text(reservation: Reservation, *, wide: bool) -> str:

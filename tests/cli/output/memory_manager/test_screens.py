@@ -62,6 +62,7 @@ def test_json_command_drains_before_it_moves_the_checkpoint(node: str) -> None:
 
 def test_json_has_no_command_if_a_step_edits_the_configuration() -> None:
     options = ("--root", "examples/before-reboot", "--system-reserved", "memory=200Mi")
-    remedy = memqos("reserve-memory", *options, "-o", "json").json["next"]
+    remedy = memqos("reserve-memory", *options, "-o", "json").json["advice"]
 
-    assert (remedy["action"], remedy["command"]) == ("reset", None)
+    assert remedy["command"] is None
+    assert any(step["argv"] for step in remedy["steps"])
