@@ -87,6 +87,8 @@ def assert_same_results(
         arguments = [command, "-o", "json"]
         if command != "derive-tolerance":
             arguments += ["--kubelet-config", str(root / "etc/own.yaml")]
+        if command == "validate-checkpoint":  # or it notes that the archive lacks the version
+            arguments += ["--kubelet-version", "1.39"]
         on_node = memqos(*arguments, "--root", root)
         # The configuration enables no Memory QoS, so the audit finds stale values.
         assert on_node.code == (1 if command == "audit-cgroups" else 0), on_node.err

@@ -300,7 +300,7 @@ def follow_advice(policy: str) -> dict[str, Any]:
     settings = {**QOS_OFF, "memoryManagerPolicy": policy}
     kubelet = Kubelet("refused", **settings)
     code = kubelet.process.wait(TIMEOUT_SECONDS)
-    advice = memqos("validate-checkpoint")["next"]
+    advice = memqos("validate-checkpoint")["findings"][0]["advice"]
     for step in advice["steps"]:
         verb = step["description"].split()[0]
         if verb == "Drain":

@@ -32,6 +32,7 @@ STEPS = {
 def follow(step: dict[str, Any], config: Path) -> None:
     """Apply a fix from the JSON output, skipping its kubectl commands."""
     if step["fields"] is not None:
+        assert step["command"] is None
         document = json.loads(config.read_text()) | step["fields"]
         config.write_text(json.dumps(document))
         return
