@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import errno
 import io
 import json
 import os
@@ -10,8 +9,7 @@ import shutil
 import signal
 import subprocess
 import tarfile
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -19,6 +17,7 @@ import pytest
 
 from memqos.findings import Report
 from tests.support.cgroups import MOUNTS, make_cgroup_host, write_tree
+from tests.support.permissions import unreadable
 from tests.support.program import PROGRAM, CommandResult, memqos, run_program
 
 
@@ -259,27 +258,6 @@ REQUIRED_BY = {
     "memory.swap.current": {"select-victim"},
     "": {"audit-cgroups", "measure-events", "select-victim"},
 }
-
-
-@contextmanager
-def unreadable(location: Path) -> Iterator[None]:
-    """Make opening a path fail with EACCES, even for root."""
-    real_open, real_scandir = os.open, os.scandir
-
-    def check(path: Any, directory: int | None = None) -> Any:
-        opened = Path() if directory is None else Path(f"/proc/self/fd/{directory}").readlink()
-        if opened / str(path) == location:
-            raise OSError(errno.EACCES, os.strerror(errno.EACCES))
-        return path
-
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(
-            os,
-            "open",
-            lambda path, *extra, **k: real_open(check(path, k.get("dir_fd")), *extra, **k),
-        )
-        patch.setattr(os, "scandir", lambda path: real_scandir(check(path)))
-        yield
 
 
 @pytest.mark.parametrize("top", ["kubepods.slice", "."])
