@@ -119,6 +119,10 @@ def test_every_configuration_reason_has_an_applied_fix() -> None:
     fixed = apply_fixes(evolve(first_start(KubeletConfig(), None, MACHINE), has_swap=True))
     for config in (*configurations(), parse_kubelet_config(other_node)):
         fixed |= apply_fixes(first_start(config, None, MACHINE))
+    large = Machine(tuple(NUMANode(node, CAPACITY_BYTES, ()) for node in range(9)), CAPACITY_BYTES)
+    fixed |= apply_fixes(
+        first_start(KubeletConfig(topology_manager_policy="restricted"), None, large)
+    )
     reasons = list(Reason)
     expected = {*reasons[reasons.index(Reason.UNKNOWN_POLICY) :]} - {Reason.KUBELET_WOULD_PANIC}
     checks = {
