@@ -11,7 +11,5 @@ INTERRUPTED = 130  # 128 + SIGINT
 BROKEN_PIPE = 141  # 128 + SIGPIPE
 
 
-#: The exit code for a check that passed, failed or was inconclusive.
-BY_VERDICT = {True: OK, False: FAIL, None: UNKNOWN}
 #: The exit code for each value of `memqos.Status`, which is too slow to import here.
 BY_STATUS = {"OK": OK, "FAIL": FAIL, "UNKNOWN": UNKNOWN}

@@ -23,7 +23,6 @@ COMMAND_GROUPS = {
     },
     "Memory QoS": {
         "measure-events": "Measure throttling, stalls and OOM kills over time.",
-        "compare-policies": "Compare what each reservation policy protects.",
     },
     "Memory Manager": {
         "forecast-reboot": "Predict whether kubelet will start after a reboot.",

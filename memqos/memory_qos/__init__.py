@@ -5,7 +5,6 @@
 | `container_memory` | Calculate one container's memory.min, low, high and max. |
 | `plan_cgroups` | Calculate and check the cgroup values of a node and its pods. |
 | `compare_plans` | Show the effect of a new configuration or kubelet version. |
-| `compare_policies` | Compare the memory that each reservation policy protects. |
 | `cluster_status` | Report the settings and findings of every node in a cluster. |
 | `audit_cgroups` | Find wrong, stale and ineffective values on a running node. |
 | `effective_protection` | Calculate the protection that the kernel actually applies. |
@@ -56,8 +55,6 @@ if TYPE_CHECKING:
     from memqos.memory_qos.model import Plan, PlanChange, PlannedCgroup
     from memqos.memory_qos.paths import Driver
     from memqos.memory_qos.plan.planner import compare_plans, plan_cgroups
-    from memqos.memory_qos.plan.policies import PolicyComparison, compare_policies
-    from memqos.memory_qos.plan.usage import compare_policies_on_node
     from memqos.memory_qos.protection import EffectiveProtection, Shortfall, effective_protection
     from memqos.memory_qos.updates import When, describe_event
 
@@ -88,7 +85,6 @@ __all__ = [
     "Plan",
     "PlanChange",
     "PlannedCgroup",
-    "PolicyComparison",
     "Proposal",
     "QueryComparison",
     "SettingDifference",
@@ -100,8 +96,6 @@ __all__ = [
     "cluster_status",
     "compare_measurements",
     "compare_plans",
-    "compare_policies",
-    "compare_policies_on_node",
     "container_memory",
     "describe_event",
     "effective_protection",
@@ -135,8 +129,6 @@ if not TYPE_CHECKING:  # A type checker would accept any name from __getattr__.
             "updates": "When describe_event",
             "paths": "Driver",
             "plan.planner": "compare_plans plan_cgroups",
-            "plan.policies": "PolicyComparison compare_policies",
             "protection": "EffectiveProtection Shortfall effective_protection",
-            "plan.usage": "compare_policies_on_node",
         },
     )

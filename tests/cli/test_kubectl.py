@@ -175,7 +175,6 @@ def fake_cluster(monkeypatch: pytest.MonkeyPatch) -> dict[str, object]:
     return responses
 
 
-@pytest.mark.parametrize("command", ["plan-cgroups", "compare-policies"])
 @pytest.mark.parametrize(
     ("resource", "response"),
     [
@@ -191,13 +190,13 @@ def fake_cluster(monkeypatch: pytest.MonkeyPatch) -> dict[str, object]:
     ],
 )
 def test_unreadable_input_is_never_replaced_with_a_default(
-    plugin: Plugin, monkeypatch: pytest.MonkeyPatch, command: str, resource: str, response: object
+    plugin: Plugin, monkeypatch: pytest.MonkeyPatch, resource: str, response: object
 ) -> None:
     responses = fake_cluster(monkeypatch)
-    assert plugin(f"{command} --node node-1").code == 0
+    assert plugin("plan-cgroups --node node-1").code == 0
     responses[resource] = response
 
-    result = plugin(f"{command} --node node-1")
+    result = plugin("plan-cgroups --node node-1")
 
     assert (result.code, result.out) == (3, "")
     assert "internal error" not in result.err

@@ -24,7 +24,6 @@ SCREENS = {
     "audit-cgroups --root worker-1/rolled-back.tar.gz --rollback": "FAIL",
     "check-oom-config recordings/node-pressure.yaml": "OK",
     "check-oom-config recordings/node-pressure.yaml --fail-on warning": "FAIL",
-    f"compare-policies {PLAN}": "OK",
     f"derive-tolerance {NODE}": "OK",
     f"audit-cgroups -o tree {NODE}": "OK",
     "explain-oom dmesg.txt": "FAIL",

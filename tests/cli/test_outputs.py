@@ -40,7 +40,6 @@ ARGUMENTS = {
     "snapshot": "{new} --root {node}",
     "report-drift": "{node} --jobs 1",
     "plan-cgroups": PLAN,
-    "compare-policies": PLAN,
     "audit-cgroups": "--cgroup-root {tree} -f {pods} --kubelet-config {config}",
     "measure-events": "--before {tree} --after {tree}",
     "check-oom-config": "{oom}",

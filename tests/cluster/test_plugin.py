@@ -251,12 +251,6 @@ def test_plan_shows_the_selection_but_sums_all_pods(
     assert {cgroup["pod"] for cgroup in cgroups} == {None, *shown}
 
 
-def test_compare_policies_counts_all_namespaces(cluster: ControlPlane) -> None:
-    command = "compare-policies --node node-1 -o json"
-
-    assert plugin(cluster, f"{command} -n shop").json == plugin(cluster, f"{command} -A").json
-
-
 def test_plan_without_all_pods_reports_unknown_totals(cluster: ControlPlane) -> None:
     with restricted_to(cluster, "get", "nodes,nodes/proxy"):
         result = plugin(cluster, "plan-cgroups -n shop --node node-1", user="restricted")

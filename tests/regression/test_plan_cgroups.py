@@ -461,14 +461,6 @@ def test_audit_does_not_blame_a_gate_on_an_assumed_version(tmp_path: Path) -> No
     assert audit(tree, "--kubelet-version=1.37", config=config).code == 1
 
 
-def test_compare_policies_needs_pods_and_lists_skipped_checks() -> None:
-    assert memqos("compare-policies", "-f", "-", stdin=pod_list()).code == 3
-    assert (
-        "Skipped: node-allocatable"
-        in memqos("compare-policies", "-f", "-", stdin=pod_list(workload())).out
-    )
-
-
 def test_side_effects_of_one_pod_are_not_reused_for_a_different_one() -> None:
     ordinary = workload(name="a", resources=GUARANTEED)
     critical = workload(name="b", resources=GUARANTEED, priorityClassName="system-node-critical")

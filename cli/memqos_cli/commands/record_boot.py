@@ -10,7 +10,7 @@ from memqos.adapters.node.boot_history import record_boot
 from memqos_cli.exit_codes import OK
 from memqos_cli.options.common import live_root_option, verbosity_options
 from memqos_cli.output.help import GroupedCommand
-from memqos_cli.output.screen import verdict_line
+from memqos_cli.output.screen import status_line
 from memqos_cli.output.terminal import note, printable, write
 
 
@@ -34,7 +34,7 @@ def command(host: Host) -> None:
     location = "on an unknown NUMA node"
     if boot.image_node is not None:
         location = f"on NUMA node {boot.image_node}"
-    write(verdict_line(True, f"recorded this boot. Kernel {boot.kernel} is {location}."))
+    write(status_line("OK", f"recorded this boot. Kernel {boot.kernel} is {location}."))
     write(f"{counted(len(history.boots), 'boot')} in {printable(path)}\n")
     if boot.image_bytes is None:
         note("the kernel image addresses are hidden without CAP_SYS_ADMIN; run as root")

@@ -159,14 +159,6 @@ def live_root_option(instead: str = "") -> Callable[[Command], Command]:
     )
 
 
-manifests_option = file_option(
-    *("-f", "--filename", "filenames"),
-    multiple=True,
-    required=True,
-    metavar="FILE|DIR|-",
-    help="Manifests or a PodList, in YAML or JSON. Directories are read recursively. Repeatable.",
-)
-
 kubelet_config_option = file_option(
     "--kubelet-config",
     multiple=True,

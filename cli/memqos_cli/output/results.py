@@ -22,7 +22,6 @@ from memqos.results import (
     SkippedCheck,
     Step,
 )
-from memqos.serialize import pick
 from memqos_cli.output.terminal import color, escape, fill
 
 
@@ -137,11 +136,6 @@ def skipped_text(
     )
 
 
-def skipped_fields(skipped: Iterable[SkippedCheck]) -> list[dict[str, str]]:
-    """Convert skipped checks to JSON, as ``skippedChecks`` in the shared schema defines them."""
-    return [pick(item, "check needs") for item in skipped]
-
-
 def note_text(note: Note, hints: Mapping[MissingInput, str] = HINTS) -> str:
     """Format a note. If an input is missing, name the option that supplies it."""
     return note.message if note.needs is None else f"{note.message}. {hints[note.needs]}"
@@ -150,14 +144,6 @@ def note_text(note: Note, hints: Mapping[MissingInput, str] = HINTS) -> str:
 def error_text(error: MemqosError) -> str:
     """Format an error. If an input is missing, name the option that supplies it."""
     return note_text(Note.from_error(error))
-
-
-def append_hint(message: str, needs: MissingInput | None) -> str:
-    """Append a hint that explains how to supply a missing input.
-
-    `needs` identifies the input. If `needs` is None, no hint is added.
-    """
-    return message if needs is None else f"{message}. {HINTS[needs]}"
 
 
 def _paragraph(text: str, indent: int, hanging: int = 2) -> str:

@@ -34,14 +34,6 @@ def paragraph(text: str, indent: int = 0, hanging: int = 0) -> str:
     return fill(text, indent, indent + hanging) + "\n"
 
 
-def verdict_line(passed: bool | None, text: str) -> str:
-    """Format a verdict line, such as ``OK: text``.
-
-    The prefix is OK if `passed` is True, FAIL if it is False, and UNKNOWN if it is None.
-    """
-    return status_line({True: "OK", False: "FAIL", None: "UNKNOWN"}[passed], text)
-
-
 def status_line(status: str, text: str) -> str:
     """Format a verdict line, such as ``OK: text``."""
     line = paragraph(f"{status}: {text}", hanging=2)

@@ -57,13 +57,6 @@ COMMAND_INPUTS: Final = {
         snapshot="--root",
         reads_cgroups=True,
     ),
-    "compare-policies": CommandInputs(
-        pods="--filename",
-        node="--node-file",
-        config="--kubelet-config",
-        snapshot="--root",
-        reads_cgroups=True,
-    ),
     "derive-tolerance": CommandInputs(snapshot="--root"),
     "forecast-reboot": CommandInputs(
         pods="--filename", version="--kubelet-version", snapshot="--root"
@@ -147,7 +140,7 @@ def _image(command: str, arguments: PluginArguments) -> str | None:
     takes_snapshot = COMMAND_INPUTS[command].snapshot is not None
     if image and not takes_snapshot:
         raise click.UsageError(f"{command} does not read the node's files; remove --image")
-    if not image and takes_snapshot and command != "compare-policies":
+    if not image and takes_snapshot:
         raise click.UsageError(
             f"{command} reads the node's files; pass a memqos image with --image, "
             "or run memqos on the node"

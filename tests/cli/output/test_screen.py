@@ -2,12 +2,12 @@
 
 import pytest
 
-from memqos_cli.output.screen import finding_block, labeled, sections, summary_line, verdict_line
+from memqos_cli.output.screen import finding_block, labeled, sections, status_line, summary_line
 
 
 def test_screen_has_a_verdict_findings_and_a_summary() -> None:
     screen = sections(
-        verdict_line(False, "1 problem."),
+        status_line("FAIL", "1 problem."),
         "",
         finding_block("error", "oom", "shop/web", "Out of memory.", location="pods.yaml:3"),
         summary_line("2 pods", ["error", "info"], hidden=1),
