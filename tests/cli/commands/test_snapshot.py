@@ -130,8 +130,11 @@ def outcome(command: list[str], root: Path) -> tuple[int, Any]:
     fields = result.json
     if result.code == 3 and len(fields) == len(Report().to_dict()) + 2:  # unusable input
         return result.code, None
-    for name in ("warnings", "notes", "failures", "next"):
+    for name in ("warnings", "notes", "failures"):
         fields.pop(name, None)
+    if fields["kind"].startswith("Checkpoint"):  # a snapshot has other files to edit
+        for finding in fields["findings"]:
+            del finding["advice"], finding["location"]
     return result.code, json.loads(json.dumps(fields).replace(str(root), "ROOT"))
 
 
