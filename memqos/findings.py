@@ -235,10 +235,13 @@ class Note:
     Attributes:
         message: The fact, as a lowercase clause without a final period.
         needs: The input that would make the note unnecessary, if there is one.
+        is_essential: Whether the verdict is misleading without the note, so that even quiet
+            output must show it.
     """
 
     message: str
     needs: MissingInput | None = None
+    is_essential: bool = field(default=False, kw_only=True)
 
     @classmethod
     def from_error(cls, error: MemqosError) -> Note:

@@ -13,7 +13,7 @@ from memqos._util import counted, did_you_mean
 from memqos.errors import InputError
 from memqos.findings import Finding, Note, Report, Severity, expand_findings
 from memqos.formats import fields
-from memqos.manifests.pod import Pod
+from memqos.manifests.pod import Pod, object_path
 
 
 #: The identity of a finding in a baseline: its severity and its values for `_KEY_FIELDS`.
@@ -214,6 +214,8 @@ def _matching_rule(finding: Finding, label: str, suppressions: Suppressions) -> 
     own_rules = suppressions.annotations.get(finding.pod or f"Pod/{pod_name}", ())
     aliases = (finding.pod, finding.subject, finding.path, label, pod_name)
     names = [name for name in aliases if name] or ["node"]
+    if finding.pod and (shared := object_path(finding.pod)) != finding.pod:
+        names += [shared, f"{shared}/{finding.container}"]
     for rule in (*suppressions.rules, *own_rules):
         if rule.code == finding.code and any(fnmatchcase(name, rule.pattern) for name in names):
             return rule

@@ -10,6 +10,7 @@ from memqos.formats import fields
 
 
 _MAX_LIST_DEPTH = 10
+_CLUSTER_METADATA = ("uid", "ownerReferences")
 # The command that renders a Compose file, a Helm release or chart values, by top-level key.
 _RENDER_COMMANDS = {
     "services": "kompose convert --stdout",
@@ -43,6 +44,15 @@ class APIObject(NamedTuple):
     def metadata(self) -> Mapping[str, object]:
         """The ``metadata`` field; empty if absent."""
         return fields.mapping(self.body.get("metadata"), f"{self.path}.metadata")
+
+    def desired_state(self) -> APIObject:
+        """Return the object without the status, UID and owners that it had in a cluster."""
+        if "status" not in self.body and self.metadata.keys().isdisjoint(_CLUSTER_METADATA):
+            return self
+        metadata = {
+            key: item for key, item in self.metadata.items() if key not in _CLUSTER_METADATA
+        }
+        return self._replace(body={**self.body, "metadata": metadata, "status": None})
 
 
 def iterate_objects(data: object, path: str = "$", depth: int = 0) -> Iterator[APIObject]:

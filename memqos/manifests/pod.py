@@ -104,6 +104,7 @@ class Pod:
         kind: The manifest's kind, such as ``Pod`` or ``Deployment``.
         namespace: Its namespace.
         name: Its name.
+        definition: The file that defines the object, if the manifests define it more than once.
         owner: The name of the workload that controls the pod, if any.
         node: ``spec.nodeName``, None before it is scheduled.
         node_selector: The (label, value) pairs of ``spec.nodeSelector``.
@@ -136,6 +137,7 @@ class Pod:
     kind: str
     namespace: str
     name: str
+    definition: str | None = None
     owner: str | None = None
     node: str | None = None
     node_selector: tuple[tuple[str, str], ...] = ()
@@ -164,8 +166,14 @@ class Pod:
 
     @property
     def path(self) -> str:
-        """The identifier ``Kind/namespace/name``."""
-        return f"{self.kind}/{self.namespace}/{self.name}"
+        """The identifier ``Kind/namespace/name``, followed by ``@definition`` if that is set."""
+        path = f"{self.kind}/{self.namespace}/{self.name}"
+        return path if self.definition is None else f"{path}@{self.definition}"
+
+
+def object_path(path: str) -> str:
+    """Return the ``Kind/namespace/name`` in a `Pod.path`, which all definitions share."""
+    return path.partition("@")[0]
 
 
 def to_bytes(nanos: int | None) -> int:

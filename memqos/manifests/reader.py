@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from typing import Any
+from itertools import takewhile
+from operator import eq
+from typing import Any, TypeVar
 
 from attrs import Factory, define, evolve, frozen
 
@@ -34,6 +36,7 @@ from memqos.versions import DEFAULT_KUBELET
 #: A node about which nothing is known.
 ANY_NODE = NodeFacts()
 FORMAT_HINT = "pass the output of 'kubectl get -o yaml' or 'helm template'"
+_T = TypeVar("_T")
 _MAX_LISTED = 5
 # A workload can stand for objects of a lower rank. Every other kind has the highest rank.
 _OWNER_RANKS = {"Pod": 0, "Job": 1, "ReplicaSet": 1, "ReplicationController": 1}
@@ -90,6 +93,8 @@ class ManifestReader:
         strict: Treat an unknown kind as an error.
         validate: How to handle unknown fields.
         lines: Record the line of each container's resources.
+        desired_state: Treat the next documents as files of a repository instead of a cluster's
+            objects: ignore their status, UID and owner references, and all Node objects.
         objects: The number of objects of any kind, not counting lists.
         nodes: The Node objects.
         unknown_kinds: The number of skipped objects, by qualified kind.
@@ -103,6 +108,7 @@ class ManifestReader:
     strict: bool = False
     validate: FieldValidation = FieldValidation.WARN
     lines: bool = False
+    desired_state: bool = False
     objects: int = 0
     nodes: list[NodeFacts] = Factory(list)
     unknown_kinds: Counter[str] = Factory(Counter)
@@ -111,15 +117,17 @@ class ManifestReader:
     skipped_files: list[str] = Factory(list)
     kustomizations: list[str] = Factory(list)
     _workloads: dict[str, Workload] = Factory(dict)
-    _limit_ranges: dict[str, dict[str, tuple[LimitRangeItem, ...]]] = Factory(dict)
-    _overheads: dict[str, Resources] = Factory(dict)
-    _generated_names: Counter[str] = Factory(Counter)
+    _repeated: set[str] = Factory(set)
+    # These are keyed by name and then by file. LimitRanges are grouped by namespace first.
+    _limit_ranges: dict[str, dict[str, dict[str, tuple[LimitRangeItem, ...]]]] = Factory(dict)
+    _overheads: dict[str, dict[str, Resources]] = Factory(dict)
+    _name_counts: Counter[tuple[str, str | None]] = Factory(Counter)
     # The rest is kept for `notes`.
     _custom_kinds: Counter[str] = Factory(Counter)
     _unknown_field_count: int = 0
     _unknown_field_notes: list[str] = Factory(list)
-    _duplicates: set[str] = Factory(set)
-    _skip_reasons: Counter[str] = Factory(Counter)
+    _superseded: list[str] = Factory(list)
+    _left_out: dict[str, list[str]] = Factory(dict)
     _missing_runtime_classes: set[str] = Factory(set)
     _node: NodeFacts = ANY_NODE
 
@@ -168,12 +176,12 @@ class ManifestReader:
             InputError: The API server would reject a pod; see `admit`.
         """
         self._node = node
-        self._skip_reasons.clear()
+        self._left_out.clear()
         minor_version = node.minor_version or DEFAULT_KUBELET
         replaced_by_pods = set() if node.name is None else self._controllers_of_bound_pods()
         for workload in self._workloads.values():
             if reason := self._skip_reason(workload, replaced_by_pods):
-                self._skip_reasons[reason] += 1
+                self._left_out.setdefault(reason, []).append(workload.pod.path)
                 continue
             pod = self._admit(workload, minor_version)
             replicas = workload.replicas if self.replicas else 1
@@ -222,9 +230,10 @@ class ManifestReader:
         if self.pod_nodes and self._node.name not in (None, *self.pod_nodes):
             message = f"the manifests define no pods on node {self._node.name}"
             no_pods = Note(message, MissingInput.NODE_NAME)
+        left_out = set(self._left_out_notes())
         return Report(
             skipped=self.skipped_checks(),
-            notes=map(Note, self.notes()),
+            notes=(Note(text, is_essential=text in left_out) for text in self.notes()),
             unchecked=() if has_pods else (no_pods,),
         )
 
@@ -238,8 +247,7 @@ class ManifestReader:
             yield "no pods or workloads in the manifests"
         yield from self._object_notes()
         yield from self._file_notes()
-        for reason, count in self._skip_reasons.items():
-            yield f"skipped {counted(count, 'object')}: {reason}"
+        yield from self._left_out_notes()
         if has_totals and self._node.name is None and len(self.pod_nodes) > 1:
             yield (
                 f"the pods run on {len(self.pod_nodes)} nodes, but the plan treats them as "
@@ -252,8 +260,6 @@ class ManifestReader:
 
         Examples are objects of an unknown kind and kustomizations that were not applied.
         """
-        if self._duplicates:
-            yield SkippedCheck("duplicate-objects", MissingInput.RENDERED_MANIFESTS)
         if self.kustomizations:
             yield SkippedCheck("kustomizations", MissingInput.RENDERED_MANIFESTS)
         running = (item for item in self._workloads.values() if item.pod.active and item.pod.node)
@@ -264,6 +270,10 @@ class ManifestReader:
             yield SkippedCheck("unknown-kinds", MissingInput.GENERATED_PODS)
 
     def _add_object(self, item: APIObject, source: str, document: Document) -> None:
+        if self.desired_state:
+            if item.kind == "Node" and is_supported(item.kind, item.group):
+                return
+            item = item.desired_state()
         if templates := split_custom_resource(item):
             self._custom_kinds[item.qualified_kind] += 1
             for template in templates:
@@ -276,10 +286,11 @@ class ManifestReader:
         if item.kind == "LimitRange":
             by_name = self._limit_ranges.setdefault(namespace_of(item.metadata, item.path), {})
             name = str(item.metadata.get("name") or f"#{len(by_name)}")
-            by_name[name] = parse_limit_range(item.body.get("spec"), f"{item.path}.spec")
+            items = parse_limit_range(item.body.get("spec"), f"{item.path}.spec")
+            by_name.setdefault(name, {})[source] = items
         elif item.kind == "RuntimeClass":
             name = fields.string(item.metadata.get("name"), f"{item.path}.metadata.name")
-            self._overheads[name] = parse_overhead(item.body, item.path)
+            self._overheads.setdefault(name, {})[source] = parse_overhead(item.body, item.path)
         elif item.kind == "Node":
             self.nodes.append(parse_node(item.body, item.path))
         else:
@@ -289,12 +300,28 @@ class ManifestReader:
         workload = parse_workload(item, source, document, lines=self.lines)
         pod = workload.pod
         if pod.name.endswith("*"):  # With generateName, each object is a different pod.
-            self._generated_names[pod.path] += 1
-            if (number := self._generated_names[pod.path]) > 1:
+            self._name_counts[pod.path, None] += 1
+            if (number := self._name_counts[pod.path, None]) > 1:
                 workload = evolve(workload, pod=evolve(pod, name=f"{pod.name}#{number}"))
-        elif pod.path in self._workloads:
-            self._duplicates.add(pod.path)
+        elif pod.path in self._repeated:
+            workload = self._label_definition(workload)
+        elif earlier := self._workloads.get(pod.path):
+            if pod.uid is not None and pod.uid == earlier.pod.uid:
+                self._superseded.append(pod.path)
+            elif workload != earlier:  # Otherwise, the same file was passed twice.
+                self._repeated.add(pod.path)
+                earlier = self._label_definition(self._workloads.pop(pod.path))
+                self._workloads[earlier.pod.path] = earlier
+                workload = self._label_definition(workload)
         self._workloads[workload.pod.path] = workload
+
+    def _label_definition(self, workload: Workload) -> Workload:
+        """Give one of several definitions of an object a unique path, which names its file."""
+        file = workload.origin or ("stdin" if workload.source == "-" else workload.source)
+        self._name_counts[workload.pod.path, file] += 1
+        number = self._name_counts[workload.pod.path, file]
+        definition = file if number == 1 else f"{file}#{number}"
+        return evolve(workload, pod=evolve(workload.pod, definition=definition))
 
     def _check_fields(self, item: APIObject, source: str, document: Document) -> None:
         if not has_type(item.kind):
@@ -371,9 +398,12 @@ class ManifestReader:
         if pod.runtime_class is not None and pod.runtime_class not in self._overheads:
             self._missing_runtime_classes.add(pod.runtime_class)
         limit_ranges = self._limit_ranges.get(pod.namespace, {}).values()
-        items = [item for limit_range in limit_ranges for item in limit_range]
+        items = [item for by_file in limit_ranges for item in _nearest(by_file, workload.source)]
+        overheads = {
+            name: _nearest(by_file, workload.source) for name, by_file in self._overheads.items()
+        }
         try:
-            return admit(pod, items, self._overheads, minor_version=minor_version)
+            return admit(pod, items, overheads, minor_version=minor_version)
         except InputError as error:
             raise error.locate(
                 source=workload.source, document=workload.document, line=workload.line
@@ -391,9 +421,12 @@ class ManifestReader:
         yield from self._unknown_field_notes
         if self._unknown_field_count > _MAX_LISTED:
             yield counted(self._unknown_field_count - _MAX_LISTED, "more unknown field")
-        if self._duplicates:
-            names = _format_names(self._duplicates)
-            yield f"using the last definition of objects that appear more than once: {names}"
+
+    def _left_out_notes(self) -> Iterator[str]:
+        reasons = {**self._left_out, "listed again later with the same UID": self._superseded}
+        for reason, paths in reasons.items():
+            if paths:
+                yield f"skipped {counted(len(paths), 'object')}: {reason} ({_format_names(paths)})"
 
     def _file_notes(self) -> Iterator[str]:
         if self.kubelet_config_files:
@@ -443,6 +476,19 @@ class ManifestReader:
 
 def _is_stored(pod: Pod) -> bool:
     return pod.kind == "Pod" and pod.uid is not None
+
+
+def _nearest(by_file: Mapping[str, _T], source: str) -> _T:
+    """Return the definition that is closest to a file. Among equally close ones, the last wins.
+
+    With one directory per environment, this is the definition for the file's environment.
+    """
+    file = max(reversed(list(by_file)), key=lambda name: _shared_depth(name, source))
+    return by_file[file]
+
+
+def _shared_depth(first: str, second: str) -> int:
+    return sum(takewhile(bool, map(eq, first.split("/"), second.split("/"))))
 
 
 def _rank(workload: Workload) -> int:

@@ -554,15 +554,10 @@ def test_audit_does_not_guess_among_several_nodes(tmp_path: Path) -> None:
     assert audit(tree, "--node-file=nodes.json", "--node=b").code == 0
 
 
-@pytest.mark.parametrize(
-    ("unchecked", "check"),
-    [
-        (workload(resources=GUARANTEED), "duplicate-objects"),
-        ({"apiVersion": "helm.toolkit.fluxcd.io/v2", "kind": "HelmRelease"}, "unknown-kinds"),
-    ],
-)
-def test_unchecked_object_is_listed_as_skipped(unchecked: Any, check: str) -> None:
-    assert skipped(plan({}, [unchecked, workload()], "--capacity=8Gi")) == [check]
+def test_unchecked_object_is_listed_as_skipped() -> None:
+    release = {"apiVersion": "helm.toolkit.fluxcd.io/v2", "kind": "HelmRelease"}
+
+    assert skipped(plan({}, [release, workload()], "--capacity=8Gi")) == ["unknown-kinds"]
 
 
 def test_plan_without_a_configuration_lists_kubelet_startup_as_skipped() -> None:

@@ -149,7 +149,7 @@ def print_result(
         write(text)
         _note_omitted(report, output, hints)
     for item in notes:
-        note(note_text(item, hints))
+        note(note_text(item, hints), always=item.is_essential)
 
 
 def write_report(

@@ -21,7 +21,7 @@ from memqos.kubelet.validation.node import (
 )
 from memqos.manifests import NodeFacts
 from memqos.manifests.affinity import NodeRequirement, NodeTerms, can_match
-from memqos.manifests.pod import Pod, pod_request, to_bytes
+from memqos.manifests.pod import Pod, object_path, pod_request, to_bytes
 from memqos.memory_qos import rules
 from memqos.memory_qos.advice import configure, disable_throttling, enable_cgroup_v2, while_drained
 from memqos.memory_qos.model import KUBE_RESERVED, SYSTEM_RESERVED, Plan, PlannedCgroup
@@ -290,9 +290,17 @@ def _check_reserved_cgroup(plan: Plan, cgroup: PlannedCgroup) -> Iterator[Findin
 def _requests_on_one_node(plan: Plan, pods: Sequence[Pod], *, colocated: bool) -> int:
     """Return the highest total memory request that a single node must hold, in bytes.
 
-    Unscheduled pods can run on different nodes, so their requests are not added together.
+    Unscheduled pods can run on different nodes, so their requests are not added together. Of
+    several definitions of one object, only the largest counts.
     """
-    requests = [to_bytes(pod_request(pod, dra=plan.config.dra_memory)) for pod in pods]
+
+    def request_of(pod: Pod) -> int:
+        return to_bytes(pod_request(pod, dra=plan.config.dra_memory))
+
+    repeated = sorted((pod for pod in pods if pod.definition), key=request_of)
+    largest = {object_path(pod.path): pod for pod in repeated}
+    pods = [*(pod for pod in pods if not pod.definition), *largest.values()]
+    requests = [request_of(pod) for pod in pods]
     if colocated:
         return sum(requests)
     by_node: Counter[str] = Counter()

@@ -173,7 +173,7 @@ def _check_pods(plan: Plan, pods: Sequence[Pod]) -> Iterator[Finding]:
     cache: SideEffectCache = {}
     for pod in pods:
         name, _, replica = pod.name.partition("#")
-        template = (pod.kind, pod.namespace, name, pod.containers)
+        template = (pod.kind, pod.namespace, name, pod.definition, pod.containers)
         if replica and template in templates:
             continue
         templates.add(template)

@@ -49,7 +49,15 @@ def guaranteed_losses(kubelet: KubeletConfig) -> Iterator[str]:
 
 def _anonymous(pod: Pod) -> Pod:
     containers = tuple(evolve(container, name="") for container in pod.containers)
-    return evolve(pod, namespace="", name="", uid=None, containers=containers, container_ids=())
+    return evolve(
+        pod,
+        namespace="",
+        name="",
+        definition=None,
+        uid=None,
+        containers=containers,
+        container_ids=(),
+    )
 
 
 def _side_effects(plan: Plan, pod: Pod, edited: Pod) -> Iterator[str]:

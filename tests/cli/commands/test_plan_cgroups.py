@@ -944,7 +944,7 @@ def test_directory_is_read_recursively_in_sorted_order(tmp_path: Path) -> None:
     assert memqos("plan-cgroups", "-f", tmp_path / "empty").code == 3
 
 
-def test_duplicate_names_merge_but_generated_names_do_not() -> None:
+def test_repeated_and_generated_names_are_separate_pods() -> None:
     generated = {**pod(), "metadata": {"generateName": "job-"}}
 
     result = plan(
@@ -952,9 +952,9 @@ def test_duplicate_names_merge_but_generated_names_do_not() -> None:
     )
 
     assert roles(result) == [
-        *("Pod/default/p", "Deployment/default/web", "Pod/default/job-*", "Pod/default/job-*#2")
+        *("Deployment/default/web", "Pod/default/p@stdin", "Pod/default/p@stdin#2"),
+        *("Pod/default/job-*", "Pod/default/job-*#2"),
     ]
-    assert "appear more than once: Pod/default/p\n" in result.err
 
 
 def test_owned_objects_are_skipped_if_their_controller_is_present() -> None:

@@ -148,7 +148,9 @@ def test_stored_zero_replica_workloads_and_windows_pods_are_skipped() -> None:
 
     assert paths(reader) == ["Deployment/default/new"]
     note = "skipped 3 objects: finished, scaled to zero, or Windows-only"
-    assert note in reader.notes()
+    assert any(
+        item.message.startswith(note) for item in reader.report().notes if item.is_essential
+    )
 
 
 def test_kubelet_config_among_manifests_adds_a_note() -> None:
@@ -308,7 +310,9 @@ def test_pod_is_skipped_if_its_controller_is_in_the_manifests() -> None:
     reader = read(owned, elsewhere, workload("Deployment"))
 
     assert paths(reader) == ["Pod/other/p", "Deployment/default/w"]
-    assert [*reader.notes()] == ["skipped 1 object: owned by a controller in the manifests"]
+    assert [*reader.notes()] == [
+        "skipped 1 object: owned by a controller in the manifests (Pod/default/p)"
+    ]
     assert paths(reader) == ["Pod/other/p", "Deployment/default/w"]
     assert [*reader.notes()] == ["skipped 1 object: owned by a controller in the manifests"]
 
@@ -386,3 +390,31 @@ def test_pod_is_validated_after_defaults_are_applied(objects: Any, message: str 
 def test_duplicate_container_name_raises() -> None:
     with pytest.raises(InputError, match="duplicate container name c"):
         read({**POD, "spec": {"containers": [{"name": "c"}], "initContainers": [{"name": "c"}]}})
+
+
+def test_desired_state_ignores_status_owners_and_nodes() -> None:
+    owner = {"kind": "Deployment", "name": "w", "controller": True}
+    metadata = {"name": "p", "uid": "1", "ownerReferences": [owner]}
+    finished = {**POD, "metadata": metadata, "status": {"phase": "Succeeded"}}
+    node = {"kind": "Node", "metadata": {"name": "sample"}}
+
+    reader = read(workload("Deployment", replicas=0), finished, node, desired_state=True)
+
+    assert paths(reader) == ["Deployment/default/w", "Pod/default/p"]
+    assert reader.nodes == []
+
+
+def test_each_definition_gets_the_limit_range_of_its_own_directory() -> None:
+    reader = ManifestReader()
+    for directory, size in (("production", 4096), ("staging", 8192)):
+        spec = {"limits": [{"type": "Container", "default": {"memory": size}}]}
+        limit_range = {"kind": "LimitRange", "metadata": {"name": "l"}, "spec": spec}
+        for name, item in (("pod", POD), ("limits", limit_range)):
+            reader.add(Document(item, 1, 1, lambda _path: None), source=f"{directory}/{name}")
+
+    pods = [item.pod for item in reader.workloads()]
+
+    assert {pod.path: to_bytes(pod.containers[0].limits.memory) for pod in pods} == {
+        "Pod/default/p@production/pod": 4096,
+        "Pod/default/p@staging/pod": 8192,
+    }
