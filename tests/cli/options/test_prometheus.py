@@ -181,7 +181,7 @@ def test_metrics_and_snapshots_give_the_same_report(
 
     reports = [scraped.json, saved.json]
     for report in reports:
-        del report["skippedChecks"]  # metrics carry neither these nor messages
+        del report["skippedChecks"], report["notes"]  # metrics carry neither these nor messages
         for node in (*report["nodes"], *report["attention"]):
             node["message"] = None
     assert scraped.code == saved.code == 1
