@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from typing import Any, NamedTuple
+from typing import Any
 
 from attrs import Factory, evolve, field, frozen
 
@@ -127,7 +127,8 @@ class RuleGroup:
         return iter(self._rules)
 
 
-class Location(NamedTuple):
+@frozen
+class Location:
     """A file and a 1-based line, which is None if unknown. The file ``-`` is standard input."""
 
     file: str
@@ -222,7 +223,7 @@ class Finding:
         """Convert the finding to JSON, without its symptoms."""
         return {
             **pick(self, "code severity message pod container path setting"),
-            "location": self.location and self.location._asdict(),
+            "location": self.location and pick(self.location, "file line"),
             "evidence": plain(self.evidence, camel_case=True),
             "advice": self.advice.to_dict(),
         }

@@ -51,7 +51,7 @@ def make_inputs(rng: Random, minor: int = 38) -> ValidationInput:
         checkpoint=case["checkpoint"].encode(),
         kernel_image=None,
         config=parse_kubelet_config(document),
-        minor_version=minor,
+        kubelet_version=minor,
     )
 
 

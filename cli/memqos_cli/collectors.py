@@ -3,20 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from functools import partial
 from typing import Any, Final
 
 from attrs import define, evolve, field, frozen
 
 from memqos.adapters.cluster.api import in_cluster_client
+from memqos.adapters.node.audit import read_audit_input
 from memqos.adapters.node.boot_history import read_boots
-from memqos.adapters.node.cgroups import AUDIT_FILES, EVENT_FILES, read_cgroups, read_facts
 from memqos.adapters.node.kubelet_config import read_kubelet_config
 from memqos.adapters.node.memory import read_kernel
 from memqos.errors import InputError, MemqosError
 from memqos.manifests import parse_node
 from memqos.memory_manager import NothingCheckedError, validate_checkpoint, what_if
-from memqos.memory_qos import audit_cgroups
 from memqos_cli.options.kubelet import read_node
 from memqos_cli.output.memory_manager.metrics import validation_metrics
 from memqos_cli.output.memory_qos.metrics import audit_metrics
@@ -71,19 +69,19 @@ class NodeCollectors:
     def audit(self) -> str:
         """Audit the cgroup tree."""
         host = self.options["host"]
-        config = read_kubelet_config(self.options["kubelet_config"], host=host)
-        if config and (flag := self.options["feature_gates"]):
-            gates = {**config.feature_gates, **flag["featureGates"]}
-            config = config.with_fields({"featureGates": gates})
-        read_tree = partial(read_cgroups, host, {*AUDIT_FILES, *EVENT_FILES})
-        tree = read_tree()
-        version = self.options["kubelet_version"]
-        audit = audit_cgroups(
-            tree, config, read_facts(host), kubelet_version=version, reread=read_tree
+        inputs = read_audit_input(
+            host,
+            config=read_kubelet_config(self.options["kubelet_config"]),
+            kubelet_version=self.options["kubelet_version"],
+            events=True,
         )
+        if inputs.config and (flag := self.options["feature_gates"]):
+            gates = {**inputs.config.feature_gates, **flag["featureGates"]}
+            inputs = evolve(inputs, config=inputs.config.with_fields({"featureGates": gates}))
+        audit = inputs.audit()
         if not audit.report.is_conclusive:
             raise InputError("found no cgroups to audit; check --root")
-        return audit_metrics(audit, tree)
+        return audit_metrics(audit, inputs.tree)
 
 
 @frozen

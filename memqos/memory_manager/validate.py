@@ -18,7 +18,6 @@ from memqos.errors import (
     require_items,
     require_optional,
     require_type,
-    require_unsigned,
 )
 from memqos.findings import Finding, Note
 from memqos.kubelet.config import KubeletConfig
@@ -65,7 +64,13 @@ from memqos.memory_manager.state import CheckpointContent, MachineState, memory_
 from memqos.memory_manager.state_comparison import Difference, compare_exactly, compare_within
 from memqos.quantity import is_hugepages
 from memqos.results import MissingInput, MissingInputError, SkippedCheck
-from memqos.versions import DEFAULT_KUBELET, Feature, kubelet_has, kubelet_warning
+from memqos.versions import (
+    DEFAULT_KUBELET,
+    Feature,
+    kubelet_has,
+    kubelet_warning,
+    parse_version_argument,
+)
 
 
 #: The skipped check of a result that rests on an assumed kubelet configuration.
@@ -97,6 +102,10 @@ def _parse_config(config: KubeletConfig | Mapping[str, Any] | str | None) -> Kub
     return parse_kubelet(config)
 
 
+def _parse_version(kubelet_version: str | int | None) -> int | None:
+    return None if kubelet_version is None else parse_version_argument(kubelet_version)
+
+
 @frozen(kw_only=True, slots=False)  # for cached_property
 class ValidationInput:
     """The node data that kubelet's startup checks depend on.
@@ -108,7 +117,7 @@ class ValidationInput:
         config: The kubelet configuration: a KubeletConfig, a mapping or text. If None, the policy
             and reservations are taken from the checkpoint.
         feature_gates: Overrides for the configuration's feature gates.
-        minor_version: The kubelet version, such as 37 for 1.37. None assumes the default.
+        kubelet_version: Such as ``"1.37"``; stored as the minor version. None assumes the default.
         drift_tolerance: A ``memory-drift-tolerance`` to simulate on any kubelet version.
         cpu_checkpoint: The contents of ``cpu_manager_state``, or None if unknown.
         online_cpus: The IDs of the online CPUs, or None if unknown.
@@ -125,7 +134,7 @@ class ValidationInput:
     kernel_image: KernelImage | None
     config: KubeletConfig | None = field(converter=_parse_config)
     feature_gates: Mapping[str, bool] = field(factory=dict)
-    _minor_version: int | None = None
+    kubelet_version: int | None = field(default=None, converter=_parse_version)
     drift_tolerance: str | None = None
     cpu_checkpoint: bytes | None = None
     online_cpus: frozenset[int] | None = None
@@ -144,7 +153,6 @@ class ValidationInput:
         require_optional(self.online_cpus, frozenset, "online_cpus")
         require_optional(self.has_swap, bool, "has_swap")
         require_optional(self.cgroup_version, int, "cgroup_version")
-        require_unsigned(self.minor_version, "minor_version")
         require_booleans(
             machine_known=self.machine_known, may_run_guaranteed_pods=self.may_run_guaranteed_pods
         )
@@ -157,12 +165,12 @@ class ValidationInput:
     @property
     def minor_version(self) -> int:
         """The minor version whose rules apply."""
-        return DEFAULT_KUBELET if self._minor_version is None else self._minor_version
+        return DEFAULT_KUBELET if self.kubelet_version is None else self.kubelet_version
 
     @property
     def version_assumed(self) -> bool:
         """Whether the kubelet version is unknown."""
-        return self._minor_version is None
+        return self.kubelet_version is None
 
     @property
     def drift_assumption(self) -> DriftAssumption | None:
@@ -179,7 +187,7 @@ class ValidationInput:
         simulated with `drift_tolerance`.
         """
         options = self.config.memory_manager_policy_options if self.config else {}
-        return configured_assumption(self.gates, options, self._minor_version)
+        return configured_assumption(self.gates, options, self.kubelet_version)
 
     @property
     def notes(self) -> tuple[Note, ...]:

@@ -24,14 +24,14 @@ PodsInput = Union[
 ]
 
 
-def as_config(kubelet: object) -> KubeletConfig:
+def as_config(config: object) -> KubeletConfig:
     """Parse a `ConfigInput` unless it is already parsed."""
-    if isinstance(kubelet, KubeletConfig):
-        return kubelet
-    if not isinstance(kubelet, (str, Mapping)):
-        kind = type(kubelet).__name__
-        raise TypeError(f"kubelet is of type {kind}; expected KubeletConfig, text or a mapping")
-    return parse_kubelet(kubelet)
+    if isinstance(config, KubeletConfig):
+        return config
+    if not isinstance(config, (str, Mapping)):
+        kind = type(config).__name__
+        raise TypeError(f"config is of type {kind}; expected KubeletConfig, text or a mapping")
+    return parse_kubelet(config)
 
 
 class PlanInputs(NamedTuple):

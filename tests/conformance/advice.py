@@ -108,7 +108,7 @@ def memory_manager_advice(rng: Random, minor: int) -> Iterator[Query]:
         checkpoint=None,
         kernel_image=_IMAGE,
         config=parse_kubelet_config(config),
-        minor_version=minor,
+        kubelet_version=minor,
     )
     config = _edit(config, advise(start, evaluate(start)).fields)
     yield from _startup_queries(config)

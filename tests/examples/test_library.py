@@ -91,7 +91,7 @@ CALLS: list[Callable[[], object]] = [
     lambda: evolve(INPUTS, machine=TEXT),
     lambda: evolve(INPUTS, checkpoint=TEXT),
     lambda: evolve(INPUTS, config=BYTES),
-    lambda: evolve(INPUTS, minor_version=TEXT),
+    lambda: evolve(INPUTS, kubelet_version=BYTES),
     lambda: kubelet.parse_kubelet(BYTES),
     lambda: memory_qos.plan_cgroups(BYTES),
     lambda: memory_qos.audit_cgroups(TEXT),

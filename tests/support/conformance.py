@@ -165,7 +165,7 @@ def _managers(query: Query, minor: int) -> Response:
         checkpoint=None,
         kernel_image=None,
         config=parse_kubelet_config(json.loads(query["files"]["kubelet.json"])),
-        minor_version=minor,
+        kubelet_version=minor,
         cpu_checkpoint=None if checkpoint is None else checkpoint.encode(),
         online_cpus=frozenset(range(query["cpus"])),
     )

@@ -33,7 +33,7 @@ audit = partial(memqos.audit_cgroups, CgroupTree(cgroups=()))
         (validation_input, {"checkpoint": "{}"}, "^checkpoint is of type str; expected bytes$"),
         (validation_input, {"cpu_checkpoint": "{}"}, "^cpu_checkpoint is of type str"),
         (validation_input, {"drift_tolerance": 4096}, "^drift_tolerance is of type int"),
-        (validation_input, {"minor_version": "1.37"}, "^minor_version is of type str"),
+        (validation_input, {"kubelet_version": 1.37}, "^kubelet_version must be a string"),
         (validation_input, {"online_cpus": "0-3"}, "^online_cpus is of type str"),
         (validation_input, {"feature_gates": {"MemoryQoS": "false"}}, "expected bool$"),
         (numa_node, {"memory_bytes": "8Gi"}, "^memory_bytes is of type str"),
@@ -44,9 +44,9 @@ audit = partial(memqos.audit_cgroups, CgroupTree(cgroups=()))
         (parse_config, {"strict": "false"}, "^strict is of type str"),
         (NodeFacts, {"capacity_bytes": "64Gi"}, "^capacity_bytes is of type str"),
         (NodeFacts, {"kubelet_version": 1.37}, "^kubelet_version is of type float"),
+        (audit, {"config": 1}, "^config is of type int"),
         (plan, {"pods": ["kind: Pod"]}, "must contain mappings"),
         (plan, {"pods": memqos.parse_manifests([])}, "pass its pods attribute"),
-        (audit, {"before": "before.tar.gz"}, "^before is of type str"),
         (memqos.parse_manifests, {"text": None}, "^text is of type NoneType"),
         (memqos.Candidate, {"path": 1, "oom_class": "Burstable"}, "^path is of type int"),
         (memqos.OOMConfig, {"trigger": "true", "ranking": "1.0"}, "parse_config"),
@@ -63,7 +63,6 @@ def test_wrong_type_raises_type_error(
 @pytest.mark.parametrize(
     ("function", "name", "value"),
     [
-        (validation_input, "minor_version", -1),
         (NodeFacts, "capacity_bytes", -1),
         (NodeFacts, "page_size", 0),
         (partial(effective_protection, CgroupTree()), "page_size", -4096),
@@ -98,7 +97,7 @@ VALID_ARGUMENTS: dict[str, dict[str, Any]] = {
     "parse_iomem": {"text": ""},
     "parse_kubelet": {"text": {}},
     "parse_manifests": {"text": []},
-    "plan_cgroups": {"kubelet": {}},
+    "plan_cgroups": {"config": {}},
     "select_victim": {"candidates": []},
     "validate_checkpoint": {"inputs": validation_input(checkpoint=b"{")},
 }

@@ -9,17 +9,13 @@ from attrs import evolve
 
 from memqos.adapters.fs.files import write_atomically
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.cgroups import AUDIT_FILES, EVENT_FILES, read_cgroups, read_facts
+from memqos.adapters.node.audit import PAGE_SIZE_ASSUMED, read_audit_input
 from memqos.adapters.node.kubelet_config import read_kubelet_config
-from memqos.cgroup import CgroupTree
-from memqos.findings import Note, Report
+from memqos.findings import Report
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.rules import REJECTED
-from memqos.memory_qos import audit_cgroups
 from memqos.memory_qos.rules import AUDIT, PLAN
-from memqos.suppressions import suppress
 from memqos_cli.options.cgroup import (
-    PAGE_SIZE_ASSUMED,
     SelectorOptions,
     recursiveprot_option,
     selector_options,
@@ -111,45 +107,32 @@ def command(
       memqos audit-cgroups -o tree --pod default/web --plot web.svg
     """
     require_one_stdin(*selection.filenames, *kubelet_config, node.file, baseline)
-    selector = selection.load(host, cgroup_root)
-    if cgroup_root is None:
-        host.check()
-
-    def read_tree() -> CgroupTree:
-        needs_events = output.format == "prometheus" or textfile is not None
-        files = {*AUDIT_FILES, *EVENT_FILES} if needs_events else AUDIT_FILES
-        tree = read_cgroups(host, files, root=cgroup_root)
-        return tree if recursive is None else evolve(tree, recursive=recursive)
-
-    tree = read_tree()
-    names = selector.names(cgroup.path for cgroup in tree.cgroups)
-    detected = None if cgroup_root else read_facts(host)
-    node_host = None if cgroup_root else host
-    kubelet = read_kubelet_config(kubelet_config, validate=validate, host=node_host)
-    audit = audit_cgroups(
-        tree,
-        kubelet,
-        node.resolve(detected=detected, pod_node=names.node),
-        selector.pods,
+    pods = selection.read_pods()
+    inputs = read_audit_input(
+        host,
+        config=read_kubelet_config(kubelet_config, validate=validate),
+        pods=pods,
+        cgroup_root=cgroup_root,
+        recursive=recursive,
+        events=output.format == "prometheus" or textfile is not None,
+    )
+    tree, names = inputs.tree, inputs.names
+    inputs = evolve(
+        inputs,
+        node=node.resolve(detected=inputs.node, pod_node=names.node),
+        page_size_assumed=inputs.page_size_assumed and node.page_size is None,
+    )
+    audit = inputs.audit(
         reclaim_root=reclaim_root,
         rollback=rollback,
-        reread=read_tree,
+        subtrees=selection.subtrees(host, names),
+        hidden_pods=hidden_pods().uids,
+        suppressions=load_suppressions(pods or (), baseline, no_ignores=no_ignores),
     )
-    subtrees = selector.subtrees(host, names)
-    if subtrees is not None:
-        audit = audit.below(subtrees)
-    audit = audit.without_pods(hidden_pods().uids)
-    suppressions = load_suppressions(selector.pods or (), baseline, no_ignores=no_ignores)
-    report = suppress(audit.report, suppressions, names.labels)
-    uses_pages = selector.pods is not None or output.format == "tree" or plot is not None
-    if uses_pages and not (node.page_size or tree.page_size):
-        report += Report(notes=[PAGE_SIZE_ASSUMED])
-    is_copy = cgroup_root is not None or host.root != "/"
-    if is_copy and any(finding.advice.commands for finding in report.findings):
-        report += Report(notes=[Note("run the commands on the node that these files came from")])
-    audit = evolve(audit, report=report, labels=names.labels)
+    if inputs.page_size_assumed and (output.format == "tree" or plot is not None):
+        audit = evolve(audit, report=audit.report + Report(notes=[PAGE_SIZE_ASSUMED]))
     if textfile is not None:
-        metrics = audit_metrics(audit, tree) if audit.protected or report.findings else ""
+        metrics = audit_metrics(audit, tree) if audit.protected or audit.report.findings else ""
         write_atomically(textfile, metrics.encode())
     if plot is not None:
         draw(audit.effective, plot, display_names(names))

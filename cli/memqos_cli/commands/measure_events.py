@@ -119,11 +119,11 @@ def command(
         selector = selection.load(host, cgroup_root)
         readings = _read_live(host, cgroup_root, interval / 1e9)
     old = next(readings)
-    subtrees = _select_subtrees(host, old, paths, selector)
+    subtrees = _select_subtrees(host, old, paths, selection, selector)
     hints = HINTS if baseline is None else COMPARISON_HINTS
     for new in readings:
         if after is not None:
-            subtrees += _select_subtrees(host, new, paths, selector)
+            subtrees += _select_subtrees(host, new, paths, selection, selector)
         if after is None and not selection.filenames:
             selector = selection.load(host, cgroup_root)  # Restarted containers have new IDs.
         names = selector.names(cgroup.path for cgroup in (*old.cgroups, *new.cgroups))
@@ -161,12 +161,16 @@ def _read_live(host: Host, cgroup_root: str | None, interval: float) -> Iterator
 
 
 def _select_subtrees(
-    host: Host, tree: CgroupTree, paths: tuple[str, ...], selector: CgroupSelector
+    host: Host,
+    tree: CgroupTree,
+    paths: tuple[str, ...],
+    selection: SelectorOptions,
+    selector: CgroupSelector,
 ) -> tuple[str, ...]:
     """Return the selected cgroup paths, except those below another selected cgroup."""
     known = [cgroup.path for cgroup in tree.cgroups]
     if not paths:
-        return selector.subtrees(host, selector.names(known)) or ("/",)
+        return selection.subtrees(host, selector.names(known)) or ("/",)
     requested = sorted(set(map(tree.locate, paths)))
     for path in requested:
         if path not in known:

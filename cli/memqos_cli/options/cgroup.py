@@ -11,52 +11,28 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.manifests import read_manifests
 from memqos.adapters.node.cgroups import cgroup_of, read_log_names
 from memqos.errors import InputError
-from memqos.findings import Note
 from memqos.formats.api_fields import FieldValidation
 from memqos.manifests import ManifestReader
 from memqos.manifests.pod import Pod
 from memqos.memory_qos import CgroupNames, name_cgroups
-from memqos.results import MissingInput
 from memqos_cli.options.common import file_option, option_group
-
-
-PAGE_SIZE_ASSUMED = Note("a page size of 4Ki is assumed", MissingInput.PAGE_SIZE)
 
 
 @frozen(kw_only=True)
 class CgroupSelector:
-    """The user's choice of cgroups, and the data needed to look up pod and container names.
+    """The data needed to look up pod and container names.
 
     Attributes:
-        options: The values from the command line.
         pods: The pods passed with -f, or None.
         log_names: The entries of kubelet's log directories, used when `pods` is None.
     """
 
-    options: SelectorOptions
     pods: tuple[Pod, ...] | None
     log_names: tuple[list[str], list[str]]
 
     def names(self, paths: Iterable[str]) -> CgroupNames:
         """Return the pod and container names for cgroup paths."""
         return name_cgroups(paths, self.pods, self.log_names)
-
-    def subtrees(self, host: Host, names: CgroupNames) -> tuple[str, ...] | None:
-        """Return the paths of the selected subtrees, or None for the entire tree.
-
-        Raises:
-            InputError: No cgroup matches.
-            HostIOError: The process does not exist.
-        """
-        if self.options.pod is not None:
-            return names.find(self.options.pod, self.options.container)
-        pid = self.options.pid
-        if pid is None:
-            return None
-        path = cgroup_of(host, pid)
-        if path not in names.identities:
-            raise InputError(f"cgroup {path} is not in the tree", source=f"--pid {pid}")
-        return (path,)
 
 
 @frozen(kw_only=True)
@@ -68,8 +44,25 @@ class SelectorOptions:
     container: str | None
     pid: int | None
 
-    def load(self, host: Host, cgroup_root: str | None) -> CgroupSelector:
-        """Read the pods passed with -f. Without -f, get names from kubelet's log directories.
+    def subtrees(self, host: Host, names: CgroupNames) -> tuple[str, ...] | None:
+        """Return the paths of the selected subtrees, or None for the entire tree.
+
+        Raises:
+            InputError: No cgroup matches.
+            HostIOError: The process does not exist.
+        """
+        if self.pod is not None:
+            return names.find(self.pod, self.container)
+        pid = self.pid
+        if pid is None:
+            return None
+        path = cgroup_of(host, pid)
+        if path not in names.identities:
+            raise InputError(f"cgroup {path} is not in the tree", source=f"--pid {pid}")
+        return (path,)
+
+    def read_pods(self) -> tuple[Pod, ...] | None:
+        """Check the options, and read the pods passed with -f.
 
         Raises:
             click.UsageError: The options conflict.
@@ -80,9 +73,13 @@ class SelectorOptions:
             raise click.UsageError("--container needs --pod")
         if self.pod is not None and self.pid is not None:
             raise click.UsageError("--pod and --pid cannot be used together")
-        pods = read_pods(*self.filenames) if self.filenames else None
+        return read_pods(*self.filenames) if self.filenames else None
+
+    def load(self, host: Host, cgroup_root: str | None) -> CgroupSelector:
+        """Read the pods passed with -f. Without -f, get names from kubelet's log directories."""
+        pods = self.read_pods()
         log_names = read_log_names(host) if pods is None and cgroup_root is None else ([], [])
-        return CgroupSelector(options=self, pods=pods, log_names=log_names)
+        return CgroupSelector(pods=pods, log_names=log_names)
 
 
 #: Passes a `SelectorOptions` to the command as ``selection``.

@@ -110,7 +110,8 @@ def _fill_case(
 def _lines(findings: list[Finding]) -> str:
     lines = []
     for finding in findings:
-        prefix = "" if finding.location is None else f"{file_location(*finding.location)}: "
+        place = finding.location
+        prefix = "" if place is None else f"{file_location(place.file, place.line)}: "
         lines.append(f"{prefix}{finding.severity} {finding.code}: {finding.message}")
         lines += advice_text(finding.advice, indent=2).splitlines()
     return "\n".join(map(printable, lines))
@@ -165,7 +166,8 @@ def sarif(report: Report, hints: Mapping[MissingInput, str], fail_on: Collection
 
 def _sarif_result(finding: Finding) -> dict[str, Any]:
     # Code scanning rejects results without a location.
-    file, line = finding.location or Location("-")
+    location = finding.location or Location("-")
+    file, line = location.file, location.line
     identity = f"{finding.code}\0{finding.subject}".encode("utf-8", "replace")
     return {
         "ruleId": finding.code,

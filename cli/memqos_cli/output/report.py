@@ -259,7 +259,8 @@ def _findings_text(findings: Sequence[Finding], screen: Screen, *, verbose: bool
 
 
 def _finding_text(finding: Finding, screen: Screen, *, verbose: bool) -> str:
-    location = file_location(*finding.location) if finding.location else None
+    place = finding.location
+    location = file_location(place.file, place.line) if place else None
     text = finding_block(
         finding.severity, finding.code, *screen.describe(finding), location=location
     )

@@ -225,7 +225,7 @@ def read_node_inputs(
         kernel_image=image,
         config=config,
         feature_gates=gates,
-        minor_version=minor_version,
+        kubelet_version=minor_version,
         drift_tolerance=drift_tolerance,
         missing_inputs=_missing_inputs(host, config, minor_version),
         cpu_checkpoint=_read_cpu_checkpoint(host, root_dir, checkpoint),
@@ -425,7 +425,7 @@ def read_reservation_input(
         checkpoint=checkpoint,
         kernel_image=image,
         config=config,
-        minor_version=minor_version,
+        kubelet_version=minor_version,
         may_run_guaranteed_pods=is_remote or _may_run_guaranteed_pods(host, config),
     )
 

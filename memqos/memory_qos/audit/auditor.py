@@ -181,7 +181,7 @@ def _is_related(first: str, second: str) -> bool:
 
 def audit_cgroups(
     tree: CgroupTree,
-    kubelet: ConfigInput | None = None,
+    config: ConfigInput | None = None,
     node: NodeFacts | None = None,
     pods: PodsInput | None = None,
     *,
@@ -200,7 +200,7 @@ def audit_cgroups(
 
     Args:
         tree: The node's cgroups.
-        kubelet: The kubelet configuration, as YAML or JSON text, a mapping or a `KubeletConfig`.
+        config: The kubelet configuration, as YAML or JSON text, a mapping or a `KubeletConfig`.
         node: Facts about the node. Its name selects its pods. Defaults to the tree's page size
             and swap capacity.
         pods: A pod list from the API server, as text, mappings or parsed pods. Pods of other
@@ -247,11 +247,11 @@ def audit_cgroups(
         raise MissingInputError(
             MissingInput.NODE_NAME, "cannot tell which Node these cgroups belong to"
         )
-    has_config = kubelet is not None
-    if kubelet is None:
-        kubelet = _GATE_OFF if rollback else KubeletConfig()
+    has_config = config is not None
+    if config is None:
+        config = _GATE_OFF if rollback else KubeletConfig()
     minor_version = known_minor_version(kubelet_version, node)
-    config = resolve_config(as_config(kubelet), minor_version=minor_version)
+    settings = resolve_config(as_config(config), minor_version=minor_version)
     audit_with = partial(
         _audit,
         node=node,
@@ -262,7 +262,7 @@ def audit_cgroups(
     reclaim_root = tree.locate(reclaim_root)
 
     def audit_tree(reading: CgroupTree) -> Audit:
-        audit = audit_with(reading, config)
+        audit = audit_with(reading, settings)
         if not rollback:
             audit = _match_version(audit, partial(audit_with, reading))
         return evolve(audit, effective=tree_protection(reading, node.page_size, reclaim_root))
@@ -278,7 +278,7 @@ def audit_cgroups(
                 or (finding.path, finding.file) in ineffective
             )
         )
-    notes = (*map(Note, config.kubelet.notes), *audit.config.notes)
+    notes = (*map(Note, settings.kubelet.notes), *audit.config.notes)
     return evolve(
         audit,
         report=Report(notes=notes) + report,
@@ -287,7 +287,7 @@ def audit_cgroups(
         cgroup_version=tree.version,
         recursive=tree.recursive,
         has_config=has_config,
-        version_assumed=config.version_assumed,
+        version_assumed=settings.version_assumed,
         rollback=rollback,
     )
 

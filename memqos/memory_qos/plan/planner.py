@@ -28,7 +28,7 @@ from memqos.results import KUBELET_CONFIGURATION, MissingInput, SkippedCheck
 
 
 def plan_cgroups(
-    kubelet: ConfigInput | None,
+    config: ConfigInput | None,
     node: NodeFacts | None = None,
     pods: PodsInput = (),
     *,
@@ -42,7 +42,7 @@ def plan_cgroups(
     Source: KEP-2570 and kubelet's cm package.
 
     Args:
-        kubelet: The kubelet configuration, as YAML or JSON text, a mapping or a `KubeletConfig`.
+        config: The kubelet configuration, as YAML or JSON text, a mapping or a `KubeletConfig`.
             None assumes kubelet's defaults, and skips the checks of its startup.
         node: Facts about the node. They override those of a Node object in the manifests.
         pods: Manifests as text, mappings or a `ManifestReader`, or parsed pods.
@@ -68,8 +68,8 @@ def plan_cgroups(
         >>> plan.cgroups[-1].files["memory.low"]
         '268435456'
     """
-    has_config = kubelet is not None
-    kubelet = as_config(kubelet) if has_config else KubeletConfig(is_partial=True)
+    has_config = config is not None
+    kubelet = as_config(config) if has_config else KubeletConfig(is_partial=True)
     require_booleans(colocated=colocated, allow_empty=allow_empty)
     if driver not in (None, *Driver):
         raise InputError(f"driver must be one of {', '.join(Driver)}, not {driver!r}")
@@ -79,9 +79,9 @@ def plan_cgroups(
     )
     if node.system == "windows":
         raise InputError(f"node {node.name} runs Windows, which has no cgroups")
-    config = resolve_config(kubelet, minor_version=requested_version or node.minor_version)
+    settings = resolve_config(kubelet, minor_version=requested_version or node.minor_version)
     driver = Driver(driver or kubelet.cgroup_driver or Driver.SYSTEMD)
-    plan = _checked_plan(config, node, active, driver, colocated=colocated)
+    plan = _checked_plan(settings, node, active, driver, colocated=colocated)
     findings = tuple(
         _preview_fix(item, plan, active, colocated=colocated) for item in plan.report.findings
     )
@@ -90,13 +90,13 @@ def plan_cgroups(
             evolve(item, advice=redirect_to_flags(item.advice, kubelet.flag_fields))
             for item in findings
         )
-    notes = (*config.notes, *map(Note, kubelet.notes))
+    notes = (*settings.notes, *map(Note, kubelet.notes))
     if not has_config:
         notes += (Note("kubelet's defaults are assumed", MissingInput.KUBELET_CONFIG),)
     return evolve(
         plan,
         pods=active,
-        version_assumed=config.version_assumed,
+        version_assumed=settings.version_assumed,
         report=evolve(plan.report, findings=findings, notes=notes) + input_report,
     )
 

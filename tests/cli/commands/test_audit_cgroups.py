@@ -692,7 +692,7 @@ def test_pod_option_limits_the_report(tmp_path: Path) -> None:
     assert {item["path"] for item in result.json["findings"]} == {
         pod_path, scenario("idle-systemd")["containers"]["b1"],
     }  # fmt: skip
-    assert len(result.json["effective"]) == 3
+    assert len(result.json["effective"]) == 5  # with the two ancestors of the pod
 
 
 @pytest.mark.tools

@@ -57,7 +57,7 @@ def first_start(
         checkpoint=None,
         kernel_image=None,
         config=config,
-        minor_version=minor_version,
+        kubelet_version=minor_version,
     )
 
 

@@ -44,7 +44,7 @@ def test_advised_configuration_needs_no_further_correction() -> None:
             checkpoint=(of.file_text(case) or "").encode(),
             kernel_image=IMAGE,
             config=parse_kubelet_config(document),
-            minor_version=rng.choice((36, 37, 38)),
+            kubelet_version=rng.choice((36, 37, 38)),
         )
         advice = advise(inputs, validate_checkpoint(inputs))
         if advice.action is not Action.CONFIGURE:

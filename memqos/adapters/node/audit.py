@@ -1,0 +1,192 @@
+"""Audit the cgroups of a node's root directory or snapshot."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+
+from attrs import evolve, frozen
+
+from memqos.adapters.fs.roots import Root, open_host
+from memqos.adapters.node.cgroups import (
+    AUDIT_FILES,
+    EVENT_FILES,
+    read_cgroups,
+    read_facts,
+    read_log_names,
+)
+from memqos.adapters.node.kubelet_config import read_kubelet_config
+from memqos.cgroup.tree import CgroupTree
+from memqos.findings import Note, Report
+from memqos.kubelet.config import KubeletConfig
+from memqos.manifests.node import NodeFacts
+from memqos.manifests.pod import Pod
+from memqos.memory_qos.audit.auditor import Audit, audit_cgroups
+from memqos.memory_qos.config import known_minor_version
+from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups
+from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_audit
+from memqos.memory_qos.rules import CODES
+from memqos.results import MissingInput
+from memqos.suppressions import Suppressions, parse_ignore_annotations, suppress
+
+
+PAGE_SIZE_ASSUMED = Note("a page size of 4Ki is assumed", MissingInput.PAGE_SIZE)
+
+
+@frozen(kw_only=True)
+class AuditInput:
+    """Everything that an audit reads from a node.
+
+    Attributes:
+        tree: The cgroups.
+        config: The kubelet configuration, or None if none was found.
+        node: The node's name, capacity and versions.
+        pods: The running pods, or None if none were passed.
+        names: The names of the pods and containers in `tree`.
+        reread: Reads the tree again.
+        page_size_assumed: Whether the page size of `node` is a default.
+        is_copy: Whether the files are not those of this machine.
+    """
+
+    tree: CgroupTree
+    config: KubeletConfig | None
+    node: NodeFacts
+    pods: tuple[Pod, ...] | None
+    names: CgroupNames
+    reread: Callable[[], CgroupTree]
+    page_size_assumed: bool
+    is_copy: bool
+
+    def audit(
+        self,
+        *,
+        reclaim_root: str = "/",
+        rollback: bool = False,
+        subtrees: Collection[str] | None = None,
+        hidden_pods: Collection[str] = (),
+        suppressions: Suppressions | None = None,
+    ) -> Audit:
+        """Run `audit_cgroups`, name the cgroups and suppress the ignored findings.
+
+        Args:
+            reclaim_root: See `audit_cgroups`.
+            rollback: See `audit_cgroups`.
+            subtrees: The cgroups to report on, with their descendants. Defaults to all.
+            hidden_pods: The UIDs of pods to leave out.
+            suppressions: Defaults to the ``memqos/ignore`` annotations of the pods.
+        """
+        audit = audit_cgroups(
+            self.tree,
+            self.config,
+            self.node,
+            self.pods,
+            reclaim_root=reclaim_root,
+            rollback=rollback,
+            reread=self.reread,
+        )
+        if subtrees is not None:
+            audit = audit.below(subtrees)
+        audit = audit.without_pods(hidden_pods)
+        notes = []
+        if suppressions is None:
+            annotations, errors = parse_ignore_annotations(self.pods or (), CODES)
+            suppressions = Suppressions(annotations=annotations)
+            notes += [Note(str(error)) for error in errors]
+        labels = self.names.labels
+        report = suppress(audit.report, suppressions, labels)
+        if self.pods is not None and self.page_size_assumed:
+            notes.append(PAGE_SIZE_ASSUMED)
+        if self.is_copy and any(finding.advice.commands for finding in report.findings):
+            notes.append(Note("run the commands on the node that these files came from"))
+        return evolve(audit, report=report + Report(notes=notes), labels=labels)
+
+
+def read_audit_input(
+    root: Root = "/",
+    *,
+    config: KubeletConfig | None = None,
+    pods: tuple[Pod, ...] | None = None,
+    kubelet_version: str | int | None = None,
+    cgroup_root: str | None = None,
+    recursive: bool | None = None,
+    events: bool = False,
+) -> AuditInput:
+    """Read a node's cgroups, kubelet configuration, kubelet version, capacity and pod names.
+
+    Args:
+        root: The node's root directory or snapshot.
+        config: Replaces the configuration on the node.
+        pods: The running pods. Without them, the names come from kubelet's log directories.
+        kubelet_version: Replaces the detected version.
+        cgroup_root: A directory with a cgroup tree. If it is given, nothing is read from `root`.
+        recursive: Replaces the detected memory_recursiveprot mount option.
+        events: Whether to also read the event counters, which the metrics need.
+
+    Raises:
+        HostIOError: The tree or the configuration cannot be read.
+        InputError: The configuration is malformed.
+    """
+    host = open_host(root)
+    has_node = cgroup_root is None
+    if has_node:
+        host.check()
+    files = {*AUDIT_FILES, *EVENT_FILES} if events else AUDIT_FILES
+
+    def read_tree() -> CgroupTree:
+        tree = read_cgroups(host, files, root=cgroup_root)
+        return tree if recursive is None else evolve(tree, recursive=recursive)
+
+    tree = read_tree()
+    node = read_facts(host) if has_node else NodeFacts()
+    if (minor_version := known_minor_version(kubelet_version)) is not None:
+        node = evolve(node, kubelet_version=f"v1.{minor_version}")
+    if config is None and has_node:
+        config = read_kubelet_config(host=host)
+    logs = read_log_names(host) if pods is None and has_node else ([], [])
+    return AuditInput(
+        tree=tree,
+        config=config,
+        node=node,
+        pods=pods,
+        names=name_cgroups((cgroup.path for cgroup in tree.cgroups), pods, logs),
+        reread=read_tree,
+        page_size_assumed=tree.page_size is None,
+        is_copy=not has_node or host.root != "/",
+    )
+
+
+def audit_node(
+    root: Root = "/",
+    *,
+    config: ConfigInput | None = None,
+    pods: PodsInput | None = None,
+    kubelet_version: str | int | None = None,
+    rollback: bool = False,
+) -> Audit:
+    """Audit a node's cgroups, with the same result as ``memqos audit-cgroups ROOT``.
+
+    Reads the cgroups, the kubelet configuration and version, the capacity and the pod names from
+    the node. Honors the ``memqos/ignore`` annotations of `pods`. See `audit_cgroups` for the
+    checks.
+
+    Args:
+        root: The node's root directory or snapshot; this machine by default.
+        config: Replaces the kubelet configuration on the node.
+        pods: The running pods, from the API server. With them, every value is checked.
+        kubelet_version: Such as ``"1.38"``. Replaces the detected version.
+        rollback: Report only the values that remain after Memory QoS is turned off.
+
+    Returns:
+        The findings, each container's values, and the checks that lacked their input.
+
+    Raises:
+        HostIOError: The cgroups or the configuration cannot be read.
+        InputError: An input is malformed, or the kubelet version is not supported.
+        TypeError: An argument has the wrong type.
+    """
+    inputs = read_audit_input(
+        root,
+        config=None if config is None else as_config(config),
+        pods=None if pods is None else pods_to_audit(pods),
+        kubelet_version=kubelet_version,
+    )
+    return inputs.audit(rollback=rollback)
