@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from pathlib import Path
 from typing import Any, NoReturn
 
 import click
 from attrs import evolve
+from click.core import ParameterSource
 
 from memqos.adapters.fs.files import write_atomically
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.boot_history import read_boots
-from memqos.adapters.node.checkpoint_reader import NodeInputs
+from memqos.adapters.node.boot_unit import check_installation, render_unit
+from memqos.adapters.node.checkpoint_reader import NodeInputs, read_node_access
 from memqos.adapters.node.checkpoint_report import report_node
 from memqos.adapters.node.checkpoint_writer import (
     KubeletRunningError,
@@ -30,7 +33,8 @@ from memqos.memory_manager import (
     what_if,
 )
 from memqos.memory_manager.report import CheckpointRebaseline, WriteResult
-from memqos_cli.options.common import output_option, textfile_option
+from memqos_cli.installation import absolute_program, code_paths, installation_command
+from memqos_cli.options.common import check_tolerance, output_option, textfile_option
 from memqos_cli.options.kubelet import CheckpointCommand, checkpoint_options, read_node
 from memqos_cli.output.memory_manager.metrics import validation_metrics
 from memqos_cli.output.memory_manager.next_step import suggest_command
@@ -38,7 +42,10 @@ from memqos_cli.output.memory_manager.rebaseline import (
     rebaseline_screen,
 )
 from memqos_cli.output.report import DOCUMENT_FORMATS, Output, finish
-from memqos_cli.output.terminal import is_verbose, note
+from memqos_cli.output.terminal import is_verbose, note, write
+
+
+_UNIT_PARAMETERS = ("print_unit", "checkpoint", "host", "drift_tolerance")
 
 
 @click.command(cls=CheckpointCommand, kind="CheckpointRebaseline")
@@ -58,6 +65,11 @@ from memqos_cli.output.terminal import is_verbose, note
 )
 @click.option("--no-backup", is_flag=True, help="Do not save a backup.")
 @click.option("--force", is_flag=True, help="Write even if kubelet may be running.")
+@click.option(
+    "--print-unit",
+    is_flag=True,
+    help="Print a systemd unit that re-baselines before each start of kubelet, and exit.",
+)
 def command(
     *,
     output: str,
@@ -66,6 +78,7 @@ def command(
     backup_dir: str | None,
     no_backup: bool,
     force: bool,
+    print_unit: bool,
     **options: Any,
 ) -> None:
     """Repair a drifted Memory Manager checkpoint without draining the node.
@@ -83,7 +96,11 @@ def command(
     Examples:
       memqos rebaseline-checkpoint
       memqos rebaseline-checkpoint --write
+      memqos rebaseline-checkpoint --print-unit
     """
+    if print_unit:
+        _print_unit(options["host"], options["checkpoint"], options["drift_tolerance"])
+        return
     if no_backup and backup_dir is not None:
         raise click.UsageError("--backup-dir and --no-backup cannot be used together")
     if do_write and options["checkpoint"] == "-":
@@ -119,6 +136,30 @@ def command(
             )
     checked = report_node(inputs, result=update.decision, command=suggest_command(inputs))
     _finish(CheckpointRebaseline(checked, update, outcome), inputs, output)
+
+
+def _print_unit(host: Host, checkpoint: str | None, drift_tolerance: str | None) -> None:
+    context = click.get_current_context()
+    for param in context.command.params:
+        is_passed = context.get_parameter_source(str(param.name)) is ParameterSource.COMMANDLINE
+        if is_passed and param.name not in _UNIT_PARAMETERS:
+            raise click.UsageError(f"--print-unit and {param.opts[-1]} cannot be used together")
+    check_tolerance(context, None, drift_tolerance)
+    arguments = ["--drift-tolerance", drift_tolerance] if drift_tolerance else []
+    if checkpoint is not None:
+        if Path(checkpoint).name != "memory_manager_state":
+            raise click.UsageError("--print-unit needs the path of kubelet's memory_manager_state")
+        checkpoint = str(Path(checkpoint).absolute())
+        arguments.append(checkpoint)
+    host.check()
+    node = read_node_access(host, str(Path(checkpoint).parent) if checkpoint else None)
+    root_dir = str(Path(node.checkpoint).parent)
+    if problem := check_installation(code_paths(), root_dir):
+        raise InputError(
+            f"{problem}. Install the zipapp or the binary where only root can write, "
+            f"and run that copy: {installation_command()}"
+        )
+    write(render_unit(absolute_program(), root_dir, node.unit or "kubelet", arguments))
 
 
 def _write(

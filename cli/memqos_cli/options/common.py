@@ -94,7 +94,7 @@ kubelet_version_option = click.option(
 )
 
 
-def _check_tolerance(_ctx: Any, _param: Any, value: str | None) -> str | None:
+def check_tolerance(_ctx: Any, _param: Any, value: str | None) -> str | None:
     """Require ``auto``, ``off`` or a positive quantity."""
     if value in (None, "auto", "off"):
         return value
@@ -115,7 +115,7 @@ _DRIFT_TOLERANCE: dict[str, Any] = {
 #: Accepts any value, so that the command can report how kubelet rejects an invalid one.
 drift_tolerance_option = click.option("--drift-tolerance", **_DRIFT_TOLERANCE)
 valid_drift_tolerance_option = click.option(
-    "--drift-tolerance", callback=_check_tolerance, **_DRIFT_TOLERANCE
+    "--drift-tolerance", callback=check_tolerance, **_DRIFT_TOLERANCE
 )
 
 root_option = click.option(

@@ -14,6 +14,7 @@ from memqos.results import KUBELET_CONFIGURATION, Advice, AdviceType, Command, E
 
 # While kubelet is down, nothing confirms that a pod is deleted, and a plain drain waits forever.
 _DRAIN_OPTIONS = ("--ignore-daemonsets", "--skip-wait-for-delete-timeout=60")
+_REBASELINE = "rebaseline-checkpoint"
 _DRAIN_EFFECTS = (
     "The drain evicts the node's pods. Recreated pods get new assignments.",
     (
@@ -22,7 +23,6 @@ _DRAIN_EFFECTS = (
         "kubelet may kill them or leave them unpinned."
     ),
 )
-_ENABLE_UNIT = Step("For future boots, enable memqos-rebaseline.service (examples/systemd).")
 
 
 @frozen(kw_only=True)
@@ -81,7 +81,7 @@ def plan_steps(remedy: Remedy, node: NodeAccess, command: Command | None = None)
             summary += " No running pod depends on it, so the node needs no drain."
     elif remedy.at_every_boot:
         summary = "Re-baseline the checkpoint before each start of kubelet."
-        steps = [_ENABLE_UNIT]
+        steps = [_install_unit(command)]
     else:
         summary = "Re-baseline the checkpoint. Pods keep their NUMA assignments."
         rebaseline = Step("Update the checkpoint. A backup is saved.", command)
@@ -90,8 +90,20 @@ def plan_steps(remedy: Remedy, node: NodeAccess, command: Command | None = None)
             steps.append(Step(f"Copy {node.local_copy} to {node.checkpoint} on the node."))
         steps.append(evolve(_control("start", node), always=True))  # even after a refusal
         if remedy.suggests_boot_unit:
-            steps.append(_ENABLE_UNIT)
+            steps.append(_install_unit(command))
     return Advice(remedy.type, summary, tuple(steps), effects)
+
+
+def _install_unit(rebaseline: Command | None) -> Step:
+    """Return the step that installs the boot unit, with the program that `rebaseline` runs."""
+    words = rebaseline.argv if rebaseline else ()
+    program = words[: words.index(_REBASELINE)] if _REBASELINE in words else ("memqos",)
+    command = Command((*program, _REBASELINE, "--print-unit"))
+    # The step has no command of its own, because printing the unit does not install it.
+    return Step(
+        f"For future boots, install memqos-rebaseline.service. To print it, run '{command}' as "
+        "root on the node."
+    )
 
 
 def _move_state_file(remedy: Remedy, node: NodeAccess) -> Command:

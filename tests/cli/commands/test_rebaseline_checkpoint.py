@@ -271,3 +271,29 @@ def test_write_is_reported_on_stderr_when_stdout_fails(root: Path) -> None:
     assert process.returncode == 3
     assert (root / STATE).read_bytes() != before
     assert f"{root / STATE} was re-baselined" in process.stderr
+
+
+def test_print_unit_uses_the_root_directory_of_kubelet(
+    root: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("memqos_cli.commands.rebaseline_checkpoint.code_paths", tuple)
+    (root / "etc/default").mkdir(parents=True)
+    (root / "etc/default/kubelet").write_text("KUBELET_EXTRA_ARGS=--root-dir=/data/kubelet\n")
+
+    result = memqos("rebaseline-checkpoint", "--root", root, "--print-unit")
+
+    assert "\nReadWritePaths=/data/kubelet " in result.out
+
+
+def test_print_unit_refuses_a_hidden_executable(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("memqos_cli.commands.rebaseline_checkpoint.code_paths", lambda: ["/home"])
+
+    result = memqos("rebaseline-checkpoint", "--print-unit")
+
+    assert (result.code, result.out) == (3, "")
+    assert "sudo install memqos.pyz /usr/local/bin/memqos" in result.err
+
+
+@pytest.mark.parametrize("option", ["--write", "--no-backup", "--drift-tolerance=x", "state.json"])
+def test_print_unit_rejects_an_argument_that_it_cannot_use(option: str) -> None:
+    assert memqos("rebaseline-checkpoint", "--print-unit", option).code == 2

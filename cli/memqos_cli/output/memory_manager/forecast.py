@@ -106,7 +106,7 @@ def _always_fails(forecast: Forecast) -> bool:
 
 def _fix_summary(remedy: Remedy) -> str:
     if remedy.at_every_boot:
-        return "Enable memqos-rebaseline.service (examples/systemd)."
+        return "Enable memqos-rebaseline.service (memqos rebaseline-checkpoint --print-unit)."
     return f"{sentence(remedy.explanation)} For the steps, run memqos forecast-reboot SNAPSHOT."
 
 

@@ -13,6 +13,7 @@ from memqos.adapters.node.checkpoint_reader import NodeInputs
 from memqos.adapters.node.checkpoint_report import node_access
 from memqos.memory_manager import Action, Remedy
 from memqos.results import Command
+from memqos_cli.installation import standalone_program
 
 
 #: The directories that are in sudo's PATH on every distribution.
@@ -54,10 +55,8 @@ def _program(*, as_root: bool) -> list[str]:
     Args:
         as_root: Whether memqos will run under sudo, which searches only system directories.
     """
-    if getattr(sys, "frozen", False):
-        return [sys.executable]
-    if archive := getattr(__spec__.loader, "archive", None):
-        return [sys.executable, os.path.abspath(archive)]
+    if program := standalone_program():
+        return list(program)
     script = sys.argv[0]
     path = _SYSTEM_PATH if as_root else os.environ.get("PATH", _SYSTEM_PATH)
     is_on_path = any(os.path.isfile(f"{directory}/memqos") for directory in path.split(":"))

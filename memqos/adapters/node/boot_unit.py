@@ -1,0 +1,111 @@
+"""Fill in the systemd unit that re-baselines the checkpoint before each start of kubelet."""
+
+from __future__ import annotations
+
+import os
+import re
+import stat
+from collections.abc import Iterable, Iterator, Sequence
+from importlib.resources import files
+from pathlib import Path
+
+from memqos.adapters.fs.files import host_io_error
+from memqos.adapters.node.kubelet_flags import DEFAULT_ROOT_DIR, DISTRIBUTION_UNITS
+from memqos.errors import InputError
+
+
+#: The executable in the unit as it is shipped.
+DEFAULT_EXECUTABLE = "/usr/local/bin/memqos"
+#: The directories that ProtectHome= and PrivateTmp= hide; see systemd.exec(5).
+_HIDDEN = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")  # noqa: S108  # not opened
+#: The entries of kubelet's root directory in the unit's InaccessiblePaths=.
+_SECRETS = ("pods", "plugins", "pki")
+#: The words that mean the same in every setting of a unit, without quotes or escapes.
+_PLAIN_WORD = re.compile(r"[\w@+.,=/-]+", re.ASCII)
+
+
+def render_unit(
+    program: Sequence[str], root_dir: str, kubelet_unit: str, arguments: Sequence[str] = ()
+) -> str:
+    """Return the text of memqos-rebaseline.service for one node.
+
+    Args:
+        program: The command that starts memqos, with absolute paths.
+        root_dir: kubelet's ``--root-dir``.
+        kubelet_unit: The service that runs kubelet, without ``.service``.
+        arguments: More arguments for the re-baseline.
+
+    Raises:
+        InputError: A value has special characters, or the sandbox hides `root_dir`.
+    """
+    for word in (*program, root_dir, kubelet_unit, *arguments):
+        if not _PLAIN_WORD.fullmatch(word):
+            raise InputError(
+                f"cannot use {word!r} in a systemd unit; use only letters, digits and @+.,=/_-"
+            )
+    if directory := _find_parent(Path(root_dir), _HIDDEN):
+        raise InputError(
+            f"the unit's sandbox hides {directory}, which contains kubelet's root directory; "
+            "run the re-baseline from an ExecStartPre=- line of kubelet's unit instead"
+        )
+    values = {
+        DEFAULT_EXECUTABLE: " ".join(program),
+        DEFAULT_ROOT_DIR: root_dir,
+        "--write": " ".join((*arguments, "--write")),
+        "WantedBy=kubelet": f"WantedBy={kubelet_unit}",
+    }
+    if kubelet_unit not in ("kubelet", *DISTRIBUTION_UNITS):
+        values["Before=kubelet"] = f"Before={kubelet_unit}"
+    unit = files("memqos").joinpath("systemd").joinpath("memqos-rebaseline.service")
+    pattern = "|".join(map(re.escape, values))
+    return re.sub(pattern, lambda match: values[match[0]], unit.read_text("utf-8"))
+
+
+def check_installation(paths: Iterable[str], root_dir: str) -> str | None:
+    """Return why the unit, which runs as root, must not run this code. Return None if it may.
+
+    Args:
+        paths: The absolute paths of the executables and packages on this machine.
+        root_dir: kubelet's ``--root-dir``.
+
+    Raises:
+        HostIOError: A path cannot be examined.
+    """
+    hidden = (*_HIDDEN, *(f"{root_dir}/{name}" for name in _SECRETS))
+    for path in map(Path, paths):
+        try:
+            for entry in _dependencies(path):
+                if directory := _find_parent(entry, hidden):
+                    return f"the unit's sandbox hides {directory}, so it cannot run {path}"
+                if _is_replaceable(entry.lstat()):
+                    return f"the unit runs as root, but another user can change {entry}"
+        except OSError as error:
+            raise host_io_error(str(path), error) from error
+    return None
+
+
+def _dependencies(path: Path) -> Iterator[Path]:
+    """Yield each directory and link that leads to `path`, then `path` and its contents."""
+    path.stat()  # fails on a loop of links
+    yield from _traverse(path)
+    for entry in path.rglob("*"):
+        yield from _traverse(entry) if entry.is_symlink() else (entry,)
+
+
+def _traverse(path: Path) -> Iterator[Path]:
+    for step in (*reversed(path.parents), path):
+        entry = Path(os.path.normpath(step.parent.resolve() / step.name))
+        yield entry
+        if entry.is_symlink():
+            yield from _traverse(entry.parent / os.readlink(entry))
+
+
+def _is_replaceable(status: os.stat_result) -> bool:
+    if stat.S_ISLNK(status.st_mode):  # only its directory's permissions count
+        return False
+    # The group bits also show the write permission of an access control list.
+    return status.st_uid != 0 or bool(status.st_mode & (stat.S_IWGRP | stat.S_IWOTH))
+
+
+def _find_parent(path: Path, directories: Iterable[str]) -> str | None:
+    return next((directory for directory in directories if path.is_relative_to(directory)), None)
