@@ -314,7 +314,9 @@ def test_pod_is_skipped_if_its_controller_is_in_the_manifests() -> None:
         "skipped 1 object: owned by a controller in the manifests (Pod/default/p)"
     ]
     assert paths(reader) == ["Pod/other/p", "Deployment/default/w"]
-    assert [*reader.notes()] == ["skipped 1 object: owned by a controller in the manifests"]
+    assert [*reader.notes()] == [
+        "skipped 1 object: owned by a controller in the manifests (Pod/default/p)"
+    ]
 
 
 def test_limit_range_applies_only_to_new_pods_in_its_namespace() -> None:
