@@ -26,7 +26,6 @@ PUBLIC_MODULES = (
     "memqos.memory_manager",
     "memqos.memory_qos",
     "memqos.oom",
-    "memqos.quantity",
     "memqos.results",
 )
 

@@ -29,18 +29,33 @@ if TYPE_CHECKING:
         parse_iomem,
         validate_checkpoint,
     )
-    from memqos.memory_qos import audit_cgroups, container_memory, plan_cgroups
-    from memqos.oom import Candidate, OOMConfig, select_victim
+    from memqos.memory_qos import (
+        Audit,
+        ContainerMemory,
+        Plan,
+        audit_cgroups,
+        container_memory,
+        plan_cgroups,
+    )
+    from memqos.oom import Candidate, OOMConfig, ScoredCandidate, Selection, select_victim
+    from memqos.qos import Policy, QOSClass
 
 
 __all__ = [
+    "Audit",
     "Candidate",
+    "ContainerMemory",
     "DriftResult",
     "Finding",
     "KernelImage",
     "OOMConfig",
+    "Plan",
+    "Policy",
+    "QOSClass",
     "Report",
     "Rule",
+    "ScoredCandidate",
+    "Selection",
     "Severity",
     "Status",
     "ValidationInput",
@@ -68,7 +83,8 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
             "manifests": "parse_manifests",
             "memory_manager": "DriftResult KernelImage ValidationInput ValidationResult "
             "compare_drift parse_iomem validate_checkpoint",
-            "memory_qos": "audit_cgroups container_memory plan_cgroups",
-            "oom": "Candidate OOMConfig select_victim",
+            "memory_qos": "Audit ContainerMemory Plan audit_cgroups container_memory plan_cgroups",
+            "oom": "Candidate OOMConfig ScoredCandidate Selection select_victim",
+            "qos": "Policy QOSClass",
         },
     )

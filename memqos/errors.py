@@ -8,17 +8,7 @@ from __future__ import annotations
 import re
 
 
-__all__ = [
-    "HostIOError",
-    "InputError",
-    "JSONSyntaxError",
-    "MemqosError",
-    "MissingDependencyError",
-    "QuantityError",
-    "YAMLSyntaxError",
-    "redact_urls",
-    "require_type",
-]
+__all__ = ["HostIOError", "InputError", "MemqosError"]
 
 
 def redact_urls(text: str) -> str:

@@ -14,8 +14,6 @@ from memqos._util import StrEnum, parse_int
 from memqos.errors import QuantityError
 
 
-__all__ = ["Quantity", "format_bytes", "parse_quantity"]
-
 MAX_INT64 = 2**63 - 1
 #: The value of `Quantity.nanos` for a quantity of 1.
 NANO = 10**9

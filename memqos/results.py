@@ -18,14 +18,10 @@ from memqos.serialize import plain
 
 
 __all__ = [
-    "KERNEL_COMMAND_LINE",
-    "KUBELET_CONFIGURATION",
-    "NODE",
     "Advice",
     "AdviceType",
     "Command",
     "Edit",
-    "MissingFileError",
     "MissingInput",
     "MissingInputError",
     "SkippedCheck",

@@ -15,8 +15,10 @@ from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_manager import ValidationInput, Verdict, rebaseline, validate_checkpoint
-from memqos.memory_qos import Driver, Plan, audit_cgroups, effective_protection, plan_cgroups
-from memqos.oom import parse_config, select_victim_in_tree
+from memqos.memory_qos import Driver, Plan, audit_cgroups, plan_cgroups
+from memqos.memory_qos.protection import effective_protection
+from memqos.oom import parse_config
+from memqos.oom.candidates import select_victim_in_tree
 from tests.conformance.queries import random_cgroups, random_start
 from tests.support.vectors import machine_of
 

@@ -13,8 +13,10 @@ from memqos.adapters.node.boot_history import read_boots
 from memqos.adapters.node.kubelet_config import read_kubelet_config
 from memqos.adapters.node.memory import read_kernel
 from memqos.errors import InputError, MemqosError
-from memqos.manifests import parse_node
-from memqos.memory_manager import NothingCheckedError, validate_checkpoint, what_if
+from memqos.manifests.node import parse_node
+from memqos.memory_manager import validate_checkpoint
+from memqos.memory_manager.fleet.results import what_if
+from memqos.memory_manager.validate import NothingCheckedError
 from memqos_cli.options.kubelet import read_node
 from memqos_cli.output.memory_manager.metrics import validation_metrics
 from memqos_cli.output.memory_qos.metrics import audit_metrics

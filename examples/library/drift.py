@@ -7,7 +7,7 @@ import sys
 
 from memqos import validate_checkpoint
 from memqos.adapters import read_validation_input
-from memqos.memory_manager import advise
+from memqos.memory_manager.remediation.advice import advise
 
 
 inputs = read_validation_input(sys.argv[1])

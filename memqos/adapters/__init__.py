@@ -1,16 +1,13 @@
-"""The I/O layer: read files from a node and return plain data for the pure modules.
+"""The I/O layer. Each function takes the root of a node: ``/``, a mounted host, or a snapshot.
 
-| Function | Reads |
+| Function | Gives the result of |
 | --- | --- |
-| `read_validation_input` | the checkpoint, NUMA topology, kernel image and configuration |
-| `read_boots` | the node's boot record |
-| `read_cgroups` | a cgroup v2 tree, for `memqos.memory_qos` |
-| `read_oom_tree` | a cgroup v2 tree, for `memqos.oom` |
-| `read_recording` | a recording from `memqos watch-oom` |
-| `read_kubelet_config` | a KubeletConfiguration with its drop-ins and flags |
+| `audit_node` | ``memqos audit-cgroups`` |
+| `validate_node` | ``memqos validate-checkpoint`` |
+| `rebaseline_node` | ``memqos rebaseline-checkpoint`` |
+| `select_node_victim` | ``memqos select-victim`` |
 
-`read_validation_input`, `read_boots`, `read_cgroups` and `read_oom_tree` take the root of a node:
-``/``, a mounted host, or a snapshot.
+`read_cgroups` and `read_validation_input` only read the input of a pure function.
 """
 
 from typing import TYPE_CHECKING
@@ -19,30 +16,33 @@ from memqos._util import load_on_demand
 
 
 if TYPE_CHECKING:
-    from memqos.adapters.node.boot_history import read_boots
+    from memqos.adapters.fs.host import Host
+    from memqos.adapters.node.audit import audit_node
     from memqos.adapters.node.cgroups import read_cgroups
     from memqos.adapters.node.checkpoint_reader import read_validation_input
-    from memqos.adapters.node.kubelet_config import read_kubelet_config
-    from memqos.adapters.oom.reader import read_oom_tree, read_recording
+    from memqos.adapters.node.checkpoint_report import rebaseline_node, validate_node
+    from memqos.adapters.oom.reader import select_node_victim
 
 
 __all__ = [
-    "read_boots",
+    "Host",
+    "audit_node",
     "read_cgroups",
-    "read_kubelet_config",
-    "read_oom_tree",
-    "read_recording",
     "read_validation_input",
+    "rebaseline_node",
+    "select_node_victim",
+    "validate_node",
 ]
 
-if not TYPE_CHECKING:  # type checkers would otherwise accept any name
+if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept any name
     __getattr__, __dir__ = load_on_demand(
         __name__,
         {
-            "node.boot_history": "read_boots",
+            "fs.host": "Host",
+            "node.audit": "audit_node",
             "node.cgroups": "read_cgroups",
             "node.checkpoint_reader": "read_validation_input",
-            "node.kubelet_config": "read_kubelet_config",
-            "oom.reader": "read_oom_tree read_recording",
+            "node.checkpoint_report": "rebaseline_node validate_node",
+            "oom.reader": "select_node_victim",
         },
     )

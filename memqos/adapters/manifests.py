@@ -19,10 +19,9 @@ from memqos.adapters.fs.files import (
 )
 from memqos.errors import HostIOError, InputError
 from memqos.formats.documents import Stream, iterate_documents
-from memqos.manifests import ManifestReader
 from memqos.manifests.kinds import resembles_manifest
 from memqos.manifests.objects import is_manifest
-from memqos.manifests.reader import FORMAT_HINT
+from memqos.manifests.reader import FORMAT_HINT, ManifestReader
 
 
 #: Ten thousand pods take about 20 MiB of YAML.

@@ -13,8 +13,9 @@ from memqos.adapters.manifests import KUSTOMIZATIONS, read_manifests
 from memqos.adapters.node.kubelet_config import find_last_flag, find_last_key
 from memqos.errors import HostIOError, MemqosError
 from memqos.findings import Finding, Location, Note, Report, expand_findings
-from memqos.manifests import ManifestReader, Workload
 from memqos.manifests.pod import NO_RESOURCES
+from memqos.manifests.reader import ManifestReader
+from memqos.manifests.workload import Workload
 from memqos.results import MissingInput
 
 

@@ -4,9 +4,3 @@ celpy parses and evaluates. This package adds what celpy lacks: cel-go's static 
 optional values, Go's arithmetic and durations, and limits on an expression's length and cost.
 Start reading at `memqos.cel.program`. Importing the package itself does not load celpy.
 """
-
-from memqos.cel.errors import CompileError, EvaluationError, UnsupportedError
-from memqos.cel.types import Environment
-
-
-__all__ = ["CompileError", "Environment", "EvaluationError", "UnsupportedError"]

@@ -1,8 +1,7 @@
 """Parse the memory-related parts of Kubernetes manifests.
 
-`parse_manifests` returns the pods and nodes in one input. `ManifestReader` does the same for
-several files, and records where each workload is defined. Both apply the LimitRanges and
-RuntimeClasses in the input.
+`parse_manifests` returns the pods and nodes in its input, and applies the input's LimitRanges and
+RuntimeClasses.
 """
 
 from typing import TYPE_CHECKING
@@ -11,33 +10,19 @@ from memqos._util import load_on_demand
 
 
 if TYPE_CHECKING:
-    from memqos.formats.api_fields import FieldValidation
-    from memqos.manifests.node import NodeFacts, parse_node, resolve_node
+    from memqos.manifests.node import NodeFacts
     from memqos.manifests.pod import Pod
-    from memqos.manifests.reader import ManifestReader, Manifests, parse_manifests
-    from memqos.manifests.workload import Workload, replicate
+    from memqos.manifests.reader import Manifests, parse_manifests
 
 
-__all__ = [
-    "FieldValidation",
-    "ManifestReader",
-    "Manifests",
-    "NodeFacts",
-    "Pod",
-    "Workload",
-    "parse_manifests",
-    "parse_node",
-    "replicate",
-    "resolve_node",
-]
+__all__ = ["Manifests", "NodeFacts", "Pod", "parse_manifests"]
 
-if not TYPE_CHECKING:
+if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept any name
     __getattr__, __dir__ = load_on_demand(
         __name__,
         {
-            "node": "resolve_node NodeFacts parse_node",
-            "reader": "FieldValidation ManifestReader Manifests parse_manifests",
-            "workload": "Workload replicate",
+            "node": "NodeFacts",
             "pod": "Pod",
+            "reader": "Manifests parse_manifests",
         },
     )

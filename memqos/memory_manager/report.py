@@ -224,11 +224,13 @@ class WriteResult:
         written: Whether the file was replaced.
         backup: The path of the backup, if one was saved.
         refusal: The reason that memqos declined to write the file.
+        kubelet_may_run: Whether that reason is a kubelet that may be running.
     """
 
     written: bool = False
     backup: str | None = None
     refusal: str | None = None
+    kubelet_may_run: bool = False
 
 
 @frozen

@@ -6,7 +6,7 @@ import re
 
 from attrs import evolve
 
-from memqos.cgroup import MOUNT
+from memqos.cgroup.paths import MOUNT
 from memqos.manifests.names import is_object_name, node_argument
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.results import (

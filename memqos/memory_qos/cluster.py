@@ -252,7 +252,7 @@ def cluster_status(
     Source: KEP-2570; see `plan_cgroups`.
 
     Args:
-        nodes: The nodes to evaluate; see `memqos.manifests.parse_node`.
+        nodes: The nodes to evaluate; see `parse_node`.
         configz: The decoded response of each kubelet's /configz, keyed by node name. If a request
             failed, the value is its `MemqosError`.
         pods: The v1 Pod objects of all namespaces, or the error that prevented listing them.

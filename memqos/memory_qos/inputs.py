@@ -11,9 +11,11 @@ from memqos.errors import require_optional
 from memqos.findings import Report
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.loader import parse_kubelet
-from memqos.manifests import ManifestReader, Manifests, NodeFacts, replicate
+from memqos.manifests import Manifests, NodeFacts
 from memqos.manifests.node import resolve_node
 from memqos.manifests.pod import Pod
+from memqos.manifests.reader import ManifestReader
+from memqos.manifests.workload import replicate
 
 
 #: A kubelet configuration: parsed, as YAML or JSON text, or as a mapping of fields.

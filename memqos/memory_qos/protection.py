@@ -12,7 +12,9 @@ from typing import Any, NamedTuple
 
 from attrs import frozen
 
-from memqos.cgroup import MAX, CgroupFiles, CgroupTree, parent_of, parse_size
+from memqos.cgroup import CgroupFiles, CgroupTree
+from memqos.cgroup.paths import parent_of
+from memqos.cgroup.values import MAX, parse_size
 from memqos.errors import InputError, require_page_size, require_type
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
 from memqos.serialize import pick

@@ -11,7 +11,7 @@ from typing import Any
 from attrs import frozen
 
 from memqos._util import StrEnum, parse_int
-from memqos.cel import EvaluationError
+from memqos.cel.errors import EvaluationError
 from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.formats.documents import parse_documents

@@ -13,7 +13,9 @@ from typing import Final
 from attrs import Factory, evolve, frozen
 
 from memqos._util import parse_int
-from memqos.cgroup import MOUNT, CgroupTree, TreeFiles
+from memqos.cgroup import CgroupTree
+from memqos.cgroup.paths import MOUNT
+from memqos.cgroup.tree import TreeFiles
 from memqos.errors import InputError, require_type
 from memqos.findings import Note, Report
 from memqos.oom.config import OOMConfig

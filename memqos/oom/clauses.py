@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from memqos.cel import Environment
 from memqos.cel.signatures import MACROS
 from memqos.cel.syntax import Node, Source, elements, identifier, identifiers, string_value, unwrap
+from memqos.cel.types import Environment
 
 
 def split(source: Source, node: Node) -> tuple[str, list[Node]]:

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from attrs import Factory, evolve, frozen
 
 from memqos._util import nearest
-from memqos.cel import CompileError, UnsupportedError
+from memqos.cel.errors import CompileError, UnsupportedError
 from memqos.errors import (
     InputError,
     require_booleans,

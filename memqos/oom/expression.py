@@ -10,9 +10,19 @@ from typing import Any, Final, NamedTuple
 
 from attrs import evolve, field, frozen
 
-from memqos.cel import Environment
 from memqos.cel.signatures import SIGNATURES
-from memqos.cel.types import BOOL, DOUBLE, DURATION, INT, STRING, UINT, Type, map_of, optional_of
+from memqos.cel.types import (
+    BOOL,
+    DOUBLE,
+    DURATION,
+    INT,
+    STRING,
+    UINT,
+    Environment,
+    Type,
+    map_of,
+    optional_of,
+)
 from memqos.errors import MissingDependencyError
 from memqos.oom.layout import OOMClass
 from memqos.serialize import document

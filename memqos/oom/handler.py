@@ -8,8 +8,9 @@ from typing import Any
 from attrs import Factory, evolve, frozen
 
 from memqos._util import StrEnum
-from memqos.cel import EvaluationError
-from memqos.cgroup import TreeFiles, has_mglru
+from memqos.cel.errors import EvaluationError
+from memqos.cgroup.tree import TreeFiles
+from memqos.cgroup.values import has_mglru
 from memqos.findings import Note, Status
 from memqos.oom.candidates import find_candidates
 from memqos.oom.config import OOMConfig

@@ -9,8 +9,8 @@ from functools import lru_cache
 
 from attrs import evolve, frozen
 
-from memqos.cgroup import TreeFiles
 from memqos.cgroup.paths import is_kubepods
+from memqos.cgroup.tree import TreeFiles
 from memqos.errors import InputError
 from memqos.findings import Note
 from memqos.results import MissingInput, MissingInputError

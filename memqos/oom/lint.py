@@ -9,7 +9,7 @@ from math import inf
 
 from attrs import evolve
 
-from memqos.cel import EvaluationError
+from memqos.cel.errors import EvaluationError
 from memqos.findings import Finding, Rule
 from memqos.oom import rules
 from memqos.oom.candidates import EXAMPLE_UID, LARGE_BYTES, PARENTS, TYPICAL_BYTES

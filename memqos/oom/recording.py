@@ -11,7 +11,9 @@ from typing import Any, NamedTuple
 from attrs import frozen
 
 from memqos._util import counted
-from memqos.cgroup import MGLRU, MOUNT, TreeFiles, has_mglru
+from memqos.cgroup.paths import MOUNT
+from memqos.cgroup.tree import TreeFiles
+from memqos.cgroup.values import MGLRU, has_mglru
 from memqos.errors import InputError, require_type
 from memqos.findings import Note, Report
 from memqos.formats import fields

@@ -14,8 +14,8 @@ from typing import Any, NamedTuple
 from attrs import Factory, field, frozen
 
 from memqos._util import parse_int
-from memqos.cgroup import TreeFiles
 from memqos.cgroup.pressure import pressure_fields
+from memqos.cgroup.tree import TreeFiles
 from memqos.errors import InputError
 from memqos.formats.meminfo import meminfo_bytes
 from memqos.oom.layout import CgroupSelector, Members, OOMClass

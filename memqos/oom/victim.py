@@ -14,7 +14,7 @@ from typing import Any
 from attrs import Attribute, Factory, evolve, field, frozen
 
 from memqos._util import StrEnum
-from memqos.cel import EvaluationError
+from memqos.cel.errors import EvaluationError
 from memqos.errors import InputError, require_type
 from memqos.findings import Note, Report
 from memqos.oom.config import OOMConfig, parse_config

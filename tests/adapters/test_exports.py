@@ -2,14 +2,10 @@
 
 from pathlib import Path
 
-from memqos.adapters import (
-    read_boots,
-    read_cgroups,
-    read_kubelet_config,
-    read_oom_tree,
-    read_recording,
-    read_validation_input,
-)
+from memqos.adapters import read_cgroups, read_validation_input
+from memqos.adapters.node.boot_history import read_boots
+from memqos.adapters.node.kubelet_config import read_kubelet_config
+from memqos.adapters.oom.reader import read_oom_tree, read_recording
 
 
 ROOT = Path(__file__).parents[2]

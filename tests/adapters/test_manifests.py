@@ -11,7 +11,7 @@ import pytest
 from memqos.adapters import manifests as manifest_files
 from memqos.adapters.manifests import read_manifests
 from memqos.errors import HostIOError
-from memqos.manifests import ManifestReader
+from memqos.manifests.reader import ManifestReader
 
 
 POD = "kind: Pod\nmetadata: {{name: {}}}\nspec: {{containers: [{{name: c}}]}}\n"

@@ -13,18 +13,16 @@ from pathlib import Path
 from attrs import define, evolve, field
 
 from memqos.memory_manager import (
-    Boot,
-    Forecast,
     KernelImage,
     Machine,
     NUMANode,
     ValidationInput,
-    forecast_reboot,
     validate_checkpoint,
 )
 from memqos.memory_manager.checkpoint.encoder import machine_state_document
 from memqos.memory_manager.iomem import ImageStatus
-from memqos.memory_manager.reboot.history import parse_boots
+from memqos.memory_manager.reboot.forecast import Forecast, forecast_reboot
+from memqos.memory_manager.reboot.history import Boot, parse_boots
 
 
 RECORDS = Path(__file__).parents[2] / "tests" / "data" / "boot-records"

@@ -15,8 +15,8 @@ from memqos.adapters.cluster.api import APIClient
 from memqos.adapters.cluster.kubectl import Kubectl
 from memqos.adapters.cluster.reader_pod import ReaderPod
 from memqos.errors import HostIOError
-from memqos.manifests import parse_node
-from memqos.memory_qos import Proposal, cluster_status
+from memqos.manifests.node import parse_node
+from memqos.memory_qos.cluster import Proposal, cluster_status
 from memqos_cli import kubectl
 from memqos_cli.plugin.arguments import CONNECTION_OPTIONS, parse_arguments
 from memqos_cli.plugin.inputs import COMMAND_INPUTS

@@ -16,7 +16,8 @@ from memqos.kubelet import KubeletConfig
 from memqos.manifests import NodeFacts
 from memqos.manifests.admission import default_requests
 from memqos.manifests.pod_spec import parse_pod
-from memqos.memory_qos import Plan, compare_plans, plan_cgroups
+from memqos.memory_qos import Plan, plan_cgroups
+from memqos.memory_qos.plan.planner import compare_plans
 from tests.support.fixes import first_fix
 from tests.support.program import memqos
 

@@ -13,8 +13,9 @@ from typing import Any
 
 from memqos.errors import InputError
 from memqos.formats.documents import wrap_mapping
-from memqos.manifests import ManifestReader, NodeFacts
+from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Container, Pod, qos_class, to_bytes
+from memqos.manifests.reader import ManifestReader
 from tests.support.control_plane import VERSION, ControlPlane
 
 

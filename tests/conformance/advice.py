@@ -14,15 +14,11 @@ from typing import Any
 from attrs import evolve
 
 from memqos.kubelet.config import parse_kubelet_config
-from memqos.memory_manager import (
-    ValidationInput,
-    advise,
-    evaluate,
-    forecast_reboot,
-    parse_iomem,
-    prepare_reboot,
-    reserve_memory,
-)
+from memqos.memory_manager import ValidationInput, parse_iomem
+from memqos.memory_manager.reboot.forecast import forecast_reboot, prepare_reboot
+from memqos.memory_manager.remediation.advice import advise
+from memqos.memory_manager.remediation.reserved_memory import reserve_memory
+from memqos.memory_manager.validate import evaluate
 from memqos.memory_qos import Plan
 from memqos.quantity import parse_quantity
 from memqos.results import KUBELET_CONFIGURATION

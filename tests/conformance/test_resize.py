@@ -7,7 +7,9 @@ from typing import Any
 import pytest
 
 from memqos.cgroup import CgroupFiles, CgroupTree
-from memqos.memory_qos import When, audit_cgroups, compare_plans, plan_cgroups
+from memqos.memory_qos import audit_cgroups, plan_cgroups
+from memqos.memory_qos.plan.planner import compare_plans
+from memqos.memory_qos.updates import When
 from tests.conformance.resize_cases import MINORS, PODS, RECORDS, configs
 
 

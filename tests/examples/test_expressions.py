@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from memqos.cel import CompileError, EvaluationError, UnsupportedError
+from memqos.cel.errors import CompileError, EvaluationError, UnsupportedError
 from memqos.oom import parse_config
 from memqos.oom.expression import TRIGGER, compile_expression, expression_names
 from memqos.oom.lint_names import lint_variables

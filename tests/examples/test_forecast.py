@@ -9,7 +9,8 @@ from typing import Any
 import pytest
 from attrs import evolve
 
-from memqos.memory_manager import forecast_reboot, validate_checkpoint
+from memqos.memory_manager import validate_checkpoint
+from memqos.memory_manager.reboot.forecast import forecast_reboot
 from tests.support.boots import boots as captured
 from tests.support.boots import configs
 

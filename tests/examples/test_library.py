@@ -16,7 +16,14 @@ from memqos.adapters import read_cgroups
 from memqos.cgroup import CgroupTree
 from memqos.kubelet import loader as kubelet
 from memqos.memory_manager import Machine, ValidationInput
-from memqos.memory_qos import CgroupState
+from memqos.memory_manager.kubelet_log import explain_log
+from memqos.memory_manager.remediation.advice import advise
+from memqos.memory_qos.audit.events import CgroupState
+from memqos.memory_qos.canary.report import measure_events
+from memqos.memory_qos.protection import effective_protection
+from memqos.oom.candidates import select_victim_in_tree
+from memqos.oom.killable import find_killable
+from memqos.oom.recording import replay
 from tests.support.cgroups import capture
 from tests.support.screens import PAGES, ROOT, code_blocks
 
@@ -83,11 +90,11 @@ BYTES: Any = b"1-2 : Kernel code"
 INPUTS = ValidationInput(machine=Machine((), 0), checkpoint=None, kernel_image=None, config=None)
 CALLS: list[Callable[[], object]] = [
     lambda: memory_manager.validate_checkpoint(TEXT),
-    lambda: memory_manager.advise(TEXT, TEXT),
-    lambda: memory_manager.advise(INPUTS, TEXT),
+    lambda: advise(TEXT, TEXT),
+    lambda: advise(INPUTS, TEXT),
     lambda: memory_manager.rebaseline(TEXT),
     lambda: memory_manager.parse_iomem(BYTES),
-    lambda: memory_manager.explain_log(BYTES, None),
+    lambda: explain_log(BYTES, None),
     lambda: evolve(INPUTS, machine=TEXT),
     lambda: evolve(INPUTS, checkpoint=TEXT),
     lambda: evolve(INPUTS, config=BYTES),
@@ -96,11 +103,11 @@ CALLS: list[Callable[[], object]] = [
     lambda: memory_qos.plan_cgroups(BYTES),
     lambda: memory_qos.audit_cgroups(TEXT),
     lambda: memory_qos.audit_cgroups(CgroupTree(), BYTES),
-    lambda: memory_qos.effective_protection(TEXT),
-    lambda: oom.select_victim_in_tree(TEXT, {}),
-    lambda: oom.select_victim_in_tree(oom.parse_config(), TEXT),
-    lambda: list(oom.replay(TEXT, [])),
-    lambda: oom.find_killable(TEXT, []),
+    lambda: effective_protection(TEXT),
+    lambda: select_victim_in_tree(TEXT, {}),
+    lambda: select_victim_in_tree(oom.parse_config(), TEXT),
+    lambda: list(replay(TEXT, [])),
+    lambda: find_killable(TEXT, []),
     lambda: adapters.read_cgroups(BYTES),
 ]
 
@@ -117,7 +124,7 @@ def test_copied_cgroups_with_new_inodes_are_not_treated_as_recreated(tmp_path: P
         for time in ("t1-over-high", "t2-throttled")
     )
 
-    measured = memory_qos.measure_events(before, after)
+    measured = measure_events(before, after)
 
     assert {delta.state for delta in measured.deltas.values()} == {CgroupState.SAME}
     findings = measured.report.findings

@@ -14,11 +14,13 @@ from pathlib import Path
 from random import Random
 from typing import Any, NamedTuple
 
-from memqos import cgroup, manifests, oom, quantity
+from memqos import manifests, oom, quantity
 from memqos import memory_manager as manager
 from memqos.adapters.fs.archive import Archive, Listing
 from memqos.adapters.oom.reader import read_history
 from memqos.cgroup.listing import table_to_listing
+from memqos.cgroup.pressure import parse_pressure
+from memqos.cgroup.values import parse_flat, parse_size
 from memqos.formats import compression as gzipped
 from memqos.formats import documents, duration, gojson
 from memqos.formats.cpu_list import parse_cpu_list
@@ -28,8 +30,10 @@ from memqos.manifests.node import parse_node
 from memqos.memory_manager.checkpoint.cpu import parse_cpu_state
 from memqos.memory_manager.checkpoint.loader import load
 from memqos.memory_manager.fleet.results import parse_validation
+from memqos.memory_manager.kubelet_log import explain_log
 from memqos.memory_manager.machine import (
     find_logged_machine,
+    parse_machine_info,
     parse_mem_total,
     parse_numa_node,
 )
@@ -37,6 +41,7 @@ from memqos.memory_manager.reboot.history import Boot, encode_boots, parse_boots
 from memqos.oom.action_log import parse_actions
 from memqos.oom.candidates import parse_preferences
 from memqos.oom.postmortem.report import explain_oom
+from memqos.oom.recording import replay
 from tests.support.cel_vectors import outcome
 from tests.support.expressions import INPUTS, random_case
 from tests.support.program import memqos
@@ -107,11 +112,11 @@ def as_file(read: Callable[[str], object]) -> Callable[[bytes], object]:
     return run
 
 
-def replay(name: str) -> None:
+def replay_file(name: str) -> None:
     """Read a recording and run the default policy over it."""
     history = read_history(name)
     if not isinstance(history, tuple):
-        list(oom.replay(oom.parse_config(None), history))
+        list(replay(oom.parse_config(None), history))
 
 
 def evaluate(source: str) -> None:
@@ -216,8 +221,8 @@ NODES = "examples/nodes/*/"
 TARGETS = (
     Target("quantity", text(quantity.parse_quantity), words("1Gi", "0.1n", "1E3", "12e6", "-5m")),
     Target("duration", text(duration.parse_duration), words("1h2m3.5s", "100ms", "-1us", "0")),
-    Target("size", text(cgroup.parse_size), words("max\n", "4096\n")),
-    Target("flat", text(cgroup.parse_flat), words("low 0\nhigh 12\n", "populated 1\n")),
+    Target("size", text(parse_size), words("max\n", "4096\n")),
+    Target("flat", text(parse_flat), words("low 0\nhigh 12\n", "populated 1\n")),
     Target(
         "cgroup-table",
         text(table_to_listing),
@@ -225,7 +230,7 @@ TARGETS = (
     ),
     Target(
         "pressure",
-        text(cgroup.parse_pressure),
+        text(parse_pressure),
         words("some avg10=0.00 avg60=1.50 avg300=0.00 total=7\nfull avg10=0.00 total=1\n"),
     ),
     Target("iomem", text(manager.parse_iomem), files(f"{NODES}proc/iomem")),
@@ -270,7 +275,7 @@ TARGETS = (
     ),
     Target(
         "machine-info",
-        plain(manager.parse_machine_info),
+        plain(parse_machine_info),
         files("tests/data/inputs/memory-manager/*machine.json"),
     ),
     Target(
@@ -286,7 +291,7 @@ TARGETS = (
     ),
     Target(
         "kubelet-log",
-        text(lambda source: manager.explain_log(source, None)),
+        text(lambda source: explain_log(source, None)),
         files("tests/data/inputs/memory-manager/*.log", "tests/data/inputs/memory-manager/*.txt"),
     ),
     Target(
@@ -318,7 +323,7 @@ TARGETS = (
     ),
     Target("oom-config", oom.parse_config, files("tests/data/inputs/oom/config*")),
     Target("actions", parse_actions, files("tests/data/inputs/oom/oomactions.yaml")),
-    Target("recording", as_file(replay), files("tests/data/inputs/oom/recording*")),
+    Target("recording", as_file(replay_file), files("tests/data/inputs/oom/recording*")),
     Target("archive", as_file(Archive), files("tests/data/reports/*/*/node.tar.gz")),
     Target("listing", text(partial(Listing, "-")), words("./kubepods/memory.max:4096\n")),
     Target("expression", text(evaluate), expressions),

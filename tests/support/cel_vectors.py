@@ -5,7 +5,7 @@ import math
 from pathlib import Path
 from typing import Any
 
-from memqos.cel import CompileError, EvaluationError, UnsupportedError
+from memqos.cel.errors import CompileError, EvaluationError, UnsupportedError
 from memqos.cel.types import DOUBLE, DURATION
 from memqos.oom.expression import CLASSES, TRIGGER, compile_ranking, compile_trigger
 

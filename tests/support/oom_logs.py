@@ -5,7 +5,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from memqos.errors import InputError
-from memqos.oom import KillExplanation, explain_oom
+from memqos.oom.postmortem.report import KillExplanation, explain_oom
 
 
 MIB = 1 << 20

@@ -13,7 +13,7 @@ from memqos.cgroup import CgroupTree
 from memqos.errors import InputError
 from memqos.manifests import NodeFacts
 from memqos.memory_manager import Hugepages, Machine, NUMANode
-from memqos.memory_qos import effective_protection
+from memqos.memory_qos.protection import effective_protection
 from memqos.oom import parse_config
 
 
@@ -102,7 +102,8 @@ VALID_ARGUMENTS: dict[str, dict[str, Any]] = {
     "validate_checkpoint": {"inputs": validation_input(checkpoint=b"{")},
 }
 RETURNED_RECORDS = {"DriftResult", "KernelImage", "OOMConfig", "ValidationResult"}
-RETURNED_RECORDS |= {*memqos.findings.__all__}
+RETURNED_RECORDS |= {"Audit", "ContainerMemory", "Plan", "ScoredCandidate", "Selection"}
+RETURNED_RECORDS |= {"Policy", "QOSClass", *memqos.findings.__all__}
 
 
 @pytest.mark.parametrize("name", sorted({*memqos.__all__} - RETURNED_RECORDS - {"__version__"}))

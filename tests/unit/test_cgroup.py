@@ -2,8 +2,9 @@
 
 import pytest
 
-from memqos.cgroup import MAX, parse_flat, parse_pressure, parse_size
 from memqos.cgroup.paths import find_pod
+from memqos.cgroup.pressure import parse_pressure
+from memqos.cgroup.values import MAX, parse_flat, parse_size
 from memqos.errors import InputError
 
 

@@ -8,7 +8,7 @@ import click
 from attrs import evolve
 
 from memqos.findings import Location
-from memqos.oom import expression_names
+from memqos.oom.expression import expression_names
 from memqos.oom.rules import LINT
 from memqos_cli.options.common import require_one_stdin, verbosity_options
 from memqos_cli.options.oom import Policy, policy_options

@@ -7,8 +7,8 @@ import click
 from memqos.adapters.fs.files import MAX_LOG_BYTES, decode_log, read_input
 from memqos.adapters.manifests import read_manifests
 from memqos.errors import InputError
-from memqos.manifests import ManifestReader
-from memqos.oom import explain_oom
+from memqos.manifests.reader import ManifestReader
+from memqos.oom.postmortem.report import explain_oom
 from memqos.oom.postmortem.rules import CAUSES
 from memqos_cli.options.common import (
     file_option,

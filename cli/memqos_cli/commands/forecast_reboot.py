@@ -20,7 +20,7 @@ from memqos.errors import InputError
 from memqos.findings import Note
 from memqos.memory_manager.reboot.report import report_forecasts
 from memqos.memory_manager.rules import FORECAST
-from memqos.memory_qos import name_cgroups
+from memqos.memory_qos.hierarchy import name_cgroups
 from memqos_cli.options.cgroup import read_pods
 from memqos_cli.options.common import (
     file_option,

@@ -11,8 +11,8 @@ from memqos.adapters.manifests import read_manifests
 from memqos.adapters.source_map import SourceMap
 from memqos.errors import InputError
 from memqos.findings import Note, Report
-from memqos.manifests import ManifestReader
-from memqos.oom import KillablePods, check_killable
+from memqos.manifests.reader import ManifestReader
+from memqos.oom.killable import KillablePods, check_killable
 from memqos.oom.rules import KILLABLE, LINT
 from memqos_cli.options.common import file_option, require_one_stdin, verbosity_options
 from memqos_cli.options.hidden_pods import HiddenPods

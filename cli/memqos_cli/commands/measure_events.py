@@ -21,9 +21,10 @@ from memqos.adapters.node.cgroups import (
     read_capture,
     read_cgroups,
 )
-from memqos.cgroup import CgroupTree, is_below
+from memqos.cgroup import CgroupTree
+from memqos.cgroup.paths import is_below
 from memqos.errors import InputError
-from memqos.memory_qos import measure_events
+from memqos.memory_qos.canary.report import measure_events
 from memqos.memory_qos.rules import AUDIT
 from memqos_cli.options.cgroup import CgroupSelector, SelectorOptions, selector_options
 from memqos_cli.options.common import (

@@ -15,8 +15,10 @@ from memqos.adapters.source_map import SourceMap
 from memqos.findings import Location, Note, Report
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.rules import REJECTED
-from memqos.manifests import ManifestReader, replicate
-from memqos.memory_qos import Driver, Plan, compare_plans, plan_cgroups
+from memqos.manifests.reader import ManifestReader
+from memqos.manifests.workload import replicate
+from memqos.memory_qos import Driver, Plan, plan_cgroups
+from memqos.memory_qos.plan.planner import compare_plans
 from memqos.memory_qos.rules import PLAN
 from memqos.results import MissingInput
 from memqos.suppressions import suppress

@@ -15,24 +15,17 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.node.boot_history import read_boots
 from memqos.adapters.node.boot_unit import check_installation, render_unit
 from memqos.adapters.node.checkpoint_reader import NodeInputs, read_node_access
-from memqos.adapters.node.checkpoint_report import report_node
+from memqos.adapters.node.checkpoint_report import report_node, write_update
 from memqos.adapters.node.checkpoint_writer import (
-    KubeletRunningError,
-    StateFileError,
     parent_directory,
     remove_leftovers,
-    replace_checkpoint,
 )
 from memqos.adapters.node.memory import read_kernel
 from memqos.errors import HostIOError, InputError
-from memqos.memory_manager import (
-    RebaselineResult,
-    ValidationInput,
-    evaluate,
-    rebaseline,
-    what_if,
-)
+from memqos.memory_manager import RebaselineResult, ValidationInput, rebaseline
+from memqos.memory_manager.fleet.results import what_if
 from memqos.memory_manager.report import CheckpointRebaseline, WriteResult
+from memqos.memory_manager.validate import evaluate
 from memqos_cli.installation import absolute_program, code_paths, installation_command
 from memqos_cli.options.common import check_tolerance, output_option, textfile_option
 from memqos_cli.options.kubelet import CheckpointCommand, checkpoint_options, read_node
@@ -126,7 +119,9 @@ def command(
     try:
         if do_write and path is not None:
             backup_dir = None if no_backup else backup_dir or parent_directory(path)
-            outcome = _write(
+            if update.checkpoint is None:
+                _clean_up(path, backup_dir)
+            outcome = write_update(
                 options["host"], path, validation, update, backup_dir=backup_dir, force=force
             )
     finally:
@@ -162,34 +157,6 @@ def _print_unit(host: Host, checkpoint: str | None, drift_tolerance: str | None)
     write(render_unit(absolute_program(), root_dir, node.unit or "kubelet", arguments))
 
 
-def _write(
-    host: Host,
-    path: str,
-    validation: ValidationInput,
-    update: RebaselineResult,
-    *,
-    backup_dir: str | None,
-    force: bool,
-) -> WriteResult:
-    if update.checkpoint is None:
-        _clean_up(path, backup_dir)
-        return WriteResult(refusal=update.refusal)
-    try:
-        backup = replace_checkpoint(
-            path,
-            expected=validation.checkpoint or b"",
-            new=update.checkpoint,
-            backup_dir=backup_dir,
-            host=host,
-            force=force,
-        )
-    except KubeletRunningError as error:
-        return WriteResult(refusal=f"{error}; stop kubelet, or use --force to write anyway")
-    except StateFileError as error:
-        return WriteResult(refusal=str(error))
-    return WriteResult(written=True, backup=backup)
-
-
 def _publish(
     textfile: str,
     host: Host,
@@ -218,8 +185,13 @@ def _publish(
 
 def _finish(result: CheckpointRebaseline, inputs: NodeInputs, output_format: str) -> NoReturn:
     output = Output(format=output_format, command="rebaseline-checkpoint", verbose=is_verbose())
-    if result.outcome.refusal and output_format in DOCUMENT_FORMATS:
-        note(f"refused: {result.outcome.refusal}")
+    refusal = result.outcome.refusal
+    if result.outcome.kubelet_may_run:
+        refusal = f"{refusal}, or use --force to write anyway"
+    if output_format not in DOCUMENT_FORMATS:
+        result = evolve(result, outcome=evolve(result.outcome, refusal=refusal))
+    elif refusal:
+        note(f"refused: {refusal}")
     try:
         finish(result, output, lambda: rebaseline_screen(result, inputs, wide=output.is_wide))
     except OSError:

@@ -11,9 +11,7 @@ from attrs import evolve
 
 from memqos.adapters.oom.reader import RecordingLimits, read_history
 from memqos.errors import InputError
-from memqos.oom import (
-    replay,
-)
+from memqos.oom.recording import replay
 from memqos.oom.replay_results import RecordingResult, collect_replay, replay_actions
 from memqos_cli.options.common import (
     duration_option,

@@ -22,7 +22,7 @@ from memqos.adapters.fleet.reader import (
     read_fleet,
 )
 from memqos.findings import Note, Report
-from memqos.memory_manager import report_drift
+from memqos.memory_manager.fleet.report import report_drift
 from memqos.memory_manager.fleet.results import NodeOutcome
 from memqos.memory_manager.rules import FLEET
 from memqos_cli.options.common import (

@@ -14,10 +14,8 @@ from memqos.adapters.node.checkpoint_reader import (
 )
 from memqos.adapters.node.checkpoint_report import place_reservation
 from memqos.errors import InputError
-from memqos.memory_manager import (
-    parse_requests,
-    plan_reservation,
-)
+from memqos.memory_manager.admission import parse_requests
+from memqos.memory_manager.remediation.reservation_plan import plan_reservation
 from memqos_cli.options.common import kubelet_version_option, require_one_stdin
 from memqos_cli.options.kubelet import reservation_options
 from memqos_cli.options.report import ReportCommand, answer_options

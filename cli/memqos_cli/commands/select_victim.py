@@ -13,7 +13,7 @@ from memqos.adapters.node.cgroups import CGROUP_MOUNT
 from memqos.adapters.node.checkpoint_reader import read_pod_names
 from memqos.adapters.oom.reader import read_attributes, read_oom_tree
 from memqos.errors import InputError
-from memqos.oom import select_victim_in_tree
+from memqos.oom.candidates import select_victim_in_tree
 from memqos_cli.options.common import (
     cgroup_root_option,
     output_option,

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
-from memqos import memory_manager
 from memqos.adapters.fs.files import write_atomically
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.checkpoint_reader import NodeInputs
@@ -15,10 +14,8 @@ from memqos.adapters.node.checkpoint_report import report_node
 from memqos.adapters.node.memory import read_kernel
 from memqos.errors import InputError
 from memqos.kubelet.rules import REJECTED
-from memqos.memory_manager import (
-    NothingCheckedError,
-)
 from memqos.memory_manager.rules import CHECKPOINT
+from memqos.memory_manager.validate import NothingCheckedError
 from memqos_cli.options.kubelet import CheckpointCommand, checkpoint_options, read_node
 from memqos_cli.options.report import report_options
 from memqos_cli.output.memory_manager.checkpoint import (
@@ -28,6 +25,10 @@ from memqos_cli.output.memory_manager.metrics import validation_metrics
 from memqos_cli.output.memory_manager.next_step import suggest_command
 from memqos_cli.output.report import CI_FORMATS, Output, Screen, finish
 from memqos_cli.output.terminal import note
+
+
+if TYPE_CHECKING:
+    from memqos.memory_manager.fleet.results import NodeResult
 
 
 @click.command(cls=CheckpointCommand, kind="CheckpointValidation")
@@ -81,15 +82,14 @@ def command(output: Output, textfile: str | None, **options: Any) -> None:
     finish(validation, output, screen)
 
 
-def _evaluate_scenarios(inputs: NodeInputs, host: Host) -> Mapping[str, memory_manager.NodeResult]:
+def _evaluate_scenarios(inputs: NodeInputs, host: Host) -> Mapping[str, NodeResult]:
     """Validate the checkpoint once for each drift tolerance shown in the Prometheus metrics."""
     from memqos.adapters.node.boot_history import read_boots  # startup time  # noqa: PLC0415
+    from memqos.memory_manager.fleet.results import what_if  # startup time  # noqa: PLC0415
 
     if inputs.validation is None:
         return {}
     history = read_boots(host)
     if history.warning:
         note(history.warning)
-    return memory_manager.what_if(
-        inputs.validation, kernel_release=read_kernel(host), boots=history.boots
-    )
+    return what_if(inputs.validation, kernel_release=read_kernel(host), boots=history.boots)

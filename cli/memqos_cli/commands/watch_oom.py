@@ -25,8 +25,7 @@ from memqos.adapters.oom.reader import read_preferences
 from memqos.adapters.oom.watcher import PATHS, Watcher
 from memqos.adapters.process import SignalClock, has_watchdog, lock_memory, notify
 from memqos.errors import HostIOError, InputError, MemqosError
-from memqos.oom import ConfigError
-from memqos.oom.config import describe_problem
+from memqos.oom.config import ConfigError, describe_problem
 from memqos.versions import DEFAULT_TALOS
 from memqos_cli.options.common import (
     cgroup_root_option,

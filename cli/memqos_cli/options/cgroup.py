@@ -12,9 +12,9 @@ from memqos.adapters.manifests import read_manifests
 from memqos.adapters.node.cgroups import cgroup_of, read_log_names
 from memqos.errors import InputError
 from memqos.formats.api_fields import FieldValidation
-from memqos.manifests import ManifestReader
 from memqos.manifests.pod import Pod
-from memqos.memory_qos import CgroupNames, name_cgroups
+from memqos.manifests.reader import ManifestReader
+from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups
 from memqos_cli.options.common import file_option, option_group
 
 

@@ -11,13 +11,10 @@ from attrs import frozen
 
 from memqos.adapters.fs.files import read_input
 from memqos.errors import HostIOError
-from memqos.memory_qos import (
-    MeasuredEvents,
-    Measurement,
-    QueryComparison,
-    parse_measurement,
-    require_window,
-)
+from memqos.memory_qos.canary.comparison import QueryComparison, require_window
+from memqos.memory_qos.canary.measurement import Measurement
+from memqos.memory_qos.canary.report import MeasuredEvents
+from memqos.memory_qos.canary.saved import parse_measurement
 from memqos_cli.options.common import file_option, option_group
 from memqos_cli.output.progress import start_stage
 

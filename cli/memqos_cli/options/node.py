@@ -10,8 +10,9 @@ from attrs import evolve, frozen
 
 from memqos.adapters.manifests import read_manifests
 from memqos.errors import InputError
-from memqos.manifests import ManifestReader, NodeFacts
+from memqos.manifests import NodeFacts
 from memqos.manifests.node import resolve_node
+from memqos.manifests.reader import ManifestReader
 from memqos.quantity import is_hugepages, parse_quantity
 from memqos_cli.options.common import (
     file_option,

@@ -16,17 +16,11 @@ from attrs import asdict, evolve, frozen
 from memqos.adapters.fs.files import read_input
 from memqos.adapters.oom.reader import read_preferences
 from memqos.errors import InputError
-from memqos.oom import (
-    LAYOUTS,
-    ConfigError,
-    Guards,
-    OOMConfig,
-    UnsupportedExpressionError,
-    detect_layout,
-    parse_config,
-)
-from memqos.oom.config import describe_problem
+from memqos.oom import OOMConfig, parse_config
+from memqos.oom.candidates import Guards
+from memqos.oom.config import ConfigError, UnsupportedExpressionError, describe_problem
 from memqos.oom.config_check import ConfigCheck, check_config
+from memqos.oom.layout import LAYOUTS, detect_layout
 from memqos.versions import DEFAULT_TALOS, parse_talos_version
 from memqos_cli.exit_codes import BY_STATUS
 from memqos_cli.options.common import (

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from memqos.adapters.manifests import read_manifests
-from memqos.manifests import ManifestReader
+from memqos.manifests.reader import ManifestReader
 from memqos_cli.options.common import file_option
 
 

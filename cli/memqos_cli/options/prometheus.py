@@ -10,7 +10,7 @@ from typing import Any
 import click
 from click.core import ParameterSource
 
-from memqos.memory_manager import NodeFailure, NodeResult
+from memqos.memory_manager.fleet.results import NodeFailure, NodeResult
 from memqos_cli.options.common import combine, require_rereadable
 from memqos_cli.output.progress import start_stage
 

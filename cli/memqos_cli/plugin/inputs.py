@@ -21,7 +21,8 @@ from memqos.adapters.cluster.reader_pod import (
 )
 from memqos.errors import HostIOError, MemqosError
 from memqos.kubelet.configz import parse_configz
-from memqos.manifests import NodeFacts, parse_node
+from memqos.manifests import NodeFacts
+from memqos.manifests.node import parse_node
 from memqos_cli.options.hidden_pods import HiddenPods
 from memqos_cli.output.progress import start_stage
 from memqos_cli.output.terminal import note

@@ -17,8 +17,9 @@ from memqos.errors import HostIOError, InputError
 from memqos.findings import Note, Report
 from memqos.kubelet.loader import parse_fragment
 from memqos.kubelet.rules import REJECTED
-from memqos.manifests import NodeFacts, parse_node
-from memqos.memory_qos import Proposal, cluster_status
+from memqos.manifests import NodeFacts
+from memqos.manifests.node import parse_node
+from memqos.memory_qos.cluster import Proposal, cluster_status
 from memqos.memory_qos.rules import PLAN
 from memqos_cli.options.common import (
     KubeletVersion,

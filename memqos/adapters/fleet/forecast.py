@@ -21,14 +21,11 @@ from memqos.adapters.node.boot_history import is_rebaselined, read_boots
 from memqos.adapters.node.checkpoint_reader import read_node_inputs
 from memqos.findings import Note
 from memqos.kubelet.edits import fields_to_set_as_flags
-from memqos.memory_manager import (
-    NodeAccess,
-    NodeFailure,
-    NothingCheckedError,
-    forecast_reboot,
-    prepare_reboot,
-)
+from memqos.memory_manager.fleet.results import NodeFailure
+from memqos.memory_manager.reboot.forecast import forecast_reboot, prepare_reboot
 from memqos.memory_manager.reboot.report import NodeForecast
+from memqos.memory_manager.remediation.steps import NodeAccess
+from memqos.memory_manager.validate import NothingCheckedError
 from memqos.results import MissingInputError
 
 

@@ -18,8 +18,13 @@ from attrs import frozen
 
 from memqos.adapters.fs.files import read_input
 from memqos.errors import HostIOError
-from memqos.memory_manager import NodeFailure, NodeResult
-from memqos.memory_manager.fleet.results import NodeQuery, Sample, parse_metrics
+from memqos.memory_manager.fleet.results import (
+    NodeFailure,
+    NodeQuery,
+    NodeResult,
+    Sample,
+    parse_metrics,
+)
 
 
 _DEADLINE_SECONDS = 300  # for the entire response

@@ -27,8 +27,13 @@ from memqos.adapters.node.boot_history import read_boots
 from memqos.adapters.node.checkpoint_reader import read_node_inputs
 from memqos.adapters.node.memory import read_kernel
 from memqos.errors import HostIOError, InputError, MemqosError
-from memqos.memory_manager import NodeFailure, node_result
-from memqos.memory_manager.fleet.results import NodeOutcome, parse_validation, select_latest
+from memqos.memory_manager.fleet.results import (
+    NodeFailure,
+    NodeOutcome,
+    node_result,
+    parse_validation,
+    select_latest,
+)
 
 
 Result = TypeVar("Result")

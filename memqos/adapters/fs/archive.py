@@ -17,8 +17,8 @@ from typing import BinaryIO, NamedTuple, Protocol, Union
 
 from memqos.adapters.fs.files import MAX_INPUT_BYTES, host_io_error
 from memqos.adapters.fs.host import MAX_LINKS, Host
-from memqos.cgroup import MOUNT
 from memqos.cgroup.listing import parse_listing
+from memqos.cgroup.paths import MOUNT
 from memqos.errors import HostIOError, InputError
 from memqos.formats.compression import GZIP_MAGIC
 

@@ -39,7 +39,8 @@ def open_host(root: Root) -> Host:
     """
     if isinstance(root, Host):
         return root
-    root = os.fspath(root)
+    if isinstance(root, os.PathLike):
+        root = os.fspath(root)
     require_type(root, str, "root")
     if root == "-":
         return _read_stdin()

@@ -7,7 +7,7 @@ import re
 import time
 
 from memqos.adapters.fs.host import Host
-from memqos.cgroup import MOUNT
+from memqos.cgroup.paths import MOUNT
 
 
 #: The file in which a snapshot records its time, in seconds since the epoch.

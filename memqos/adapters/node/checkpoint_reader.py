@@ -49,17 +49,12 @@ from memqos.errors import HostIOError, InputError
 from memqos.findings import Note
 from memqos.formats.documents import parse_documents
 from memqos.kubelet.config import KubeletConfig
-from memqos.memory_manager import (
-    KernelImage,
-    Machine,
-    NodeAccess,
-    ValidationInput,
-    parse_machine_info,
-)
+from memqos.memory_manager import KernelImage, Machine, ValidationInput
 from memqos.memory_manager.checkpoint.detect import extract_checkpoint
 from memqos.memory_manager.config import placeholder_machine
-from memqos.memory_manager.machine import find_logged_machine
+from memqos.memory_manager.machine import find_logged_machine, parse_machine_info
 from memqos.memory_manager.other_managers import CHECKED_FIELDS
+from memqos.memory_manager.remediation.steps import NodeAccess
 from memqos.memory_manager.validate import require_matching_machine
 from memqos.results import MissingInput, MissingInputError
 

@@ -1,4 +1,4 @@
-"""Report on a node's checkpoint, with the paths, lines and privileges of that node."""
+"""Check and repair a node's checkpoint, with the paths, lines and privileges of that node."""
 
 from __future__ import annotations
 
@@ -7,28 +7,39 @@ from collections.abc import Callable, Sequence
 
 from attrs import evolve
 
-from memqos import memory_manager
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.checkpoint_reader import NodeInputs, read_node_access
+from memqos.adapters.fs.roots import Root, open_host
+from memqos.adapters.node.checkpoint_reader import NodeInputs, read_node_access, read_node_inputs
+from memqos.adapters.node.checkpoint_writer import (
+    KubeletRunningError,
+    StateFileError,
+    parent_directory,
+    replace_checkpoint,
+)
 from memqos.adapters.node.config_files import ConfigFiles
-from memqos.errors import InputError
+from memqos.errors import InputError, require_booleans, require_optional
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.edits import fields_to_set_as_flags
 from memqos.memory_manager import (
-    NodeAccess,
-    Remedy,
-    ReservationPlan,
+    RebaselineResult,
+    ValidationInput,
     ValidationResult,
-    plan_steps,
+    rebaseline,
     validate_checkpoint,
 )
+from memqos.memory_manager.remediation.advice import Remedy
+from memqos.memory_manager.remediation.reservation_plan import ReservationPlan
+from memqos.memory_manager.remediation.steps import NodeAccess, plan_steps
 from memqos.memory_manager.report import (
+    CheckpointRebaseline,
     CheckpointValidation,
     NodeContext,
+    WriteResult,
     report_log,
     report_validation,
 )
 from memqos.results import Command
+from memqos.versions import parse_version_argument
 
 
 def node_access(inputs: NodeInputs) -> NodeAccess:
@@ -84,9 +95,10 @@ def report_node(
         result = result or validate_checkpoint(inputs.validation, first_start=first_start)
         validation = report_validation(inputs.validation, result, node)
     else:
+        from memqos.memory_manager.kubelet_log import explain_log  # noqa: PLC0415  # startup time
+
         try:
-            # The package loads the log parser on first use.
-            diagnosis = memory_manager.explain_log(inputs.log or "", inputs.image)
+            diagnosis = explain_log(inputs.log or "", inputs.image)
         except InputError as error:
             raise error.locate(source=inputs.checkpoint_path) from None
         validation = report_log(diagnosis, inputs.image, node)
@@ -94,6 +106,119 @@ def report_node(
         inputs.host, inputs.config_files, node.access.flag_fields, inputs.log or ""
     )
     return evolve(validation, report=files.add_locations(validation.report))
+
+
+def validate_node(
+    root: Root = "/",
+    *,
+    kubelet_version: str | int | None = None,
+    drift_tolerance: str | None = None,
+) -> CheckpointValidation:
+    """Check whether kubelet starts on a node, as ``memqos validate-checkpoint`` does.
+
+    Source: the startup checks of kubelet's Memory Manager, CPU Manager and Topology Manager.
+
+    Args:
+        root: The node's root directory or snapshot; this machine by default.
+        kubelet_version: Such as ``"1.38"``. Replaces the detected version.
+        drift_tolerance: A ``memory-drift-tolerance`` to simulate, such as ``auto`` or ``64Mi``.
+
+    Returns:
+        The verdict and the findings. In their advice, a step that runs memqos has no command.
+
+    Raises:
+        HostIOError: A file cannot be read.
+        InputError: A file is invalid, or the verdict depends on data that the node lacks.
+        TypeError: An argument has the wrong type.
+    """
+    return report_node(_read_node(root, kubelet_version, drift_tolerance))
+
+
+def rebaseline_node(
+    root: Root = "/",
+    *,
+    write: bool = False,
+    backup_dir: str | os.PathLike[str] | None = None,
+    kubelet_version: str | int | None = None,
+    drift_tolerance: str | None = None,
+) -> CheckpointRebaseline:
+    """Repair a drifted checkpoint, as ``memqos rebaseline-checkpoint`` does.
+
+    The file is replaced atomically, after a backup, and keeps its assignments, owner and mode.
+    The update is refused if the drift exceeds the tolerance, if kubelet may be running, or if the
+    file changes in the meantime.
+
+    Source: KEP-6232, which specifies the same update inside kubelet.
+
+    Args:
+        root: The node's root directory or snapshot; this machine by default.
+        write: Whether to replace the file. The default is a dry run.
+        backup_dir: The directory for the backup. Defaults to that of the checkpoint.
+        kubelet_version: Such as ``"1.38"``. Replaces the detected version.
+        drift_tolerance: The largest drift to repair, such as ``64Mi``. Defaults to the configured
+            tolerance, then to the automatic one.
+
+    Returns:
+        The changes, and whether they were written. The report fails if the update was refused.
+
+    Raises:
+        HostIOError: A file cannot be read or written.
+        InputError: A file is invalid, the node lacks required data, or `write` is set for an
+            archive.
+        TypeError: An argument has the wrong type.
+    """
+    require_booleans(write=write)
+    if not isinstance(backup_dir, os.PathLike):
+        require_optional(backup_dir, str, "backup_dir")
+    inputs = _read_node(root, kubelet_version, drift_tolerance)
+    assert inputs.validation is not None  # noqa: S101  # only an explicit file can be a log
+    update = rebaseline(inputs.validation)
+    checked = report_node(inputs, result=update.decision)
+    if not write:
+        return CheckpointRebaseline(checked, update, WriteResult(refusal=update.refusal))
+    path = inputs.checkpoint_file
+    if path is None:
+        raise InputError("cannot write to an archive; unpack it first", source=inputs.host.root)
+    directory = os.fspath(backup_dir or parent_directory(path))
+    outcome = write_update(inputs.host, path, inputs.validation, update, backup_dir=directory)
+    return CheckpointRebaseline(checked, update, outcome)
+
+
+def _read_node(
+    root: Root, kubelet_version: str | int | None, drift_tolerance: str | None
+) -> NodeInputs:
+    require_optional(drift_tolerance, str, "drift_tolerance")
+    version = None if kubelet_version is None else parse_version_argument(kubelet_version)
+    host = open_host(root)
+    return read_node_inputs(host, kubelet_version=version, drift_tolerance=drift_tolerance)
+
+
+def write_update(
+    host: Host,
+    path: str,
+    inputs: ValidationInput,
+    update: RebaselineResult,
+    *,
+    backup_dir: str | None,
+    force: bool = False,
+) -> WriteResult:
+    """Write the result of `rebaseline`, or return why that is unsafe. See `replace_checkpoint`."""
+    if update.checkpoint is None:
+        return WriteResult(refusal=update.refusal)
+    try:
+        backup = replace_checkpoint(
+            path,
+            expected=inputs.checkpoint or b"",
+            new=update.checkpoint,
+            backup_dir=backup_dir,
+            host=host,
+            force=force,
+        )
+    except KubeletRunningError as error:
+        return WriteResult(refusal=f"{error}; stop kubelet", kubelet_may_run=True)
+    except StateFileError as error:
+        return WriteResult(refusal=str(error))
+    return WriteResult(written=True, backup=backup)
 
 
 def place_reservation(

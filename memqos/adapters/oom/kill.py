@@ -21,7 +21,7 @@ from attrs import frozen
 
 from memqos._util import parse_int
 from memqos.adapters.fs.files import host_io_error, read_file
-from memqos.cgroup import MOUNT
+from memqos.cgroup.paths import MOUNT
 from memqos.errors import HostIOError
 from memqos.oom.action_log import ActionOutcome
 from memqos.oom.candidates import parse_cgroup_size

@@ -7,10 +7,10 @@ import io
 import json
 import os
 import zlib
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import ExitStack, suppress
 from functools import lru_cache
-from typing import IO, Union, cast
+from typing import IO, Any, Union, cast
 
 from attrs import frozen
 
@@ -30,15 +30,17 @@ from memqos.adapters.node.cgroups import (
     read_tree,
     require_cgroups,
 )
-from memqos.cgroup import CgroupTree, TreeFiles
+from memqos.cgroup import CgroupTree
 from memqos.cgroup.paths import is_kubepods
+from memqos.cgroup.tree import TreeFiles
 from memqos.errors import HostIOError, InputError
 from memqos.formats.compression import GZIP_MAGIC
 from memqos.oom.action_log import ActionRecord, parse_actions
-from memqos.oom.candidates import ATTRIBUTES, parse_preferences
+from memqos.oom.candidates import ATTRIBUTES, parse_preferences, select_victim_in_tree
+from memqos.oom.config import OOMConfig, parse_config
 from memqos.oom.layout import MAX_DEPTH, CgroupSelector, expand_selectors
 from memqos.oom.recording import Sample, parse_sample
-from memqos.oom.victim import Preference
+from memqos.oom.victim import Preference, Selection
 from memqos.results import MissingInput, MissingInputError
 
 
@@ -92,8 +94,35 @@ def _read_attribute(directory: str, name: str) -> bytes | None:
         return None  # unset (ENODATA), unsupported (ENOTSUP) or removed (ENOENT)
 
 
+def select_node_victim(
+    root: Root = "/", *, config: OOMConfig | Mapping[str, Any] | str | None = None
+) -> Selection:
+    """Select the cgroup that Talos would kill on a node, as ``memqos select-victim`` does.
+
+    Nothing is killed. See `memqos.select_victim` for the rule and its source.
+
+    Args:
+        root: The node's root directory or snapshot; this machine by default.
+        config: An `OOMConfig`, or its document as text or a mapping. None means the defaults of
+            the newest Talos.
+
+    Returns:
+        The victim, if there is one, and the score and eligibility of every candidate.
+
+    Raises:
+        HostIOError: The tree cannot be read, has no cgroups, or uses cgroup v1.
+        InputError: The configuration is invalid, or the cgroup layout is ambiguous.
+        TypeError: An argument has the wrong type.
+    """
+    if config is None or isinstance(config, (str, Mapping)):
+        config = parse_config(config)
+    host = open_host(root)
+    host.check()
+    return select_victim_in_tree(config, read_oom_tree(host), has_real_paths=not host.is_rounded)
+
+
 def read_oom_tree(host: Root = "/", *, root: str | None = None) -> CgroupTree:
-    """Read a node's cgroup tree for `memqos.oom.select_victim_in_tree`.
+    """Read a node's cgroup tree for `select_victim_in_tree`.
 
     Args:
         host: The node's root directory or snapshot; this machine by default.

@@ -20,7 +20,9 @@ from memqos.adapters.oom.kill import (
     open_target,
 )
 from memqos.adapters.oom.reader import list_layout_cgroups, read_attributes, read_layout
-from memqos.cgroup import MGLRU, MOUNT, TreeFiles
+from memqos.cgroup.paths import MOUNT
+from memqos.cgroup.tree import TreeFiles
+from memqos.cgroup.values import MGLRU
 from memqos.errors import HostIOError, InputError
 from memqos.findings import Note
 from memqos.formats.meminfo import meminfo_bytes

@@ -9,7 +9,10 @@ from typing import Any
 from attrs import evolve, field, frozen
 
 from memqos._util import counted
-from memqos.cgroup import MAX, CgroupTree, is_below, parse_pressure
+from memqos.cgroup import CgroupTree
+from memqos.cgroup.paths import is_below
+from memqos.cgroup.pressure import parse_pressure
+from memqos.cgroup.values import MAX
 from memqos.errors import InputError, require_booleans, require_type
 from memqos.findings import Finding, Note, Report, Severity, expand_findings
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE

@@ -8,7 +8,8 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from attrs import frozen
 
 from memqos._util import counted
-from memqos.cgroup import MAX, MOUNT, is_below, parent_of
+from memqos.cgroup.paths import MOUNT, is_below, parent_of
+from memqos.cgroup.values import MAX
 from memqos.findings import Finding, Rule, Severity, merge_findings
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
 from memqos.memory_qos import rules

@@ -8,7 +8,9 @@ from collections.abc import Collection, Iterable, Mapping
 
 from attrs import evolve, frozen
 
-from memqos.cgroup import MAX, CgroupFiles, CgroupTree, parent_of, parse_size
+from memqos.cgroup import CgroupFiles, CgroupTree
+from memqos.cgroup.paths import parent_of
+from memqos.cgroup.values import MAX, parse_size
 from memqos.manifests.pod import Container, ContainerRole, Pod
 from memqos.memory_qos.hierarchy import PARTITION, Identity, stray_containers
 from memqos.memory_qos.model import (

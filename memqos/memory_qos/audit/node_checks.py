@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from memqos._util import counted
-from memqos.cgroup import MAX, CgroupTree
+from memqos.cgroup import CgroupTree
+from memqos.cgroup.values import MAX
 from memqos.findings import Finding, Severity
 from memqos.memory_qos import rules
 from memqos.memory_qos.advice import enable_cgroup_v2, while_drained, write_file

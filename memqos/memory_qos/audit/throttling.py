@@ -6,7 +6,9 @@ from collections import Counter
 
 from attrs import frozen
 
-from memqos.cgroup import CgroupTree, parse_flat, parse_pressure
+from memqos.cgroup import CgroupTree
+from memqos.cgroup.pressure import parse_pressure
+from memqos.cgroup.values import parse_flat
 from memqos.memory_qos.hierarchy import identify
 
 

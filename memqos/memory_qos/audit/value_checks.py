@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from memqos.cgroup import parse_size
+from memqos.cgroup.values import parse_size
 from memqos.findings import Finding, Rule, Severity
 from memqos.memory_qos import rules
 from memqos.memory_qos.advice import pod_command, while_drained, write_file

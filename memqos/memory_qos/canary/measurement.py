@@ -7,7 +7,9 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from attrs import evolve, frozen
 
-from memqos.cgroup import MAX, CgroupTree, is_below
+from memqos.cgroup import CgroupTree
+from memqos.cgroup.paths import is_below
+from memqos.cgroup.values import MAX
 from memqos.manifests.owners import workload_name
 from memqos.manifests.pod import Pod, to_bytes
 from memqos.memory_qos.audit.events import (

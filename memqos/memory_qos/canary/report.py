@@ -7,7 +7,8 @@ from typing import Any
 
 from attrs import evolve, frozen
 
-from memqos.cgroup import CgroupTree, is_below
+from memqos.cgroup import CgroupTree
+from memqos.cgroup.paths import is_below
 from memqos.errors import InputError, require_type
 from memqos.findings import Note, Report
 from memqos.manifests.pod import Pod

@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from memqos._util import counted, parse_int
-from memqos.cgroup import MOUNT
+from memqos.cgroup.paths import MOUNT
 from memqos.findings import Finding, Rule
 from memqos.kubelet.edits import edited_fields
 from memqos.memory_qos import rules

@@ -17,7 +17,7 @@ from re import Match
 from attrs import define, evolve, field
 
 from memqos._util import parse_int
-from memqos.cgroup import is_below
+from memqos.cgroup.paths import is_below
 from memqos.oom.postmortem.events import KilledProcess, KillOutcome, OOMEvent, Task
 from memqos.oom.postmortem.log_lines import LogLine, seconds_between
 

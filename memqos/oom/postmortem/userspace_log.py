@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from attrs import evolve
 
 from memqos._util import parse_int
-from memqos.cgroup import MOUNT
+from memqos.cgroup.paths import MOUNT
 from memqos.manifests.names import is_pod_reference
 from memqos.oom.postmortem.events import (
     ContainerUsage,

@@ -28,7 +28,8 @@ from memqos.adapters.fleet.reader import (
     read_one,
 )
 from memqos.errors import HostIOError
-from memqos.memory_manager import NodeFailure, NodeResult, Verdict
+from memqos.memory_manager import Verdict
+from memqos.memory_manager.fleet.results import NodeFailure, NodeResult
 from memqos.memory_manager.reasons import Reason
 
 

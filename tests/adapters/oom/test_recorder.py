@@ -13,7 +13,7 @@ from memqos.adapters.oom.reader import (
 )
 from memqos.adapters.oom.recorder import Recorder
 from memqos.errors import HostIOError
-from memqos.oom import Sample
+from memqos.oom.recording import Sample
 
 
 def test_sample_round_trips_through_a_private_file(tmp_path: Path) -> None:

@@ -16,9 +16,11 @@ from memqos.adapters.oom.reader import (
 )
 from memqos.adapters.oom.recorder import Recorder
 from memqos.adapters.oom.watcher import Observation, Watcher
-from memqos.cgroup import MOUNT
-from memqos.oom import detect_layout, parse_config, replay
+from memqos.cgroup.paths import MOUNT
+from memqos.oom import parse_config
 from memqos.oom.action_log import ActionOutcome
+from memqos.oom.layout import detect_layout
+from memqos.oom.recording import replay
 from memqos_cli.output.oom.watch import WatchOutputs
 from tests.support.cgroups import write_tree
 

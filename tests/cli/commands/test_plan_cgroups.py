@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from memqos.kubelet.rules import REJECTED
-from memqos.memory_qos import When
+from memqos.memory_qos.updates import When
 from tests.support.program import CommandResult, memqos
 
 

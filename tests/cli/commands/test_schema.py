@@ -16,7 +16,8 @@ from memqos.memory_manager.checkpoint.loader import ChecksumStatus, Format
 from memqos.memory_manager.config import ToleranceSource
 from memqos.memory_manager.iomem import ImageStatus
 from memqos.memory_manager.reasons import Reason, Verdict
-from memqos.memory_qos import CgroupState, When
+from memqos.memory_qos.audit.events import CgroupState
+from memqos.memory_qos.updates import When
 from memqos.oom.victim import Eligibility, Preference
 from memqos.qos import Policy, QOSClass
 from tests.support.program import memqos

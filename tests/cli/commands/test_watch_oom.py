@@ -23,7 +23,8 @@ from unittest.mock import Mock
 import pytest
 
 from memqos.adapters.process import SignalClock
-from memqos.oom import Guards, Preference
+from memqos.oom import Preference
+from memqos.oom.candidates import Guards
 from memqos.oom.handler import next_tick
 from memqos_cli.commands import watch_oom
 from memqos_cli.commands.watch_oom import watch

@@ -14,8 +14,7 @@ from typing import Any
 import pytest
 
 from memqos.adapters.fleet.prometheus import Prometheus
-from memqos.memory_manager import Boot
-from memqos.memory_manager.reboot.history import encode_boots
+from memqos.memory_manager.reboot.history import Boot, encode_boots
 from tests.support.program import CommandResult, memqos
 from tests.support.prometheus import add_labels, fill, prometheus, record
 

@@ -12,9 +12,8 @@ from xml.etree import ElementTree as ET
 import click
 import pytest
 
-from memqos.memory_manager import NodeFailure, NodeResult
 from memqos.memory_manager.fleet.report import DriftReport, report_drift
-from memqos.memory_manager.fleet.results import NodeOutcome
+from memqos.memory_manager.fleet.results import NodeFailure, NodeOutcome, NodeResult
 from memqos.memory_manager.reasons import Reason, Verdict
 from memqos.memory_manager.result import NodeDrift
 from memqos_cli.output.memory_manager.drift_plot import draw_drift, drift_title

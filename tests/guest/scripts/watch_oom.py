@@ -15,7 +15,9 @@ from typing import Any
 from memqos.adapters.oom.reader import read_recording
 from memqos.adapters.oom.recorder import Recorder
 from memqos.adapters.oom.watcher import Watcher
-from memqos.oom import detect_layout, parse_config, replay
+from memqos.oom import parse_config
+from memqos.oom.layout import detect_layout
+from memqos.oom.recording import replay
 from memqos_cli.output.oom.watch import WatchOutputs
 from tests.guest.scripts.node import (
     BESTEFFORT,

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from memqos.cel import CompileError, EvaluationError, UnsupportedError
+from memqos.cel.errors import CompileError, EvaluationError, UnsupportedError
 from memqos.oom.expression import compile_ranking, compile_trigger
 from tests.support.cel_vectors import cases, check_vectors, ranking_values, trigger_values
 

@@ -8,7 +8,7 @@ import pytest
 from memqos.errors import InputError
 from memqos.formats.api_fields import _TYPES, FieldValidation, unknown_fields
 from memqos.formats.documents import Document
-from memqos.manifests import ManifestReader
+from memqos.manifests.reader import ManifestReader
 from tests.support.kubernetes import FILE
 
 

@@ -18,11 +18,11 @@ from memqos.memory_manager import (
     Reason,
     ValidationInput,
     ValidationResult,
-    advise,
-    report_validation,
     validate_checkpoint,
 )
 from memqos.memory_manager.config import placeholder_machine
+from memqos.memory_manager.remediation.advice import advise
+from memqos.memory_manager.report import report_validation
 from memqos.memory_qos import plan_cgroups
 from tests.conformance.manager_cases import CAPACITY_BYTES, random_settings
 from tests.unit.memory_qos.plan.test_planner import REFUSED, SYSTEM

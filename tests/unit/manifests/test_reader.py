@@ -6,9 +6,9 @@ import pytest
 
 from memqos.errors import InputError
 from memqos.formats.documents import Document
-from memqos.manifests import ManifestReader
 from memqos.manifests.objects import is_manifest
 from memqos.manifests.pod import to_bytes
+from memqos.manifests.reader import ManifestReader
 
 
 POD: dict[str, Any] = {

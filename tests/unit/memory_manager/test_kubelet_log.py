@@ -13,9 +13,10 @@ import pytest
 from attrs import astuple
 
 from memqos.errors import InputError
-from memqos.memory_manager import Action, explain_log, parse_iomem
-from memqos.memory_manager.kubelet_log import is_kubelet_log
+from memqos.memory_manager import parse_iomem
+from memqos.memory_manager.kubelet_log import explain_log, is_kubelet_log
 from memqos.memory_manager.log_lines import startup_lines
+from memqos.memory_manager.remediation.advice import Action
 
 
 DATA = Path(__file__).parents[2] / "data/inputs/memory-manager"

@@ -7,14 +7,10 @@ from attrs import evolve
 
 from memqos.findings import Report
 from memqos.manifests import NodeFacts
-from memqos.memory_qos import (
-    Proposal,
-    audit_cgroups,
-    cluster_status,
-    plan_cgroups,
-)
+from memqos.memory_qos import audit_cgroups, plan_cgroups
 from memqos.memory_qos.audit.event_checks import event_findings
 from memqos.memory_qos.audit.events import event_deltas
+from memqos.memory_qos.cluster import Proposal, cluster_status
 from memqos.suppressions import IgnoreRule, Suppressions, suppress
 from tests.unit.memory_qos.audit.test_auditor import ID, MIB, tree
 

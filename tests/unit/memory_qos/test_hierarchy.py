@@ -4,8 +4,7 @@ import pytest
 
 from memqos.errors import InputError
 from memqos.manifests.pod import Pod
-from memqos.memory_qos import CgroupNames, name_cgroups
-from memqos.memory_qos.hierarchy import Identity, identify, pods_of_node
+from memqos.memory_qos.hierarchy import CgroupNames, Identity, identify, name_cgroups, pods_of_node
 from memqos.qos import QOSClass
 
 

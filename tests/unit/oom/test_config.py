@@ -6,7 +6,8 @@ from typing import Any
 import pytest
 
 from memqos.errors import InputError
-from memqos.oom import ConfigError, OOMConfig, parse_config
+from memqos.oom import OOMConfig, parse_config
+from memqos.oom.config import ConfigError
 from memqos.oom.talos_versions import DEFAULT_RANKING, DEFAULT_TRIGGER
 
 

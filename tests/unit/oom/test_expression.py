@@ -2,7 +2,7 @@
 
 import pytest
 
-from memqos.cel import CompileError, EvaluationError
+from memqos.cel.errors import CompileError, EvaluationError
 from memqos.oom.expression import compile_trigger
 from memqos.oom.talos_versions import DEFAULT_TRIGGER
 

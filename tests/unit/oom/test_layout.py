@@ -5,9 +5,9 @@ from typing import Any
 import pytest
 
 from memqos.errors import InputError
-from memqos.oom import OOMClass, detect_layout
+from memqos.oom import OOMClass
 from memqos.oom.candidates import find_candidates
-from memqos.oom.layout import children, class_sources, missing_cgroup_warnings
+from memqos.oom.layout import children, class_sources, detect_layout, missing_cgroup_warnings
 from memqos.results import MissingInput
 
 

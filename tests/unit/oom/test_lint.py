@@ -5,8 +5,9 @@ from unittest.mock import Mock
 import pytest
 from attrs import evolve
 
-from memqos.cel import EvaluationError
-from memqos.oom import lint_config, parse_config
+from memqos.cel.errors import EvaluationError
+from memqos.oom import parse_config
+from memqos.oom.lint import lint_config
 
 
 def codes(

@@ -8,18 +8,12 @@ from typing import Any
 
 import pytest
 
-from memqos.cgroup import MOUNT
+from memqos.cgroup.paths import MOUNT
 from memqos.errors import InputError
-from memqos.oom import (
-    Guards,
-    Sample,
-    Step,
-    detect_layout,
-    parse_config,
-    replay,
-    summarize,
-)
-from memqos.oom.recording import parse_sample
+from memqos.oom import parse_config
+from memqos.oom.candidates import Guards
+from memqos.oom.layout import detect_layout
+from memqos.oom.recording import Sample, Step, parse_sample, replay, summarize
 
 
 RECORDINGS = Path(__file__).parents[2] / "data" / "recordings"

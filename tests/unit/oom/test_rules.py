@@ -6,7 +6,9 @@ import pytest
 
 from memqos.findings import Rule
 from memqos.manifests import parse_manifests
-from memqos.oom import check_config, check_killable, parse_config, rules
+from memqos.oom import parse_config, rules
+from memqos.oom.config_check import check_config
+from memqos.oom.killable import check_killable
 
 
 HEADER = "apiVersion: v1alpha1\nkind: OOMConfig\n"

@@ -12,8 +12,8 @@ import pytest
 from attrs import evolve
 
 from memqos import oom
-from memqos.cel import CompileError, EvaluationError
-from memqos.cgroup import TreeFiles
+from memqos.cel.errors import CompileError, EvaluationError
+from memqos.cgroup.tree import TreeFiles
 from memqos.oom.candidates import find_candidates
 from memqos.oom.config import OOMConfig, parse_config
 from memqos.oom.expression import compile_ranking, compile_trigger

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from memqos.cgroup import MOUNT
+from memqos.cgroup.paths import MOUNT
 from memqos.errors import InputError
 from memqos.findings import Report
 from memqos.oom.candidates import (

@@ -7,11 +7,11 @@ from memqos.adapters.node.checkpoint_reader import NodeInputs
 from memqos.memory_manager import (
     CheckpointValidation,
     Reason,
-    Remedy,
     ValidationInput,
     ValidationResult,
     Verdict,
 )
+from memqos.memory_manager.remediation.advice import Remedy
 from memqos.quantity import format_bytes, format_change
 from memqos.results import no_action
 from memqos_cli.output.memory_manager.allocation import allocation_text

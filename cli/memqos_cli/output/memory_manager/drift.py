@@ -8,14 +8,9 @@ from math import ceil
 
 from memqos._util import counted
 from memqos.findings import Status
-from memqos.memory_manager import (
-    DriftReport,
-    KernelImage,
-    NodeDrift,
-    NodeFailure,
-    NodeResult,
-    Verdict,
-)
+from memqos.memory_manager import KernelImage, NodeDrift, Verdict
+from memqos.memory_manager.fleet.report import DriftReport
+from memqos.memory_manager.fleet.results import NodeFailure, NodeResult
 from memqos.quantity import format_bytes, format_change
 from memqos.results import MissingInput
 from memqos_cli.output.report import Output, Screen

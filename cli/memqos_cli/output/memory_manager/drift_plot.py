@@ -8,7 +8,8 @@ from math import ceil
 from typing import TYPE_CHECKING
 
 from memqos._util import counted
-from memqos.memory_manager import DriftReport, KernelImage, Verdict
+from memqos.memory_manager import KernelImage, Verdict
+from memqos.memory_manager.fleet.report import DriftReport
 from memqos.quantity import format_change
 from memqos_cli.output.memory_manager.drift import largest_drift
 from memqos_cli.output.plot import BLUE, GRAY, INK, VERMILION, save_plot

@@ -8,8 +8,9 @@ from collections.abc import Mapping, Sequence
 from attrs import evolve
 
 from memqos._util import counted
-from memqos.memory_manager import Forecast, Placement, RebootOutcome, Remedy
+from memqos.memory_manager.reboot.forecast import Forecast, Placement, RebootOutcome
 from memqos.memory_manager.reboot.report import NodeForecast
+from memqos.memory_manager.remediation.advice import Remedy
 from memqos.quantity import format_bytes, format_change
 from memqos.results import MissingInput
 from memqos_cli.output.memory_manager.formatting import assumption_text, describe_finding

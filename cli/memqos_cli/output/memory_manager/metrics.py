@@ -13,7 +13,7 @@ from memqos_cli.output.prometheus import gauge, render
 if TYPE_CHECKING:
     from prometheus_client import Metric
 
-    from memqos.memory_manager import NodeResult
+    from memqos.memory_manager.fleet.results import NodeResult
 
 
 def validation_metrics(
@@ -28,7 +28,7 @@ def validation_metrics(
     Args:
         inputs: The node's files.
         decision: The validation result, or None if a required input is missing.
-        results: The output of `memqos.memory_manager.what_if`; empty for a kubelet log.
+        results: The output of `what_if`; empty for a kubelet log.
         before: The validation result from before a re-baseline. If set,
             memqos_numa_node_memory_drift_bytes is taken from this result instead of `decision`.
     """

@@ -11,7 +11,7 @@ import click
 
 from memqos.adapters.node.checkpoint_reader import NodeInputs
 from memqos.adapters.node.checkpoint_report import node_access
-from memqos.memory_manager import Action, Remedy
+from memqos.memory_manager.remediation.advice import Action, Remedy
 from memqos.results import Command
 from memqos_cli.installation import standalone_program
 

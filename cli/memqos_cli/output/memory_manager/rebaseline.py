@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from memqos._util import counted
 from memqos.adapters.node.checkpoint_reader import NodeInputs
-from memqos.memory_manager import RebaselineResult, explain_drift
+from memqos.memory_manager import RebaselineResult
+from memqos.memory_manager.drift_cause import explain_drift
 from memqos.memory_manager.report import CheckpointRebaseline, WriteResult
 from memqos.memory_manager.rules import REBASELINE_REFUSED
 from memqos_cli.output.memory_manager.checkpoint import (

@@ -6,7 +6,8 @@ import json
 from collections.abc import Mapping
 
 from memqos._util import counted
-from memqos.memory_manager import Reservation, ReservationPlan
+from memqos.memory_manager.remediation.reservation_plan import ReservationPlan
+from memqos.memory_manager.remediation.reserved_memory import Reservation
 from memqos.quantity import format_bytes
 from memqos.results import Edit, MissingInput
 from memqos_cli.output.memory_manager.allocation import admission_text

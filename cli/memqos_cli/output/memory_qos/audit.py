@@ -9,9 +9,10 @@ from functools import partial
 from attrs import evolve
 
 from memqos._util import counted
-from memqos.cgroup import parent_of
+from memqos.cgroup.paths import parent_of
 from memqos.findings import Finding, Severity, Status, expand_findings
-from memqos.memory_qos import Audit, AuditedContainer, When, rules
+from memqos.memory_qos import Audit, AuditedContainer, rules
+from memqos.memory_qos.updates import When
 from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN, describe_finding
 from memqos_cli.output.memory_qos.labels import (
     DisplayName,

@@ -10,8 +10,14 @@ from typing import Final
 
 from memqos._util import counted
 from memqos.findings import Finding, Severity, Status
-from memqos.memory_qos import ClusterStatus, FindingGroup, NodeChange, NodeStatus, When
-from memqos.memory_qos.cluster import abbreviate_names
+from memqos.memory_qos.cluster import (
+    ClusterStatus,
+    FindingGroup,
+    NodeChange,
+    NodeStatus,
+    abbreviate_names,
+)
+from memqos.memory_qos.updates import When
 from memqos.results import MissingInput
 from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN
 from memqos_cli.output.report import Output, Screen, describe

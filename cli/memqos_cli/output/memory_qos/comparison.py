@@ -6,7 +6,7 @@ from collections import Counter, defaultdict
 from collections.abc import Sequence
 
 from memqos._util import counted
-from memqos.memory_qos import (
+from memqos.memory_qos.canary.comparison import (
     Change,
     ContainerComparison,
     ContainerRates,

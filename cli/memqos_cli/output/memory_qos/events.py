@@ -6,7 +6,8 @@ from collections.abc import Mapping
 from functools import partial
 
 from memqos._util import counted
-from memqos.memory_qos import CgroupState, EventDelta, MeasuredEvents
+from memqos.memory_qos.audit.events import CgroupState, EventDelta
+from memqos.memory_qos.canary.report import MeasuredEvents
 from memqos.results import MissingInput
 from memqos_cli.output.memory_qos.comparison import comparison_summary, comparison_text
 from memqos_cli.output.memory_qos.findings import describe_finding

@@ -8,8 +8,8 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from memqos._util import parse_int
-from memqos.cgroup import parent_of
-from memqos.memory_qos import CgroupNames
+from memqos.cgroup.paths import parent_of
+from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.quantity import format_bytes
 from memqos_cli.output.terminal import printable
 

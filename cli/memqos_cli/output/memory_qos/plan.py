@@ -10,7 +10,9 @@ from itertools import groupby
 from attrs import evolve
 
 from memqos._util import counted, parse_int
-from memqos.memory_qos import Plan, PlanChange, PlannedCgroup, When, describe_event
+from memqos.memory_qos import Plan, PlannedCgroup
+from memqos.memory_qos.model import PlanChange
+from memqos.memory_qos.updates import When, describe_event
 from memqos.qos import QOSClass
 from memqos.results import MissingInput
 from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN, describe_finding

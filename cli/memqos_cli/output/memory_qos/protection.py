@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 
 from memqos._util import counted
-from memqos.memory_qos import EffectiveProtection
+from memqos.memory_qos.protection import EffectiveProtection
 from memqos_cli.output.memory_qos.labels import DisplayName, leaf_name, short_path, size_cell
 from memqos_cli.output.screen import paragraph, sections
 from memqos_cli.output.terminal import color, table

@@ -8,8 +8,9 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, NamedTuple
 
 from memqos._util import counted
-from memqos.cgroup import MAX, parent_of
-from memqos.memory_qos import EffectiveProtection, Shortfall
+from memqos.cgroup.paths import parent_of
+from memqos.cgroup.values import MAX
+from memqos.memory_qos.protection import EffectiveProtection, Shortfall
 from memqos_cli.output.memory_qos.labels import DisplayName, leaf_name, size_cell
 from memqos_cli.output.memory_qos.protection import (
     is_ineffective,

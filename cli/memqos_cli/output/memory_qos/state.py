@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from memqos.memory_qos import MemoryQOSConfig
+from memqos.memory_qos.config import MemoryQOSConfig
 from memqos_cli.output.terminal import WIDTH
 
 

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from memqos.cgroup import MOUNT
-from memqos.cgroup.paths import pod_uid
+from memqos.cgroup.paths import MOUNT, pod_uid
 from memqos.findings import Note, Report
 from memqos.oom import OOMClass
 from memqos.quantity import format_bytes

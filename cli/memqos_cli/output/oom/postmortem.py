@@ -9,17 +9,10 @@ from attrs import evolve
 
 from memqos._util import counted
 from memqos.findings import Finding
-from memqos.oom import (
-    Consumer,
-    KillCause,
-    KillExplanation,
-    KillGroup,
-    KillOutcome,
-    MemoryKind,
-    OOMAnalysis,
-)
+from memqos.oom.postmortem.accounting import Consumer, MemoryKind
+from memqos.oom.postmortem.events import KillCause, KillOutcome
 from memqos.oom.postmortem.incident import is_certain
-from memqos.oom.postmortem.report import LISTED_CONSUMERS
+from memqos.oom.postmortem.report import LISTED_CONSUMERS, KillExplanation, KillGroup, OOMAnalysis
 from memqos.oom.postmortem.rules import UNDETERMINED
 from memqos.quantity import format_bytes
 from memqos.results import Advice, MissingInput

@@ -8,15 +8,12 @@ from typing import Any
 from memqos._util import counted
 from memqos.cgroup.paths import pod_uid
 from memqos.findings import Note
-from memqos.oom import (
-    NEVER_NS,
-    ActionRecord,
-    Cycle,
-    CycleOutcome,
-    OOMClass,
-    Step,
-)
+from memqos.oom import OOMClass
+from memqos.oom.action_log import ActionRecord
+from memqos.oom.handler import Cycle, CycleOutcome
+from memqos.oom.recording import Step
 from memqos.oom.replay_results import ActionsResult, RecordingResult, Replay
+from memqos.oom.variables import NEVER_NS
 from memqos_cli.output.oom.labels import (
     cgroup_label,
     class_label,

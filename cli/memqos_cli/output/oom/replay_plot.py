@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, NamedTuple
 from attrs import evolve
 
 from memqos._util import counted
-from memqos.oom import OOMClass, Step
+from memqos.oom import OOMClass
+from memqos.oom.recording import Step
 from memqos_cli.output.oom.labels import cgroup_label, class_label, size_label
 from memqos_cli.output.plot import BLUE, GRAY, INK, ORANGE, VERMILION, save_plot
 from memqos_cli.output.terminal import printable, utc

@@ -17,8 +17,9 @@ from memqos.adapters.oom.recorder import ActionLog, Recorder
 from memqos.adapters.oom.watcher import Observation
 from memqos.errors import HostIOError, MemqosError
 from memqos.findings import Status
-from memqos.oom import ActionOutcome, ActionRecord, Cycle, CycleOutcome, Sample
-from memqos.oom.handler import trigger_status
+from memqos.oom.action_log import ActionOutcome, ActionRecord
+from memqos.oom.handler import Cycle, CycleOutcome, trigger_status
+from memqos.oom.recording import Sample
 from memqos_cli.exit_codes import BY_STATUS
 from memqos_cli.output.oom.labels import cgroup_label, score_label
 from memqos_cli.output.prometheus import counter, render

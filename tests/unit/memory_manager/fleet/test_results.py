@@ -4,8 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from memqos.memory_manager import NodeFailure, NodeResult
-from memqos.memory_manager.fleet.results import NodeQuery, Sample, parse_metrics
+from memqos.memory_manager.fleet.results import (
+    NodeFailure,
+    NodeQuery,
+    NodeResult,
+    Sample,
+    parse_metrics,
+)
 
 
 DECISION = {"verdict": "exact", "reason": "equal", "order_dependent": "false", "instance": "n"}

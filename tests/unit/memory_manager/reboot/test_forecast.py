@@ -8,19 +8,16 @@ from attrs import astuple, evolve
 
 from memqos.errors import InputError
 from memqos.kubelet.config import parse_kubelet_config
-from memqos.memory_manager import (
-    Action,
-    Boot,
+from memqos.memory_manager import Machine, NUMANode, ValidationInput, parse_iomem
+from memqos.memory_manager.reboot.forecast import (
     Forecast,
-    Machine,
-    NUMANode,
     Placement,
     RebootOutcome,
-    ValidationInput,
+    Span,
     forecast_reboot,
-    parse_iomem,
 )
-from memqos.memory_manager.reboot.forecast import Span
+from memqos.memory_manager.reboot.history import Boot
+from memqos.memory_manager.remediation.advice import Action
 from memqos.results import MissingInput
 from tests.support import vectors as of
 

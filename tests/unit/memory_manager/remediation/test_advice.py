@@ -7,7 +7,8 @@ from attrs import evolve
 
 from memqos.errors import InputError
 from memqos.kubelet.config import parse_kubelet_config
-from memqos.memory_manager import Action, ValidationInput, advise, parse_iomem, validate_checkpoint
+from memqos.memory_manager import ValidationInput, parse_iomem, validate_checkpoint
+from memqos.memory_manager.remediation.advice import Action, advise
 from tests.support import vectors as of
 
 

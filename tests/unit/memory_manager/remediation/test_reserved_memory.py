@@ -12,10 +12,10 @@ from memqos.memory_manager import (
     NUMANode,
     ValidationInput,
     parse_iomem,
-    parse_machine_info,
-    reserve_memory,
     validate_checkpoint,
 )
+from memqos.memory_manager.machine import parse_machine_info
+from memqos.memory_manager.remediation.reserved_memory import reserve_memory
 
 
 MIB = 1024 * 1024

@@ -3,7 +3,7 @@
 import pytest
 
 from memqos.cgroup import CgroupFiles, CgroupTree
-from memqos.memory_qos import ThrottledPod, throttled_pods
+from memqos.memory_qos.audit.throttling import ThrottledPod, throttled_pods
 
 
 @pytest.mark.parametrize(("local_events", "in_pod"), [(False, 7), (True, 0)])

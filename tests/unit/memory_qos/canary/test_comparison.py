@@ -5,7 +5,9 @@ from typing import Any
 import pytest
 from attrs import evolve
 
-from memqos.memory_qos import ContainerSample, Measurement, Window, compare_measurements
+from memqos.memory_qos.audit.events import Window
+from memqos.memory_qos.canary.comparison import compare_measurements
+from memqos.memory_qos.canary.measurement import ContainerSample, Measurement
 
 
 BASE = ContainerSample(

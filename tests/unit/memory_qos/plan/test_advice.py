@@ -9,8 +9,9 @@ from typing import Any
 
 import pytest
 
-from memqos.memory_qos import Plan, compare_plans
+from memqos.memory_qos import Plan
 from memqos.memory_qos.advice import write_file
+from memqos.memory_qos.plan.planner import compare_plans
 from memqos.results import Advice, AdviceType
 from memqos_cli.output.results import command_line
 from tests.conformance.manager_cases import random_settings

@@ -8,9 +8,11 @@ import pytest
 from memqos.errors import InputError
 from memqos.findings import Finding, Severity, expand_findings
 from memqos.kubelet.config import parse_kubelet_config
-from memqos.manifests import NodeFacts, resolve_node
+from memqos.manifests import NodeFacts
+from memqos.manifests.node import resolve_node
 from memqos.manifests.pod_spec import parse_pod
-from memqos.memory_qos import Driver, Plan, compare_plans, plan_cgroups
+from memqos.memory_qos import Driver, Plan, plan_cgroups
+from memqos.memory_qos.plan.planner import compare_plans
 from memqos.memory_qos.rules import PLAN
 
 

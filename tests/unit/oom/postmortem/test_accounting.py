@@ -2,8 +2,8 @@
 
 import pytest
 
-from memqos.oom import explain_oom
 from memqos.oom.postmortem.accounting import Consumer, MemoryKind
+from memqos.oom.postmortem.report import explain_oom
 from tests.support.oom_logs import (
     MIB,
     PROVOKED_CAUSES,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from memqos.oom import explain_oom
+from memqos.oom.postmortem.report import explain_oom
 from tests.support.oom_logs import (
     CONTAINER,
     HEADER,

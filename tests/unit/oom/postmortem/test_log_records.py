@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 import yaml
 
-from memqos.oom import explain_oom
+from memqos.oom.postmortem.report import explain_oom
 from tests.support.oom_logs import (
     POD,
     certain_causes,

@@ -9,7 +9,7 @@ import yaml
 
 from memqos.errors import MissingDependencyError
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
-from memqos.oom import explain_oom
+from memqos.oom.postmortem.report import explain_oom
 from memqos.quantity import NANO
 from tests.support.oom_logs import (
     MIB,
