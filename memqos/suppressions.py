@@ -14,6 +14,7 @@ from memqos.errors import InputError
 from memqos.findings import Finding, Note, Report, Severity, expand_findings
 from memqos.formats import fields
 from memqos.manifests.pod import Pod, object_path
+from memqos.manifests.reader import format_names
 
 
 #: The identity of a finding in a baseline: its severity and its values for `_KEY_FIELDS`.
@@ -88,6 +89,32 @@ def suppress(
         suppressed=(*report.suppressed, *suppressed),
         notes=(*report.notes, *(_ignored_note(rule, count) for rule, count in counts.items())),
     )
+
+
+def unused_suppressions(report: Report, suppressions: Suppressions) -> Iterator[Note]:
+    """Yield a note for the ignore rules and baseline entries that match no finding of a plan.
+
+    Args:
+        report: The result of `suppress`. It must cover everything that the rules are meant for.
+        suppressions: The rules and the baseline.
+    """
+    findings = [*expand_findings(report.findings), *report.suppressed]
+    for rule in suppressions.rules:
+        alone = Suppressions(rules=(rule,))
+        if not any(_matching_rule(finding, "", alone) for finding in findings):
+            subject = "" if rule.pattern == "*" else f" in {rule.pattern}"
+            yield Note(f"the rule for {rule.code}{subject} in {rule.source} matches no finding")
+    found = {(finding.pod, finding.code) for finding in findings}
+    for pod, rules in suppressions.annotations.items():
+        for rule in rules:
+            if (pod, rule.code) not in found:
+                yield Note(f"the annotation for {rule.code} on {pod} matches no finding")
+    stale = {key[1:] for key in suppressions.baseline} - {_key(item)[1:] for item in findings}
+    if stale:
+        names = format_names([f"{code} in {pod or 'node'}" for code, pod, *_ in stale])
+        yield Note(
+            f"the baseline has {counted(len(stale), 'finding')} no longer reported: {names}"
+        )
 
 
 def _ignored_note(rule: IgnoreRule | None, count: int) -> Note:

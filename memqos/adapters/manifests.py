@@ -18,16 +18,16 @@ from memqos.adapters.fs.files import (
     standard_input,
 )
 from memqos.errors import HostIOError, InputError
-from memqos.formats.documents import Stream, iterate_documents
+from memqos.formats.documents import Document, Stream, iterate_documents
 from memqos.manifests.kinds import resembles_manifest
+from memqos.manifests.kustomization import KUSTOMIZATIONS
 from memqos.manifests.objects import is_manifest
 from memqos.manifests.reader import FORMAT_HINT, ManifestReader
 
 
 #: Ten thousand pods take about 20 MiB of YAML.
 MAX_STREAM_BYTES = 256 * 1024 * 1024
-_EXTENSIONS = (".yaml", ".yml", ".json")
-KUSTOMIZATIONS = ("kustomization.yaml", "kustomization.yml", "Kustomization")
+EXTENSIONS = (".yaml", ".yml", ".json")
 
 
 def read_manifests(
@@ -47,32 +47,26 @@ def read_manifests(
         HostIOError: A file cannot be read, or a directory has no manifests.
         InputError: A document is invalid.
     """
-    for _ in read_incrementally(names, reader, directories=directories):
-        pass
+    for name in names:
+        if directories and name != "-" and os.path.isdir(name):
+            _read_directory(name, reader)
+        else:
+            for _ in read_named_file(name, reader):
+                pass
 
 
-def read_incrementally(
-    names: Iterable[str],
-    reader: ManifestReader,
-    *,
-    directories: bool = True,
-    allow_empty: bool = False,
+def read_named_file(
+    name: str, reader: ManifestReader, *, allow_empty: bool = False
 ) -> Iterator[None]:
-    """Read manifests like `read_manifests`, yielding after each document to report progress.
+    """Read one file like `read_manifests`, yielding after each document to report progress.
 
     A file without any document is an error unless `allow_empty` is set.
     """
-    for name in names:
-        if directories and name != "-" and os.path.isdir(name):
-            yield from _read_directory(name, reader)
-        else:
-            yield from _read_named_file(name, reader, allow_empty=allow_empty)
-
-
-def _read_named_file(name: str, reader: ManifestReader, *, allow_empty: bool) -> Iterator[None]:
     if os.path.basename(name) in KUSTOMIZATIONS:
         raise InputError(
-            "a kustomization is not a manifest; pass the output of 'kustomize build'", source=name
+            "a kustomization is not a manifest; pass its directory, or the output of "
+            "'kustomize build'",
+            source=name,
         )
     is_empty = True
     with _open_stream(name) as stream:
@@ -87,24 +81,28 @@ def _read_named_file(name: str, reader: ManifestReader, *, allow_empty: bool) ->
         )
 
 
-def _read_directory(directory: str, reader: ManifestReader) -> Iterator[None]:
+def _read_directory(directory: str, reader: ManifestReader) -> None:
     paths = list(files_below(directory, ("",)))
-    if not any(path.endswith(_EXTENSIONS) for path in paths):
-        raise HostIOError(directory, f"no manifest files ({', '.join(_EXTENSIONS)})")
+    if not any(path.endswith(EXTENSIONS) for path in paths):
+        raise HostIOError(directory, f"no manifest files ({', '.join(EXTENSIONS)})")
     for path in paths:
         if os.path.basename(path) in KUSTOMIZATIONS:
             reader.kustomizations.append(path)
-        elif path.endswith(_EXTENSIONS):
-            yield from _read_discovered_file(path, reader)
+        elif path.endswith(EXTENSIONS):
+            for document in discovered_documents(path, reader):
+                reader.add(document, source=path)
         elif "/." not in path.removeprefix(directory.rstrip("/")):  # do not count files in .git
             reader.skipped_files.append(path)
 
 
-def _read_discovered_file(path: str, reader: ManifestReader) -> Iterator[None]:
-    """Read a file that was found by searching a directory.
+def discovered_documents(path: str, reader: ManifestReader) -> Iterator[Document]:
+    """Yield the manifests in a file that was found by searching a directory.
 
-    An invalid manifest is an error. Content that is not a manifest is skipped, unless the reader
-    is strict.
+    Content that is not a manifest is skipped and counted in `reader`, unless the reader is strict.
+
+    Raises:
+        HostIOError: The file cannot be read.
+        InputError: The file looks like a manifest, but cannot be parsed.
     """
     with _open_stream(path) as stream:
         content = _read_all(stream)
@@ -113,10 +111,9 @@ def _read_discovered_file(path: str, reader: ManifestReader) -> Iterator[None]:
         for document in iterate_documents(BytesIO(content), path, hint=FORMAT_HINT):
             if reader.strict or is_manifest(document.data):
                 has_manifests = True
-                reader.add(document, source=path)
+                yield document
             else:
                 reader.skipped_documents.append(path)
-            yield
     except InputError:
         if reader.strict or has_manifests or resembles_manifest(content):
             raise

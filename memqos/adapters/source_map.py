@@ -4,22 +4,28 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from fnmatch import fnmatchcase
+from functools import cached_property
 
 from attrs import evolve, field, frozen
 
 from memqos.adapters.fs.files import read_file
-from memqos.adapters.manifests import KUSTOMIZATIONS, read_manifests
 from memqos.adapters.node.kubelet_config import find_last_flag, find_last_key
-from memqos.errors import HostIOError, MemqosError
+from memqos.adapters.repository.kustomize import KustomizationLoader, Patch
+from memqos.errors import HostIOError, InputError
 from memqos.findings import Finding, Location, Note, Report, expand_findings
-from memqos.manifests.pod import NO_RESOURCES
-from memqos.manifests.reader import ManifestReader
+from memqos.formats.documents import Document, parse_documents
+from memqos.manifests.kustomization import iterate_containers
+from memqos.manifests.pod import Pod
 from memqos.manifests.workload import Workload
 from memqos.results import MissingInput
 
 
-@frozen(kw_only=True)
+_MEMORY_PATH = re.compile(r"/resources(/(limits|requests)(/memory)?)?$")
+
+
+@frozen(kw_only=True, slots=False)
 class SourceMap:
     """A lookup from the subjects of findings to lines in the input files.
 
@@ -27,15 +33,17 @@ class SourceMap:
         workloads: The workloads by ``Kind/namespace/name``, parsed with line numbers.
         config: The text of each kubelet configuration file, in merge order.
         config_by_code: Configuration files to search instead of `config`, keyed by finding code.
-        root: The directory that the paths in Helm and kustomize output are relative to.
+        patches: The patches of each target that memqos rendered, by `Workload.source`.
+        root: The directory that the paths in other Helm and kustomize output are relative to.
     """
 
     workloads: Mapping[str, Workload] = field(factory=dict)
     config: Mapping[str, str] = field(factory=dict)
     config_by_code: Mapping[str, Mapping[str, str]] = field(factory=dict)
+    patches: Mapping[str, Sequence[Patch]] = field(factory=dict)
     root: str = "."
-    # The workloads of each source file that has been parsed.
-    _cache: dict[str, list[Workload]] = field(factory=dict, init=False, repr=False, eq=False)
+    # The documents of each source file that has been parsed.
+    _cache: dict[str, list[Document]] = field(factory=dict, init=False, repr=False, eq=False)
 
     def add_locations(self, report: Report) -> Report:
         """Return the report with the location of each finding filled in."""
@@ -66,43 +74,50 @@ class SourceMap:
             return None
         if workload.origin is None:
             return Location(workload.source, _line(workload, container))
-        origin = self._resolve(workload.origin)
-        for name in self._patches():
-            patch = self._find_workload(name, workload)
-            if name != origin and patch is not None and _sets_resources(patch, container):
-                return Location(name, _line(patch, container))
-        original = self._find_workload(origin, workload)
+        origin = self._resolve(workload)
+        if workload.source != "-" and not os.path.isfile(origin):
+            return Location(workload.source, _line(workload, container))
+        return self._locate_in_sources(workload, origin, container)
+
+    def _locate_in_sources(
+        self, workload: Workload, origin: str, container: str | None
+    ) -> Location:
+        """Find the last patch that sets a container's memory, or else its definition."""
+        pod = workload.pod
+        original = _nearest_name(self._read(origin), pod)
+        names = {pod.name, _name(original) if original else pod.name}
+        for patch in reversed(self._patches(workload) if container else ()):
+            for document in self._patch_documents(patch):
+                if line := _patched_line(document, patch, pod.kind, names, container):
+                    return Location(patch.location.file, patch.location.line or line)
         if original is None:
-            return _locate_in_template(origin, workload.pod.kind, container)
-        return Location(origin, _line(original, container))
+            return _locate_in_template(origin, pod.kind, container)
+        return Location(origin, _container_line(original, container) or original.line)
 
-    def _patches(self) -> list[str]:
-        """Return the YAML files that the root kustomization refers to, including its patches."""
-        text = "\n".join(_read_or_empty(os.path.join(self.root, name)) for name in KUSTOMIZATIONS)
-        names = re.findall(r"[\w./-]+\.ya?ml\b", text)
-        return [os.path.normpath(os.path.join(self.root, name)) for name in names]
+    def _patches(self, workload: Workload) -> Sequence[Patch]:
+        if workload.source in self.patches:
+            return self.patches[workload.source]
+        return self._piped_patches
 
-    def _find_workload(self, name: str, workload: Workload) -> Workload | None:
-        """Find a workload in a source file, allowing for a kustomize name prefix or suffix."""
+    @cached_property
+    def _piped_patches(self) -> Sequence[Patch]:
+        # The user has rendered this kustomization, so it is not confined to a repository.
+        return tuple(KustomizationLoader("/").load(self.root).patches.values())
+
+    def _patch_documents(self, patch: Patch) -> Sequence[Document]:
+        if patch.text is None:
+            return self._read(patch.location.file)
+        return _parse(patch.text)
+
+    def _read(self, name: str) -> Sequence[Document]:
         if name not in self._cache:
-            reader = ManifestReader(lines=True)
-            try:
-                read_manifests([name], reader, directories=False)
-                self._cache[name] = list(reader.workloads())
-            except MemqosError:  # a template, a JSON patch, or a missing file
-                self._cache[name] = []
-        # prod-webhook contains both web and webhook, so the longest match wins.
-        matches = [
-            item
-            for item in self._cache[name]
-            if item.pod.kind == workload.pod.kind and item.pod.name in workload.pod.name
-        ]
-        return max(matches, key=lambda item: len(item.pod.name), default=None)
+            self._cache[name] = _parse(_read_or_empty(name))
+        return self._cache[name]
 
     def notes(self) -> Iterator[Note]:
         """Explain why findings cannot point to their source files."""
-        names = (workload.origin for workload in self.workloads.values())
-        missing = (name for name in names if name and not os.path.isfile(self._resolve(name)))
+        piped = (item for item in self.workloads.values() if item.source == "-" and item.origin)
+        missing = (item.origin for item in piped if not os.path.isfile(self._resolve(item)))
         if name := next(missing, None):
             message = f"{name} is not in {self.root}, so findings have no line numbers"
             yield Note(message, MissingInput.SOURCE_DIRECTORY)
@@ -112,12 +127,15 @@ class SourceMap:
                 "with kustomize, set buildMetadata: [originAnnotations]"
             )
 
-    def _resolve(self, name: str) -> str:
-        """Return the path of a source file under `root`.
+    def _resolve(self, workload: Workload) -> str:
+        """Return the path of the file that a workload was rendered from.
 
-        If the file does not exist, try again without the first directory in `name`. In Helm
-        output, that directory is the chart's name.
+        In output that memqos did not render, the origin is relative to `root`. If that file does
+        not exist, try again without the first directory, which in Helm output is the chart's name.
         """
+        name = workload.origin or ""
+        if workload.source in self.patches:
+            return name
         candidates = [os.path.normpath(os.path.join(self.root, name))]
         candidates.append(os.path.normpath(os.path.join(self.root, name.partition("/")[2])))
         return next((path for path in candidates if os.path.isfile(path)), candidates[0])
@@ -127,11 +145,56 @@ def _line(workload: Workload, container: str | None) -> int:
     return workload.lines.get(container or "", workload.line)
 
 
-def _sets_resources(workload: Workload, container: str | None) -> bool:
-    return any(
-        item.name == container and (item.requests, item.limits) != (NO_RESOURCES, NO_RESOURCES)
-        for item in workload.pod.containers
-    )
+def _parse(text: str) -> list[Document]:
+    try:
+        return parse_documents(text.encode("utf-8", "replace"), "source")
+    except InputError:  # a template
+        return []
+
+
+def _name(document: Document) -> str:
+    metadata = document.data.get("metadata") if isinstance(document.data, dict) else None
+    return str(metadata.get("name")) if isinstance(metadata, dict) else ""
+
+
+def _kind(document: Document) -> object:
+    return document.data.get("kind") if isinstance(document.data, dict) else None
+
+
+def _nearest_name(documents: Sequence[Document], pod: Pod) -> Document | None:
+    """Find an object in its source file, allowing for a kustomize name prefix or suffix."""
+    kind = pod.kind.partition(".")[0]
+    matches = [item for item in documents if _kind(item) == kind and _name(item) in pod.name]
+    # prod-webhook contains both web and webhook, so the longest match wins.
+    return max(matches, key=lambda item: len(_name(item)), default=None)
+
+
+def _patched_line(
+    document: Document, patch: Patch, kind: str, names: Collection[str], container: str | None
+) -> int | None:
+    """Return the line on which a patch sets the memory of a container, or None if it does not."""
+    subject = patch.selector or {"kind": _kind(document), "name": _name(document)}
+    pattern = str(subject.get("name") or "*").replace(".*", "*")
+    if subject.get("kind", kind) != kind or not any(fnmatchcase(name, pattern) for name in names):
+        return None
+    if not isinstance(document.data, list):
+        return _container_line(document, container, with_memory=True)
+    for index, operation in enumerate(document.data):  # a JSON patch
+        if isinstance(operation, dict) and _MEMORY_PATH.search(str(operation.get("path"))):
+            return document.locate(f"$[{index}]")
+    return None
+
+
+def _container_line(
+    document: Document, container: str | None, *, with_memory: bool = False
+) -> int | None:
+    """Return the line of a container's resources in a workload or a patch for one."""
+    for path, item in iterate_containers(document.data):
+        if item.get("name") == container and (
+            not with_memory or "'memory'" in str(item.get("resources"))
+        ):
+            return document.locate(f"{path}.resources")
+    return None
 
 
 def _locate_in_config(texts: Mapping[str, str], settings: Sequence[str]) -> Location:

@@ -36,6 +36,7 @@ from memqos.versions import DEFAULT_KUBELET
 #: A node about which nothing is known.
 ANY_NODE = NodeFacts()
 FORMAT_HINT = "pass the output of 'kubectl get -o yaml' or 'helm template'"
+NO_WORKLOADS = "no pods or workloads in the manifests"
 _T = TypeVar("_T")
 _MAX_LISTED = 5
 # A workload can stand for objects of a lower rank. Every other kind has the highest rank.
@@ -244,7 +245,7 @@ class ManifestReader:
             has_totals: Whether the caller adds up the pods as if they were on one node.
         """
         if not self._workloads:
-            yield "no pods or workloads in the manifests"
+            yield NO_WORKLOADS
         yield from self._object_notes()
         yield from self._file_notes()
         yield from self._left_out_notes()
@@ -426,23 +427,23 @@ class ManifestReader:
         reasons = {**self._left_out, "listed again later with the same UID": self._superseded}
         for reason, paths in reasons.items():
             if paths:
-                yield f"skipped {counted(len(paths), 'object')}: {reason} ({_format_names(paths)})"
+                yield f"skipped {counted(len(paths), 'object')}: {reason} ({format_names(paths)})"
 
     def _file_notes(self) -> Iterator[str]:
         if self.kubelet_config_files:
-            files = _format_names(self.kubelet_config_files)
+            files = format_names(self.kubelet_config_files)
             yield f"ignored the kubelet configuration in {files}, which was passed as a manifest"
         if self.skipped_documents:
             documents = counted(len(self.skipped_documents), "document")
-            files = _format_names(set(self.skipped_documents))
+            files = format_names(set(self.skipped_documents))
             yield f"skipped {documents} without a Kubernetes object in {files}"
         if self.skipped_files:
             yield (
                 f"skipped {counted(len(self.skipped_files), 'file')} without Kubernetes "
-                f"manifests: {_format_names(self.skipped_files)}"
+                f"manifests: {format_names(self.skipped_files)}"
             )
         if self.kustomizations:
-            files = _format_names(self.kustomizations)
+            files = format_names(self.kustomizations)
             yield (
                 f"kustomization not applied: {files}; pass the output of 'kustomize build' instead"
             )
@@ -450,24 +451,24 @@ class ManifestReader:
     def _admission_notes(self) -> Iterator[str]:
         pods = [item.pod for item in self._workloads.values() if item.pod.uid is None]
         if paths := [pod.path for pod in pods if pod.has_null_amount]:
-            yield f"{_format_names(paths)}: {NULL_AMOUNT_HINT}"
+            yield f"{format_names(paths)}: {NULL_AMOUNT_HINT}"
         paths = [
             pod.path for pod in pods if pod.overhead != NO_RESOURCES and not pod.runtime_class
         ]
         if paths:
             yield (
-                f"{_format_names(paths)}: the API server rejects overhead without a "
+                f"{format_names(paths)}: the API server rejects overhead without a "
                 "RuntimeClass; assuming that the pod is static or that a webhook sets "
                 "runtimeClassName"
             )
         if paths := [pod.path for pod in pods if pod.status_qos and pod.node is None]:
             yield (
-                f"{_format_names(paths)}: using status.qosClass, although the API server "
+                f"{format_names(paths)}: using status.qosClass, although the API server "
                 "ignores this field when it creates a pod. To have memqos compute the QoS "
                 "class, remove the status"
             )
         if self._missing_runtime_classes:
-            names = _format_names(self._missing_runtime_classes)
+            names = format_names(self._missing_runtime_classes)
             yield (
                 f"assuming no overhead for RuntimeClass {names}; add the RuntimeClass object to "
                 "the manifests"
@@ -505,7 +506,8 @@ def _format_counts(kinds: Counter[str]) -> str:
     return ", ".join(f"{kind} ({count})" for kind, count in sorted(kinds.items()))
 
 
-def _format_names(names: Collection[str]) -> str:
+def format_names(names: Collection[str]) -> str:
+    """List the first few names in sorted order, and count the others."""
     listed = ", ".join(sorted(names)[:_MAX_LISTED])
     omitted = len(names) - _MAX_LISTED
     return f"{listed} and {omitted} more" if omitted > 0 else listed

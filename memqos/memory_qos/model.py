@@ -9,7 +9,7 @@ from attrs import evolve, field, frozen
 
 from memqos.findings import Report
 from memqos.kubelet import rules as kubelet_rules
-from memqos.manifests import NodeFacts
+from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.paths import Driver
@@ -46,6 +46,7 @@ class PlannedCgroup:
         pod: ``Kind/namespace/name``, or None for a node-level cgroup.
         container: The container's name, or None for other cgroups.
         qos: The pod's QoS class, or None for a node-level cgroup.
+        target: The kustomization or chart that was planned, or None for plain manifests.
     """
 
     role: str
@@ -54,6 +55,7 @@ class PlannedCgroup:
     pod: str | None = None
     container: str | None = None
     qos: QOSClass | None = None
+    target: str | None = None
 
     @property
     def child_qos(self) -> QOSClass | None:
@@ -162,6 +164,7 @@ class Plan:
                     "container": cgroup.container,
                     "qosClass": cgroup.qos,
                     "files": cgroup.files,
+                    **({"target": cgroup.target} if cgroup.target else {}),
                 }
                 for cgroup in self.cgroups
             ],

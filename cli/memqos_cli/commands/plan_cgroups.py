@@ -2,26 +2,24 @@
 
 from __future__ import annotations
 
-import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import partial
 
 import click
 from attrs import evolve
 
-from memqos.adapters.manifests import read_incrementally
 from memqos.adapters.node.kubelet_config import read_config_texts, read_kubelet_config
 from memqos.adapters.source_map import SourceMap
 from memqos.findings import Location, Note, Report
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.rules import REJECTED
-from memqos.manifests.reader import ManifestReader
-from memqos.manifests.workload import replicate
+from memqos.manifests.pod import Pod
 from memqos.memory_qos import Driver, Plan, plan_cgroups
 from memqos.memory_qos.plan.planner import compare_plans
+from memqos.memory_qos.plan.targets import input_report, plan_targets, target_workloads
 from memqos.memory_qos.rules import PLAN
 from memqos.results import MissingInput
-from memqos.suppressions import suppress
+from memqos.suppressions import suppress, unused_suppressions
 from memqos_cli.options.common import (
     KubeletVersion,
     file_option,
@@ -31,29 +29,22 @@ from memqos_cli.options.common import (
     verbosity_options,
 )
 from memqos_cli.options.hidden_pods import HiddenPods, hidden_pods
+from memqos_cli.options.manifests import ManifestOptions, manifest_options
 from memqos_cli.options.node import NodeOptions, node_options
 from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.options.suppressions import (
     load_suppressions,
     suppression_options,
 )
+from memqos_cli.output.exclusions import exclusion_notes, with_exclusions
 from memqos_cli.output.memory_qos.plan import PLAN_HINTS, plan_screen, plan_state
-from memqos_cli.output.progress import progress, start_stage
+from memqos_cli.output.progress import start_stage
 from memqos_cli.output.report import CI_FORMATS, Output, finish
 from memqos_cli.output.terminal import note
 
 
 @click.command(cls=ReportCommand, kind="CgroupPlan")
-@click.argument(
-    "paths", nargs=-1, metavar="[PATH]...", type=click.Path(readable=False, allow_dash=True)
-)
-@file_option(
-    *("-f", "--filename", "filenames"),
-    multiple=True,
-    metavar="FILE|DIR|-",
-    help="Manifests or a PodList; the same as PATH. Repeatable.",
-)
-@click.option("--allow-empty", is_flag=True, help="Accept manifests that define no pods.")
+@manifest_options
 @kubelet_config_option
 @node_options
 @click.option(
@@ -92,22 +83,14 @@ from memqos_cli.output.terminal import note
     type=click.Path(),
     default=".",
     metavar="DIR",
-    help="The Helm chart or kustomization directory that produced the manifests. Findings "
+    help="The Helm chart or kustomization directory that produced piped manifests. Findings "
     "then point to the source files in that directory.",
 )
 @validate_option
-@click.option(
-    "--fail-on-unknown-kinds",
-    "strict",
-    is_flag=True,
-    help="Reject objects of unknown kinds instead of skipping them.",
-)
 @report_options([PLAN, REJECTED], "wide", "tree", "table", *CI_FORMATS)
 @verbosity_options
 def command(
-    paths: tuple[str, ...],
-    filenames: tuple[str, ...],
-    allow_empty: bool,
+    manifests: ManifestOptions,
     kubelet_config: tuple[str, ...],
     node: NodeOptions,
     cgroup_driver: str | None,
@@ -119,71 +102,67 @@ def command(
     no_ignores: bool,
     source_dir: str,
     validate: FieldValidation,
-    strict: bool,
     output: Output,
 ) -> None:
     """Preview the memory cgroup values that kubelet will set for manifests.
 
     PATH is a file, a directory, or - for standard input. Omit it to check only the kubelet
-    configuration. LimitRange, RuntimeClass and Node objects in the manifests are taken into
+    configuration. Kustomizations and Helm charts in a directory are rendered and planned
+    separately. LimitRange, RuntimeClass and Node objects in the manifests are taken into
     account. With --diff or --diff-version, also shows which values change and when each change
     takes effect. Exits 1 if kubelet would not start, or if a finding matches --fail-on.
 
     \b
     Examples:
-      memqos plan-cgroups deploy/ --kubelet-config kubelet.yaml
+      memqos plan-cgroups . --kubelet-config kubelet.yaml
       kustomize build | memqos plan-cgroups -f - --capacity 64Gi
       memqos plan-cgroups --kubelet-config kubelet.yaml --diff-version 1.38
     """
-    filenames = (*paths, *filenames)
-    if not filenames and not kubelet_config:
+    if not manifests.names and not kubelet_config:
         raise click.UsageError(
             "nothing to plan; pass manifests with -f, a configuration with --kubelet-config, "
             "or both"
         )
-    require_one_stdin(*filenames, *kubelet_config, node.file, diff, baseline)
+    require_one_stdin(*manifests.names, *kubelet_config, node.file, diff, baseline)
 
     # The kubectl plugin passes temporary files, whose line numbers would not help anyone.
     is_plugin = click.get_current_context().find_object(HiddenPods) is not None
     has_locations = output.format in CI_FORMATS or not is_plugin
-    reader = ManifestReader(
-        replicas=replicas, strict=strict, validate=validate, lines=has_locations
-    )
-    documents = read_incrementally(filenames, reader, allow_empty=allow_empty)
-    for _ in progress(documents, "Reading manifests", waits=False):
-        pass
+    scan = manifests.read(replicas=replicas, validate=validate, lines=has_locations)
+    scan.mark_in_use([*kubelet_config, *filter(None, [diff])])
     start_stage("Planning")
-    facts = node.resolve(reader.nodes, pod_node=reader.pod_node)
-    workloads = {workload.pod.path: workload for workload in reader.workloads(facts)}
-    facts = evolve(facts, name=facts.name or reader.pod_node, cgroup_version=cgroup_version)
-    pods = replicate(list(workloads.values()))
+    facts = node.resolve(scan.plain.nodes, pod_node=scan.plain.pod_node)
+    workloads = target_workloads(scan.targets, facts)
+    facts = evolve(facts, name=facts.name or scan.plain.pod_node, cgroup_version=cgroup_version)
     current = read_kubelet_config(kubelet_config, validate=validate)
     proposed = current
     if diff is not None:
         proposed = read_kubelet_config([diff], validate=validate) or current
-
     driver = None if cgroup_driver is None else Driver(cgroup_driver)
     make_plan = partial(plan_cgroups, driver=driver, colocated=replicas)
-    plan = make_plan(current, facts, pods)
-    current_errors = _error_files(plan, kubelet_config)
-    if diff is not None or diff_version is not None:
-        plan = compare_plans(plan, make_plan(proposed, facts, pods, kubelet_version=diff_version))
-    # The configuration may be in the manifest directory. Then it is in use, not ignored.
-    in_use = {os.path.realpath(file) for file in (*kubelet_config, diff) if file}
-    reader.kubelet_config_files = {
-        file for file in reader.kubelet_config_files if os.path.realpath(file) not in in_use
-    }
-    plan = plan.without_pods(hidden_pods().names)
-    report = plan.report + Report(notes=_option_notes(plan, node, diff))
-    if filenames:
-        report += reader.report(has_pods=allow_empty or bool(pods))
-    report = suppress(report, load_suppressions(pods, baseline, no_ignores=no_ignores))
+
+    def plan_target(pods: Sequence[Pod]) -> Plan:
+        plan = make_plan(current, facts, pods)
+        if diff is None and diff_version is None:
+            return plan
+        return compare_plans(plan, make_plan(proposed, facts, pods, kubelet_version=diff_version))
+
+    plan = plan_targets(workloads, plan_target).without_pods(hidden_pods().names)
+    report = plan.report + scan.report + Report(notes=_option_notes(plan, node, diff))
+    if manifests.names:
+        report += input_report(scan.targets, has_pods=manifests.allow_empty or bool(plan.pods))
+    suppressions = load_suppressions(plan.pods, baseline, no_ignores=no_ignores)
+    report = suppress(report, suppressions)
+    if plan.pods and plan.has_values and report.is_conclusive and not is_plugin:
+        report += Report(notes=unused_suppressions(report, suppressions))
     sources = SourceMap(
-        workloads=workloads,
+        workloads={item.pod.path: item for items in workloads.values() for item in items},
         config=read_config_texts([diff] if diff else kubelet_config),
-        config_by_code=current_errors,
+        config_by_code=_error_files(make_plan(current, facts), kubelet_config) if diff else {},
+        patches=scan.patches,
         root=source_dir,
     )
+    report += Report(notes=exclusion_notes(scan.exclusions))
     if has_locations:
         report = sources.add_locations(report)
     if output.format in CI_FORMATS:
@@ -195,7 +174,7 @@ def command(
     finish(
         plan,
         output,
-        partial(plan_screen, plan, output),
+        lambda: with_exclusions(plan_screen(plan, output), scan.exclusions),
         hints=PLAN_HINTS,
         subjects=partial(_subjects, plan, sources),
     )

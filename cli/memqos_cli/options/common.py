@@ -243,6 +243,12 @@ verbosity_options = combine(
         help="Show informational findings and details. Use -vv to also list every file opened.",
     ),
     click.option(
+        "--isolated",
+        is_flag=True,
+        expose_value=False,
+        help="Ignore .memqos.yaml and the MEMQOS_* environment variables.",
+    ),
+    click.option(
         "--debug", is_flag=True, expose_value=False, help="Show a traceback on internal errors."
     ),
 )

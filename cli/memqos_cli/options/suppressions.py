@@ -29,7 +29,7 @@ suppression_options = combine(
         type=click.Path(readable=False),
         metavar="FILE",
         help="Ignore the findings listed in this file, which is the -o json output of an "
-        "earlier run.",
+        "earlier run. An empty value overrides the setting.",
     ),
     click.option(
         "--no-ignores",
@@ -48,7 +48,7 @@ def load_suppressions(
         HostIOError: A file cannot be read.
         InputError: The baseline or an ignore rule is invalid.
     """
-    keys = frozenset() if baseline is None else _read_baseline(baseline)
+    keys = _read_baseline(baseline) if baseline else frozenset()
     if no_ignores:
         return Suppressions(baseline=keys)
     rules = parse_ignore_rules(read_settings().ignore, SETTINGS_FILE, CODES)

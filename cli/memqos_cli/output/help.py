@@ -14,7 +14,7 @@ CONTEXT_SETTINGS: Final = {"help_option_names": ["-h", "--help"]}
 #: The long option names in each group, in display order. All others come first, under "Options".
 OPTION_GROUPS: Final = {
     "Input": """
-        filename root cgroup-root iomem machine-info before after allow-empty validate
+        filename root cgroup-root iomem machine-info before after exclude allow-empty validate
         max-size max-samples
     """,
     "Selection": "node pod container pid selector field-selector",
@@ -35,7 +35,7 @@ OPTION_GROUPS: Final = {
     "Prometheus": "prometheus query node-label range at bearer-token-file",
     "Finding": "fail-on fail-on-unknown-kinds baseline no-ignores",
     "Output": "output plot textfile listen metrics record record-size actions source-dir",
-    "General": "quiet verbose debug help",
+    "General": "quiet verbose isolated debug help",
 }
 _HEADINGS: Final = {
     f"--{name}": f"{group} options"

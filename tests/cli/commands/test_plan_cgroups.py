@@ -908,17 +908,13 @@ def test_validate_option_controls_unknown_fields(
     assert ("did you mean resources?" in result.err) is bool(notes)
 
 
-def test_kustomization_is_reported_as_not_applied(tmp_path: Path) -> None:
-    (tmp_path / "pod.yaml").write_bytes(stream(pod("web")))
+def test_kustomization_file_is_not_a_manifest(tmp_path: Path) -> None:
     (tmp_path / "kustomization.yaml").write_text("namePrefix: prod-\nresources: [pod.yaml]\n")
 
-    result = memqos("plan-cgroups", "-f", tmp_path, "-o", "json", "--fail-on-unknown-kinds")
     named = memqos("plan-cgroups", "-f", tmp_path / "kustomization.yaml")
 
-    assert roles(result) == ["Pod/default/web"]
-    assert f"not applied: {tmp_path / 'kustomization.yaml'};" in result.err
     assert named.code == 3
-    assert "pass the output of 'kustomize build'" in named.err
+    assert "pass its directory" in named.err
 
 
 def test_directory_is_read_recursively_in_sorted_order(tmp_path: Path) -> None:
@@ -939,7 +935,7 @@ def test_directory_is_read_recursively_in_sorted_order(tmp_path: Path) -> None:
     assert "skipped 2 documents without a Kubernetes object" in result.err
     assert f"Kubernetes object in {tmp_path / 'list.json'}" in result.err
     assert strict.code == 3
-    assert "list.json" in strict.err
+    assert "list.json" in strict.out
     (tmp_path / "empty").mkdir()
     assert memqos("plan-cgroups", "-f", tmp_path / "empty").code == 3
 

@@ -1,0 +1,82 @@
+"""Options that select the manifests to plan."""
+
+from __future__ import annotations
+
+from functools import partial
+
+import click
+from attrs import frozen
+
+from memqos.adapters.repository.scan import Scan
+from memqos.formats.api_fields import FieldValidation
+from memqos.manifests.reader import ManifestReader
+from memqos_cli.options.common import file_option, option_group
+from memqos_cli.options.defaults import SETTINGS_FILE, read_settings
+from memqos_cli.output.progress import progress
+
+
+@frozen(kw_only=True)
+class ManifestOptions:
+    """The values of the manifest options."""
+
+    paths: tuple[str, ...]
+    filenames: tuple[str, ...]
+    exclude: tuple[str, ...]
+    allow_empty: bool
+    strict: bool
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """The files and directories, whether they were passed as arguments or with -f."""
+        return (*self.paths, *self.filenames)
+
+    def read(self, *, replicas: bool, validate: FieldValidation, lines: bool) -> Scan:
+        """Read and render the manifests, with a progress bar. See `ManifestReader` and `Scan`."""
+        new_reader = partial(
+            ManifestReader, replicas=replicas, strict=self.strict, validate=validate, lines=lines
+        )
+        settings = read_settings()
+        scan = Scan(new_reader, (*settings.exclude, *self.exclude), settings.charts)
+        documents = scan.read(self.names, allow_empty=self.allow_empty)
+        for _ in progress(documents, "Reading manifests", waits=False):
+            pass
+        for _ in progress(scan.render(), "Rendering", scan.render_count):
+            pass
+        return scan
+
+
+#: Passes a `ManifestOptions` to the command as ``manifests``.
+manifest_options = option_group(
+    "manifests",
+    ManifestOptions,
+    {
+        "paths": click.argument(
+            "paths",
+            nargs=-1,
+            metavar="[PATH]...",
+            type=click.Path(readable=False, allow_dash=True),
+        ),
+        "filenames": file_option(
+            *("-f", "--filename", "filenames"),
+            multiple=True,
+            metavar="FILE|DIR|-",
+            help="Manifests or a PodList; the same as PATH. Repeatable.",
+        ),
+        "exclude": click.option(
+            "--exclude",
+            multiple=True,
+            metavar="GLOB",
+            help="Skip these files and directories when searching a directory, in addition to "
+            f"those in {SETTINGS_FILE}. Repeatable.",
+        ),
+        "allow_empty": click.option(
+            "--allow-empty", is_flag=True, help="Accept manifests that define no pods."
+        ),
+        "strict": click.option(
+            "--fail-on-unknown-kinds",
+            "strict",
+            is_flag=True,
+            help="Reject objects of unknown kinds instead of skipping them.",
+        ),
+    },
+)

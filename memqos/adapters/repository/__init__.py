@@ -1,0 +1,1 @@
+"""Find, render and read the manifests in a repository whose content is not trusted."""

@@ -1,0 +1,270 @@
+"""Read the targets to plan: plain manifests, top-level kustomizations and Helm charts."""
+
+from __future__ import annotations
+
+import glob
+import os
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from fnmatch import fnmatchcase
+from typing import Union
+
+from attrs import Factory, define
+
+from memqos._util import counted
+from memqos.adapters.fs.files import host_io_error
+from memqos.adapters.manifests import EXTENSIONS, discovered_documents, read_named_file
+from memqos.adapters.repository.boundary import repository_root, require_inside
+from memqos.adapters.repository.helm import CHART_FILE, CHART_PARTS, Chart
+from memqos.adapters.repository.kustomize import Kustomization, KustomizationLoader, Patch
+from memqos.errors import InputError, MemqosError, redact_urls
+from memqos.findings import Note, Report
+from memqos.manifests.kustomization import (
+    KUSTOMIZATIONS,
+    is_component,
+    is_flux_object,
+    is_leftover_patch,
+)
+from memqos.manifests.reader import ManifestReader, format_names
+
+
+#: Directories with these names, and hidden ones, are read only if they are named as a path.
+SKIPPED_DIRECTORIES = ("node_modules", "testdata", "vendor")
+_MAX_PARALLEL_TOOLS = 8
+_Renderable = Union[Chart, Kustomization]
+
+
+@define
+class Scan:
+    """The manifests in a list of files and directories, as separate targets.
+
+    Exhaust `read` and then `render`. A problem with something that was found in a directory does
+    not raise an error; it is listed in `report`.
+
+    Attributes:
+        new_reader: Creates the reader of a target.
+        exclude: Glob patterns for files and directories to skip. A pattern with a slash is a path
+            from the working directory. Any other pattern matches a name at any depth.
+        chart_values: For a chart's directory, the values files of each way to render it.
+        targets: The reader of each target, by name. The name of the plain manifests is empty.
+        patches: The patches of each rendered target.
+        exclusions: The patterns that would exclude everything that could not be checked.
+    """
+
+    new_reader: Callable[[], ManifestReader]
+    exclude: Sequence[str] = ()
+    chart_values: Mapping[str, Sequence[tuple[str, ...]]] = Factory(dict)
+    targets: dict[str, ManifestReader] = Factory(dict)
+    patches: dict[str, tuple[Patch, ...]] = Factory(dict)
+    exclusions: list[str] = Factory(list)
+    # Each file that was found, with the real path of its repository.
+    _files: dict[str, str] = Factory(dict)
+    _charts: list[Chart] = Factory(list)
+    _kustomizations: dict[str, Kustomization] = Factory(dict)
+    # The real paths of the files that belong to kustomizations, and of their directories.
+    _claimed: set[str] = Factory(set)
+    _unchecked: list[Note] = Factory(list)
+    _skipped: dict[str, list[str]] = Factory(dict)
+
+    def read(self, names: Iterable[str], *, allow_empty: bool = False) -> Iterator[None]:
+        """Search directories and read plain manifests, yielding after each document.
+
+        Args:
+            names: Files, directories, or ``-`` for standard input.
+            allow_empty: Whether a named file may have no documents.
+
+        Raises:
+            MemqosError: A named file cannot be read or parsed.
+        """
+        reader = self.targets[""] = self.new_reader()
+        for name in names:
+            if name != "-" and os.path.isdir(name):
+                self._search(name)
+            else:
+                yield from read_named_file(name, reader, allow_empty=allow_empty)
+        reader.desired_state = True
+        for file, root in self._files.items():
+            try:
+                yield from self._read_plain_file(file, root, reader)
+            except MemqosError as error:
+                self._fail(file, str(error))
+
+    def render(self) -> Iterator[None]:
+        """Render the charts and top-level kustomizations in parallel, yielding after each.
+
+        If an overlay does not render, its bases take its place, as they do once it is excluded.
+        """
+        pending = dict(self._kustomizations)
+        batch: list[_Renderable] = [*self._charts, *_take_top_level(pending)]
+        if not batch:
+            return
+        from concurrent.futures import ThreadPoolExecutor  # noqa: PLC0415 - slow to import
+
+        pool = ThreadPoolExecutor(min(os.cpu_count() or 1, _MAX_PARALLEL_TOOLS))
+        try:
+            while batch:
+                jobs = [(target, pool.submit(target.render)) for target in batch]
+                while jobs:  # Drop each output as soon as it has been read.
+                    target, job = jobs.pop(0)
+                    if self._add_rendered(target, job.result) and isinstance(
+                        target, Kustomization
+                    ):
+                        pending = {key: pending[key] for key in pending if key not in target.paths}
+                    yield
+                batch = [*_take_top_level(pending)]
+        finally:
+            pool.shutdown(cancel_futures=True)
+
+    def mark_in_use(self, files: Iterable[str]) -> None:
+        """Do not report these kubelet configurations as ignored if they were also found."""
+        in_use = set(map(os.path.realpath, files))
+        found = self.plain.kubelet_config_files
+        found -= {file for file in found if os.path.realpath(file) in in_use}
+
+    @property
+    def plain(self) -> ManifestReader:
+        """The reader of the manifests that needed no rendering."""
+        return self.targets[""]
+
+    @property
+    def render_count(self) -> int:
+        """The number of targets that `render` renders if none of them fails."""
+        return len(self._charts) + len(_take_top_level(dict(self._kustomizations)))
+
+    @property
+    def report(self) -> Report:
+        """What could not be checked, and what was skipped."""
+        notes = [
+            Note(f"skipped {counted(len(paths), noun)}: {format_names(paths)}")
+            for noun, paths in self._skipped.items()
+        ]
+        return Report(notes=notes, unchecked=self._unchecked)
+
+    def _search(self, top: str) -> None:
+        root = repository_root(top)
+        loader = KustomizationLoader(root)
+        pending = [os.path.normpath(top)]
+        while pending:
+            directory = pending.pop()
+            try:
+                entries = {entry.name: entry for entry in os.scandir(directory)}
+            except OSError as error:
+                self._fail(directory, str(host_io_error(directory, error)))
+                continue
+            if CHART_FILE in entries:
+                self._add_chart(directory, root)
+                entries = {name: entries[name] for name in entries.keys() - {*CHART_PARTS}}
+            if entries.keys() & KUSTOMIZATIONS:
+                self._add_kustomization(loader.load(directory))
+            subdirectories = []
+            for name, entry in sorted(entries.items()):
+                path = os.path.normpath(entry.path)
+                is_directory = entry.is_dir(follow_symlinks=False)
+                if name == ".git":
+                    continue
+                if self._is_excluded(path):
+                    self._skip("excluded path", path)
+                elif is_directory and (name.startswith(".") or name in SKIPPED_DIRECTORIES):
+                    self._skip("hidden, vendor or test data folder", path)
+                elif is_directory:
+                    subdirectories.append(path)
+                elif name.endswith(EXTENSIONS):
+                    self._files[path] = root
+                elif name not in KUSTOMIZATIONS:
+                    self.plain.skipped_files.append(path)
+            pending += reversed(subdirectories)
+
+    def _add_chart(self, directory: str, root: str) -> None:
+        real = os.path.realpath(directory)
+        listed = (
+            sets for path, sets in self.chart_values.items() if os.path.realpath(path) == real
+        )
+        for values in next(listed, [()]):
+            chart = Chart(directory, root, values)
+            if self._is_excluded(chart.file):
+                self._skip("excluded path", chart.file)
+            elif chart not in self._charts:
+                self._charts.append(chart)
+
+    def _add_kustomization(self, item: Kustomization) -> None:
+        if is_flux_object(item.data):
+            return
+        real = os.path.realpath(item.directory)
+        self._claimed |= {real, os.path.realpath(item.file), *item.paths}
+        if not is_component(item.data) and not self._is_excluded(item.file):
+            self._kustomizations[real] = item
+
+    def _is_excluded(self, path: str) -> bool:
+        if not self.exclude:
+            return False
+        names = (os.path.relpath(path), os.path.abspath(path))
+        return any(
+            any(fnmatchcase(name, os.path.normpath(pattern)) for name in names)
+            if "/" in pattern.rstrip("/")
+            else fnmatchcase(os.path.basename(path), pattern.rstrip("/"))
+            for pattern in self.exclude
+        )
+
+    def _read_plain_file(self, file: str, root: str, reader: ManifestReader) -> Iterator[None]:
+        real = os.path.realpath(file) if self._claimed else file
+        if real in self._claimed:
+            return
+        if os.path.islink(file):
+            try:
+                require_inside(file, root)
+            except InputError as error:
+                raise InputError(f"the link {error.message}") from None
+        may_be_patch = bool(self._claimed) and not self._claimed.isdisjoint(_parents(real))
+        for document in discovered_documents(file, reader):
+            try:
+                if may_be_patch and is_leftover_patch(document.data):
+                    self._skip("unused Kustomize patch", file)
+                else:
+                    reader.add(document, source=file)
+            except InputError as error:
+                self._fail(file, str(error))
+            yield
+
+    def _add_rendered(self, target: _Renderable, output: Callable[[], bytes]) -> bool:
+        """Read the output of a target into a new reader, and return whether it has rendered."""
+        reader = self.new_reader()
+        reader.desired_state = True
+        # One note then lists the unknown kinds of all targets.
+        reader.unknown_kinds = self.plain.unknown_kinds
+        name = target.name
+        if name in self.targets:  # a chart and a kustomization in one directory
+            name = target.file
+        try:
+            for document in target.documents(output()):
+                try:
+                    reader.add(document, source=name)
+                except InputError as error:
+                    where = f"{document.template}, rendered for {name}: {error.path or '$'}"
+                    self._fail(target.file, f"{where}: {error.message}")
+        except MemqosError as error:
+            self._fail(target.file, f"{name} was not rendered: {error}")
+            return False
+        self.targets[name] = reader
+        self.patches[name] = () if isinstance(target, Chart) else tuple(target.patches.values())
+        return True
+
+    def _fail(self, path: str, message: str) -> None:
+        self._unchecked.append(Note(redact_urls(message)))
+        pattern = glob.escape(path if "/" in path else f"./{path}")
+        if pattern not in self.exclusions:
+            self.exclusions.append(pattern)
+
+    def _skip(self, noun: str, path: str) -> None:
+        self._skipped.setdefault(noun, []).append(path)
+
+
+def _take_top_level(pending: dict[str, Kustomization]) -> list[Kustomization]:
+    """Remove and return the kustomizations that no other refers to. In a cycle, take all."""
+    bases = set().union(*(item.paths for item in pending.values()))
+    keys = [key for key in pending if key not in bases] or list(pending)
+    return [pending.pop(key) for key in keys]
+
+
+def _parents(path: str) -> Iterator[str]:
+    while (parent := os.path.dirname(path)) != path:
+        yield parent
+        path = parent

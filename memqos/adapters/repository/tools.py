@@ -1,0 +1,120 @@
+"""Run Helm and Kustomize without credentials or a network, and with bounded resources."""
+
+from __future__ import annotations
+
+import os
+import resource
+import selectors
+import shutil
+import subprocess
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+
+from memqos.errors import InputError, MissingDependencyError
+
+
+MAX_SECONDS = 120
+MAX_OUTPUT_BYTES = 64 * 1024 * 1024
+MAX_MEMORY_BYTES = 4 * 1024 * 1024 * 1024
+# Nothing can listen on port 0.
+_UNREACHABLE_PROXY = "http://127.0.0.1:0"
+_MAX_REASON_LENGTH = 400
+
+
+def find_tool(*names: str) -> str:
+    """Return the absolute path of the first of several programs that is on PATH.
+
+    Raises:
+        MissingDependencyError: None of them is.
+    """
+    # A relative entry would find a program in the repository.
+    path = os.pathsep.join(filter(os.path.isabs, os.get_exec_path()))
+    for name in names:
+        if program := shutil.which(name, path=path):
+            return program
+    raise MissingDependencyError(f"{' or '.join(names)} is not on PATH; install it")
+
+
+def run_tool(argv: Sequence[str], scratch: str) -> bytes:
+    """Run a program, and return its standard output.
+
+    Args:
+        argv: The absolute path of the program, and its arguments.
+        scratch: A temporary directory, which becomes its home and working directory.
+
+    Raises:
+        InputError: The program failed, or exceeded a limit.
+    """
+    name = os.path.basename(argv[0])
+    environment = {
+        "HOME": scratch,
+        "TMPDIR": scratch,
+        "PATH": os.devnull,
+        "HTTP_PROXY": _UNREACHABLE_PROXY,
+        "HTTPS_PROXY": _UNREACHABLE_PROXY,
+    }
+    try:
+        process = subprocess.Popen(  # noqa: S603 - no shell, and the paths are absolute
+            argv,
+            cwd=scratch,
+            env=environment,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+        )
+    except OSError as error:
+        raise InputError(f"cannot run {argv[0]}: {error.strerror}") from error
+    with process:
+        try:
+            _limit_memory(process.pid)
+            output, errors = _communicate(process, name)
+        finally:
+            process.kill()
+    if process.returncode:
+        raise InputError(f"{name} failed: {_reason(errors) or f'status {process.returncode}'}")
+    return output
+
+
+def _limit_memory(pid: int) -> None:
+    # RLIMIT_AS would count the address space that Go only reserves.
+    if hasattr(resource, "prlimit"):
+        with suppress(OSError):  # the process has ended, or already has a lower limit
+            resource.prlimit(pid, resource.RLIMIT_DATA, (MAX_MEMORY_BYTES, MAX_MEMORY_BYTES))
+
+
+def _communicate(process: subprocess.Popen[bytes], name: str) -> tuple[bytes, bytes]:
+    """Wait for a process like `Popen.communicate`, but also limit the size of its output."""
+    deadline = time.monotonic() + MAX_SECONDS
+    too_slow = InputError(f"{name} did not finish within {MAX_SECONDS} seconds")
+    output, errors = bytearray(), bytearray()
+    with selectors.DefaultSelector() as selector:
+        for pipe, buffer in ((process.stdout, output), (process.stderr, errors)):
+            selector.register(pipe or -1, selectors.EVENT_READ, buffer)
+        while selector.get_map():
+            if (remaining := deadline - time.monotonic()) <= 0:
+                raise too_slow
+            for key, _ in selector.select(remaining):
+                if chunk := os.read(key.fd, 1 << 16):
+                    key.data.extend(chunk)
+                else:
+                    selector.unregister(key.fd)
+            if len(output) + len(errors) > MAX_OUTPUT_BYTES:
+                raise InputError(f"{name} printed more than {MAX_OUTPUT_BYTES} bytes")
+    try:
+        process.wait(max(0, deadline - time.monotonic()))
+    except subprocess.TimeoutExpired:
+        raise too_slow from None
+    return bytes(output), bytes(errors)
+
+
+def _reason(errors: bytes) -> str:
+    """Return a tool's error on one line, without the warnings before it."""
+    text = errors.decode("utf-8", "replace")
+    for prefix in ("\nError: ", "\nerror: "):
+        text = f"\n{text}".split(prefix, 1)[-1]
+    reason = " ".join(text.partition("\nUse --debug")[0].split())
+    if len(reason) <= _MAX_REASON_LENGTH:
+        return reason
+    # Go wraps errors, so the cause is at the end.
+    return f"{reason[: _MAX_REASON_LENGTH // 4]} ... {reason[-_MAX_REASON_LENGTH * 3 // 4 :]}"

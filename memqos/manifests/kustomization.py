@@ -1,0 +1,177 @@
+"""Find what a kustomization refers to, so that it can be checked before Kustomize runs.
+
+Source: ``types.Kustomization`` and the built-in plugins in sigs.k8s.io/kustomize/api.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from typing import Any, NamedTuple
+
+from memqos._util import StrEnum
+
+
+#: The names that Kustomize looks for in a directory.
+KUSTOMIZATIONS = ("kustomization.yaml", "kustomization.yml", "Kustomization")
+
+
+class Use(StrEnum):
+    """How Kustomize uses a reference.
+
+    Attributes:
+        RESOURCE: A file with objects, or the directory of a base or component.
+        PLUGIN: The configuration of generators or transformers: a file, a directory or YAML.
+        PATCH: A file with patches.
+        DATA: Any other file.
+    """
+
+    RESOURCE = "resource"
+    PLUGIN = "plugin"
+    PATCH = "patch"
+    DATA = "data"
+
+
+class Reference(NamedTuple):
+    """A path or URL as it is written, and the ``target`` selector if it names a patch."""
+
+    location: str
+    use: Use
+    selector: Mapping[str, Any] = {}
+
+
+_PLUGIN_FIELDS = ("generators", "transformers", "validators")
+_PATCH_FIELDS = ("patches", "patchesjson6902", "patchesstrategicmerge")
+# Fields with names of files, in a kustomization or a plugin's configuration.
+_FILE_FIELDS = ("configurations", "crds", "env", "envs", "path", "paths", "targetfilepath")
+# Fields with mappings that have such fields.
+_NESTED_FIELDS = ("configmapgenerator", "items", "openapi", "replacements", "secretgenerator")
+_LISTING_FIELDS = {"apiversion", "bases", "kind", "metadata", "resources"}
+_NEED_SELECTOR = ("DaemonSet", "Deployment", "ReplicaSet", "StatefulSet")
+_POD_SPECS = {
+    **dict.fromkeys(
+        (*_NEED_SELECTOR, "Job", "ReplicationController"), ("spec", "template", "spec")
+    ),
+    "CronJob": ("spec", "jobTemplate", "spec", "template", "spec"),
+    "Pod": ("spec",),
+}
+_REMOTE = re.compile(
+    r"(?i)\s*(?:https?:|git::|[a-z][a-z0-9+.-]*://|github\.com[/:]|[a-z][a-z0-9-]*@[^/]*[.:][^/]*/)"
+)
+
+
+def is_remote(location: str) -> bool:
+    """Return whether Kustomize would treat a location as a URL or a Git repository.
+
+    >>> is_remote("github.com/org/repo/base?ref=v1"), is_remote("../base")
+    (True, False)
+    """
+    return _REMOTE.match(location) is not None
+
+
+def is_component(data: object) -> bool:
+    """Return whether a kustomization is a component, which cannot be rendered by itself."""
+    return ("kind", "Component") in _entries(data)
+
+
+def is_flux_object(data: object) -> bool:
+    """Return whether a document is Flux's Kustomization, which is an ordinary object."""
+    return isinstance(data, dict) and "toolkit.fluxcd.io/" in str(data.get("apiVersion"))
+
+
+def is_leftover_patch(data: object) -> bool:
+    """Return whether a document is a workload without an image or a required selector.
+
+    The API server would reject it, so below a kustomization it is a patch that is not in use.
+    """
+    kind = _member(data, "kind")
+    if not isinstance(kind, str) or kind not in _POD_SPECS:
+        return False
+    if kind in _NEED_SELECTOR and _member(data, "spec", "selector") is None:
+        return True
+    containers = _member(data, *_POD_SPECS[kind], "containers")
+    if not isinstance(containers, list):
+        return containers is None
+    return not all(_member(container, "image") for container in containers)
+
+
+def iterate_containers(data: object) -> Iterator[tuple[str, Mapping[str, object]]]:
+    """Yield the JSON path and the fields of each container in a workload or a patch for one."""
+    for keys in dict.fromkeys(_POD_SPECS.values()):
+        for field in ("initContainers", "containers"):
+            containers = _member(data, *keys, field)
+            for index, item in enumerate(containers if isinstance(containers, list) else ()):
+                if isinstance(item, dict):
+                    yield f"$.{'.'.join(keys)}.{field}[{index}]", item
+
+
+def _member(data: object, *keys: str) -> object:
+    for key in keys:
+        data = data.get(key) if isinstance(data, dict) else None
+    return data
+
+
+def only_lists_resources(data: object) -> bool:
+    """Return whether a kustomization outputs its resources without changing them."""
+    return all(key in _LISTING_FIELDS for key, _ in _entries(data))
+
+
+def references(data: object) -> Iterator[Reference]:
+    """Yield what a kustomization or a plugin's configuration makes Kustomize load."""
+    for key, value in _entries(data):
+        if key in _PATCH_FIELDS:
+            yield from _patch_files(value)
+        elif key in _NESTED_FIELDS:
+            yield from references(value)
+        elif not isinstance(value, str) or not value:
+            continue
+        elif key in ("bases", "components", "resources"):
+            yield Reference(value, Use.RESOURCE)
+        elif key in _PLUGIN_FIELDS:
+            yield Reference(value, Use.PLUGIN)
+        elif key == "files":  # [KEY=]PATH
+            yield Reference(value.split("=", 1)[-1], Use.DATA)
+        elif key in _FILE_FIELDS and not is_inline(value):
+            yield Reference(value, Use.DATA)
+
+
+def plugin_references(data: object) -> Iterator[Reference]:
+    """Yield the files that a document with plugin configurations makes Kustomize load."""
+    for item in data if isinstance(data, list) else [data]:
+        yield from (entry for entry in references(item) if entry.use is Use.DATA)
+
+
+def inline_patches(data: object) -> Iterator[tuple[str, str, Mapping[str, Any]]]:
+    """Yield the JSON path, the text and the ``target`` of each patch inside a kustomization."""
+    for key, entries in data.items() if isinstance(data, dict) else ():
+        if str(key).casefold() not in _PATCH_FIELDS or not isinstance(entries, list):
+            continue
+        for index, entry in enumerate(entries):
+            text = entry.get("patch") if isinstance(entry, dict) else entry
+            if isinstance(text, str) and is_inline(text):
+                yield f"$.{key}[{index}]", text, _selector(entry)
+
+
+def _patch_files(entry: object) -> Iterator[Reference]:
+    paths = [entry, *(value for key, value in _entries(entry) if key == "path")]
+    for path in paths:
+        if isinstance(path, str) and path and not is_inline(path):
+            yield Reference(path, Use.PATCH, _selector(entry))
+
+
+def _selector(entry: object) -> Mapping[str, Any]:
+    selector = entry.get("target") if isinstance(entry, dict) else None
+    return selector if isinstance(selector, dict) else {}
+
+
+def is_inline(text: str) -> bool:
+    """Return whether a string is YAML instead of a location. A URL is never taken for YAML."""
+    is_yaml = "\n" in text or ": " in text or text.lstrip().startswith(("{", "["))
+    return is_yaml and not re.match(r"(?i)https?:", text)
+
+
+def _entries(data: object) -> Iterator[tuple[str, object]]:
+    """Yield each key with its value, or with each item of a list. Go ignores the case of keys."""
+    for key, value in data.items() if isinstance(data, dict) else ():
+        for item in value if isinstance(value, list) else [value]:
+            yield str(key).casefold(), item
