@@ -80,7 +80,8 @@ class NodeCollectors:
         if inputs.config and (flag := self.options["feature_gates"]):
             gates = {**inputs.config.feature_gates, **flag["featureGates"]}
             inputs = evolve(inputs, config=inputs.config.with_fields({"featureGates": gates}))
-        audit = inputs.audit()
+        # The checkpoint collector reports an unreadable checkpoint.
+        audit = evolve(inputs, unchecked=()).audit()
         if not audit.report.is_conclusive:
             raise InputError("found no cgroups to audit; check --root")
         return audit_metrics(audit, inputs.tree)

@@ -14,6 +14,7 @@ from memqos_cli.output.help import CONTEXT_SETTINGS, GroupedCommand
 #: Command summaries, by help heading. Each command is a module in `memqos_cli.commands`.
 COMMAND_GROUPS = {
     "Everyday commands": {
+        "doctor": "Find out what is wrong with a node's memory.",
         "plan-cgroups": "Preview the cgroup memory values for manifests.",
         "audit-cgroups": "Find wrong, stale or ineffective values on a node.",
         "validate-checkpoint": "Check whether kubelet accepts its memory checkpoint.",
@@ -53,9 +54,10 @@ COMMANDS = {name: summary for group in COMMAND_GROUPS.values() for name, summary
 #: The main help omits these commands, which few people type.
 HIDDEN = ("help", "record-boot", "schema", "version")
 
-#: These commands change a node or gate its startup or reboot, so a stray settings file or
-#: environment variable must not affect them.
+#: These commands change or diagnose a node, or gate its startup or reboot, so a stray settings
+#: file or environment variable must not affect them.
 WITHOUT_SETTINGS = (
+    "doctor",
     "forecast-reboot",
     "rebaseline-checkpoint",
     "record-boot",
@@ -123,7 +125,7 @@ def cli() -> None:
 
     \b
     Examples:
+      sudo memqos doctor                                          # on a node
       memqos plan-cgroups deploy/ --kubelet-config kubelet.yaml   # in CI
-      sudo memqos audit-cgroups                                   # on a node
       kubectl memqos status                                       # on a cluster
     """

@@ -60,6 +60,7 @@ class CgroupTree:
         local_events: Whether the mount option memory_localevents is set.
         mglru: Whether the multi-generational LRU is enabled; None if unknown.
         swap_bytes: The node's swap capacity; None if unknown.
+        meminfo: The content of /proc/meminfo; empty if unknown.
         page_size: The node's page size in bytes, None if unknown.
         captured_at: When it was read, in seconds since the epoch; None if unknown.
         mount: The mount point, for use in suggested commands.
@@ -75,6 +76,7 @@ class CgroupTree:
     page_size: int | None = None
     captured_at: float | None = None
     mount: str = MOUNT
+    meminfo: str = ""
 
     def __attrs_post_init__(self) -> None:
         require_items(self.cgroups, CgroupFiles, "cgroups")

@@ -122,6 +122,7 @@ class Pod:
         status_qos: ``status.qosClass``, which overrides the computed class.
         active: False if the pod has no cgroup, for example because it has terminated.
         critical: Whether the pod is static or has system priority. Such pods never swap.
+        priority: ``spec.priority``, which the API server sets from the priority class.
         resize: An unfinished in-place resize, or None. During a resize, the requests and limits of
             this object come from the pod's status instead of its spec.
         runtime: The prefix of the container IDs, such as ``containerd``; None if unknown.
@@ -154,6 +155,7 @@ class Pod:
     status_qos: QOSClass | None = None
     active: bool = True
     critical: bool = False
+    priority: int = 0
     resize: Resize | None = None
     runtime: str | None = None
     container_ids: tuple[tuple[str, str], ...] = ()

@@ -104,6 +104,7 @@ def parse_pod(
         ),
         active=status.get("phase") not in ("Succeeded", "Failed") and not _is_for_windows(spec),
         critical=_is_critical(spec, annotations),
+        priority=priority if isinstance(priority := spec.get("priority"), int) else 0,
         hugepage_requests=_hugepages(resources.requests),
         hugepage_limits=_hugepages(resources.limits),
         has_empty_resources=is_empty and spec.get("resources") is not None,

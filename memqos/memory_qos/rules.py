@@ -27,7 +27,7 @@ KERNEL_LIVELOCK = PLAN.add(
     severity=Severity.WARNING,
     summary="`memory.high` can hang processes on this kernel.",
     cause="Kernels before 5.9 can throttle a process indefinitely. memqos cannot detect a "
-    "backported fix.",
+    "backported fix. An audit reports an error if it observes throttling.",
     fix="Use a newer kernel, or leave `memoryThrottlingFactor` unset.",
     example="Linux 5.4",
     correction="Linux 5.9 or later",
@@ -592,7 +592,8 @@ OOM_KILL = AUDIT.add(
     "oom-kill",
     severity=Severity.ERROR,
     summary="The OOM killer killed processes in a cgroup.",
-    cause="The cgroup or an ancestor reached its limit, or the node ran out of memory.",
+    cause="The cgroup or an ancestor reached its limit, or the node ran out of memory. An audit "
+    "reads a cumulative counter without a time, so it reports a warning.",
     fix="Pass the kernel log to `memqos explain-oom`.",
     example="`The OOM killer killed 1 process`",
     correction="a limit above the peak usage, or a fix for the leak",
@@ -637,12 +638,48 @@ LIVELOCK_SUSPECTED = AUDIT.add(
     "livelock-suspected",
     severity=Severity.ERROR,
     summary="A container stalls at `memory.high` instead of being OOM-killed.",
-    cause="Its memory cannot be reclaimed, typically because it has no swap.",
+    cause="Its memory cannot be reclaimed, typically because it has no swap. An audit reports "
+    "usage above `memory.high` with stalls above 10%, unless most of the usage is page cache.",
     fix="Raise the limit or `memoryThrottlingFactor`, or restart the container.",
     example="`The cgroup never reached its limit, so no OOM kill ends such a stall`",
     correction="a limit that puts `memory.high` above the anonymous memory",
     source="https://kep.k8s.io/2570",
     precedence=6,
+)
+EVICTION_HEADROOM = AUDIT.add(
+    "eviction-headroom",
+    severity=Severity.WARNING,
+    summary="`memory.available` is close to kubelet's eviction threshold.",
+    cause="The node's working set leaves less than 5% of its capacity above the hard or soft "
+    "threshold. Below the hard threshold, this is an error. kubelet first evicts the pods that "
+    "exceed their requests, by priority and then by their excess.",
+    fix="Move pods to other nodes, or give the largest pods requests and limits that match their "
+    "usage.",
+    example="`memory.available is 110Mi of 16Gi, and kubelet evicts pods below 100Mi`",
+    correction="1Gi available on that node",
+    source="https://kubernetes.io/docs/concepts/scheduling-eviction/node-pressure-eviction/",
+)
+RESERVATION_EXCEEDED = AUDIT.add(
+    "reservation-exceeded",
+    severity=Severity.WARNING,
+    summary="The daemons outside `kubepods` use more memory than is reserved for them.",
+    cause="Their working set exceeds the sum of `kubeReserved` and `systemReserved`, so the "
+    "scheduler can give pods memory that the node does not have.",
+    fix="Raise the reservations to the suggested total, or reduce the usage of the daemons.",
+    example="a working set of 2.9Gi, with 2.5Gi reserved",
+    correction="3776Mi reserved",
+    source="https://kubernetes.io/docs/tasks/administer-cluster/reserve-compute-resources/",
+)
+NUMA_PINNING = AUDIT.add(
+    "numa-pinning",
+    severity=Severity.ERROR,
+    summary="A container's `cpuset.mems` differs from its assignment in the checkpoint.",
+    cause="The checkpoint was deleted, or the Static policy was enabled, without a drain. kubelet "
+    "assigns the running containers again, but pins a container only when it creates it.",
+    fix="Restart the container, so that it is pinned to its assigned NUMA nodes.",
+    example="`cpuset.mems is 1, but the checkpoint assigns the container to NUMA node 0`",
+    correction="`cpuset.mems` is 0 in the restarted container",
+    source="https://kubernetes.io/docs/tasks/administer-cluster/memory-manager/",
 )
 
 #: Stale values that still throttle or protect a cgroup.

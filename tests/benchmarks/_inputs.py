@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import random
 import re
+import shutil
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
@@ -13,6 +14,8 @@ MIB = 1 << 20
 NODES = Path(__file__).parents[2] / "examples" / "nodes"
 QOS_CGROUPS = ("kubepods/besteffort", "kubepods/burstable", "kubepods/burstable", "kubepods")
 NO_EVENTS = "low 0\nhigh 0\nmax 0\noom 0\noom_kill 0\noom_group_kill 0"
+# The kernel writes about 60 counters.
+STAT = "".join(f"{name} 4096\n" for name in ("anon", "file", "inactive_file", *range(57)))
 NO_STALL = "avg10=0.00 avg60=0.00 avg300=0.00 total=0"
 
 DEPLOYMENT = """\
@@ -144,6 +147,15 @@ def make_node(directory: Path, pods: int, containers: int = 3) -> tuple[Path, Pa
     return root, file
 
 
+def make_node_root(directory: Path, pods: int) -> Path:
+    """Write the root directory of a node with the Static policy, and return it."""
+    root = shutil.copytree(NODES.parent / "before-reboot", directory / "node")
+    cgroups, _ = make_node(root / "sys/fs", pods)
+    (cgroups / "cgroup.controllers").touch()
+    (cgroups / "memory.stat").write_text(STAT)
+    return root
+
+
 def _make_pod(number: int, uid: str, ids: Mapping[str, str]) -> dict[str, object]:
     resources = {"requests": {"memory": "64Mi"}, "limits": {"memory": "256Mi"}}
     statuses = [
@@ -171,6 +183,8 @@ def _make_cgroup(cgroup: Path, containers: int, overrides: Mapping[str, int]) ->
         "memory.swap.max": "max",
         "memory.oom.group": 0,
         "memory.events": NO_EVENTS,
+        "memory.stat": STAT.strip(),
+        "cpuset.mems": "",
         "memory.pressure": f"some {NO_STALL}\nfull {NO_STALL}",
         **overrides,
     }

@@ -12,8 +12,14 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
-from tests.benchmarks._inputs import make_manifests, make_node, make_recording, make_snapshots
-from tests.benchmarks.timing import Command, compare, format_ratios
+from tests.benchmarks._inputs import (
+    make_manifests,
+    make_node,
+    make_node_root,
+    make_recording,
+    make_snapshots,
+)
+from tests.benchmarks.timing import Command, compare, format_ratios, peak_mebibytes
 from tests.support.control_plane import VERSION
 from tests.support.tools import conda_program
 
@@ -76,6 +82,18 @@ def audit_cgroups(directory: Path, pods: int) -> Command:
     return (*MEMQOS, "audit-cgroups", "--cgroup-root", cgroup_root, *options)
 
 
+def audit_node(directory: Path, pods: int) -> Command:
+    return (*MEMQOS, "audit-cgroups", make_node_root(directory, pods))
+
+
+def doctor(directory: Path, pods: int) -> Command:
+    return (*MEMQOS, "doctor", make_node_root(directory, pods))
+
+
+def doctor_with_kills(directory: Path, pods: int) -> Command:
+    return (*doctor(directory, pods), "--kernel-log", ROOT / "examples/dmesg.txt")
+
+
 def explain_oom(directory: Path, kills: int) -> Command:
     path = directory / "dmesg.txt"
     path.write_text((ROOT / "tests/data/oom-logs/own-limit.log").read_text() * kills)
@@ -106,6 +124,7 @@ def versus_tenth(case: Case) -> tuple[Case, Case]:
     return case, case._replace(size=case.size // 10)
 
 
+AUDIT_OF_NODE = Case("`audit-cgroups` on the same node", audit_node, 110)
 COMPARISONS = (
     versus_kubectl(100),
     versus_kubectl(3000),
@@ -113,6 +132,8 @@ COMPARISONS = (
         Case("`validate-checkpoint`, example node", validate_checkpoint),
         Case("Python importing attrs, click, json and PyYAML", import_dependencies),
     ),
+    (Case("`doctor`, {} pods", doctor, 110), AUDIT_OF_NODE),
+    (Case("`doctor`, {} pods and 2 OOM kills", doctor_with_kills, 110), AUDIT_OF_NODE),
     versus_tenth(Case("`audit-cgroups`, {} pods", audit_cgroups, 250)),
     versus_tenth(Case("`explain-oom`, {} kills", explain_oom, 1000)),
     versus_tenth(Case("`replay-oom`, {} samples", replay_oom, 500)),
@@ -137,6 +158,10 @@ def main() -> None:
                 options.rounds,
             )
         print(f"| {case} | {baseline} | {format_ratios(ratios)} |", flush=True)
+    if options.command in "`doctor`":
+        with TemporaryDirectory() as directory:
+            peak = peak_mebibytes(doctor_with_kills(Path(directory), 110))
+        print(f"\nPeak memory of `doctor`, 110 pods and 2 OOM kills: {peak:.0f} MiB")
 
 
 if __name__ == "__main__":

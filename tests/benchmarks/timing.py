@@ -2,6 +2,7 @@
 
 import os
 import subprocess
+import sys
 from collections.abc import Sequence
 from pathlib import Path
 from resource import RUSAGE_CHILDREN, getrusage
@@ -22,6 +23,16 @@ def cpu_seconds(command: Command) -> float:
     if result.returncode != 0 and not has_verdict:
         raise RuntimeError(f"{command} failed: {result.stderr.decode()}")
     return after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
+
+
+def peak_mebibytes(command: Command) -> float:
+    """Run a command and return its peak resident memory."""
+    # A child starts with the peak of its parent, so a small process must start it.
+    script = (
+        "import resource, subprocess, sys; subprocess.run(sys.argv[1:], capture_output=True); "
+        "print(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss)"
+    )
+    return int(subprocess.check_output([sys.executable, "-S", "-c", script, *command])) / 1024
 
 
 def compare(command: Command, baseline: Command, rounds: int) -> list[float]:

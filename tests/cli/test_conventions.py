@@ -62,7 +62,7 @@ def test_main_help_lists_everyday_commands_first() -> None:
 
     assert re.findall(r"^(\w.*):\n  (\S+)", text, re.MULTILINE)[0] == (
         "Everyday commands",
-        "plan-cgroups",
+        "doctor",
     )
     assert max(map(len, text.splitlines())) <= 80
 

@@ -74,6 +74,8 @@ def test_repeated_options_are_all_forwarded() -> None:
         ("plan-cgroups -n", 2, "--namespace requires a value"),
         ("plan-cgroups --node --debug", 2, "--node requires a value"),
         ("plan-cgroups --image memqos", 2, "remove --image"),
+        ("doctor --node node-1", 2, "pass a memqos image with --image"),
+        ("explain-oom -o json", 2, "on the node"),
         ("audit-cgroups --node node-1", 2, "pass a memqos image with --image"),
         ("audit-cgroups --node node-1 --image memqos --typo", 2, "--typo"),
         ("audit-cgroups --node node-1 --image memqos -o jsn", 2, "did you mean json?"),
@@ -207,6 +209,7 @@ def test_unreadable_input_is_never_replaced_with_a_default(
     [
         ("plan-cgroups --node node-1", "CgroupPlan"),
         ("audit-cgroups --node node-1 --image memqos", "CgroupAudit"),
+        ("doctor --node node-1 --image memqos", "NodeDiagnosis"),
         ("status", "ClusterStatus"),
     ],
 )

@@ -35,6 +35,7 @@ ARGUMENTS = {
     "validate-checkpoint": START,
     "derive-tolerance": "--iomem {iomem}",
     "rebaseline-checkpoint": START,
+    "doctor": "--root {node} -f {pods} --kernel-log {log}",
     "forecast-reboot": "--root {node}",
     "reserve-memory": "--machine-info {machine} --kubelet-config {config}",
     "snapshot": "{new} --root {node}",

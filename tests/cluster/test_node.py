@@ -24,7 +24,7 @@ from tests.support.snippets import run_shell, snippet, verdicts
 pytestmark = pytest.mark.usefixtures("node")
 
 IMAGE = "registry.example.com/memqos:0.1.0"
-AUDIT, VALIDATE, SELECT_VICTIM = snippet("docs/kubectl.md", "--image").splitlines()
+DOCTOR, AUDIT, VALIDATE, SELECT_VICTIM = snippet("docs/kubectl.md", "--image").splitlines()
 MIB = 1 << 20
 
 
@@ -177,6 +177,13 @@ def test_downloaded_kubelet_configuration_can_be_planned(
     assert (plan.code, plan.json["memoryThrottlingFactor"]) == (0, 0.9)
 
 
+def test_doctor_passes_on_a_healthy_node(control_plane: ControlPlane) -> None:
+    document = read_node(control_plane, DOCTOR).json
+
+    assert [area["status"] for area in document["areas"]] == ["OK", "OK", "OK", "SKIPPED"]
+    assert document["memory"]["availableBytes"] > 0
+
+
 def test_audit_finds_only_the_planted_value(control_plane: ControlPlane, node: GuestNode) -> None:
     uid = control_plane.call("GET", "/api/v1/namespaces/shop/pods/web")["metadata"]["uid"]
     path = f"/kubepods/burstable/pod{uid}"
@@ -189,7 +196,8 @@ def test_audit_finds_only_the_planted_value(control_plane: ControlPlane, node: G
         for finding in result.json["findings"]
         if finding["severity"] != "info"
     ] == [("value-differs", path, str(96 * MIB), str(200 * MIB))]
-    assert result.json["skippedChecks"] == []
+    # This node runs its daemons in the root cgroup.
+    assert [item["check"] for item in result.json["skippedChecks"]] == ["reservation-exceeded"]
     names = [cgroup["path"].rpartition("/")[2] for cgroup in result.json["effective"]]
     assert sum(name.startswith("pod") for name in names) == 2, "the reader pod is excluded"
 

@@ -48,6 +48,7 @@ PLACEHOLDERS = {
 PROSE_INPUTS = {
     "audit-cgroups": ["--root=before.tar.gz"],
     "derive-tolerance": ["--root=before.tar.gz"],
+    "doctor": ["--root=before.tar.gz"],
     "explain-oom": ["../quiet.log"],
     "rebaseline-checkpoint": ["--root=rebooted"],
     "validate-checkpoint": ["--root=before.tar.gz"],

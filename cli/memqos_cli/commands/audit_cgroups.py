@@ -90,13 +90,13 @@ def command(
     """Find wrong, stale or ineffective memory settings in a node's cgroups.
 
     Checks for values left over from disabled features, ineffective or overcommitted protection,
-    conflicting values and memory pressure. If you pass the running pods with -f, also compares
-    each cgroup value with the one that kubelet should have set. Never changes a cgroup. Exits 1 if
-    a finding matches --fail-on. With --rollback, also exits 1 if a value left over from Memory QoS
-    is still in effect.
+    conflicting values, throttling, OOM kills, eviction headroom, reservations and NUMA pinning. If
+    you pass the running pods with -f, also compares each cgroup value with the one that kubelet
+    should have set. Never changes a cgroup. Exits 1 if a finding matches --fail-on. With
+    --rollback, also exits 1 if a value left over from Memory QoS is still in effect.
 
     -o tree shows the effective memory.min and memory.low of each cgroup, and the ancestors that
-    limit them. For throttling and OOM kills, use measure-events.
+    limit them. To count events over time, use measure-events.
 
     SNAPSHOT is the same as --root. The default is the local node.
 

@@ -5,7 +5,9 @@ from __future__ import annotations
 import click
 
 from memqos.adapters.fs.files import MAX_LOG_BYTES, decode_log, read_input
+from memqos.adapters.fs.host import Host
 from memqos.adapters.manifests import read_manifests
+from memqos.adapters.node.kernel_log import KMSG, read_kernel_log
 from memqos.errors import InputError
 from memqos.manifests.reader import ManifestReader
 from memqos.oom.postmortem.report import explain_oom
@@ -18,10 +20,11 @@ from memqos_cli.options.common import (
 from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.output.oom.postmortem import LOG_HINTS, analysis_screen
 from memqos_cli.output.report import Output, finish
+from memqos_cli.output.terminal import note
 
 
 @click.command(cls=ReportCommand, kind="OOMKills")
-@click.argument("log", type=click.Path(readable=False, allow_dash=True))
+@click.argument("log", type=click.Path(readable=False, allow_dash=True), required=False)
 @file_option(
     *("-f", "--filename", "filenames"),
     multiple=True,
@@ -31,7 +34,7 @@ from memqos_cli.output.report import Output, finish
 )
 @report_options([CAUSES], "wide")
 @verbosity_options
-def command(log: str, filenames: tuple[str, ...], output: Output) -> None:
+def command(log: str | None, filenames: tuple[str, ...], output: Output) -> None:
     """Find the cause of the OOM kills in LOG.
 
     LOG is the unfiltered kernel log of one or more nodes. It can also be a log of kubelet, Talos,
@@ -39,14 +42,21 @@ def command(log: str, filenames: tuple[str, ...], output: Output) -> None:
     too. Kills are grouped by workload and cause; -o wide shows each kill. Exits 1 if LOG has an
     OOM event or an eviction, and 0 if it has none.
 
+    Without LOG, reads the kernel log of this machine, which usually needs root.
+
     \b
     Examples:
+      sudo memqos explain-oom
       dmesg | memqos explain-oom -
       journalctl -k -o json | memqos explain-oom -
       memqos explain-oom dmesg.txt -f pods.json
     """
     require_one_stdin(log, *filenames)
-    text = decode_log(read_input(log, limit=MAX_LOG_BYTES), log)
+    if log is None:
+        note("reading the kernel log of this machine; to read standard input, pass -")
+        log, text = f"/{KMSG}", read_kernel_log(Host())
+    else:
+        text = decode_log(read_input(log, limit=MAX_LOG_BYTES), log)
     reader = ManifestReader()
     if filenames:
         read_manifests(filenames, reader)

@@ -51,6 +51,9 @@ class CommandInputs:
 
 # The checkpoint commands read the configuration on disk, which applies at kubelet's next start.
 COMMAND_INPUTS: Final = {
+    "doctor": CommandInputs(
+        pods="--filename", version="--kubelet-version", snapshot="--root", reads_cgroups=True
+    ),
     "audit-cgroups": CommandInputs(
         pods="--filename",
         node="--node-file",
@@ -239,9 +242,10 @@ def _read_node(
         pods = _pods_on_node(kubectl, node) if inputs.pods else []
         snapshot = reader.read_snapshot()
     reader.wait_until_deleted()
-    if command == "audit-cgroups":
+    if command in ("audit-cgroups", "doctor"):
         # kubelet has added the reader's request to its parent cgroups, so the audit must count it.
-        return snapshot, pods, [pod for pod in pods if pod["metadata"]["uid"] == reader.uid]
+        hidden = [pod for pod in pods if pod["metadata"]["uid"] == reader.uid]
+        return (snapshot if inputs.node else record_node_name(snapshot, node)), pods, hidden
     others = [pod for pod in pods if pod["metadata"]["uid"] != reader.uid]
     return record_node_name(remove_pod(snapshot, reader.uid), node), others, []
 

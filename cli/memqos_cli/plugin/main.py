@@ -57,7 +57,7 @@ Usage: kubectl memqos COMMAND [OPTIONS]
   Examples:
     kubectl memqos status
     kubectl memqos plan-cgroups -n shop --node node-1
-    kubectl memqos audit-cgroups --node node-1 -n memqos-reader --image IMAGE
+    kubectl memqos doctor --node node-1 -n memqos-reader --image IMAGE
 
 Commands:
   status                 Show memory settings and findings for every node.
@@ -119,6 +119,11 @@ def _run_with_inputs(name: str, arguments: PluginArguments, options: list[str]) 
 def _acts_on_this_machine(command: str, options: list[str]) -> bool:
     if command == "measure-events":
         return not any(option.startswith(("--before", "--after")) for option in options)
+    if command == "explain-oom":
+        explain = cast("click.Command", cli.get_command(click.Context(cli), command))
+        context = click.Context(explain, resilient_parsing=True, ignore_unknown_options=True)
+        values, _, _ = explain.make_parser(context).parse_args(list(options))
+        return not isinstance(values.get("log"), str)
     return command in _NODE_ONLY_COMMANDS
 
 

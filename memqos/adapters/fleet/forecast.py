@@ -18,7 +18,7 @@ from memqos.adapters.fleet.reader import (
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import open_host
 from memqos.adapters.node.boot_history import is_rebaselined, read_boots
-from memqos.adapters.node.checkpoint_reader import read_node_inputs
+from memqos.adapters.node.checkpoint_reader import NodeInputs, read_node_inputs
 from memqos.findings import Note
 from memqos.kubelet.edits import fields_to_set_as_flags
 from memqos.memory_manager.fleet.results import NodeFailure
@@ -90,7 +90,12 @@ def forecast_node(name: str, host: Host, options: ForecastOptions) -> NodeForeca
         kubelet_version=options.kubelet_version,
         drift_tolerance=options.drift_tolerance,
     )
-    validation = inputs.validation
+    return forecast_inputs(name, inputs, options)
+
+
+def forecast_inputs(name: str, inputs: NodeInputs, options: ForecastOptions) -> NodeForecast:
+    """Like `forecast_node`, for a node whose checkpoint and configuration were already read."""
+    host, validation = inputs.host, inputs.validation
     assert validation is not None  # noqa: S101  # None only for a log
     rebaselined = options.rebaselined
     if rebaselined is None:

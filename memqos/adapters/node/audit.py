@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import errno
+import os
 from collections.abc import Callable, Collection
 
 from attrs import evolve, frozen
 
+from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import Root, open_host
 from memqos.adapters.node.cgroups import (
     AUDIT_FILES,
@@ -15,18 +18,24 @@ from memqos.adapters.node.cgroups import (
     read_log_names,
 )
 from memqos.adapters.node.kubelet_config import read_kubelet_config
+from memqos.adapters.node.kubelet_flags import find_root_dir
+from memqos.adapters.node.memory import locate_checkpoint, read_checkpoint
 from memqos.cgroup.tree import CgroupTree
+from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.findings import Note, Report
 from memqos.kubelet.config import KubeletConfig
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod
+from memqos.memory_manager.checkpoint.loader import LoadFailure, load
 from memqos.memory_qos.audit.auditor import Audit, audit_cgroups
+from memqos.memory_qos.audit.pinning import NUMAAssignments
 from memqos.memory_qos.config import known_minor_version
 from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_audit
 from memqos.memory_qos.rules import CODES
 from memqos.results import MissingInput
 from memqos.suppressions import Suppressions, parse_ignore_annotations, suppress
+from memqos.versions import NEWEST_KUBELET
 
 
 PAGE_SIZE_ASSUMED = Note("a page size of 4Ki is assumed", MissingInput.PAGE_SIZE)
@@ -42,6 +51,8 @@ class AuditInput:
         node: The node's name, capacity and versions.
         pods: The running pods, or None if none were passed.
         names: The names of the pods and containers in `tree`.
+        assignments: The Memory Manager's assignments, or None if they are unknown.
+        unchecked: Why the assignments of a node with the Static policy could not be read.
         reread: Reads the tree again.
         page_size_assumed: Whether the page size of `node` is a default.
         is_copy: Whether the files are not those of this machine.
@@ -52,6 +63,8 @@ class AuditInput:
     node: NodeFacts
     pods: tuple[Pod, ...] | None
     names: CgroupNames
+    assignments: NUMAAssignments | None
+    unchecked: tuple[Note, ...]
     reread: Callable[[], CgroupTree]
     page_size_assumed: bool
     is_copy: bool
@@ -82,6 +95,8 @@ class AuditInput:
             reclaim_root=reclaim_root,
             rollback=rollback,
             reread=self.reread,
+            names=self.names,
+            assignments=self.assignments,
         )
         if subtrees is not None:
             audit = audit.below(subtrees)
@@ -97,7 +112,8 @@ class AuditInput:
             notes.append(PAGE_SIZE_ASSUMED)
         if self.is_copy and any(finding.advice.commands for finding in report.findings):
             notes.append(Note("run the commands on the node that these files came from"))
-        return evolve(audit, report=report + Report(notes=notes), labels=labels)
+        report += Report(notes=notes, unchecked=() if rollback else self.unchecked)
+        return evolve(audit, report=report, labels=labels)
 
 
 def read_audit_input(
@@ -142,16 +158,57 @@ def read_audit_input(
     if config is None and has_node:
         config = read_kubelet_config(host=host)
     logs = read_log_names(host) if pods is None and has_node else ([], [])
+    assignments, unchecked = None, []
+    try:
+        assignments = _read_assignments(host, config, node) if has_node else None
+    except MemqosError as error:
+        if config is not None:
+            unchecked.append(describe_error(error))
     return AuditInput(
         tree=tree,
         config=config,
         node=node,
         pods=pods,
         names=name_cgroups((cgroup.path for cgroup in tree.cgroups), pods, logs),
+        assignments=assignments,
+        unchecked=tuple(unchecked),
         reread=read_tree,
         page_size_assumed=tree.page_size is None,
         is_copy=not has_node or host.root != "/",
     )
+
+
+def _read_assignments(
+    host: Host, config: KubeletConfig | None, node: NodeFacts
+) -> NUMAAssignments | None:
+    """Read the NUMA nodes of each container from the checkpoint, if the node pins memory."""
+    if config is not None and config.memory_manager_policy != "Static":
+        return None
+    location = locate_checkpoint(find_root_dir(host, config.root_dir if config else None))
+    data = read_checkpoint(host, location=location, directory_required=False)
+    if data is None:
+        return None
+    loaded = load(data, minor_version=node.minor_version or NEWEST_KUBELET, pod_level_gate=True)
+    if isinstance(loaded, LoadFailure):
+        message = f"cannot check NUMA pinning: {loaded.message}"
+        raise InputError(message, source=host.display(location))
+    containers = {
+        uid: {
+            name: frozenset(numa for block in blocks for numa in block.numa_affinity or ())
+            for name, blocks in (in_pod or {}).items()
+            if blocks
+        }
+        for uid, in_pod in (loaded.content.entries or {}).items()
+    }
+    return NUMAAssignments(frozenset(loaded.content.machine_state or ()), containers)
+
+
+def describe_error(error: MemqosError) -> Note:
+    """Describe input that cannot be used, and say if reading it needs root."""
+    is_denied = isinstance(error, HostIOError) and error.errno in (errno.EACCES, errno.EPERM)
+    if is_denied and os.geteuid() != 0:
+        return Note(str(error), MissingInput.ROOT_ACCESS)
+    return Note.from_error(error)
 
 
 def audit_node(

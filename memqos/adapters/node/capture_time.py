@@ -31,8 +31,14 @@ def read_capture_time(host: Host, cgroup_root: str | None = None) -> float | Non
         return time.time()
     # collect.sh copies these two files.
     boot_time = _BOOT_TIME.search(host.find_text("proc/stat"))
+    uptime = read_uptime(host)
+    return float(boot_time[1]) + uptime if boot_time and uptime is not None else None
+
+
+def read_uptime(host: Host) -> float | None:
+    """Return the seconds since the node booted, or None if unknown."""
     uptime = _SECONDS.match(host.find_text("proc/uptime"))
-    return float(boot_time[1]) + float(uptime[0]) if boot_time and uptime else None
+    return float(uptime[0]) if uptime else None
 
 
 def encode_capture_time(host: Host) -> bytes:

@@ -49,6 +49,9 @@ AUDIT_FILES = (
     "memory.swap.max",
     "memory.oom.group",
     "memory.pressure",
+    "memory.events",
+    "memory.stat",
+    "cpuset.mems",
 )
 #: The files for measuring throttling, stalls and OOM kills.
 EVENT_FILES = (
@@ -298,6 +301,7 @@ def read_cgroups(
         local_events=mount.is_local,
         mglru=None if root is not None else read_mglru(host),
         swap_bytes=None if root is not None else read_meminfo(host, "SwapTotal"),
+        meminfo="" if root is not None else host.find_text("proc/meminfo"),
         page_size=None if root is not None else read_page_size(host),
         captured_at=read_capture_time(host, root),
         mount=_mount_point(host) if root is None else root,

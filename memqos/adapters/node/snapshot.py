@@ -28,7 +28,7 @@ from memqos.adapters.fs.files import MAX_INPUT_BYTES, atomic_writer, host_io_err
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import compression_of
 from memqos.adapters.node.boot_history import BOOTS, REBASELINED, is_rebaselined, read_boots
-from memqos.adapters.node.capture_time import CAPTURE_TIME, encode_capture_time
+from memqos.adapters.node.capture_time import CAPTURE_TIME, encode_capture_time, read_uptime
 from memqos.adapters.node.cgroups import (
     CGROUP_MARKERS,
     CGROUP_MOUNT,
@@ -176,6 +176,7 @@ def take_snapshot(host: Host, *, cgroups: bool = True, iomem: bytes | None = Non
     if cgroups:
         read_capacity(recorder)
         read_mglru(recorder)
+        read_uptime(recorder)
         _add_cgroups(host, snapshot)
     elif cgroup_version := read_cgroup_version(host):
         snapshot.files[HIERARCHY_RECORD] = f"{cgroup_version}\n".encode()

@@ -11,9 +11,8 @@ from attrs import evolve, field, frozen
 from memqos._util import counted
 from memqos.cgroup import CgroupTree
 from memqos.cgroup.paths import is_below
-from memqos.cgroup.pressure import parse_pressure
 from memqos.cgroup.values import MAX
-from memqos.errors import InputError, require_booleans, require_type
+from memqos.errors import InputError, require_booleans, require_optional, require_type
 from memqos.findings import Finding, Note, Report, Severity, expand_findings
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
 from memqos.kubelet import rules as kubelet_rules
@@ -21,8 +20,6 @@ from memqos.kubelet.config import KubeletConfig
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.memory_qos import rules
-from memqos.memory_qos.audit.event_checks import event_findings
-from memqos.memory_qos.audit.events import CounterSample, event_delta
 from memqos.memory_qos.audit.expected import (
     AuditedNode,
     audited_node,
@@ -31,8 +28,11 @@ from memqos.memory_qos.audit.expected import (
     expect_plan,
     is_sandboxed,
 )
+from memqos.memory_qos.audit.headroom import NodeMemory, check_headroom
 from memqos.memory_qos.audit.node_checks import cgroup_v1, environment_findings
+from memqos.memory_qos.audit.pinning import NUMAAssignments, check_pinning
 from memqos.memory_qos.audit.protection_checks import protection_findings
+from memqos.memory_qos.audit.usage_checks import usage_findings
 from memqos.memory_qos.audit.value_checks import value_findings
 from memqos.memory_qos.audit.version_match import (
     count_mismatches,
@@ -43,8 +43,10 @@ from memqos.memory_qos.audit.version_match import (
 )
 from memqos.memory_qos.config import MemoryQOSConfig, known_minor_version, resolve_config
 from memqos.memory_qos.hierarchy import (
+    CgroupNames,
     Identity,
     identify,
+    name_cgroups,
     node_of,
     pods_of_node,
     starts_at_kubepods,
@@ -97,6 +99,7 @@ class Audit:
         reclaim_root: The cgroup that `effective` starts at, or ``/`` for node-wide pressure.
         page_size: The page size that the calculations used, in bytes.
         containers: The usage and settings of each container.
+        memory: The available and the reserved memory. A rollback audit does not measure them.
         labels: ``namespace/pod`` or ``namespace/pod container``, by cgroup path.
         cgroup_version: The tree's cgroup version.
         recursive: Whether the tree is mounted with memory_recursiveprot, or None if unknown.
@@ -112,6 +115,7 @@ class Audit:
     reclaim_root: str = "/"
     page_size: int = DEFAULT_PAGE_SIZE
     containers: tuple[AuditedContainer, ...] = ()
+    memory: NodeMemory = field(factory=NodeMemory)
     labels: Mapping[str, str] = field(factory=dict)
     cgroup_version: int = 2
     recursive: bool | None = None
@@ -136,6 +140,7 @@ class Audit:
                 {"name": self.labels.get(item.path), **pick(item, "path usage min low high max")}
                 for item in self.containers
             ],
+            "memory": self.memory.to_dict(),
             **pick(self, "page_size reclaim_root"),
             "effective": [item.to_dict() for item in self.effective],
         }
@@ -192,12 +197,15 @@ def audit_cgroups(
     reclaim_root: str = "/",
     rollback: bool = False,
     reread: Callable[[], CgroupTree] | None = None,
+    names: CgroupNames | None = None,
+    assignments: NUMAAssignments | None = None,
 ) -> Audit:
     """Find wrong, stale and ineffective memory values in a node's cgroup tree.
 
-    The tree alone shows ineffective protection, contradictory values and pressure. A configuration
-    also reveals stale values. With a configuration and pods, every value is compared with the
-    result of `plan_cgroups`.
+    The tree alone shows ineffective protection, contradictory values, throttling and OOM kills. A
+    configuration also reveals stale values, imminent evictions and reservations that are too
+    small. With a configuration and pods, every value is compared with the result of
+    `plan_cgroups`.
 
     Source: KEP-2570, and the memory controller in the kernel's ``admin-guide/cgroup-v2.rst``.
 
@@ -221,6 +229,8 @@ def audit_cgroups(
         reread: A function that reads the tree again. If it is given, ineffective protection is
             reported only if both readings show it. This avoids false findings caused by usage that
             changes while the tree is being read.
+        names: The names of the pods and containers. By default, they come from `pods`.
+        assignments: The Memory Manager's assignments, to compare with each cpuset.mems.
 
     Returns:
         The findings, each container's values, and the checks that lacked their input.
@@ -241,6 +251,8 @@ def audit_cgroups(
     require_type(tree, CgroupTree, "tree")
     require_type(reclaim_root, str, "reclaim_root")
     require_booleans(rollback=rollback)
+    require_optional(names, CgroupNames, "names")
+    require_optional(assignments, NUMAAssignments, "assignments")
     if reread is not None and not callable(reread):
         raise TypeError(f"reread is of type {type(reread).__name__}; expected a function")
     if node is None:
@@ -259,6 +271,8 @@ def audit_cgroups(
         _audit,
         node=node,
         pods=None if pods is None else pods_to_audit(pods),
+        names=names,
+        assignments=assignments,
         has_config=has_config,
         rollback=rollback,
     )
@@ -341,6 +355,8 @@ def _audit(
     node: NodeFacts,
     pods: Sequence[Pod] | None,
     *,
+    names: CgroupNames | None,
+    assignments: NUMAAssignments | None,
     has_config: bool,
     rollback: bool,
 ) -> Audit:
@@ -391,10 +407,17 @@ def _audit(
         needs_version = SkippedCheck("cgroup-values", MissingInput.KUBELET_VERSION)
         plan = evolve(plan, report=Report(skipped=[needs_version]))
     skipped = list(plan.report.skipped)
+    memory = NodeMemory()
     if rollback:
         findings = list(_rollback_findings(findings))
     else:
+        # The tree may have been read again since it was named.
+        names = evolve(names or name_cgroups(identities, node_pods), identities=identities)
+        memory, report = check_headroom(audited, names)
+        report += check_pinning(audited, names, assignments)
+        findings += report.findings
         skipped += _skipped_checks(audited, has_config=has_config, has_pods=pods is not None)
+        skipped += report.skipped
     has_kubepods = any(item.role == KUBEPODS for item in identities.values())
     if not has_kubepods:
         notes.append("there is no kubepods cgroup, so this tree contains no Kubernetes pods")
@@ -416,6 +439,7 @@ def _audit(
         ),
         protected=audited.protected,
         containers=tuple(_containers(audited)),
+        memory=memory,
     )
 
 
@@ -460,6 +484,8 @@ def _skipped_checks(
         yield SkippedCheck("kernel-livelock", MissingInput.KERNEL_VERSION)
     if not any("memory.pressure" in cgroup.files for cgroup in node.tree.cgroups):
         yield SkippedCheck("stalls", MissingInput.PRESSURE)
+    if not any("memory.events" in cgroup.files for cgroup in node.tree.cgroups):
+        yield SkippedCheck(rules.OOM_KILL.code, MissingInput.MEMORY_STATISTICS)
 
 
 def _turned_off(config: MemoryQOSConfig) -> MemoryQOSConfig:
@@ -479,20 +505,9 @@ def _run_checks(node: AuditedNode) -> Iterator[Finding]:
         if cgroup.kind == "pod" and cgroup.pod is not None:
             resizes = resize_findings(node.pods[cgroup.pod])
             findings += (evolve(item, path=cgroup.path) for item in resizes)
-    findings += _pressure_findings(node.tree)
+    findings += usage_findings(node)
     yield from environment_findings(node, findings)
     yield from findings
-
-
-def _pressure_findings(tree: CgroupTree) -> Iterator[Finding]:
-    """Check the recent stalls. One reading cannot tell when the other events occurred."""
-    pressures = {item.path: item.value("memory.pressure", parse_pressure) for item in tree.cgroups}
-    deltas = {
-        path: event_delta(CounterSample(), CounterSample(pressure=pressure))
-        for path, pressure in pressures.items()
-        if path != "/" and pressure is not None and pressure.full and pressure.full.avg10
-    }
-    return event_findings(deltas, mount=tree.mount)
 
 
 def _rollback_findings(findings: Sequence[Finding]) -> Iterator[Finding]:

@@ -86,12 +86,6 @@ class _Cgroup:
         owners = [item for item in self.lineage() if item.delta.limit == self.delta.limit]
         return owners[-1].path, "limit"
 
-    @property
-    def expiry_note(self) -> str:
-        """A note that explains how long a manual change to this cgroup lasts."""
-        event = "the container restarts" if self.in_pod else "the node reboots"
-        return f"The command's effect ends when {event}."
-
     def finding(
         self,
         rule: Rule,
@@ -286,7 +280,7 @@ def _check_oom(cgroup: _Cgroup) -> Iterator[Finding]:
             reason = _describe_exhaustion(cgroup, exhausted)
         else:
             reason = "No measured cgroup reached its limit; the node may have run out of memory."
-            advice = _read_kernel_log()
+            advice = read_kernel_log()
         scope = " (the whole cgroup)" if cgroup.count("oom_group_kill") else ""
         message = f"The OOM killer killed {counted(kills, 'process')}{scope}. {reason}"
         cause = (exhausted or cgroup).limit_cause
@@ -319,7 +313,7 @@ def _check_removed(cgroup: _Cgroup, children: Sequence[EventDelta]) -> Iterator[
             f"The OOM killer killed {counted(kills, 'process')} in a child cgroup that "
             "no longer exists."
         )
-        advice, cause = _read_kernel_log(), None
+        advice, cause = read_kernel_log(), None
         exhausted = cgroup.nearest_with("oom")
         child_reached_limit = events.get("oom", 0) > cgroup.count("oom")
         if exhausted and not child_reached_limit:
@@ -339,7 +333,8 @@ def _check_removed(cgroup: _Cgroup, children: Sequence[EventDelta]) -> Iterator[
         yield cgroup.finding(rules.THROTTLED, message, throttles, advice, cgroup.throttling_cause)
 
 
-def _read_kernel_log() -> Advice:
+def read_kernel_log() -> Advice:
+    """Advise finding the cause of an OOM kill."""
     explain = Command(("journalctl", "-k"), pipe_to=("memqos", "explain-oom", "-"))
     return fix("Find the cause in the kernel log.", Step(command=explain))
 
@@ -363,7 +358,7 @@ def _check_low(cgroup: _Cgroup) -> Iterator[Finding]:
         "this for Guaranteed pods. To set memory.min now, run:",
         Step(command=copy),
         side_effects=[
-            cgroup.expiry_note,
+            _expiry_note(in_pod=cgroup.in_pod),
             "Memory below memory.min is never reclaimed, so OOM kills become more likely.",
         ],
     )
@@ -392,15 +387,27 @@ def _check_pressure(cgroup: _Cgroup) -> Iterator[Finding]:
 
 
 def _stop_throttling(cgroup: _Cgroup) -> Advice:
-    setting = "the memory limit or memoryThrottlingFactor" if cgroup.in_pod else "its memory.high"
-    subject = "container" if cgroup.in_pod else "cgroup"
+    return stop_throttling(f"{cgroup.mount}{cgroup.path}", in_pod=cgroup.in_pod)
+
+
+def stop_throttling(directory: str, *, in_pod: bool) -> Advice:
+    """Advise raising or removing the memory.high of the cgroup at `directory`."""
+    setting = "the memory limit or memoryThrottlingFactor" if in_pod else "its memory.high"
+    subject = "container" if in_pod else "cgroup"
     return workaround(
         f"Raise {setting}. To stop the throttling now, run:",
-        write_file(f"{cgroup.mount}{cgroup.path}/memory.high", "max"),
+        write_file(f"{directory}/memory.high", "max"),
         side_effects=[
-            f"The {subject} can then reach its limit and be OOM-killed. {cgroup.expiry_note}"
+            f"The {subject} can then reach its limit and be OOM-killed. "
+            + _expiry_note(in_pod=in_pod)
         ],
     )
+
+
+def _expiry_note(*, in_pod: bool) -> str:
+    """Explain how long a manual change to a cgroup lasts."""
+    event = "the container restarts" if in_pod else "the node reboots"
+    return f"The command's effect ends when {event}."
 
 
 def _raise_limit(cgroup: _Cgroup) -> Advice:
@@ -425,7 +432,7 @@ def _raise_limit(cgroup: _Cgroup) -> Advice:
     return workaround(
         f"Reduce memory usage or raise {setting}. To raise it now, run:",
         *(write_file(f"{cgroup.mount}{path}/memory.max", new_limit) for path in paths),
-        side_effects=[cgroup.expiry_note],
+        side_effects=[_expiry_note(in_pod=cgroup.in_pod)],
     )
 
 

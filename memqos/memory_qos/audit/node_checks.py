@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator, Sequence
 
 from memqos._util import counted
 from memqos.cgroup import CgroupTree
@@ -31,12 +31,12 @@ def cgroup_v1(tree: CgroupTree, node_name: str | None) -> Finding:
 
 
 def environment_findings(
-    node: AuditedNode, cgroup_findings: Iterable[Finding]
+    node: AuditedNode, cgroup_findings: Sequence[Finding]
 ) -> Iterator[Finding]:
     """Check the node's cgroup driver, kernel, mount options and total protection."""
     codes = {code for finding in cgroup_findings for code in finding.codes}
     yield from _check_driver(node)
-    if livelock := kernel_livelock(node.plan.node, _livelock_severity(node)):
+    if livelock := kernel_livelock(node.plan.node, _livelock_severity(node, cgroup_findings)):
         yield livelock
     if rules.INEFFECTIVE_ANCESTOR.code not in codes:
         yield from _check_mount_options(node)
@@ -70,7 +70,9 @@ def _check_driver(node: AuditedNode) -> Iterator[Finding]:
         )
 
 
-def _livelock_severity(node: AuditedNode) -> Severity:
+def _livelock_severity(node: AuditedNode, findings: Sequence[Finding]) -> Severity:
+    if any(item.rule == rules.THROTTLED and item.severity > Severity.INFO for item in findings):
+        return Severity.ERROR
     for cgroup in node.cgroups:
         expects_high = cgroup.desired and cgroup.desired.get("memory.high", "max") != "max"
         if expects_high or cgroup.sizes["memory.high"] < MAX:

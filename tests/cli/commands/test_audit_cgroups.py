@@ -315,13 +315,15 @@ def test_only_the_oom_killed_variant_gets_a_warning(
     result = audit(capture(tmp_path, "gcache-systemd", time), "-o", "json")
     names = scenario("gcache-systemd")
 
-    assert reported(result) == {
+    kills = {item for item in reported(result) if item[0] == "oom-kill"}
+    assert bool(kills) == (time == "t-equal")
+    assert reported(result) - kills == {
         ("min-equals-max", severity, names[kind]["g1"], "memory.min")
         for severity, kind in expected
     }
 
 
-def test_audit_reports_pressure_and_measurement_adds_throttling(tmp_path: Path) -> None:
+def test_one_reading_finds_the_same_stall_as_a_measurement(tmp_path: Path) -> None:
     now = capture(tmp_path, "high-systemd", "t2-throttled")
     before = capture(tmp_path, "high-systemd", "t1-over-high")
     container = scenario("high-systemd")["containers"]["b1"]
@@ -329,9 +331,11 @@ def test_audit_reports_pressure_and_measurement_adds_throttling(tmp_path: Path) 
     both = reported(measure(before, now))
 
     assert {item[:3] for item in alone if item[2] == container} == {
-        ("pressure", "warning", container)
+        ("livelock-suspected", "error", container),
+        ("throttled", "warning", container),
+        ("pressure", "warning", container),
     }
-    assert {item[0] for item in both - alone} == {"livelock-suspected", "throttled"}
+    assert both <= alone
 
 
 def rolled_back(changes: Mapping[str, Mapping[str, object]] | None = None) -> Tree:

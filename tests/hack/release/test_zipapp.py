@@ -84,6 +84,17 @@ def test_zipapp_validates_a_checkpoint_without_creating_files(archive: Path) -> 
     assert [path.name for path in archive.parent.iterdir()] == [archive.name]
 
 
+def test_zipapp_diagnoses_a_node(archive: Path) -> None:
+    node, log = ROOT / "examples/worker-1/after.tar.gz", ROOT / "examples/dmesg.txt"
+
+    result = python(archive, "doctor", node, "--kernel-log", log, "-o", "json")
+
+    document = json.loads(result.stdout)
+    assert [area["status"] for area in document["areas"]] == ["OK", "OK", "FAIL", "OK"]
+    codes = {finding["code"] for finding in document["findings"]}
+    assert codes >= {"livelock-suspected", "bystander", "stays-down"}
+
+
 def test_suggested_command_works_without_memqos_on_path(archive: Path, tmp_path: Path) -> None:
     root = shutil.copytree(NODE, tmp_path / "node")
     options = ("--root", root, "--drift-tolerance", "off", "-o", "json")

@@ -1,0 +1,82 @@
+"""The ``memqos doctor`` command."""
+
+from __future__ import annotations
+
+import click
+
+from memqos.adapters.doctor import diagnose_node
+from memqos.adapters.fs.host import Host
+from memqos.kubelet.rules import REJECTED
+from memqos.memory_manager.rules import CHECKPOINT, FORECAST
+from memqos.memory_qos.rules import AUDIT, PLAN
+from memqos.oom.postmortem.rules import CAUSES
+from memqos_cli.options.cgroup import read_pods
+from memqos_cli.options.common import (
+    file_option,
+    kubelet_config_option,
+    kubelet_version_option,
+    require_one_stdin,
+    require_rereadable,
+    snapshot_options,
+    verbosity_options,
+)
+from memqos_cli.options.hidden_pods import hidden_pods
+from memqos_cli.options.report import ReportCommand, report_options
+from memqos_cli.output.doctor import DOCTOR_HINTS, diagnosis_screen
+from memqos_cli.output.memory_manager.next_step import memqos_command
+from memqos_cli.output.report import Output, finish
+
+
+@click.command(cls=ReportCommand, kind="NodeDiagnosis")
+@snapshot_options
+@file_option(
+    *("-f", "--filename", "filenames"),
+    multiple=True,
+    help="The running pods, from 'kubectl get pods -A -o json'. Repeatable.",
+)
+@file_option(
+    "--kernel-log",
+    help="The output of dmesg on the node.  [default: /dev/kmsg on a live node]",
+)
+@kubelet_config_option
+@kubelet_version_option
+@report_options([AUDIT, PLAN, REJECTED, CHECKPOINT, FORECAST, CAUSES], "wide")
+@verbosity_options
+def command(
+    *,
+    host: Host,
+    filenames: tuple[str, ...],
+    kernel_log: str | None,
+    kubelet_config: tuple[str, ...],
+    kubelet_version: int | None,
+    output: Output,
+) -> None:
+    """Find out what is wrong with a node's memory.
+
+    Combines validate-checkpoint, forecast-reboot, audit-cgroups and explain-oom on one screen.
+    Run it as root on the node, or pass a snapshot. It changes nothing.
+
+    Exits 1 if something is wrong now. A risk at the next reboot is a warning, and so is an OOM
+    kill that is older than an hour or whose time is unknown. Otherwise, exits 3 if an area cannot
+    be read.
+
+    \b
+    Examples:
+      sudo memqos doctor
+      memqos doctor node.tar.gz --kernel-log dmesg.txt
+      kubectl get pods -A -o json | sudo memqos doctor -f -
+    """
+    require_rereadable(*kubelet_config)
+    require_one_stdin(*filenames, kernel_log)
+    diagnosis, names = diagnose_node(
+        host,
+        pods=read_pods(*filenames) if filenames else None,
+        kernel_log=kernel_log,
+        kubelet_config=kubelet_config,
+        kubelet_version=kubelet_version,
+        hidden_pods=hidden_pods().uids,
+        command=memqos_command,
+    )
+    finish(
+        diagnosis, output, lambda: diagnosis_screen(diagnosis, names, output), hints=DOCTOR_HINTS
+    )

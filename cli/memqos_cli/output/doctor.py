@@ -1,0 +1,63 @@
+"""Render the diagnosis of a node as text."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import partial
+
+from attrs import evolve
+
+from memqos.cgroup.paths import parent_of
+from memqos.doctor import Area, NodeDiagnosis
+from memqos.findings import Finding, Severity, Status
+from memqos.memory_qos.hierarchy import CgroupNames
+from memqos.results import MissingInput
+from memqos_cli.output.memory_qos.findings import describe_finding
+from memqos_cli.output.memory_qos.labels import DisplayName, display_names
+from memqos_cli.output.report import Output, Screen, describe
+from memqos_cli.output.results import HINTS
+from memqos_cli.output.terminal import table
+
+
+DOCTOR_HINTS = HINTS | {
+    MissingInput.CHECKPOINT: "Needs the node's memory_manager_state file.",
+    MissingInput.COMPLETE_KUBELET_CONFIG: "Pass kubelet's configuration with --kubelet-config.",
+    MissingInput.IOMEM: "Run as root, or take the snapshot as root.",
+    MissingInput.KERNEL_LOG: "Pass the output of dmesg with --kernel-log.",
+    MissingInput.KERNEL_VERSION: "Needs the node's /proc/sys/kernel/osrelease.",
+    MissingInput.NODE_CAPACITY: "Needs the node's /proc/meminfo.",
+    MissingInput.PAGE_SIZE: "Take a new snapshot to record it.",
+    MissingInput.CGROUP_ROOT: "Pass a snapshot, or use audit-cgroups --cgroup-root.",
+}
+
+
+def diagnosis_screen(
+    diagnosis: NodeDiagnosis, names: CgroupNames | None, output: Output
+) -> Screen:
+    """Lay out one line for each area."""
+    rows = [(area.name, _status(area, output), area.summary) for area in diagnosis.areas]
+    is_down = any(finding.prevents_startup for finding in diagnosis.report.findings)
+    return Screen(
+        headline="kubelet refuses to start." if is_down else None,
+        body=table(("AREA", "STATUS", "SUMMARY"), rows),
+        describe=partial(_describe, names=display_names(names) if names else {}, output=output),
+    )
+
+
+def _status(area: Area, output: Output) -> str:
+    status = area.status(output.fail_on)
+    if status == Status.OK and area.report.failures([Severity.WARNING]):
+        return "WARNING"
+    return status.replace("_", " ")
+
+
+def _describe(
+    finding: Finding, *, names: Mapping[str, DisplayName], output: Output
+) -> tuple[str, str]:
+    if finding.path is None:
+        return describe(finding)
+    # The cgroup of an OOM-killed container is gone, but that of its pod usually remains.
+    parent = parent_of(finding.path)
+    if finding.path not in names and parent in names and not output.is_wide:
+        finding = evolve(finding, path=parent)
+    return describe_finding(finding, names=names, wide=output.is_wide)

@@ -1,0 +1,239 @@
+"""Compare a node's memory usage with its eviction threshold and its reservations."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from attrs import frozen
+
+from memqos.cgroup.paths import is_below, parent_of
+from memqos.cgroup.tree import CgroupFiles, CgroupTree
+from memqos.cgroup.values import parse_flat, parse_size
+from memqos.findings import Finding, Report, Severity
+from memqos.formats.meminfo import meminfo_bytes
+from memqos.kubelet.config import MEMORY_AVAILABLE, eviction_threshold_bytes
+from memqos.manifests.pod import pod_request, to_bytes
+from memqos.memory_qos import rules
+from memqos.memory_qos.audit.expected import PROTECTION, AuditedNode
+from memqos.memory_qos.hierarchy import CgroupNames
+from memqos.memory_qos.model import KUBEPODS
+from memqos.qos import QOSClass
+from memqos.quantity import format_bytes
+from memqos.results import MissingInput, SkippedCheck, fix
+from memqos.serialize import pick
+
+
+# memory.available is close to the threshold within this share of the node's capacity.
+_CLOSE_PERCENT = 5
+_LISTED = 3
+_RESERVATION_MARGIN_PERCENT = 25
+_RESERVATION_STEP_BYTES = 64 << 20
+
+
+@frozen(kw_only=True)
+class NodeMemory:
+    """A node's memory figures in bytes. A figure is None if its input is missing.
+
+    Attributes:
+        capacity_bytes: MemTotal.
+        available_bytes: kubelet's ``memory.available`` signal.
+        eviction_threshold_bytes: The higher of the hard and soft thresholds, or 0 without one.
+        daemons_bytes: The working set of the cgroups outside kubepods.
+        reserved_bytes: The sum of ``kubeReserved`` and ``systemReserved``.
+    """
+
+    capacity_bytes: int | None = None
+    available_bytes: int | None = None
+    eviction_threshold_bytes: int | None = None
+    daemons_bytes: int | None = None
+    reserved_bytes: int | None = None
+
+    def to_dict(self) -> dict[str, int | None]:
+        """Convert the figures to JSON."""
+        return {
+            **pick(self, "capacity_bytes available_bytes eviction_threshold_bytes"),
+            **pick(self, "daemons_bytes reserved_bytes"),
+        }
+
+
+def check_headroom(node: AuditedNode, names: CgroupNames) -> tuple[NodeMemory, Report]:
+    """Measure the node's memory as kubelet does, and check the threshold and the reservations."""
+    config, capacity = node.plan.config, node.plan.node.capacity_bytes
+    is_known = node.has_config and not config.kubelet.is_partial
+    threshold = None
+    if is_known and capacity is not None:
+        limits = (
+            config.kubelet.memory_available,
+            config.kubelet.eviction_soft.get(MEMORY_AVAILABLE),
+        )
+        threshold = max(eviction_threshold_bytes(limit, capacity) for limit in limits)
+    daemons = _daemons(node)
+    reserved = config.kube_reserved_bytes + config.system_reserved_bytes
+    memory = NodeMemory(
+        capacity_bytes=capacity,
+        available_bytes=_available(node),
+        eviction_threshold_bytes=threshold,
+        daemons_bytes=None if daemons is None else sum(daemons.values()),
+        reserved_bytes=reserved if is_known else None,
+    )
+    findings = [*_check_eviction(memory, node, names), *_check_daemons(memory, daemons, node)]
+    return memory, Report(findings=findings, skipped=_skipped_checks(memory))
+
+
+def _skipped_checks(memory: NodeMemory) -> Iterator[SkippedCheck]:
+    eviction, reservation = rules.EVICTION_HEADROOM.code, rules.RESERVATION_EXCEEDED.code
+    if memory.capacity_bytes is None:
+        yield SkippedCheck(eviction, MissingInput.NODE_CAPACITY)
+    elif memory.available_bytes is None:
+        yield SkippedCheck(eviction, MissingInput.MEMORY_STATISTICS)
+    elif memory.eviction_threshold_bytes is None:
+        yield SkippedCheck(eviction, MissingInput.KUBELET_CONFIG)
+    if memory.daemons_bytes is None:
+        yield SkippedCheck(reservation, MissingInput.DAEMON_CGROUPS)
+    elif memory.reserved_bytes is None:
+        yield SkippedCheck(reservation, MissingInput.KUBELET_CONFIG)
+
+
+def _available(node: AuditedNode) -> int | None:
+    """Calculate ``memory.available``: the capacity minus the root cgroup's working set."""
+    facts, working_set = node.plan.node, _node_working_set(node.tree)
+    if facts.capacity_bytes is None or working_set is None:
+        return None
+    if "HugepageAwareEviction" in node.plan.config.gates.on:
+        working_set += facts.hugepage_bytes or 0
+    return max(0, facts.capacity_bytes - working_set)
+
+
+def _node_working_set(tree: CgroupTree) -> int | None:
+    # The root cgroup has no memory.current, and before Linux 5.8 no memory.stat either.
+    root = next((item for item in tree.cgroups[:1] if item.path == "/"), None)
+    stat = root.value("memory.stat", parse_flat) if root and not tree.is_subtree else None
+    if stat and stat.keys() >= {"anon", "file", "inactive_file"}:
+        return stat["anon"] + stat["file"] - stat["inactive_file"]
+    fields = ("AnonPages", "Cached", "Buffers", "SwapCached")
+    used = [meminfo_bytes(tree.meminfo, name) for name in fields]
+    inactive = meminfo_bytes(tree.meminfo, "Inactive(file)")
+    return None if inactive is None or None in used else sum(filter(None, used)) - inactive
+
+
+def _working_set(cgroup: CgroupFiles) -> int | None:
+    usage = cgroup.value("memory.current", parse_size)
+    inactive = (cgroup.value("memory.stat", parse_flat) or {}).get("inactive_file")
+    return None if usage is None or inactive is None else max(0, usage - inactive)
+
+
+def _check_eviction(
+    memory: NodeMemory, node: AuditedNode, names: CgroupNames
+) -> Iterator[Finding]:
+    available, capacity = memory.available_bytes, memory.capacity_bytes
+    threshold = memory.eviction_threshold_bytes
+    if available is None or capacity is None:
+        return
+    if available >= (threshold or 0) + capacity * _CLOSE_PERCENT // 100:
+        return
+    message = f"memory.available is {format_bytes(available)} of {format_bytes(capacity)}"
+    severity = Severity.WARNING
+    if threshold is None:
+        message += ". The eviction threshold is unknown."
+    elif not threshold:
+        message += ". No eviction threshold is set, so the OOM killer acts instead of kubelet."
+    else:
+        message += f", and kubelet evicts pods below {format_bytes(threshold)}."
+        hard = eviction_threshold_bytes(node.plan.config.kubelet.memory_available, capacity)
+        severity = Severity.ERROR if available < hard else severity
+    first = sorted(_candidates(node, names), key=_eviction_rank)[:_LISTED]
+    if first and threshold != 0:
+        listed = ", ".join(f"{pod.name} ({format_bytes(pod.working_set)})" for pod in first)
+        message += f" First to be evicted: {listed}."
+        if not all(pod.is_listed for pod in first):
+            message += " This order is an estimate, because it also depends on the pod specs."
+    yield Finding(
+        rule=rules.EVICTION_HEADROOM,
+        severity=severity,
+        message=message,
+        evidence={"actual": str(available), "pods": [pod.name for pod in first]},
+    )
+
+
+class _Candidate(NamedTuple):
+    name: str
+    working_set: int
+    request: int
+    priority: int
+    is_listed: bool
+
+
+def _eviction_rank(pod: _Candidate) -> tuple[bool, int, int]:
+    """Sort as ``rankMemoryPressure`` in kubelet's eviction manager does."""
+    return pod.working_set <= pod.request, pod.priority, pod.request - pod.working_set
+
+
+def _candidates(node: AuditedNode, names: CgroupNames) -> Iterator[_Candidate]:
+    """Yield the pods that kubelet can evict. It never evicts static or critical pods."""
+    pods = {pod.uid: pod for pod in node.pods.values()}
+    for cgroup in node.tree.cgroups:
+        identity = names.identities[cgroup.path]
+        if identity.uid is None or not identity.role.startswith("pod:"):
+            continue
+        audited, pod = node.by_path[cgroup.path], pods.get(identity.uid)
+        working_set = _working_set(cgroup)
+        working_set = (audited.usage or 0) if working_set is None else working_set
+        name = names.pods.get(identity.uid, f"pod{identity.uid}")
+        if pod is not None and not pod.critical:
+            request = pod_request(pod, pod_level=node.plan.config.pod_level_resources)
+            yield _Candidate(name, working_set, to_bytes(request), pod.priority, is_listed=True)
+        elif pod is None and "-" in identity.uid:  # The UID of a static pod is a plain hash.
+            files = ("memory.max",) if identity.qos is QOSClass.GUARANTEED else PROTECTION
+            request = max(audited.sizes[file] for file in files)
+            yield _Candidate(name, working_set, request, 0, is_listed=False)
+
+
+def _daemons(node: AuditedNode) -> dict[str, int] | None:
+    """Return the working set of each subtree outside kubepods, or None if it is unknown."""
+    kubepods = [item.path for item in node.cgroups if item.role == KUBEPODS]
+    if not kubepods or node.tree.is_subtree:
+        return None
+
+    def has_pods(path: str) -> bool:
+        return any(is_below(item, [path]) for item in kubepods)
+
+    sizes = {}
+    for cgroup in node.tree.cgroups:
+        is_outside = not is_below(cgroup.path, kubepods) and not has_pods(cgroup.path)
+        if is_outside and has_pods(parent_of(cgroup.path)) and "memory.current" in cgroup.files:
+            if (size := _working_set(cgroup)) is None:
+                return None
+            sizes[cgroup.path] = size
+    return sizes or None
+
+
+def _check_daemons(
+    memory: NodeMemory, daemons: dict[str, int] | None, node: AuditedNode
+) -> Iterator[Finding]:
+    used, reserved = memory.daemons_bytes, memory.reserved_bytes
+    if daemons is None or used is None or reserved is None or used <= reserved:
+        return
+    largest = sorted(daemons, key=daemons.__getitem__, reverse=True)[:_LISTED]
+    listed = ", ".join(f"{path} ({format_bytes(daemons[path])})" for path in largest)
+    with_margin = used + used * _RESERVATION_MARGIN_PERCENT // 100
+    suggested = -(-with_margin // _RESERVATION_STEP_BYTES) * _RESERVATION_STEP_BYTES
+    side_effects = ["Allocatable memory shrinks, so kubelet may evict or reject running pods."]
+    if node.plan.config.kubelet.memory_manager_policy == "Static":
+        side_effects.append(
+            "With the Static policy, kubelet does not start unless reservedMemory and the "
+            "checkpoint change too. 'memqos reserve-memory' shows the steps."
+        )
+    total = f"only {format_bytes(reserved)}" if reserved else "no memory"
+    yield Finding(
+        rule=rules.RESERVATION_EXCEEDED,
+        message=f"The daemons outside kubepods have a working set of {format_bytes(used)}, but "
+        f"kubeReserved and systemReserved reserve {total}. Largest: {listed}.",
+        evidence={"expected": str(reserved), "actual": str(used), "suggested_bytes": suggested},
+        advice=fix(
+            f"Unless a daemon is leaking, raise kubeReserved and systemReserved to a total of "
+            f"{suggested >> 20}Mi. That is the current working set plus "
+            f"{_RESERVATION_MARGIN_PERCENT}%, rounded up; the peak may be higher.",
+            side_effects=side_effects,
+        ),
+    )

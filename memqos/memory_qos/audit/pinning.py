@@ -1,0 +1,77 @@
+"""Compare the NUMA nodes that containers may use with the Memory Manager's assignments."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from attrs import frozen
+
+from memqos.findings import Finding, Report
+from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
+from memqos.memory_qos import rules
+from memqos.memory_qos.audit.expected import AuditedNode
+from memqos.memory_qos.hierarchy import CgroupNames
+from memqos.results import MissingInput, SkippedCheck
+
+
+@frozen
+class NUMAAssignments:
+    """The NUMA node IDs in a Memory Manager checkpoint.
+
+    Attributes:
+        nodes: All NUMA nodes of the machine.
+        containers: The nodes assigned to each container, by pod UID and container name.
+    """
+
+    nodes: frozenset[int]
+    containers: Mapping[str, Mapping[str, frozenset[int]]]
+
+
+def check_pinning(
+    node: AuditedNode, names: CgroupNames, assignments: NUMAAssignments | None
+) -> Report:
+    """Report each container whose cpuset.mems differs from its assignment.
+
+    Source: ``PreCreateContainer`` in kubelet's cm package, which sets cpuset.mems only once.
+    """
+    if assignments is None:
+        is_static = node.plan.config.kubelet.memory_manager_policy == "Static"
+        check = SkippedCheck(rules.NUMA_PINNING.code, MissingInput.NUMA_ASSIGNMENTS)
+        return Report(skipped=[check] if is_static else [])
+    findings, skipped = [], []
+    running, identified = set(), set()
+    for cgroup in node.tree.cgroups:
+        identity = names.identities[cgroup.path]
+        in_pod = assignments.containers.get(identity.uid or "")
+        if not in_pod or not identity.role or identity.container_id is None:
+            continue
+        running.add(identity.uid)
+        pinned = cgroup.value("cpuset.mems", lambda text: parse_cpu_list(text.strip()))
+        name = names.containers.get(identity.container_id)
+        if name is None:
+            # The sandbox has no name and is never pinned. Any other container needs an assignment.
+            expected = set(in_pod.values()) if pinned else set()
+        else:
+            expected = {in_pod[name]} if name in in_pod else set()
+        if not expected:
+            continue
+        identified.add(identity.uid)
+        if "cpuset.mems" not in cgroup.files:
+            skipped.append(SkippedCheck(rules.NUMA_PINNING.code, MissingInput.CPUSETS))
+        elif (pinned or assignments.nodes) not in expected:
+            findings.append(_mismatch(cgroup.path, format_cpu_list(pinned or ()), expected))
+    if running - identified:
+        skipped.append(SkippedCheck(rules.NUMA_PINNING.code, MissingInput.PODS))
+    return Report(findings=findings, skipped=skipped)
+
+
+def _mismatch(path: str, actual: str, assigned: set[frozenset[int]]) -> Finding:
+    expected = " or ".join(sorted(map(format_cpu_list, assigned)))
+    return Finding(
+        rule=rules.NUMA_PINNING,
+        path=path,
+        message=f"cpuset.mems is {actual or 'empty'}, but the checkpoint assigns the container to "
+        f"NUMA node {expected}. kubelet may give the memory that it really uses to another pod, "
+        "which can cause an OOM kill while other NUMA nodes have free memory.",
+        evidence={"file": "cpuset.mems", "expected": expected, "actual": actual},
+    )

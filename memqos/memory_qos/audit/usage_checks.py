@@ -1,0 +1,127 @@
+"""Report the throttling, stalls and OOM kills that a single reading of the cgroups proves."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+
+from attrs import evolve
+
+from memqos._util import counted
+from memqos.cgroup.paths import is_below, parent_of
+from memqos.cgroup.pressure import parse_pressure
+from memqos.cgroup.tree import CgroupFiles, CgroupTree
+from memqos.cgroup.values import parse_flat
+from memqos.findings import Finding, Severity
+from memqos.memory_qos import rules
+from memqos.memory_qos.audit.event_checks import (
+    PRESSURE_LIVELOCK,
+    PRESSURE_SIGNIFICANT,
+    event_findings,
+    read_kernel_log,
+    stop_throttling,
+)
+from memqos.memory_qos.audit.events import CounterSample, event_delta
+from memqos.memory_qos.audit.expected import AuditedNode
+from memqos.memory_qos.hierarchy import identify
+from memqos.memory_qos.model import KUBEPODS
+from memqos.quantity import format_bytes
+from memqos.results import no_action
+
+
+def usage_findings(node: AuditedNode) -> Iterator[Finding]:
+    """Check for throttling, for stalls with other causes, and for earlier OOM kills."""
+    throttling = [item for cgroup in node.tree.cgroups for item in _check_throttling(cgroup, node)]
+    yield from throttling
+    causes = [item for item in reversed(throttling) if item.severity > Severity.INFO]
+    for stall in _pressure_findings(node.tree):
+        # The tasks of a cgroup are also throttled by the memory.high of its ancestors.
+        cause = next(
+            (item for item in causes if is_below(stall.path or "", [item.path or ""])), None
+        )
+        yield evolve(stall, cause=cause.cause, advice=cause.advice) if cause else stall
+    yield from _check_kills(node.tree)
+
+
+def _check_throttling(cgroup: CgroupFiles, node: AuditedNode) -> Iterator[Finding]:
+    """Report usage above memory.high together with pressure. The thresholds are KEP-2570's."""
+    audited = node.by_path.get(cgroup.path)
+    if audited is None or audited.usage is None or audited.usage <= audited.sizes["memory.high"]:
+        return
+    usage, high = audited.usage, audited.sizes["memory.high"]
+    pressure = cgroup.value("memory.pressure", parse_pressure)
+    if pressure is None or pressure.some is None or pressure.full is None:
+        return
+    stat = cgroup.value("memory.stat", parse_flat) or {}
+    cache = stat["file"] - stat.get("shmem", 0) if "file" in stat else None
+    # If dropping the page cache would not be enough, one stalled task is already stuck.
+    is_stuck = cache is not None and usage - cache > high
+    level = pressure.some.avg10 if is_stuck else pressure.full.avg10
+    if not level:
+        return
+    message = (
+        f"The kernel throttles it, because its usage ({format_bytes(usage)}) is above memory.high "
+        f"({format_bytes(high)}). It stalled for {level:g}% of the last 10s."
+    )
+    if cache is not None:
+        amount = format_bytes(cache) if cache >= usage / 100 else "Almost none"
+        message += f" {amount} of its usage is page cache."
+    in_pod = audited.kind in ("pod", "container")
+    finding = Finding(
+        rule=rules.THROTTLED,
+        path=cgroup.path,
+        pod=audited.pod,
+        container=audited.container,
+        message=message,
+        evidence={"actual": str(level)},
+        advice=stop_throttling(f"{node.tree.mount}{cgroup.path}", in_pod=in_pod),
+        cause=(cgroup.path, "throttling"),
+    )
+    is_mostly_cache = cache is not None and cache > usage / 2 and not is_stuck
+    if level <= PRESSURE_SIGNIFICANT:
+        advice = no_action("The stalls are short.")
+        finding = evolve(finding, severity=Severity.INFO, advice=advice)
+    elif level > PRESSURE_LIVELOCK and not is_mostly_cache:
+        yield evolve(finding, rule=rules.LIVELOCK_SUSPECTED, severity=Severity.ERROR)
+    yield finding
+
+
+def _pressure_findings(tree: CgroupTree) -> Iterator[Finding]:
+    pressures = {item.path: item.value("memory.pressure", parse_pressure) for item in tree.cgroups}
+    deltas = {
+        path: event_delta(CounterSample(), CounterSample(pressure=pressure))
+        for path, pressure in pressures.items()
+        if path != "/" and pressure is not None and pressure.full and pressure.full.avg10
+    }
+    return event_findings(deltas, mount=tree.mount)
+
+
+def _check_kills(tree: CgroupTree) -> Iterator[Finding]:
+    """Report each cumulative OOM kill once, at the lowest cgroup that still counts it."""
+    identities = identify(cgroup.path for cgroup in tree.cgroups)
+    owners: dict[str, str] = {}
+    kills: Counter[str] = Counter()
+    for cgroup in tree.cgroups:
+        path, identity = cgroup.path, identities[cgroup.path]
+        parent = owners.get(parent_of(path))
+        # A container can create any number of cgroups, and QoS classes only count deleted pods.
+        is_nested = not identity.role if identity.uid else identity.role not in ("", KUBEPODS)
+        owners[path] = parent if parent and is_nested else path
+        count = (cgroup.value("memory.events", parse_flat) or {}).get("oom_kill", 0)
+        kills[owners[path]] += count
+        if parent and not tree.local_events:
+            kills[parent] -= count
+    for path, count in (+kills).items():
+        role = identities[path].role
+        place = " in pods that no longer exist" if role == KUBEPODS else ""
+        if role.startswith("pod:"):
+            place = " in earlier containers of this pod"
+        yield Finding(
+            rule=rules.OOM_KILL,
+            severity=Severity.WARNING,
+            path=path,
+            message=f"The OOM killer killed {counted(count, 'process')}{place}. The counter is "
+            "cumulative, so the time is unknown.",
+            evidence={"actual": str(count), "count": count},
+            advice=read_kernel_log(),
+        )

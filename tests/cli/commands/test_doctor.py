@@ -1,0 +1,211 @@
+"""Tests for ``memqos doctor``, using snapshots of nodes with a real kubelet."""
+
+import json
+import os
+import re
+import socket
+import tarfile
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from memqos.adapters import doctor
+from memqos.adapters.fs.host import Host
+from memqos.adapters.node import kernel_log
+from tests.support.examples import EXAMPLES
+from tests.support.permissions import unreadable
+from tests.support.program import CommandResult, memqos
+
+
+DATA = Path(__file__).parents[2] / "data"
+CAPTURES = DATA / "inputs/real-kubelet"
+PINNED = DATA / "reports/doctor/checkpoint-differs-from-cpuset/pinned.tar.gz"
+KILL_LOG = CAPTURES / "numa-kill.log"
+KILLED_POD = "sys/fs/cgroup/kubepods/pod6ad75ba4a4f445575c711817348326b9"
+CHECKPOINT = "var/lib/kubelet/memory_manager_state"
+
+
+def run(*arguments: str | Path) -> CommandResult:
+    return memqos("doctor", *arguments, "-o", "json")
+
+
+def statuses(result: CommandResult) -> list[str]:
+    return [area["status"] for area in result.json["areas"]]
+
+
+def problems(result: CommandResult) -> list[tuple[str, str]]:
+    findings = [item for item in result.json["findings"] if not item["duplicateOf"]]
+    return [(item["code"], item["severity"]) for item in findings if item["severity"] != "info"]
+
+
+@pytest.fixture
+def node(tmp_path: Path) -> Path:
+    """A healthy node with the Static policy."""
+    with tarfile.open(PINNED) as archive:
+        for member in archive:
+            path = tmp_path / "node" / member.name
+            content = archive.extractfile(member)
+            (path.parent if content else path).mkdir(parents=True, exist_ok=True)
+            if content:
+                path.write_bytes(content.read())
+    return tmp_path / "node"
+
+
+@pytest.fixture
+def kmsg(monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[[str], None]]:
+    """Replace /dev/kmsg with a socket that also returns one record per read."""
+    reader, writer = socket.socketpair(type=socket.SOCK_SEQPACKET)
+    reader.setblocking(False)
+    real_open = os.open
+
+    def fake_open(path: Any, *arguments: Any, **options: Any) -> int:
+        is_log = str(path).endswith("dev/kmsg")
+        return os.dup(reader.fileno()) if is_log else real_open(path, *arguments, **options)
+
+    def log(text: str) -> None:
+        writer.send(f"3,1,1000000,-;{text}\n SUBSYSTEM=memory\n".encode())
+
+    monkeypatch.setattr(os, "open", fake_open)
+    for module in (doctor, kernel_log):
+        monkeypatch.setattr(module, "has_kernel_log", lambda _: True)
+    with reader, writer:
+        yield log
+
+
+def test_risk_at_the_next_reboot_is_only_a_warning() -> None:
+    result = run(PINNED)
+
+    assert (result.code, statuses(result)) == (0, ["OK", "OK", "OK", "SKIPPED"])
+    assert problems(result) == [("stays-down", "warning")]
+    assert run(PINNED, "--fail-on", "warning").code == 1
+
+
+def test_stalled_container_comes_first_and_the_default_policy_needs_no_forecast() -> None:
+    result = run(CAPTURES / "stalled.tar.gz")
+
+    assert (result.code, statuses(result)) == (1, ["OK", "NOT_APPLICABLE", "FAIL", "SKIPPED"])
+    assert problems(result)[0] == ("livelock-suspected", "error")
+    assert ("oom-kill", "warning") in problems(result)
+
+
+def test_switch_to_static_without_a_drain_leaves_a_container_unpinned() -> None:
+    findings = run(CAPTURES / "unpinned.tar.gz").json["findings"]
+
+    assert [item["evidence"] for item in findings if item["code"] == "numa-pinning"] == [
+        {"file": "cpuset.mems", "expected": "0", "actual": ""}
+    ]
+
+
+def test_rejected_checkpoint_is_reported_once_even_without_cgroups() -> None:
+    result = run(EXAMPLES / "worker-1/rebooted")
+
+    assert (result.code, statuses(result)) == (1, ["FAIL", "SKIPPED", "UNKNOWN", "SKIPPED"])
+    assert problems(result) == [("total-differs", "error")]
+
+
+def test_rejected_setting_is_reported_once(node: Path) -> None:
+    path = node / "var/lib/kubelet/config.yaml"
+    path.write_text(json.dumps(json.loads(path.read_text()) | {"memoryThrottlingFactor": 7}))
+
+    assert problems(run(node)) == [("factor-range", "error")]
+
+
+def test_older_snapshot_skips_the_pinning_check(node: Path) -> None:
+    for path in node.rglob("cpuset.mems"):
+        path.unlink()
+
+    result = run(node)
+
+    assert result.code == 0
+    assert {"check": "numa-pinning", "needs": "cpusets"} in result.json["skippedChecks"]
+
+
+def test_snapshot_keeps_cpusets(tmp_path: Path) -> None:
+    memqos("snapshot", tmp_path / "copy.tar", "--root", CAPTURES / "unpinned.tar.gz")
+
+    assert ("numa-pinning", "error") in problems(run(tmp_path / "copy.tar"))
+
+
+def test_forbidden_checkpoint_says_that_root_is_needed(
+    node: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(os, "geteuid", lambda: 1000)
+
+    with unreadable(node / CHECKPOINT):
+        result = run(node)
+
+    assert (result.code, statuses(result)) == (3, ["UNKNOWN", "UNKNOWN", "UNKNOWN", "SKIPPED"])
+    assert {note["needs"] for note in result.json["notes"] if note["unchecked"]} == {"root-access"}
+    assert result.json["memory"]["availableBytes"]
+
+
+def test_unusable_log_does_not_stop_the_other_areas(tmp_path: Path) -> None:
+    result = run(PINNED, "--kernel-log", tmp_path / "missing.log")
+
+    assert (result.code, statuses(result)) == (3, ["OK", "OK", "OK", "UNKNOWN"])
+
+
+@pytest.mark.parametrize(("age", "code"), [(60, 1), (3590, 1), (3610, 0), (None, 0)])
+def test_only_a_kill_within_the_last_hour_fails(node: Path, age: int | None, code: int) -> None:
+    killed_at = float(re.findall(r"(\d+\.\d+)\].*Killed process", KILL_LOG.read_text())[0])
+    if age is not None:
+        (node / "proc/uptime").write_text(f"{killed_at + age:.2f} 1.00\n")
+
+    result = run(node, "--kernel-log", KILL_LOG)
+
+    assert result.code == code
+    assert ("numa-exhausted", "error" if code else "warning") in problems(result)
+
+
+@pytest.mark.parametrize(("captured_at", "code"), [(1_767_225_700, 1), (1_767_235_700, 0)])
+def test_calendar_time_is_compared_with_the_time_of_the_snapshot(
+    node: Path, captured_at: int, code: int
+) -> None:
+    log = node.parent / "dmesg.txt"
+    log.write_text(re.sub(r"\[ *\d+\.\d{6}\]", "[2026-01-01T00:00:00Z]", KILL_LOG.read_text()))
+    (node / "memqos/captured-at").write_text(f"{captured_at}\n")
+
+    assert run(node, "--kernel-log", log).code == code
+
+
+@pytest.mark.parametrize(("counter", "is_reported"), [(1, False), (37, True)])
+def test_counter_is_reported_only_if_the_log_lacks_kills(
+    node: Path, counter: int, is_reported: bool
+) -> None:
+    (node / KILLED_POD / "memory.events").write_text(f"oom_kill {counter}\n")
+
+    result = run(node, "--kernel-log", KILL_LOG)
+
+    assert (("oom-kill", "warning") in problems(result)) is is_reported
+
+
+def test_live_node_reads_the_kernel_log(
+    node: Path, kmsg: Callable[[str], None], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    kill = "Out of memory: Killed process 7 (app) total-vm:9kB, anon-rss:8kB, file-rss:0kB"
+    monkeypatch.setattr("time.monotonic", lambda: 100.0)
+
+    kmsg("Linux version 6.12.0")
+    assert statuses(run(node))[-1] == "OK"
+    kmsg(kill)
+    assert statuses(run(node))[-1] == "FAIL"
+    kmsg(kill)
+    assert len(memqos("explain-oom", "-o", "json").json["kills"]) == 1
+
+
+@pytest.mark.usefixtures("kmsg")
+def test_forbidden_kernel_log_is_unknown(node: Path) -> None:
+    with unreadable(node / "dev/kmsg"):
+        result = run(node)
+
+    assert (result.code, statuses(result)[-1]) == (3, "UNKNOWN")
+    assert result.json["notes"][0]["needs"] == "root-access"
+
+
+def test_other_file_is_not_mistaken_for_the_kernel_log(tmp_path: Path) -> None:
+    (tmp_path / "dev").mkdir()
+    os.mkfifo(tmp_path / "dev/kmsg")
+
+    assert not kernel_log.has_kernel_log(Host(tmp_path))

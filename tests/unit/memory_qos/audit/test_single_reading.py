@@ -1,0 +1,251 @@
+"""Tests for the audit rules about throttling, OOM kills, headroom and NUMA pinning."""
+
+import json
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from memqos.cgroup.tree import CgroupFiles, CgroupTree
+from memqos.findings import Finding, expand_findings
+from memqos.manifests.node import NodeFacts
+from memqos.memory_qos.audit.auditor import Audit, audit_cgroups
+from memqos.memory_qos.audit.pinning import NUMAAssignments
+from memqos.memory_qos.hierarchy import name_cgroups
+
+
+MIB = 1 << 20
+READINGS = json.loads(
+    (Path(__file__).parents[3] / "data/inputs/real-kubelet/available-bytes.json").read_text()
+)
+UID = "00000000-0000-4000-8000-000000000000"
+POD = f"/kubepods/pod{UID}"
+CONTAINER = f"{POD}/{'a' * 64}"
+Cgroups = Mapping[str, Mapping[str, object]]
+
+
+def flat(**values: int) -> str:
+    return "".join(f"{name} {value}\n" for name, value in values.items())
+
+
+def usage(mebibytes: int, inactive: int = 0) -> dict[str, object]:
+    return {"memory.current": mebibytes * MIB, "memory.stat": flat(inactive_file=inactive * MIB)}
+
+
+def root(working_set: int) -> dict[str, object]:
+    return {"memory.stat": flat(anon=working_set * MIB, file=0, inactive_file=0)}
+
+
+def audit(
+    cgroups: Cgroups,
+    config: Mapping[str, Any] | None = None,
+    *,
+    tree: Mapping[str, Any] | None = None,
+    node: Mapping[str, Any] | None = None,
+    **options: Any,
+) -> Audit:
+    """Audit a node with 10000Mi of memory. Missing ancestors are added."""
+    paths = name_cgroups(["/kubepods", *cgroups]).identities
+    items = [
+        CgroupFiles(path, 0, {name: f"{text}\n".replace("\n\n", "\n") for name, text in files})
+        for path in paths
+        for files in [cgroups.get(path, {}).items()]
+    ]
+    facts: dict[str, Any] = {"capacity_bytes": 10000 * MIB, **(node or {})}
+    reading = CgroupTree(cgroups=tuple(items), **(tree or {}))
+    return audit_cgroups(reading, config, NodeFacts(**facts), **options)
+
+
+def found(result: Audit, code: str) -> list[Finding]:
+    return [item for item in expand_findings(result.report.findings) if item.code == code]
+
+
+def skipped(result: Audit, code: str) -> list[str]:
+    return [item.needs for item in result.report.skipped if item.check == code]
+
+
+def throttled(current: int, cache: int, some: float, full: float) -> dict[str, object]:
+    averages = "avg60=0.00 avg300=0.00 total=1"
+    return {
+        "memory.current": current * MIB,
+        "memory.high": 100 * MIB,
+        "memory.stat": flat(file=cache * MIB, shmem=0),
+        "memory.pressure": f"some avg10={some} {averages}\nfull avg10={full} {averages}",
+    }
+
+
+@pytest.mark.parametrize(
+    ("files", "expected"),
+    [
+        (throttled(101, 20, 15, 15), [("livelock-suspected", "error")]),
+        (throttled(110, 0, 90, 0), [("livelock-suspected", "error")]),  # one task of several
+        (throttled(101, 0, 7, 7), [("throttled", "warning")]),
+        (throttled(101, 90, 15, 15), [("throttled", "warning")]),
+        (throttled(101, 90, 1, 1), [("throttled", "info")]),
+        (throttled(101, 90, 0, 0), []),
+        (throttled(50, 0, 15, 15), [("pressure", "warning")]),
+    ],
+)
+def test_throttling_needs_usage_above_high_and_pressure(files: Any, expected: Any) -> None:
+    findings = audit({CONTAINER: files}).report.findings
+
+    assert [(item.code, item.severity) for item in findings if item.path] == expected
+
+
+def test_stall_below_a_throttled_pod_is_one_problem() -> None:
+    files = throttled(110, 0, 50, 50)
+    result = audit({POD: files, CONTAINER: {"memory.pressure": files["memory.pressure"]}})
+
+    (finding,) = result.report.findings
+    assert (finding.path, finding.codes) == (POD, ("livelock-suspected", "throttled", "pressure"))
+
+
+@pytest.mark.parametrize(("stall", "severity"), [(0, "warning"), (1, "warning"), (7, "error")])
+def test_old_kernel_is_an_error_when_throttling_is_observed(stall: int, severity: str) -> None:
+    result = audit({CONTAINER: throttled(101, 0, stall, stall)}, node={"kernel": "5.4.0"})
+
+    assert [item.severity for item in found(result, "kernel-livelock")] == [severity]
+
+
+@pytest.mark.parametrize(
+    ("is_local", "expected"),
+    [
+        (False, {"/kubepods": 4, POD: 3, CONTAINER: 2}),
+        (True, {"/kubepods": 10, POD: 5, CONTAINER: 3}),
+    ],
+)
+def test_each_cumulative_kill_is_counted_once(is_local: bool, expected: Any) -> None:
+    counts = {"/kubepods": 9, "/kubepods/burstable": 1, POD: 5, CONTAINER: 2, f"{CONTAINER}/x": 1}
+    cgroups = {path: {"memory.events": flat(oom_kill=count)} for path, count in counts.items()}
+
+    findings = found(audit(cgroups, tree={"local_events": is_local}), "oom-kill")
+
+    assert {item.path: item.evidence["count"] for item in findings} == expected
+    assert {item.severity for item in findings} == {"warning"}
+
+
+def test_available_memory_equals_the_figure_of_a_real_kubelet() -> None:
+    node = {"capacity_bytes": READINGS["meminfo kB"]["MemTotal"] * 1024}
+    meminfo = "".join(f"{name}: {size} kB\n" for name, size in READINGS["meminfo kB"].items())
+    expected = READINGS["summary node.memory"]["availableBytes"]
+
+    exact = audit({"/": {"memory.stat": flat(**READINGS["root memory.stat"])}}, node=node)
+    estimate = audit({}, node=node, tree={"meminfo": meminfo})
+
+    assert exact.memory.available_bytes == expected
+    assert estimate.memory.available_bytes == pytest.approx(expected, abs=MIB)
+
+
+@pytest.mark.parametrize(("version", "available"), [("1.34", 9000), ("1.38", 5000)])
+def test_hugepages_count_with_hugepage_aware_eviction(version: str, available: int) -> None:
+    node = {"hugepage_bytes": 4000 * MIB}
+
+    result = audit({"/": root(1000)}, {}, node=node, kubelet_version=version)
+
+    assert result.memory.available_bytes == available * MIB
+
+
+SOFT = {
+    "evictionSoft": {"memory.available": "20%"},
+    "evictionSoftGracePeriod": {"memory.available": "1m"},
+}
+
+
+@pytest.mark.parametrize(
+    ("available", "config", "expected"),
+    [
+        (600, {}, []),
+        (599, {}, ["warning"]),
+        (99, {}, ["error"]),
+        (1500, SOFT, ["warning"]),
+        (20, {"evictionHard": {"nodefs.available": "5%"}}, ["warning"]),
+        (20, None, ["warning"]),
+    ],
+)
+def test_headroom_is_compared_with_the_threshold(
+    available: int, config: Any, expected: list[str]
+) -> None:
+    result = audit({"/": root(10000 - available)}, config)
+
+    assert [item.severity for item in found(result, "eviction-headroom")] == expected
+    assert skipped(result, "eviction-headroom") == (["kubelet-config"] if config is None else [])
+
+
+def test_pods_are_ranked_as_in_the_eviction_documentation() -> None:
+    """Pods above their request come first, then low priorities, then a large excess."""
+    specs = {
+        "within-request": (3000, 4000, -5),
+        "important": (2000, 100, 1000),
+        "small-excess": (900, 800, 0),
+        "large-excess": (500, 100, 0),
+        "critical": (3000, 100, 2_000_000_000),
+    }
+    cgroups, pods = {"/": root(9800)}, []
+    for number, (name, (used, request, priority)) in enumerate(specs.items()):
+        uid = f"{UID[:-1]}{number}"
+        cgroups[f"/kubepods/burstable/pod{uid}"] = usage(used + 50, inactive=50)
+        container = {"name": "c", "resources": {"requests": {"memory": f"{request}Mi"}}}
+        spec = {"priority": priority, "containers": [container]}
+        metadata = {"name": name, "namespace": "a", "uid": uid}
+        pods.append({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
+
+    (finding,) = found(audit(cgroups, {}, pods=pods), "eviction-headroom")
+
+    assert finding.evidence["pods"] == ["a/large-excess", "a/small-excess", "a/important"]
+
+
+def test_suggested_reservation_removes_the_warning() -> None:
+    cgroups = {"/system": usage(900, 300), "/system/x": usage(500), "/init": usage(200)}
+    cgroups["/kubepods"] = usage(5000)
+    config = {"kubeReserved": {"memory": "500Mi"}, "systemReserved": {"memory": "299Mi"}}
+
+    (finding,) = found(audit(cgroups, config), "reservation-exceeded")
+
+    assert finding.evidence["actual"] == str(800 * MIB)
+    assert finding.evidence["suggested_bytes"] == 1024 * MIB
+    assert not found(audit(cgroups, {"kubeReserved": {"memory": "1Gi"}}), "reservation-exceeded")
+
+
+def test_pods_below_a_cgroup_root_are_not_daemons() -> None:
+    items = {"/k": 5100, "/k/kubelet": 100, "/k/kubepods": 5000, "/system": 200}
+    cgroups = tuple(
+        CgroupFiles(path, 0, {name: str(text) for name, text in usage(size).items()})
+        for path, size in items.items()
+    )
+
+    assert audit_cgroups(CgroupTree(cgroups=cgroups)).memory.daemons_bytes == 300 * MIB
+
+
+def test_daemon_without_statistics_is_a_skipped_check() -> None:
+    result = audit({"/system": {"memory.current": 900 * MIB}}, {})
+
+    assert skipped(result, "reservation-exceeded") == ["daemon-cgroups"]
+
+
+@pytest.mark.parametrize(
+    ("mems", "assigned", "is_named", "errors", "needs"),
+    [
+        ("0", {0}, True, 0, []),
+        ("0-1", {0, 1}, True, 0, []),
+        ("", {0, 1}, True, 0, []),
+        ("1", {0}, True, 1, []),
+        ("0-1", {0}, True, 1, []),
+        ("", {0}, True, 1, []),
+        ("1", {0}, False, 1, []),
+        ("", {0}, False, 0, ["pods"]),  # It may be the sandbox.
+        (None, {0}, True, 0, ["cpusets"]),
+    ],
+)
+def test_cpuset_is_compared_with_the_assignment(
+    mems: str | None, assigned: set[int], is_named: bool, errors: int, needs: list[str]
+) -> None:
+    logs = [f"db_a_app-{'a' * 64}.log"] if is_named else []
+    result = audit(
+        {CONTAINER: {} if mems is None else {"cpuset.mems": mems}},
+        names=name_cgroups([CONTAINER], None, ([], logs)),
+        assignments=NUMAAssignments(frozenset({0, 1}), {UID: {"app": frozenset(assigned)}}),
+    )
+
+    assert len(found(result, "numa-pinning")) == errors
+    assert skipped(result, "numa-pinning") == needs
