@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from enum import Enum
 from importlib import import_module
 from typing import Any
@@ -95,3 +95,10 @@ def did_you_mean(word: str, words: Iterable[str]) -> str:
         return f"did you mean {', '.join(others)} or {last}?"
     match = matches[0] if matches else nearest(word, known)
     return f"did you mean {match}?" if match else ""
+
+
+def format_names(names: Collection[str], limit: int = 5) -> str:
+    """List the first few names in sorted order, and count the others."""
+    listed = ", ".join(sorted(names)[:limit])
+    omitted = len(names) - limit
+    return f"{listed} and {omitted} more" if omitted > 0 else listed

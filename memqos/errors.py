@@ -82,6 +82,10 @@ class QuantityError(InputError):
     """The text is not a valid Kubernetes quantity."""
 
 
+class UnrenderedError(InputError):
+    """The input is a template or a patch, so it cannot be judged before it is rendered."""
+
+
 class JSONSyntaxError(InputError):
     """The text is not valid JSON according to Go's ``encoding/json``."""
 

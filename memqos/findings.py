@@ -123,6 +123,10 @@ class RuleGroup:
         self._rules.append(rule)
         return rule
 
+    def include(self, *rules: Rule) -> None:
+        """Add rules that a lower layer declares."""
+        self._rules.extend(rules)
+
     def __iter__(self) -> Iterator[Rule]:
         return iter(self._rules)
 

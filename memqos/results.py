@@ -138,12 +138,14 @@ class Advice:
         explanation: A summary, in complete sentences.
         steps: What to do, in order. A precondition such as a drain is a step of its own.
         side_effects: What else changes, one sentence each.
+        annotation: The workload annotation that accepts the finding instead, as a line of YAML.
     """
 
     type: AdviceType
     explanation: str
     steps: tuple[Step, ...] = ()
     side_effects: tuple[str, ...] = ()
+    annotation: str | None = None
 
     @property
     def commands(self) -> tuple[Command, ...]:
@@ -164,6 +166,7 @@ class Advice:
             "sideEffects": list(self.side_effects),
             "command": self._command_line() or None,
             **_edit_fields(next(iter(self.edits), None)),
+            **({"annotation": self.annotation} if self.annotation else {}),
         }
 
     def _command_line(self) -> str:

@@ -16,7 +16,9 @@ from memqos.adapters.repository.kustomize import KustomizationLoader, Patch
 from memqos.errors import HostIOError, InputError
 from memqos.findings import Finding, Location, Note, Report, expand_findings
 from memqos.formats.documents import Document, parse_documents
+from memqos.manifests.custom_resources import find_resources
 from memqos.manifests.kustomization import iterate_containers
+from memqos.manifests.objects import APIObject
 from memqos.manifests.pod import Pod
 from memqos.manifests.workload import Workload
 from memqos.results import MissingInput
@@ -54,6 +56,9 @@ class SourceMap:
 
     def locate(self, finding: Finding) -> Location | None:
         """Return the line to change for a finding, or None if it is unknown."""
+        workload = self.workloads.get(finding.pod or "")
+        if finding.location and (workload is None or workload.origin is None):
+            return finding.location
         fields = [name for edit in finding.advice.edits for name in edit.fields]
         config = self.config_by_code.get(finding.code, self.config)
         if finding.pod is None and config:
@@ -85,14 +90,14 @@ class SourceMap:
         """Find the last patch that sets a container's memory, or else its definition."""
         pod = workload.pod
         original = _nearest_name(self._read(origin), pod)
-        names = {pod.name, _name(original) if original else pod.name}
-        for patch in reversed(self._patches(workload) if container else ()):
+        names = {pod.name.partition(":")[0], _name(original) if original else pod.name}
+        for patch in reversed(self._patches(workload) if container or pod.assumed_from else ()):
             for document in self._patch_documents(patch):
-                if line := _patched_line(document, patch, pod.kind, names, container):
+                if line := _patched_line(document, patch, pod, names, container):
                     return Location(patch.location.file, patch.location.line or line)
         if original is None:
-            return _locate_in_template(origin, pod.kind, container)
-        return Location(origin, _container_line(original, container) or original.line)
+            return _locate_in_template(origin, pod.kind.partition(".")[0], container)
+        return Location(origin, _container_line(original, pod, container) or original.line)
 
     def _patches(self, workload: Workload) -> Sequence[Patch]:
         if workload.source in self.patches:
@@ -170,15 +175,16 @@ def _nearest_name(documents: Sequence[Document], pod: Pod) -> Document | None:
 
 
 def _patched_line(
-    document: Document, patch: Patch, kind: str, names: Collection[str], container: str | None
+    document: Document, patch: Patch, pod: Pod, names: Collection[str], container: str | None
 ) -> int | None:
     """Return the line on which a patch sets the memory of a container, or None if it does not."""
+    kind = pod.kind.partition(".")[0]
     subject = patch.selector or {"kind": _kind(document), "name": _name(document)}
     pattern = str(subject.get("name") or "*").replace(".*", "*")
     if subject.get("kind", kind) != kind or not any(fnmatchcase(name, pattern) for name in names):
         return None
     if not isinstance(document.data, list):
-        return _container_line(document, container, with_memory=True)
+        return _container_line(document, pod, container, with_memory=True)
     for index, operation in enumerate(document.data):  # a JSON patch
         if isinstance(operation, dict) and _MEMORY_PATH.search(str(operation.get("path"))):
             return document.locate(f"$[{index}]")
@@ -186,9 +192,17 @@ def _patched_line(
 
 
 def _container_line(
-    document: Document, container: str | None, *, with_memory: bool = False
+    document: Document, pod: Pod, container: str | None, *, with_memory: bool = False
 ) -> int | None:
     """Return the line of a container's resources in a workload or a patch for one."""
+    if pod.assumed_from and isinstance(document.data, dict):
+        found = find_resources(APIObject(pod.kind, None, document.data, "$"))
+        path = f"$.{pod.assumed_from}"
+        return (
+            document.locate(path)
+            if any(f"{item.path}.resources" == path for item in found)
+            else None
+        )
     for path, item in iterate_containers(document.data):
         if item.get("name") == container and (
             not with_memory or "'memory'" in str(item.get("resources"))

@@ -114,6 +114,7 @@ class KubeletConfig:
         root_dir: The value of kubelet's ``--root-dir`` flag, or None.
         flag_fields: The fields that are set by command-line flags. Changing these fields in the
             configuration file has no effect.
+        minor_version: The kubelet version that the source states, such as 34, or None.
         is_flags_only: Whether the source has only flags, and no configuration file.
         notes: Assumptions made and input skipped during parsing.
         is_partial: Whether kubelet may have settings that the input does not show.
@@ -152,6 +153,7 @@ class KubeletConfig:
     fail_cgroup_v1: bool | None = None
     root_dir: str | None = None
     flag_fields: frozenset[str] = field(default=frozenset(), eq=False)
+    minor_version: int | None = field(default=None, eq=False)
     is_flags_only: bool = field(default=False, eq=False)
     notes: tuple[str, ...] = ()
     unspecified_fields: tuple[str, ...] = ()

@@ -383,9 +383,9 @@ def _kind_patches(owner: Field) -> list[ConfigFragment]:
 
 def _kops(document: Field) -> ConfigFragment | None:
     spec = document.get("spec")
+    _reject_kops_user_data(spec)
     if not spec.get("kubelet").value:
         return None
-    _reject_kops_user_data(spec)
     sections = map(spec.get, ("kubelet", "masterKubelet", "controlPlaneKubelet"))
     return _node_pool("kOps object", *(_loose_config(item) for item in sections if item.value))
 
@@ -396,7 +396,6 @@ def _reject_kops_user_data(spec: Field) -> None:
 
 
 def _kops_instance_group(document: Field) -> ConfigFragment:
-    _reject_kops_user_data(document.get("spec"))
     # A group without settings is still a node pool.
     return _kops(document) or _node_pool("kOps object", ConfigFragment())
 

@@ -152,11 +152,14 @@ def _hint(name: str, minor_version: int) -> str:
 
 
 def _nearest(name: str) -> str | None:
-    """Return the gate with the most similar name in any version, or None."""
+    """Return the gate of any version that a name misspells by one letter, or None.
+
+    A name that differs more may be a gate that was removed before the oldest known version.
+    """
     names = {
         other.lower(): other for minor_version in KNOWN_GATES for other in _gates(minor_version)
     }
-    similar = nearest(name.lower(), names, 0.8)
+    similar = nearest(name.lower(), names, max(0.8, 1 - 1.2 / (len(name) or 1)))
     return names[similar] if similar else None
 
 

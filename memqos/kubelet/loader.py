@@ -17,6 +17,7 @@ from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.formats.api_fields import has_known_field
 from memqos.formats.documents import Document, parse_documents, wrap_mapping
+from memqos.kubelet.clusters import stated_version, tool_defaults
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.distributions import Field, extract, require_one_pool
 from memqos.kubelet.merge import CONFIGZ_HINT, KIND, ConfigFragment, merge_fragments, reserialize
@@ -122,15 +123,14 @@ def _parse(data: bytes, source: str) -> ConfigFragment:
 def _extract_all(documents: Sequence[Document]) -> ConfigFragment | None:
     """Combine the settings in the documents of one file; None if there are none."""
     by_kind: dict[str, list[ConfigFragment]] = {}
-    config_maps: list[Field] = []
+    objects: list[Field] = []
     for document in documents:
         if isinstance(document.data, str):  # a prompt or a script above a document separator
             return None
         try:
             for item in _objects(document):
-                if item.value.get("kind") == "ConfigMap":
-                    config_maps.append(item)
-                elif (config := extract(item)) is not None:
+                objects.append(item)
+                if (config := extract(item)) is not None:
                     by_kind.setdefault(str(item.value.get("kind")), []).append(config)
         except InputError as error:
             raise error.locate(line=document.locate(error.path or "$")) from None
@@ -140,7 +140,9 @@ def _extract_all(documents: Sequence[Document]) -> ConfigFragment | None:
             configs += pools
     if any(map(_is_kubeadm_input, documents)):
         configs = [reserialize(config) for config in configs]
-    return _select(configs, config_maps)
+    config_maps = [item for item in objects if item.value.get("kind") == "ConfigMap"]
+    config = _select(configs, config_maps) or tool_defaults(objects)
+    return config and evolve(config, minor_version=stated_version(objects))
 
 
 def _is_kubeadm_input(document: Document) -> bool:

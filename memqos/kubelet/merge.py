@@ -53,6 +53,7 @@ class ConfigFragment:
             node's root directory.
         fields_by_file: The names of the fields that each merged file sets, in merge order.
         root_dir: The value of ``--root-dir``, or None if it is not set.
+        minor_version: The kubelet version that the source states, such as 34, or None.
         locate: Returns the line of a JSON path such as ``$.evictionHard``.
         is_merged: Whether drop-ins have been applied.
         is_partial: Whether kubelet may have settings that the source does not show.
@@ -66,6 +67,7 @@ class ConfigFragment:
     node_files: tuple[str, ...] = ()
     fields_by_file: Mapping[str, frozenset[str]] = Factory(dict)
     root_dir: str | None = None
+    minor_version: int | None = None
     locate: Callable[[str], int | None] | None = None
     is_merged: bool = False
     is_partial: bool = False
@@ -115,6 +117,7 @@ class ConfigFragment:
                 config,
                 unspecified_fields=tuple(unspecified_fields),
                 root_dir=self.root_dir,
+                minor_version=self.minor_version,
                 flag_fields=frozenset(self.flags),
                 is_flags_only=self.fields is None,
                 is_partial=self.is_partial,
@@ -137,6 +140,7 @@ def apply_overlay(base: ConfigFragment, overlay: ConfigFragment) -> ConfigFragme
             notes=(*base.notes, *overlay.notes),
             referenced_files=(*base.referenced_files, *overlay.referenced_files),
             root_dir=overlay.root_dir or base.root_dir,
+            minor_version=overlay.minor_version or base.minor_version,
         )
     fields = base.fields if base.is_merged else _serialized(base.fields)
     return evolve(
@@ -146,6 +150,7 @@ def apply_overlay(base: ConfigFragment, overlay: ConfigFragment) -> ConfigFragme
         notes=(*base.notes, *overlay.notes),
         referenced_files=(*base.referenced_files, *overlay.referenced_files),
         root_dir=overlay.root_dir or base.root_dir,
+        minor_version=overlay.minor_version or base.minor_version,
         locate=None,
         is_merged=True,
         is_partial=base.is_partial and overlay.is_partial,

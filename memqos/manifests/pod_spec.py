@@ -10,7 +10,7 @@ from typing import Any
 from attrs import evolve
 
 from memqos._util import nearest
-from memqos.errors import InputError
+from memqos.errors import InputError, UnrenderedError
 from memqos.formats import fields
 from memqos.manifests.affinity import parse_node_affinity
 from memqos.manifests.names import parse_name
@@ -79,7 +79,7 @@ def parse_pod(
     spec = fields.mapping(spec, f"{path}.spec")
     status = fields.mapping(status, f"{path}.status")
     if status and not spec:
-        raise InputError("no containers; the object has only a status", path=f"{path}.spec")
+        raise UnrenderedError("no containers; the object has only a status", path=f"{path}.spec")
     annotations = metadata.get("annotations")
     resources = _parse_pod_requirements(spec.get("resources"), f"{path}.spec.resources")
     # Hugepages alone count as pod-level resources, but swap and pids do not.
@@ -89,7 +89,7 @@ def parse_pod(
         kind=kind,
         containers=_parse_containers(spec, f"{path}.spec"),
         namespace=namespace_of(metadata, path),
-        name=_name(metadata, path),
+        name=name_of(metadata, path),
         owner=owner_name(metadata),
         node=_optional_name(spec.get("nodeName"), f"{path}.spec.nodeName"),
         node_selector=_node_selector(spec.get("nodeSelector")),
@@ -235,7 +235,8 @@ def namespace_of(metadata: Mapping[str, object], path: str) -> str:
     return _optional_name(metadata.get("namespace"), f"{path}.metadata.namespace") or "default"
 
 
-def _name(metadata: Mapping[str, object], path: str) -> str:
+def name_of(metadata: Mapping[str, object], path: str) -> str:
+    """Return the name in an object's metadata. A generated name ends in ``*``."""
     name = metadata.get("name")
     if not name and "generateName" in metadata:
         return parse_name(metadata["generateName"], f"{path}.metadata.generateName") + "*"
@@ -314,7 +315,9 @@ def _parse_containers(spec: Mapping[str, object], path: str) -> tuple[Container,
                 raise InputError(f"duplicate container name {container.name}", path=path)
             containers[container.name] = container
     if not spec.get("containers"):
-        raise InputError("no containers; if this is a patch, apply it with kustomize", path=path)
+        raise UnrenderedError(
+            "no containers; if this is a patch, apply it with kustomize", path=path
+        )
     return tuple(containers.values())
 
 
@@ -337,6 +340,13 @@ def _parse_container(value: object, role: ContainerRole, path: str) -> Container
         hugepage_requests=_hugepages(resources.requests),
         hugepage_limits=_hugepages(resources.limits),
     )
+
+
+def parse_stated_container(name: str, resources: object, path: str) -> Container:
+    """Parse the ``resources`` at a JSON path as an app container, without applying defaults."""
+    stated = _parse_requirements(resources, path, ())
+    requests, limits = _cpu_and_memory(stated.requests), _cpu_and_memory(stated.limits)
+    return Container(name, ContainerRole.APP, requests, limits)
 
 
 def _cpu_and_memory(amounts: ResourceList) -> Resources:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from itertools import takewhile
@@ -10,9 +11,9 @@ from typing import Any, TypeVar
 
 from attrs import Factory, define, evolve, frozen
 
-from memqos._util import counted
+from memqos._util import counted, format_names, nearest
 from memqos.errors import InputError, require_optional
-from memqos.findings import Note, Report
+from memqos.findings import Finding, Location, Note, Report, Rule
 from memqos.formats import fields
 from memqos.formats.api_fields import FieldValidation, has_known_field, has_type, unknown_fields
 from memqos.formats.documents import Document, parse_documents, wrap_mapping
@@ -23,12 +24,20 @@ from memqos.manifests.admission import (
     parse_limit_range,
     parse_overhead,
 )
-from memqos.manifests.kinds import creates_no_pods, is_supported, nearest_kind
+from memqos.manifests.custom_resources import find_resources, split_templates
+from memqos.manifests.kinds import creates_no_pods, is_custom, is_supported, nearest_kind
+from memqos.manifests.kustomization import iterate_containers
 from memqos.manifests.node import NodeFacts, parse_node
 from memqos.manifests.objects import APIObject, iterate_objects
 from memqos.manifests.pod import NO_RESOURCES, Pod, Resources
 from memqos.manifests.pod_spec import NULL_AMOUNT_HINT, namespace_of
-from memqos.manifests.workload import Workload, parse_workload, split_custom_resource
+from memqos.manifests.rules import INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD
+from memqos.manifests.workload import (
+    Workload,
+    accepting_annotation,
+    assume_workload,
+    parse_workload,
+)
 from memqos.results import MissingInput, SkippedCheck
 from memqos.versions import DEFAULT_KUBELET
 
@@ -39,6 +48,10 @@ FORMAT_HINT = "pass the output of 'kubectl get -o yaml' or 'helm template'"
 NO_WORKLOADS = "no pods or workloads in the manifests"
 _T = TypeVar("_T")
 _MAX_LISTED = 5
+# A terminal truncates long messages, so a long list is split into several notes.
+_KINDS_PER_NOTE = 20
+_OTHER_KINDS = ("LimitRange", "Node", "RuntimeClass")
+_RESOURCE_FIELDS = ("resources", "requests", "limits")
 # A workload can stand for objects of a lower rank. Every other kind has the highest rank.
 _OWNER_RANKS = {"Pod": 0, "Job": 1, "ReplicaSet": 1, "ReplicationController": 1}
 _HIGHEST_RANK = 2
@@ -80,6 +93,7 @@ def parse_manifests(
     reader = ManifestReader()
     reader.add_all(text)
     pods = tuple([workload.pod for workload in reader.workloads(NodeFacts(name=node))])
+    reader.require_valid()
     return Manifests(pods, tuple(reader.nodes), tuple(reader.notes()))
 
 
@@ -96,6 +110,7 @@ class ManifestReader:
         lines: Record the line of each container's resources.
         desired_state: Treat the next documents as files of a repository instead of a cluster's
             objects: ignore their status, UID and owner references, and all Node objects.
+        assume_pods: Assume a pod for each ``resources`` mapping in an object of an unknown kind.
         objects: The number of objects of any kind, not counting lists.
         nodes: The Node objects.
         unknown_kinds: The number of skipped objects, by qualified kind.
@@ -110,6 +125,7 @@ class ManifestReader:
     validate: FieldValidation = FieldValidation.WARN
     lines: bool = False
     desired_state: bool = False
+    assume_pods: bool = True
     objects: int = 0
     nodes: list[NodeFacts] = Factory(list)
     unknown_kinds: Counter[str] = Factory(Counter)
@@ -125,6 +141,8 @@ class ManifestReader:
     _name_counts: Counter[tuple[str, str | None]] = Factory(Counter)
     # The rest is kept for `notes`.
     _custom_kinds: Counter[str] = Factory(Counter)
+    _assumed_kinds: Counter[str] = Factory(Counter)
+    _rejections: dict[str, InputError] = Factory(dict)
     _unknown_field_count: int = 0
     _unknown_field_notes: list[str] = Factory(list)
     _superseded: list[str] = Factory(list)
@@ -136,7 +154,8 @@ class ManifestReader:
         """Add the objects in one document of the file named `source`.
 
         Raises:
-            InputError: The document is not a Kubernetes object, or has an invalid field.
+            InputError: The document is not a Kubernetes object, or is not rendered. An invalid
+                workload is not an error here; see `report` and `require_valid`.
         """
         try:
             for item in iterate_objects(document.data):
@@ -171,28 +190,62 @@ class ManifestReader:
 
         Args:
             node: The target node. The API server is assumed to run the same version as the kubelet
-                on this node.
-
-        Raises:
-            InputError: The API server would reject a pod; see `admit`.
+                on this node. Workloads that it rejects are left out; `report` lists them.
         """
         self._node = node
         self._left_out.clear()
+        self._rejections.clear()
         minor_version = node.minor_version or DEFAULT_KUBELET
         replaced_by_pods = set() if node.name is None else self._controllers_of_bound_pods()
         for workload in self._workloads.values():
+            if workload.error is not None:
+                continue
             if reason := self._skip_reason(workload, replaced_by_pods):
                 self._left_out.setdefault(reason, []).append(workload.pod.path)
                 continue
-            pod = self._admit(workload, minor_version)
+            try:
+                pod = self._admit(workload, minor_version)
+            except InputError as error:
+                self._rejections[workload.pod.path] = error
+                continue
             replicas = workload.replicas if self.replicas else 1
             if pod is workload.pod and replicas == workload.replicas:
                 yield workload
             else:
                 yield evolve(workload, pod=pod, replicas=replicas)
 
+    @property
+    def definitions(self) -> Mapping[str, Workload]:
+        """Every workload as it is written, even if it is invalid or inactive, by `Pod.path`."""
+        return self._workloads
+
+    @property
+    def has_invalid(self) -> bool:
+        """Whether `workloads` left out a workload because it is invalid."""
+        return bool(self._rejections) or any(item.error for item in self._workloads.values())
+
+    def label_definitions(self, paths: Collection[str], target: str) -> None:
+        """Add the name of a target to the given paths, which other targets define too."""
+
+        def labeled(item: Workload) -> Workload:
+            definition = ":".join(filter(None, [target, item.pod.definition])) or item.source
+            return evolve(item, pod=evolve(item.pod, definition=definition))
+
+        items = [
+            labeled(item) if path in paths else item for path, item in self._workloads.items()
+        ]
+        self._workloads = {item.pod.path: item for item in items}
+
+    def require_valid(self) -> None:
+        """Raise InputError if a workload is invalid, or if `workloads` left out a rejected one."""
+        for path, item in self._workloads.items():
+            error = item.error or self._rejections.get(path)
+            if error is not None and item.pod.assumed_from is None:
+                raise error.locate(source=item.source, document=item.document, line=item.line)
+
     def running(self) -> tuple[Pod, ...]:
         """Return the pods that have a UID, which shows that they were created in a cluster."""
+        self.require_valid()
         pods = (workload.pod for workload in self._workloads.values())
         return tuple(default_requests(pod) for pod in pods if _is_stored(pod))
 
@@ -222,7 +275,9 @@ class ManifestReader:
         return names.pop() if len(names) == 1 else None
 
     def report(self, *, has_pods: bool = True) -> Report:
-        """Report what was assumed or left out. Call this after exhausting `workloads`.
+        """Report invalid workloads, and what was assumed or left out.
+
+        Call this after exhausting `workloads`.
 
         Args:
             has_pods: False if there are no pods to check, which makes the report inconclusive.
@@ -233,9 +288,10 @@ class ManifestReader:
             no_pods = Note(message, MissingInput.NODE_NAME)
         left_out = set(self._left_out_notes())
         return Report(
+            findings=self._findings(),
             skipped=self.skipped_checks(),
             notes=(Note(text, is_essential=text in left_out) for text in self.notes()),
-            unchecked=() if has_pods else (no_pods,),
+            unchecked=() if has_pods or self.has_invalid else (no_pods,),
         )
 
     def notes(self, *, has_totals: bool = True) -> Iterator[str]:
@@ -275,15 +331,16 @@ class ManifestReader:
             if item.kind == "Node" and is_supported(item.kind, item.group):
                 return
             item = item.desired_state()
-        if templates := split_custom_resource(item):
+        if templates := split_templates(item):
             self._custom_kinds[item.qualified_kind] += 1
             for template in templates:
-                self._add_workload(template, source, document)
+                self._add_workload(parse_workload(template, source, document, lines=self.lines))
             return
         if not is_supported(item.kind, item.group) or _is_rollout_reference(item):
-            self._skip_object(item, source)
+            if not self._assume_workloads(item, source, document):
+                self._skip_object(item, source)
             return
-        self._check_fields(item, source, document)
+        unknown = self._check_fields(item, source, document)
         if item.kind == "LimitRange":
             by_name = self._limit_ranges.setdefault(namespace_of(item.metadata, item.path), {})
             name = str(item.metadata.get("name") or f"#{len(by_name)}")
@@ -295,10 +352,28 @@ class ManifestReader:
         elif item.kind == "Node":
             self.nodes.append(parse_node(item.body, item.path))
         else:
-            self._add_workload(item, source, document)
+            workload = parse_workload(item, source, document, lines=self.lines)
+            if unknown or workload.error:
+                names = {
+                    item.path + path[1:]: str(body.get("name"))
+                    for path, body in iterate_containers(item.body)
+                }
+                workload = evolve(workload, unknown_fields=unknown, container_names=names)
+            self._add_workload(workload)
 
-    def _add_workload(self, item: APIObject, source: str, document: Document) -> None:
-        workload = parse_workload(item, source, document, lines=self.lines)
+    def _assume_workloads(self, item: APIObject, source: str, document: Document) -> bool:
+        """Add a pod for each ``resources`` mapping of a custom resource. Return whether any is."""
+        if not self.assume_pods or not is_custom(item.kind, item.group):
+            return False
+        found = list(find_resources(item))
+        for stated in found:
+            is_only = len(found) == 1
+            self._add_workload(assume_workload(item, stated, source, document, is_only=is_only))
+        if found:
+            self._assumed_kinds[item.qualified_kind] += 1
+        return bool(found)
+
+    def _add_workload(self, workload: Workload) -> None:
         pod = workload.pod
         if pod.name.endswith("*"):  # With generateName, each object is a different pod.
             self._name_counts[pod.path, None] += 1
@@ -324,20 +399,29 @@ class ManifestReader:
         definition = file if number == 1 else f"{file}#{number}"
         return evolve(workload, pod=evolve(workload.pod, definition=definition))
 
-    def _check_fields(self, item: APIObject, source: str, document: Document) -> None:
+    def _check_fields(
+        self, item: APIObject, source: str, document: Document
+    ) -> tuple[InputError, ...]:
+        """Return a workload's unknown fields that concern resources, and note all others."""
         if not has_type(item.kind):
-            return
+            return ()
         if not has_known_field(item.kind, item.body):
             raise InputError(f"the object has no {item.kind} fields", path=item.path)
         if self.validate is FieldValidation.IGNORE:
-            return
+            return ()
+        about_resources = []
         for error in unknown_fields(item.kind, item.body, item.path):
             if self.validate is FieldValidation.STRICT:
                 raise error
+            path = error.path or item.path
+            if item.kind not in _OTHER_KINDS and _is_about_resources(path):
+                about_resources.append(error.locate(line=document.locate(path)))
+                continue
             self._unknown_field_count += 1
             if self._unknown_field_count <= _MAX_LISTED:
-                line = document.locate(error.path or item.path)
+                line = document.locate(path)
                 self._unknown_field_notes.append(str(error.locate(source=source, line=line)))
+        return tuple(about_resources)
 
     def _skip_object(self, item: APIObject, source: str) -> None:
         """Record that an object was skipped because its kind is not supported.
@@ -394,6 +478,8 @@ class ManifestReader:
 
     def _admit(self, workload: Workload, minor_version: int) -> Pod:
         pod = workload.pod
+        if pod.assumed_from is not None:  # The chart or operator may supply missing values.
+            return pod
         if _is_stored(pod):
             return default_requests(pod, minor_version=minor_version)
         if pod.runtime_class is not None and pod.runtime_class not in self._overheads:
@@ -403,20 +489,26 @@ class ManifestReader:
         overheads = {
             name: _nearest(by_file, workload.source) for name, by_file in self._overheads.items()
         }
-        try:
-            return admit(pod, items, overheads, minor_version=minor_version)
-        except InputError as error:
-            raise error.locate(
-                source=workload.source, document=workload.document, line=workload.line
-            ) from None
+        return admit(pod, items, overheads, minor_version=minor_version)
+
+    def _findings(self) -> Iterator[Finding]:
+        for path, workload in self._workloads.items():
+            if error := workload.error or self._rejections.get(path):
+                yield _finding(INVALID_WORKLOAD, workload, error)
+            for error in workload.unknown_fields:
+                yield _finding(UNKNOWN_RESOURCES_FIELD, workload, error)
 
     def _object_notes(self) -> Iterator[str]:
-        if self._custom_kinds:
-            kinds = _format_counts(self._custom_kinds)
-            yield f"used the pod templates of {kinds}; their operators may change the pods"
-        if self.unknown_kinds:
+        for kinds in _format_counts(self._assumed_kinds):
             yield (
-                f"skipped unknown kinds: {_format_counts(self.unknown_kinds)}; if they create "
+                f"assuming a pod with one container for each resources field in {kinds}; values "
+                "that depend on a missing request or limit are left out"
+            )
+        for kinds in _format_counts(self._custom_kinds):
+            yield f"used the pod templates of {kinds}; their operators may change the pods"
+        for kinds in _format_counts(self.unknown_kinds):
+            yield (
+                f"skipped unknown kinds: {kinds}; if they create "
                 "pods, pass the output of 'kubectl get pods -o yaml' or 'oc process'"
             )
         yield from self._unknown_field_notes
@@ -502,12 +594,35 @@ def _is_rollout_reference(item: APIObject) -> bool:
     return item.kind == "Rollout" and isinstance(spec, dict) and "template" not in spec
 
 
-def _format_counts(kinds: Counter[str]) -> str:
-    return ", ".join(f"{kind} ({count})" for kind, count in sorted(kinds.items()))
+def _is_about_resources(path: str) -> bool:
+    parent, _, name = path.rpartition(".")
+    return (
+        parent.endswith(".resources") or nearest(name.lower(), _RESOURCE_FIELDS, 0.8) is not None
+    )
 
 
-def format_names(names: Collection[str]) -> str:
-    """List the first few names in sorted order, and count the others."""
-    listed = ", ".join(sorted(names)[:_MAX_LISTED])
-    omitted = len(names) - _MAX_LISTED
-    return f"{listed} and {omitted} more" if omitted > 0 else listed
+def _finding(rule: Rule, workload: Workload, error: InputError) -> Finding:
+    # In a list of objects, the object's position is of no use to the reader.
+    field = re.sub(r"^\$(\.items)?(\[\d+\])?\.?", "", error.path or "")
+    message = (
+        f"{field}: {error.message}" if field else error.message[:1].upper() + error.message[1:]
+    )
+    finding = Finding(
+        rule=rule,
+        message=message if message.endswith("?") else f"{message}.",
+        pod=workload.pod.path,
+        container=workload.container_at(error.path),
+        location=Location(workload.source, error.line or workload.line),
+        evidence={"field": field} if field else {},
+    )
+    if rule is INVALID_WORKLOAD:  # Accepting the finding does not make the workload run.
+        return finding
+    return evolve(
+        finding, advice=evolve(finding.advice, annotation=accepting_annotation(rule.code))
+    )
+
+
+def _format_counts(kinds: Counter[str]) -> Iterator[str]:
+    entries = [f"{kind} ({count})" for kind, count in sorted(kinds.items())]
+    for start in range(0, len(entries), _KINDS_PER_NOTE):
+        yield ", ".join(entries[start : start + _KINDS_PER_NOTE])

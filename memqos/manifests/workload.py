@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from attrs import Factory, evolve, frozen
 
-from memqos.errors import InputError
+from memqos.errors import InputError, UnrenderedError
 from memqos.formats import fields
 from memqos.formats.documents import Document
+from memqos.manifests.custom_resources import StatedResources
 from memqos.manifests.kinds import GROUPS_WITH_TEMPLATES
+from memqos.manifests.names import is_object_name
 from memqos.manifests.objects import APIObject
 from memqos.manifests.pod import Pod
-from memqos.manifests.pod_spec import parse_pod
+from memqos.manifests.pod_spec import name_of, namespace_of, parse_pod, parse_stated_container
 
 
 #: Set by kustomize with ``buildMetadata: [originAnnotations]``.
@@ -38,6 +40,11 @@ class Workload:
         indirect_owner: The controller of `owner`, inferred from its generated name, or None.
         lines: The line of each container's resources by container name, if recorded.
         origin: The file that Helm or kustomize rendered the object from, or None.
+        error: Why the API server rejects the object, or None. If set, `pod` has no containers,
+            and `line` is the line of the invalid field.
+        unknown_fields: The unknown fields that were probably meant to set requests or limits.
+        container_names: The name of each container by JSON path, if any field is invalid or
+            unknown.
     """
 
     pod: Pod
@@ -49,6 +56,21 @@ class Workload:
     indirect_owner: str | None = None
     lines: Mapping[str, int] = Factory(dict)
     origin: str | None = None
+    error: InputError | None = None
+    unknown_fields: tuple[InputError, ...] = ()
+    container_names: Mapping[str, str] = Factory(dict)
+
+    def container_at(self, path: str | None) -> str | None:
+        """Return the name of the container that an error with this JSON path is about, if any."""
+        if path is None:  # Admission reports no path.
+            return self.pod.containers[0].name if len(self.pod.containers) == 1 else None
+        names = (name for prefix, name in self.container_names.items() if path.startswith(prefix))
+        return next(filter(is_object_name, names), None)
+
+
+def accepting_annotation(code: str) -> str:
+    """Return the line of YAML that accepts a workload's findings with the given code."""
+    return f'{_IGNORE_ANNOTATION}: "{code}: REASON"'
 
 
 def replicate(workloads: Sequence[Workload]) -> list[Pod]:
@@ -74,45 +96,6 @@ def replicate(workloads: Sequence[Workload]) -> list[Pod]:
     ]
 
 
-def split_custom_resource(item: APIObject) -> list[APIObject]:
-    """Return one object per pod template in a supported custom resource.
-
-    A resource exported from a cluster is skipped, because its actual pods can be listed instead.
-    """
-    if item.group not in GROUPS_WITH_TEMPLATES or "uid" in item.metadata:
-        return []
-    specs = list(_find_template_specs(item.body.get("spec"), f"{item.path}.spec"))
-    objects = []
-    for path, spec in specs:
-        metadata = dict(item.metadata)
-        if len(specs) > 1:
-            label = spec.get("name") or spec.get("groupName") or path.rpartition(".")[2]
-            suffix = "-".join(re.findall("[A-Za-z0-9]+", str(label)))
-            for key in metadata.keys() & {"name", "generateName"}:
-                metadata[key] = f"{metadata[key]}-{suffix}"
-        body = {**spec, "metadata": metadata}
-        objects.append(APIObject(item.qualified_kind, item.group, body, path))
-    return objects
-
-
-def _find_template_specs(root: object, path: str) -> Iterator[tuple[str, Mapping[str, object]]]:
-    """Yield the JSON path and value of every mapping that has a pod template, at any depth."""
-    pending = [(path, root)]  # JSON can be nested deeper than Python's recursion limit.
-    while pending:
-        path, value = pending.pop()
-        children: list[tuple[str, object]] = []
-        if isinstance(value, list):
-            children = [(f"{path}[{index}]", item) for index, item in enumerate(value)]
-        elif isinstance(value, dict):
-            template = value.get("template")
-            spec = template.get("spec") if isinstance(template, dict) else None
-            if isinstance(spec, dict) and "containers" in spec:
-                yield path, value
-                continue
-            children = [(fields.member(path, str(key)), item) for key, item in value.items()]
-        pending += reversed(children)
-
-
 def parse_workload(item: APIObject, source: str, document: Document, *, lines: bool) -> Workload:
     """Parse a pod or a controller.
 
@@ -123,8 +106,72 @@ def parse_workload(item: APIObject, source: str, document: Document, *, lines: b
         lines: Record the line of each container's resources.
 
     Raises:
-        InputError: A field is invalid.
+        InputError: The object is not rendered, or its name is invalid. For other invalid fields,
+            see `Workload.error`.
     """
+    try:
+        return _parse_valid(item, source, document, lines=lines)
+    except InputError as error:
+        # The API server has accepted an object that has a UID, so memqos misreads it.
+        if isinstance(error, UnrenderedError) or item.metadata.get("uid") or not item.metadata:
+            raise
+        path = item.path
+        pod = Pod(
+            kind=item.kind,
+            namespace=namespace_of(item.metadata, path),
+            name=name_of(item.metadata, path),
+        )
+        return _at_field(pod, item, source, document, error.path or path, error)
+
+
+def assume_workload(
+    item: APIObject, stated: StatedResources, source: str, document: Document, *, is_only: bool
+) -> Workload:
+    """Build a pod with one container from a ``resources`` mapping in a custom resource.
+
+    Unless the mapping is the only one in the object, the pod's name ends in ``:LABEL``.
+    """
+    name = _usable_name(item.metadata.get("name"), "unnamed")
+    path = f"{stated.path}.resources"
+    pod = Pod(
+        kind=item.qualified_kind,
+        namespace=_usable_name(item.metadata.get("namespace"), "default"),
+        name=name if is_only else f"{name}:{stated.label}",
+        ignore=_annotation(item.body, item.path, _IGNORE_ANNOTATION),
+        assumed_from=path.removeprefix(item.path).removeprefix("."),
+    )
+    try:
+        container = parse_stated_container(stated.label.rpartition(".")[2], stated.amounts, path)
+    except InputError as error:
+        return _at_field(pod, item, source, document, error.path or path, error)
+    return _at_field(evolve(pod, containers=(container,)), item, source, document, path)
+
+
+def _usable_name(name: object, default: str) -> str:
+    return name if isinstance(name, str) and is_object_name(name) else default
+
+
+def _at_field(
+    pod: Pod,
+    item: APIObject,
+    source: str,
+    document: Document,
+    path: str,
+    error: InputError | None = None,
+) -> Workload:
+    """Build a workload whose line is that of the field at `path`."""
+    return Workload(
+        pod=pod,
+        replicas=1,
+        source=source,
+        document=document.number,
+        line=document.locate(path) or document.line,
+        origin=_origin_of(item, document),
+        error=error,
+    )
+
+
+def _parse_valid(item: APIObject, source: str, document: Document, *, lines: bool) -> Workload:
     kind, _, body, path = item
     ignores = [_annotation(body, path, _IGNORE_ANNOTATION)]
     if kind == "Pod":
@@ -155,7 +202,7 @@ def parse_workload(item: APIObject, source: str, document: Document, *, lines: b
         owner=owner,
         indirect_owner=owner and _indirect_owner(owner, body.get("metadata"), f"{path}.metadata"),
         lines=_lines(template.get("spec"), f"{template_path}.spec", document) if lines else {},
-        origin=_origin(_annotation(body, path, _ORIGIN_ANNOTATION)) or document.template,
+        origin=_origin_of(item, document),
     )
 
 
@@ -210,6 +257,10 @@ def pop_origin(data: Any) -> str | None:
     if not isinstance(annotations, dict):
         return None
     return _origin(str(annotations.pop(_ORIGIN_ANNOTATION, "")))
+
+
+def _origin_of(item: APIObject, document: Document) -> str | None:
+    return _origin(_annotation(item.body, item.path, _ORIGIN_ANNOTATION)) or document.template
 
 
 def _origin(annotation: str | None) -> str | None:

@@ -48,6 +48,7 @@ def pods_to_plan(
     pods: PodsInput,
     node: NodeFacts | None,
     minor_version: int | None,
+    config: KubeletConfig | None = None,
     *,
     replicas: bool,
     allow_empty: bool = False,
@@ -55,7 +56,8 @@ def pods_to_plan(
     """Resolve manifests to the pods that would run on a node.
 
     `node` overrides the facts of the Node object in the manifests. `minor_version` selects the
-    Kubernetes version whose API defaults are applied to the pods.
+    Kubernetes version whose API defaults are applied to the pods. It defaults to the version
+    of the node, and then to the one that `config` states.
     """
     require_optional(node, NodeFacts, "node")
     node = node or NodeFacts()
@@ -65,10 +67,17 @@ def pods_to_plan(
     node, notes = resolve_node(parsed.nodes, node, pod_node=parsed.pod_node)
     if minor_version is not None:
         node = evolve(node, kubelet_version=f"v1.{minor_version}")
-    active = tuple(replicate(list(parsed.workloads(node))))
+    active = tuple(replicate(list(parsed.workloads(with_stated_version(node, config)))))
     node = evolve(node, name=node.name or parsed.pod_node)
     report = parsed.report(has_pods=allow_empty or bool(active))
     return PlanInputs(active, node, Report(notes=notes) + report)
+
+
+def with_stated_version(node: NodeFacts, config: KubeletConfig | None) -> NodeFacts:
+    """Return the node with the version that a configuration states, unless it has its own."""
+    if node.minor_version or config is None or config.minor_version is None:
+        return node
+    return evolve(node, kubelet_version=f"v1.{config.minor_version}")
 
 
 def pods_to_audit(pods: PodsInput) -> tuple[Pod, ...]:

@@ -7,12 +7,13 @@ from typing import Any
 
 from attrs import evolve, field, frozen
 
-from memqos.findings import Report
+from memqos.findings import Report, Severity
 from memqos.kubelet import rules as kubelet_rules
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.paths import Driver
+from memqos.memory_qos.rules import THROTTLED_WITHOUT_SWAP
 from memqos.memory_qos.updates import When
 from memqos.qos import Policy, QOSClass
 from memqos.serialize import document, pick
@@ -145,7 +146,7 @@ class Plan:
 
     def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
         """Return the CgroupPlan document. `fail_on` selects the findings that set its status."""
-        config = self.config
+        config, assumed = self.config, self.assumed_pods
         fields: dict[str, Any] = {
             "kubeletVersion": f"1.{config.minor_version}",
             "kubeletVersionAssumed": self.version_assumed,
@@ -165,6 +166,7 @@ class Plan:
                     "qosClass": cgroup.qos,
                     "files": cgroup.files,
                     **({"target": cgroup.target} if cgroup.target else {}),
+                    **({"assumedFrom": assumed[cgroup.pod]} if cgroup.pod in assumed else {}),
                 }
                 for cgroup in self.cgroups
             ],
@@ -173,7 +175,22 @@ class Plan:
             fields["changes"] = [
                 pick(change, "role path file before after when") for change in self.changes
             ]
-        return document("CgroupPlan", self.report.to_dict(fail_on), fields)
+        return document("CgroupPlan", self.escalate(fail_on).report.to_dict(fail_on), fields)
+
+    def escalate(self, codes: Collection[str]) -> Plan:
+        """Return the plan with ``throttled-without-swap`` as a warning, if `codes` names it.
+
+        The finding follows from the node's configuration, so the author of a workload cannot act
+        on it. It is information unless the configuration is the subject of the check.
+        """
+        code = THROTTLED_WITHOUT_SWAP.code
+        if code not in codes:
+            return self
+        findings = (
+            evolve(item, severity=Severity.WARNING) if item.code == code else item
+            for item in self.report.findings
+        )
+        return evolve(self, report=evolve(self.report, findings=findings))
 
     def without_pods(self, pods: Collection[str]) -> Plan:
         """Return the plan without the given pods, each named as ``Kind/namespace/name``.
@@ -190,6 +207,11 @@ class Plan:
             report=self.report.select(lambda finding: finding.pod not in pods),
             changes=changes,
         )
+
+    @property
+    def assumed_pods(self) -> Mapping[str | None, str]:
+        """The field of a custom resource that each assumed pod comes from, by `Pod.path`."""
+        return {pod.path: pod.assumed_from for pod in self.pods if pod.assumed_from}
 
     @property
     def kubelet_starts(self) -> bool:

@@ -2,6 +2,7 @@
 
 from memqos.findings import RuleGroup, Severity
 from memqos.kubelet.rules import REJECTED
+from memqos.manifests.rules import INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD
 
 
 PLAN = RuleGroup(
@@ -11,6 +12,7 @@ PLAN = RuleGroup(
     "codes. `memqos audit-cgroups` also reports `cgroup-v1`, `kernel-livelock`, "
     "`protection-exceeds-allocatable`, `min-equals-max` and unfinished resizes.",
 )
+PLAN.include(INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD)
 
 CGROUP_V1 = PLAN.add(
     "cgroup-v1",
@@ -92,7 +94,8 @@ THROTTLED_WITHOUT_SWAP = PLAN.add(
     severity=Severity.WARNING,
     summary="Throttled containers may stall instead of being OOM-killed promptly.",
     cause="Without swap, the kernel cannot reclaim anonymous memory to bring usage below "
-    "`memory.high`.",
+    "`memory.high`. This is a warning if the kubelet configuration is checked alone or changed, "
+    "or if `--fail-on` names it. Otherwise, it is information.",
     fix="Remove `memoryThrottlingFactor`, or enable swap with LimitedSwap.",
     example="a container with a leak that hangs instead of being OOM-killed",
     correction="a configuration without `memoryThrottlingFactor`",

@@ -135,7 +135,9 @@ def memqos_result(objects: list[Object]) -> Object | str:
     reader = ManifestReader()
     try:
         reader.add(wrap_mapping({"kind": "List", "items": objects}), source="test")
-        (workload,) = reader.workloads(NodeFacts(kubelet_version=VERSION))
+        workloads = list(reader.workloads(NodeFacts(kubelet_version=VERSION)))
+        reader.require_valid()
+        (workload,) = workloads
     except InputError as error:
         return str(error)
     pod = workload.pod

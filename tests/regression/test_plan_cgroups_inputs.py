@@ -101,8 +101,9 @@ def test_totals_exclude_other_nodes_and_deferred_resizes() -> None:
 
 
 @pytest.mark.parametrize("name", ["pod-request-above-limit.yaml", "pod-unknown-resource.yaml"])
-def test_pod_rejected_by_the_api_server_exits_3(name: str) -> None:
+def test_pod_rejected_by_the_api_server_is_a_finding(name: str) -> None:
     result = plan(name)
 
-    assert (result.code, result.out, result.err.count("\n")) == (3, "", 1)
-    assert f"{name}: " in result.err
+    (finding,) = result.json["findings"]
+    assert (result.code, finding["code"]) == (1, "invalid-workload")
+    assert finding["location"]["file"].endswith(name)

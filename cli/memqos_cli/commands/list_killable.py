@@ -71,9 +71,10 @@ def command(
     if check.config is None:
         screen = partial(config_screen, check, output.fail_on, talos=talos)
         finish(KillablePods(pods=(), report=check.report), output, screen)
-    reader = ManifestReader(lines=True)
+    reader = ManifestReader(lines=True, assume_pods=False)
     read_manifests(filenames, reader)
     workloads = list(reader.workloads())
+    reader.require_valid()
     try:
         result = check_killable(check.config, [item.pod for item in workloads], protected=protect)
     except InputError as error:  # the reader can explain why there are no pods

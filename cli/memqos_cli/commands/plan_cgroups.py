@@ -15,8 +15,14 @@ from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.rules import REJECTED
 from memqos.manifests.pod import Pod
 from memqos.memory_qos import Driver, Plan, plan_cgroups
+from memqos.memory_qos.inputs import with_stated_version
 from memqos.memory_qos.plan.planner import compare_plans
-from memqos.memory_qos.plan.targets import input_report, plan_targets, target_workloads
+from memqos.memory_qos.plan.targets import (
+    all_definitions,
+    input_report,
+    plan_targets,
+    target_workloads,
+)
 from memqos.memory_qos.rules import PLAN
 from memqos.results import MissingInput
 from memqos.suppressions import suppress, unused_suppressions
@@ -132,14 +138,18 @@ def command(
     scan.mark_in_use([*kubelet_config, *filter(None, [diff])])
     start_stage("Planning")
     facts = node.resolve(scan.plain.nodes, pod_node=scan.plain.pod_node)
-    workloads = target_workloads(scan.targets, facts)
-    facts = evolve(facts, name=facts.name or scan.plain.pod_node, cgroup_version=cgroup_version)
     current = read_kubelet_config(kubelet_config, validate=validate)
+    workloads = target_workloads(scan.targets, with_stated_version(facts, current))
+    facts = evolve(facts, name=facts.name or scan.plain.pod_node, cgroup_version=cgroup_version)
     proposed = current
     if diff is not None:
         proposed = read_kubelet_config([diff], validate=validate) or current
+    if current and proposed and proposed.minor_version is None:
+        proposed = evolve(proposed, minor_version=current.minor_version)
     driver = None if cgroup_driver is None else Driver(cgroup_driver)
-    make_plan = partial(plan_cgroups, driver=driver, colocated=replicas)
+    make_plan = partial(
+        plan_cgroups, driver=driver, colocated=replicas, allow_empty=bool(manifests.names)
+    )
 
     def plan_target(pods: Sequence[Pod]) -> Plan:
         plan = make_plan(current, facts, pods)
@@ -148,6 +158,7 @@ def command(
         return compare_plans(plan, make_plan(proposed, facts, pods, kubelet_version=diff_version))
 
     plan = plan_targets(workloads, plan_target).without_pods(hidden_pods().names)
+    plan = plan.escalate(output.fail_on)
     report = plan.report + scan.report + Report(notes=_option_notes(plan, node, diff))
     if manifests.names:
         report += input_report(scan.targets, has_pods=manifests.allow_empty or bool(plan.pods))
@@ -156,7 +167,7 @@ def command(
     if plan.pods and plan.has_values and report.is_conclusive and not is_plugin:
         report += Report(notes=unused_suppressions(report, suppressions))
     sources = SourceMap(
-        workloads={item.pod.path: item for items in workloads.values() for item in items},
+        workloads=all_definitions(scan.targets),
         config=read_config_texts([diff] if diff else kubelet_config),
         config_by_code=_error_files(make_plan(current, facts), kubelet_config) if diff else {},
         patches=scan.patches,

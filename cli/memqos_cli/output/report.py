@@ -88,6 +88,8 @@ class Screen:
         findings: The findings to list, if `body` shows the others. By default, all.
         always_shown: The codes of informational findings that are listed without -v.
         describe: Returns the subject and the message of a finding.
+        groups_findings: Whether to show the advice only for the first workload with each code,
+            unless -v is given.
         footer: Lines above the summary line.
         scope: What was checked, such as ``3 pods``. It starts the summary line.
         has_summary: Whether to print the summary line. The answer to a question has none.
@@ -100,6 +102,7 @@ class Screen:
     findings: Sequence[Finding] | None = None
     always_shown: Collection[str] = ()
     describe: Callable[[Finding], tuple[str, str]] = describe
+    groups_findings: bool = False
     footer: str = ""
     scope: str = ""
     has_summary: bool = True
@@ -252,10 +255,28 @@ def _findings_text(findings: Sequence[Finding], screen: Screen, *, verbose: bool
     blocks: list[str] = []
     for (code, _), group in groups.items():
         shown = group if verbose else group[:_MAX_PER_CODE]
-        blocks += (_finding_text(finding, screen, verbose=verbose) for finding in shown)
+        if screen.groups_findings and not verbose and all(finding.pod for finding in shown):
+            blocks.append(_group_text(shown, screen))
+        else:
+            blocks += (_finding_text(finding, screen, verbose=verbose) for finding in shown)
         if omitted := len(group) - len(shown):
             blocks.append(f"... and {omitted} more with {code} (show with -v)")
     return sections(*blocks)
+
+
+def _group_text(findings: Sequence[Finding], screen: Screen) -> str:
+    """Format the first finding of a rule in full, and the others without their advice."""
+    first, *others = findings
+    text = _finding_text(first, screen, verbose=False)
+    if others:
+        text += paragraph("Also in (show each fix with -v):", indent=2)
+    for finding in others:
+        subject, message = screen.describe(finding)
+        if location := finding.location:
+            subject += f" ({file_location(location.file, location.line)})"
+        line = subject if finding.message == first.message else f"{subject}: {message}"
+        text += paragraph(line, indent=4, hanging=2)
+    return text
 
 
 def _finding_text(finding: Finding, screen: Screen, *, verbose: bool) -> str:

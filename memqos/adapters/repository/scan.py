@@ -10,7 +10,7 @@ from typing import Union
 
 from attrs import Factory, define
 
-from memqos._util import counted
+from memqos._util import counted, format_names
 from memqos.adapters.fs.files import host_io_error
 from memqos.adapters.manifests import EXTENSIONS, discovered_documents, read_named_file
 from memqos.adapters.repository.boundary import repository_root, require_inside
@@ -24,7 +24,7 @@ from memqos.manifests.kustomization import (
     is_flux_object,
     is_leftover_patch,
 )
-from memqos.manifests.reader import ManifestReader, format_names
+from memqos.manifests.reader import ManifestReader
 
 
 #: Directories with these names, and hidden ones, are read only if they are named as a path.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from attrs import evolve
+from attrs import astuple, evolve
 
 from memqos.errors import InputError, require_booleans
 from memqos.findings import Finding, Note, Report
@@ -14,6 +14,7 @@ from memqos.kubelet.edits import redirect_to_flags
 from memqos.kubelet.rules import SWAP_REFUSED
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod
+from memqos.manifests.workload import accepting_annotation
 from memqos.memory_qos import rules
 from memqos.memory_qos.config import MemoryQOSConfig, known_minor_version, resolve_config
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_plan
@@ -22,9 +23,10 @@ from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.diff import change_findings, changes_between
 from memqos.memory_qos.plan.node_checks import node_findings, startup_errors, swap_rejection
 from memqos.memory_qos.plan.pod_checks import pod_findings
+from memqos.memory_qos.plan.pod_edits import redirect_to_custom_resource
 from memqos.memory_qos.plan.side_effects import SideEffectCache, with_side_effects
 from memqos.memory_qos.plan.values import plan_files
-from memqos.results import KUBELET_CONFIGURATION, MissingInput, SkippedCheck
+from memqos.results import KUBELET_CONFIGURATION, Advice, AdviceType, MissingInput, SkippedCheck
 
 
 def plan_cgroups(
@@ -46,7 +48,8 @@ def plan_cgroups(
             None assumes kubelet's defaults, and skips the checks of its startup.
         node: Facts about the node. They override those of a Node object in the manifests.
         pods: Manifests as text, mappings or a `ManifestReader`, or parsed pods.
-        kubelet_version: Such as ``"1.38"``. Defaults to the version of `node`, then to 1.37.
+        kubelet_version: Such as ``"1.38"``. Defaults to the version of `node`, then to the one
+            that `config` states, then to 1.37.
         driver: The cgroup driver. Defaults to the configured one, then to systemd.
         colocated: Whether all pods and their replicas run on this node. By default, the check of
             the node's total requests adds up only DaemonSets and pods with ``spec.nodeName``.
@@ -75,15 +78,19 @@ def plan_cgroups(
         raise InputError(f"driver must be one of {', '.join(Driver)}, not {driver!r}")
     requested_version = known_minor_version(kubelet_version)
     active, node, input_report = pods_to_plan(
-        pods, node, requested_version, replicas=colocated, allow_empty=allow_empty
+        pods, node, requested_version, kubelet, replicas=colocated, allow_empty=allow_empty
     )
     if node.system == "windows":
         raise InputError(f"node {node.name} runs Windows, which has no cgroups")
-    settings = resolve_config(kubelet, minor_version=requested_version or node.minor_version)
+    minor_version = requested_version or node.minor_version or kubelet.minor_version
+    settings = resolve_config(kubelet, minor_version=minor_version)
     driver = Driver(driver or kubelet.cgroup_driver or Driver.SYSTEMD)
     plan = _checked_plan(settings, node, active, driver, colocated=colocated)
+    if not active and not allow_empty and input_report == Report():  # There are no manifests.
+        plan = plan.escalate([rules.THROTTLED_WITHOUT_SWAP.code])
     findings = tuple(
-        _preview_fix(item, plan, active, colocated=colocated) for item in plan.report.findings
+        _name_version(_preview_fix(item, plan, active, colocated=colocated), settings)
+        for item in plan.report.findings
     )
     if kubelet.flag_fields:
         findings = tuple(
@@ -115,6 +122,14 @@ def _checked_plan(
     findings = (*node_findings(plan, pods, colocated=colocated), *_check_pods(plan, pods))
     skipped = _skipped_checks(plan, pods, colocated=colocated)
     return evolve(plan, report=Report(findings=findings, skipped=skipped))
+
+
+def _name_version(finding: Finding, config: MemoryQOSConfig) -> Finding:
+    """Say which kubelet rejects the configuration, because another version may accept it."""
+    if not finding.prevents_startup or finding.rule is kubelet_rules.CGROUP_V1_REFUSED:
+        return finding  # That rule's own message has the version.
+    version = f"1.{config.minor_version}{' (assumed)' if config.version_assumed else ''}"
+    return evolve(finding, message=f"kubelet {version}: {finding.message}")
 
 
 def _preview_fix(finding: Finding, plan: Plan, pods: Sequence[Pod], *, colocated: bool) -> Finding:
@@ -178,7 +193,24 @@ def _check_pods(plan: Plan, pods: Sequence[Pod]) -> Iterator[Finding]:
             continue
         templates.add(template)
         for finding in pod_findings(plan, pod, cgroups[pod.path]):
-            yield evolve(finding, advice=with_side_effects(finding.advice, plan, pod, cache))
+            yield evolve(finding, advice=_complete_advice(finding, plan, pod, cache))
+
+
+def _complete_advice(finding: Finding, plan: Plan, pod: Pod, cache: SideEffectCache) -> Advice:
+    """Add the side effects of the fix, and the annotation that accepts the finding instead."""
+    advice = finding.advice
+    if pod.assumed_from is None or _states_everything(pod):
+        advice = with_side_effects(advice, plan, pod, cache)
+    if pod.assumed_from is not None:
+        advice = redirect_to_custom_resource(advice, pod.assumed_from)
+    if advice.type is AdviceType.NO_ACTION:
+        return advice
+    return evolve(advice, annotation=accepting_annotation(finding.code))
+
+
+def _states_everything(pod: Pod) -> bool:
+    (container,) = pod.containers
+    return None not in (*astuple(container.requests), *astuple(container.limits))
 
 
 def _skipped_checks(plan: Plan, pods: Sequence[Pod], *, colocated: bool) -> Iterator[SkippedCheck]:
@@ -234,6 +266,9 @@ def compare_plans(current: Plan, proposed: Plan) -> Plan:
         The proposed plan with `changes` set, and with findings about stale values added.
         `changes` is None unless both plans have values; see `Plan.has_values`.
     """
+    old, new = current.config, proposed.config
+    if (old.kubelet, old.minor_version) != (new.kubelet, new.minor_version):
+        proposed = proposed.escalate([rules.THROTTLED_WITHOUT_SWAP.code])
     report = Report(notes=current.report.notes) + proposed.report
     if not current.has_values:
         errors = (

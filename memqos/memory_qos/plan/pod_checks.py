@@ -179,6 +179,8 @@ def _check_units(
 ) -> Iterator[Finding]:
     limit = to_bytes(container.limits.memory)
     protected = _size(cgroup, "memory.min") or _size(cgroup, "memory.low")
+    if cgroup.qos is None and plan.config.protects:  # Which file protects the request is unknown.
+        protected = to_bytes(container.requests.memory)
     if 0 < limit < plan.node.page_size:
         rule, severity = rules.LIMIT_BELOW_PAGE, Severity.ERROR
         message = (

@@ -24,7 +24,7 @@ _PLACEHOLDER_BYTES = 1 << 50
 
 
 def stall_findings(plan: Plan, pods: Sequence[Pod]) -> Iterator[Finding]:
-    """Yield one warning for all containers that are throttled and cannot swap."""
+    """Yield one finding for all throttled containers that cannot swap. See `Plan.escalate`."""
     config, node = plan.config, plan.node
     if not config.throttles:
         return
@@ -41,8 +41,10 @@ def stall_findings(plan: Plan, pods: Sequence[Pod]) -> Iterator[Finding]:
         for item in cgroups
         if item.container is not None and item.files.get("memory.swap.max", "0") == "0"
     )
-    if not count:
+    is_node_wide = not pods and not (config.allows_swap and swap_bytes)
+    if not count and not is_node_wide:
         return
+    subject = counted(count, "container") if count else "Containers"
     if not plan.config.allows_swap:
         reason = "swapBehavior is NoSwap"
     elif swap_bytes is None:
@@ -52,8 +54,8 @@ def stall_findings(plan: Plan, pods: Sequence[Pod]) -> Iterator[Finding]:
     yield Finding(
         rule=rules.THROTTLED_WITHOUT_SWAP,
         setting="memoryThrottlingFactor",
-        severity=Severity.WARNING,
-        message=f"{counted(count, 'container')} may stall above memory.high instead of being "
+        severity=Severity.INFO,
+        message=f"{subject} may stall above memory.high instead of being "
         f"OOM-killed promptly. Anonymous memory cannot be reclaimed without swap ({reason}).",
         advice=disable_throttling("Disable throttling.", config),
     )
@@ -84,7 +86,7 @@ def container_swap_findings(
         reason = "neither it nor its pod sets limits.swap"
     elif pod.critical:
         reason = "the pod is static or has a system-critical priority"
-    elif cgroup.qos is not QOSClass.BURSTABLE:
+    elif cgroup.qos not in (QOSClass.BURSTABLE, None):
         reason = f"the pod is {cgroup.qos}, and only Burstable pods can swap"
     elif not container.requests.memory:
         reason = "it has no memory request"

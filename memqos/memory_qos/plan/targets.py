@@ -25,19 +25,16 @@ def target_workloads(
     has its own LimitRanges. If several targets define a workload, `Pod.definition` names the
     target, so that an annotation or a baseline entry for one does not apply to the others.
     """
-    workloads = {name: list(reader.workloads(node)) for name, reader in targets.items()}
-    if len(workloads) == 1:
-        return workloads
-    counts = Counter(item.pod.path for items in workloads.values() for item in items)
-    return {
-        name: [_labeled(item, name) if counts[item.pod.path] > 1 else item for item in items]
-        for name, items in workloads.items()
-    }
+    counts = Counter(path for reader in targets.values() for path in reader.definitions)
+    if shared := {path for path, count in counts.items() if count > 1}:
+        for name, reader in targets.items():
+            reader.label_definitions(shared, name)
+    return {name: list(reader.workloads(node)) for name, reader in targets.items()}
 
 
-def _labeled(workload: Workload, target: str) -> Workload:
-    definition = ":".join(filter(None, [target, workload.pod.definition])) or workload.source
-    return evolve(workload, pod=evolve(workload.pod, definition=definition))
+def all_definitions(targets: Mapping[str, ManifestReader]) -> dict[str, Workload]:
+    """Return every workload of every target by `Pod.path`. Call this after `target_workloads`."""
+    return {path: item for reader in targets.values() for path, item in reader.definitions.items()}
 
 
 def plan_targets(
@@ -112,6 +109,7 @@ def input_report(targets: Mapping[str, ManifestReader], *, has_pods: bool) -> Re
         targets: The readers, after `target_workloads`.
         has_pods: False if no target has pods to check, which makes the report inconclusive.
     """
+    has_pods = has_pods or any(reader.has_invalid for reader in targets.values())
     report = Report()
     for name, reader in targets.items():
         report += reader.report(has_pods=has_pods or bool(name))

@@ -269,8 +269,9 @@ def test_request_quantity_matches_vector(case: Any, write: Any) -> None:
     if case["input"]["text"] == "1Gi ":  # the API server trims a quantity before it parses it
         assert files(result)["pod:Pod/default/p"]["memory.low"] == str(1 << 30)
     elif "error" in case["expect"] or case["expect"]["bytes"] < 0:
-        assert result.code == 3
-        assert "line 2: $.spec.containers[0].resources.requests.memory: " in result.err
+        (finding,) = (item for item in result.json["findings"] if item["pod"])
+        assert (result.code, finding["location"]["line"]) == (1, 2)
+        assert finding["evidence"]["field"] == "spec.containers[0].resources.requests.memory"
     else:
         low = files(result)["pod:Pod/default/p"].get("memory.low", "0")
         assert low == str(case["expect"]["bytes"])
@@ -391,22 +392,21 @@ def test_text_output_has_verdict_findings_and_summary(write: Any) -> None:
     )
 
     assert result.code == 0
-    assert result.out.startswith("OK: no errors, but 2 warnings")
-    assert re.findall(r"k.json:1:\s+warning\[(.+)\]", result.out) == [
-        "kernel-livelock",
-        "throttled-without-swap",
-    ]
-    assert result.out.splitlines()[-1] == "1 pod, 1 container, 0 errors, 2 warnings"
+    assert result.out.startswith("OK: no errors, but 1 warning")
+    assert re.findall(r"k.json:1:\s+warning\[(.+)\]", result.out) == ["kernel-livelock"]
+    assert result.out.splitlines()[-1].startswith(
+        "1 pod, 1 container, 0 errors, 1 warning, 1 info"
+    )
 
 
-def test_repeated_findings_are_limited_to_five(write: Any) -> None:
+def test_repeated_findings_are_grouped_and_limited_to_five(write: Any) -> None:
     config = write("k.json", {"memoryThrottlingFactor": 0.9})
     options = ("--kubelet-config", config, "--capacity", "4Gi", "--fail-on", "info")
 
     out = plan(stream(*(pod(f"p{number}") for number in range(9))), *options, output="text").out
 
-    assert out.count("info[besteffort-throttled] Pod/default/p") == 5
-    assert out.count("No action needed.") == 5
+    assert re.findall(r"Pod/default/(p\d)", out) == ["p0", "p1", "p2", "p3", "p4"]
+    assert out.count("No action needed.") == 1
     assert "... and 4 more with besteffort-throttled (show with -v)\n" in out
 
 
@@ -679,30 +679,41 @@ MALFORMED = [
         "NAMESPACE   NAME   READY\ndefault     web    1/1\n", "kubectl get -o yaml", id="a table"
     ),
     pytest.param("kind: Pod\nmetadata: {name: 1e3}\n{P}", "line 2: $.metadata.name: ", id="1e3"),
+]
+INVALID = [
     pytest.param(
         "kind: Pod\nmetadata: {name: a}\nspec:\n  containers:\n  - name: c\n    resources:\n"
         "      limits:\n        memory: 1 Gi\n",
-        "line 8: $.spec.containers[0].resources.limits.memory: '1 Gi'",
+        8,
         id="quantity",
     ),
     pytest.param(
         "kind: Pod\nmetadata: {name: a}\nspec:\n  containers:\n  - name: c\n    resources:\n"
         "      limits: {memory: -5}\n",
-        "line 7: $.spec.containers[0].resources.limits.memory: -5 is negative",
+        7,
         id="negative",
     ),
     pytest.param(
         "kind: List\nitems:\n- kind: ConfigMap\n- kind: Job\n  metadata: {name: a}\n  spec:\n"
         "    parallelism: 1e9\n    template: {spec: {containers: [{name: c}]}}\n",
-        "line 7: $.items[1].spec.parallelism: ",
+        7,
         id="in a list",
     ),
     pytest.param(
         '{"kind": "Pod",\n "metadata": {"name": "a"},\n "spec":\n  {"containers": [{"name": 5}]}}',
-        "document 1: line 4: $.spec.containers[0].name: expected a string",
+        4,
         id="JSON",
     ),
 ]
+
+
+@pytest.mark.parametrize(("text", "line"), INVALID)
+def test_invalid_workload_is_a_finding_with_its_line(text: str, line: int) -> None:
+    result = plan(text.encode())
+
+    (finding,) = result.json["findings"]
+    assert (result.code, finding["code"]) == (1, "invalid-workload")
+    assert finding["location"] == {"file": "-", "line": line}
 
 
 @pytest.mark.parametrize(("text", "message"), MALFORMED)
@@ -726,9 +737,8 @@ def test_error_location_counts_from_the_start_of_the_stream() -> None:
 
     result = plan(f"{first}{first}{second}".encode())
 
-    assert result.err == (
-        "memqos: -: document 3: line 13: $.spec.containers[0].name: expected a string, got null\n"
-    )
+    (finding,) = result.json["findings"]
+    assert (finding["pod"], finding["location"]) == ("Pod/default/a", {"file": "-", "line": 13})
 
 
 def roles(result: CommandResult) -> list[str]:
@@ -857,15 +867,13 @@ def test_limit_range_runtime_class_and_node_apply_in_any_order(
     assert actual["pod:Pod/team/p"] == {"memory.low": str((64 + 160) * MIB)}
 
 
-def test_overhead_that_conflicts_with_the_runtime_class_exits_3() -> None:
+def test_overhead_that_conflicts_with_the_runtime_class_is_invalid() -> None:
     manifest = pod("p")
     manifest["spec"] |= {"runtimeClassName": "kata", "overhead": {"memory": "1Mi"}}
 
     result = plan(stream(CLUSTER_OBJECTS["class"], manifest))
 
-    assert result.code == 3
-    assert "document 2: line " in result.err
-    assert "overhead differs" in result.err
+    assert (result.code, codes(result)) == (1, ["invalid-workload"])
 
 
 def test_unknown_kinds_are_noted_or_rejected(write: Any) -> None:
@@ -899,13 +907,13 @@ def test_validate_option_controls_unknown_fields(
     validate: str, code: int, notes: int, write: Any
 ) -> None:
     manifest = pod()
-    manifest["spec"]["containers"][0]["resorces"] = {}
+    manifest["spec"]["containers"][0]["imag"] = "app"
     config = write("k.json", {"memoryReservationPolcy": "None", "maxPods": 5})
 
     result = plan(stream(manifest), "--kubelet-config", config, "--validate", validate)
 
     assert (result.code, result.err.count("\n")) == (code, notes)
-    assert ("did you mean resources?" in result.err) is bool(notes)
+    assert ("did you mean image?" in result.err) is bool(notes)
 
 
 def test_kustomization_file_is_not_a_manifest(tmp_path: Path) -> None:

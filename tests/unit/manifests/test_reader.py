@@ -113,7 +113,7 @@ def test_invalid_custom_resource_raises_with_its_json_path(owner: Any, path: str
     spec = {"headGroupSpec": owner}
     item = {"apiVersion": "ray.io/v1", "kind": "RayCluster", "metadata": {"name": "a"}}
     with pytest.raises(InputError) as caught:
-        read({**item, "spec": spec})
+        read({**item, "spec": spec}).require_valid()
     assert caught.value.path == f"$.spec.headGroupSpec.{path}"
 
 
@@ -234,7 +234,7 @@ def test_list_items_inherit_the_kind_and_group() -> None:
 )
 def test_invalid_field_raises_with_its_json_path(item: Any, path: str) -> None:
     with pytest.raises(InputError) as caught:
-        read(item)
+        read(item).require_valid()
 
     assert caught.value.path == path
 
@@ -384,14 +384,17 @@ def test_pod_is_validated_after_defaults_are_applied(objects: Any, message: str 
     if message is None:
         assert paths(reader) == ["Pod/default/p"]
         return
-    with pytest.raises(InputError) as caught:
-        paths(reader)
-    assert caught.value.message.endswith(message)
+    assert paths(reader) == []
+    (finding,) = reader.report().findings
+    assert (finding.code, finding.pod) == ("invalid-workload", "Pod/default/p")
+    assert finding.message.endswith(f"{message}.")
 
 
 def test_duplicate_container_name_raises() -> None:
     with pytest.raises(InputError, match="duplicate container name c"):
-        read({**POD, "spec": {"containers": [{"name": "c"}], "initContainers": [{"name": "c"}]}})
+        read(
+            {**POD, "spec": {"containers": [{"name": "c"}], "initContainers": [{"name": "c"}]}}
+        ).require_valid()
 
 
 def test_desired_state_ignores_status_owners_and_nodes() -> None:

@@ -6,12 +6,15 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from itertools import groupby
+from operator import attrgetter
 
 from attrs import evolve
 
 from memqos._util import counted, parse_int
+from memqos.findings import Severity
 from memqos.memory_qos import Plan, PlannedCgroup
 from memqos.memory_qos.model import PlanChange
+from memqos.memory_qos.rules import THROTTLED_WITHOUT_SWAP
 from memqos.memory_qos.updates import When, describe_event
 from memqos.qos import QOSClass
 from memqos.results import MissingInput
@@ -31,6 +34,8 @@ PLAN_HINTS = HINTS | {
 }
 
 _MAIN_FILES = ("memory.min", "memory.low", "memory.high", "memory.max")
+_MAX_ROWS = 15
+_RANKS = {severity: rank for rank, severity in enumerate(Severity)}
 _SWAP_FILE = "memory.swap.max"
 _ALL_FILES = (*_MAIN_FILES, _SWAP_FILE, "memory.oom.group")
 
@@ -38,9 +43,10 @@ _ALL_FILES = (*_MAIN_FILES, _SWAP_FILE, "memory.oom.group")
 def plan_screen(plan: Plan, output: Output) -> Screen | str:
     """Format a plan as ``text``, ``wide``, ``tree`` or ``table``."""
     screen = Screen(
-        always_shown=ALWAYS_SHOWN,
+        always_shown=ALWAYS_SHOWN | ({THROTTLED_WITHOUT_SWAP.code} if output.is_wide else set()),
         describe=partial(describe_finding, names={}, wide=False),
         scope="Nothing planned",
+        groups_findings=True,
     )
     if not plan.has_values:
         return screen
@@ -51,7 +57,7 @@ def plan_screen(plan: Plan, output: Output) -> Screen | str:
     elif output.format == "tree":
         values = _tree(plan)
     else:
-        values = sections(_workload_table(plan), _node_table(plan))
+        values = sections(_workload_table(plan, verbose=output.verbose), _node_table(plan))
     body = sections(values, _changes(plan, exact=output.is_wide))
     return evolve(screen, header=plan_state(plan), body=body, scope=_scope(plan))
 
@@ -77,28 +83,54 @@ def _workload_names(plan: Plan) -> dict[str, str]:
     return {pod: name if counts[name] == 1 else pod for pod, name in names.items()}
 
 
-def _workload_table(plan: Plan) -> str:
+def _workload_table(plan: Plan, *, verbose: bool) -> str:
     """Format a table with a row for each container.
 
     A pod gets its own row only if its values differ from the sum of its containers' values.
+    Unless `verbose` is set, only the most relevant rows are shown.
     """
     has_swap = any(cgroup.files.get(_SWAP_FILE, "0") != "0" for cgroup in plan.cgroups)
     files = (*_MAIN_FILES, _SWAP_FILE) if has_swap or plan.node.swap_bytes else _MAIN_FILES
-    names = _workload_names(plan)
-    rows = []
+    listed: list[PlannedCgroup] = []
     for workload, group in groupby(plan.cgroups, key=lambda cgroup: cgroup.pod):
         if workload is None:
             continue
         cgroups = list(group)
         containers = [cgroup for cgroup in cgroups if cgroup.container]
-        for cgroup in cgroups:
-            if cgroup.container or not _is_sum(cgroup, containers):
-                labels = (names[workload], cgroup.container or "(pod)", str(cgroup.qos))
-                rows.append((*labels, *_cells(cgroup.files, files)))
+        listed += (item for item in cgroups if item.container or not _is_sum(item, containers))
+    shown = listed if verbose else _most_relevant(listed, plan)
+    names = _workload_names(plan)
+    names |= {pod: f"{names[pod]} (assumed)" for pod in names.keys() & plan.assumed_pods}
+    rows = [
+        (
+            names[item.pod or ""],
+            item.container or "(pod)",
+            item.qos or "?",
+            *_cells(item.files, files),
+        )
+        for item in shown
+    ]
     header = ("WORKLOAD", "CONTAINER", "QOS", *_titles(files))
     if not rows:
         return ""
-    return table(header, rows, align_right=range(3, len(header))) + _unknown_high_note(plan)
+    text = table(header, rows, align_right=range(3, len(header)))
+    if omitted := len(listed) - len(shown):
+        text += f"... and {counted(omitted, 'more row')} (show with -v)\n"
+    return text + _unknown_high_note(plan)
+
+
+def _most_relevant(cgroups: Sequence[PlannedCgroup], plan: Plan) -> list[PlannedCgroup]:
+    """Keep the cgroups of the pods with the worst problems, and then the largest, in order."""
+    problems = (item for item in plan.report.findings if item.severity is not Severity.INFO)
+    worst = {item.pod: item.severity for item in sorted(problems, key=attrgetter("severity"))}
+
+    def relevance(index: int) -> tuple[int, int]:
+        cgroup = cgroups[index]
+        sizes = (parse_int(value) for value in cgroup.files.values() if value != "max")
+        return _RANKS[worst.get(cgroup.pod, Severity.INFO)], max(sizes, default=0)
+
+    indexes = sorted(range(len(cgroups)), key=relevance, reverse=True)[:_MAX_ROWS]
+    return [cgroups[index] for index in sorted(indexes)]
 
 
 def _unknown_high_note(plan: Plan) -> str:
@@ -177,8 +209,10 @@ def _tree(plan: Plan) -> str:
             continue
         depth = 1 if cgroup.child_qos in (QOSClass.BURSTABLE, QOSClass.BEST_EFFORT) else 0
         lines.append(_tree_line(cgroup, depth))
-        children = by_qos.get(cgroup.child_qos, ())
+        children = by_qos.get(cgroup.child_qos, ()) if cgroup.child_qos else ()
         lines += [_tree_line(child, depth + (2 if child.container else 1)) for child in children]
+    # The parent of an assumed pod without a QoS class is unknown.
+    lines += [_tree_line(child, 1 if child.container else 0) for child in by_qos.get(None, ())]
     return "\n".join(lines)
 
 

@@ -160,7 +160,7 @@ CASES: list[Any] = [
     ),
     (
         "throttled-without-swap",
-        "warning",
+        "info",
         (FACTOR, {"pods": [SMALL], "swap_bytes": 0}),
         (FACTOR | SWAP, {"pods": [SMALL], "swap_bytes": 1 << 30}),
         (FACTOR | SWAP, {"pods": [SMALL]}),  # skipped: the node may have swap
@@ -619,7 +619,10 @@ def test_rejected_configuration_yields_errors_and_no_cgroups(
 
 def test_every_plan_code_has_a_test_case() -> None:
     refused = {code for _, codes in REFUSED for code in codes}
-    assert {case[0] for case in (*CASES, *CHANGES)} | refused >= {rule.code for rule in PLAN}
+    workload_codes = {"invalid-workload", "unknown-resources-field"}  # See test_workloads.py.
+    assert {case[0] for case in (*CASES, *CHANGES)} | refused | workload_codes >= {
+        rule.code for rule in PLAN
+    }
 
 
 @pytest.mark.parametrize(

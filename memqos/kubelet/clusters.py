@@ -1,0 +1,106 @@
+"""What the configuration of a cluster tool says about kubelet besides its settings."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from typing import Final
+
+from attrs import evolve
+
+from memqos.errors import InputError
+from memqos.kubelet.distributions import EKS_NOTE, Field, parse_rancher_arguments
+from memqos.kubelet.merge import ConfigFragment
+from memqos.versions import parse_kubelet_version
+
+
+#: The tools whose objects are supported, by API group.
+_TOOLS: Final = {
+    "kubeadm.k8s.io": "kubeadm",
+    "kops.k8s.io": "kOps",
+    "eksctl.io": "eksctl",
+    "node.eks.aws": "EKS",
+    "k0s.k0sproject.io": "k0s",
+    "k0sctl.k0sproject.io": "k0sctl",
+    "karpenter.k8s.aws": "Karpenter",
+    "bootstrap.cluster.x-k8s.io": "Cluster API",
+    "controlplane.cluster.x-k8s.io": "Cluster API",
+    "provisioning.cattle.io": "Rancher",
+}
+#: Common keys of the config.yaml of k3s and RKE2 that other programs do not use.
+_K3S_KEYS: Final = frozenset(
+    {
+        "agent-token",
+        "cluster-cidr",
+        "cluster-init",
+        "flannel-backend",
+        "kube-apiserver-arg",
+        "node-ip",
+        "node-label",
+        "node-name",
+        "node-taint",
+        "tls-san",
+        "write-kubeconfig-mode",
+    }
+)
+#: Where objects state the version or the image of their kubelets, by kind. ``*`` is any element.
+_VERSION_FIELDS: Final = {
+    "ClusterConfiguration": ("kubernetesVersion",),
+    "Cluster": ("spec.kubernetesVersion", "spec.k0s.version", "nodes.*.image"),
+    "ClusterConfig": ("metadata.version",),
+    "KubeadmControlPlane": ("spec.version",),
+    "KThreesControlPlane": ("spec.version",),
+    "RKE2ControlPlane": ("spec.version",),
+    # Talos and RKE
+    "None": ("machine.kubelet.image", "spec.machine.kubelet.image", "kubernetes_version"),
+}
+
+
+def stated_version(objects: Sequence[Field]) -> int | None:
+    """Return the kubelet minor version in a file's objects, or None unless they state just one."""
+    versions = set()
+    for item in objects:
+        for path in _VERSION_FIELDS.get(str(item.value.get("kind")), ()):
+            for text in _strings_at(item.value, path.split(".")):
+                tag = text.partition("@")[0].rpartition(":")[2].removeprefix("stable-")
+                with suppress(InputError):  # a variable, or a label such as "stable"
+                    versions.add(parse_kubelet_version(tag))
+    return versions.pop() if len(versions) == 1 else None
+
+
+def _strings_at(value: object, keys: Sequence[str]) -> Iterator[str]:
+    if not keys:
+        if isinstance(value, str):
+            yield value
+    elif isinstance(value, dict):
+        yield from _strings_at(value.get(keys[0]), keys[1:])
+    elif isinstance(value, list) and keys[0] == "*":
+        for item in value:
+            yield from _strings_at(item, keys[1:])
+
+
+def tool_defaults(objects: Sequence[Field]) -> ConfigFragment | None:
+    """Return a tool's defaults, if all objects belong to that tool and have no kubelet settings.
+
+    Return None if an object mentions kubelet or memory, because a setting may be misplaced.
+    """
+    tools = {_tool(item) for item in objects}
+    tool = tools.pop() if len(tools) == 1 else None
+    if tool is None or any(re.search("(?i)kubelet|memory", str(item.value)) for item in objects):
+        return None
+    config = (
+        parse_rancher_arguments([]) if tool in ("k3s or RKE2", "Rancher") else ConfigFragment()
+    )
+    if tool in ("EKS", "eksctl", "Karpenter"):
+        config = ConfigFragment(notes=(EKS_NOTE,))
+    note = f"the {tool} configuration has no kubelet settings, so the defaults are assumed"
+    return evolve(config, fields={}, notes=(note, *config.notes), is_partial=True)
+
+
+def _tool(item: Field) -> str | None:
+    body = item.value
+    if "kind" in body:
+        return _TOOLS.get(str(body.get("apiVersion")).partition("/")[0])
+    is_agent = "server" in body and not body.keys().isdisjoint(("token", "token-file"))
+    return "k3s or RKE2" if is_agent or not _K3S_KEYS.isdisjoint(body) else None

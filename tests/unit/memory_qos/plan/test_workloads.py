@@ -1,0 +1,148 @@
+"""Tests for invalid workloads, custom resources, and what a workload's author is told."""
+
+from typing import Any
+
+import pytest
+
+from memqos.errors import InputError
+from memqos.findings import Severity
+from memqos.kubelet.loader import parse_kubelet
+from memqos.manifests.node import NodeFacts
+from memqos.memory_qos.model import Plan
+from memqos.memory_qos.plan.planner import compare_plans, plan_cgroups
+
+
+FACTOR = {"memoryThrottlingFactor": 0.9}
+TIERED = {**FACTOR, "memoryReservationPolicy": "TieredReservation"}
+NODE = NodeFacts(capacity_bytes=16 << 30)
+MIB = 1 << 20
+
+
+def pod(kind: str = "Pod", **resources: Any) -> dict[str, Any]:
+    spec: Any = {"containers": [{"name": "c", "resources": resources}]}
+    spec = spec if kind == "Pod" else {"template": {"spec": spec}}
+    return {"kind": kind, "metadata": {"name": "p"}, "spec": spec}
+
+
+def custom(**spec: Any) -> dict[str, Any]:
+    return {"apiVersion": "a.io/v1", "kind": "DB", "metadata": {"name": "db"}, "spec": spec}
+
+
+def severities(plan: Plan) -> dict[str, Severity]:
+    return {finding.code: finding.severity for finding in plan.report.findings}
+
+
+@pytest.mark.parametrize(
+    ("resources", "code", "severity", "planned"),
+    [
+        ({"limits": {"memory": "1GB"}}, "invalid-workload", "error", 1),
+        (
+            {"requests": {"memory": "2Gi"}, "limits": {"memory": "1Gi"}},
+            "invalid-workload",
+            "error",
+            1,
+        ),
+        ({"limit": {"memory": "1Gi"}}, "unknown-resources-field", "warning", 2),
+    ],
+)
+def test_invalid_workload_does_not_stop_the_others(
+    resources: Any, code: str, severity: str, planned: int
+) -> None:
+    plan = plan_cgroups({}, NODE, [pod("Deployment", **resources), pod()])
+
+    (finding,) = plan.report.findings
+    assert (finding.code, finding.severity) == (code, severity)
+    assert (finding.subject, len(plan.pods)) == ("Deployment/default/p/c", planned)
+
+
+def test_variable_in_a_workload_is_not_judged() -> None:
+    with pytest.raises(InputError):
+        plan_cgroups({}, NODE, pod(limits={"memory": "${MEMORY}"}))
+
+
+def test_definitions_of_one_daemon_set_are_not_added_up() -> None:
+    definitions = [pod("DaemonSet", requests={"memory": size}) for size in ("9Gi", "10Gi")]
+
+    plan = plan_cgroups(TIERED, NODE, definitions)
+
+    assert (len(plan.pods), plan.report.failures(["warning"])) == (2, ())
+
+
+@pytest.mark.parametrize(
+    ("resources", "qos", "sizes"),
+    [
+        ({"limits": {"memory": "200Mi", "cpu": 1}}, None, {"max": 200}),
+        ({"requests": {"memory": "100Mi"}}, None, {}),
+        ({"requests": {"memory": "200Mi"}, "limits": {"memory": "200Mi"}}, None, {"max": 200}),
+        (
+            {"requests": {"memory": "100Mi"}, "limits": {"memory": "200Mi"}},
+            "Burstable",
+            {"low": 100, "high": 190, "max": 200},
+        ),
+        (
+            {side: {"memory": "200Mi", "cpu": 1} for side in ("requests", "limits")},
+            "Guaranteed",
+            {"min": 200, "max": 200},
+        ),
+    ],
+)
+def test_custom_resource_has_only_the_values_that_follow(
+    resources: Any, qos: str | None, sizes: dict[str, int]
+) -> None:
+    plan = plan_cgroups(TIERED, NODE, custom(resources=resources))
+
+    cgroup = plan.cgroups[-1]
+    values = {
+        name: cgroup.files.get(f"memory.{name}", "0") for name in ("min", "low", "high", "max")
+    }
+    assert {
+        name: int(text) / MIB for name, text in values.items() if text not in ("0", "max")
+    } == sizes
+    assert cgroup.qos == qos
+    assert ("min-equals-max" in severities(plan)) is (qos == "Guaranteed")
+    assert plan.to_dict()["cgroups"][-1]["assumedFrom"] == "spec.resources"
+
+
+def test_custom_resource_advice_names_its_field_and_skips_status_and_patterns() -> None:
+    def limit(amount: str) -> Any:
+        return {"resources": {"limits": {"memory": amount}}}
+
+    pools = [limit("512m"), limit("1Gi"), limit("?*"), limit("1Gi-2Gi"), limit("1${UNIT}")]
+    plan = plan_cgroups({}, NODE, {**custom(pools=pools), "status": limit("1m")})
+
+    (finding,) = plan.report.findings
+    assert [item.name for item in plan.pods] == ["db:pools.0", "db:pools.1"]
+    assert finding.advice.edits[0].fields == {"spec.pools[0].resources.limits.memory": "512Mi"}
+    assert finding.advice.annotation == 'memqos/ignore: "limit-below-page: REASON"'
+
+
+def test_stall_is_a_warning_only_if_the_configuration_is_the_subject() -> None:
+    code = "throttled-without-swap"
+    pods = pod(requests={"memory": "1Gi"}, limits={"memory": "2Gi"})
+    plan = plan_cgroups(FACTOR, NODE, pods)
+
+    assert severities(plan)[code] == "info"
+    assert severities(compare_plans(plan, plan))[code] == "info"
+    assert severities(plan_cgroups(FACTOR, NODE, allow_empty=True))[code] == "info"
+    assert severities(plan_cgroups(FACTOR))[code] == "warning"
+    assert severities(compare_plans(plan_cgroups({}, NODE, pods), plan))[code] == "warning"
+    assert severities(plan.escalate([code]))[code] == "warning"
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\nkubernetesVersion: v1.34",
+        "{version: v1alpha1, machine: {kubelet: {image: 'ghcr.io/siderolabs/kubelet:v1.34.1'}}}",
+        "{apiVersion: kops.k8s.io/v1alpha2, kind: Cluster, spec: {kubernetesVersion: 1.34.0}}",
+        "{apiVersion: eksctl.io/v1alpha5, kind: ClusterConfig, metadata: {version: '1.34'}}",
+    ],
+)
+def test_stated_version_applies_unless_another_is_given(text: str) -> None:
+    assert plan_cgroups(text).to_dict()["kubeletVersion"] == "1.34"
+    assert plan_cgroups(text, kubelet_version="1.36").to_dict()["kubeletVersion"] == "1.36"
+
+
+def test_misplaced_setting_is_not_replaced_by_defaults() -> None:
+    with pytest.raises(InputError):
+        parse_kubelet("cluster-init: true\nkubelet-args: [feature-gates=MemoryQoS=true]\n")
