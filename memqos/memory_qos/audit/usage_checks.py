@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from attrs import evolve
 
 from memqos._util import counted
-from memqos.cgroup.paths import is_below, parent_of
+from memqos.cgroup.paths import find_pod, parent_of
 from memqos.cgroup.pressure import parse_pressure
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import parse_flat
@@ -33,12 +33,13 @@ def usage_findings(node: AuditedNode) -> Iterator[Finding]:
     """Check for throttling, for stalls with other causes, and for earlier OOM kills."""
     throttling = [item for cgroup in node.tree.cgroups for item in _check_throttling(cgroup, node)]
     yield from throttling
-    causes = [item for item in reversed(throttling) if item.severity > Severity.INFO]
+    causes = {item.path: item for item in throttling if item.severity > Severity.INFO}
     for stall in _pressure_findings(node.tree):
         # The tasks of a cgroup are also throttled by the memory.high of its ancestors.
-        cause = next(
-            (item for item in causes if is_below(stall.path or "", [item.path or ""])), None
-        )
+        path = stall.path
+        while path and path not in causes:
+            path = parent_of(path)
+        cause = causes.get(path)
         yield evolve(stall, cause=cause.cause, advice=cause.advice) if cause else stall
     yield from _check_kills(node.tree)
 
@@ -66,7 +67,7 @@ def _check_throttling(cgroup: CgroupFiles, node: AuditedNode) -> Iterator[Findin
     if cache is not None:
         amount = format_bytes(cache) if cache >= usage / 100 else "Almost none"
         message += f" {amount} of its usage is page cache."
-    in_pod = audited.kind in ("pod", "container")
+    in_pod = find_pod(cgroup.path) is not None
     finding = Finding(
         rule=rules.THROTTLED,
         path=cgroup.path,

@@ -255,7 +255,7 @@ def test_snapshot_omits_secrets_logs_and_processes(tmp_path: Path) -> None:
 # The commands that fail if this file is unreadable. "" is the cgroup's directory.
 REQUIRED_BY = {
     "memory.min": {"audit-cgroups"},
-    "memory.events": {"measure-events"},
+    "memory.events": {"audit-cgroups", "measure-events"},
     "memory.pressure": {"audit-cgroups", "measure-events", "select-victim"},
     "memory.peak": {"select-victim"},
     "memory.swap.current": {"select-victim"},
