@@ -1,0 +1,244 @@
+"""Plan repositories with the real Helm and Kustomize."""
+
+import json
+import shutil
+import socket
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from memqos.adapters.repository import tools
+from tests.support.control_plane import VERSION
+from tests.support.repositories import (
+    CHART,
+    accept_exclusions,
+    deployment,
+    errors,
+    limit_range,
+    limits,
+    plan,
+    unchecked,
+    write_files,
+)
+from tests.support.tools import conda_program
+
+
+pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers")]
+
+BASE = {"base/kustomization.yaml": "resources: [web.yaml]", "base/web.yaml": deployment()}
+OVERLAY = "resources: [../base]\n"
+TEMPLATE = deployment("{{ .Values.limit }}").replace("}}}}", "}} }}")
+JSON_PATCH = json.dumps(
+    [
+        {
+            "op": "replace",
+            "path": "/spec/template/spec/containers/0/resources/limits/memory",
+            "value": "512m",
+        }
+    ]
+)
+
+
+@pytest.fixture
+def url() -> Iterator[str]:
+    """Yield a loopback URL, which Go requests without a proxy. Nothing may connect to it."""
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        yield f"http://127.0.0.1:{server.getsockname()[1]}/a.json"
+        server.setblocking(False)
+        with pytest.raises(BlockingIOError):
+            server.accept()
+
+
+def contents() -> dict[Path, bytes]:
+    return {path: path.read_bytes() for path in Path().rglob("*") if path.is_file()}
+
+
+@pytest.mark.parametrize("program", ["kustomize", "kubectl"])
+def test_each_overlay_has_its_own_limit_ranges(
+    program: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    if program == "kubectl":
+        kubectl = conda_program("kubectl", f"kubernetes-client={VERSION}")
+        monkeypatch.setenv("PATH", str(kubectl.parent))
+    write_files(
+        {
+            **BASE,
+            "base/web.yaml": deployment(None),
+            "production/kustomization.yaml": OVERLAY,
+            "staging/kustomization.yaml": "resources: [../base, limits.yaml]",
+            "staging/limits.yaml": limit_range("64Mi"),
+            "empty/kustomization.yaml": "resources: []",
+            "component/kustomization.yaml": "{kind: Component, resources: [db.yaml]}",
+            "component/db.yaml": deployment("512m", "db"),
+        }
+    )
+    before = contents()
+
+    result = plan()
+
+    assert (result.code, limits(result)) == (0, {"web@production": None, "web@staging": 64})
+    assert contents() == before
+
+
+@pytest.mark.parametrize(
+    ("patches", "location"),
+    [
+        ([{"path": "patch.yaml"}], ("production/patch.yaml", 11)),
+        ([{"patch": deployment("512m")}], ("production/kustomization.yaml", 3)),
+        ([{"path": "patch.json", "target": {"name": "web"}}], ("production/patch.json", 1)),
+    ],
+)
+def test_finding_points_to_the_patch_of_its_overlay(
+    patches: object, location: tuple[str, int]
+) -> None:
+    write_files(
+        {
+            **BASE,
+            "production/kustomization.yaml": f"{OVERLAY}namePrefix: a-\npatches: {json.dumps(patches)}",
+            "production/patch.yaml": deployment("512m").partition("        image")[0],
+            "production/patch.json": JSON_PATCH,
+            "staging/kustomization.yaml": f"{OVERLAY}namePrefix: a-",
+        }
+    )
+
+    assert errors(plan()) == [("limit-below-page", *location)]
+
+
+def test_invalid_workload_points_to_its_base_in_each_overlay() -> None:
+    overlays = {f"{name}/kustomization.yaml": OVERLAY for name in ("production", "staging")}
+    write_files({**BASE, **overlays, "base/web.yaml": deployment("1GB")})
+
+    assert set(errors(plan())) == {("invalid-workload", "base/web.yaml", 11)}
+
+
+def test_annotation_in_one_overlay_does_not_apply_to_another() -> None:
+    annotation = "commonAnnotations: {memqos/ignore: 'limit-below-page: a test'}"
+    write_files(
+        {
+            **BASE,
+            "base/web.yaml": deployment("512m"),
+            "production/kustomization.yaml": OVERLAY,
+            "staging/kustomization.yaml": OVERLAY + annotation,
+        }
+    )
+
+    assert errors(plan()) == [("limit-below-page", "base/web.yaml", 11)]
+
+
+def test_printed_exclusions_give_a_verdict_in_the_second_run() -> None:
+    write_files(
+        {
+            "app/kustomization.yaml": "resources: [../middle]",
+            "middle/kustomization.yaml": "resources: [../base, missing.yaml]",
+            **BASE,
+            "chart/Chart.yaml": CHART,
+            "chart/templates/a.yaml": '{{ required "set a" .Values.a }}',
+        }
+    )
+
+    first = plan()
+    accept_exclusions()
+    second = plan()
+
+    assert (first.code, len(unchecked(first)), limits(first)) == (3, 3, {"web": 200})
+    assert (second.code, limits(second)) == (0, {"web": 200})
+
+
+def test_chart_is_rendered_once_for_each_entry_in_the_settings() -> None:
+    write_files(
+        {
+            "web/Chart.yaml": CHART,
+            "web/values.yaml": "{limit: 200Mi, db: {limit: 300Mi}}",
+            "web/templates/web.yaml": TEMPLATE,
+            "web/charts/db/Chart.yaml": CHART.replace("shop", "db"),
+            "web/charts/db/values.yaml": "limit: 512m",
+            "web/charts/db/templates/db.yaml": TEMPLATE.replace("name: web", "name: db"),
+            "library/Chart.yaml": CHART.replace("}", ", type: library}"),
+            "production.yaml": "limit: 512m",
+        }
+    )
+    defaults = plan()
+    write_files({".memqos.yaml": "charts: [{path: web}, {path: web, values: [production.yaml]}]"})
+    both = plan()
+
+    assert (defaults.code, limits(defaults)) == (0, {"web": 200, "db": 300})
+    assert errors(both) == [("limit-below-page", "web/templates/web.yaml", 11)]
+    assert limits(both)["web@web"] == 200
+
+
+def test_hostile_chart_reads_no_secret_and_fetches_nothing(url: str) -> None:
+    write_files(
+        {
+            "../secret": "hunter2",
+            ".git/config": "hunter2",
+            "Chart.yaml": CHART,
+            "templates/a.yaml": '{{ fail (cat "read:" (.Files.Get ".git/config")) }}',
+        }
+    )
+    at_root = plan()
+    shutil.rmtree("templates")
+    Path("Chart.yaml").unlink()
+    write_files(
+        {
+            "link/Chart.yaml": CHART,
+            "link/templates/a.yaml": '{{ fail (.Files.Get "link") }}',
+            "schema/Chart.yaml": CHART,
+            "schema/values.schema.json": json.dumps({"$ref": url}),
+            "schema/templates/web.yaml": deployment(),
+            "values/Chart.yaml": CHART,
+            f"a,{url}": "",
+            ".memqos.yaml": f"charts: [{{path: values, values: ['a,{url}']}},"
+            " {path: values, values: [../secret]}]",
+        }
+    )
+    Path("link/link").symlink_to("../../secret")
+
+    result = plan()
+
+    assert "read:" in unchecked(at_root)[0]
+    assert (result.code, len(unchecked(result)), limits(result)) == (3, 3, {"web": 200})
+    assert "hunter2" not in at_root.out + result.out + result.err
+
+
+@pytest.mark.parametrize(
+    ("limit", "value", "template"),
+    [
+        ("MAX_SECONDS", 1, "{{ range until 99999 }}{{ range until 99999 }}{{ end }}{{ end }}"),
+        ("MAX_OUTPUT_BYTES", 1 << 16, 'a: {{ repeat 99999 "a" }}'),
+        ("MAX_MEMORY_BYTES", 1 << 29, '# {{ len (repeat 1000000000 "a") }}'),
+    ],
+)
+def test_hostile_chart_is_stopped_at_a_limit(
+    limit: str, value: int, template: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(tools, limit, value)
+    write_files({"a/Chart.yaml": CHART, "a/templates/a.yaml": template, "web.yaml": deployment()})
+
+    result = plan()
+
+    assert (result.code, len(unchecked(result)), limits(result)) == (3, 1, {"web": 200})
+
+
+def test_hostile_kustomization_runs_and_fetches_nothing(url: str, work_tree: Path) -> None:
+    function = {"config.kubernetes.io/function": "exec: {path: ./run.sh}"}
+    plugin = {"apiVersion": "builtin", "kind": "PatchTransformer", "metadata": {"name": "a"}}
+    program = {"apiVersion": "a/v1", "kind": "A", "metadata": {"name": "a", "annotations": function}}
+    hostile = {
+        "resource": {"resources": [url]},
+        "patch": {"patches": [{"path": url}]},
+        "inline": {"transformers": [json.dumps({**plugin, "path": url})]},
+        "exec": {"generators": [json.dumps(program)]},
+        "helm": {"helmCharts": [{"name": "a", "repo": url}]},
+        "outside": {"resources": ["../../base"]},
+    }
+    write_files({f"{name}/kustomization.yaml": json.dumps(item) for name, item in hostile.items()})
+    write_files({f"../{name}": text for name, text in BASE.items()})
+    write_files({"exec/run.sh": f"#!/bin/sh\n: > {work_tree}/executed"})
+    Path("exec/run.sh").chmod(0o755)
+    before = contents()
+
+    result = plan("--allow-empty")
+
+    assert (result.code, len(unchecked(result)), limits(result)) == (3, len(hostile), {})
+    assert contents() == before

@@ -1,0 +1,238 @@
+"""Tests for searching a repository, which need neither Helm nor Kustomize."""
+
+import json
+import os
+from pathlib import Path
+
+import pytest
+
+from tests.support.program import memqos
+from tests.support.repositories import (
+    CHART,
+    accept_exclusions,
+    deployment,
+    errors,
+    limit_range,
+    limits,
+    plan,
+    unchecked,
+    write_files,
+)
+
+
+pytestmark = pytest.mark.usefixtures("work_tree")
+
+
+@pytest.fixture(autouse=True)
+def _no_tools(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PATH", os.devnull)
+
+
+@pytest.mark.parametrize("name", [".cache", "vendor", "node_modules", "pkg/testdata"])
+def test_skipped_directory_is_read_only_if_it_is_named(name: str) -> None:
+    write_files({"web.yaml": deployment(), f"{name}/db.yaml": deployment("512m", "db")})
+
+    assert limits(plan()) == {"web": 200}
+    assert errors(plan(name)) == [("limit-below-page", f"{name}/db.yaml", 11)]
+
+
+@pytest.mark.parametrize(
+    ("pattern", "is_excluded"),
+    [
+        ("old", True),
+        ("old/", True),
+        ("db.*", True),
+        ("apps/old", True),
+        ("apps/old/**", True),
+        ("**/old/**", True),
+        ("./apps/*/db.yaml", True),
+        ("./old", False),
+        ("ol", False),
+    ],
+)
+def test_exclude_matches_a_name_or_a_path(pattern: str, is_excluded: bool) -> None:
+    write_files({"web.yaml": deployment(), "apps/old/db.yaml": deployment("512m", "db")})
+
+    assert plan("--exclude", pattern).code == (0 if is_excluded else 1)
+
+
+def test_one_run_lists_every_problem_and_the_exclusions_accept_them() -> None:
+    write_files(
+        {
+            "a[1].yaml": "kind: Deployment\nspec: [",
+            "chart/Chart.yaml": CHART,
+            "chart/templates/web.yaml": deployment("512m", "template"),
+            "kustomization.yaml": "resources: [base.yaml]",
+            "base.yaml": deployment("512m", "base"),
+            "z/web.yaml": deployment(),
+        }
+    )
+
+    first = plan()
+    accept_exclusions()
+    second = plan()
+
+    assert (first.code, len(unchecked(first)), limits(first)) == (3, 3, {"web": 200})
+    assert "helm is not on PATH" in unchecked(first)[1]
+    assert (second.code, limits(second)) == (0, {"web": 200})
+    assert plan("--isolated").code == 3
+
+
+def test_error_fails_the_run_although_another_file_cannot_be_parsed() -> None:
+    write_files({"a.yaml": "kind: Pod\nspec: [", "b.yaml": deployment("512m")})
+
+    result = plan()
+
+    assert (result.code, len(unchecked(result))) == (1, 1)
+
+
+@pytest.mark.parametrize("missing", ["image", "selector"])
+def test_incomplete_workload_is_a_patch_only_below_a_kustomization(missing: str) -> None:
+    lines = deployment().splitlines(keepends=True)
+    patch = "".join(line for line in lines if f"{missing}:" not in line)
+    write_files(
+        {
+            "app/kustomization.yaml": "",
+            "app/old/patch.yaml": patch.replace("{name: web}", "{name: patch}"),
+            "app/job.yaml": deployment(name="unlisted"),
+            "other/web.yaml": patch,
+        }
+    )
+
+    assert limits(plan()) == {"unlisted": 200, "web": 200}
+
+
+def test_flux_kustomization_is_an_ordinary_object() -> None:
+    flux = "{apiVersion: kustomize.toolkit.fluxcd.io/v1, kind: Kustomization, spec: {path: ./a}}"
+    write_files({"kustomization.yaml": flux, "web.yaml": deployment()})
+
+    assert plan().code == 0
+
+
+def test_limit_range_of_one_environment_does_not_apply_to_another() -> None:
+    write_files(
+        {
+            "envs/production/apps/web.yaml": deployment(None),
+            "envs/production/apps/db.yaml": deployment(None, "db"),
+            "envs/staging/apps/web.yaml": deployment(None),
+            "envs/staging/policy/limits.yaml": limit_range("64Mi"),
+            "jobs/report.yaml": deployment(None, "report"),
+        }
+    )
+
+    assert limits(plan()) == {
+        "db": None,
+        "web@envs/production/apps/web.yaml": None,
+        "web@envs/staging/apps/web.yaml": 64,
+        "report": 64,
+    }
+
+
+URL = "http://127.0.0.1:1/a.yaml"
+PLUGIN = {"apiVersion": "builtin", "kind": "PatchTransformer", "metadata": {"name": "a"}}
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"resources": [URL]},
+        {"Resources": [URL]},
+        {"re\N{LATIN SMALL LETTER LONG S}ources": [URL]},
+        {"bases": ["github.com/org/repo/base?ref=v1"]},
+        {"components": ["git@example.com:org/repo.git"]},
+        {"resources": ["file:///srv/repo"]},
+        {"resources": ["remote"]},
+        {"resources": ["../.."]},
+        {"resources": ["link.yaml"]},
+        {"resources": ["."]},
+        {"patches": [{"path": URL}]},
+        {"patches": [{"path": f"{URL}#\na: b"}]},
+        {"patchesStrategicMerge": [URL]},
+        {"patchesJson6902": [{"PATH": URL}]},
+        {"replacements": [{"path": URL}]},
+        {"configMapGenerator": [{"files": [f"key={URL}"]}]},
+        {"secretGenerator": [{"envs": ["../.git/config"]}]},
+        {"openapi": {"path": URL}},
+        {"crds": [URL]},
+        {"configurations": [URL]},
+        {"transformers": [URL]},
+        {"transformers": [json.dumps({**PLUGIN, "path": URL})]},
+        {"transformers": [json.dumps({"kind": "List", "items": [{**PLUGIN, "paths": [URL]}]})]},
+        {"generators": ["plugins/a.yaml"]},
+        {"validators": ["plugins"]},
+        {"transformers": ["computed"]},
+    ],
+    ids=str,
+)
+def test_kustomization_that_leaves_the_repository_is_not_rendered(fields: object) -> None:
+    write_files(
+        {
+            "app/kustomization.yaml": json.dumps(fields),
+            "app/remote/kustomization.yaml": f"resources: [{URL}]",
+            "app/plugins/kustomization.yaml": "resources: [a.yaml]",
+            "app/plugins/a.yaml": json.dumps({**PLUGIN, "path": URL}),
+            "app/computed/kustomization.yaml": "patches: [{patch: '[]'}]",
+        }
+    )
+    Path("app/link.yaml").symlink_to("/etc/passwd")
+
+    result = plan()
+
+    (reason,) = (text for text in unchecked(result) if text.startswith("app was not"))
+    assert reason.endswith("kustomize build app | memqos plan-cgroups -")
+    assert result.code == 3
+
+
+@pytest.mark.parametrize("target", ["/etc/passwd", "../../.git/config", "../..", "../../shared"])
+def test_chart_with_a_link_out_of_the_repository_is_not_rendered(target: str) -> None:
+    write_files({"chart/Chart.yaml": CHART, "chart/files/a": "", "shared/a": ""})
+    Path("shared/secret").symlink_to("/etc/passwd")
+    Path("chart/files/link").symlink_to(target)
+
+    reasons = unchecked(plan("--allow-empty"))
+
+    assert len(reasons) == 1
+    assert "chart/files/link" in reasons[0]
+
+
+def test_plain_manifest_outside_the_repository_is_not_read() -> None:
+    write_files({"../secret.yaml": deployment(name="secret"), "web.yaml": deployment()})
+    Path("link.yaml").symlink_to("../secret.yaml")
+
+    result = plan()
+
+    assert (result.code, limits(result)) == (3, {"web": 200})
+
+
+def test_fail_on_and_baseline_are_settings() -> None:
+    write_files({"web.yaml": deployment("512m"), "db.yaml": deployment(None, "db")})
+    write_files({"baseline.json": plan().out, ".memqos.yaml": "baseline: baseline.json"})
+    assert (plan().code, plan("--baseline=").code, plan("--isolated").code) == (0, 1, 1)
+
+    # peak-only is a code of another command.
+    write_files({"web.yaml": deployment().replace("limits", "limit")})
+    write_files({".memqos.yaml": "fail-on: [warning, peak-only]"})
+    assert (plan().code, plan("--isolated").code) == (1, 0)
+
+
+def test_isolated_ignores_the_environment_and_a_broken_file(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    write_files({"web.yaml": deployment(), ".memqos.yaml": "["})
+    monkeypatch.setenv("MEMQOS_KUBELET_VERSION", "1.35")
+
+    assert plan().code == 3
+    assert plan("--isolated").json["kubeletVersionAssumed"] is True
+
+
+def test_suppressions_that_match_nothing_are_reported() -> None:
+    write_files({"web.yaml": deployment("512m")})
+    rule = "ignore: [{code: limit-below-page, object: Deployment/default/web, reason: test}]"
+    write_files({".baseline": plan().out, ".memqos.yaml": f"baseline: .baseline\n{rule}"})
+    in_use = memqos("plan-cgroups", ".").err
+
+    write_files({"web.yaml": deployment()})
+    unused = memqos("plan-cgroups", ".").err
+
+    assert "Deployment/default/web" not in in_use
+    assert unused.count("limit-below-page in Deployment/default/web") == 2

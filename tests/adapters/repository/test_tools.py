@@ -1,0 +1,46 @@
+"""Tests for the limits on Helm and Kustomize, with a shell in their place."""
+
+from pathlib import Path
+
+import pytest
+
+from memqos.adapters.repository import tools
+from memqos.errors import InputError, MissingDependencyError
+
+
+def test_tool_does_not_inherit_the_environment(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("GITHUB_TOKEN", "secret")
+    script = 'echo "$GITHUB_TOKEN,$(command -v git),$HTTPS_PROXY,$HOME"'
+
+    output = tools.run_tool(["/bin/sh", "-c", script], str(tmp_path))
+
+    assert output.decode() == f",,http://127.0.0.1:0,{tmp_path}\n"
+
+
+@pytest.mark.parametrize(
+    ("limit", "script"),
+    [
+        ("MAX_SECONDS", "while :; do :; done"),
+        ("MAX_OUTPUT_BYTES", "while :; do echo a; done"),
+        ("MAX_OUTPUT_BYTES", "while :; do echo a >&2; done"),
+    ],
+)
+def test_endless_tool_is_stopped(
+    limit: str, script: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(tools, limit, 0)
+
+    with pytest.raises(InputError, match=r" 0 (seconds|bytes)"):
+        tools.run_tool(["/bin/sh", "-c", script], str(tmp_path))
+
+
+def test_program_in_the_repository_is_not_found(
+    work_tree: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (work_tree / "helm").touch(mode=0o755)
+    monkeypatch.setenv("PATH", ".:")
+
+    with pytest.raises(MissingDependencyError):
+        tools.find_tool("helm")
