@@ -90,23 +90,28 @@ def suppress(
     )
 
 
-def unused_suppressions(report: Report, suppressions: Suppressions) -> Iterator[Note]:
+def unused_suppressions(
+    report: Report, suppressions: Suppressions, codes: Collection[str]
+) -> Iterator[Note]:
     """Yield a note for the ignore rules and baseline entries that match no finding of a plan.
 
     Args:
         report: The result of `suppress`. It must cover everything that the rules are meant for.
         suppressions: The rules and the baseline.
+        codes: The codes that the check can report. Rules for others are meant for another check.
     """
     findings = [*expand_findings(report.findings), *report.suppressed]
     for rule in suppressions.rules:
         alone = Suppressions(rules=(rule,))
-        if not any(_matching_rule(finding, "", alone) for finding in findings):
+        if rule.code in codes and not any(
+            _matching_rule(finding, "", alone) for finding in findings
+        ):
             subject = "" if rule.pattern == "*" else f" in {rule.pattern}"
             yield Note(f"the rule for {rule.code}{subject} in {rule.source} matches no finding")
     found = {(finding.pod, finding.code) for finding in findings}
     for pod, rules in suppressions.annotations.items():
         for rule in rules:
-            if (pod, rule.code) not in found:
+            if rule.code in codes and (pod, rule.code) not in found:
                 yield Note(f"the annotation for {rule.code} on {pod} matches no finding")
     stale = {key[1:] for key in suppressions.baseline} - {_key(item)[1:] for item in findings}
     if stale:

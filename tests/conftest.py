@@ -14,7 +14,7 @@ from hypothesis import HealthCheck, settings
 # Makes the helpers in tests/support importable from every test directory.
 sys.path.append(str(Path(__file__).parents[1]))
 
-pytest_plugins = ["tests.support.ci_plugin"]
+pytest_plugins = ["tests.support.ci_plugin", "tests.support.repository_fixtures"]
 
 # A shell starts jobs in the background with SIGINT ignored, and programs under test inherit that.
 signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -44,18 +44,3 @@ def handlers() -> Iterator[Mapping[signal.Signals, Any]]:
 def as_root(monkeypatch: pytest.MonkeyPatch) -> None:
     """Pretend to be root, so that suggested commands have no sudo prefix."""
     monkeypatch.setattr(os, "geteuid", lambda: 0)
-
-
-@pytest.fixture
-def work_tree(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """Change to an empty Git work tree inside `tmp_path`."""
-    (tmp_path / "repository/.git").mkdir(parents=True)
-    monkeypatch.chdir(tmp_path / "repository")
-    return tmp_path / "repository"
-
-
-@pytest.fixture
-def renderers(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Put helm and kustomize on PATH."""
-    for name, package in (("helm", "kubernetes-helm=4.2.0"), ("kustomize", "kustomize=5.8.1")):
-        monkeypatch.setenv("PATH", str(conda_program(name, package).parent), prepend=os.pathsep)

@@ -1,10 +1,8 @@
-# Copy this file to .github/workflows/. It expects a kustomization in deploy/ and the kubelet
-# configuration in node/kubelet.yaml. Add "buildMetadata: [originAnnotations]" to the
-# kustomization, so that findings point to the source files.
+# Copy this file to .github/workflows/. It expects the kubelet configuration in
+# node/kubelet.yaml. The runner's image has Helm and Kustomize.
 name: memory-qos
 on:
-  pull_request:
-    paths: ["deploy/**", "node/**"]
+  pull_request:  # Do not filter by path: a required check that is skipped blocks the merge.
 permissions:
   contents: read
   security-events: write
@@ -13,17 +11,17 @@ jobs:
     runs-on: ubuntu-24.04
     steps:
     - uses: actions/checkout@v5
+      with:
+        persist-credentials: false
     - uses: actions/setup-python@v6
       with:
         python-version: "3.13"
     - name: Install memqos  # Build the wheel with "pip wheel --no-deps ." and commit it.
       run: pip install ./memqos-0.1.0-py3-none-any.whl
     - name: Plan the cgroups
-      shell: bash  # Enables pipefail, so that a kustomize error fails the job.
       run: >-
-        kustomize build deploy |
-        memqos plan-cgroups -f - --kubelet-config node/kubelet.yaml --capacity memory=64Gi
-        --source-dir deploy --fail-on warning -o sarif > memory-qos.sarif
+        memqos plan-cgroups . --kubelet-config node/kubelet.yaml --kubelet-version 1.37
+        --capacity 64Gi --fail-on warning -o sarif > memory-qos.sarif
     - name: Show the findings in the pull request
       if: always() && hashFiles('memory-qos.sarif') != ''
       uses: github/codeql-action/upload-sarif@v4

@@ -1,10 +1,11 @@
 """Compare the CPU time of whole commands, start-up included, with a baseline.
 
-Prints the Markdown table of docs/benchmarks.md. Needs kubectl on PATH, or micromamba.
+Prints the Markdown table of docs/benchmarks.md. Needs micromamba.
 """
 
 import argparse
 import json
+import os
 import shutil
 import sys
 from collections.abc import Callable
@@ -21,7 +22,7 @@ from tests.benchmarks._inputs import (
 )
 from tests.benchmarks.timing import Command, compare, format_ratios, peak_mebibytes
 from tests.support.control_plane import VERSION
-from tests.support.tools import conda_program
+from tests.support.tools import KUSTOMIZE, conda_program
 
 
 ROOT = Path(__file__).parents[2]
@@ -60,6 +61,39 @@ def write_deployments(directory: Path, count: int) -> Path:
 def plan_cgroups(directory: Path, deployments: int) -> Command:
     options = ("--kubelet-config", write_config(directory), "--capacity", "memory=64Gi")
     return (*MEMQOS, "plan-cgroups", "-f", write_deployments(directory, deployments), *options)
+
+
+def write_kustomizations(directory: Path, count: int) -> Path:
+    """Write overlays that each have their own base with two Deployments."""
+    manifests = make_manifests(2 * count)
+    for number in range(count):
+        files = {
+            "base/apps.yaml": next(manifests) + next(manifests),
+            "base/kustomization.yaml": "resources: [apps.yaml]",
+            "production/kustomization.yaml": "resources: [../base]\nnamePrefix: production-",
+        }
+        for name, text in files.items():
+            path = directory / f"apps/{number}/{name}"
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_text(text)
+    return directory / "apps"
+
+
+def with_kustomize(script: str, directory: Path, overlays: int) -> Command:
+    """Return a script that gets the overlays' directory as $0, and the plan command as $@."""
+    path = f"PATH={conda_program('kustomize', KUSTOMIZE).parent}:{os.environ['PATH']}"
+    options = ("--kubelet-config", write_config(directory), "--capacity", "memory=64Gi")
+    apps = write_kustomizations(directory, overlays)
+    return ("env", path, "sh", "-c", script, apps, *MEMQOS, "plan-cgroups", *options)
+
+
+def plan_repository(directory: Path, overlays: int) -> Command:
+    return with_kustomize('"$@" "$0"', directory, overlays)
+
+
+def render_and_pipe(directory: Path, overlays: int) -> Command:
+    script = 'for app in "$0"/*/production; do kustomize build "$app"; echo ---; done | "$@" -'
+    return with_kustomize(script, directory, overlays)
 
 
 def kubectl_label(directory: Path, deployments: int) -> Command:
@@ -128,6 +162,10 @@ AUDIT_OF_NODE = Case("`audit-cgroups` on the same node", audit_node, 110)
 COMPARISONS = (
     versus_kubectl(100),
     versus_kubectl(3000),
+    (
+        Case("`plan-cgroups`, {} kustomizations", plan_repository, 50),
+        Case("`kustomize build` for each, piped into one plan", render_and_pipe, 50),
+    ),
     (
         Case("`validate-checkpoint`, example node", validate_checkpoint),
         Case("Python importing attrs, click, json and PyYAML", import_dependencies),

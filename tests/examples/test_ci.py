@@ -1,7 +1,6 @@
 """Gate a repository as docs/ci.md describes, with real Helm and kustomize."""
 
 import json
-import os
 import re
 import shlex
 from pathlib import Path
@@ -13,7 +12,6 @@ from tests.hack.release.test_zipapp import build_here
 from tests.support.examples import EXAMPLES, documents
 from tests.support.program import memqos
 from tests.support.snippets import run_shell, snippet, verdicts
-from tests.support.tools import conda_program
 
 
 CI = EXAMPLES / "ci"
@@ -26,7 +24,6 @@ def repository(tmp_path: Path) -> Path:
     pods = (CI / "pods.yaml").read_text(encoding="utf-8")
     files = {
         "deploy/pods.yaml": pods,
-        "deploy/kustomization.yaml": "resources: [pods.yaml]\nbuildMetadata: [originAnnotations]",
         "charts/shop/templates/pods.yaml": pods,
         "charts/shop/Chart.yaml": "{apiVersion: v2, name: shop, version: 1.0.0}",
         "node/kubelet.yaml": (CI / "kubelet-next.yaml").read_text(encoding="utf-8"),
@@ -37,23 +34,35 @@ def repository(tmp_path: Path) -> Path:
     return tmp_path
 
 
-@pytest.fixture
-def renderers(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Put helm and kustomize on PATH."""
-    for name, package in (("helm", "kubernetes-helm=4.2.0"), ("kustomize", "kustomize=5.8.1")):
-        monkeypatch.setenv("PATH", str(conda_program(name, package).parent), prepend=os.pathsep)
-
-
 @pytest.mark.tools
 @pytest.mark.usefixtures("renderers")
 def test_findings_point_to_the_source_of_rendered_manifests(repository: Path) -> None:
     (repository / ".memqos.yaml").write_text(snippet("docs/ci.md", "capacity: 64Gi"))
 
+    (repository / "deploy/kustomization.yaml").write_text(
+        "resources: [pods.yaml]\nbuildMetadata: [originAnnotations]"
+    )
+
     output = run_shell(snippet("docs/ci.md", "kustomize build"), repository)
 
-    assert verdicts(output) == ["OK", "OK", "OK"]
+    assert verdicts(output) == ["OK", "OK"]
     sources = re.findall(r"(\S+):\d+: warning\[min-equals-max]", output)
-    assert sources == ["deploy/pods.yaml", "charts/shop/templates/pods.yaml", "deploy/pods.yaml"]
+    assert sources == ["charts/shop/templates/pods.yaml", "deploy/pods.yaml"]
+
+
+@pytest.mark.tools
+@pytest.mark.usefixtures("renderers")
+def test_documented_settings_list_values_and_exclude_a_directory(repository: Path) -> None:
+    settings = snippet("docs/ci.md", "capacity: 64Gi") + snippet("docs/ci.md", "charts:")
+    (repository / ".memqos.yaml").write_text(settings)
+    (repository / "examples").mkdir()
+    (repository / "examples/broken.yaml").write_text("kind: [")
+    (repository / "charts/shop/values-production.yaml").write_text("{}")
+
+    output = run_shell(snippet("docs/ci.md", "memqos plan-cgroups .\n"), repository)
+
+    assert verdicts(output) == ["OK"]
+    assert "values-production.yaml" in output
 
 
 @pytest.mark.tools
@@ -66,7 +75,6 @@ def test_github_workflow_fails_on_a_warning_and_uploads_it(repository: Path) -> 
 
     (run,) = json.loads((repository / upload["with"]["sarif_file"]).read_text())["runs"]
     assert "min-equals-max" in {result["ruleId"] for result in run["results"]}
-    assert plan["shell"] == "bash"
     assert upload["uses"].startswith("github/codeql-action/upload-sarif@")
     assert upload["if"].startswith("always()")
     assert workflow["permissions"]["security-events"] == "write"

@@ -6,6 +6,7 @@ and forbidden output patterns, and expected JSON values.
 
 import json
 import re
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -27,11 +28,19 @@ def value_at(value: Any, path: str) -> Any:
     return value
 
 
-@pytest.mark.parametrize(
-    "name", sorted(str(case.parent.relative_to(CASES)) for case in CASES.glob("*/*/case.json"))
-)
-def test_case(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def cases() -> Iterator[Any]:
+    """Yield the name of each case. Those with ``renders`` need Helm or Kustomize."""
+    for case in sorted(CASES.glob("*/*/case.json")):
+        renders = json.loads(case.read_text(encoding="utf-8")).get("renders")
+        name = str(case.parent.relative_to(CASES))
+        yield pytest.param(name, marks=[pytest.mark.tools] if renders else [])
+
+
+@pytest.mark.parametrize("name", list(cases()))
+def test_case(name: str, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> None:
     """Each command produces the expected output when run in the case directory."""
+    if request.node.get_closest_marker("tools"):
+        request.getfixturevalue("renderers")
     monkeypatch.chdir(CASES / name)
     for step in json.loads(Path("case.json").read_text(encoding="utf-8"))["steps"]:
         stdin = Path(step["stdin"]).read_bytes() if "stdin" in step else b""

@@ -35,7 +35,8 @@ def failing_commands() -> Iterator[Any]:
     for line in FAILING_EXAMPLES:
         yield pytest.param(EXAMPLES / "worker-1", shlex.split(line), id=line)
     for case in sorted(CASES.glob("*/*/case.json")):
-        for step in json.loads(case.read_text(encoding="utf-8"))["steps"]:
+        content = json.loads(case.read_text(encoding="utf-8"))
+        for step in () if content.get("renders") else content["steps"]:
             command = cli.get_command(click.Context(cli), step["run"][0])
             is_check = isinstance(command, ReportCommand) and "stdin" not in step
             if is_check and step.get("exit") == [1]:
@@ -61,6 +62,8 @@ def test_unreadable_forbidden_or_malformed_input_is_never_ok(
 ) -> None:
     monkeypatch.chdir(shutil.copytree(directory, tmp_path / "case"))
     for path in (Path(name).absolute() for name in arguments[1:] if Path(name).exists()):
+        if path == Path.cwd():  # It cannot be replaced, and holds the other inputs.
+            continue
         with unreadable(path):
             assert check(arguments).code != 0, f"{path.name} is forbidden"
         original = path.rename(tmp_path / "original")

@@ -34,7 +34,9 @@ def limit_range(default: str) -> str:
     """Return a LimitRange with a default memory limit."""
     spec = {"limits": [{"type": "Container", "default": {"memory": default}}]}
     metadata = {"name": "defaults"}
-    return json.dumps({"apiVersion": "v1", "kind": "LimitRange", "metadata": metadata, "spec": spec})
+    return json.dumps(
+        {"apiVersion": "v1", "kind": "LimitRange", "metadata": metadata, "spec": spec}
+    )
 
 
 def write_files(files: Mapping[str, str]) -> None:
@@ -53,7 +55,9 @@ def limits(result: CommandResult) -> dict[str, int | None]:
     """Return the memory.max of each pod's container in MiB."""
     cgroups = (item for item in result.json["cgroups"] if item["container"])
     values = {item["pod"].split("/", 2)[2]: item["files"].get("memory.max") for item in cgroups}
-    return {pod: None if text in (None, "max") else int(text) >> 20 for pod, text in values.items()}
+    return {
+        pod: None if text in (None, "max") else int(text) >> 20 for pod, text in values.items()
+    }
 
 
 def errors(result: CommandResult) -> list[tuple[str, str, int]]:

@@ -29,6 +29,9 @@ PACKAGES = {
     "systemd-analyze": ("systemd", "libsystemd-shared"),
 }
 
+#: The conda-forge packages of the rendering tools.
+HELM, KUSTOMIZE = "kubernetes-helm=4.2.0", "kustomize=5.8.1"
+
 _UPDATE_SECONDS = 60
 _DOWNLOAD_SECONDS = 120
 _RETRY_SECONDS = 600

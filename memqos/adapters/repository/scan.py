@@ -217,7 +217,7 @@ class Scan:
         for document in discovered_documents(file, reader):
             try:
                 if may_be_patch and is_leftover_patch(document.data):
-                    self._skip("unused Kustomize patch", file)
+                    self._skip("unused patch document", file)
                 else:
                     reader.add(document, source=file)
             except InputError as error:

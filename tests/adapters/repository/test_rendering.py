@@ -223,7 +223,11 @@ def test_hostile_chart_is_stopped_at_a_limit(
 def test_hostile_kustomization_runs_and_fetches_nothing(url: str, work_tree: Path) -> None:
     function = {"config.kubernetes.io/function": "exec: {path: ./run.sh}"}
     plugin = {"apiVersion": "builtin", "kind": "PatchTransformer", "metadata": {"name": "a"}}
-    program = {"apiVersion": "a/v1", "kind": "A", "metadata": {"name": "a", "annotations": function}}
+    program = {
+        "apiVersion": "a/v1",
+        "kind": "A",
+        "metadata": {"name": "a", "annotations": function},
+    }
     hostile = {
         "resource": {"resources": [url]},
         "patch": {"patches": [{"path": url}]},
