@@ -135,6 +135,8 @@ class ManifestReader:
     kustomizations: list[str] = Factory(list)
     _workloads: dict[str, Workload] = Factory(dict)
     _repeated: set[str] = Factory(set)
+    # The repeated workloads below each directory, which is keyed by the parts of its path.
+    _repeated_in: dict[tuple[str, ...], set[str]] = Factory(dict)
     # These are keyed by name and then by file. LimitRanges are grouped by namespace first.
     _limit_ranges: dict[str, dict[str, dict[str, tuple[LimitRangeItem, ...]]]] = Factory(dict)
     _overheads: dict[str, dict[str, Resources]] = Factory(dict)
@@ -393,6 +395,9 @@ class ManifestReader:
 
     def _label_definition(self, workload: Workload) -> Workload:
         """Give one of several definitions of an object a unique path, which names its file."""
+        parts = tuple(workload.source.split("/"))
+        for depth in range(1, len(parts)):
+            self._repeated_in.setdefault(parts[:depth], set()).add(workload.pod.path)
         file = workload.origin or ("stdin" if workload.source == "-" else workload.source)
         self._name_counts[workload.pod.path, file] += 1
         number = self._name_counts[workload.pod.path, file]
@@ -485,7 +490,11 @@ class ManifestReader:
         if pod.runtime_class is not None and pod.runtime_class not in self._overheads:
             self._missing_runtime_classes.add(pod.runtime_class)
         limit_ranges = self._limit_ranges.get(pod.namespace, {}).values()
-        items = [item for by_file in limit_ranges for item in _nearest(by_file, workload.source)]
+        items: list[LimitRangeItem] = []
+        for by_file in limit_ranges:
+            files = [file for file in by_file if not self._are_alternatives(file, workload.source)]
+            if files:
+                items += _nearest({file: by_file[file] for file in files}, workload.source)
         overheads = {
             name: _nearest(by_file, workload.source) for name, by_file in self._overheads.items()
         }
@@ -497,6 +506,17 @@ class ManifestReader:
                 yield _finding(INVALID_WORKLOAD, workload, error)
             for error in workload.unknown_fields:
                 yield _finding(UNKNOWN_RESOURCES_FIELD, workload, error)
+
+    def _are_alternatives(self, first: str, second: str) -> bool:
+        """Return whether two files are in sibling directories that define the same workload.
+
+        Such directories are different environments, so they do not share LimitRanges.
+        """
+        depth = _shared_depth(first, second)
+        one, other = (tuple(file.split("/")[:-1][: depth + 1]) for file in (first, second))
+        if not len(one) == len(other) == depth + 1:
+            return False
+        return not self._repeated_in.get(one, set()).isdisjoint(self._repeated_in.get(other, ()))
 
     def _object_notes(self) -> Iterator[str]:
         for kinds in _format_counts(self._assumed_kinds):

@@ -165,7 +165,9 @@ def command(
     suppressions = load_suppressions(plan.pods, baseline, no_ignores=no_ignores)
     report = suppress(report, suppressions)
     if plan.pods and plan.has_values and report.is_conclusive and not is_plugin:
-        report += Report(notes=unused_suppressions(report, suppressions))
+        report += Report(
+            notes=unused_suppressions(report, suppressions, {rule.code for rule in PLAN})
+        )
     sources = SourceMap(
         workloads=all_definitions(scan.targets),
         config=read_config_texts([diff] if diff else kubelet_config),

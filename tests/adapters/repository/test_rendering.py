@@ -92,13 +92,14 @@ def test_each_overlay_has_its_own_limit_ranges(
 def test_finding_points_to_the_patch_of_its_overlay(
     patches: object, location: tuple[str, int]
 ) -> None:
+    overlay = f"{OVERLAY}namePrefix: a-"
     write_files(
         {
             **BASE,
-            "production/kustomization.yaml": f"{OVERLAY}namePrefix: a-\npatches: {json.dumps(patches)}",
+            "production/kustomization.yaml": f"{overlay}\npatches: {json.dumps(patches)}",
             "production/patch.yaml": deployment("512m").partition("        image")[0],
             "production/patch.json": JSON_PATCH,
-            "staging/kustomization.yaml": f"{OVERLAY}namePrefix: a-",
+            "staging/kustomization.yaml": overlay,
         }
     )
 
