@@ -16,7 +16,8 @@ from memqos.errors import InputError, MissingDependencyError
 
 MAX_SECONDS = 120
 MAX_OUTPUT_BYTES = 64 * 1024 * 1024
-MAX_MEMORY_BYTES = 4 * 1024 * 1024 * 1024
+#: Address space, of which the Go runtime reserves more than 1 GiB without using it.
+MAX_MEMORY_BYTES = 6 * 1024 * 1024 * 1024
 # Nothing can listen on port 0.
 _UNREACHABLE_PROXY = "http://127.0.0.1:0"
 _MAX_REASON_LENGTH = 400
@@ -48,6 +49,7 @@ def run_tool(argv: Sequence[str], scratch: str) -> bytes:
     """
     name = os.path.basename(argv[0])
     environment = {
+        "GOMAXPROCS": "1",  # Targets already run in parallel, and each thread takes address space.
         "HOME": scratch,
         "TMPDIR": scratch,
         "PATH": os.devnull,
@@ -77,10 +79,10 @@ def run_tool(argv: Sequence[str], scratch: str) -> bytes:
 
 
 def _limit_memory(pid: int) -> None:
-    # RLIMIT_AS would count the address space that Go only reserves.
+    # RLIMIT_DATA does not stop a single large allocation in a Go program.
     if hasattr(resource, "prlimit"):
         with suppress(OSError):  # the process has ended, or already has a lower limit
-            resource.prlimit(pid, resource.RLIMIT_DATA, (MAX_MEMORY_BYTES, MAX_MEMORY_BYTES))
+            resource.prlimit(pid, resource.RLIMIT_AS, (MAX_MEMORY_BYTES, MAX_MEMORY_BYTES))
 
 
 def _communicate(process: subprocess.Popen[bytes], name: str) -> tuple[bytes, bytes]:

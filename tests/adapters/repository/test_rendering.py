@@ -207,7 +207,7 @@ def test_hostile_chart_reads_no_secret_and_fetches_nothing(url: str) -> None:
     [
         ("MAX_SECONDS", 1, "{{ range until 99999 }}{{ range until 99999 }}{{ end }}{{ end }}"),
         ("MAX_OUTPUT_BYTES", 1 << 16, 'a: {{ repeat 99999 "a" }}'),
-        ("MAX_MEMORY_BYTES", 1 << 29, '# {{ len (repeat 1000000000 "a") }}'),
+        ("MAX_MEMORY_BYTES", 3 << 30, '# {{ len (repeat 3000000000 "a") }}'),
     ],
 )
 def test_hostile_chart_is_stopped_at_a_limit(
