@@ -44,6 +44,7 @@ conformance: $(STAMP) ## Compare with real kubelets (the first build takes an ho
 	$(BIN)/python tests/conformance/compare.py
 	$(BIN)/python -m tests.conformance.admission_cases
 	$(BIN)/python -m tests.conformance.resize_cases
+	$(BIN)/python -m tests.conformance.cpu_loader_cases
 
 coverage: $(STAMP) ## Report test coverage
 	$(BIN)/python -m pytest -m "not tools and not guest and not cluster" --cov $(PYTEST_ARGS)

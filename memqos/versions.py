@@ -26,6 +26,7 @@ class Feature(Enum):
     RESERVATION_POLICY = "memoryReservationPolicy selects how requests are protected"
     CHECKPOINT_V2 = "checkpoints can have pod entries, and a zero checksum is accepted"
     CHECKPOINT_V3 = "checkpoints embed their data as a string with its own checksum"
+    NO_CPU_CHECKPOINT_V1 = "cpu_manager_state in the first format is rejected"
     MEMORY_QOS_BETA = "memoryThrottlingFactor has no default, and stale values are reset"
     POD_LIMIT_DEFAULTS = "pod-level limits default to the sum of the container limits"
     INIT_LIMITS_REQUIRED = "a pod cgroup has a limit only if all init containers do"
@@ -60,6 +61,7 @@ _KUBELET_VERSIONS = {
         "1.37.2",
         (
             Feature.CHECKPOINT_V3,
+            Feature.NO_CPU_CHECKPOINT_V1,
             Feature.MEMORY_QOS_BETA,
             Feature.POD_LIMIT_DEFAULTS,
             Feature.INIT_LIMITS_REQUIRED,

@@ -28,7 +28,7 @@ COMMAND_GROUPS = {
     "Memory Manager": {
         "forecast-reboot": "Predict whether kubelet will start after a reboot.",
         "report-drift": "Summarize NUMA memory drift across many nodes.",
-        "reserve-memory": "Calculate a valid reservedMemory setting.",
+        "reserve-memory": "Calculate reservedMemory, or explain a rejected pod.",
     },
     "Userspace OOM handling": {
         "check-oom-config": "Validate a Talos OOMConfig.",
@@ -128,4 +128,8 @@ def cli() -> None:
       sudo memqos doctor                                          # on a node
       memqos plan-cgroups deploy/ --kubelet-config kubelet.yaml   # in CI
       kubectl memqos status                                       # on a cluster
+
+    \b
+    For a pod in UnexpectedAdmissionError or TopologyAffinityError:
+      sudo memqos reserve-memory --pod-size 16Gi
     """

@@ -118,6 +118,7 @@ class KubeletConfig:
         is_flags_only: Whether the source has only flags, and no configuration file.
         notes: Assumptions made and input skipped during parsing.
         is_partial: Whether kubelet may have settings that the input does not show.
+        is_talos: Whether the source is a Talos machine configuration or resource.
         unspecified_fields: The Memory Manager fields that a partial input does not specify.
     """
 
@@ -158,6 +159,7 @@ class KubeletConfig:
     notes: tuple[str, ...] = ()
     unspecified_fields: tuple[str, ...] = ()
     is_partial: bool = False
+    is_talos: bool = field(default=False, eq=False)
 
     @property
     def memory_available(self) -> str | None:

@@ -498,7 +498,7 @@ def _talos_machine_config(document: Field) -> ConfigFragment | None:
         notes=(note, *_unknown_field_notes("machine.kubelet", kubelet)),
         is_partial=not is_complete,
     )
-    return reserialize(config)
+    return evolve(reserialize(config), is_talos=True)
 
 
 def _talos_resource(document: Field) -> ConfigFragment | None:
@@ -512,7 +512,8 @@ def _talos_resource(document: Field) -> ConfigFragment | None:
         configs = _embedded_configs(spec)
         return require_one_pool(configs) if configs else None
     if isinstance(spec.value, dict) and spec.get("config", "kind").value == KIND:
-        return _config(spec.get("config"), flags=_flags(spec.get("args")).flags)
+        config = _config(spec.get("config"), flags=_flags(spec.get("args")).flags)
+        return evolve(config, is_talos=True)
     return None
 
 

@@ -57,6 +57,7 @@ class ConfigFragment:
         locate: Returns the line of a JSON path such as ``$.evictionHard``.
         is_merged: Whether drop-ins have been applied.
         is_partial: Whether kubelet may have settings that the source does not show.
+        is_talos: Whether the source is a Talos machine configuration or resource.
     """
 
     fields: Mapping[str, Any] | None = None
@@ -71,6 +72,7 @@ class ConfigFragment:
     locate: Callable[[str], int | None] | None = None
     is_merged: bool = False
     is_partial: bool = False
+    is_talos: bool = False
 
     def document(self) -> dict[str, Any]:
         """Return the effective KubeletConfiguration as plain data."""
@@ -121,6 +123,7 @@ class ConfigFragment:
                 flag_fields=frozenset(self.flags),
                 is_flags_only=self.fields is None,
                 is_partial=self.is_partial,
+                is_talos=self.is_talos,
             )
         except InputError as error:
             line = self.locate(error.path) if self.locate and error.path else None

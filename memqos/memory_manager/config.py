@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from attrs import evolve, frozen
 
@@ -18,10 +18,10 @@ from memqos.kubelet.validation.node import capacity_errors
 from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE, option_error
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
 from memqos.memory_manager.iomem import KernelImage
-from memqos.memory_manager.machine import Machine, NUMANode, SystemReserved
+from memqos.memory_manager.machine import Hugepages, Machine, NUMANode, SystemReserved
 from memqos.memory_manager.reasons import ConfigRejection, Reason
-from memqos.memory_manager.state import memory_map
-from memqos.quantity import Quantity, parse_quantity
+from memqos.memory_manager.state import MEMORY, MachineState, memory_map
+from memqos.quantity import Quantity, is_hugepages, parse_quantity
 from memqos.results import MissingInput
 from memqos.versions import DEFAULT_KUBELET, NEWEST_KUBELET, may_have_kep_6232
 
@@ -178,12 +178,31 @@ def config_warnings(config: KubeletConfig) -> list[str]:
     return warnings
 
 
-def placeholder_machine(config: KubeletConfig | None) -> Machine:
+def placeholder_machine(config: KubeletConfig | None, numa_nodes: Iterable[int] = ()) -> Machine:
     """Return a very large fake machine, for validating a configuration without a node."""
     node_ids = {item.numa_node for item in config.reserved_memory} if config else set()
+    node_ids.update(numa_nodes)
     size_bytes = 1 << 50
     nodes = (NUMANode(node_id, size_bytes, None) for node_id in sorted(node_ids or {0}))
     return Machine(tuple(nodes), size_bytes)
+
+
+def recorded_machine(state: MachineState) -> Machine:
+    """Return the NUMA nodes that a checkpoint records. They lack any later drift."""
+    nodes = []
+    for node_id, node in sorted(state.items()):
+        totals = {name: table.total for name, table in memory_map(node).items() if table}
+        page_bytes = {
+            name: parse_quantity(name.removeprefix("hugepages-")).value
+            for name in filter(is_hugepages, totals)
+        }
+        hugepages = tuple(
+            Hugepages(size // 1024, totals[name] // size)
+            for name, size in page_bytes.items()
+            if size > 0
+        )
+        nodes.append(NUMANode(node_id, totals.get(MEMORY, 0), hugepages))
+    return Machine(tuple(nodes), sum(node.memory_bytes for node in nodes))
 
 
 def recorded_reservations(checkpoint: LoadedCheckpoint | LoadFailure | None) -> SystemReserved:

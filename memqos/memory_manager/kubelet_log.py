@@ -24,7 +24,7 @@ from memqos.memory_manager.result import NodeDrift, ValidationResult
 from memqos.memory_manager.state import MEMORY
 from memqos.memory_manager.state_comparison import Difference
 from memqos.quantity import format_bytes, format_change
-from memqos.results import MissingInput, SkippedCheck
+from memqos.results import MissingInput, MissingInputError, SkippedCheck
 from memqos.versions import Feature, first_kubelet
 
 
@@ -40,6 +40,9 @@ _OTHER_FILE = re.compile(
 _REJECTED_POD = re.compile(
     r'Allocate (?:error" err="|failed due to )\[memorymanager\] ([^",]{1,300})'
 )
+_REJECTIONS = re.compile("UnexpectedAdmissionError|TopologyAffinityError")
+# kubelet tries the newest format first, and logs this at the error level before it tries the next.
+_FALLBACK = re.compile(r"V\d checkpoint (?:for memory manager )?is corrupt, falling back to V\d")
 _FATAL_ERROR = re.compile(
     r'(?:command failed|ailed to run kubelet|start ContainerManager)" err="(.{1,300})"\s*$'
     # k3s and RKE2; kubelet before 1.20
@@ -209,7 +212,7 @@ def is_kubelet_log(data: bytes) -> bool:
     text = data[:65536].decode("utf-8", "replace").replace('\\"', '"')
     if '"machineState"' in text:
         return False
-    if _HEADER.search(text) or any(
+    if any(pattern.search(text) for pattern in (_HEADER, _REJECTIONS, _FALLBACK)) or any(
         phrase in text for phrase in (*_TABLES, *_UNEXPLAINED, "[memorymanager]")
     ):
         return True
@@ -389,6 +392,7 @@ def _last_failures(lines: Sequence[tuple[int, str]]) -> tuple[list[str], str | N
 
 
 def _describe_unrelated_log(text: str, messages: Sequence[str]) -> str:
+    """Describe a log without a failed start. Raise MissingInputError for a rejected pod."""
     if any(phrase in line for line in messages for phrase in _UNEXPLAINED):
         return (
             "reports a machine state mismatch without details; include the preceding "
@@ -402,12 +406,21 @@ def _describe_unrelated_log(text: str, messages: Sequence[str]) -> str:
     if last := next(filter(None, map(_FATAL_ERROR.search, reversed(kubelet_lines))), None):
         return f"ends with an unrelated error: {last[1] or last[2]}"
     if rejected := _REJECTED_POD.search(text):
-        return (
-            f"shows a running kubelet whose Memory Manager rejects a pod: {rejected[1]}; to see "
-            "which pods hold the memory, run memqos reserve-memory on that node"
-        )
+        problem = f"shows a running kubelet whose Memory Manager rejects a pod: {rejected[1]}"
+        raise MissingInputError(MissingInput.POD_SIZE, f"the kubelet log {problem}")
+    if rejected := _REJECTIONS.search(text):
+        problem = f"shows a pod that was rejected with {rejected[0]}"
+        raise MissingInputError(MissingInput.POD_SIZE, f"the kubelet log {problem}")
+    migration = "kubelet logs it when it migrates a checkpoint from an older format"
+    fallback = _FALLBACK.search(text)
     if any(_STARTED in line for _, line in startup_lines(text)):
-        return "shows that the last start succeeded"
+        harmless = f'; "{fallback[0]}" is harmless, because {migration}' if fallback else ""
+        return f"shows that the last start succeeded{harmless}"
+    if fallback:
+        return (
+            f'shows no failed start. "{fallback[0]}" is harmless unless kubelet then exits with '
+            f"another error; {migration}"
+        )
     if re.search("(?m)\\S[>\N{HORIZONTAL ELLIPSIS}]$", text):
         return "has truncated lines; use 'journalctl -u kubelet --no-pager'"
     return "contains no Memory Manager error"

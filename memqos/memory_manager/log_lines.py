@@ -78,6 +78,11 @@ def _is_value_line(body: str, *, in_value: bool, in_journal: bool) -> bool:
     return in_value and any(indent in body for indent in ("\t", " " * 8, "#011", " > "))
 
 
+def is_talos_log(text: str) -> bool:
+    """Return whether a log is from ``talosctl logs``, whose lines start with an address."""
+    return re.match(r"\s*[0-9a-f]{1,4}[.:][0-9a-f.:]{2,40}: (?:\{|[IWEF]\d{4} )", text) is not None
+
+
 def is_json_line(line: str) -> bool:
     """Return whether a line is a complete JSON log record."""
     return _split_json(line) is not None

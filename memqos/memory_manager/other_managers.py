@@ -25,13 +25,19 @@ from memqos.kubelet.validation.node import (
     systemd_driver_errors,
 )
 from memqos.kubelet.validation.topology import DEFAULT_NUMA_LIMIT, numa_limit_error
-from memqos.memory_manager.checkpoint.cpu import CPUState, parse_cpu_state
+from memqos.memory_manager.checkpoint.cpu import CPUState, is_first_format, parse_cpu_state
 from memqos.memory_manager.rules import CPU_MANAGER_STATE
 from memqos.quantity import Quantity, parse_quantity
 from memqos.results import MissingInput, SkippedCheck, fix
+from memqos.versions import Feature, first_kubelet
 
 
 CPU_CHECKPOINT: Final = "cpu_manager_state"
+#: What is wrong with a ``cpu_manager_state`` in format v1.
+FIRST_FORMAT: Final = (
+    "is in the first format, which kubelet "
+    f"1.{first_kubelet(Feature.NO_CPU_CHECKPOINT_V1)} and later reject as corrupted"
+)
 #: The KubeletConfiguration fields that decide these checks, and do not affect the Memory Manager.
 CHECKED_FIELDS: Final = (
     "cpuManagerPolicy",
@@ -117,6 +123,7 @@ def check_cpu_state(
     *,
     minor_version: int,
     pod_level_gate: bool,
+    version_assumed: bool = False,
 ) -> Finding | SkippedCheck | None:
     """Check that ``cpu_manager_state`` is intact and matches the policy and the online CPUs."""
     if config is not None and (error := cpu_manager_error(config, online_cpus)):
@@ -136,6 +143,9 @@ def check_cpu_state(
         outcome = _check_with_config(state, config, online_cpus)
     if isinstance(outcome, Finding) or state.has_valid_checksum:
         return outcome
+    if is_first_format(checkpoint):
+        skipped = SkippedCheck(CPU_MANAGER_STATE.code, MissingInput.KUBELET_VERSION)
+        return skipped if version_assumed else _stale(FIRST_FORMAT)
     return _stale("is corrupted: its checksum does not match its contents")
 
 

@@ -11,6 +11,8 @@ from attrs import evolve, field, frozen
 from memqos._util import sentence
 from memqos.findings import Finding, Location, Note, Report, Severity
 from memqos.memory_manager import rules
+from memqos.memory_manager.checkpoint.encoder import machine_state_document
+from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
 from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.remediation.advice import Remedy, advise, advise_failure
 from memqos.memory_manager.remediation.rebaseline import RebaselineResult
@@ -97,6 +99,35 @@ class CheckpointValidation:
     def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
         """Return the ``CheckpointValidation`` document. See `Report.failures` for `fail_on`."""
         return document("CheckpointValidation", self.report.to_dict(fail_on), _fields(self))
+
+
+@frozen
+class CheckpointContents:
+    """What a checkpoint records, for a node whose memory is unknown. Its status is UNKNOWN.
+
+    Attributes:
+        checkpoint: The checkpoint.
+        report: Why the drift was not checked.
+    """
+
+    checkpoint: LoadedCheckpoint
+    report: Report
+
+    @property
+    def allocation(self) -> Allocation:
+        """The assignments and the free memory that the checkpoint records."""
+        from memqos.memory_manager import allocation  # noqa: PLC0415 - rarely needed
+
+        return allocation.summarize_allocation(self.checkpoint.content)
+
+    def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
+        """Return a ``CheckpointValidation`` document without a verdict."""
+        fields = {
+            "checkpoint": _checkpoint_fields(self.checkpoint),
+            "recordedState": machine_state_document(self.checkpoint.content.machine_state),
+            "allocation": self.allocation.to_dict(),
+        }
+        return document("CheckpointValidation", self.report.to_dict(fail_on), fields)
 
 
 def report_validation(
@@ -187,10 +218,18 @@ def _memory_findings(
         yield node.with_remedy(located, remedy)
 
 
+def _checkpoint_fields(loaded: LoadedCheckpoint | LoadFailure | None) -> dict[str, Any]:
+    return {
+        "format": loaded.format if loaded else "none",
+        "checksum": loaded.checksum_status if loaded else "absent",
+        "policyName": loaded.policy_name if loaded else None,
+        "assignments": loaded.assignments if loaded else None,
+    }
+
+
 def _fields(validation: CheckpointValidation) -> dict[str, Any]:
     result, inputs = validation.result, validation.inputs
     tolerance, other = result.tolerance, result.other_order
-    loaded = inputs.loaded if inputs else None
     return {
         **pick(result, "verdict reason message"),
         "kubeletStarts": result.starts,
@@ -202,12 +241,7 @@ def _fields(validation: CheckpointValidation) -> dict[str, Any]:
         "difference": result.difference and pick(result.difference, "field recorded expected"),
         "orderDependent": result.order_dependent,
         "otherOrder": None if other is None else {"verdict": other[0], "reason": other[1]},
-        "checkpoint": {
-            "format": loaded.format if loaded else "none",
-            "checksum": loaded.checksum_status if loaded else "absent",
-            "policyName": loaded.policy_name if loaded else None,
-            "assignments": loaded.assignments if loaded else None,
-        },
+        "checkpoint": _checkpoint_fields(inputs.loaded if inputs else None),
         "fileRewritten": result.file_rewritten,
         "stateAfter": result.state_document,
         "whatIf": [pick(item, "option verdict reason") for item in validation.remedy.what_if],

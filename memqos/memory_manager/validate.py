@@ -33,6 +33,7 @@ from memqos.memory_manager.assignments import (
     assignments,
     other_orders,
 )
+from memqos.memory_manager.checkpoint.cpu import is_first_format
 from memqos.memory_manager.checkpoint.encoder import encode_v1
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure, load
 from memqos.memory_manager.config import (
@@ -52,6 +53,8 @@ from memqos.memory_manager.drift import compare_drift
 from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.machine import Machine, default_state
 from memqos.memory_manager.other_managers import (
+    CPU_CHECKPOINT,
+    FIRST_FORMAT,
     check_cgroup_version,
     check_cpu_state,
     check_numa_limit,
@@ -92,6 +95,19 @@ class UnknownVerdictError(MissingInputError):
 
 class NothingCheckedError(MissingInputError):
     """There is neither a checkpoint nor a kubelet configuration to validate."""
+
+
+class OtherMachineError(MissingInputError):
+    """The checkpoint was written on a machine whose memory is unknown.
+
+    Attributes:
+        inputs: The checkpoint and the configuration. Their machine is not that of the node.
+    """
+
+    def __init__(self, inputs: ValidationInput) -> None:
+        message = "the checkpoint does not match this machine, and no kubelet has run here"
+        super().__init__(MissingInput.MATCHING_MACHINE, message)
+        self.inputs = inputs
 
 
 def _parse_config(config: KubeletConfig | Mapping[str, Any] | str | None) -> KubeletConfig | None:
@@ -211,6 +227,11 @@ class ValidationInput:
         if self.config is not None:
             yield from self.config.notes
             yield from config_warnings(self.config)
+        is_rejected = kubelet_has(self.minor_version, Feature.NO_CPU_CHECKPOINT_V1)
+        if (self.version_assumed or not is_rejected) and is_first_format(
+            self.cpu_checkpoint or b""
+        ):
+            yield f"{CPU_CHECKPOINT} {FIRST_FORMAT}; validate with that version before an upgrade"
         if warning := kubelet_warning(self.minor_version):
             yield warning
         if self.configured_assumption is not None:
@@ -356,6 +377,7 @@ def evaluate(
             inputs.online_cpus,
             minor_version=inputs.minor_version,
             pod_level_gate=settings.pod_level_gate,
+            version_assumed=inputs.version_assumed,
         ),
         check_swap(inputs.config, has_swap=inputs.has_swap),
         check_cgroup_version(
@@ -632,7 +654,7 @@ def _require_complete_config(inputs: ValidationInput) -> None:
 
 
 def require_matching_machine(inputs: ValidationInput) -> None:
-    """Raise MissingInputError if the checkpoint does not match the machine's NUMA nodes.
+    """Raise OtherMachineError if the checkpoint does not match the machine's NUMA nodes.
 
     Call this when memqos runs on a machine that is not a node, such as a laptop. A mismatch there
     only shows that the checkpoint came from a different machine.
@@ -643,8 +665,7 @@ def require_matching_machine(inputs: ValidationInput) -> None:
         result.expected or result.excess or result.reason is Reason.RESERVED_MEMORY_UNKNOWN_NODE
     )
     if depends_on_machine and not result.starts:
-        message = "the checkpoint does not match this machine, and no kubelet has run here"
-        raise MissingInputError(MissingInput.MATCHING_MACHINE, message)
+        raise OtherMachineError(inputs)
 
 
 def _require_hugepages(inputs: ValidationInput, result: ValidationResult) -> None:

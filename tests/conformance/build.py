@@ -120,6 +120,23 @@ def build_admission(minor: int) -> Path:
     return program
 
 
+def build_cpu_loader(minor: int) -> Path:
+    """Build only the loader of cpu_manager_state for a kubelet minor version, and return its path.
+
+    Raises:
+        UnavailableError: Go or a required module is missing.
+    """
+    source = (HERE / "cpu_loader" / "main.go").read_bytes()
+    directory = CACHE / f"cpu-loader-{VERIFIED_KUBELETS[minor]}"
+    program = directory / f"oracle-{hashlib.sha256(source).hexdigest()[:12]}"
+    if not program.exists():
+        with _locked(directory):
+            make_module(VERIFIED_KUBELETS[minor], directory)
+            (directory / "main.go").write_bytes(source)
+            _go(directory, *_BUILD, "-o", str(program), ".")
+    return program
+
+
 def build_talos() -> Path:
     """Build the oracle for Talos expressions if needed, and return its path.
 

@@ -11,7 +11,7 @@ from memqos.manifests import NodeFacts
 from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_qos import Driver, plan_cgroups
 from memqos.versions import VERIFIED_KUBELETS
-from tests.conformance import admission_cases
+from tests.conformance import admission_cases, cpu_loader_cases
 from tests.support.conformance import memqos_response
 
 
@@ -41,6 +41,13 @@ def test_admission_matches_the_recorded_kubelet(minor: int) -> None:
     lines = (admission_cases.RECORDS / f"1.{minor}.jsonl").read_text(encoding="utf-8").splitlines()
     for case, line in zip(admission_cases.cases(), lines, strict=True):
         assert admission_cases.memqos_response(case, minor) == json.loads(line), case
+
+
+@pytest.mark.parametrize("minor", cpu_loader_cases.MINORS)
+def test_cpu_state_formats_match_the_recorded_loader(minor: int) -> None:
+    records = json.loads(cpu_loader_cases.RECORDS.read_text(encoding="utf-8"))
+
+    assert cpu_loader_cases.memqos_responses(minor) == records[VERIFIED_KUBELETS[minor]]
 
 
 def test_plan_matches_cgroups_of_running_kubelet() -> None:

@@ -14,7 +14,7 @@ from memqos.adapters.fs.files import write_atomically
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.boot_history import read_boots
 from memqos.adapters.node.boot_unit import check_installation, render_unit
-from memqos.adapters.node.checkpoint_reader import NodeInputs, read_node_access
+from memqos.adapters.node.checkpoint_reader import NodeInputs, is_talos, read_node_access
 from memqos.adapters.node.checkpoint_report import report_node, write_update
 from memqos.adapters.node.checkpoint_writer import (
     parent_directory,
@@ -34,6 +34,7 @@ from memqos_cli.output.memory_manager.next_step import suggest_command
 from memqos_cli.output.memory_manager.rebaseline import (
     rebaseline_screen,
 )
+from memqos_cli.output.memory_manager.tolerance import image_hints
 from memqos_cli.output.report import DOCUMENT_FORMATS, Output, finish
 from memqos_cli.output.terminal import is_verbose, note, write
 
@@ -147,6 +148,8 @@ def _print_unit(host: Host, checkpoint: str | None, drift_tolerance: str | None)
         checkpoint = str(Path(checkpoint).absolute())
         arguments.append(checkpoint)
     host.check()
+    if is_talos(host, None):
+        raise InputError("Talos has no systemd, so it cannot run the unit")
     node = read_node_access(host, str(Path(checkpoint).parent) if checkpoint else None)
     root_dir = str(Path(node.checkpoint).parent)
     if problem := check_installation(code_paths(), root_dir):
@@ -193,7 +196,12 @@ def _finish(result: CheckpointRebaseline, inputs: NodeInputs, output_format: str
     elif refusal:
         note(f"refused: {refusal}")
     try:
-        finish(result, output, lambda: rebaseline_screen(result, inputs, wide=output.is_wide))
+        finish(
+            result,
+            output,
+            lambda: rebaseline_screen(result, inputs, wide=output.is_wide),
+            hints=image_hints(inputs.image),
+        )
     except OSError:
         if result.outcome.written:
             file = inputs.checkpoint_file

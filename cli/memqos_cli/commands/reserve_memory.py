@@ -17,7 +17,7 @@ from memqos.errors import InputError
 from memqos.memory_manager.admission import parse_requests
 from memqos.memory_manager.remediation.reservation_plan import plan_reservation
 from memqos_cli.options.common import kubelet_version_option, require_one_stdin
-from memqos_cli.options.kubelet import reservation_options
+from memqos_cli.options.kubelet import open_source, reservation_options
 from memqos_cli.options.report import ReportCommand, answer_options
 from memqos_cli.output.memory_manager.reservation import RESERVATION_HINTS, reservation_screen
 from memqos_cli.output.report import Output, finish
@@ -31,6 +31,12 @@ def _parse_pod_size(_ctx: Any, _param: Any, value: str | None) -> dict[str, int]
 
 
 @click.command(cls=ReportCommand, kind="MemoryReservation")
+@click.argument(
+    "source",
+    required=False,
+    metavar="[SNAPSHOT|CHECKPOINT]",
+    type=click.Path(readable=False, allow_dash=True),
+)
 @reservation_options
 @click.option(
     "--numa-node",
@@ -52,6 +58,7 @@ def _parse_pod_size(_ctx: Any, _param: Any, value: str | None) -> dict[str, int]
 @answer_options("wide")
 def command(
     *,
+    source: str | None,
     system_reserved: dict[str, Any],
     kube_reserved: dict[str, Any],
     eviction_hard: dict[str, Any],
@@ -75,7 +82,8 @@ def command(
     policy. The output lists the existing memory assignments that block the pod. If you specify a
     new reservation, the check assumes that the node has no pods. CPUs and devices are not modeled.
 
-    SNAPSHOT is the same as --root. The default is the local node.
+    SNAPSHOT is the same as --root. The default is this machine, if it has kubelet's root
+    directory. Elsewhere, pass a copy of the node's CHECKPOINT, or its NUMA nodes with --numa-node.
 
     Exits 1 if no valid reservation exists, or if the pod is rejected.
 
@@ -85,13 +93,15 @@ def command(
       memqos reserve-memory --system-reserved memory=2Gi --kube-reserved memory=1Gi
       memqos reserve-memory --machine-info machine.json --kube-reserved memory=4Gi --pod-size 9Gi
     """
+    host, checkpoint = open_source(source, host)
     require_one_stdin(*kubelet_config, machine_info)
     overrides = system_reserved | kube_reserved | eviction_hard
-    validation = read_reservation_input(
+    validation, machine_source = read_reservation_input(
         host,
         kubelet_version=kubelet_version,
         kubelet_config=kubelet_config,
         machine_info=machine_info,
+        checkpoint=checkpoint,
         with_checkpoint=bool(requests) and not (overrides or numa_nodes),
     )
     plan = plan_reservation(
@@ -102,5 +112,5 @@ def command(
         pod_names=read_pod_names(host),
     )
     plan = place_reservation(plan, host, validation.config, kubelet_config)
-    screen = partial(reservation_screen, plan, wide=output.is_wide)
+    screen = partial(reservation_screen, plan, machine_source, wide=output.is_wide)
     finish(plan, output, screen, hints=RESERVATION_HINTS)

@@ -13,16 +13,21 @@ from memqos.adapters.node.checkpoint_reader import NodeInputs
 from memqos.adapters.node.checkpoint_report import report_node
 from memqos.adapters.node.memory import read_kernel
 from memqos.errors import InputError
+from memqos.findings import Note, Report
 from memqos.kubelet.rules import REJECTED
+from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint
+from memqos.memory_manager.report import CheckpointContents
 from memqos.memory_manager.rules import CHECKPOINT
-from memqos.memory_manager.validate import NothingCheckedError
+from memqos.memory_manager.validate import NothingCheckedError, OtherMachineError
 from memqos_cli.options.kubelet import CheckpointCommand, checkpoint_options, read_node
 from memqos_cli.options.report import report_options
 from memqos_cli.output.memory_manager.checkpoint import (
+    contents_screen,
     validation_screen,
 )
 from memqos_cli.output.memory_manager.metrics import validation_metrics
 from memqos_cli.output.memory_manager.next_step import suggest_command
+from memqos_cli.output.memory_manager.tolerance import image_hints
 from memqos_cli.output.report import CI_FORMATS, Output, Screen, finish
 from memqos_cli.output.terminal import note
 
@@ -38,7 +43,7 @@ def command(output: Output, textfile: str | None, **options: Any) -> None:
     """Check whether kubelet accepts its Memory Manager checkpoint, and show how to fix it.
 
     CHECKPOINT defaults to memory_manager_state in kubelet's --root-dir. You can also pass a
-    kubelet log or a snapshot.
+    kubelet log or a snapshot. For a checkpoint without its node, the command shows the contents.
 
     The command also checks cpu_manager_state and the Topology Manager's NUMA node limit. On a
     machine that is not a Kubernetes node, pass --kubelet-config to check only the configuration.
@@ -53,8 +58,19 @@ def command(output: Output, textfile: str | None, **options: Any) -> None:
       memqos validate-checkpoint state.json --machine-info machine.json --iomem iomem.txt
       journalctl -u kubelet | memqos validate-checkpoint -
     """
-    inputs = read_node(**options)
     needs_metrics = textfile is not None or output.format == "prometheus"
+    try:
+        inputs = read_node(**options)
+    except OtherMachineError as error:
+        loaded = error.inputs.loaded
+        if (
+            needs_metrics
+            or not isinstance(loaded, LoadedCheckpoint)
+            or not error.inputs.stored_state
+        ):
+            raise
+        contents = CheckpointContents(loaded, Report(unchecked=[Note.from_error(error)]))
+        finish(contents, output, lambda: contents_screen(contents))
     scenarios = _evaluate_scenarios(inputs, options["host"]) if needs_metrics else {}
     if textfile is not None and scenarios and scenarios["configured"].verdict is None:
         # Publish "unknown" now, because validation is about to raise the reason.
@@ -79,7 +95,7 @@ def command(output: Output, textfile: str | None, **options: Any) -> None:
             return validation_metrics(inputs, validation.result, scenarios)
         return validation_screen(validation, inputs, output)
 
-    finish(validation, output, screen)
+    finish(validation, output, screen, hints=image_hints(inputs.image))
 
 
 def _evaluate_scenarios(inputs: NodeInputs, host: Host) -> Mapping[str, NodeResult]:

@@ -9,10 +9,12 @@ import click
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import ARCHIVES, open_host
-from memqos.adapters.node.checkpoint_reader import NodeInputs, read_node_inputs
+from memqos.adapters.node.checkpoint_reader import NodeInputs, is_checkpoint_file, read_node_inputs
 from memqos.adapters.node.memory import IOMEM
 from memqos.errors import InputError
 from memqos.kubelet.flags import parse_flags
+from memqos.memory_manager.reasons import UnknownReason
+from memqos.memory_manager.validate import UnknownVerdictError
 from memqos_cli.options.common import (
     combine,
     drift_tolerance_option,
@@ -21,10 +23,10 @@ from memqos_cli.options.common import (
     kubelet_version_option,
     require_one_stdin,
     root_option,
-    snapshot_options,
     verbosity_options,
 )
 from memqos_cli.options.report import ReportCommand
+from memqos_cli.output.memory_manager.tolerance import NO_TOLERANCE
 from memqos_cli.output.terminal import note
 
 
@@ -47,9 +49,30 @@ class CheckpointCommand(ReportCommand):
                 ctx.params.update(checkpoint=None, host=open_host(path))
         return remaining
 
+    def invoke(self, ctx: click.Context) -> Any:
+        """Run the command. If the tolerance cannot be derived, name the option that sets one."""
+        try:
+            return super().invoke(ctx)
+        except UnknownVerdictError as error:
+            if error.reason is UnknownReason.KERNEL_IMAGE:
+                note(NO_TOLERANCE)
+            raise
+
 
 def _is_snapshot(path: str) -> bool:
     return path.endswith(tuple(ARCHIVES)) or os.path.isdir(os.path.join(path, "sys"))
+
+
+def open_source(source: str | None, host: Host) -> tuple[Host, str | None]:
+    """Return the node and the checkpoint for an argument that is a snapshot or a checkpoint."""
+    if source is None:
+        return host, None
+    if is_checkpoint_file(source):
+        return host, source
+    if host.root != "/":
+        raise click.UsageError("--root and SNAPSHOT cannot be used together")
+    host = click.get_current_context().params["host"] = open_host(source)
+    return host, None
 
 
 def _flag(help_text: str, *, metavar: str, repeatable: bool = False) -> dict[str, Any]:
@@ -142,7 +165,7 @@ checkpoint_options = combine(
 
 #: The options that select a machine and its memory reservations.
 reservation_options = combine(
-    snapshot_options, kubelet_config_option, *_RESERVATIONS, _MACHINE_INFO, verbosity_options
+    root_option, kubelet_config_option, *_RESERVATIONS, _MACHINE_INFO, verbosity_options
 )
 
 

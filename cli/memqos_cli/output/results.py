@@ -62,9 +62,13 @@ HINTS: Final = {
     MissingInput.GENERATED_PODS: "If these objects create pods, pass the pods with -f.",
     MissingInput.RENDERED_MANIFESTS: "Render and check each environment's manifests separately.",
     MissingInput.NUMA_TOPOLOGY: "Run on the node, or pass a snapshot with --root.",
+    MissingInput.NODE_MEMORY: "Run on the node, or pass its snapshot, its memory_manager_state "
+    "or --machine-info.",
     MissingInput.NODE_ROOT: "Run memqos on the node, or point --root at its root directory.",
     MissingInput.OOM_CONFIG: "To use the node's trigger, pass --config or --talos-version.",
     MissingInput.PAGE_SIZE: "Override it with --page-size.",
+    MissingInput.POD_SIZE: "To see whether the pod fits, run memqos reserve-memory --pod-size "
+    "SIZE on that node.",
     MissingInput.PODS: "Pass the pods with -f.",
     MissingInput.PRESSURE: "Needs memory.pressure; boot the kernel with psi=1.",
     MissingInput.REMOTE_IOMEM: "Pass a copy of /proc/iomem with --iomem.",

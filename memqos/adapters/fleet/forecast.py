@@ -120,6 +120,7 @@ def forecast_inputs(name: str, inputs: NodeInputs, options: ForecastOptions) -> 
             name=inputs.node_name,
             checkpoint=inputs.node_checkpoint,
             unit=inputs.unit,
+            is_talos=inputs.is_talos,
             is_local=host.root == "/",
             flag_fields=fields_to_set_as_flags(validation.config),
         ),

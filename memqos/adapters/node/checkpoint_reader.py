@@ -14,6 +14,7 @@ from memqos.adapters.fs.files import (
     MAX_LOG_BYTES,
     decode_input,
     decode_log,
+    open_file,
     read_input,
 )
 from memqos.adapters.fs.host import Host
@@ -39,6 +40,7 @@ from memqos.adapters.node.memory import (
     read_checkpoint,
     read_image,
     read_image_file,
+    read_kernel,
     read_machine,
 )
 from memqos.adapters.node.memory_loss import check_memory_loss
@@ -51,7 +53,8 @@ from memqos.formats.documents import parse_documents
 from memqos.kubelet.config import KubeletConfig
 from memqos.memory_manager import KernelImage, Machine, ValidationInput
 from memqos.memory_manager.checkpoint.detect import extract_checkpoint
-from memqos.memory_manager.config import placeholder_machine
+from memqos.memory_manager.config import placeholder_machine, recorded_machine
+from memqos.memory_manager.log_lines import is_talos_log
 from memqos.memory_manager.machine import find_logged_machine, parse_machine_info
 from memqos.memory_manager.other_managers import CHECKED_FIELDS
 from memqos.memory_manager.remediation.steps import NodeAccess
@@ -89,6 +92,8 @@ class NodeInputs(NamedTuple):
         pod_names: The known ``namespace/name`` of each pod, by UID.
         version_source: A description of how the kubelet version was determined.
         notes: Problems found while reading.
+        machine_source: Where the NUMA topology comes from. Empty if it is unknown.
+        is_talos: Whether the node runs Talos.
     """
 
     host: Host
@@ -106,6 +111,8 @@ class NodeInputs(NamedTuple):
     pod_names: Mapping[str, str]
     version_source: str
     notes: tuple[Note, ...]
+    machine_source: str = ""
+    is_talos: bool = False
 
 
 def read_validation_input(root: Root = "/") -> ValidationInput:
@@ -196,7 +203,7 @@ def read_node_inputs(
         notes=(image_note,) if image_note and (iomem or not is_log) else (),
     )
     if is_log:
-        return inputs
+        return inputs._replace(is_talos=is_talos_log(inputs.log or "") or is_talos(host, config))
     if len(data or b"") > MAX_INPUT_BYTES:
         raise HostIOError(path, f"larger than {MAX_INPUT_BYTES} bytes")
     content, warnings = _check_checkpoint(
@@ -240,7 +247,13 @@ def read_node_inputs(
     )
     if validation.settings.policy_name == "Static":  # other policies ignore the kernel image
         notes += inputs.notes
-    return inputs._replace(validation=validation, version_source=source, notes=notes)
+    return inputs._replace(
+        validation=validation,
+        version_source=source,
+        notes=notes,
+        machine_source=_machine_source(host, machine_info) if machine else "",
+        is_talos=is_talos(host, config),
+    )
 
 
 def _missing_inputs(
@@ -281,6 +294,20 @@ def _find_machine(
         if is_node and config.memory_manager_policy != "None":
             raise
         return None, ()
+
+
+def _machine_source(host: Host, machine_info: str | None) -> str:
+    source = machine_info or host.root
+    return {"/": "this machine", "-": "standard input"}.get(source, source)
+
+
+def is_talos(host: Host, config: KubeletConfig | None) -> bool:
+    """Return whether a node, or the configuration that was passed for it, is that of Talos."""
+    if config is not None and config.is_talos:
+        return True
+    if kernel := read_kernel(host):
+        return kernel.endswith("-talos")
+    return host.exists("etc/kubernetes/kubelet.yaml")  # files that were read with talosctl
 
 
 def _read_cpu_checkpoint(host: Host, root_dir: str, checkpoint: str | None) -> bytes | None:
@@ -345,6 +372,15 @@ def read_pod_names(host: Host) -> Mapping[str, str]:
     return {parts[2]: f"{parts[0]}/{parts[1]}" for parts in directories if len(parts) == 3}
 
 
+def is_checkpoint_file(path: str) -> bool:
+    """Return whether a path is a regular file with a checkpoint, rather than a snapshot."""
+    if not os.path.isfile(path):
+        return False
+    with open_file(path) as file:
+        head = file.read(4096)
+    return b"policyName" in head and b"\0" not in head  # a tar header has NULs
+
+
 def _is_log(data: bytes) -> bool:
     from memqos.memory_manager.kubelet_log import is_kubelet_log  # noqa: PLC0415 - slow
 
@@ -397,32 +433,49 @@ def read_reservation_input(
     kubelet_version: int | None = None,
     kubelet_config: Sequence[str] = (),
     machine_info: str | None = None,
+    checkpoint: str | None = None,
     with_checkpoint: bool = False,
-) -> ValidationInput:
-    """Read the inputs of `plan_reservation`. This works even if kubelet has never run.
+) -> tuple[ValidationInput, str]:
+    """Read the inputs of `plan_reservation`, and name the source of their NUMA topology.
 
-    The checkpoint is read only if `with_checkpoint` is set, because that requires root. The other
-    arguments and the errors are the same as for `read_node_inputs`.
+    This machine counts as the node only if it has kubelet's root directory. Otherwise, the
+    topology is the one that `checkpoint` records, or a placeholder. The node's own checkpoint is
+    read only if `with_checkpoint` is set, because that requires root. The other arguments and the
+    errors are the same as for `read_node_inputs`.
     """
     host.check()
-    config = read_kubelet_config(kubelet_config, host=host)
-    machine, _ = _read_machine(host, machine_info)
-    is_remote = host.root == "/" and machine_info is not None
-    image, _ = _read_image(host, None, is_remote=is_remote)
-    minor_version, _ = _resolve_version(host, kubelet_version)
-    checkpoint = None
-    if with_checkpoint and not is_remote:
-        configured_dir = config.root_dir if config and kubelet_config else None
-        location = locate_checkpoint(find_root_dir(host, configured_dir))
-        checkpoint = read_checkpoint(host, location=location, directory_required=False)
-    return ValidationInput(
-        machine=machine,
-        checkpoint=checkpoint,
-        kernel_image=image,
-        config=config,
-        kubelet_version=minor_version,
-        may_run_guaranteed_pods=is_remote or _may_run_guaranteed_pods(host, config),
+    is_copy = host.root == "/" and checkpoint is not None and not _is_live(host, checkpoint, "")
+    config = read_kubelet_config(kubelet_config, host=None if is_copy else host)
+    root_dir = DEFAULT_ROOT_DIR
+    if with_checkpoint or host.root == "/":
+        root_dir = find_root_dir(host, config.root_dir if config and kubelet_config else None)
+    is_node = host.root != "/" or (
+        machine_info is None and not is_copy and host.exists(root_dir.lstrip("/"))
     )
+    content = None
+    if checkpoint is not None:
+        data, path, _ = _read_checkpoint(host, checkpoint, root_dir, directory_required=False)
+        content, _ = _check_checkpoint(
+            data, path, is_explicit=True, missing_ok=False, is_live=False
+        )
+    elif with_checkpoint and is_node:
+        location = locate_checkpoint(root_dir)
+        content = read_checkpoint(host, location=location, directory_required=False)
+    machine = _read_machine(host, machine_info)[0] if is_node or machine_info else None
+    inputs = ValidationInput(
+        machine=machine or placeholder_machine(config),
+        checkpoint=content,
+        kernel_image=_read_image(host, None, is_remote=not is_node)[0],
+        config=config,
+        kubelet_version=_resolve_version(host, kubelet_version)[0],
+        may_run_guaranteed_pods=not is_node or _may_run_guaranteed_pods(host, config),
+        machine_known=machine is not None,
+    )
+    if machine is not None:
+        return inputs, _machine_source(host, machine_info)
+    if checkpoint is not None and inputs.stored_state:
+        return evolve(inputs, machine=recorded_machine(inputs.stored_state)), checkpoint
+    return inputs, ""
 
 
 def find_unit(host: Host) -> str | None:

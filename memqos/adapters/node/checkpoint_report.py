@@ -9,7 +9,12 @@ from attrs import evolve
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import Root, open_host
-from memqos.adapters.node.checkpoint_reader import NodeInputs, read_node_access, read_node_inputs
+from memqos.adapters.node.checkpoint_reader import (
+    NodeInputs,
+    is_talos,
+    read_node_access,
+    read_node_inputs,
+)
 from memqos.adapters.node.checkpoint_writer import (
     KubeletRunningError,
     StateFileError,
@@ -49,6 +54,7 @@ def node_access(inputs: NodeInputs) -> NodeAccess:
         name=inputs.node_name,
         checkpoint=inputs.node_checkpoint,
         unit=inputs.unit,
+        is_talos=inputs.is_talos,
         flag_fields=fields_to_set_as_flags(
             inputs.validation.config if inputs.validation else None
         ),
@@ -237,6 +243,7 @@ def place_reservation(
         return plan
     if plan.rollout:
         root_dir = config.root_dir if config and names else None
-        advice = plan_steps(plan.rollout, read_node_access(host, root_dir))
+        access = evolve(read_node_access(host, root_dir), is_talos=is_talos(host, config))
+        advice = plan_steps(plan.rollout, access)
     files = ConfigFiles(host, names, fields_to_set_as_flags(config))
     return evolve(plan, advice=files.place_edits(advice))

@@ -56,6 +56,9 @@ def parse_cpu_state(checkpoint: bytes, minor_version: int) -> CPUState:
             data = _string(document, "data")
             is_valid = document.get("dataChecksum") == data_checksum(data)
             return _state(fields.mapping(json.loads(data), "$.data"), is_valid=is_valid)
+        if is_first_format(checkpoint):
+            is_valid = not kubelet_has(minor_version, Feature.NO_CPU_CHECKPOINT_V1)
+            return _state({**document, "podEntries": None}, is_valid=is_valid)
         return _legacy_state(document, minor_version)
     except (ValueError, RecursionError):
         raise InputError("not a valid CPU Manager checkpoint") from None
@@ -75,6 +78,25 @@ def legacy_checksum(document: Mapping[str, object], *, has_pods: bool, suffix: s
     if has_pods:
         dump += f"PodEntries:(state.PodCPUAssignments){_dump_pods(document)} "
     return fnv1a_32(f"{dump}Checksum:(checksum.Checksum)0}}".encode())
+
+
+def is_first_format(checkpoint: bytes) -> bool:
+    """Return whether ``cpu_manager_state`` has a valid checksum of format v1, and no assignments.
+
+    kubelet rewrites the file only when the state changes, so such a file survives upgrades.
+    """
+    try:
+        document = fields.mapping(json.loads(checkpoint), "$")
+        dump = (
+            f"(*state.{_STRUCT_NAME}){{PolicyName:(string){_string(document, 'policyName')} "
+            f"DefaultCPUSet:(string){_string(document, 'defaultCpuSet')} "
+            "Entries:(map[string]string)map[] Checksum:(checksum.Checksum)0}"
+        )
+        checksum = fnv1a_32(dump.encode())
+    except (InputError, ValueError, RecursionError):
+        return False
+    has_more = document.get("entries") or document.get("data") or document.get("dataChecksum")
+    return not has_more and document.get("checksum") == checksum
 
 
 def _legacy_state(document: Mapping[str, object], minor_version: int) -> CPUState:

@@ -164,10 +164,11 @@ def _rebaseline_helps(inputs: ValidationInput, machines: Sequence[Machine]) -> b
 def _evaluate_on(inputs: ValidationInput, machine: Machine, *, tolerant: bool) -> ValidationResult:
     """Validate the checkpoint against `machine`.
 
-    If `tolerant` is true, use the automatic drift tolerance instead of the configured one.
+    If `tolerant` is true, use the automatic drift tolerance unless one is configured, as
+    `rebaseline` does.
     """
     settings = _settings(inputs, machine)
-    if tolerant:
+    if tolerant and not settings.policy_options:
         settings = settings.with_tolerance("auto")
     return evaluate(inputs, settings, machine)
 

@@ -64,6 +64,7 @@ def rebaseline(inputs: ValidationInput) -> RebaselineResult:
 
     Args:
         inputs: The node. If it has no drift tolerance, the automatic one of KEP-6232 applies.
+            A tolerance of ``off`` prevents the re-baseline.
 
     Returns:
         The new checkpoint, or the reason why a re-baseline is unsafe. A new checkpoint must match
@@ -85,8 +86,10 @@ def try_rebaseline(inputs: ValidationInput) -> RebaselineResult:
     settings = inputs.settings
     # Here `drift_tolerance` limits the re-baseline; it does not simulate KEP-6232.
     decision = evolve(evaluate(inputs), assumption=inputs.configured_assumption)
-    is_exact = decision.tolerance is not None and not decision.tolerance.bytes
-    if decision.verdict not in STARTING and is_exact and is_static:
+    is_unset = (
+        decision.tolerance is not None and decision.tolerance.source is ToleranceSource.UNSET
+    )
+    if decision.verdict not in STARTING and is_unset and is_static:
         settings = settings.with_tolerance("auto")
         decision = evaluate(inputs, settings)
     if decision.verdict is Verdict.EXACT:
@@ -108,6 +111,8 @@ def try_rebaseline(inputs: ValidationInput) -> RebaselineResult:
         )
         if decision.tolerance and decision.tolerance.source is ToleranceSource.UNDERIVABLE:
             message += ". The size of the kernel image is not known, so no drift can be accepted"
+        elif decision.tolerance and decision.tolerance.source is ToleranceSource.OFF:
+            message += ". The tolerance is off, so no drift can be accepted"
         return refuse(message)
     original = _load_original_format(inputs, loaded)
     if original is None:

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
-from attrs import frozen
+from attrs import evolve, frozen
 
-from memqos.errors import require_type
+from memqos.errors import InputError, require_type
 from memqos.findings import Finding, Note, Report
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.edits import edited_fields
@@ -15,6 +15,9 @@ from memqos.kubelet.validation import validate_config
 from memqos.memory_manager import rules
 from memqos.memory_manager.admission import Admission, admit_container
 from memqos.memory_manager.allocation import Allocation, summarize_allocation
+from memqos.memory_manager.checkpoint.loader import LoadFailure
+from memqos.memory_manager.config import placeholder_machine
+from memqos.memory_manager.reasons import Reason
 from memqos.memory_manager.remediation.advice import Remedy
 from memqos.memory_manager.remediation.reserved_memory import (
     Reservation,
@@ -24,7 +27,16 @@ from memqos.memory_manager.remediation.reserved_memory import (
 from memqos.memory_manager.remediation.steps import NodeAccess, plan_steps
 from memqos.memory_manager.validate import ValidationInput, evaluate
 from memqos.quantity import format_bytes
-from memqos.results import KUBELET_CONFIGURATION, Advice, Edit, MissingInput, Step, fix
+from memqos.results import (
+    KUBELET_CONFIGURATION,
+    Advice,
+    Edit,
+    MissingInput,
+    MissingInputError,
+    SkippedCheck,
+    Step,
+    fix,
+)
 from memqos.serialize import document, pick
 from memqos.versions import kubelet_warning
 
@@ -106,7 +118,8 @@ def plan_reservation(
     Source: kubelet's Memory Manager; see `reserve_memory` and `admit_container`.
 
     Args:
-        inputs: The node.
+        inputs: The node. Unless its machine is known, the NUMA nodes are those of the checkpoint,
+            or else those in `numa_nodes` and ``reservedMemory``, whose sizes are unknown.
         reservations: Overrides such as ``{"kubeReserved": {"memory": "1Gi"}}``.
         numa_nodes: The NUMA nodes to reserve on. Defaults to all nodes with CPUs.
         requests: The bytes that a Guaranteed pod's only container requests, by resource name.
@@ -117,8 +130,12 @@ def plan_reservation(
 
     Raises:
         InputError: An amount or a NUMA node is invalid, or the checkpoint cannot be loaded.
+        MissingInputError: The answer depends on the unknown machine.
     """
     require_type(inputs, ValidationInput, "inputs")
+    has_sizes = inputs.machine_known or bool(inputs.stored_state)
+    if not has_sizes:
+        inputs = _without_sizes(inputs, reservations or {}, numa_nodes, has_pod=bool(requests))
     reservation = None
     if requests and not reservations and not numa_nodes:
         reservation = keep_reservation(inputs)
@@ -131,6 +148,10 @@ def plan_reservation(
             numa_nodes=numa_nodes,
             minor_version=inputs.minor_version,
         )
+    if not has_sizes:
+        nodes = (evolve(node, memory_bytes=None, pods_bytes=None) for node in reservation.nodes)
+        skipped = SkippedCheck("reservation-fits-machine", MissingInput.NUMA_TOPOLOGY)
+        reservation = evolve(reservation, nodes=tuple(nodes), skipped=(skipped,))
     allocation = admission = None
     if requests and not reservation.refusal:
         allocation = summarize_allocation(reservation.state, pod_names or {})
@@ -149,6 +170,28 @@ def plan_reservation(
         allocation=allocation,
         admission=admission,
     )
+
+
+def _without_sizes(
+    inputs: ValidationInput,
+    reservations: Mapping[str, Mapping[str, str]],
+    numa_nodes: Collection[int],
+    *,
+    has_pod: bool,
+) -> ValidationInput:
+    """Return the inputs with the NUMA nodes that the caller named, if their IDs are enough."""
+    if isinstance(inputs.loaded, LoadFailure):
+        raise InputError("the checkpoint is unreadable; run memqos validate-checkpoint")
+    config = inputs.config or KubeletConfig()
+    eviction = reservations.get("evictionHard", config.eviction_hard)
+    if has_pod or evolve(config, eviction_hard=eviction).has_relative_threshold:
+        subject = "admission" if has_pod else "a percentage in evictionHard"
+        message = f"{subject} depends on the node's memory, which is unknown"
+        raise MissingInputError(MissingInput.NODE_MEMORY, message)
+    if not numa_nodes and not config.reserved_memory:
+        message = "the node's NUMA nodes are unknown, and no kubelet has run here"
+        raise MissingInputError(MissingInput.NODE_MEMORY, message)
+    return evolve(inputs, machine=placeholder_machine(config, numa_nodes))
 
 
 def _advice(reservation: Reservation, rollout: Remedy | None) -> Advice | None:
@@ -178,7 +221,14 @@ def _notes(inputs: ValidationInput, reservation: Reservation) -> Iterator[Note]:
     if warning := kubelet_warning(inputs.minor_version):
         yield Note(warning)
     if not reservation.fields:
-        if not evaluate(inputs).starts:
+        result = evaluate(inputs)
+        if result.reason is Reason.POLICY_MISMATCH:
+            yield Note(
+                f"the checkpoint has the policy {inputs.content.policy_name}, but the "
+                f"configuration has {inputs.settings.policy_name}; this result is for "
+                f"{reservation.state.policy_name}"
+            )
+        if not result.starts and inputs.machine_known:
             yield _STALE
         return
     yield from _unrelated_errors(inputs, reservation)
@@ -186,6 +236,8 @@ def _notes(inputs: ValidationInput, reservation: Reservation) -> Iterator[Note]:
         yield _NO_CONFIG
     elif config.memory_manager_policy != "Static":
         yield Note(_NOT_STATIC.format(config.memory_manager_policy))
+    if not inputs.machine_known and not inputs.stored_state:
+        return
     if inputs.kernel_image is None or inputs.kernel_image.size_bytes is None:
         headroom = format_bytes(reservation.image_bytes)
         yield Note(f"the kernel image size is unknown; assuming {headroom}")

@@ -40,15 +40,15 @@ class NodeShare:
 
     Attributes:
         numa_node: The NUMA node ID.
-        memory_bytes: MemTotal, excluding hugepages.
+        memory_bytes: MemTotal, excluding hugepages. None if the machine is unknown.
         reserved_bytes: The node's share of the reservation.
-        pods_bytes: The memory left for pods if the kernel is loaded on this node.
+        pods_bytes: The memory left for pods if the kernel is loaded on this node, if known.
     """
 
     numa_node: int
-    memory_bytes: int
+    memory_bytes: int | None
     reserved_bytes: int
-    pods_bytes: int
+    pods_bytes: int | None
 
 
 @frozen(kw_only=True)
@@ -213,6 +213,10 @@ def keep_reservation(inputs: ValidationInput) -> Reservation | None:
         InputError: kubelet cannot load the checkpoint, so the assignments are unknown.
     """
     result = evaluate(inputs)
+    is_complete = inputs.config is not None and not inputs.config.is_partial
+    if result.reason is Reason.POLICY_MISMATCH and is_complete and inputs.machine_known:
+        inputs = inputs.with_new_checkpoint()  # the configured policy needs a new checkpoint
+        result = evaluate(inputs)
     cause = result.cause
     if isinstance(cause, LoadFailure):
         raise InputError("the checkpoint is unreadable; run memqos validate-checkpoint")

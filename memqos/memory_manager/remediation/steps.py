@@ -14,6 +14,10 @@ from memqos.results import KUBELET_CONFIGURATION, Advice, AdviceType, Command, E
 
 # While kubelet is down, nothing confirms that a pod is deleted, and a plain drain waits forever.
 _DRAIN_OPTIONS = ("--ignore-daemonsets", "--skip-wait-for-delete-timeout=60")
+_TALOS_FILES = (
+    "Talos has no shell, and talosctl cannot write files. To change the state file, you need a "
+    "privileged container that mounts kubelet's root directory."
+)
 _REBASELINE = "rebaseline-checkpoint"
 _DRAIN_EFFECTS = (
     "The drain evicts the node's pods. Recreated pods get new assignments.",
@@ -38,6 +42,7 @@ class NodeAccess:
         needs_root: Whether changing the checkpoint requires root.
         recheck_helps: Whether running again as root on the node could provide more data.
         flag_fields: The KubeletConfiguration fields that must be changed with flags.
+        is_talos: Whether the node runs Talos, which has no shell and no systemd.
     """
 
     name: str | None = None
@@ -48,6 +53,7 @@ class NodeAccess:
     needs_root: bool = True
     recheck_helps: bool = True
     flag_fields: frozenset[str] = frozenset()
+    is_talos: bool = False
 
 
 def plan_steps(remedy: Remedy, node: NodeAccess, command: Command | None = None) -> Advice:
@@ -64,6 +70,8 @@ def plan_steps(remedy: Remedy, node: NodeAccess, command: Command | None = None)
     """
     if remedy.action is Action.NONE:
         return Advice(AdviceType.NO_ACTION, remedy.explanation)
+    if node.is_talos:
+        return _talos_advice(remedy, node)
     effects = remedy.side_effects
     if remedy.action is Action.INVESTIGATE:
         summary = "Confirm the cause before you change the node."
@@ -92,6 +100,25 @@ def plan_steps(remedy: Remedy, node: NodeAccess, command: Command | None = None)
         if remedy.suggests_boot_unit:
             steps.append(_install_unit(command))
     return Advice(remedy.type, summary, tuple(steps), effects)
+
+
+def _talos_advice(remedy: Remedy, node: NodeAccess) -> Advice:
+    """Return the steps without the boot unit and the commands that need a shell on the node."""
+    if remedy.at_every_boot:
+        summary = (
+            "Talos cannot re-baseline the checkpoint at boot. Check that kubelet has started "
+            "before you reboot the next node."
+        )
+        return Advice(AdviceType.WORKAROUND, summary, (), remedy.side_effects)
+    advice = plan_steps(
+        evolve(remedy, suggests_boot_unit=False, needs_recheck=False), evolve(node, is_talos=False)
+    )
+    steps = (
+        step if step.command and step.command.argv[0] == "kubectl" else evolve(step, command=None)
+        for step in advice.steps
+    )
+    effects = (_TALOS_FILES,) if remedy.action in (Action.RESET, Action.REBASELINE) else ()
+    return evolve(advice, steps=tuple(steps), side_effects=(*advice.side_effects, *effects))
 
 
 def _install_unit(rebaseline: Command | None) -> Step:

@@ -18,7 +18,7 @@ MACHINE = Path(__file__).parents[2] / "data/inputs/memory-manager/machine.json"
 def test_text_names_the_file_and_prints_valid_yaml() -> None:
     result = memqos("reserve-memory", "--root", EXAMPLE)
 
-    verdict, _, explanation, edit = result.out.split("\n\n")
+    verdict, _, explanation, edit, _ = result.out.split("\n\n")
     heading, _, lines = edit.partition(":\n")
     assert (result.code, result.err) == (0, "")
     assert verdict == "OK: reserve a total of 300Mi on 2 NUMA nodes."

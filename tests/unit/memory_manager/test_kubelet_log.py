@@ -316,8 +316,9 @@ def test_fatal_error_of_another_component_is_quoted(line: str, words: str) -> No
 )
 def test_pod_admission_error_is_not_a_startup_failure(line: str) -> None:
     assert is_kubelet_log(line.encode())
-    with pytest.raises(InputError, match=r"rejects a pod: no node has it; .* run memqos reserve"):
+    with pytest.raises(InputError, match=r"rejects a pod: no node has it$") as raised:
         explain_log(line, None)
+    assert getattr(raised.value, "needs", None) == "pod-size"
 
 
 def test_missing_reservation_advises_checking_on_the_node() -> None:

@@ -12,10 +12,13 @@ from memqos.memory_manager import (
     Verdict,
 )
 from memqos.memory_manager.remediation.advice import Remedy
+from memqos.memory_manager.report import CheckpointContents
+from memqos.memory_manager.state import memory_map
 from memqos.quantity import format_bytes, format_change
 from memqos.results import no_action
 from memqos_cli.output.memory_manager.allocation import allocation_text
 from memqos_cli.output.memory_manager.formatting import assumption_text, describe_finding
+from memqos_cli.output.memory_manager.tolerance import tolerance_text
 from memqos_cli.output.report import Output, Screen
 from memqos_cli.output.results import advice_text
 from memqos_cli.output.screen import (
@@ -52,6 +55,7 @@ def validation_screen(
         header=assumption_text(result.assumption),
         body=sections(
             drift_table(result, wide=wide),
+            tolerance_text(result, validation.image) if validation.inputs else "",
             allocation_text(allocation) if allocation and allocation.nodes else "",
             _details(inputs, result, validation.remedy) if wide or output.verbose else "",
             "" if validation.report.findings else _no_action_text(result, validation.remedy),
@@ -59,6 +63,29 @@ def validation_screen(
         describe=describe_finding,
         footer=_summary(inputs, result),
         shown_notes=[result.assumption.note] if result.assumption else (),
+    )
+
+
+def contents_screen(contents: CheckpointContents) -> Screen:
+    """Lay out what a checkpoint records, when its node is unknown."""
+    loaded = contents.checkpoint
+    rows = [
+        (str(node_id), resource, format_bytes(memory.total), format_bytes(memory.system_reserved))
+        for node_id, node in sorted((loaded.content.machine_state or {}).items())
+        for resource, memory in sorted(memory_map(node).items(), reverse=True)
+        if memory and memory.total
+    ]
+    return Screen(
+        headline="the checkpoint is readable, but its drift is unknown without its node.",
+        body=sections(
+            table(("NUMA NODE", "RESOURCE", "TOTAL", "RESERVED"), rows, align_right=(2, 3)),
+            allocation_text(contents.allocation),
+        ),
+        footer=paragraph(
+            f"Format {loaded.format}, checksum {loaded.checksum_status}, "
+            f"policy {loaded.policy_name}."
+        ),
+        has_summary=False,
     )
 
 
@@ -115,6 +142,8 @@ def _summary(inputs: NodeInputs, result: ValidationResult) -> str:
     lines = ["Only the kubelet log was checked."]
     if validation:
         lines = [_checkpoint_summary(validation, result), _kubelet_summary(validation, result)]
+    if inputs.machine_source and result.expected:
+        lines.append(f"NUMA topology: {inputs.machine_source}")
     if not result.memory_checks_pass:
         lines.append(f"More: memqos explain {result.failure_codes[0]}")
     elif validation and validation.loaded:

@@ -56,14 +56,14 @@ def _fleet_screen(reports: Sequence[NodeForecast], *, wide: bool) -> Screen:
     """
     reports = sorted(reports, key=lambda report: list(_STATUS).index(_outcome(report)))
     forecasts = [report.forecast for report in reports if report.forecast]
-    fixes = Counter(_fix_summary(remedy) for report in reports for remedy in report.steps)
+    fixes = Counter(_fix_summary(remedy, report) for report in reports for remedy in report.steps)
     numbers = {text: str(number) for number, (text, _) in enumerate(fixes.most_common(), 1)}
     rows = [
         (
             report.name,
             _node_status(report),
             f"{report.forecast.failure_probability:.0%}" if report.forecast else "-",
-            " then ".join(numbers[_fix_summary(remedy)] for remedy in report.steps) or "-",
+            " then ".join(numbers[_fix_summary(remedy, report)] for remedy in report.steps) or "-",
             report.forecast.message if wide and report.forecast else "",
         )
         for report in reports
@@ -105,8 +105,8 @@ def _always_fails(forecast: Forecast) -> bool:
     return all(item.outcome is RebootOutcome.FAILS for item in forecast.placements)
 
 
-def _fix_summary(remedy: Remedy) -> str:
-    if remedy.at_every_boot:
+def _fix_summary(remedy: Remedy, report: NodeForecast) -> str:
+    if remedy.at_every_boot and not report.access.is_talos:
         return "Enable memqos-rebaseline.service (memqos rebaseline-checkpoint --print-unit)."
     return f"{sentence(remedy.explanation)} For the steps, run memqos forecast-reboot SNAPSHOT."
 

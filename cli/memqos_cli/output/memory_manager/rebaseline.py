@@ -12,6 +12,7 @@ from memqos_cli.output.memory_manager.checkpoint import (
     drift_table,
 )
 from memqos_cli.output.memory_manager.formatting import describe_finding
+from memqos_cli.output.memory_manager.tolerance import tolerance_text
 from memqos_cli.output.report import Screen
 from memqos_cli.output.screen import labeled, paragraph, sections, sentence
 from memqos_cli.output.terminal import table
@@ -28,6 +29,7 @@ def rebaseline_screen(result: CheckpointRebaseline, inputs: NodeInputs, *, wide:
         header=paragraph(sentence(outcome.refusal), indent=2) if outcome.refusal else "",
         body=sections(
             drift_table(update.decision, wide=wide),
+            tolerance_text(update.decision, inputs.image),
             _changes_table(update) if wide and update.changes else "",
             _files_text(inputs, update, outcome),
         ),

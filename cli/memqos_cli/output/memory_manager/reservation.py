@@ -18,11 +18,11 @@ from memqos_cli.output.terminal import escape, table
 
 
 RESERVATION_HINTS = HINTS | {
-    MissingInput.CHECKPOINT: "Run on the node, or pass a snapshot with --root."
+    MissingInput.CHECKPOINT: "Run on the node, or pass its snapshot or memory_manager_state.",
 }
 
 
-def reservation_screen(plan: ReservationPlan, *, wide: bool) -> Screen:
+def reservation_screen(plan: ReservationPlan, machine_source: str, *, wide: bool) -> Screen:
     """Build the screen with the verdict, the proposed reservation and the steps that apply it."""
     reservation, admission = plan.reservation, plan.admission
     header = memory = ""
@@ -39,6 +39,10 @@ def reservation_screen(plan: ReservationPlan, *, wide: bool) -> Screen:
         header=header,
         body=sections(memory, proposal, _steps_text(plan)),
         describe=lambda finding: ("", finding.message),
+        footer=paragraph(
+            f"NUMA topology: {machine_source or 'only the IDs in reservedMemory and --numa-node'}",
+            hanging=2,
+        ),
         has_summary=False,
     )
 
@@ -82,7 +86,12 @@ def _reservation_text(reservation: Reservation, *, wide: bool) -> str:
     explanation = paragraph(sentence(reservation.explanation)) if reservation.explanation else ""
     if reservation.refusal is not None:
         return explanation
-    size = str if wide else format_bytes
+
+    def size(value: int | None) -> str:
+        if value is None:
+            return "-"
+        return str(value) if wide else format_bytes(value)
+
     rows = [
         (
             str(node.numa_node),
@@ -95,4 +104,6 @@ def _reservation_text(reservation: Reservation, *, wide: bool) -> str:
     header = ("NUMA NODE", "MEMORY", "RESERVED", "SAFE FOR PODS")
     headroom = format_bytes(reservation.image_bytes)
     legend = paragraph(f"SAFE FOR PODS leaves {headroom} of headroom for the kernel image.")
+    if all(node.pods_bytes is None for node in reservation.nodes):
+        legend = ""
     return sections(table(header, rows, align_right=(1, 2, 3)), explanation + legend)

@@ -2,11 +2,44 @@
 
 from __future__ import annotations
 
-from memqos.memory_manager import KernelImage
+from collections.abc import Mapping
+
+from memqos.memory_manager import KernelImage, Reason, ValidationResult
+from memqos.memory_manager.iomem import ImageStatus
 from memqos.quantity import format_bytes
+from memqos.results import MissingInput
 from memqos_cli.output.report import Screen
-from memqos_cli.output.screen import sections
+from memqos_cli.output.results import HINTS
+from memqos_cli.output.screen import paragraph, sections
 from memqos_cli.output.terminal import table
+
+
+NO_TOLERANCE = (
+    "KEP-6232's automatic tolerance cannot be derived without the size of the kernel image. "
+    "To set a bound, pass --drift-tolerance, which is memory-drift-tolerance in kubelet."
+)
+
+
+def tolerance_text(result: ValidationResult, image: KernelImage | None) -> str:
+    """If drift fails the exact comparison, say whether the automatic tolerance would cover it."""
+    drift_bytes = abs(result.largest_drift_bytes)
+    if result.reason is not Reason.TOTAL_DIFFERS or not drift_bytes:
+        return ""
+    if image is None or image.size_bytes is None or image.tolerance_bytes is None:
+        return paragraph(NO_TOLERANCE)
+    covers = "would cover" if drift_bytes <= image.tolerance_bytes else "would not cover"
+    return paragraph(
+        f"KEP-6232's bound {covers} the drift: "
+        f"{format_bytes(image.tolerance_bytes)} ({format_bytes(image.size_bytes)} kernel + "
+        f"{format_bytes(image.GRACE_BYTES)} margin)."
+    )
+
+
+def image_hints(image: KernelImage | None) -> Mapping[MissingInput, str]:
+    """Return the hints for missing inputs. They suggest root only if it reveals the image."""
+    if image is not None and image.status is ImageStatus.HIDDEN and image.is_inconclusive:
+        return HINTS
+    return HINTS | {MissingInput.IOMEM: "Pass a complete copy of /proc/iomem with --iomem."}
 
 
 def tolerance_screen(image: KernelImage, *, wide: bool) -> Screen:

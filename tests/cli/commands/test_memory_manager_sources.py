@@ -1,0 +1,130 @@
+"""Test that the Memory Manager's answers are about the node, whatever was passed of it."""
+
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+
+from tests.support.examples import EXAMPLES
+from tests.support.program import memqos
+
+
+REPORTS = Path(__file__).parents[2] / "data" / "reports"
+STATE = REPORTS / "validate-checkpoint/checkpoint-without-its-node/state.json"
+CONFIG = REPORTS / "reserve-memory/reserve-memory-on-a-workstation/kubelet.yaml"
+TALOS = "version: v1alpha1\nmachine:\n  type: worker\n"
+
+
+@pytest.fixture
+def node(tmp_path: Path) -> Path:
+    """Copy a node whose kernel image moved."""
+    return shutil.copytree(EXAMPLES / "worker-1/rebooted", tmp_path / "node")
+
+
+@pytest.mark.parametrize(("size", "numa_nodes"), [("70Gi", [0]), ("80Gi", [1]), ("200Gi", [])])
+def test_pod_size_uses_a_copied_checkpoint(size: str, numa_nodes: list[int]) -> None:
+    result = memqos("reserve-memory", STATE, "--pod-size", size, "-o", "json")
+
+    assert result.json["pod"]["numaNodes"] == numa_nodes
+    assert [item["memoryBytes"] for item in result.json["numaNodes"]] == [
+        99759243264 - (10 << 30),
+        99283886080 - (10 << 30),
+    ]
+
+
+def test_pod_size_applies_the_topology_policy_to_a_copied_checkpoint() -> None:
+    options = ("--pod-size", "90Gi", "--kubelet-config", CONFIG, "-o", "json")
+
+    result = memqos("reserve-memory", STATE, *options)
+
+    assert result.json["pod"]["rejection"] == "TopologyAffinityError"
+
+
+def test_copied_checkpoint_has_contents_but_no_verdict() -> None:
+    document = memqos("validate-checkpoint", STATE, "-o", "json").json
+
+    assert (document["status"], document["checkpoint"]["checksum"]) == ("UNKNOWN", "valid")
+    assert document["recordedState"] == json.loads(STATE.read_text())["machineState"]
+    assert "kubeletStarts" not in document
+
+
+def test_reservation_without_a_node_keeps_the_configured_numa_nodes() -> None:
+    document = memqos("reserve-memory", "--kubelet-config", CONFIG, "-o", "json").json
+
+    assert [(item["reservedBytes"], item["memoryBytes"]) for item in document["numaNodes"]] == [
+        (2148 << 20, None),
+        (2 << 30, None),
+    ]
+    assert [item["check"] for item in document["skippedChecks"]] == ["reservation-fits-machine"]
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        ("--kube-reserved", "memory=1Gi"),
+        ("--kubelet-config", CONFIG, "--pod-size", "1Gi"),
+        ("--numa-node", "0", "--eviction-hard", "memory.available<5%"),
+    ],
+)
+def test_answer_that_needs_the_node_is_unknown_elsewhere(options: tuple[str, ...]) -> None:
+    assert memqos("reserve-memory", *options).code == 3
+
+
+def test_tolerance_of_off_prevents_a_rebaseline(node: Path) -> None:
+    (node / "memqos/kubelet-release").unlink()
+    config = node / "var/lib/kubelet/config.yaml"
+    settings = json.loads(config.read_text()) | {
+        "featureGates": {"MemoryManagerDriftTolerance": True},
+        "memoryManagerPolicyOptions": {"memory-drift-tolerance": "off"},
+    }
+    config.write_text(json.dumps(settings))
+
+    document = memqos("rebaseline-checkpoint", node, "--write", "-o", "json").json
+
+    assert (document["toleranceSource"], document["written"]) == ("off", False)
+
+
+@pytest.mark.parametrize(("name", "covers"), [("drifted", True), ("lost-dimm", False)])
+def test_failed_comparison_shows_the_automatic_tolerance(name: str, covers: bool) -> None:
+    result = memqos("validate-checkpoint", EXAMPLES / "nodes" / name)
+
+    assert ("would cover" in result.out, "would not cover" in result.out) == (covers, not covers)
+
+
+@pytest.mark.parametrize("command", ["validate-checkpoint", "rebaseline-checkpoint"])
+@pytest.mark.parametrize("iomem", ["", "00000000-f7fffffff : System RAM\n"])
+def test_unknown_tolerance_names_its_option(node: Path, command: str, iomem: str) -> None:
+    (node / "proc/iomem").write_text(iomem)
+
+    result = memqos(command, node)
+
+    assert "--drift-tolerance" in result.out + result.err
+    assert "as root" not in result.out + result.err
+
+
+@pytest.mark.parametrize("command", ["validate-checkpoint", "forecast-reboot"])
+@pytest.mark.parametrize("evidence", ["kernel", "configuration"])
+def test_advice_for_talos_has_no_shell_command_or_unit(
+    node: Path, command: str, evidence: str
+) -> None:
+    options: list[str | Path] = []
+    if evidence == "kernel":
+        (node / "proc/sys/kernel/osrelease").write_text("6.18.1-talos\n")
+    else:
+        (node / "talos.yaml").write_text(TALOS)
+        options = ["--kubelet-config", node / "talos.yaml"]
+
+    findings = memqos(command, node, *options, "-o", "json").json["findings"]
+
+    steps = [step for finding in findings for step in finding["advice"]["steps"]]
+    assert findings
+    assert {step["argv"][0] for step in steps if step["argv"]} <= {"kubectl"}
+    assert ".service" not in json.dumps(findings)
+
+
+@pytest.mark.parametrize("reason", ["UnexpectedAdmissionError", "TopologyAffinityError"])
+def test_log_with_a_rejected_pod_names_the_command(reason: str) -> None:
+    log = f'I1021 22:44:38.101202 2001 kubelet.go:2400] "Pod admission denied" reason="{reason}"\n'
+
+    assert "--pod-size" in memqos("validate-checkpoint", "-", stdin=log.encode()).err
