@@ -24,7 +24,7 @@ from memqos.oom.layout import OOMClass
 
 #: The maximum number of records in a log, as in Talos.
 KEPT_ACTIONS = 50
-# Limits a record's size, because a pod can have thousands of long command lines.
+# Limits a record's size, because a pod can have thousands of processes.
 _MAX_PROCESS_LIST_LENGTH = 64 * 1024
 _NON_FINITE_SCORES = ("NaN", "Infinity", "-Infinity")
 _REQUIRED_FIELDS = {"id", "outcome", "triggerContext"}
@@ -68,7 +68,7 @@ class ActionRecord:
         score: The victim's score, or 0 without a victim.
         path: The victim's cgroup path, if known.
         oom_class: The victim's class, if known.
-        processes: The command lines of the killed processes.
+        processes: The names of the killed processes. Talos records their command lines.
         error: The error message, if the action failed.
         node: The node name printed by ``talosctl``. None in a memqos log.
     """
@@ -176,13 +176,18 @@ def parse_actions(source: str | bytes) -> tuple[ActionRecord, ...]:
                 "table output is incomplete; pass the output of 'talosctl get oomactions -o yaml'"
             )
         try:
-            actions.append(_parse_action(fields.mapping(document.data, "$")))
+            actions.append(parse_action(fields.mapping(document.data, "$")))
         except InputError as error:
             raise error.locate(document=document.number) from None
     return tuple(actions)
 
 
-def _parse_action(body: Mapping[str, object]) -> ActionRecord:
+def parse_action(body: Mapping[str, object]) -> ActionRecord:
+    """Parse one decoded record of memqos, or one ``OOMAction`` resource of Talos.
+
+    Raises:
+        InputError: A field is missing or malformed.
+    """
     spec = body
     identifier = body.get("id")
     outcome = body.get("outcome")
@@ -191,7 +196,9 @@ def _parse_action(body: Mapping[str, object]) -> ActionRecord:
         spec = fields.mapping(body["spec"], "$.spec")
         metadata = fields.mapping(body.get("metadata"), "$.metadata")
         identifier = metadata.get("id")
-        outcome = "killed" if spec.get("processes") else ActionOutcome.NONE
+        # Talos records the score 0 if no cgroup was eligible.
+        without_processes = ActionOutcome.EMPTY if spec.get("score") else ActionOutcome.NONE
+        outcome = ActionOutcome.KILLED if spec.get("processes") else without_processes
         time = parse_timestamp(str(metadata.get("created")))
     if "triggerContext" not in spec:
         raise InputError("not an OOM action: triggerContext is missing")

@@ -1,25 +1,48 @@
-"""Find evictions and OOM kills in Pod and Event objects.
+"""Find evictions and OOM kills in Pods, Events and the OOMAction resources of Talos.
 
-Only fields that kubelet writes are read. Termination messages and annotations are never read,
-because a pod controls them.
+Only fields that kubelet or the container runtime writes are read. Annotations, and the
+termination message of a container that has run, are never read, because a pod controls them.
 """
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
+from itertools import chain
 from typing import Any
 
 from attrs import evolve
 
+from memqos.errors import InputError
+from memqos.formats.timestamps import parse_timestamp
 from memqos.manifests.names import is_object_name, is_pod_reference
-from memqos.manifests.owners import owner_name
-from memqos.oom.postmortem.events import Killer, OOMEvent
+from memqos.manifests.owners import owner_name, workload_name
+from memqos.manifests.pod import to_bytes
+from memqos.oom.action_log import ActionOutcome, parse_action
+from memqos.oom.postmortem.events import Killer, KillOutcome, OOMEvent, Termination
 from memqos.oom.postmortem.kernel_log import KernelLogParser
 from memqos.oom.postmortem.log_lines import LogLine
-from memqos.oom.postmortem.userspace_log import parse_eviction_message
+from memqos.oom.postmortem.userspace_log import (
+    is_runtime_kill,
+    parse_eviction_message,
+    runtime_kill,
+)
+from memqos.qos import QOSClass
+from memqos.quantity import parse_quantity
 
 
-_STATUS_LISTS = ("initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses")
+_STATUS_LISTS = {
+    "initContainerStatuses": "initContainers",
+    "containerStatuses": "containers",
+    "ephemeralContainerStatuses": "ephemeralContainers",
+}
+_QOS_CLASSES = {qos.value: qos for qos in QOSClass}
+_SIGKILL_EXIT_CODE = 137
+# SIGKILLs suggest an OOM handler if they hit this many workloads, at most this far apart.
+_BURST_WORKLOADS = 3
+_BURST_GAP_SECONDS = 10
+_MAX_PROGRAMS = 3
+_MAX_PROGRAM_LENGTH = 32
 
 
 def is_api_object(document: object) -> bool:
@@ -30,16 +53,26 @@ def is_api_object(document: object) -> bool:
 
 
 def parse_api_objects(documents: Iterable[Mapping[str, Any]]) -> list[OOMEvent]:
-    """Return the OOM kills and evictions in Pods and Events, without duplicates."""
+    """Return the OOM kills and evictions in the objects, without duplicates.
+
+    Raises:
+        InputError: An OOMAction is malformed.
+    """
     from_pods: list[OOMEvent] = []
     from_events: list[OOMEvent] = []
     for item in _items(documents):
         if _is_event(item):
             from_events += _parse_event(item)
+        elif "triggerContext" in _mapping(item, "spec"):
+            from_events.append(_parse_talos_action(item))
         else:
             from_pods += _parse_pod(item)
-    evicted = {event.pod for event in from_pods if event.eviction}
-    events = from_pods + [event for event in from_events if event.pod not in evicted]
+    known = {(event.pod, event.killer) for event in from_pods}
+    events = [
+        *(event for event in from_pods if event.killer is not Killer.UNKNOWN),
+        *_find_bursts(event for event in from_pods if event.killer is Killer.UNKNOWN),
+        *(event for event in from_events if (event.pod, event.killer) not in known),
+    ]
     return sorted(events, key=lambda event: event.when)
 
 
@@ -65,17 +98,101 @@ def _parse_pod(pod: Mapping[str, Any]) -> Iterator[OOMEvent]:
     reference = _pod_reference(metadata)
     if reference is None:
         return
-    node = _text(_mapping(pod, "spec"), "nodeName")
-    event = OOMEvent(pod=reference, node=node, owner=owner_name(metadata))
+    event = OOMEvent(
+        pod=reference,
+        node=_text(_mapping(pod, "spec"), "nodeName"),
+        owner=owner_name(metadata),
+        qos=_QOS_CLASSES.get(_text(status, "qosClass")),
+    )
     if eviction := parse_eviction_message(_text(status, "message")):
         yield evolve(event, killer=Killer.KUBELET, eviction=eviction)
-    containers = [container for key in _STATUS_LISTS for container in _mappings(status, key)]
-    for container in containers:
-        name = _text(container, "name")
-        for state in ("lastState", "state"):
-            terminated = _mapping(_mapping(container, state), "terminated")
-            if terminated.get("reason") == "OOMKilled" and is_object_name(name):
-                yield evolve(event, container=name, when=_text(terminated, "finishedAt"))
+    # kubelet itself sends SIGKILL to a pod that it stops, when the grace period ends.
+    is_stopping = bool(eviction or metadata.get("deletionTimestamp") or status.get("reason"))
+    for status_key, spec_key in _STATUS_LISTS.items():
+        specs = {_text(item, "name"): item for item in _mappings(_mapping(pod, "spec"), spec_key)}
+        for container in _mappings(status, status_key):
+            name = _text(container, "name")
+            if not is_object_name(name):
+                continue
+            # The status has the limit that is in effect during a resize.
+            limit = _memory_limit(container, specs.get(name), _mapping(pod, "spec"))
+            has_limit = None if limit is None or name not in specs else limit > 0
+            named = evolve(event, container=name, limit_bytes=limit or None)
+            for kill in _parse_states(named, container, has_limit=has_limit):
+                if not (is_stopping and kill.killer is Killer.UNKNOWN):
+                    yield kill
+
+
+def _memory_limit(*holders: Mapping[str, Any] | None) -> int | None:
+    """Return the first memory limit in bytes, 0 if there is none, or None if it is malformed."""
+    for holder in filter(None, holders):
+        if limit := _mapping(_mapping(holder, "resources"), "limits").get("memory"):
+            try:
+                return max(to_bytes(parse_quantity(str(limit)).nanos), 0)
+            except InputError:
+                return None
+    return 0
+
+
+def _parse_states(
+    event: OOMEvent, container: Mapping[str, Any], *, has_limit: bool | None
+) -> Iterator[OOMEvent]:
+    """Yield a container's kills. The killer is unknown if there is only the exit code."""
+    restarts = container.get("restartCount")
+    ends = [_mapping(_mapping(container, key), "terminated") for key in ("lastState", "state")]
+    waiting = _mapping(_mapping(container, "state"), "waiting")
+    for state in filter(None, ends) if any(ends) else [waiting]:
+        reason, when = _text(state, "reason"), _text(state, "finishedAt")
+        start, end = parse_timestamp(_text(state, "startedAt")), parse_timestamp(when)
+        termination = Termination(
+            has_limit=has_limit,
+            restarts=restarts if isinstance(restarts, int) else None,
+            # The start is the epoch if the container never ran.
+            lifetime_seconds=int(end - start) if start and end and 0 < start <= end else None,
+            is_during_start=is_runtime_kill(reason, _text(state, "message")),
+        )
+        kill = evolve(event, when=when, termination=termination)
+        if reason == "OOMKilled" or termination.is_during_start:
+            yield kill
+        elif reason == "Error" and state.get("exitCode") == _SIGKILL_EXIT_CODE:
+            yield evolve(kill, killer=Killer.UNKNOWN)
+
+
+def _find_bursts(kills: Iterable[OOMEvent]) -> Iterator[OOMEvent]:
+    """Yield the SIGKILLs that hit several unrelated workloads of one node within seconds."""
+    bursts: dict[str, list[list[OOMEvent]]] = defaultdict(list)
+    latest: dict[str, float] = {}
+    timed = [(time, kill) for kill in kills if kill.node and (time := parse_timestamp(kill.when))]
+    for time, kill in sorted(timed, key=lambda pair: pair[0]):
+        if kill.node not in latest or time - latest[kill.node] > _BURST_GAP_SECONDS:
+            bursts[kill.node].append([])
+        bursts[kill.node][-1].append(kill)
+        latest[kill.node] = time
+    for burst in chain.from_iterable(bursts.values()):
+        if len({workload_name(kill.pod or "", kill.owner) for kill in burst}) >= _BURST_WORKLOADS:
+            count = len({kill.pod for kill in burst})
+            for kill in burst:
+                termination = evolve(kill.termination or Termination(), killed_together=count)
+                yield evolve(kill, termination=termination)
+
+
+def _parse_talos_action(resource: Mapping[str, Any]) -> OOMEvent:
+    action = parse_action(resource)
+    # Arguments can hold secrets, so only the names of the programs are kept.
+    names = (
+        command.partition(" ")[0].rpartition("/")[2].rstrip(":")[:_MAX_PROGRAM_LENGTH]
+        for command in action.processes
+    )
+    programs = [name for name in dict.fromkeys(names) if name not in ("", "pause")]
+    return OOMEvent(
+        killer=Killer.TALOS,
+        outcome=KillOutcome.KILLED if action.processes else KillOutcome.NO_VICTIM,
+        node=action.node or "",
+        is_talos=True,
+        when=_text(_mapping(resource, "metadata"), "created"),
+        programs=tuple(programs[:_MAX_PROGRAMS]),
+        was_empty=action.outcome == ActionOutcome.EMPTY,
+    )
 
 
 def _parse_event(event: Mapping[str, Any]) -> Iterator[OOMEvent]:
@@ -83,10 +200,12 @@ def _parse_event(event: Mapping[str, Any]) -> Iterator[OOMEvent]:
     message = _text(event, "message") or _text(event, "note")
     when = _text(event, "lastTimestamp") or _text(event, "eventTime")
     reason = _text(event, "reason")
-    if reason == "Evicted":
-        pod, eviction = _pod_reference(subject), parse_eviction_message(message)
-        node = _text(_mapping(event, "source"), "host")
-        if pod and eviction:
+    pod, node = _pod_reference(subject), _text(_mapping(event, "source"), "host")
+    if is_runtime_kill(reason, message):
+        if pod and (kill := runtime_kill(pod)):
+            yield evolve(kill, node=node, when=when)
+    elif reason == "Evicted":
+        if pod and (eviction := parse_eviction_message(message)):
             yield OOMEvent(killer=Killer.KUBELET, pod=pod, eviction=eviction, node=node, when=when)
     elif reason == "SystemOOM":
         yield OOMEvent(node=_text(subject, "name"), when=when)

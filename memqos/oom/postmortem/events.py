@@ -9,6 +9,7 @@ from attrs import field, frozen
 
 from memqos._util import StrEnum
 from memqos.cgroup.paths import find_pod
+from memqos.qos import QOSClass
 
 
 CONTAINER_ID = re.compile(r"[0-9a-f]{64}")
@@ -24,6 +25,7 @@ class Killer(StrEnum):
     EARLYOOM = "earlyoom"
     NOHANG = "nohang"
     MEMQOS = "memqos"
+    UNKNOWN = "unknown"
 
 
 class KillOutcome(StrEnum):
@@ -79,13 +81,35 @@ class KilledProcess:
 
 @frozen
 class Task:
-    """A row of the kernel's task table."""
+    """A row of the kernel's task table. `anon_pages` is None before Linux 6.8."""
 
     pid: int
     name: str
     virtual_pages: int
     rss_pages: int
     oom_score_adj: int
+    anon_pages: int | None = None
+    swap_pages: int = 0
+    page_table_bytes: int = 0
+
+
+@frozen(kw_only=True)
+class Termination:
+    """What Kubernetes recorded about a killed container. Unknown values are None.
+
+    Attributes:
+        has_limit: Whether the container or its pod has a memory limit.
+        restarts: The container's restart count.
+        lifetime_seconds: How long the container ran.
+        is_during_start: Whether the runtime was killed while it created the container or sandbox.
+        killed_together: For exit code 137, how many pods of the node ended within seconds.
+    """
+
+    has_limit: bool | None = None
+    restarts: int | None = None
+    lifetime_seconds: int | None = None
+    is_during_start: bool = False
+    killed_together: int | None = None
 
 
 @frozen
@@ -120,6 +144,7 @@ class OOMEvent:
         killer: The component that acted.
         outcome: Whether it found a victim.
         node: The node's name or address.
+        is_talos: Whether the log shows that the node runs Talos.
         when: The timestamp, in the log's own format.
         position: The sort key that restores the order of the log.
         line: The line of the log that reports the event, if known.
@@ -127,13 +152,17 @@ class OOMEvent:
         pod: The victim's validated ``namespace/name``.
         container: The victim's validated container name.
         owner: The name of the workload that controls the pod.
+        qos: The pod's QoS class, if its status is in the input.
+        programs: The names of the killed programs, from a Talos action record.
+        was_empty: Whether Talos chose a cgroup that had no processes.
         processes: The killed processes, starting with the chosen victim.
         is_group: Whether ``memory.oom.group`` was set.
         by_sysrq: Whether the OOM killer was triggered manually.
         by_limit: True if a cgroup reached its limit, False if the node ran out of memory.
         limited_cgroup: The cgroup that reached its limit.
         usage_bytes: That cgroup's usage.
-        limit_bytes: That cgroup's limit.
+        limit_bytes: That cgroup's limit, or the limit in the pod's spec.
+        swap_bytes: The swap that this cgroup or the node used.
         cgroup_stats: That cgroup's statistics in bytes, keyed by their names in the cgroup v2
             ``memory.stat`` file.
         node_pages: The Mem-Info counters in pages, including ``RAM`` and ``reserved``.
@@ -145,11 +174,13 @@ class OOMEvent:
         numa_nodes: The NUMA nodes that the allocation was restricted to, such as ``0-1``; empty
             if the list is truncated, None if the allocation was unrestricted.
         eviction: kubelet's reason, for an eviction.
+        termination: The details from a Pod or an Event.
     """
 
     killer: Killer = Killer.KERNEL
     outcome: KillOutcome = KillOutcome.KILLED
     node: str = ""
+    is_talos: bool = False
     when: str = ""
     position: int = 0
     line: int | None = field(default=None, eq=False)
@@ -157,6 +188,9 @@ class OOMEvent:
     pod: str | None = None
     container: str | None = None
     owner: str | None = None
+    qos: QOSClass | None = None
+    programs: tuple[str, ...] = ()
+    was_empty: bool = False
     processes: tuple[KilledProcess, ...] = ()
     is_group: bool = False
     by_sysrq: bool = False
@@ -164,6 +198,7 @@ class OOMEvent:
     limited_cgroup: str | None = None
     usage_bytes: int | None = None
     limit_bytes: int | None = None
+    swap_bytes: int | None = None
     cgroup_stats: Mapping[str, int] = field(factory=dict)
     node_pages: Mapping[str, int] = field(factory=dict)
     slab_caches: Mapping[str, int] = field(factory=dict)
@@ -173,11 +208,21 @@ class OOMEvent:
     tasks: tuple[Task, ...] = ()
     numa_nodes: str | None = None
     eviction: Eviction | None = None
+    termination: Termination | None = None
 
     @property
     def victim(self) -> KilledProcess | None:
         """The process that the killer chose."""
         return self.processes[0] if self.processes else None
+
+
+@frozen
+class HandlerFailure:
+    """An error that made the Talos OOM handler skip a sample, and the first line that shows it."""
+
+    node: str
+    error: str
+    line: int | None = field(default=None, eq=False)
 
 
 def classify_trigger(event: OOMEvent) -> KillCause:

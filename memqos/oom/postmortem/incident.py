@@ -2,13 +2,20 @@
 
 from __future__ import annotations
 
+import re
+
 from attrs import frozen
 
+from memqos.cgroup.paths import find_pod
 from memqos.findings import Finding, Rule
 from memqos.manifests.pod import Pod
 from memqos.oom.postmortem.accounting import MemoryAccount
 from memqos.oom.postmortem.events import KillCause, OOMEvent
+from memqos.qos import QOSClass
 from memqos.results import Advice
+
+
+_QOS_CGROUP = re.compile(r"[/-](burstable|besteffort)(?:/|\.slice/)")
 
 
 def diagnosis(rule: Rule, message: str, advice: Advice, *, certain: bool = True) -> Finding:
@@ -57,6 +64,18 @@ class Incident:
         return self.cause in (KillCause.NODE, KillCause.PODS_LIMIT)
 
     @property
+    def qos(self) -> QOSClass | None:
+        """The QoS class of the victim's pod, from its cgroup path or its status."""
+        path = self.event.cgroup or self.event.limited_cgroup or ""
+        pod = find_pod(path)
+        if pod is None:
+            return self.event.qos
+        match = _QOS_CGROUP.search(path.removesuffix(pod.child))
+        if match is None:
+            return QOSClass.GUARANTEED
+        return QOSClass.BURSTABLE if match[1] == "burstable" else QOSClass.BEST_EFFORT
+
+    @property
     def subject(self) -> str:
         """A description of the victim for messages: its container, pod, cgroup or process."""
         if self.container:
@@ -65,4 +84,6 @@ class Incident:
             return "the pod"
         if self.event.cgroup.strip("/"):
             return self.event.cgroup
+        if self.event.programs:
+            return f"the cgroup of {', '.join(self.event.programs)}"
         return f"process {self.event.victim.name}" if self.event.victim else "the process"

@@ -25,12 +25,21 @@ from memqos.oom.postmortem.log_lines import LogLine, seconds_between
 _NUMBER = r"([0-9]{1,18})"
 _PAGE_SIZES = (4 << 10, 16 << 10, 64 << 10)
 _MAX_GROUP_KILL_SECONDS = 5
+# The task table's columns between rss and oom_score_adj, by the total number of columns.
+_HEADLESS_COLUMNS = {
+    7: "pgtables swapents",
+    8: "nr_ptes nr_pmds swapents",
+    9: "nr_ptes nr_pmds nr_puds swapents",
+    10: "rss_anon rss_file rss_shmem pgtables_bytes swapents",
+}
 
 # These patterns are matched at the start of a message. A process name has at most 15 bytes.
 _HEADER = re.compile(r"(?:\\x[0-9a-f]{2}|.){0,16} invoked oom-killer:(.*)")
 _OTHER_DUMP = re.compile(r".{0,16}: page allocation (?:failure|stalls)|sysrq: .{0,9}Show Memory")
 _CHARGE_FRAME = re.compile(r"(?:\[<\w+>\] )?mem_cgroup_(?:out_of_memory|oom_synchronize)\+")
 _USAGE = re.compile(rf"memory: usage {_NUMBER}kB, limit {_NUMBER}kB")
+_CGROUP_SWAP = re.compile(rf"(memory\+)?swap: usage {_NUMBER}kB")
+_NODE_SWAP = re.compile(rf"(Free|Total) swap += {_NUMBER}kB")
 _KMEM_USAGE = re.compile(rf"kmem: usage {_NUMBER}kB")
 _STATS_HEADER = re.compile(r"Memory cgroup stats for (?:(/.{0,999}?):(?= |$|anon |cache ))?(.*)")
 _STAT = re.compile(
@@ -108,7 +117,9 @@ class _Report:
     node_pages: dict[str, int] = field(factory=dict)
     slab_caches: dict[str, int] = field(factory=dict)
     tasks: list[Task] = field(factory=list)
-    task_columns: int = 0
+    task_columns: list[str] = field(factory=list)
+    free_swap_bytes: int | None = None
+    has_group_line: bool = False
 
 
 class KernelLogParser:
@@ -119,6 +130,8 @@ class KernelLogParser:
         self._position = 0
         self._reports: list[_Report] = []
         self._killed: dict[int, KilledProcess] = {}
+        # The reports of the PIDs in the current run of consecutive "Killed process" lines.
+        self._run: dict[int, _Report] = {}
         self._handlers = (
             (_HEADER, self._on_header),
             (_TASK_ROW, self._on_task),
@@ -126,6 +139,8 @@ class KernelLogParser:
             (_OTHER_DUMP, self._on_other_dump),
             (_CHARGE_FRAME, self._on_charge_frame),
             (_USAGE, self._on_usage),
+            (_CGROUP_SWAP, self._on_cgroup_swap),
+            (_NODE_SWAP, self._on_node_swap),
             (_KMEM_USAGE, self._on_kmem_usage),
             (_STATS_HEADER, self._on_stats_header),
             (_NODE_COUNTERS, self._on_node_counters),
@@ -217,6 +232,22 @@ class KernelLogParser:
         usage, limit = map(_kilobytes, match.groups())
         report.event = evolve(report.event, usage_bytes=usage, limit_bytes=limit, by_limit=True)
 
+    def _on_cgroup_swap(self, match: Match[str]) -> None:
+        report = self._open_report()
+        # cgroup v1 logs the sum of memory and swap, or 0 without swap accounting.
+        resident = report.event.usage_bytes if match[1] else 0
+        size = _kilobytes(match[2])
+        if resident is not None and size >= resident:
+            report.event = evolve(report.event, swap_bytes=size - resident)
+
+    def _on_node_swap(self, match: Match[str]) -> None:
+        report = self._open_report()
+        size = _kilobytes(match[2])
+        if match[1] == "Free":
+            report.free_swap_bytes = size
+        elif report.free_swap_bytes is not None and not report.event.by_limit:
+            report.event = evolve(report.event, swap_bytes=max(size - report.free_swap_bytes, 0))
+
     def _on_kmem_usage(self, match: Match[str]) -> None:
         self._open_report().cgroup_stats["kernel"] = _kilobytes(match[1])
 
@@ -264,19 +295,30 @@ class KernelLogParser:
         caches[match[1]] = caches.get(match[1], 0) + _kilobytes(match[2])
 
     def _on_task_header(self, match: Match[str]) -> None:
-        self._open_report().task_columns = len(match[1].split())
+        self._open_report().task_columns = match[1].split()
 
     def _on_task(self, match: Match[str]) -> None:
         # The columns between rss and oom_score_adj depend on the kernel version.
         report = self._current
         if not report.task_columns and (row := _HEADLESS_TASK_ROW.match(match.string)):
             report = self._open_report()
-            report.task_columns = len(row[2].split())
-        *cells, name = match[2].split(maxsplit=report.task_columns)
-        if cells and len(cells) == report.task_columns and all(map(_INTEGER.fullmatch, cells)):
-            _uid, _tgid, virtual_pages, rss_pages, *_, score_adj = map(parse_int, cells)
-            pid = parse_int(match[1])
-            report.tasks.append(Task(pid, name, virtual_pages, rss_pages, score_adj))
+            middle = _HEADLESS_COLUMNS[len(row[2].split())]
+            report.task_columns = f"uid tgid total_vm rss {middle} oom_score_adj".split()
+        columns = report.task_columns
+        *cells, name = match[2].split(maxsplit=len(columns))
+        if cells and len(cells) == len(columns) and all(map(_INTEGER.fullmatch, cells)):
+            values = dict(zip(columns, map(parse_int, cells)))
+            task = Task(
+                pid=parse_int(match[1]),
+                name=name,
+                virtual_pages=values["total_vm"],
+                rss_pages=max(values["rss"], 0),
+                oom_score_adj=parse_int(cells[-1]),
+                anon_pages=values.get("rss_anon"),
+                swap_pages=max(values.get("swapents", 0), 0),
+                page_table_bytes=values.get("pgtables_bytes", 0),
+            )
+            report.tasks.append(task)
 
     def _on_summary(self, match: Match[str]) -> None:
         report = self._advance(_Stage.VICTIM_CHOSEN)
@@ -308,19 +350,54 @@ class KernelLogParser:
 
     def _on_killed(self, match: Match[str]) -> None:
         process = _parse_process(match, match["details"])
-        is_finished = self._current.stage is _Stage.FINISHED
-        if is_finished and self._killed.get(process.pid) == process:
-            return  # A group kill lists its victim twice.
-        report = self._add_process(process)
+        if self._current.stage is not _Stage.FINISHED:
+            self._run.clear()
+        elif self._is_listed_again(process):
+            self._regroup(process.pid)
+            return
+        elif self._killed.get(process.pid) == process:
+            return  # The log repeats a line.
+        report = self._run[process.pid] = self._add_process(process)
         if match["scope"] and report.event.by_limit is None:
             report.event = evolve(report.event, by_limit=match["scope"] != "Out")
         if report.event.page_size is None and len(report.processes) == 1:
             page_size = _infer_page_size(report.tasks, process.pid, match["details"])
             report.event = evolve(report.event, page_size=page_size)
 
+    def _is_listed_again(self, process: KilledProcess) -> bool:
+        report = self._run.get(process.pid)
+        if report is None or self._killed[process.pid].name != process.name:
+            return False
+        elapsed = seconds_between(report.event.when, self._line.when) or 0
+        return 0 <= elapsed <= _MAX_GROUP_KILL_SECONDS
+
+    def _regroup(self, pid: int) -> None:
+        """Make one event of the kills since that of `pid`.
+
+        Only a group kill lists its victim twice, which identifies one in a filtered log.
+        """
+        report = self._run[pid]
+        if report.has_group_line:
+            return
+        if pid != next(iter(report.processes)):  # It was added to the previous group kill.
+            members = list(report.processes)
+            moved = {key: report.processes.pop(key) for key in members[members.index(pid) :]}
+            by_limit = report.event.by_limit
+            report = self._advance(_Stage.FINISHED)
+            report.processes, report.event = moved, evolve(report.event, by_limit=by_limit)
+        else:
+            later = []
+            while self._current is not report:
+                later.append(self._reports.pop())
+            for other in reversed(later):
+                report.processes.update(other.processes)
+        report.event = evolve(report.event, is_group=True)
+        self._run = {pid: report}
+
     def _on_reaped(self, match: Match[str]) -> None:
         process = _parse_process(match)  # The line shows only what remains after reaping.
         if process.pid not in self._killed:
+            self._run.clear()
             self._add_process(process)
 
     def _add_process(self, process: KilledProcess) -> _Report:
@@ -343,10 +420,12 @@ class KernelLogParser:
             # This report was rate-limited, so its victim was added to the previous group.
             pid, victim = previous.processes.popitem()
             report.processes[pid] = victim
-        report.stage = _Stage.FINISHED
+        report.stage, report.has_group_line = _Stage.FINISHED, True
+        self._run = {pid: report for pid in report.processes if pid in self._killed}
         report.event = evolve(report.event, is_group=True, cgroup=report.event.cgroup or match[1])
 
     def _on_no_victim(self, _match: Match[str]) -> None:
+        self._run.clear()
         self._advance(_Stage.FINISHED, KillOutcome.NO_VICTIM)
 
 

@@ -13,9 +13,10 @@ from attrs import evolve
 from memqos._util import counted
 from memqos.findings import Finding, Rule, Severity
 from memqos.oom.postmortem import remedies, rules
-from memqos.oom.postmortem.accounting import Consumer, MemoryKind
-from memqos.oom.postmortem.events import KillCause, KilledProcess, KillOutcome
+from memqos.oom.postmortem.accounting import DEFAULT_PAGE_SIZE, Consumer, MemoryKind, anon_ceiling
+from memqos.oom.postmortem.events import KillCause, KilledProcess, KillOutcome, Task
 from memqos.oom.postmortem.incident import Incident, diagnosis, is_certain
+from memqos.oom.postmortem.status_rules import diagnose_termination
 from memqos.quantity import format_bytes
 from memqos.results import Advice, MissingInput, SkippedCheck
 
@@ -38,6 +39,15 @@ _KERNEL_MEMORY = {
 
 def diagnose_kernel_kill(incident: Incident) -> tuple[Finding, ...]:
     """Return one or more diagnoses for a kernel OOM kill, with the main cause first."""
+    return tuple(
+        evolve(finding, advice=remedies.for_node(finding.advice, incident.event))
+        for finding in _diagnose(incident)
+    )
+
+
+def _diagnose(incident: Incident) -> tuple[Finding, ...]:
+    if finding := diagnose_termination(incident):
+        return (finding,)
     if incident.cause is KillCause.SYSRQ:
         evidence = "No allocation failed: order=-1 in the report indicates a manual trigger."
         return (diagnosis(rules.SYSRQ, evidence, remedies.SYSRQ),)
@@ -52,7 +62,7 @@ def diagnose_kernel_kill(incident: Incident) -> tuple[Finding, ...]:
 
 
 def _as_possible(finding: Finding) -> Finding:
-    return evolve(finding, evidence={"certain": False})
+    return evolve(finding, evidence={**finding.evidence, "certain": False})
 
 
 def _by_share(
@@ -68,13 +78,24 @@ def _by_share(
     if share <= POSSIBLE_SHARE:
         return None
     has_total = incident.memory.total_bytes is not None
-    percentage = f" ({share:.0%})" if has_total else ""
-    return diagnosis(
+    percent = int(share * 100)  # Rounding up could make several shares exceed 100%.
+    suffix = f" ({percent}%)" if has_total else ""
+    finding = diagnosis(
         rule,
-        f"{holder} used {format_bytes(size_bytes)}{percentage}. {detail}".rstrip(),
+        f"{holder} used {format_bytes(size_bytes)}{suffix}. {detail}".rstrip(),
         advice,
         certain=has_total and share > CERTAIN_SHARE,
     )
+    usage = {"bytes": size_bytes, "percent": percent if has_total else None}
+    return evolve(finding, evidence={**finding.evidence, **usage})
+
+
+def _by_consumer(
+    incident: Incident, rule: Rule, consumer: Consumer, advice: Advice, detail: str = ""
+) -> Finding | None:
+    if consumer.swap_bytes:
+        detail = f"{format_bytes(consumer.swap_bytes)} of that was in swap. {detail}"
+    return _by_share(incident, rule, consumer.size_bytes, _describe(consumer), advice, detail)
 
 
 def _nothing_killable(incident: Incident) -> Finding | None:
@@ -151,12 +172,13 @@ def _bystander(incident: Incident) -> Finding | None:
         return None
     own, largest = _victim_consumer(incident, victim), consumers[0]
     is_same_container = not incident.is_shared and largest.oom_score_adj == own.oom_score_adj
-    if is_same_container or largest.rss_bytes < _BYSTANDER_RATIO * own.rss_bytes:
+    if is_same_container or largest.size_bytes < _BYSTANDER_RATIO * own.size_bytes:
         return None
-    advice = remedies.limit_other_process(largest.name)
-    size = _private_bytes(incident, largest)
-    detail = f"Its oom_score_adj was {largest.oom_score_adj}."
-    return _by_share(incident, rules.BYSTANDER, size, _describe(largest), advice, detail)
+    advice = remedies.limit_other_process(incident, largest.name, largest.oom_score_adj)
+    rival = _largest_process(incident)
+    is_spared = rival and rival.name == largest.name and _was_spared_by_score(rival, own)
+    detail = f"Its oom_score_adj was {largest.oom_score_adj}." if is_spared else ""
+    return _by_consumer(incident, rules.BYSTANDER, largest, advice, detail)
 
 
 def _bystander_by_next_kill(incident: Incident) -> Finding | None:
@@ -168,15 +190,14 @@ def _bystander_by_next_kill(incident: Incident) -> Finding | None:
     victim = incident.event.victim
     if victim is None or not victim.rss_bytes or incident.memory.consumers:
         return None
-    later_victims = [event.victim for event in incident.next_kills if event.victim]
-    largest = max(later_victims, key=lambda process: process.rss_bytes, default=victim)
+    largest = _largest_next_victim(incident) or victim
     if largest.rss_bytes < max(_BYSTANDER_RATIO * victim.rss_bytes, _LARGE_PROCESS_BYTES):
         return None
     return diagnosis(
         rules.BYSTANDER,
         f"Within a minute the kernel also killed {largest.name}, which used "
         f"{format_bytes(largest.rss_bytes)}.",
-        remedies.limit_other_process(largest.name),
+        remedies.limit_other_process(incident, largest.name, largest.oom_score_adj),
         certain=False,
     )
 
@@ -187,10 +208,10 @@ def _own_limit(incident: Incident) -> Finding | None:
         return None
     if _talos_service(incident) or _bystander(incident):
         return None
-    killed_bytes = max(
-        (process.anon_bytes or 0 for process in incident.event.processes), default=0
-    )
-    size = incident.event.cgroup_stats.get("anon", killed_bytes)
+    size = incident.memory.process_bytes
+    if "anon" not in incident.event.cgroup_stats:
+        killed = (_anon_bytes(incident, process) for process in incident.event.processes)
+        size += max(killed, default=0)
     advice = remedies.resize(incident)
     return _by_share(incident, rules.PROCESS_MEMORY, size, "Its processes", advice)
 
@@ -200,10 +221,10 @@ def _victim_filled_node(incident: Incident) -> Finding | None:
     if victim is None or not incident.is_shared or _bystander_by_next_kill(incident):
         return None
     own = _victim_consumer(incident, victim)
-    size = _private_bytes(incident, own)
+    size = own.size_bytes
     advice = remedies.resize(incident)
     if incident.memory.share(size):
-        return _by_share(incident, rules.PROCESS_MEMORY, size, _describe(own), advice)
+        return _by_consumer(incident, rules.PROCESS_MEMORY, own, advice)
     if size < _LARGE_PROCESS_BYTES:
         return None
     return diagnosis(
@@ -220,15 +241,14 @@ def _largest_without_victim(incident: Incident) -> Finding | None:
     if incident.event.victim or not incident.is_shared or not incident.memory.consumers:
         return None
     largest = incident.memory.consumers[0]
-    size = _private_bytes(incident, largest)
-    advice = remedies.limit_other_process(largest.name)
-    return _by_share(incident, rules.PROCESS_MEMORY, size, _describe(largest), advice)
+    advice = remedies.limit_other_process(incident, largest.name, largest.oom_score_adj)
+    return _by_consumer(incident, rules.PROCESS_MEMORY, largest, advice)
 
 
 def _lacks_tasks(incident: Incident) -> bool:
     """Return whether the task table is missing or appears to be incomplete."""
     memory = incident.memory
-    listed_bytes = sum(consumer.rss_bytes for consumer in memory.consumers)
+    listed_bytes = sum(consumer.anon_bytes for consumer in memory.consumers)
     unlisted_bytes = memory.size_of(MemoryKind.ANON) - listed_bytes
     return not memory.consumers or memory.share(unlisted_bytes) > POSSIBLE_SHARE
 
@@ -240,7 +260,7 @@ def _overcommitted(incident: Incident) -> Finding | None:
         return None
     if _bystander(incident) or _victim_filled_node(incident):
         return None
-    size = memory.size_of(MemoryKind.ANON)
+    size = memory.process_bytes
     holder = "All processes together"
     detail = "No single process dominated."
     return _by_share(incident, rules.OVERCOMMITTED, size, holder, remedies.OVERCOMMITTED, detail)
@@ -329,7 +349,8 @@ def explain_victim_choice(incident: Incident) -> str | None:
     """If the kernel killed a small process instead of the largest one, explain why.
 
     The kernel kills the process with the highest score. The score is approximately
-    ``RSS + total memory * oom_score_adj / 1000`` (oom_badness in mm/oom_kill.c).
+    ``RSS + swap + page tables + total memory * oom_score_adj / 1000`` (oom_badness in
+    mm/oom_kill.c).
     """
     victim, memory = incident.event.victim, incident.memory
     if victim is None:
@@ -337,19 +358,42 @@ def explain_victim_choice(incident: Incident) -> str | None:
     own = _victim_consumer(incident, victim)
     if _overcommitted(incident) and own == memory.consumers[0]:
         return None
-    is_small = memory.total_bytes is not None and memory.share(own.rss_bytes) <= POSSIBLE_SHARE
+    is_small = memory.total_bytes is not None and memory.share(own.size_bytes) <= POSSIBLE_SHARE
     is_minor = incident.is_shared and is_small and incident.event.numa_nodes is None
     if not (is_minor or _bystander(incident) or _bystander_by_next_kill(incident)):
         return None
-    largest_task = max(incident.event.tasks, key=lambda task: task.rss_pages, default=None)
-    if largest_task is not None and largest_task.pid == victim.pid:
+    rival = _largest_process(incident)
+    if rival is not None and rival.pid == victim.pid:
         reason = "it was the largest single process"
-    elif own.oom_score_adj is None:
+    elif rival is None or not _was_spared_by_score(rival, own):
         reason = "it had the highest OOM score"
-    else:
+    elif (own.oom_score_adj or 0) > 0:
         reason = f"its oom_score_adj of {own.oom_score_adj} gave it the highest OOM score"
+    else:
+        reason = f"an oom_score_adj of {rival.oom_score_adj} protected {rival.name}"
     qualifier = "probably " if memory.total_bytes is None else ""
     return f"The victim was {qualifier}a bystander, chosen because {reason}."
+
+
+def _largest_process(incident: Incident) -> Task | KilledProcess | None:
+    """Return the process that the kernel would have chosen without oom_score_adj, if known."""
+    page_size = incident.event.page_size or DEFAULT_PAGE_SIZE
+
+    def size_of(task: Task) -> int:
+        return (task.rss_pages + task.swap_pages) * page_size + task.page_table_bytes
+
+    return max(incident.event.tasks, key=size_of, default=None) or _largest_next_victim(incident)
+
+
+def _largest_next_victim(incident: Incident) -> KilledProcess | None:
+    victims = [event.victim for event in incident.next_kills if event.victim]
+    return max(victims, key=lambda process: process.rss_bytes, default=None)
+
+
+def _was_spared_by_score(rival: Task | KilledProcess, victim: Consumer) -> bool:
+    if rival.oom_score_adj is None or victim.oom_score_adj is None:
+        return False
+    return rival.oom_score_adj < victim.oom_score_adj
 
 
 def _victim_consumer(incident: Incident, victim: KilledProcess) -> Consumer:
@@ -358,17 +402,12 @@ def _victim_consumer(incident: Incident, victim: KilledProcess) -> Consumer:
     for consumer in incident.memory.consumers:
         if (consumer.name, consumer.oom_score_adj) == (task.name, task.oom_score_adj):
             return consumer
-    return Consumer(victim.name, 1, victim.rss_bytes, victim.oom_score_adj)
+    return Consumer(victim.name, 1, _anon_bytes(incident, victim), victim.oom_score_adj)
 
 
-def _private_bytes(incident: Incident, consumer: Consumer) -> int:
-    """Estimate a process group's private memory: its RSS, capped at total anonymous memory."""
-    event = incident.event
-    if "active_anon" not in event.node_pages and "anon" not in event.cgroup_stats:
-        return consumer.rss_bytes
-    return min(
-        consumer.rss_bytes, incident.memory.size_of(MemoryKind.ANON, MemoryKind.UNEVICTABLE)
-    )
+def _anon_bytes(incident: Incident, process: KilledProcess) -> int:
+    size, ceiling = process.anon_bytes or 0, anon_ceiling(incident.event, incident.memory)
+    return size if ceiling is None else min(size, ceiling)
 
 
 def _describe(consumer: Consumer) -> str:

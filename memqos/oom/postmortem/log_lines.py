@@ -24,6 +24,8 @@ class LogLine:
     program: str = ""
     #: The line of the input on which the message starts, if known.
     number: int | None = None
+    #: Whether the line has the prefix of talosctl dmesg.
+    is_talos: bool = False
 
     @property
     def has_prefix(self) -> bool:
@@ -63,6 +65,7 @@ _DMESG_PREFIX = re.compile(
     r"(?: <[^>]{1,20}>)?\]:? ?(?:\[ *[TC][0-9]+\] ?)?"
 )
 _JOURNAL_PREFIX = re.compile(rf"(?:(?P<node>{_HOST}): )??{_FACILITY}(?P<when>{_JOURNAL_TIME})\s")
+_TALOS_PREFIX = re.compile(rf"(?:{_HOST}:)? *[a-z]{{3,8}}: +[a-z]{{3,7}}: \[{_ISO_TIME}\]: ")
 _KMSG_PREFIX = re.compile(r"([0-9]{1,9}),[0-9]{1,20},([0-9]{1,14})([0-9]{6}),[^;]{1,99};")
 _FIRST_USERSPACE_PRIORITY = 8
 _PROGRAM = re.compile(
@@ -170,6 +173,7 @@ def _parse_line(raw: str, number: int) -> LogLine:
         )
     node = when = program = ""
     text = _DECORATION.sub("", raw, count=1)
+    is_talos = _TALOS_PREFIX.match(text) is not None
     if prefix := _DMESG_PREFIX.match(text) or _JOURNAL_PREFIX.match(text):
         node, when, text = prefix["node"] or "", prefix["when"], text[prefix.end() :]
         program = "kernel" if prefix["facility"] == "kern" else prefix["facility"] or ""
@@ -179,4 +183,4 @@ def _parse_line(raw: str, number: int) -> LogLine:
             when, text = when or uptime["when"], text[uptime.end() :]
     if not program and (header := KLOG_HEADER.match(text)):
         when, program = when or header["when"], "kubelet"
-    return LogLine(text, node, when, program, number)
+    return LogLine(text, node, when, program, number, is_talos)

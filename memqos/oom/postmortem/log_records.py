@@ -12,6 +12,7 @@ from typing import Any
 from attrs import evolve
 
 from memqos._util import parse_int
+from memqos.errors import InputError
 from memqos.formats.documents import parse_documents
 from memqos.formats.timestamps import format_timestamp, parse_timestamp
 from memqos.oom.postmortem.log_lines import LogLine, parse_text_log, split_message
@@ -29,10 +30,13 @@ _TIME_FIELDS = (
 _NODE_FIELDS = ("_hostname", "hostname", "host", "computer", "node_name", "nodename")
 _EPOCH = re.compile(r"[0-9]{10}(?:[0-9]{3}){0,3}")  # Seconds to nanoseconds.
 _NANOSECOND_DIGITS = 19
-_YAML_KEY = re.compile(r"^(?:- )?(?:apiVersion|insertId|jsonPayload):\s", re.MULTILINE)
+_YAML_KEY = re.compile(
+    r"^(?:(?:- )?(?:apiVersion|insertId|jsonPayload)| {2,4}triggerContext):\s", re.MULTILINE
+)
 _YAML_START = re.compile(r"\s*(?:#|---|- |\w+:\s)")
 _JSON_START = re.compile(r'[\s\x1e]*(?=\{\s*"|\[\s*[\[{])')
 _JOURNAL_FIELD = re.compile(r"(?: {4})?([A-Z_]{1,64})=(.*)")
+_BINARY_FIELD = re.compile(r"^[A-Z0-9_]{1,64}\n(?s:.{1,4})\0\0\0\0", re.MULTILINE)
 _JOURNAL_START = re.compile(r"(?:-- .*\n)?(?:[^\n[]*\[s=.*\n)?(?: {4})?[A-Z_]{1,64}=")
 
 
@@ -44,7 +48,7 @@ def parse_records(text: str) -> tuple[list[Any], str]:
         documents and the whole input is returned as text.
 
     Raises:
-        InputError: The text is malformed YAML.
+        InputError: The text is malformed YAML, or a journal export that still has binary fields.
     """
     if _JSON_START.match(text):
         return _parse_json_stream(text)
@@ -67,6 +71,11 @@ def _parse_json_stream(text: str) -> tuple[list[Any], str]:
 
 
 def _parse_journal_fields(text: str) -> list[dict[str, str]]:
+    if _BINARY_FIELD.search(text):  # Its length is in bytes, so its end is unknown in text.
+        raise InputError(
+            "the journal export has a binary field that cannot be decoded; pass the output of "
+            "'journalctl -o json'"
+        )
     records: list[dict[str, str]] = [{}]
     name = ""
     for line in text.split("\n"):

@@ -10,19 +10,25 @@ from attrs import evolve, frozen
 
 from memqos.errors import InputError
 from memqos.formats.terminal import strip_colors
+from memqos.manifests.names import is_object_name
 from memqos.oom.postmortem.api_objects import has_pod_history, is_api_object, parse_api_objects
-from memqos.oom.postmortem.events import OOMEvent
+from memqos.oom.postmortem.events import HandlerFailure, OOMEvent
 from memqos.oom.postmortem.kernel_log import KILLED_PROCESS, KernelLogParser
 from memqos.oom.postmortem.log_lines import KLOG_HEADER, LogLine, parse_text_log, seconds_between
 from memqos.oom.postmortem.log_records import extract_messages, parse_records
-from memqos.oom.postmortem.userspace_log import UserspaceLogParser
+from memqos.oom.postmortem.userspace_log import RUNTIME_KILLED, UserspaceLogParser
 from memqos.results import MissingInput, SkippedCheck
 
 
 _USE_KERNEL_LOG = "pass the node's kernel log (dmesg or journalctl -k, as root)"
 _USE_OBJECTS = "pass the output of 'kubectl get pods -o yaml'"
 _ORDER_SAMPLE_SIZE = 1000
-_DESCRIBE_OUTPUT = re.compile(r"^Name: {2,99}\S+\r?\n(?:Namespace|Roles|Labels): ", re.MULTILINE)
+_DESCRIBE_OUTPUT = re.compile(
+    r"^Name: {2,99}(\S+)\r?\n(Namespace|Roles|Labels): +(\S*)", re.MULTILINE
+)
+_ACTION_TABLE = re.compile(r" runtime +OOMAction +[0-9]")
+_TALOS_MESSAGE = re.compile(r"\[talos\] |(?:CPU: |Linux version ).{0,200}[0-9]-talos ")
+_TALOS_CGROUP = re.compile(r"/(?:podruntime|system)(?:/|$)")
 _KILL_PHRASE = re.compile(
     r"Kill(?:ed)? process [0-9]|invoked oom-killer|oom-kill:constraint|Sending SIGKILL to cgroup"
     r"|is evicted successfully"
@@ -49,6 +55,7 @@ class ParsedLog:
     unparsed_lines: int
     #: What an input without events could not have shown.
     skipped: tuple[SkippedCheck, ...] = ()
+    failures: tuple[HandlerFailure, ...] = ()
 
 
 def parse_log(text: str) -> ParsedLog:
@@ -58,8 +65,11 @@ def parse_log(text: str) -> ParsedLog:
         InputError: The format is unsupported, or the input cannot show whether a kill occurred.
     """
     text = strip_colors(text)
-    if _DESCRIBE_OUTPUT.search(text):
-        raise InputError(f"kubectl describe output is not supported; {_USE_OBJECTS}")
+    if described := _DESCRIBE_OUTPUT.findall(text):
+        raise InputError(
+            "kubectl describe output is not supported; pass the output of "
+            f"'kubectl get {_get_arguments(described)} -o yaml'"
+        )
     documents, remainder = parse_records(text)
     record_lines = text.removesuffix(remainder).count("\n") + 1
     lines = [
@@ -71,8 +81,8 @@ def parse_log(text: str) -> ParsedLog:
     log = _parse_lines(lines)
     objects = list(filter(is_api_object, documents))
     events = (*parse_api_objects(objects), *log.events)
-    if events:
-        return ParsedLog(events, log.unparsed_lines)
+    if events or log.failures:
+        return evolve(log, events=events)
     if log.unparsed_lines:
         raise InputError(f"the input mentions a kill in an unsupported format; {_USE_KERNEL_LOG}")
     _reject_symptoms(text, lines)
@@ -81,6 +91,17 @@ def parse_log(text: str) -> ParsedLog:
     if any(map(_is_from_userspace_killer, lines)) or has_pod_history(objects):
         return evolve(log, skipped=(SkippedCheck("kernel-kills", MissingInput.KERNEL_LOG),))
     raise _unsupported_input(text)
+
+
+def _get_arguments(described: Sequence[tuple[str, str, str]]) -> str:
+    """Return the arguments of ``kubectl get`` for the pods in `_DESCRIBE_OUTPUT` matches."""
+    name, key, value = described[0]
+    if len(described) == 1 and is_object_name(name):
+        if key == "Roles":
+            return f"pods -A --field-selector spec.nodeName={name}"
+        if key == "Namespace" and is_object_name(value):
+            return f"pod -n {value} {name}"
+    return "pods -A"
 
 
 def _record_messages(documents: Sequence[object], line_count: int) -> Iterator[LogLine]:
@@ -104,8 +125,18 @@ def _parse_lines(lines: Sequence[LogLine]) -> ParsedLog:
     events = [event for parser in kernel.values() for event in parser.events()]
     events += [event for parser in userspace.values() for event in parser.events()]
     events.sort(key=lambda event: event.position)
-    located = (evolve(event, line=lines[event.position].number) for event in events)
-    return ParsedLog(tuple(located), unparsed_lines)
+    talos_nodes = {
+        line.node
+        for line in lines
+        if line.is_talos or (not line.program.endswith("]") and _TALOS_MESSAGE.match(line.text))
+    }
+    talos_nodes.update(event.node for event in events if _TALOS_CGROUP.match(event.cgroup))
+    located = (
+        evolve(event, line=lines[event.position].number, is_talos=event.node in talos_nodes)
+        for event in events
+    )
+    failures = (failure for parser in userspace.values() for failure in parser.failures)
+    return ParsedLog(tuple(located), unparsed_lines, failures=tuple(failures))
 
 
 def _is_newest_first(lines: Sequence[LogLine]) -> bool:
@@ -139,6 +170,15 @@ def _is_from_userspace_killer(line: LogLine) -> bool:
 
 def _reject_symptoms(text: str, lines: Sequence[LogLine]) -> None:
     """Raise InputError if an input without OOM events still hints at a kill or an eviction."""
+    if RUNTIME_KILLED in text:
+        raise InputError(
+            "the input says that the container runtime was OOM-killed, which suggests that a "
+            f"memory limit is too low, but memqos cannot tell for which pod; {_USE_OBJECTS}"
+        )
+    if _ACTION_TABLE.search(text):
+        raise InputError(
+            "table output is incomplete; pass the output of 'talosctl get oomactions -o yaml'"
+        )
     if _KILL_NOTICE.search(text):
         raise InputError(f"the input reports an OOM kill but not its cause; {_USE_KERNEL_LOG}")
     if _EXIT_137.search(text) and not any(line.program == "kernel" for line in lines):

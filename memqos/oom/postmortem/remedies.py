@@ -4,9 +4,32 @@ from __future__ import annotations
 
 import re
 
-from memqos.oom.postmortem.events import CONTAINER_ID, KillCause
+from attrs import evolve
+
+from memqos.oom.postmortem.events import CONTAINER_ID, KillCause, OOMEvent
 from memqos.oom.postmortem.incident import Incident
+from memqos.qos import QOSClass
 from memqos.results import Advice, AdviceType, Command, Step, fix
+
+
+_NODE_ADDRESS = re.compile(r"\w[\w.:-]*", re.ASCII)
+# The process or unit name of kubelet, of a program that embeds it, or of a container runtime.
+_NODE_SERVICE = re.compile(
+    r"(?:kubelet|kubelite|k3s|rke2|k0s|microshift|containerd|crio|docker)"
+    r"(?:d|worker|controller|[ -](?:server|agent|shim))?(?:\.service)?"
+)
+# The cgroups that kubelet limits on Talos if it enforces a reservation.
+_TALOS_RESERVATIONS = {"podruntime": "kubeReserved", "system": "systemReserved"}
+# Talos has no shell. These talosctl arguments replace each program.
+_TALOS_COMMANDS = {
+    "journalctl": ("dmesg",),
+    "slabtop": ("read", "/proc/slabinfo"),
+    "ss": ("netstat", "--all", "--pods"),
+    "df": ("mounts",),
+    "ipcs": ("read", "/proc/sysvipc/shm"),
+    "numastat": ("read", "/proc/zoneinfo"),
+}
+_FEWER_PODS = "Fewer pods fit on the node."
 
 
 def run(description: str, *argv: str, needs_root: bool = False) -> Step:
@@ -18,6 +41,23 @@ def kubectl_pod(verb: str, pod: str) -> tuple[str, ...]:
     """Return the kubectl arguments for a validated ``namespace/name`` or ``name``."""
     namespace, _, name = pod.rpartition("/")
     return ("kubectl", verb, "pod", *(("-n", namespace) if namespace else ()), name)
+
+
+def talosctl(node: str, *arguments: str) -> tuple[str, ...]:
+    """Return a talosctl command for a node, whose name may be empty or hostile."""
+    return ("talosctl", *(("-n", node) if _NODE_ADDRESS.fullmatch(node) else ()), *arguments)
+
+
+def for_node(advice: Advice, event: OOMEvent) -> Advice:
+    """Replace the commands that the event's node cannot run."""
+
+    def adapt(step: Step) -> Step:
+        arguments = _TALOS_COMMANDS.get(step.command.argv[0]) if step.command else None
+        if arguments is None:
+            return step
+        return evolve(step, command=Command(talosctl(event.node, *arguments)))
+
+    return evolve(advice, steps=tuple(map(adapt, advice.steps))) if event.is_talos else advice
 
 
 KERNEL_MEMORY = fix(
@@ -93,43 +133,111 @@ SYSRQ = fix(
 OVERCOMMITTED = fix(
     "Set the memory requests of the node's pods to their real usage, and reserve memory for the "
     "host with systemReserved.",
-    side_effects=["Fewer pods fit on the node."],
+    side_effects=[_FEWER_PODS],
+)
+RUNTIME_LIMIT = fix(
+    "Raise resources.limits.memory of the pod's containers. Check the unit: 128m means 0.128 "
+    "bytes, not 128Mi."
 )
 COLLECT_STATISTICS = fix(
     "Collect /proc/meminfo and the cgroup's memory.stat while usage is high. "
     "Check for locked memory, or a memory.min that prevents reclaim."
 )
-_COLLECT_LOG = run("", "journalctl", "-k", "--no-pager", needs_root=True)
+COLLECT_LOG = run("", "journalctl", "-k", "--no-pager", needs_root=True)
 
 
-def limit_other_process(name: str) -> Advice:
-    """Return advice to limit a process that used up the memory but was not the victim."""
+def limit_other_process(incident: Incident, name: str, oom_score_adj: int | None) -> Advice:
+    """Return advice for a process that used up the memory but was not the victim."""
+    # Any pod can use these names, but only a few pods have a negative oom_score_adj.
+    is_node_service = _NODE_SERVICE.fullmatch(name) and (oom_score_adj or 0) <= 0
+    if incident.cause is KillCause.OTHER_LIMIT and (is_node_service or incident.event.is_talos):
+        return resize(incident)
+    if is_node_service and incident.cause is KillCause.NODE:
+        return _reserve_for(name)
+    settings = "resources.limits.memory for a pod"
+    if not incident.event.is_talos:
+        settings = f"MemoryMax= for a systemd unit, or {settings}"
+    return fix(f"Reduce or limit the memory of {name}. Use {settings}.")
+
+
+def _reserve_for(name: str) -> Advice:
     return fix(
-        f"Reduce or limit the memory of {name}. Use MemoryMax= for a systemd unit, "
-        "or resources.limits.memory for a pod."
+        f"The node is too small, or reserves too little for {name}. Add memory, or raise "
+        f"kubeReserved to the usage of {name}.",
+        side_effects=[_FEWER_PODS],
     )
 
 
 def resize(incident: Incident) -> Advice:
     """Return advice to adjust the victim's memory limit or request to fit its usage."""
-    subject = incident.subject
-    if incident.is_shared and incident.pod:
-        return fix(
-            f"Set resources.requests.memory of {subject} to its normal usage, and set a limit "
-            "that the node can provide.",
-            side_effects=["Fewer pods fit on the node, and the pod's QoS class can change."],
-        )
     if incident.is_shared:
-        return fix(f"Reduce the usage of {subject}, or cap it with {_limit_setting(subject)}.")
+        return fit_pod_to_node(incident) if incident.pod else _fit_service_to_node(incident)
     if incident.cause is KillCause.OTHER_LIMIT:
-        setting = _limit_setting(incident.event.limited_cgroup or "")
-        return fix(f"Reduce the usage, or raise the limit with {setting}.")
-    if incident.cause is KillCause.NOT_LOGGED:
+        return _raise_other_limit(incident.event.limited_cgroup or "")
+    if incident.pod is None:
         return fix("Reduce the usage, or raise the limit.")
+    if incident.qos is QOSClass.GUARANTEED:
+        return fix(
+            f"Reduce the usage, or raise resources.limits.memory of {incident.subject}. Raise "
+            "the request with it, so that the pod stays Guaranteed.",
+            side_effects=[_FEWER_PODS],
+        )
+    return fix(f"Reduce the usage, or raise resources.limits.memory of {incident.subject}.")
+
+
+def fit_pod_to_node(incident: Incident) -> Advice:
+    """Return advice for a pod that was killed because memory that it shares ran out."""
+    if incident.qos is QOSClass.GUARANTEED:
+        remedy = (
+            "Raise systemReserved, or move pods that exceed their requests to other nodes."
+            if incident.event.numa_nodes is None
+            else "Run fewer pinned workloads on those NUMA nodes."
+        )
+        return fix(
+            f"The pod is Guaranteed, so it used no more than it requests. {remedy}",
+            side_effects=[_FEWER_PODS],
+        )
+    class_change = ["The pod is no longer BestEffort."] * (incident.qos is QOSClass.BEST_EFFORT)
     return fix(
-        f"Reduce the usage, or raise resources.limits.memory of {subject}.",
-        side_effects=["A Guaranteed pod becomes Burstable unless you also raise the request."],
+        f"Set resources.requests.memory of {incident.subject} to its normal usage, and set a "
+        "limit that the node can provide.",
+        side_effects=[_FEWER_PODS, *class_change],
     )
+
+
+def _fit_service_to_node(incident: Incident) -> Advice:
+    event, subject = incident.event, incident.subject
+    for name in (event.victim.name if event.victim else "", *event.cgroup.split("/")):
+        if _NODE_SERVICE.fullmatch(name):
+            return _reserve_for(name)
+    if event.is_talos:
+        reservation = _talos_reservation(event.cgroup) or "systemReserved"
+        return fix(
+            f"Reduce the usage of {subject}, add memory, or raise {reservation}.",
+            side_effects=[_FEWER_PODS],
+        )
+    return fix(f"Reduce the usage of {subject}, or cap it with {_limit_setting(subject)}.")
+
+
+def _raise_other_limit(cgroup: str) -> Advice:
+    if reservation := _talos_reservation(cgroup):
+        return fix(
+            f"The limit of {cgroup} comes from {reservation}, which kubelet enforces. Raise "
+            f"{reservation} above the peak usage.",
+            side_effects=[_FEWER_PODS],
+        )
+    name = cgroup.rpartition("/")[2]
+    if _NODE_SERVICE.fullmatch(name):
+        return fix(
+            f"Remove the limit of {name}, because every pod on the node depends on this service. "
+            "Reserve its memory with kubeReserved instead.",
+            side_effects=[_FEWER_PODS],
+        )
+    return fix(f"Reduce the usage, or raise the limit with {_limit_setting(cgroup)}.")
+
+
+def _talos_reservation(cgroup: str) -> str | None:
+    return _TALOS_RESERVATIONS.get(cgroup.removeprefix("/").partition("/")[0])
 
 
 def collect_log(incident: Incident) -> Advice:
@@ -140,7 +248,9 @@ def collect_log(incident: Incident) -> Advice:
         explanation += (
             f" If the usage is normal, raise resources.limits.memory of {incident.subject}."
         )
-    return fix(explanation, _COLLECT_LOG)
+    elif reservation := _talos_reservation(incident.event.limited_cgroup or ""):
+        explanation += f" If the usage is normal, raise {reservation}, which sets this limit."
+    return fix(explanation, COLLECT_LOG)
 
 
 def _limit_setting(cgroup: str) -> str:
@@ -148,8 +258,6 @@ def _limit_setting(cgroup: str) -> str:
     name = cgroup.removesuffix("/container").rpartition("/")[2]
     if cgroup.startswith("/lxc"):
         return "lxc.cgroup2.memory.max"
-    if re.match(r"/(?:system|podruntime|init)(?:/|$)", cgroup):
-        return "the service's own settings, because Talos manages this cgroup"
     if CONTAINER_ID.search(name):
         return "--memory of docker or podman"
     if name.endswith(".slice"):

@@ -30,7 +30,8 @@ from memqos.oom.postmortem.kernel_rules import (
 )
 from memqos.oom.postmortem.log_lines import seconds_between
 from memqos.oom.postmortem.parser import parse_log
-from memqos.oom.postmortem.userspace_rules import diagnose_userspace_kill
+from memqos.oom.postmortem.status_rules import describe_termination
+from memqos.oom.postmortem.userspace_rules import diagnose_talos_nodes, diagnose_userspace_kill
 from memqos.quantity import format_bytes
 from memqos.results import MissingInput, SkippedCheck
 from memqos.serialize import document, pick
@@ -108,12 +109,14 @@ class OOMAnalysis:
     Attributes:
         events: Every event, oldest first, including those that found no victim.
         groups: The events by workload and cause, most frequent first.
-        report: The causes of each group. The main cause is an error, so the status is OK only
-            for a log without events.
+        node_findings: The problems of a node's OOM handler that no single event shows.
+        report: `node_findings`, and the causes of each group. The main cause is an error, so the
+            status is OK only for a log without events.
     """
 
     events: tuple[KillExplanation, ...]
     groups: tuple[KillGroup, ...]
+    node_findings: tuple[Finding, ...] = ()
     report: Report
 
     def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
@@ -134,8 +137,8 @@ def explain_oom(text: str, pods: Iterable[Pod] = (), *, source: str = "-") -> OO
     controller.
 
     Args:
-        text: The kernel, kubelet or OOM handler log of one or more nodes, or Pods or Events as
-            JSON or YAML.
+        text: The kernel, kubelet or OOM handler log of one or more nodes, or Pods, Events or
+            Talos OOMActions as JSON or YAML.
         pods: Pods from the API server. They are used to look up pod and container names, and to
             explain why Talos chose a victim.
         source: The name of the log, for the locations of findings.
@@ -165,13 +168,17 @@ def explain_oom(text: str, pods: Iterable[Pod] = (), *, source: str = "-") -> OO
     skipped = [check for incident in incidents for check in _skipped_checks(incident)]
     skipped += [check for report in reports for check in report.skipped]
     unparsed = Note(f"lines that mention a kill in an unsupported format: {log.unparsed_lines}")
+    causes = [finding for group in groups for finding in _group_findings(group, source)]
+    node_findings = tuple(diagnose_talos_nodes(log.events, log.failures, source))
     report = Report(
-        findings=[finding for group in groups for finding in _group_findings(group, source)],
+        findings=[*causes, *node_findings],
         skipped=[*log.skipped, *skipped],
         notes=notes,
         unchecked=[unparsed] if log.unparsed_lines else [],
     )
-    return OOMAnalysis(events=explanations, groups=groups, report=report)
+    return OOMAnalysis(
+        events=explanations, groups=groups, node_findings=node_findings, report=report
+    )
 
 
 def _group_findings(group: KillGroup, source: str) -> Iterator[Finding]:
@@ -244,7 +251,8 @@ def _diagnose_all(incidents: Iterable[Incident]) -> Iterator[Report]:
         if event.killer is Killer.KERNEL:
             yield Report(findings=diagnose_kernel_kill(incident))
             continue
-        key = (event.killer, event.outcome, event.node, event.cgroup, event.pod, event.eviction)
+        victim = (event.node, event.cgroup, event.pod, event.was_empty)
+        key = (event.killer, event.outcome, victim, event.eviction, event.termination)
         if key not in userspace:
             userspace[key] = diagnose_userspace_kill(incident)
         yield userspace[key]
@@ -277,7 +285,7 @@ def _workload(incident: Incident) -> str:
         return event.victim.name
     if incident.pod:
         return f"pod {incident.pod[:_SHORT_UID_LENGTH]}"
-    return event.cgroup or event.limited_cgroup or "<none>"
+    return event.cgroup or event.limited_cgroup or ",".join(event.programs) or "<none>"
 
 
 def _group_key(incident: Incident, explanation: KillExplanation) -> Hashable:
@@ -302,7 +310,9 @@ def _group_key(incident: Incident, explanation: KillExplanation) -> Hashable:
 
 
 def _skipped_checks(incident: Incident) -> Iterator[SkippedCheck]:
-    if incident.event.killer is Killer.KERNEL:
+    if incident.event.termination and incident.event.killer is Killer.KERNEL:
+        yield SkippedCheck("memory-breakdown", MissingInput.KERNEL_LOG)
+    elif incident.event.killer is Killer.KERNEL:
         yield from missing_statistics(incident)
     if incident.pod and not _has_pod_name(incident):
         yield SkippedCheck("pod-names", MissingInput.PODS)
@@ -312,6 +322,10 @@ def _describe_event(incident: Incident) -> str:
     event = incident.event
     if event.killer is Killer.KUBELET:
         return "kubelet evicted the pod."
+    if event.termination:
+        return describe_termination(incident.subject, event.termination)
+    if event.was_empty:
+        return "The Talos OOM handler chose a cgroup without processes."
     if event.killer is not Killer.KERNEL:
         action = (
             f"killed {incident.subject}" if event.outcome is KillOutcome.KILLED else "triggered"
@@ -337,8 +351,6 @@ def _describe_trigger(incident: Incident) -> str:
             return "The node ran out of memory."
         nodes = f"NUMA node {event.numa_nodes}" if event.numa_nodes else "A NUMA node"
         return f"{nodes} ran out of memory."
-    if event.container:
-        return f"Container {event.container} was OOMKilled."
     if event.by_limit is None:
         return "Either the node or a cgroup ran out of memory."
     holders = {
@@ -376,7 +388,7 @@ def _event_fields(item: KillExplanation) -> dict[str, Any]:
         "memory": {
             **pick(item.memory, "total_bytes breakdown"),
             "largestProcesses": [
-                pick(consumer, "name count rss_bytes oom_score_adj")
+                pick(consumer, "name count anon_bytes swap_bytes oom_score_adj")
                 for consumer in item.memory.consumers[:LISTED_CONSUMERS]
             ],
         },

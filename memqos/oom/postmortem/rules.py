@@ -20,6 +20,16 @@ PROCESS_MEMORY = CAUSES.add(
     correction="a limit above the peak usage, or a fix for the leak",
     source="https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/",
 )
+LIMIT_BELOW_RUNTIME = CAUSES.add(
+    "limit-below-runtime",
+    severity=Severity.ERROR,
+    summary="The container runtime was OOM-killed before the container started.",
+    cause="The runtime's setup process counts toward the limit, and needs several MiB.",
+    fix="Raise the memory limit, and check its unit.",
+    example="`container init was OOM-killed (memory limit too low?)` with `memory: 128m`",
+    correction="`memory: 128Mi`",
+    source="https://github.com/opencontainers/runc/blob/main/libcontainer/process_linux.go",
+)
 BYSTANDER = CAUSES.add(
     "bystander",
     severity=Severity.ERROR,
@@ -142,6 +152,39 @@ TALOS_PRESSURE = CAUSES.add(
     "kernel still enforces their limits.",
     example="an init container without a limit",
     correction="`limits.memory` on the init container",
+    source="https://docs.siderolabs.com/talos/v1.13/configure-your-talos-cluster/system-configuration/oom",
+)
+TALOS_EMPTY_VICTIM = CAUSES.add(
+    "talos-empty-victim",
+    severity=Severity.ERROR,
+    summary="The Talos OOM handler chose a cgroup that had no processes.",
+    cause="A cgroup keeps its page cache after its processes exit, so it can rank highest again. "
+    "Such a kill frees nothing.",
+    fix="Set a memory limit on every container of the pod, and find the cgroup under pressure.",
+    example="`victim processes: []`",
+    correction="`limits.memory` on every container of the pod",
+    source="https://github.com/siderolabs/talos/issues/12526",
+)
+TALOS_KILL_STORM = CAUSES.add(
+    "talos-kill-storm",
+    severity=Severity.WARNING,
+    summary="The Talos OOM handler killed again within five seconds.",
+    cause="The trigger does not wait for the pressure to fall. The default trigger waits since "
+    "Talos 1.13.6 and 1.12.10.",
+    fix="Upgrade to Talos 1.13.6 or 1.12.10, or later. In a custom trigger, require "
+    '`time_since_trigger > duration("5s")` in every branch.',
+    example="twelve kills 0.5 seconds apart on Talos 1.13.4",
+    correction="Talos 1.13.6",
+    source="https://github.com/siderolabs/talos/issues/13622",
+)
+TALOS_HANDLER_FAILS = CAUSES.add(
+    "talos-handler-fails",
+    severity=Severity.ERROR,
+    summary="The Talos OOM handler cannot evaluate its trigger, so it does not protect the node.",
+    cause="The trigger expression fails at run time, and Talos skips the sample.",
+    fix="Correct `triggerExpression` in the OOMConfig, or remove it to use the default.",
+    example="`cannot evaluate OOM trigger expression`",
+    correction="a trigger for which `memqos check-oom-config` does not report `trigger-fails`",
     source="https://docs.siderolabs.com/talos/v1.13/configure-your-talos-cluster/system-configuration/oom",
 )
 NOTHING_KILLABLE = CAUSES.add(

@@ -13,10 +13,12 @@ from memqos.manifests.names import is_pod_reference
 from memqos.oom.postmortem.events import (
     ContainerUsage,
     Eviction,
+    HandlerFailure,
     KilledProcess,
     Killer,
     KillOutcome,
     OOMEvent,
+    Termination,
 )
 from memqos.oom.postmortem.log_lines import KLOG_HEADER, LogLine
 
@@ -25,6 +27,11 @@ from memqos.oom.postmortem.log_lines import KLOG_HEADER, LogLine
 _TALOS = r"(?:\[talos\] |[A-Z]{4,5}\s+)?"
 _TALOS_TRIGGER = re.compile(rf"{_TALOS}OOM controller triggered")
 _TALOS_NO_VICTIM = re.compile(rf"{_TALOS}no eligible cgroup to kill")
+_TALOS_EMPTY = re.compile(rf'{_TALOS}victim processes:.{{0,999}}?(?:\[\]|"processes": ?null)')
+_TALOS_FAILURE = re.compile(
+    rf"{_TALOS}cannot evaluate OOM trigger expression"
+    r'(?:.{0,999}?"error": ?"((?:[^"\\]|\\.){1,200}))?'
+)
 _CGROUP_KILLS = {
     # The Talos dashboard wraps long lines within the path.
     Killer.TALOS: re.compile(
@@ -56,8 +63,18 @@ _EVICTING = re.compile(
 )
 # A row of "kubectl get events".
 _EVENT_ROW = re.compile(
-    r"(?:(?P<namespace>[a-z0-9-]+) +)?[0-9]\w*(?: \([\w ]+\))? +Warning +Evicted +"
-    r"[Pp]od/(?P<name>\S+) +(?P<message>.*)"
+    r"(?:(?P<namespace>[a-z0-9-]+) +)?[0-9]\w*(?: \([\w ]+\))? +Warning +"
+    r"(?P<reason>\w+) +[Pp]od/(?P<name>\S+) +(?P<message>.*)"
+)
+_SYNC_ERROR = re.compile(
+    r'"Error syncing pod, skipping" err="(?P<message>(?:[^"\\]|\\.){0,9999})" pod="(?P<pod>[^"]+)"'
+)
+#: What runc reports if the kernel kills it while it creates a container.
+RUNTIME_KILLED = "container init was OOM-killed"
+# The reasons of events and container states whose message comes from the runtime.
+_START_FAILURES = (
+    *("Failed", "FailedCreatePodSandBox"),
+    *("StartError", "ContainerCannotRun", "RunContainerError", "CreateContainerError"),
 )
 _LOW_ON_RESOURCE = re.compile(r"The node was low on resource: \[?([\w-]+)")
 _CONTAINER_USAGE = re.compile(
@@ -84,10 +101,23 @@ def parse_eviction_message(message: str) -> Eviction | None:
     return None
 
 
+def is_runtime_kill(reason: str, message: str) -> bool:
+    """Return whether an event or a container state reports an OOM kill of the runtime."""
+    return reason in _START_FAILURES and RUNTIME_KILLED in message
+
+
+def runtime_kill(pod: str) -> OOMEvent | None:
+    """Return the event for an OOM kill of the runtime, or None if the pod's name is invalid."""
+    if not is_pod_reference(pod):
+        return None
+    return OOMEvent(pod=pod, termination=Termination(is_during_start=True))
+
+
 class UserspaceLogParser:
     """A line-by-line parser for the evictions and userspace OOM kills of one node."""
 
     def __init__(self) -> None:
+        self.failures: list[HandlerFailure] = []
         self._events: list[OOMEvent] = []
         self._reclaimed_resource: str | None = None
         self._evicting_pod: str | None = None
@@ -106,6 +136,7 @@ class UserspaceLogParser:
             if event is not None and event.killer is Killer.TALOS:
                 return False
         else:
+            self._parse_talos_details(line)
             event = self._parse_handler(line.text) or self._parse_kubelet(line.text)
         if event is not None:
             self._events.append(evolve(event, node=line.node, when=line.when, position=position))
@@ -124,6 +155,14 @@ class UserspaceLogParser:
         for event in self._events:
             if event.outcome is not KillOutcome.UNKNOWN or not has_outcomes:
                 yield event
+
+    def _parse_talos_details(self, line: LogLine) -> None:
+        if match := _TALOS_FAILURE.match(line.text):
+            self.failures.append(HandlerFailure(line.node, match[1] or "", line.number))
+        elif _TALOS_EMPTY.match(line.text):
+            previous = self._events[-1] if self._events else OOMEvent()
+            if previous.killer is Killer.TALOS and previous.cgroup:
+                self._events[-1] = evolve(previous, outcome=KillOutcome.NO_VICTIM, was_empty=True)
 
     def _parse_handler(self, text: str) -> OOMEvent | None:
         for killer, pattern in _CGROUP_KILLS.items():
@@ -156,7 +195,12 @@ class UserspaceLogParser:
             return self._start_eviction(match["pod"], match["message"])
         if match := _EVENT_ROW.match(text):
             pod = "/".join(filter(None, match.group("namespace", "name")))
-            return self._start_eviction(pod, match["message"])
+            if is_runtime_kill(match["reason"], match["message"]):
+                return runtime_kill(pod)
+            if match["reason"] == "Evicted":
+                return self._start_eviction(pod, match["message"])
+        if (match := _SYNC_ERROR.match(text)) and RUNTIME_KILLED in match["message"]:
+            return runtime_kill(match["pod"])
         if match := _EVICTED.match(text):
             return self._finish_eviction(match[1])
         if match := _LEGACY_EVICTED.match(text):

@@ -204,4 +204,4 @@ def test_kubectl_describe_output_exits_3() -> None:
     result = memqos("explain-oom", "-", stdin=text)
 
     assert (result.code, result.out) == (3, "")
-    assert "kubectl get pods -o yaml" in result.err
+    assert "kubectl get pod -n x a -o yaml" in result.err

@@ -52,6 +52,8 @@ _DAY_AND_TIME = re.compile(r"([0-9]{2}-[0-9]{2}|[A-Z][a-z]{2} +[0-9]+|[0-9]{4})[
 def analysis_screen(analysis: OOMAnalysis, log: str, *, is_wide: bool) -> Screen:
     """Build the text output. `log` is the input's name."""
     events, groups = analysis.events, analysis.groups
+    if not events and analysis.node_findings:
+        return Screen(headline="found no OOM kill, but the Talos OOM handler is not working.")
     if not events:
         return Screen(headline="found no OOM kill or eviction in the input.")
     if is_wide:
@@ -63,7 +65,7 @@ def analysis_screen(analysis: OOMAnalysis, log: str, *, is_wide: bool) -> Screen
     return Screen(
         headline=_headline(analysis),
         body=sections(_group_table(groups), *details),
-        findings=(),
+        findings=analysis.node_findings,
         scope=counted(len(events), "event"),
     )
 
@@ -106,6 +108,10 @@ def _is_possible(diagnosis: Finding) -> bool:
     return not is_certain(diagnosis) and diagnosis.rule is not UNDETERMINED
 
 
+def _uncertain_label(item: KillExplanation) -> str:
+    return "Likely cause" if item.event.termination else "Possible cause"
+
+
 def _cause_cell(diagnosis: Finding) -> str:
     return f"{diagnosis.code}?" if _is_possible(diagnosis) else diagnosis.code
 
@@ -125,7 +131,8 @@ def _storm_texts(groups: Sequence[KillGroup], log: str) -> Iterator[str]:
         example = group.example
         for diagnosis in example.diagnoses:
             evidence = causes.setdefault((diagnosis.code, _generic_advice(example, diagnosis)), {})
-            text = diagnosis.message + (" (Possible cause.)" if _is_possible(diagnosis) else "")
+            label = f" ({_uncertain_label(example)}.)" if _is_possible(diagnosis) else ""
+            text = diagnosis.message + label
             evidence.setdefault((diagnosis.severity, text), []).append(example)
     for (code, advice), evidence in causes.items():
         for (severity, text), examples in list(evidence.items())[:_LISTED_NAMES]:
@@ -218,7 +225,7 @@ def _event_text(item: KillExplanation, log: str) -> str:
 
 
 def _evidence_text(item: KillExplanation, diagnosis: Finding) -> str:
-    label = "Possible cause: " if _is_possible(diagnosis) else ""
+    label = f"{_uncertain_label(item)}: " if _is_possible(diagnosis) else ""
     if diagnosis is item.diagnoses[0]:  # its code is in the heading
         return _paragraph((label or "Cause: ") + diagnosis.message)
     return finding_line(diagnosis.severity, diagnosis.code, label + diagnosis.message, indent=2)
@@ -238,7 +245,8 @@ def _memory_text(item: KillExplanation, *, is_wide: bool) -> str:
         by_size = sorted(sizes, key=memory.size_of, reverse=True)
         parts = [f"{kind.replace('-', ' ')} {format_bytes(sizes[kind])}" for kind in by_size]
         total = f" ({format_bytes(memory.total_bytes)})" if memory.total_bytes else ""
-        text += _paragraph(f"Memory{total}: {', '.join(parts)}")
+        title = "Memory and swap" if MemoryKind.SWAP in memory.breakdown else "Memory"
+        text += _paragraph(f"{title}{total}: {', '.join(parts)}")
     if len(item.event.tasks) > 1:
         consumers = memory.consumers[: LISTED_CONSUMERS if is_wide else _LISTED_NAMES]
         text += _paragraph(f"Largest processes: {', '.join(map(_consumer_text, consumers))}")
@@ -247,7 +255,8 @@ def _memory_text(item: KillExplanation, *, is_wide: bool) -> str:
 
 def _consumer_text(consumer: Consumer) -> str:
     count = f" x{consumer.count}" if consumer.count > 1 else ""
-    return f"{consumer.name}{count} {format_bytes(consumer.rss_bytes)}"
+    swap = f" ({format_bytes(consumer.swap_bytes)} in swap)" if consumer.swap_bytes else ""
+    return f"{consumer.name}{count} {format_bytes(consumer.size_bytes)}{swap}"
 
 
 def _paragraph(text: str, indent: int = 2) -> str:

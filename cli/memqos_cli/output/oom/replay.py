@@ -147,6 +147,8 @@ def _action_text(
     if action.path:
         victim = cgroup_label(action.path, pod_names, full_uid=True)
     outcome = "no eligible pod" if action.outcome == "none" else f"{action.outcome} {victim}"
+    if action.outcome == "empty" and not action.path:
+        outcome = "chose a cgroup that was already empty"
     node = "" if action.node is None else f" on {action.node}"
     text = paragraph(
         f"Action {action.id}{node}: {outcome} (score {score_label(action.score)})", hanging=4

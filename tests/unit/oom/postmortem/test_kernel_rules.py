@@ -9,6 +9,7 @@ from tests.support.oom_logs import (
     ID,
     PROVOKED_CAUSES,
     REAL_LOGS,
+    UID,
     assert_no_event,
     certain_causes,
     cgroup_report,
@@ -16,6 +17,7 @@ from tests.support.oom_logs import (
     group_line,
     killed_line,
     node_report,
+    pids,
     talos_kill_line,
 )
 
@@ -117,6 +119,14 @@ CASES = {
     "trustd": (cgroup_report("/system/trustd"), "talos-service", "Upgrade Talos"),
     "dashboard": (cgroup_report("/system/dashboard")[7:], "talos-service", "Upgrade Talos"),
     "reserved-slice": (cgroup_report("/podruntime.slice"), "process-memory", "kubeReserved"),
+    "talos-system": (cgroup_report("/system"), "process-memory", "systemReserved"),
+    "limited-k3s": (cgroup_report("/system.slice/k3s.service"), "process-memory", "Remove"),
+    "large-k3s": (node_report(5, [("k3s-server", 7000)]), "bystander", "kubeReserved"),
+    "killed-kubelet": (
+        [line.replace(CONTAINER, "/system.slice/kubelet.service") for line in node_report(7000)],
+        "process-memory",
+        "kubeReserved",
+    ),
     "podman": (cgroup_report(f"/libpod-{ID}.scope/container"), "process-memory", "--memory"),
     "lxc": (cgroup_report("/lxc/39004"), "process-memory", "lxc.cgroup2.memory.max"),
     "no-victim": (["Out of memory and no killable processes..."], "nothing-killable", "-1000"),
@@ -225,3 +235,57 @@ def test_truncated_real_log_yields_no_other_certain_cause(scenario: str) -> None
         for partial, original in pairs:
             assert set(certain_causes(partial)) <= set(certain_causes(original)), length
             assert partial.cause in (original.cause, "not-logged"), length
+
+
+def test_oom_score_adj_is_not_named_if_it_did_not_change_the_choice() -> None:
+    (kill,) = explain(*node_report(200, [("php", 70)] * 100))
+
+    assert "oom_score_adj" not in kill.message + kill.diagnoses[0].message
+
+
+@pytest.mark.parametrize(
+    ("pod", "is_guaranteed"),
+    [
+        (f"/kubepods/pod{UID}", True),
+        (f"/kubepods.slice/kubepods-pod{UID.replace('-', '_')}.slice", True),
+        (f"/kubepods/burstable/pod{UID}", False),
+        (f"/kubepods.slice/kubepods-besteffort.slice/kubepods-besteffort-pod{UID}.slice", False),
+    ],
+)
+def test_advice_follows_the_qos_class_in_the_path(pod: str, is_guaranteed: bool) -> None:
+    for report in (cgroup_report(), node_report(7000)):
+        (kill,) = explain(*(line.replace(CONTAINER, f"{pod}/{ID}") for line in report))
+
+        assert ("Guaranteed" in repr(kill.diagnoses[0].advice)) is is_guaranteed
+
+
+@pytest.mark.parametrize("name", CASES)
+def test_advice_on_talos_needs_no_shell_or_systemd(name: str) -> None:
+    prefix = "10.0.0.1: kern: warning: [2026-01-12T20:27:31.9Z]: "
+
+    for diagnosis in explain(*CASES[name][0], prefix=prefix)[0].diagnoses:
+        assert {command.argv[0] for command in diagnosis.advice.commands} <= {"talosctl", "java"}
+        assert "for a systemd unit" not in diagnosis.advice.explanation
+
+
+@pytest.mark.parametrize(
+    ("logged", "groups"),
+    [
+        ([7, 6, 7, 8], [[7, 6, 8]]),
+        ([7, 7, 8], [[7, 8]]),
+        ([7, 6, 7, 17, 16, 17], [[7, 6], [17, 16]]),
+        ([7, 8], [[7], [8]]),
+    ],
+)
+def test_victim_that_is_listed_twice_marks_a_group_kill(
+    logged: list[int], groups: list[list[int]]
+) -> None:
+    lines = [killed_line(pid, mib=500 - index) for index, pid in enumerate(logged)]
+
+    assert [pids(kill) for kill in explain(*lines)] == groups
+
+
+def test_reused_pid_is_another_kill() -> None:
+    kills = explain(f"[ 1.0] {killed_line()}", f"[ 900.0] {killed_line(mib=499)}", prefix="")
+
+    assert len(kills) == 2

@@ -7,7 +7,7 @@ from unittest.mock import Mock
 import pytest
 import yaml
 
-from memqos.errors import MissingDependencyError
+from memqos.errors import InputError, MissingDependencyError
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
 from memqos.oom.postmortem.report import explain_oom
 from memqos.quantity import NANO
@@ -29,6 +29,7 @@ MESSAGE = (
     "The node was low on resource: memory. Threshold quantity: 100Mi, available: 54Mi. "
     "Container web was using 3180Mi, request is 256Mi, has larger consumption of memory. "
 )
+RUNTIME_ERROR = "runc create failed: container init was OOM-killed (memory limit too low?)"
 LIMIT = Resources(memory=512 * MIB * NANO)
 LIMITED = Container("main", ContainerRole.APP, LIMIT, LIMIT)
 
@@ -249,3 +250,95 @@ def test_talos_trigger_without_a_kill_is_reported(line: str, code: str) -> None:
     (event,) = explain(line, prefix="10.0.0.1: 2026-08-04T23:41:30.1Z ")
 
     assert event.diagnoses[0].code == code
+
+
+def killed_pod(
+    name: str, *, second: int = 14, node: str = "a", limit: str | None = None, **end: object
+) -> dict[str, Any]:
+    times = {"startedAt": "2026-01-01T00:00:00Z", "finishedAt": f"2026-01-01T00:00:{second:02}Z"}
+    terminated = {"exitCode": 137, "reason": "Error", **times, **end}
+    status = {"name": "main", "restartCount": 7, "lastState": {"terminated": terminated}}
+    container = {"name": "main", "resources": {"limits": {"memory": limit} if limit else {}}}
+    spec = {"nodeName": node, "containers": [container]}
+    return {**pod_object(name, containerStatuses=[status]), "spec": spec}
+
+
+def pod_list(*pods: object) -> str:
+    return json.dumps({"apiVersion": "v1", "items": pods})
+
+
+@pytest.mark.parametrize(
+    ("limit", "limit_bytes", "code"),
+    [
+        ("200Mi", 200 * MIB, "process-memory"),
+        (None, None, "overcommitted"),
+        ("much", None, "undetermined"),
+    ],
+)
+def test_oomkilled_container_has_a_likely_cause(
+    limit: str | None, limit_bytes: int | None, code: str
+) -> None:
+    (kill,) = explain_oom(pod_list(killed_pod("db", limit=limit, reason="OOMKilled"))).events
+
+    termination = kill.event.termination
+    assert termination is not None
+    assert (termination.restarts, termination.lifetime_seconds) == (7, 14)
+    assert (kill.event.limit_bytes, kill.diagnoses[0].code) == (limit_bytes, code)
+    assert not kill.diagnoses[0].evidence["certain"]
+
+
+@pytest.mark.parametrize(
+    "pods",
+    [
+        [killed_pod("a"), killed_pod("b")],
+        [killed_pod(name, node=name) for name in "abc"],
+        [killed_pod(name, second=20 * index) for index, name in enumerate("abc")],
+        [killed_pod(f"db-{index}") for index in range(3)],
+        [killed_pod("a", message=RUNTIME_ERROR)],
+    ],
+    ids=["two-pods", "three-nodes", "far-apart", "one-workload", "forged-message"],
+)
+def test_exit_code_137_alone_is_not_an_oom_kill(pods: list[object]) -> None:
+    with pytest.raises(InputError):
+        explain_oom(pod_list(*pods))
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        pod_list(killed_pod("web", reason="StartError", exitCode=128, message=RUNTIME_ERROR)),
+        f"shop  5m  Warning  FailedCreatePodSandBox  pod/web  {RUNTIME_ERROR}",
+        f'{KLOG}"Error syncing pod, skipping" err="a \\"b\\": {RUNTIME_ERROR}" pod="shop/web"',
+    ],
+    ids=["status", "event", "log"],
+)
+def test_kill_of_the_runtime_is_recognized(text: str) -> None:
+    (kill,) = explain_oom(text).events
+
+    assert (kill.pod, kill.diagnoses[0].code) == ("shop/web", "limit-below-runtime")
+
+
+@pytest.mark.parametrize(
+    ("processes", "code"),
+    [("[]", "talos-empty-victim"), ("null", "talos-empty-victim"), ("[7]", "talos-pressure")],
+)
+def test_talos_kill_of_an_empty_cgroup_is_reported(processes: str, code: str) -> None:
+    victims = f'victim processes: {{"processes": {processes}}}'
+
+    (kill,) = explain(talos_kill_line(), victims, prefix=TALOS_PREFIX)
+
+    assert kill.diagnoses[0].code == code
+
+
+@pytest.mark.parametrize(
+    ("node", "second", "codes"), [("a", 14, ["talos-kill-storm"]), ("a", 15, []), ("b", 11, [])]
+)
+def test_talos_kills_within_five_seconds_are_a_storm(
+    node: str, second: int, codes: list[str]
+) -> None:
+    log = "".join(
+        f"{name}: user: warning: [2026-01-12T20:27:{time}.9Z]: [talos] {talos_kill_line()}\n"
+        for name, time in (("a", 10), (node, second))
+    )
+
+    assert [finding.code for finding in explain_oom(log).node_findings] == codes

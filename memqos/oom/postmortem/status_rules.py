@@ -1,0 +1,67 @@
+"""Diagnose an OOM kill from a Pod or an Event, without the kernel's report."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from memqos._util import counted
+from memqos.findings import Finding
+from memqos.oom.postmortem import remedies, rules
+from memqos.oom.postmortem.events import Termination
+from memqos.oom.postmortem.incident import Incident, diagnosis
+from memqos.quantity import format_bytes
+
+
+# A container that is killed sooner than this had little time to leak.
+_STARTUP_SECONDS = 120
+_TIME_UNITS = (("day", 86400), ("hour", 3600), ("minute", 60))
+_KERNEL_LOG = evolve(
+    remedies.COLLECT_LOG,
+    description="The node's kernel log shows whether a limit or the node ran out, and whether "
+    "processes, tmpfs or the kernel used the memory:",
+)
+
+
+def diagnose_termination(incident: Incident) -> Finding | None:
+    """Return the likely cause of a kill, or None if the object does not show the limits."""
+    termination, limit = incident.event.termination, incident.event.limit_bytes
+    if termination is None:
+        return None
+    the_limit = "The memory limit" + (f" of {format_bytes(limit)}" if limit else "")
+    if termination.is_during_start:
+        rule = rules.LIMIT_BELOW_RUNTIME
+        evidence = f"{the_limit} is too low for the container runtime to start the container."
+        advice = remedies.RUNTIME_LIMIT
+    elif termination.has_limit:
+        rule, advice = rules.PROCESS_MEMORY, remedies.resize(incident)
+        lifetime = termination.lifetime_seconds
+        if lifetime is not None and lifetime < _STARTUP_SECONDS:
+            evidence = f"{the_limit} is too low for the container's startup."
+        else:
+            evidence = f"{the_limit} is too low for the load, or the container leaks memory."
+    elif termination.has_limit is False:
+        rule, advice = rules.OVERCOMMITTED, remedies.fit_pod_to_node(incident)
+        evidence = "The node ran out of memory, because the container has no limit to reach."
+    else:
+        return None
+    return diagnosis(rule, evidence, evolve(advice, steps=(_KERNEL_LOG,)), certain=False)
+
+
+def describe_termination(subject: str, termination: Termination) -> str:
+    """Describe a container's end in complete sentences. `subject` names the container."""
+    if termination.is_during_start:
+        return f"The container runtime was OOM-killed while it started {subject}."
+    end = "exited with code 137" if termination.killed_together else "was OOMKilled"
+    if termination.lifetime_seconds is not None:
+        end += f" after {_format_lifetime(termination.lifetime_seconds)}"
+    text = f"{subject[:1].upper()}{subject[1:]} {end}."
+    if termination.restarts:
+        text += f" It has restarted {counted(termination.restarts, 'time')}."
+    return text
+
+
+def _format_lifetime(seconds: int) -> str:
+    for unit, size in _TIME_UNITS:
+        if seconds >= 2 * size:
+            return counted(seconds // size, unit)
+    return counted(seconds, "second")
