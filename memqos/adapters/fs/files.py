@@ -13,6 +13,7 @@ from typing import BinaryIO
 
 from memqos.errors import HostIOError, InputError
 from memqos.formats.compression import GZIP_MAGIC, decompress_gzip
+from memqos.formats.journal import indent_binary_fields
 
 
 #: Far larger than any document on a node.
@@ -60,14 +61,14 @@ def decode_input(data: bytes, name: str, *, limit: int) -> bytes:
 
 
 def decode_log(data: bytes, name: str) -> str:
-    """Decode a log as UTF-8, replacing invalid bytes.
+    """Decode a log as UTF-8, replacing invalid bytes. See also `indent_binary_fields`.
 
     Raises:
         HostIOError: The log has too many lines to hold in memory.
     """
     if data.count(b"\n") > _MAX_LOG_LINES:
         raise HostIOError(name, f"log has more than {_MAX_LOG_LINES} lines; shorten it with tail")
-    return data.decode("utf-8", "replace")
+    return indent_binary_fields(data).decode("utf-8", "replace")
 
 
 def _read_named(name: str, limit: int) -> bytes:

@@ -35,9 +35,9 @@ _YAML_KEY = re.compile(
 )
 _YAML_START = re.compile(r"\s*(?:#|---|- |\w+:\s)")
 _JSON_START = re.compile(r'[\s\x1e]*(?=\{\s*"|\[\s*[\[{])')
-_JOURNAL_FIELD = re.compile(r"(?: {4})?([A-Z_]{1,64})=(.*)")
-_BINARY_FIELD = re.compile(r"^[A-Z0-9_]{1,64}\n(?s:.{1,4})\0\0\0\0", re.MULTILINE)
-_JOURNAL_START = re.compile(r"(?:-- .*\n)?(?:[^\n[]*\[s=.*\n)?(?: {4})?[A-Z_]{1,64}=")
+_JOURNAL_FIELD = re.compile(r"(?: {4})?([A-Z0-9_]{1,64})=(.*)")
+_BINARY_FIELD = re.compile(r"[A-Z_][A-Z0-9_]{0,63}")
+_JOURNAL_START = re.compile(r"\n*(?:-- .*\n)?(?:[^\n[]*\[s=.*\n)?(?: {4})?[A-Z_]{1,64}=")
 
 
 def parse_records(text: str) -> tuple[list[Any], str]:
@@ -71,11 +71,6 @@ def _parse_json_stream(text: str) -> tuple[list[Any], str]:
 
 
 def _parse_journal_fields(text: str) -> list[dict[str, str]]:
-    if _BINARY_FIELD.search(text):  # Its length is in bytes, so its end is unknown in text.
-        raise InputError(
-            "the journal export has a binary field that cannot be decoded; pass the output of "
-            "'journalctl -o json'"
-        )
     records: list[dict[str, str]] = [{}]
     name = ""
     for line in text.split("\n"):
@@ -86,6 +81,11 @@ def _parse_journal_fields(text: str) -> list[dict[str, str]]:
             records[-1][name] = match[2]
         elif line.startswith(" ") and name in records[-1]:
             records[-1][name] += f"\n{line}"
+        elif _BINARY_FIELD.fullmatch(line):  # Its length is in bytes, so text hides its end.
+            raise InputError(
+                "the journal export has a binary field that cannot be decoded; pass the output of "
+                "'journalctl -o json'"
+            )
         else:
             # The verbose format starts each record with its time and its cursor.
             records.append({"time": line.partition(" [s=")[0]})

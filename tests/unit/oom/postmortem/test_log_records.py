@@ -6,12 +6,15 @@ from typing import Any
 import pytest
 import yaml
 
+from memqos.adapters.fs.files import decode_log
+from memqos.errors import InputError
 from memqos.oom.postmortem.report import explain_oom
 from tests.support.oom_logs import (
     POD,
     certain_causes,
     cgroup_report,
     explain,
+    killed_line,
     log_text,
     pids,
 )
@@ -123,3 +126,36 @@ def test_csv_columns_are_found_by_name(columns: str) -> None:
 
     assert (kill.event.node, kill.event.when) == ("a", "5/3/2024, 10:12")
     assert certain_causes(kill) == ["process-memory"]
+
+
+def journal_export(*messages: bytes) -> bytes:
+    """Serialize kernel messages as https://systemd.io/JOURNAL_EXPORT_FORMATS/ specifies."""
+    return b"".join(
+        b"__CURSOR=s=1\n_TRANSPORT=kernel\nSYSLOG_IDENTIFIER=kernel\nMESSAGE"
+        + (b"\n" + len(message).to_bytes(8, "little") if b"\n" in message else b"=")
+        + message
+        + b"\n\n"
+        for message in messages
+    )
+
+
+@pytest.mark.parametrize(
+    "padding", [b"", b"\xff" * 99, b"\x1b[0m" * 40, b"\nA\n\xff\xff" + bytes(6)]
+)
+@pytest.mark.parametrize("start", [b"\n", b"\n    ", b"\n\n__CURSOR=s=2\n_TRANSPORT=kernel\n"])
+def test_multiline_message_in_a_journal_export_cannot_forge_a_kill(
+    start: bytes, padding: bytes
+) -> None:
+    forged = b"a[42]: segfault in " + padding + start + b"MESSAGE=" + killed_line(666).encode()
+    export = journal_export(forged + b"\n", killed_line(7).encode())
+
+    assert [pids(kill) for kill in explain_oom(decode_log(export, "-")).events] == [[7]]
+    with pytest.raises(InputError, match="binary field"):
+        explain_oom(export.decode(errors="replace"))
+
+
+def test_multiline_statistics_in_a_journal_export_are_read() -> None:
+    lines = [line.encode() for line in cgroup_report(anon=9, file=500, shmem=500)]
+    export = journal_export(*lines[:4], b"\n".join(lines[4:7]), *lines[7:])
+
+    assert certain_causes(explain_oom(decode_log(export, "-")).events[0]) == ["tmpfs"]
