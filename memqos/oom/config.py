@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from attrs import Factory, evolve, frozen
 
-from memqos._util import nearest
+from memqos._util import nearest, sentence
 from memqos.cel.errors import CompileError, UnsupportedError
 from memqos.errors import (
     InputError,
@@ -28,8 +28,9 @@ from memqos.oom.config_loader import (
     KIND,
     RANKING_FIELD,
     TRIGGER_FIELD,
+    ConfigSource,
     apply_patches,
-    find_configs,
+    load_source,
     set_expressions,
 )
 from memqos.oom.expression import SWAP_NAMES, CompiledExpression, compile_ranking, compile_trigger
@@ -59,10 +60,12 @@ class ConfigError(InputError):
     Attributes:
         report: The errors. For an error in an expression, the evidence has the 1-based ``line``
             and ``column`` within that expression, and an ``excerpt`` with a caret.
+        talos: The Talos version that was checked against, or None for the newest.
     """
 
-    def __init__(self, problems: Sequence[Finding]) -> None:
-        super().__init__("; ".join(map(describe_problem, problems)))
+    def __init__(self, problems: Sequence[Finding], talos: str | None = None) -> None:
+        super().__init__(" ".join(map(describe_problem, problems)))
+        self.talos = talos
         notes = [
             Note(f"{name} is a swap variable", MissingInput.SWAP_VARIABLES)
             for name in (problem.evidence.get("undeclared") for problem in problems)
@@ -77,10 +80,12 @@ class UnsupportedExpressionError(InputError):
     Attributes:
         report: The first unsupported construct of each affected expression, with evidence as in
             `ConfigError`. The report is inconclusive.
+        talos: As in `ConfigError`.
     """
 
-    def __init__(self, problems: Sequence[Finding]) -> None:
-        super().__init__("; ".join(map(describe_problem, problems)))
+    def __init__(self, problems: Sequence[Finding], talos: str | None = None) -> None:
+        super().__init__(" ".join(map(describe_problem, problems)))
+        self.talos = talos
         unchecked = (
             Note(
                 f"{problem.setting} is an unsupported expression; check it with talosctl validate"
@@ -104,6 +109,7 @@ class OOMConfig:
         talos: The behavior of the chosen Talos version.
         default_fields: The expression fields for which Talos' default is in effect.
         reset_fields: The expression fields that a patch reset by omitting them.
+        is_disabled: Whether the configured trigger is always false, which turns the handler off.
     """
 
     trigger: CompiledExpression
@@ -115,6 +121,7 @@ class OOMConfig:
     talos: TalosRules = Factory(TalosRules)
     default_fields: tuple[str, ...] = ()
     reset_fields: tuple[str, ...] = ()
+    is_disabled: bool = False
 
     def __attrs_post_init__(self) -> None:
         if not all(isinstance(item, CompiledExpression) for item in (self.trigger, self.ranking)):
@@ -168,7 +175,8 @@ def parse_config(
         strict: Overrides ``strictCgroupClassOrdering``.
         interval_ns: Overrides ``sampleInterval``.
         swap: Whether the expressions may use the swap variables, which Talos does not have.
-        talos: The Talos version to follow, such as ``1.12.3``; None for the newest.
+        talos: The Talos version to follow, such as ``1.12.3``. By default, the version that
+            `source` states, or else the newest.
 
     Returns:
         The effective configuration, with its expressions compiled.
@@ -184,12 +192,14 @@ def parse_config(
     require_type(patches, Iterable, "patches")
     for name, text in (("trigger", trigger), ("ranking", ranking), ("talos", talos)):
         require_optional(text, str, name)
+    loaded = ConfigSource() if source is None else load_source(source)
+    documents = loaded.configs
+    talos, version_notes = (talos, ()) if talos is not None else _stated_version(loaded.versions)
     rules = TalosRules() if talos is None else talos_rules(talos)
-    documents = [] if source is None else find_configs(source)
     document, reset_fields, notes = apply_patches(documents[:1], patches)
     problems = []
     if len(documents) > 1:
-        problems.append(_invalid(None, f"duplicate document {KIND} is not allowed"))
+        problems.append(_invalid(None, f"A duplicate {KIND} document is not allowed."))
     if source is not None and not documents:
         notes.insert(0, f"no {KIND} in this machine configuration: Talos' defaults apply")
     notes += rules.notes()
@@ -203,9 +213,9 @@ def parse_config(
     is_strict = _class_ordering(document, rules, problems, override=strict)
     interval = _parse_interval(document, problems)
     if problems:  # Talos rejects the document regardless of the unsupported parts.
-        raise ConfigError(problems)
+        raise ConfigError(problems, talos)
     if unsupported:
-        raise UnsupportedExpressionError(unsupported)
+        raise UnsupportedExpressionError(unsupported, talos)
 
     config = OOMConfig(
         trigger=expressions[TRIGGER_FIELD],
@@ -213,15 +223,26 @@ def parse_config(
         strict=is_strict,
         interval_ns=interval if interval_ns is None else interval_ns or DEFAULT_INTERVAL_NS,
         swap=swap,
-        notes=tuple(map(Note, notes)),
+        notes=(*loaded.notes, *version_notes, *map(Note, notes)),
         talos=rules,
         default_fields=tuple(name for name in EXPRESSIONS if not sources[name]),
         reset_fields=tuple(name for name in reset_fields if not sources[name]),
+        is_disabled=expressions[TRIGGER_FIELD].constant is False,
     )
     configured = set_expressions(document)
     if len(configured) != 1 or trigger or ranking or swap:
         return config
     return _with_single_expression(config, configured[0], version_known=talos is not None)
+
+
+def _stated_version(versions: Sequence[str]) -> tuple[str | None, tuple[Note, ...]]:
+    """Return the Talos version that a file states, if any, and a note about it."""
+    if len(versions) > 1:
+        message = f"the file states several Talos versions ({', '.join(versions)})"
+        return None, (Note(f"{message}, so the newest known version is assumed"),)
+    if not versions:
+        return None, ()
+    return versions[0], (Note(f"the file states Talos {versions[0]}"),)
 
 
 def _with_single_expression(config: OOMConfig, name: str, *, version_known: bool) -> OOMConfig:
@@ -241,7 +262,8 @@ def _with_single_expression(config: OOMConfig, name: str, *, version_known: bool
         config,
         trigger=compile_trigger(text, legacy_cel=config.talos.legacy_cel),
         default_fields=EXPRESSIONS if uses_default else (),
-        notes=(Note(f"this Talos version {bug}"), *config.notes),
+        is_disabled=False,
+        notes=(Note(f"this Talos version {bug}", is_essential=True), *config.notes),
     )
 
 
@@ -255,12 +277,12 @@ def _class_ordering(
     name = "strictCgroupClassOrdering"
     if not rules.has_class_ordering:
         if name in document:
-            message = "unknown field in this Talos version; upgrade to 1.12.9 or 1.13.4"
+            message = "The field is unknown in this Talos version. Upgrade to 1.12.9 or 1.13.4."
             problems.append(_invalid(name, message))
         return False
     value = document.get(name)
     if value is not None and not isinstance(value, bool):
-        problems.append(_invalid(name, "expected true or false"))
+        problems.append(_invalid(name, "The value must be true or false."))
     if override is not None:
         return override
     return value is not False
@@ -271,13 +293,13 @@ def _validate_fields(document: Mapping[str, object]) -> list[Finding]:
     for key in document:
         if key not in FIELDS:
             suggestion = nearest(str(key), FIELDS)
-            hint = f"; did you mean {suggestion}?" if suggestion else ""
-            problems.append(_invalid(str(key), f"unknown field {str(key)!r}{hint}"))
+            hint = f" Did you mean {suggestion}?" if suggestion else ""
+            problems.append(_invalid(str(key), f"The field {str(key)!r} is unknown.{hint}"))
     version = document.get("apiVersion")
     if document and not version:
-        problems.append(_invalid("apiVersion", "missing; add apiVersion: v1alpha1"))
+        problems.append(_invalid("apiVersion", "The field is missing. Add apiVersion: v1alpha1."))
     elif document and version != "v1alpha1":
-        problems.append(_invalid("apiVersion", f"expected v1alpha1, found {version!r}"))
+        problems.append(_invalid("apiVersion", f"The value must be v1alpha1, not {version!r}."))
     return problems
 
 
@@ -292,7 +314,7 @@ def _expression_text(
     try:
         return fields.string(value, name)
     except InputError as error:
-        problems.append(_invalid(name, error.message))
+        problems.append(_invalid(name, f"The value is invalid: {error.message}."))
         return None
 
 
@@ -319,11 +341,11 @@ def _compile(
         except UnsupportedError as error:
             unsupported.append(_expression_problem(name, text, error))
         except CompileError as error:
-            prefix = f"OOM {label} expression is invalid: "
+            prefix = f"The OOM {label} expression is invalid: "
             problems.append(_expression_problem(name, text, error, prefix))
     if TRIGGER_FIELD in expressions and not rules.has_qos_variables:
         problems += [
-            _invalid(TRIGGER_FIELD, f"{name} requires Talos 1.12.2 or later")
+            _invalid(TRIGGER_FIELD, f"The variable {name} requires Talos 1.12.2 or later.")
             for name in sorted(expressions[TRIGGER_FIELD].names)
             if "qos_" in name
         ]
@@ -343,7 +365,7 @@ def _expression_problem(name: str, text: str, error: CompileError, prefix: str =
     return Finding(
         rule=UNSUPPORTED_EXPRESSION if isinstance(error, UnsupportedError) else INVALID_CONFIG,
         setting=name,
-        message=f"{prefix}{error}{hint}",
+        message=sentence(f"{prefix}{error}{hint}"),
         evidence=evidence,
     )
 
@@ -353,14 +375,18 @@ def _parse_interval(document: Mapping[str, object], problems: list[Finding]) -> 
     if value is None or (type(value) is int and value == 0):
         return DEFAULT_INTERVAL_NS
     if type(value) in (int, float):
-        message = f"the number {value} has no unit; write {value}s for seconds"
+        message = f"The number {value} has no unit. Write {value}s for seconds."
         problems.append(_invalid("sampleInterval", message))
         return DEFAULT_INTERVAL_NS
     try:
         nanoseconds = parse_duration(fields.string(value, "sampleInterval"))
     except InputError as error:
-        problems.append(_invalid("sampleInterval", error.message))
+        problems.append(
+            _invalid("sampleInterval", sentence(f"The value is invalid: {error.message}"))
+        )
         return DEFAULT_INTERVAL_NS
     if nanoseconds < 0:
-        problems.append(_invalid("sampleInterval", "OOM sample interval must be longer than 0"))
+        problems.append(
+            _invalid("sampleInterval", "The OOM sample interval must be longer than 0.")
+        )
     return nanoseconds or DEFAULT_INTERVAL_NS

@@ -21,11 +21,13 @@ class ConfigCheck:
     Attributes:
         report: The errors, or the warnings about a valid configuration.
         config: The effective configuration, or None if it is invalid or unsupported.
+        talos: The Talos version that was checked against, or None if the newest was assumed.
         locations: Where each field is set. The key None has the file as a whole.
     """
 
     report: Report
     config: OOMConfig | None = None
+    talos: str | None = None
     locations: Mapping[str | None, Location] = field(factory=dict)
 
     @property
@@ -83,12 +85,13 @@ def check_config(
     try:
         config = parse_config(source, patches=patches, **options)
     except (ConfigError, UnsupportedExpressionError) as error:
-        report = error.report
+        report, talos = error.report, error.talos
     else:
         report = Report(findings=lint_config(config), notes=config.notes)
+        talos = config.talos.version
         for name in config.default_fields:
             locations.pop(name, None)
-    check = ConfigCheck(report=report, config=config, locations=locations)
+    check = ConfigCheck(report=report, config=config, talos=talos, locations=locations)
     return evolve(check, report=evolve(report, findings=map(check.locate, report.findings)))
 
 

@@ -6,8 +6,11 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
+from attrs import frozen
+
 from memqos._util import nearest
 from memqos.errors import InputError
+from memqos.findings import Note
 from memqos.formats.documents import parse_documents
 from memqos.formats.fields import is_field_name
 
@@ -27,6 +30,122 @@ _PATCH_KEYS = frozenset(
 _PATCH_OWNERS = re.compile(r"Talos\w+|Cluster|ControlPlane|Workers|Machine")
 _OOM_KEYWORD = re.compile("oom_?config|triggerExpression|cgroupRanking", re.IGNORECASE)
 _OOM_FILE_NAME = re.compile(r"@?\S{0,255}oom\S{0,255}\.ya?ml", re.IGNORECASE)
+_DOCUMENT_START = re.compile(rb"^(?=---(?:\s|$))", re.MULTILINE)
+_TEMPLATE_SYNTAX = re.compile(r"\{[{%]")
+# A template statement that cannot produce text of its own.
+_CONTROL_STATEMENT = re.compile(r"\{[{%]-? *(?:if|el|end|set)[^{}\n]*\}\}?|^---|#.*", re.MULTILINE)
+_MAY_INCLUDE_CONFIG = re.compile(
+    r"\{[{%]-? *(?:include|template)\b|^\{\{|\boom", re.IGNORECASE | re.MULTILINE
+)
+_OTHER_DOCUMENT = re.compile(r"""^(?:machine:|cluster:|kind: *["']?\w+["']? *$)""", re.MULTILINE)
+_INSTALLER_TAG = re.compile(r".*(?:installer|talos)[^:]*:(v1\.[0-9]+\.[0-9]+[\w.-]*)(?:@.*)?")
+_VERSION = re.compile(r"v?1\.[0-9]+(?:\.[0-9]+)?(?:-.+)?")
+
+
+@frozen(kw_only=True)
+class ConfigSource:
+    """What a Talos configuration file says about the OOM handler.
+
+    Attributes:
+        configs: Its OOMConfig documents. Empty for a machine configuration without one.
+        versions: The distinct Talos versions that it states.
+        notes: The documents that were skipped because they cannot be parsed.
+    """
+
+    configs: tuple[Mapping[str, Any], ...] = ()
+    versions: tuple[str, ...] = ()
+    notes: tuple[Note, ...] = ()
+
+
+def load_source(source: str | bytes | Iterable[object]) -> ConfigSource:
+    """Read a configuration, skipping malformed documents that cannot be an OOMConfig.
+
+    Raises:
+        InputError: A malformed document could be an OOMConfig, or see `find_configs`.
+    """
+    if isinstance(source, str):
+        source = source.encode("utf-8", "surrogatepass")
+    skipped: dict[int, str] = {}
+    try:
+        documents = _documents(source)
+    except InputError:
+        if not isinstance(source, bytes):
+            raise
+        source, skipped = _blank_malformed_documents(source)
+        documents = _documents(source)
+    has_machine_config = any(
+        "\nmachine:" in f"\n{text}" and "\nversion:" in f"\n{text}" for text in skipped.values()
+    )
+    notes = (
+        Note(
+            f"the document at line {line} is not valid YAML and was skipped; it is not an {KIND}",
+            is_essential=True,
+        )
+        for line in skipped
+    )
+    return ConfigSource(
+        configs=tuple(find_configs(documents, is_machine_config=has_machine_config)),
+        versions=tuple(dict.fromkeys(filter(None, map(_stated_version, documents)))),
+        notes=tuple(notes),
+    )
+
+
+def _blank_malformed_documents(source: bytes) -> tuple[bytes, dict[int, str]]:
+    """Replace malformed documents with empty lines, and return their text by first line."""
+    parts = []
+    skipped = {}
+    doubtful = []
+    line = 1
+    for part in _DOCUMENT_START.split(source):
+        text, newlines = part.decode("utf-8", "replace").replace("\r", ""), part.count(b"\n")
+        if _is_yaml(part):
+            parts.append(part)
+        elif not _could_be_oom_config(text):
+            skipped[line] = text
+            parts.append(b"\n" * newlines)
+        elif _TEMPLATE_SYNTAX.search(text):
+            doubtful.append(line)
+        else:
+            parts.append(part)  # Parsing it again reports the error at its line in the file.
+        line += newlines
+    if doubtful:
+        lines = ", ".join(map(str, doubtful))
+        raise InputError(
+            f"a template that could be an {KIND} starts at line {lines}; render it first, or "
+            f"{_FORMAT_HINT}"
+        )
+    return b"".join(parts), skipped
+
+
+def _is_yaml(document: bytes) -> bool:
+    try:
+        _documents(document)
+    except InputError:
+        return False
+    return True
+
+
+def _could_be_oom_config(text: str) -> bool:
+    if _OOM_KEYWORD.search(text) or any(name in text for name in _POLICY_FIELDS):
+        return True
+    content = _CONTROL_STATEMENT.sub("", text).strip()
+    if _MAY_INCLUDE_CONFIG.search(content):
+        return True
+    return bool(content) and not _OTHER_DOCUMENT.search(content)
+
+
+def _stated_version(document: object) -> str | None:
+    """Return the version in a talhelper file, an Omni template or a machine configuration."""
+    image = _INSTALLER_TAG.fullmatch(_text_at(document, "machine", "install", "image")[:999])
+    version = _text_at(document, "talosVersion") or _text_at(document, "talos", "version")
+    version = version or (image[1] if image else "")
+    return version if _VERSION.fullmatch(version) else None
+
+
+def _text_at(value: object, *keys: str) -> str:
+    for key in keys:
+        value = value.get(key) if isinstance(value, dict) else None
+    return value if isinstance(value, str) else ""
 
 
 def _expand_documents(source: str | bytes | Iterable[object]) -> list[object]:
@@ -134,10 +253,13 @@ def _is_oom_config(document: object) -> bool:
     return isinstance(document, dict) and document.get("kind") == KIND
 
 
-def find_configs(source: str | bytes | Iterable[object]) -> list[Mapping[str, Any]]:
+def find_configs(
+    source: str | bytes | Iterable[object], *, is_machine_config: bool = False
+) -> list[Mapping[str, Any]]:
     """Return the OOMConfig documents in the input.
 
     The list is empty if the input is a complete machine configuration without an OOMConfig.
+    `is_machine_config` says that it is one, although its main document was left out.
 
     Raises:
         InputError: The input has neither an OOMConfig nor a complete machine configuration, or
@@ -145,7 +267,6 @@ def find_configs(source: str | bytes | Iterable[object]) -> list[Mapping[str, An
     """
     configs: list[Mapping[str, Any]] = []
     others: list[str] = []
-    is_machine_config = False
     for document in _expand_documents(source):
         if document is None:
             continue

@@ -130,6 +130,8 @@ def check_killable(
     notes = list(config.notes)
     if config.trigger.constant is False:
         notes.append(Note("the trigger never fires, so no pod can be killed"))
+    if any(pod.eligible is False for pod in results):
+        notes.append(Note("the kernel's OOM killer can still kill a pod that Talos spares"))
     findings = (
         _finding(pod, is_protected=any(map(pod.matches, protected)))
         for pod in sorted(results, key=kill_order)
@@ -242,17 +244,28 @@ def _without_limit(pod: Pod) -> list[str]:
     ]
 
 
+def _has_container_limit(pod: Pod) -> bool:
+    return any(container.limits.memory for container in pod.containers)
+
+
 def _why_unlimited(pod: Pod, qos: QOSClass) -> str:
     missing = _without_limit(pod)
-    if qos is QOSClass.BEST_EFFORT or len(missing) == len(pod.containers):
+    if not _has_container_limit(pod):
         return "no container has a memory limit"
+    if qos is QOSClass.BEST_EFFORT:
+        source = "its empty spec.resources" if pod.has_empty_resources else "its status.qosClass"
+        return f"{source} makes it BestEffort, so its cgroup has no limit despite container limits"
     return f"no memory limit on {', '.join(missing) or 'the pod'}"
 
 
 def _remedy(pod: Pod, config: OOMConfig, candidate: Candidate) -> str:
     limited = score_candidate(evolve(candidate, memory_max=2 * LARGE_BYTES), config)
     if limited.score is not None and not limited.is_positive:
-        missing = ", ".join(_without_limit(pod)) or "the pod"
+        missing = ", ".join(_without_limit(pod))
+        steps = [f"set a memory limit on {missing or 'the pod'}"]
+        if candidate.oom_class is OOMClass.BESTEFFORT and _has_container_limit(pod):
+            removal = "remove spec.resources and " if pod.has_empty_resources else ""
+            steps = [*(steps if missing else ()), f"{removal}recreate the pod"]
         upgrade = ", and upgrade to Talos 1.13.4 or later" if config.kills_zero_scores else ""
-        return f"set a memory limit on {missing}{upgrade}"
+        return ", then ".join(steps) + upgrade
     return "change the ranking or the pod's QoS class; a limit does not protect it"

@@ -10,7 +10,7 @@ from math import inf
 from attrs import evolve
 
 from memqos.cel.errors import EvaluationError
-from memqos.findings import Finding, Rule
+from memqos.findings import Finding, Rule, Severity
 from memqos.oom import rules
 from memqos.oom.candidates import EXAMPLE_UID, LARGE_BYTES, PARENTS, TYPICAL_BYTES
 from memqos.oom.config import OOMConfig
@@ -20,7 +20,7 @@ from memqos.oom.layout import OOMClass
 from memqos.oom.lint_names import lint_variables
 from memqos.oom.variables import NEVER_NS, Variables
 from memqos.oom.victim import Candidate, ScoredCandidate, score_candidate
-from memqos.results import fix
+from memqos.results import fix, no_action
 
 
 _MIN_INTERVAL_NS = 100_000_000
@@ -61,6 +61,15 @@ def lint_config(config: OOMConfig) -> Iterator[Finding]:
             f"A patch omits {field}, so Talos uses the default expression; this can turn a "
             "disabled OOM handler back on.",
         )
+    if config.is_disabled:  # The ranking and the interval have no effect.
+        yield Finding(
+            rule=rules.TRIGGER_CONSTANT,
+            severity=Severity.INFO,
+            setting=TRIGGER_FIELD,
+            message="The trigger never fires, so the OOM handler is disabled.",
+            advice=no_action("The kernel's OOM killer and kubelet's evictions still apply."),
+        )
+        return
     yield from lint_variables(config)
     for warning in chain(_lint_trigger(config), _lint_ranking(config)):
         if warning.setting in config.default_fields:

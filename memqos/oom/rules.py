@@ -104,7 +104,8 @@ TRIGGER_CONSTANT = LINT.add(
     "trigger-constant",
     severity=Severity.WARNING,
     summary="The trigger is always true or always false.",
-    cause="The result does not depend on any variable.",
+    cause="The result does not depend on any variable. `false` is the documented way to disable "
+    "the handler, so it is reported as information.",
     fix="Test a pressure variable, unless you want to disable the handler.",
     example="`triggerExpression: 2 > 1`",
     correction="`triggerExpression: d_qos_memory_full_total[System] > 0.0 && time_since_trigger > "

@@ -44,6 +44,7 @@ class TalosRules:
     """The behavior of one Talos version. The defaults describe the newest known version.
 
     Attributes:
+        version: The version as it was written, or None if the newest is assumed.
         default_trigger: The trigger used when the configuration sets none.
         has_qos_variables: Whether the trigger can read the ``qos_*`` variables.
         has_class_ordering: Whether ``strictCgroupClassOrdering`` exists.
@@ -56,6 +57,7 @@ class TalosRules:
         warning: Set if the version is newer than any known one.
     """
 
+    version: str | None = None
     default_trigger: str = DEFAULT_TRIGGER
     has_qos_variables: bool = True
     has_class_ordering: bool = True
@@ -94,6 +96,7 @@ def talos_rules(text: str) -> TalosRules:
     version = parse_talos_version(text)
     sees_guaranteed = talos_has(version, TalosFeature.GUARANTEED_PODS)
     return TalosRules(
+        version=text,
         default_trigger=_TRIGGERS[max(since for since in _TRIGGERS if since <= version)],
         has_qos_variables=talos_has(version, TalosFeature.QOS_VARIABLES),
         has_class_ordering=talos_has(version, TalosFeature.CLASS_ORDERING),

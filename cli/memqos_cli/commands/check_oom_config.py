@@ -11,7 +11,7 @@ from memqos.findings import Location
 from memqos.oom.expression import expression_names
 from memqos.oom.rules import LINT
 from memqos_cli.options.common import require_one_stdin, verbosity_options
-from memqos_cli.options.oom import Policy, policy_options
+from memqos_cli.options.oom import Policy, policy_options, talos_label
 from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.output import document
 from memqos_cli.output.oom.config import config_screen
@@ -57,5 +57,5 @@ def command(file: str | None, list_names: bool, policy: Policy, output: Output) 
         raise click.UsageError("Missing argument 'FILE'.")
     require_one_stdin(file, *policy.patches)
     check = evolve(policy, config=file).check()
-    screen = partial(config_screen, check, output.fail_on, talos=policy.talos_label)
+    screen = partial(config_screen, check, output.fail_on, talos=talos_label(check.talos))
     finish(check, output, screen, subjects=lambda: {"node": Location(file)})

@@ -16,7 +16,7 @@ from memqos.oom.killable import KillablePods, check_killable
 from memqos.oom.rules import KILLABLE, LINT
 from memqos_cli.options.common import file_option, require_one_stdin, verbosity_options
 from memqos_cli.options.hidden_pods import HiddenPods
-from memqos_cli.options.oom import Policy, policy_options
+from memqos_cli.options.oom import Policy, policy_options, talos_label
 from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.output.oom.config import config_screen
 from memqos_cli.output.oom.killable import killable_screen
@@ -66,8 +66,8 @@ def command(
     for pattern in protect:
         if pattern.count("/") != 1:
             raise click.BadParameter(f"{pattern!r} is not of the form NAMESPACE/NAME")
-    talos = policy.talos_label
     check = policy.check()
+    talos = talos_label(check.talos)
     if check.config is None:
         screen = partial(config_screen, check, output.fail_on, talos=talos)
         finish(KillablePods(pods=(), report=check.report), output, screen)

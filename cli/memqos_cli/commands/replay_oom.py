@@ -27,6 +27,7 @@ from memqos_cli.options.oom import (
     Policy,
     layout_options,
     policy_options,
+    talos_label,
     timed_guard_options,
 )
 from memqos_cli.options.pod_names import load_pod_names, pod_names_option
@@ -149,6 +150,10 @@ def command(
         configs=configs, replays=replays, metrics=metrics, summed=bool(sum_children)
     )
     text = partial(
-        replay_text, result, pod_names, talos=policy.talos_label, is_wide=output == "wide"
+        replay_text,
+        result,
+        pod_names,
+        talos=talos_label(configs[0].talos.version),
+        is_wide=output == "wide",
     )
     finish_answer(result, output, text)

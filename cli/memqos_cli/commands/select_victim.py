@@ -27,6 +27,7 @@ from memqos_cli.options.oom import (
     guard_options,
     layout_options,
     policy_options,
+    talos_label,
     xattrs_option,
 )
 from memqos_cli.options.pod_names import load_pod_names, pod_names_option
@@ -89,6 +90,10 @@ def command(
     except InputError as error:
         raise error.locate(source=cgroup_root or host.display(CGROUP_MOUNT)) from None
     text = partial(
-        selection_text, selection, pod_names, talos=policy.talos_label, is_wide=output == "wide"
+        selection_text,
+        selection,
+        pod_names,
+        talos=talos_label(config.talos.version),
+        is_wide=output == "wide",
     )
     finish_answer(selection, output, text)

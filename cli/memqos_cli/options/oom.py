@@ -160,6 +160,11 @@ layout_options = option_group(
 )
 
 
+def talos_label(version: str | None) -> str:
+    """Return a Talos version for display, or the default marked as assumed."""
+    return f"Talos {version}" if version else f"Talos {DEFAULT_TALOS} (assumed)"
+
+
 @frozen(kw_only=True)
 class Policy:
     """The options that define the OOM configuration.
@@ -176,11 +181,6 @@ class Policy:
     strict: bool | None = None
     interval_ns: int | None = None
     swap: bool = False
-
-    @property
-    def talos_label(self) -> str:
-        """The Talos version for display, marked as assumed if none was specified."""
-        return f"Talos {self.talos}" if self.talos else f"Talos {DEFAULT_TALOS} (assumed)"
 
     def read(self) -> OOMConfig:
         """Read and parse the configuration, and apply the patches and overrides.
@@ -271,7 +271,8 @@ _OPTIONS: dict[str, Callable[[Any], Any]] = {
         "talos",
         metavar="1.NN",
         callback=_validate_talos_version,
-        help=f"The Talos version to check against, 1.12 or later.  [default: {DEFAULT_TALOS}]",
+        help="The Talos version to check against, 1.12 or later.  "
+        f"[default: the version in the configuration, or {DEFAULT_TALOS}]",
     ),
     "trigger": click.option("--trigger", metavar="EXPR", help="Override triggerExpression."),
     "ranking": click.option("--ranking", metavar="EXPR", help="Override cgroupRankingExpression."),

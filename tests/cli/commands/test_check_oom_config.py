@@ -123,7 +123,7 @@ def test_wrong_variable_or_type_gets_a_hint(
 
 def test_interval_without_a_unit_suggests_seconds(tmp_path: Path) -> None:
     result = memqos("check-oom-config", config_file(tmp_path, sampleInterval=5))
-    assert "write 5s" in result.out
+    assert "Write 5s" in result.out
 
 
 def test_valid_config_reports_effective_values(tmp_path: Path) -> None:
@@ -145,7 +145,7 @@ def test_invalid_config_reports_each_error_with_its_position(tmp_path: Path) -> 
     assert any(field == "triggerExpression" for field, _ in actual)
     text = memqos("check-oom-config", path)
     assert text.code == 1
-    assert "cgroupRankingExpression:1:1\n  OOM cgroup scoring" in text.out
+    assert "cgroupRankingExpression:1:1\n  The OOM cgroup scoring" in text.out
 
 
 def test_warnings_exit_0_by_default(tmp_path: Path) -> None:

@@ -57,13 +57,13 @@ def test_errors_in_all_fields_are_reported_together() -> None:
         )
     )
     for field, text in (
-        ("trigerExpression", "did you mean triggerExpression?"),
+        ("trigerExpression", "Did you mean triggerExpression?"),
         ("triggerExpression", "OOM trigger expression is invalid: "),
         ("triggerExpression", "undeclared reference to 'disk'"),
         ("cgroupRankingExpression", "OOM cgroup scoring expression is invalid: "),
         ("cgroupRankingExpression", "expression output type is int, expected double"),
         ("sampleInterval", "OOM sample interval must be longer than 0"),
-        ("strictCgroupClassOrdering", "expected true or false"),
+        ("strictCgroupClassOrdering", "must be true or false"),
     ):
         assert any(line.startswith(f"{field}: ") and text in line for line in result), text
     assert len(result) == 5
@@ -100,9 +100,13 @@ def test_interval_that_is_not_a_go_duration_is_rejected(value: object) -> None:
 
 
 def test_duplicate_document_and_wrong_api_version_are_rejected() -> None:
-    assert "duplicate document" in problems(document(), document(sampleInterval="1s"))[0]
-    assert problems(document(apiVersion="v2")) == ["apiVersion: expected v1alpha1, found 'v2'"]
-    assert problems({"kind": "OOMConfig"}) == ["apiVersion: missing; add apiVersion: v1alpha1"]
+    assert "duplicate OOMConfig" in problems(document(), document(sampleInterval="1s"))[0]
+    assert problems(document(apiVersion="v2")) == [
+        "apiVersion: The value must be v1alpha1, not 'v2'."
+    ]
+    assert problems({"kind": "OOMConfig"}) == [
+        "apiVersion: The field is missing. Add apiVersion: v1alpha1."
+    ]
 
 
 def test_patch_keeps_omitted_fields_but_resets_expressions() -> None:
@@ -271,7 +275,7 @@ def test_qos_variables_are_rejected_before_1_12_2() -> None:
 def test_class_ordering_field_is_rejected_on_1_13_3() -> None:
     text = "{apiVersion: v1alpha1, kind: OOMConfig, strictCgroupClassOrdering: false}"
     assert not parse_config(text, talos="1.13.4").strict
-    with pytest.raises(ConfigError, match=r"unknown field in this Talos version"):
+    with pytest.raises(ConfigError, match=r"unknown in this Talos version"):
         parse_config(text, talos="1.13.3")
 
 

@@ -6,7 +6,7 @@ from memqos.manifests.admission import default_requests
 from memqos.manifests.pod import Pod
 from memqos.manifests.pod_spec import parse_pod
 from memqos.oom.config import parse_config
-from memqos.oom.killable import KillablePod, find_killable
+from memqos.oom.killable import KillablePod, check_killable, find_killable
 
 
 GIB = 1024**3
@@ -81,3 +81,20 @@ def test_disabled_trigger_makes_no_pod_killable() -> None:
 def test_finished_pods_are_omitted() -> None:
     done = {**pod("a", container()), "status": {"phase": "Succeeded"}}
     assert [item.name for item in evaluate(done, pod("b", container()))] == ["ns/b"]
+
+
+def test_best_effort_pod_with_container_limits_gets_the_true_reason() -> None:
+    """The API server makes such a pod BestEffort: kubernetes/kubernetes#135082."""
+    manifest = pod("a", container(memory="1Gi"), resources={})
+
+    (result,) = evaluate({**manifest, "status": {"qosClass": "BestEffort"}})
+
+    assert result.eligible
+    assert "spec.resources" in result.reason
+    assert result.remedy == "remove spec.resources and recreate the pod"
+
+
+def test_spared_pod_comes_with_a_note_about_the_kernel() -> None:
+    result = check_killable(parse_config(), [parse_manifest(pod("a", container(memory="1Gi")))])
+
+    assert any("kernel" in note.message for note in result.report.notes)

@@ -7,6 +7,7 @@ from collections.abc import Collection
 from memqos.findings import Finding
 from memqos.oom.config import problem_position
 from memqos.oom.config_check import ConfigCheck
+from memqos.oom.rules import TRIGGER_CONSTANT
 from memqos_cli.output.report import Screen
 
 
@@ -20,7 +21,9 @@ def config_screen(check: ConfigCheck, fail_on: Collection[str], *, talos: str) -
         headline = "the OOMConfig is valid, but a warning matches --fail-on."
     else:
         headline = "the OOMConfig is valid."
-    return Screen(headline=headline, describe=_describe, scope=talos)
+    return Screen(
+        headline=headline, always_shown=[TRIGGER_CONSTANT.code], describe=_describe, scope=talos
+    )
 
 
 def _describe(finding: Finding) -> tuple[str, str]:

@@ -1,0 +1,76 @@
+"""Tests for reading an OOMConfig from real Talos configuration files."""
+
+import pytest
+
+from memqos.errors import InputError
+from memqos.oom.config_check import check_config
+
+
+DISABLED = (
+    "apiVersion: v1alpha1\nkind: OOMConfig\n"
+    'triggerExpression: "false"\ncgroupRankingExpression: "0.0"\n'
+)
+MACHINE = "version: v1alpha1\nmachine:\n  {% if a %}\n  type: {{ b }}\n  {% endif %}\n"
+
+
+@pytest.mark.parametrize(
+    "other",
+    [MACHINE, "kind: LinkConfig\nname: {{ a }}: b\n", "{% endif %}\n", "machine: [\n"],
+)
+def test_malformed_document_of_another_kind_is_skipped(other: str) -> None:
+    check = check_config(f"{other}---\n{DISABLED}")
+
+    assert check.report.status() == "OK"
+    assert [note.is_essential for note in check.report.notes] == [True]
+
+
+def test_template_without_an_oom_config_has_the_defaults() -> None:
+    config = check_config(MACHINE).config
+
+    assert config is not None
+    assert len(config.default_fields) == 2
+
+
+@pytest.mark.parametrize(
+    "other",
+    [
+        "kind: OOMConfig\n{% if a %}\n",
+        "kind: {{ kind }}\n{% if a %}\n",
+        f"{MACHINE}{{% include 'extra.yaml' %}}\n",
+        f"{MACHINE}{{{{ extra_documents }}}}\n",
+        "a: [\n",
+    ],
+)
+def test_malformed_document_that_could_be_an_oom_config_is_an_error(other: str) -> None:
+    with pytest.raises(InputError, match="line"):
+        check_config(f"{DISABLED}---\n{other}")
+
+
+@pytest.mark.parametrize(
+    ("other", "version"),
+    [
+        ("talosVersion: v1.12.3", "v1.12.3"),
+        ("{kind: Cluster, talos: {version: v1.12.3}}", "v1.12.3"),
+        ("machine: {install: {image: 'factory.talos.dev/installer/0a:v1.12.3'}}", "v1.12.3"),
+        ("machine: {install: {image: 'example.com:5000/installer:v1.12.3'}}", "v1.12.3"),
+        ("talosVersion: ${version}", None),
+        ("talosVersion: v1.12.3\n---\ntalosVersion: v1.13.0", None),
+    ],
+)
+def test_stated_version_is_used_unless_one_is_passed(other: str, version: str | None) -> None:
+    text = f"{DISABLED}---\n{other}\n"
+
+    assert check_config(text).talos == version
+    assert check_config(text, talos="1.13").talos == "1.13"
+
+
+def test_disabled_handler_is_information() -> None:
+    (finding,) = check_config(DISABLED).report.findings
+
+    assert (finding.code, finding.severity) == ("trigger-constant", "info")
+
+
+def test_handler_that_a_talos_bug_disables_is_a_warning() -> None:
+    check = check_config({"cgroupRankingExpression": "1.0"}, talos="1.12.3")
+
+    assert check.report.status(["warning"]) == "FAIL"
