@@ -236,6 +236,7 @@ class MissingInput(StrEnum):
     SWAP_VARIABLES = "swap-variables"
     SYSTEM_CGROUP = "system-cgroup"
     TRIGGER_VALUES = "trigger-values"
+    USAGE = "usage"
     VALID_KUBELET_CONFIG = "valid-kubelet-config"
 
 

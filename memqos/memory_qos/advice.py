@@ -8,7 +8,6 @@ from attrs import evolve
 
 from memqos.cgroup.paths import MOUNT
 from memqos.manifests.names import is_object_name, node_argument
-from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.results import (
     KERNEL_COMMAND_LINE,
     KUBELET_CONFIGURATION,
@@ -38,17 +37,10 @@ def configure(explanation: str, /, *side_effects: str, **fields: object) -> Advi
     return fix(explanation, step, side_effects=side_effects)
 
 
-def disable_throttling(explanation: str, config: MemoryQOSConfig) -> Advice:
-    """Build a fix that stops kubelet from setting memory.high."""
-    fields = config.no_throttling_fields()
-    side_effects = ["Running containers keep their memory.high until they restart."]
-    if "featureGates" in fields:
-        side_effects.append(
-            f"kubelet 1.{config.minor_version} cannot disable throttling alone, so protection "
-            "ends too. The reserved cgroups lose memory.min but keep memory.max "
-            "(reserved-limited)."
-        )
-    return configure(explanation, *side_effects, **fields)
+def set_factor(explanation: str, factor: float) -> Advice:
+    """Build a fix that sets memoryThrottlingFactor."""
+    effect = "Running containers keep their memory.high until they restart."
+    return configure(explanation, effect, memoryThrottlingFactor=factor)
 
 
 def enable_cgroup_v2(node: str | None) -> Advice:

@@ -15,6 +15,7 @@ from memqos.findings import Finding, Note, Report, Severity
 from memqos.formats.api_fields import FieldValidation
 from memqos.formats.documents import Document
 from memqos.kubelet.configz import parse_configz
+from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.merge import ConfigFragment, apply_overlay
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.objects import APIObject
@@ -22,8 +23,10 @@ from memqos.manifests.pod import Pod
 from memqos.manifests.workload import Workload, parse_workload
 from memqos.memory_qos import rules
 from memqos.memory_qos.config import MemoryQOSConfig
-from memqos.memory_qos.model import Plan
+from memqos.memory_qos.model import BehaviorChange, Plan, UsagePreview
 from memqos.memory_qos.plan.planner import compare_plans, plan_cgroups
+from memqos.memory_qos.plan.usage import NodeUsage
+from memqos.memory_qos.plan.usage_checks import NO_TMPFS, ONE_READING, preview_usage, raise_factor
 from memqos.memory_qos.updates import When
 from memqos.qos import ALPHA_FACTOR
 from memqos.results import MissingInput
@@ -36,9 +39,8 @@ from memqos.suppressions import (
 from memqos.versions import kubelet_warning
 
 
-#: Stands in for the policy before kubelet 1.36, which protects all requests with memory.min.
-LEGACY_POLICY: Final = "Legacy"
 _NO_SOURCE: Final = Document(None, 1, 1, lambda _path: None)
+_FACTOR: Final = "memoryThrottlingFactor"
 _MAX_NAMES: Final = 3
 _FINDING_KEYS: Final = ("container", "code", "severity", "message", "duplicateOf", "advice")
 
@@ -114,11 +116,15 @@ class NodeChange:
         protection: The protection once all pods have been recreated.
         changed_values: The number of cgroup files that change, keyed by the event that applies the
             change.
+        behavior: The change of throttling and protection.
+        usage: The effect on the measured usage, or None if no usage is known.
     """
 
     settings: NodeSettings
     protection: NodeProtection
     changed_values: Mapping[When, int]
+    behavior: BehaviorChange
+    usage: UsagePreview | None
 
 
 @frozen(kw_only=True)
@@ -152,7 +158,7 @@ class FindingGroup:
 
     Attributes:
         workload: ``Kind/namespace/name`` of the controller or bare pod; None for node findings.
-        example: One of the findings, from the first of `nodes`.
+        example: The finding with the highest usage, or else one from the first of `nodes`.
         nodes: The names of the affected nodes, sorted.
         pods: The number of affected pods.
     """
@@ -190,6 +196,8 @@ class ClusterStatus:
         findings: The grouped findings, sorted by severity and then by workload.
         differences: The current settings that differ between nodes.
         proposal: The change that was evaluated, if any.
+        suggested_factor: The lowest ``memoryThrottlingFactor`` that leaves headroom for the
+            measured containers of all nodes. None if none is throttled, or a limit must be raised.
     """
 
     report: Report
@@ -197,6 +205,7 @@ class ClusterStatus:
     findings: tuple[FindingGroup, ...]
     differences: tuple[SettingDifference, ...]
     proposal: Proposal | None
+    suggested_factor: float | None = None
 
     def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
         """Return the ClusterStatus document. See `Report.failures` for `fail_on`."""
@@ -206,6 +215,7 @@ class ClusterStatus:
                 for group in self.findings
                 for item in Report(findings=[group.example]).to_dict()["findings"]
             ],
+            "suggestedFactor": self.suggested_factor,
             "nodes": [_node_fields(node, fail_on) for node in self.nodes],
             "differences": [pick(item, "setting value common nodes") for item in self.differences],
         }
@@ -220,7 +230,16 @@ def _node_fields(status: NodeStatus, fail_on: Collection[str]) -> dict[str, Any]
         "findings": Counter(code for item in status.report.findings for code in item.codes),
         "pods": status.pods,
         **_state_fields(status),
-        "proposed": change and {**_state_fields(change), "changedValues": change.changed_values},
+        "proposed": change and _change_fields(change),
+    }
+
+
+def _change_fields(change: NodeChange) -> dict[str, Any]:
+    return {
+        **_state_fields(change),
+        "changedValues": change.changed_values,
+        "behavior": change.behavior.to_dict(),
+        "usage": change.usage and change.usage.to_dict(),
     }
 
 
@@ -242,6 +261,7 @@ def cluster_status(
     pods: Iterable[Mapping[str, Any]] | MemqosError,
     *,
     proposal: Proposal | None = None,
+    usage: Mapping[str, NodeUsage | MemqosError] | None = None,
     use_annotations: bool = True,
 ) -> ClusterStatus:
     """Plan the cgroups of every node and summarize the results.
@@ -258,6 +278,8 @@ def cluster_status(
         pods: The v1 Pod objects of all namespaces, or the error that prevented listing them.
             They are iterated once and not kept.
         proposal: A configuration change or upgrade to evaluate.
+        usage: The usage to preview the proposal with, keyed by node name; see `parse_summary`.
+            If a request failed, the value is its `MemqosError`.
         use_annotations: Whether a pod's ``memqos/ignore`` annotation suppresses its findings.
 
     Returns:
@@ -280,12 +302,18 @@ def cluster_status(
     results = []
     for name, node in sorted(by_name.items()):
         node_pods = pod_errors.get(name) or workloads[name]
-        result = _evaluate_node(node, configz.get(name), node_pods, proposal)
+        result = _evaluate_node(
+            node, configz.get(name), node_pods, proposal, (usage or {}).get(name)
+        )
         if use_annotations:
             result = _apply_annotations(result, workloads[name])
         results.append(result)
-    groups = _group_findings(results, workloads)
+    groups = _share_factor(_group_findings(results, workloads), results)
     notes = list(map(Note, _assumptions(results, proposal)))
+    previews = [item.proposed.usage for item in results if item.proposed and item.proposed.usage]
+    factors = [preview.suggested_factor for preview in previews if preview.throttles]
+    if previews:
+        notes += [ONE_READING, NO_TMPFS] if factors else [ONE_READING]
     if windows:
         skipped = f"{counted(len(windows), 'Windows node')} ({abbreviate_names(windows)})"
         notes.append(Note(f"skipped {skipped}, because Windows has no cgroups"))
@@ -302,6 +330,7 @@ def cluster_status(
         findings=groups,
         differences=_differences(results),
         proposal=proposal,
+        suggested_factor=max(filter(None, factors), default=None) if all(factors) else None,
     )
 
 
@@ -340,6 +369,7 @@ def _evaluate_node(
     configz: object,
     workloads: Sequence[Workload] | MemqosError,
     proposal: Proposal | None,
+    usage: NodeUsage | MemqosError | None,
 ) -> NodeStatus:
     unknown = NodeStatus(node=node, report=Report())
     if isinstance(configz, MemqosError):
@@ -356,7 +386,7 @@ def _evaluate_node(
             patched = apply_overlay(config, ConfigFragment(fields=proposal.patch))
             kubelet = patched.parse("proposal", FieldValidation.IGNORE)
             proposed = plan_cgroups(kubelet, node, pods, kubelet_version=proposal.minor_version)
-            plan = compare_plans(plan, proposed)
+            plan = _preview(plan, proposed, usage)
             result = evolve(result, proposed=_change(plan, proposal))
     except InputError as error:
         return _with_error(unknown, error)
@@ -364,6 +394,13 @@ def _evaluate_node(
     skipped = tuple(item for item in plan.report.skipped if item.needs is not MissingInput.PODS)
     # The cluster's report states the assumptions once, for all nodes.
     return evolve(result, report=evolve(plan.report, skipped=skipped, notes=()))
+
+
+def _preview(current: Plan, proposed: Plan, usage: NodeUsage | MemqosError | None) -> Plan:
+    plan = compare_plans(current, proposed)
+    if isinstance(usage, MemqosError):
+        return evolve(plan, report=plan.report + Report(unchecked=[Note.from_error(usage)]))
+    return preview_usage(plan, usage, current=current) if plan.pods else plan
 
 
 def _with_error(result: NodeStatus, error: MemqosError) -> NodeStatus:
@@ -388,7 +425,7 @@ def _plan_running_node(config: ConfigFragment, node: NodeFacts, pods: Sequence[P
 
 
 def _change(plan: Plan, proposal: Proposal) -> NodeChange | None:
-    if not plan.kubelet_starts:
+    if not plan.kubelet_starts or plan.behavior is None:
         return None
     settings = _settings(plan.config)
     if proposal.patch.get("memoryThrottlingFactor") is not None:
@@ -397,16 +434,17 @@ def _change(plan: Plan, proposal: Proposal) -> NodeChange | None:
         settings=settings,
         protection=_protection(plan),
         changed_values=Counter(change.when for change in plan.changes or ()),
+        behavior=plan.behavior,
+        usage=plan.usage,
     )
 
 
 def _settings(config: MemoryQOSConfig) -> NodeSettings:
-    policy = str(config.policy) if config.has_policy else LEGACY_POLICY
     return NodeSettings(
         kubelet_version=f"1.{config.minor_version}",
         memory_throttling_factor=config.factor if config.enabled else None,
         factor_is_old_default=config.factor == ALPHA_FACTOR,
-        memory_reservation_policy=policy if config.enabled else "None",
+        memory_reservation_policy=config.policy_name if config.enabled else "None",
         memory_manager_policy=config.kubelet.memory_manager_policy,
         swap_behavior=config.kubelet.swap_behavior or "NoSwap",
     )
@@ -431,13 +469,16 @@ def _group_findings(
         for finding in result.report.findings:
             owner = owners.get(finding.pod or "")
             # The fix for one node's configuration can be wrong for another node.
-            edits = "" if owner else repr(finding.advice.edits)
+            edits = repr(finding.advice.edits)
+            if owner:  # `_share_factor` makes the factors equal.
+                fields = edited_fields(finding.advice)
+                edits = _FACTOR if _FACTOR in fields else repr(fields)
             key = (owner, finding.container, finding.codes, finding.severity, edits)
             occurrences[key].append((node, finding))
     groups = [
         FindingGroup(
             workload=owner,
-            example=_retarget(_on_node(*members[0]), owner),
+            example=_retarget(_on_node(*max(members, key=_anon_bytes)), owner),
             nodes=tuple(dict.fromkeys(node for node, _ in members)),
             pods=len({finding.pod for _, finding in members} - {None}),
         )
@@ -446,6 +487,30 @@ def _group_findings(
     rank = list(reversed(Severity)).index
     groups.sort(key=lambda group: (rank(group.example.severity), group.workload or ""))
     return tuple(groups)
+
+
+def _anon_bytes(member: tuple[str, Finding]) -> int:
+    return int(member[1].evidence.get("anon_bytes", 0))
+
+
+def _share_factor(
+    groups: Sequence[FindingGroup], results: Iterable[NodeStatus]
+) -> tuple[FindingGroup, ...]:
+    """Advise one factor for all nodes, so that the fix for one workload does not undo another."""
+    findings = (finding for result in results for finding in result.report.findings)
+    factor = max(map(_advised_factor, findings), default=0)
+    return tuple(
+        evolve(group, example=evolve(group.example, advice=raise_factor(factor)))
+        if _advised_factor(group.example)
+        else group
+        for group in groups
+    )
+
+
+def _advised_factor(finding: Finding) -> float:
+    """Return the factor that the fix for a container's usage sets, or 0."""
+    factor = edited_fields(finding.advice).get(_FACTOR) if finding.pod else None
+    return factor if isinstance(factor, float) else 0
 
 
 def _on_node(node: str, finding: Finding) -> Finding:

@@ -95,6 +95,98 @@ class PlanChange:
     when: When
 
 
+@frozen
+class FeatureChange:
+    """Throttling or protection before and after a change.
+
+    Attributes:
+        before: The current factor or policy, or None if the feature is off.
+        after: The proposed one.
+        when: The event that applies the change to running pods. None if nothing changes.
+    """
+
+    before: float | str | None
+    after: float | str | None
+    when: When | None
+
+
+@frozen(kw_only=True)
+class BehaviorChange:
+    """How a change affects Memory QoS on a node, whichever pods run there.
+
+    Attributes:
+        minor_versions: The kubelet minor version before and after the change.
+        throttling: The change of ``memoryThrottlingFactor``.
+        protection: The change of ``memoryReservationPolicy``.
+    """
+
+    minor_versions: tuple[int, int]
+    throttling: FeatureChange
+    protection: FeatureChange
+
+    def to_dict(self) -> dict[str, Any]:
+        """Convert the change to JSON."""
+        return {
+            "throttling": pick(self.throttling, "before after when"),
+            "protection": pick(self.protection, "before after when"),
+        }
+
+
+@frozen(kw_only=True)
+class ContainerUsage:
+    """A container's measured usage and its planned values, in bytes.
+
+    Attributes:
+        pod: ``Kind/namespace/name``.
+        container: The container's name, or None for a pod that has its own memory.high.
+        usage_bytes: memory.current, which includes page cache.
+        anon_bytes: The part that the kernel can reclaim only by swapping.
+        request_bytes: The memory request.
+        high_bytes: memory.high, or None if the container cannot be throttled.
+        limit_bytes: memory.max, or None.
+    """
+
+    pod: str
+    container: str | None
+    usage_bytes: int
+    anon_bytes: int
+    request_bytes: int
+    high_bytes: int | None
+    limit_bytes: int | None
+
+
+@frozen(kw_only=True)
+class UsagePreview:
+    """What a plan means for the memory that a node's pods use now.
+
+    Attributes:
+        containers: The measured containers, closest to throttling first.
+        suggested_factor: The lowest ``memoryThrottlingFactor`` that leaves all of them headroom.
+            None if none is throttled, or if a limit must be raised.
+        never_reclaimed_before: The bytes in use that memory.min protects now. None if kubelet
+            rejects the current configuration.
+        never_reclaimed_after: The same under the plan.
+        spread_bytes: The part of `never_reclaimed_after` that Burstable and BestEffort pods get
+            beyond their own memory.min, from protection that no pod claims.
+    """
+
+    containers: tuple[ContainerUsage, ...]
+    suggested_factor: float | None
+    never_reclaimed_before: int | None
+    never_reclaimed_after: int
+    spread_bytes: int
+
+    @property
+    def throttles(self) -> bool:
+        """Whether any measured container can be throttled."""
+        return any(item.high_bytes for item in self.containers)
+
+    def to_dict(self) -> dict[str, Any]:
+        """Convert the totals to JSON, without the containers."""
+        sizes = {"before": self.never_reclaimed_before, "after": self.never_reclaimed_after}
+        return {**pick(self, "suggested_factor spread_bytes"), "neverReclaimedBytes": sizes}
+
+
 @frozen(kw_only=True)
 class Allocatable:
     """Node allocatable memory in bytes. All values are None if the capacity is unknown.
@@ -129,6 +221,8 @@ class Plan:
         pods: The planned pods, with the API server's defaults applied.
         report: The findings of the node, then those of each pod, and what was not checked.
         changes: The differences from an earlier plan. Only `compare_plans` sets them.
+        behavior: The change of throttling and protection. Only `compare_plans` sets it.
+        usage: The effect on the measured usage. Only `preview_usage` sets it.
         version_assumed: Whether the kubelet version is the default instead of the node's.
     """
 
@@ -142,6 +236,8 @@ class Plan:
     pods: tuple[Pod, ...] = ()
     report: Report = field(factory=Report)
     changes: tuple[PlanChange, ...] | None = None
+    behavior: BehaviorChange | None = None
+    usage: UsagePreview | None = None
     version_assumed: bool = False
 
     def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
@@ -175,6 +271,12 @@ class Plan:
             fields["changes"] = [
                 pick(change, "role path file before after when") for change in self.changes
             ]
+        if self.behavior is not None:
+            fields["behavior"] = self.behavior.to_dict()
+        if self.usage is not None:
+            names = "pod container usage_bytes anon_bytes request_bytes high_bytes limit_bytes"
+            containers = [pick(item, names) for item in self.usage.containers]
+            fields["usage"] = {**self.usage.to_dict(), "containers": containers}
         return document("CgroupPlan", self.escalate(fail_on).report.to_dict(fail_on), fields)
 
     def escalate(self, codes: Collection[str]) -> Plan:
@@ -201,8 +303,13 @@ class Plan:
         changes = self.changes
         if changes is not None:
             changes = tuple(change for change in changes if change.role not in roles)
+        usage = self.usage
+        if usage is not None:
+            shown = tuple(item for item in usage.containers if item.pod not in pods)
+            usage = evolve(usage, containers=shown)
         return evolve(
             self,
+            usage=usage,
             cgroups=tuple(cgroup for cgroup in self.cgroups if cgroup.role not in roles),
             report=self.report.select(lambda finding: finding.pod not in pods),
             changes=changes,

@@ -51,8 +51,9 @@ MIN_EQUALS_MAX = PLAN.add(
     severity=Severity.WARNING,
     summary="Page cache cannot be reclaimed at the limit, so it can cause an OOM kill.",
     cause="The request equals the limit, so `memory.min` equals `memory.max`.",
-    fix="Set the request below the limit. The pod becomes Burstable, can be throttled, and loses "
-    "any CPU and NUMA pinning.",
+    fix="From kubelet 1.38, set `memoryReservationPolicy: Soft` and enable the alpha gate "
+    "NodeMemoryReservationPolicy. Otherwise, set the request below the limit. The pod then "
+    "becomes Burstable, can be throttled, and loses any CPU and NUMA pinning.",
     example="a Guaranteed pod that writes files",
     correction="`requests: {memory: 900Mi}`, `limits: {memory: 1Gi}`",
     source="https://github.com/kubernetes/kubernetes/issues/126485",
@@ -79,15 +80,37 @@ SETTING_IGNORED = PLAN.add(
     "1.36",
     source="https://kep.k8s.io/2570",
 )
-FACTOR_ONE = PLAN.add(
-    "factor-one",
+WOULD_STALL = PLAN.add(
+    "would-stall",
+    severity=Severity.ERROR,
+    summary="A container already uses more anonymous memory than its planned `memory.high`.",
+    cause="The kernel cannot reclaim anonymous memory without swap, so it slows the container "
+    "almost to a stop. The check needs measured usage.",
+    fix="Raise `memoryThrottlingFactor` to the suggested value, or raise the container's limit.",
+    example="200Mi of anonymous memory and a planned `memory.high` of 160Mi",
+    correction="a `memory.high` of at least 220Mi",
+    source="https://docs.kernel.org/admin-guide/cgroup-v2.html",
+)
+NEAR_MEMORY_HIGH = PLAN.add(
+    "near-memory-high",
+    severity=Severity.WARNING,
+    summary="A container's anonymous memory leaves no headroom below its planned `memory.high`.",
+    cause="If the memory grows by less than 10%, the container stalls or swaps.",
+    fix="Raise `memoryThrottlingFactor` to the suggested value, or raise the container's limit.",
+    example="200Mi of anonymous memory and a planned `memory.high` of 210Mi",
+    correction="a `memory.high` of at least 220Mi",
+    source="memqos",
+)
+CACHE_ABOVE_HIGH = PLAN.add(
+    "cache-above-high",
     severity=Severity.INFO,
-    summary="`memoryThrottlingFactor: 1.0` does not disable throttling.",
-    cause="kubelet still sets `memory.high`, to the limit rounded down to a page.",
-    fix="Remove the field. Before 1.37, disable the MemoryQoS gate instead.",
-    example="`memoryThrottlingFactor: 1.0`",
-    correction="no `memoryThrottlingFactor`",
-    source="https://kep.k8s.io/2570",
+    summary="A container exceeds its planned `memory.high` only with page cache.",
+    cause="The kernel reclaims page cache above `memory.high`, so the container does not stall. "
+    "kubelet's Summary API counts tmpfs as page cache; `plan-cgroups --root` does not.",
+    fix="No action needed.",
+    example="100Mi of anonymous memory, 160Mi of page cache and a `memory.high` of 200Mi",
+    correction="No change is needed.",
+    source="https://docs.kernel.org/admin-guide/cgroup-v2.html",
 )
 THROTTLED_WITHOUT_SWAP = PLAN.add(
     "throttled-without-swap",
@@ -96,9 +119,10 @@ THROTTLED_WITHOUT_SWAP = PLAN.add(
     cause="Without swap, the kernel cannot reclaim anonymous memory to bring usage below "
     "`memory.high`. This is a warning if the kubelet configuration is checked alone or changed, "
     "or if `--fail-on` names it. Otherwise, it is information.",
-    fix="Remove `memoryThrottlingFactor`, or enable swap with LimitedSwap.",
+    fix="Set `memoryThrottlingFactor: 1.0`, which keeps protection. To keep throttling, enable "
+    "swap with LimitedSwap, or accept the risk and ignore this finding.",
     example="a container with a leak that hangs instead of being OOM-killed",
-    correction="a configuration without `memoryThrottlingFactor`",
+    correction="`memoryThrottlingFactor: 1.0`",
     source="https://github.com/FootprintAI/Containarium/issues/1454",
 )
 CGROUP_ROOT_SLICE = PLAN.add(

@@ -3,6 +3,8 @@
 Run with ``python -m tests.benchmarks.cluster_status``. etcd and kube-apiserver are real. The API
 server proxies /configz over TLS to simulated kubelets in this process, which return the response
 of a real kubelet 1.34 with Memory QoS on. A quarter of the pods have a finding.
+For ``--diff``, each kubelet also returns a real Summary API entry for each of its pods, and some
+pods are near the planned memory.high.
 """
 
 import json
@@ -12,6 +14,7 @@ import time
 from contextlib import suppress
 from pathlib import Path
 from statistics import median
+from tempfile import NamedTemporaryFile
 from typing import Any
 
 from tests.support.cluster import node_object, pod_object
@@ -23,6 +26,8 @@ SIZES = ((50, 2_000), (500, 15_000))
 RUNS = 3
 REPLICAS = 10
 CONFIGZ = ROOT / "tests/data/kubernetes/configz-1.34.json"
+SUMMARY = ROOT / "tests/data/usage/summary.json"
+PROPOSAL = "{kind: KubeletConfiguration, memoryThrottlingFactor: 0.8}"
 
 
 def make_pod(number: int, node: str) -> dict[str, Any]:
@@ -55,6 +60,19 @@ def populate(plane: ControlPlane, nodes: int, pods: int) -> None:
         "/api/v1/namespaces/default/pods",
         (make_pod(number, f"node-{number % nodes}") for number in range(pods)),
     )
+    real = json.loads(SUMMARY.read_text())
+    plane.kubelets.summaries.update({key: real | {"pods": []} for key in addresses.values()})
+    for pod in plane.call("GET", "/api/v1/pods")["items"]:
+        summary = plane.kubelets.summaries[addresses[pod["spec"]["nodeName"]]]
+        summary["pods"].append(pod_stats(real["pods"][0], pod["metadata"]["uid"]))
+
+
+def pod_stats(real: dict[str, Any], uid: str) -> dict[str, Any]:
+    """Return a real pod's statistics for another pod, with 112Mi of anonymous memory."""
+    memory = real["memory"] | {"usageBytes": 120 << 20, "rssBytes": 112 << 20}
+    container = real["containers"][0] | {"name": "app", "memory": memory}
+    reference = real["podRef"] | {"uid": uid}
+    return real | {"podRef": reference, "memory": memory, "containers": [container]}
 
 
 def peak_memory_kib(pid: int) -> int:
@@ -91,15 +109,19 @@ def measure(plane: ControlPlane, command: str) -> tuple[float, float]:
 
 def main() -> None:
     """Print a Markdown table."""
-    print("| Nodes | Pods | `kubectl get` | `status` | CPU ratio |")
-    print("| --- | --- | --- | --- | --- |")
+    print("| Nodes | Pods | `kubectl get` | `status` | CPU ratio | `status --diff` | CPU ratio |")
+    print("| --- | --- | --- | --- | --- | --- | --- |")
     for nodes, pods in SIZES:
-        with run_control_plane() as plane:
+        with run_control_plane() as plane, NamedTemporaryFile("w", suffix=".yaml") as proposal:
+            print(PROPOSAL, file=proposal, flush=True)
             populate(plane, nodes, pods)
             baseline = measure(plane, "kubectl get nodes,pods -A -o json")
             status = measure(plane, "kubectl memqos status")
-        cells = " | ".join(f"{cpu:.1f} s, {memory:.0f} MB" for cpu, memory in (baseline, status))
-        print(f"| {nodes} | {pods:,} | {cells} | {status[0] / baseline[0]:.2f} |", flush=True)
+            preview = measure(plane, f"kubectl memqos status --diff {proposal.name}")
+        cells = [f"{baseline[0]:.1f} s, {baseline[1]:.0f} MB"]
+        for cpu, memory in (status, preview):
+            cells += [f"{cpu:.1f} s, {memory:.0f} MB", f"{cpu / baseline[0]:.2f}"]
+        print(f"| {nodes} | {pods:,} | {' | '.join(cells)} |", flush=True)
 
 
 if __name__ == "__main__":

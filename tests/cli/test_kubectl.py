@@ -288,6 +288,7 @@ def test_status_matches_the_library(
     api = Mock(APIClient)
     api.list.side_effect = lambda resource, **_: {"nodes": nodes, "pods": pods}[resource]
     api.fetch_configz.return_value = configz.items()
+    api.fetch_summaries.return_value = ()
     monkeypatch.setattr("memqos_cli.plugin.status.open_proxy", lambda _: nullcontext(api))
 
     result = plugin(f"status -o json {options}")

@@ -128,6 +128,7 @@ def test_status_starts_with_the_exit_codes_verdict_and_fits_80_columns(
     api = SimpleNamespace(
         list=lambda resource, **_: objects[resource],
         fetch_configz=lambda _names, **_: configz.items(),
+        fetch_summaries=lambda _names, **_: (),
     )
     monkeypatch.setattr("memqos_cli.plugin.status.open_proxy", lambda _: nullcontext(api))
 

@@ -82,9 +82,8 @@ def memory_qos_advice(rng: Random, minor: int) -> Iterator[Query]:
         plan = plan_query(query, minor)
     yield query
     config = plan.config
-    # Audits, rollbacks and event reports build their advice from these.
-    switches = config.rollback_fields(), config.no_throttling_fields()
-    for fields in (*_suggestions(plan), *switches):
+    # Audits, rollbacks and event reports build their advice from the rollback.
+    for fields in (*_suggestions(plan), config.rollback_fields()):
         yield _edit_query(query, fields)
 
 

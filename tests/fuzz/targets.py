@@ -38,6 +38,7 @@ from memqos.memory_manager.machine import (
     parse_numa_node,
 )
 from memqos.memory_manager.reboot.history import Boot, encode_boots, parse_boots
+from memqos.memory_qos.plan.usage import parse_summary
 from memqos.oom.action_log import parse_actions
 from memqos.oom.candidates import parse_preferences
 from memqos.oom.postmortem.report import explain_oom
@@ -233,6 +234,7 @@ TARGETS = (
         text(parse_pressure),
         words("some avg10=0.00 avg60=1.50 avg300=0.00 total=7\nfull avg10=0.00 total=1\n"),
     ),
+    Target("summary", plain(parse_summary), files("tests/data/usage/summary.json")),
     Target("iomem", text(manager.parse_iomem), files(f"{NODES}proc/iomem")),
     Target("meminfo", text(parse_mem_total), files(f"{NODES}proc/meminfo")),
     Target(

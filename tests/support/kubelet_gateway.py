@@ -1,4 +1,4 @@
-"""The API server's egress proxy. It simulates kubelets' /configz or forwards to a real node."""
+"""The API server's egress proxy. It simulates kubelets or forwards to a real node."""
 
 import json
 import select
@@ -18,6 +18,7 @@ class KubeletGateway(ThreadingUnixStreamServer):
 
     Attributes:
         configs: The configuration that each simulated kubelet serves, by IP address.
+        summaries: Its Summary API response, by IP address. The default has no pods.
         forwards: The loopback port to forward to, by "address:port".
         hanging: Kubelets that never respond, by IP address. A request sets the event.
     """
@@ -27,6 +28,7 @@ class KubeletGateway(ThreadingUnixStreamServer):
 
     def __init__(self, directory: Path) -> None:
         self.configs: dict[str, Any] = {}
+        self.summaries: dict[str, Any] = {}
         self.forwards: dict[str, int] = {}
         self.hanging: dict[str, Event] = {}
         self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -43,7 +45,7 @@ class _Handler(BaseHTTPRequestHandler):
             if self.path in self.server.forwards:
                 self._forward(self.server.forwards[self.path])
             elif address in self.server.configs or address in self.server.hanging:
-                self._serve_configz(address)
+                self._serve_kubelet(address)
             else:
                 self.wfile.write(b"HTTP/1.1 503 No route to host\r\n\r\n")
 
@@ -58,15 +60,18 @@ class _Handler(BaseHTTPRequestHandler):
                         return
                     peers[source].sendall(data)
 
-    def _serve_configz(self, address: str) -> None:
+    def _serve_kubelet(self, address: str) -> None:
         self.wfile.write(b"HTTP/1.1 200 OK\r\n\r\n")
         with self.server.tls.wrap_socket(self.connection.dup(), server_side=True) as stream:
-            stream.recv(1 << 16)
+            request = stream.recv(1 << 16)
             if address in self.server.hanging:
                 self.server.hanging[address].set()
                 stream.recv(1)
                 return
-            body = json.dumps({"kubeletconfig": self.server.configs[address]})
+            if request.startswith(b"GET /stats/summary"):
+                body = json.dumps(self.server.summaries.get(address, {"pods": []}))
+            else:
+                body = json.dumps({"kubeletconfig": self.server.configs[address]})
             headers = f"Content-Type: application/json\r\nContent-Length: {len(body)}"
             response = f"HTTP/1.1 200 OK\r\nConnection: close\r\n{headers}\r\n\r\n{body}"
             stream.sendall(response.encode())

@@ -35,7 +35,7 @@ from memqos_cli.options.suppressions import (
     load_suppressions,
     suppression_options,
 )
-from memqos_cli.output.memory_qos.audit import audit_screen
+from memqos_cli.output.memory_qos.audit import audit_screen, plotted_cgroups
 from memqos_cli.output.memory_qos.labels import display_names
 from memqos_cli.output.memory_qos.metrics import audit_metrics
 from memqos_cli.output.memory_qos.protection_plot import draw
@@ -135,7 +135,7 @@ def command(
         metrics = audit_metrics(audit, tree) if audit.protected or audit.report.findings else ""
         write_atomically(textfile, metrics.encode())
     if plot is not None:
-        draw(audit.effective, plot, display_names(names))
+        draw(plotted_cgroups(audit, display_names(names)), plot, display_names(names))
     if output.format == "prometheus":
         finish(audit, output, partial(audit_metrics, audit, tree))
     finish(audit, output, partial(audit_screen, audit, display_names(names), output))

@@ -86,6 +86,7 @@ HINTS: Final = {
     MissingInput.SIMULATED_KILLS: "Pass --follow-kills to see the next victim.",
     MissingInput.TRIGGER_VALUES: "Show the values with --metrics -o json.",
     MissingInput.RESERVED_CPUS: "Needs reservedSystemCPUs in the kubelet configuration.",
+    MissingInput.USAGE: "Pass the node with --root, and its running pods with -f.",
     MissingInput.VALID_KUBELET_CONFIG: "Correct the kubelet configuration, and run again.",
 }
 _LABELS: Final = {

@@ -13,13 +13,14 @@ from memqos.adapters.cluster.api import APIClient
 from memqos.adapters.cluster.kubectl import Kubectl
 from memqos.adapters.cluster.proxy import open_proxy
 from memqos.adapters.fs.files import read_input
-from memqos.errors import HostIOError, InputError
+from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.findings import Note, Report
 from memqos.kubelet.loader import parse_fragment
 from memqos.kubelet.rules import REJECTED
 from memqos.manifests import NodeFacts
 from memqos.manifests.node import parse_node
 from memqos.memory_qos.cluster import Proposal, cluster_status
+from memqos.memory_qos.plan.usage import NodeUsage, parse_summary
 from memqos.memory_qos.rules import PLAN
 from memqos_cli.options.common import (
     KubeletVersion,
@@ -74,7 +75,8 @@ def command(
     """Show memory settings and findings for every node.
 
     Reads nodes, pods and each kubelet's running configuration. Nothing needs to be installed in
-    the cluster. Accepts kubectl's connection options, such as --context. Exits 1 if a finding
+    the cluster. A preview also reads each container's memory usage, and reports those that
+    would stall. Accepts kubectl's connection options, such as --context. Exits 1 if a finding
     matches --fail-on. Otherwise, exits 3 if a node is UNKNOWN.
 
     \b
@@ -93,8 +95,11 @@ def command(
         if not nodes:
             raise InputError("no nodes found; check the context, --node and the selectors")
         configz = _fetch_configz(api, nodes, timeout_ns / 1e9)
+        usage = _fetch_usage(api, nodes, timeout_ns / 1e9) if proposal else None
         start_stage("Checking pods", waits=True)
-        evaluate = partial(cluster_status, proposal=proposal, use_annotations=not no_ignores)
+        evaluate = partial(
+            cluster_status, proposal=proposal, usage=usage, use_annotations=not no_ignores
+        )
         try:
             status = evaluate(nodes, configz, api.list("pods", fields=_ACTIVE_PODS))
         except HostIOError as error:
@@ -119,3 +124,20 @@ def _fetch_configz(
     names = [node.name for node in nodes if node.name]
     responses = api.fetch_configz(names, concurrency=_CONCURRENCY, timeout=timeout)
     return dict(progress(responses, "Querying kubelets", len(names), immediately=True))
+
+
+def _fetch_usage(
+    api: APIClient, nodes: Sequence[NodeFacts], timeout: float
+) -> dict[str, NodeUsage | MemqosError]:
+    """Parse each response when it arrives, because all of them together are large."""
+    names = [node.name for node in nodes if node.name]
+    responses = api.fetch_summaries(names, concurrency=_CONCURRENCY, timeout=timeout)
+    usage: dict[str, NodeUsage | MemqosError] = {}
+    for name, response in progress(responses, "Reading usage", len(names), immediately=True):
+        try:
+            usage[name] = (
+                response if isinstance(response, MemqosError) else parse_summary(response)
+            )
+        except InputError as error:
+            usage[name] = error
+    return usage

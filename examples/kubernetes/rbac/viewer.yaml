@@ -10,8 +10,9 @@ rules:
   - apiGroups: [""]
     resources: [pods]
     verbs: [list]
-  # WARNING: nodes/proxy is a powerful permission. memqos reads only /configz, but even "get" opens
-  # kubelet's API, which can read the logs of any container and run commands in it.
+  # WARNING: nodes/proxy is a powerful permission. memqos reads only /configz and /stats/summary,
+  # but even "get" opens kubelet's API, which can read the logs of any container and run commands
+  # in it.
   - apiGroups: [""]
     resources: [nodes/proxy]
     verbs: [get]

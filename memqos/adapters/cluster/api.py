@@ -64,11 +64,25 @@ class APIClient:
 
         As each request completes, yield the node's name with either the response or the error.
         """
+        return self._fetch_all(nodes, "configz", concurrency, timeout)
+
+    def fetch_summaries(
+        self, nodes: Iterable[str], *, concurrency: int, timeout: float
+    ) -> Iterator[tuple[str, object]]:
+        """Fetch the CPU and memory statistics of kubelet's Summary API, as in `fetch_configz`."""
+        return self._fetch_all(
+            nodes, "stats/summary?only_cpu_and_memory=true", concurrency, timeout
+        )
+
+    def _fetch_all(
+        self, nodes: Iterable[str], endpoint: str, concurrency: int, timeout: float
+    ) -> Iterator[tuple[str, object]]:
+        action = endpoint.partition("?")[0]
 
         def fetch(node: str) -> tuple[str, object]:
-            path = f"/api/v1/nodes/{quote(node)}/proxy/configz"
+            path = f"/api/v1/nodes/{quote(node)}/proxy/{endpoint}"
             try:
-                return node, self._get("configz", path, timeout, _MAX_OBJECT_BYTES)
+                return node, self._get(action, path, timeout, _MAX_OBJECT_BYTES)
             except HostIOError as error:
                 return node, error
 

@@ -10,7 +10,7 @@ from memqos.memory_qos import rules
 from memqos.memory_qos.advice import write_file
 from memqos.memory_qos.audit.expected import PROTECTION, AuditedCgroup, AuditedNode
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS
-from memqos.memory_qos.plan.pod_checks import lower_requests
+from memqos.memory_qos.plan.pod_checks import lower_min
 from memqos.memory_qos.plan.side_effects import guaranteed_losses, with_side_effects
 from memqos.quantity import format_bytes
 from memqos.results import Advice, fix, no_action, workaround
@@ -198,7 +198,7 @@ def _lower_min(cgroup: AuditedCgroup, node: AuditedNode) -> Advice:
         return fix("Reset the stale memory.min.", *resets)
     if cgroup.pod is not None:
         pod = node.pods[cgroup.pod]
-        return with_side_effects(lower_requests(pod), node.plan, pod)
+        return with_side_effects(lower_min(node.plan, pod), node.plan, pod)
     if cgroup.kind in ("pod", "container"):
         return fix(
             "Set the pod's memory request below its limit.", side_effects=_burstable_effects(node)

@@ -14,10 +14,46 @@ from memqos.findings import Finding, Rule
 from memqos.kubelet.edits import edited_fields
 from memqos.memory_qos import rules
 from memqos.memory_qos.advice import configure, while_drained, write_file
-from memqos.memory_qos.model import KERNEL_DEFAULTS, Plan, PlanChange
+from memqos.memory_qos.model import (
+    KERNEL_DEFAULTS,
+    BehaviorChange,
+    FeatureChange,
+    Plan,
+    PlanChange,
+)
 from memqos.memory_qos.updates import When, describe_event, update_event
 from memqos.quantity import format_bytes
 from memqos.results import Advice, Step, fix
+
+
+def behavior_change(old: Plan, new: Plan) -> BehaviorChange:
+    """Compare throttling and protection in two plans. The result does not depend on their pods."""
+    config = new.config
+    (old_factor, old_policy), (factor, policy) = _behavior(old), _behavior(new)
+    throttling = protection = None
+    # Only the beta throttles BestEffort containers.
+    if factor != old_factor or (factor and config.is_beta != old.config.is_beta):
+        is_written = config.throttles or (config.is_beta and not config.enabled)
+        throttling = update_event(
+            "container", "memory.high", is_written=is_written, minor_version=config.minor_version
+        )
+    if policy != old_policy:
+        # kubelet ends the protection of all pods if it resets the values of kubepods.
+        resets = config.is_beta or config.enabled
+        protection = When.POD_RECREATE if policy else When.KUBELET_START if resets else When.NEVER
+    return BehaviorChange(
+        minor_versions=(old.config.minor_version, config.minor_version),
+        throttling=FeatureChange(old_factor, factor, throttling),
+        protection=FeatureChange(old_policy, policy, protection),
+    )
+
+
+def _behavior(plan: Plan) -> tuple[float | None, str | None]:
+    """Return the factor and the policy in effect."""
+    config = plan.config
+    if plan.node.cgroup_version != 2 or not config.enabled:
+        return None, None
+    return config.factor, config.policy_name if config.protects else None
 
 
 def changes_between(old: Plan, new: Plan) -> tuple[PlanChange, ...]:

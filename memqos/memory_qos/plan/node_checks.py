@@ -23,7 +23,7 @@ from memqos.manifests import NodeFacts
 from memqos.manifests.affinity import NodeRequirement, NodeTerms, can_match
 from memqos.manifests.pod import Pod, object_path, pod_request, to_bytes
 from memqos.memory_qos import rules
-from memqos.memory_qos.advice import configure, disable_throttling, enable_cgroup_v2, while_drained
+from memqos.memory_qos.advice import configure, enable_cgroup_v2, while_drained
 from memqos.memory_qos.model import KUBE_RESERVED, SYSTEM_RESERVED, Plan, PlannedCgroup
 from memqos.memory_qos.paths import Driver, kubepods_path
 from memqos.memory_qos.plan.pod_checks import fits_node
@@ -117,14 +117,6 @@ def node_findings(
         return
     yield from unused_swap_findings(plan)
     yield from stall_findings(plan, pods)
-    if plan.config.throttles and plan.config.factor == 1.0:
-        yield _finding(
-            rules.FACTOR_ONE,
-            Severity.INFO,
-            "memoryThrottlingFactor 1.0 does not disable throttling. kubelet still sets "
-            "memory.high to the memory limit, rounded down to a page.",
-            disable_throttling("Disable throttling, if that was the intent.", plan.config),
-        )
     if plan.config.protects:
         # A pod that is too large by itself has its own finding.
         schedulable_pods = [pod for pod in pods if fits_node(plan, pod)]

@@ -20,7 +20,7 @@ from memqos.memory_qos.config import MemoryQOSConfig, known_minor_version, resol
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_plan
 from memqos.memory_qos.model import Plan, PlannedCgroup
 from memqos.memory_qos.paths import Driver
-from memqos.memory_qos.plan.diff import change_findings, changes_between
+from memqos.memory_qos.plan.diff import behavior_change, change_findings, changes_between
 from memqos.memory_qos.plan.node_checks import node_findings, startup_errors, swap_rejection
 from memqos.memory_qos.plan.pod_checks import pod_findings
 from memqos.memory_qos.plan.pod_edits import redirect_to_custom_resource
@@ -263,12 +263,17 @@ def compare_plans(current: Plan, proposed: Plan) -> Plan:
         proposed: The plan for the same pods with a new configuration or kubelet version.
 
     Returns:
-        The proposed plan with `changes` set, and with findings about stale values added.
-        `changes` is None unless both plans have values; see `Plan.has_values`.
+        The proposed plan with `behavior` and `changes` set, and with findings about stale values
+        added. Both are None unless both plans have values; see `Plan.has_values`. If only the
+        proposed plan has a known kubelet version, nothing is compared and the result is never OK.
     """
     old, new = current.config, proposed.config
     if (old.kubelet, old.minor_version) != (new.kubelet, new.minor_version):
         proposed = proposed.escalate([rules.THROTTLED_WITHOUT_SWAP.code])
+    if current.version_assumed and not proposed.version_assumed:
+        message = "nothing was compared, because the current kubelet version is unknown"
+        unknown = Report(unchecked=[Note(message, MissingInput.KUBELET_VERSION)])
+        return evolve(proposed, report=proposed.report + unknown)
     report = Report(notes=current.report.notes) + proposed.report
     if not current.has_values:
         errors = (
@@ -286,4 +291,6 @@ def compare_plans(current: Plan, proposed: Plan) -> Plan:
             report += Report(skipped=[SkippedCheck(SWAP_REFUSED.code, MissingInput.SWAP_CAPACITY)])
     changes = changes_between(current, proposed)
     report = Report(findings=change_findings(current, proposed, changes)) + report
-    return evolve(proposed, changes=changes, report=report)
+    return evolve(
+        proposed, changes=changes, behavior=behavior_change(current, proposed), report=report
+    )

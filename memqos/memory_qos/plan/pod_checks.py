@@ -7,6 +7,7 @@ from functools import partial
 
 from memqos._util import counted, parse_int
 from memqos.findings import Finding, Severity
+from memqos.kubelet.validation.features import POLICY_GATE
 from memqos.manifests.pod import (
     Container,
     ContainerRole,
@@ -16,13 +17,15 @@ from memqos.manifests.pod import (
     to_bytes,
 )
 from memqos.memory_qos import rules
+from memqos.memory_qos.advice import configure
 from memqos.memory_qos.model import Plan, PlannedCgroup
 from memqos.memory_qos.plan.pod_edits import edit_memory, memory_field, scale_requests
 from memqos.memory_qos.plan.resize_checks import resize_findings
 from memqos.memory_qos.plan.swap_checks import container_swap_findings
-from memqos.qos import QOSClass
+from memqos.qos import Policy, QOSClass
 from memqos.quantity import NANO, format_bytes
 from memqos.results import Advice, Edit, Step, fix, no_action
+from memqos.versions import Feature, kubelet_has
 
 
 # Ratios of request to limit: one that leaves almost no range for throttling, and the advised one.
@@ -49,9 +52,19 @@ def pod_findings(plan: Plan, pod: Pod, cgroups: Sequence[PlannedCgroup]) -> Iter
             yield from _check_throttling(plan, pod, container, cgroup)
 
 
-def lower_requests(pod: Pod) -> Advice:
-    """Build the fix for a pod whose memory.min reaches its limit."""
-    return scale_requests(pod, "Set the memory request below the limit.", _ADVISED_RATIO)
+def lower_min(plan: Plan, pod: Pod) -> Advice:
+    """Build the least disruptive fix for a pod whose memory.min reaches its limit."""
+    if not kubelet_has(plan.config.minor_version, Feature.HARD_AND_SOFT):
+        return scale_requests(pod, "Set the memory request below the limit.", _ADVISED_RATIO)
+    return configure(
+        "Use the Soft policy, which protects requests with memory.low. The pod keeps its QoS "
+        "class and any pinning. Otherwise, set the memory request below the limit.",
+        f"The feature gate {POLICY_GATE} is alpha.",
+        "The kernel can then reclaim the requests of all pods on the node as a last resort.",
+        "Running pods keep their memory.min until they are recreated.",
+        memoryReservationPolicy=str(Policy.SOFT),
+        featureGates={**plan.config.kubelet.feature_gates, POLICY_GATE: True},
+    )
 
 
 def fits_node(plan: Plan, pod: Pod) -> bool:
@@ -127,7 +140,7 @@ def _check_pod_cgroup(plan: Plan, pod: Pod, cgroup: PlannedCgroup) -> Iterator[F
             message=f"memory.min equals the {format_bytes(limit)} limit, so page cache cannot be "
             "reclaimed and can cause an OOM kill.",
             pod=pod.path,
-            advice=lower_requests(pod),
+            advice=lower_min(plan, pod),
         )
     if high := _size(cgroup, "memory.high"):
         yield Finding(

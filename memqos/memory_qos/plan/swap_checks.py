@@ -7,11 +7,12 @@ from collections.abc import Iterator, Sequence
 from attrs import evolve
 
 from memqos._util import counted
+from memqos.cgroup import parse_size
 from memqos.findings import Finding, Severity
 from memqos.kubelet.validation.features import WORKLOAD_SWAP
 from memqos.manifests.pod import Container, Pod
 from memqos.memory_qos import rules
-from memqos.memory_qos.advice import disable_throttling
+from memqos.memory_qos.advice import set_factor
 from memqos.memory_qos.model import Plan, PlannedCgroup
 from memqos.memory_qos.plan.values import plan_files
 from memqos.memory_qos.swap import explicit_swap_limit
@@ -21,12 +22,16 @@ from memqos.results import no_action
 
 # Stands in for an unknown size where only the presence of a value matters.
 _PLACEHOLDER_BYTES = 1 << 50
+# The kernel's delay grows with the square of the overage, and is negligible up to this fraction of
+# memory.high (calculate_high_delay in mm/memcontrol.c). With a limit 1.27% above memory.high, a
+# leaking container was killed as promptly as without throttling. At 5%, it took six times as long.
+_HARMLESS_OVERAGE = 0.013
 
 
 def stall_findings(plan: Plan, pods: Sequence[Pod]) -> Iterator[Finding]:
     """Yield one finding for all throttled containers that cannot swap. See `Plan.escalate`."""
     config, node = plan.config, plan.node
-    if not config.throttles:
+    if not config.throttles or config.factor == 1:  # Usage cannot pass the limit.
         return
     swap_bytes = node.swap_bytes
     if swap_bytes is None and plan.config.allows_swap and not config.kubelet.fail_swap_on:
@@ -35,7 +40,7 @@ def stall_findings(plan: Plan, pods: Sequence[Pod]) -> Iterator[Finding]:
         node, swap_bytes=swap_bytes, capacity_bytes=node.capacity_bytes or _PLACEHOLDER_BYTES
     )
     cgroups = plan.cgroups if assumed == node else plan_files(config, assumed, pods).cgroups
-    throttled = {(item.pod, item.container) for item in cgroups if "memory.high" in item.files}
+    throttled = {(item.pod, item.container) for item in cgroups if _can_stall(item)}
     count = sum(
         (item.pod, item.container) in throttled or (item.pod, None) in throttled
         for item in cgroups
@@ -57,8 +62,19 @@ def stall_findings(plan: Plan, pods: Sequence[Pod]) -> Iterator[Finding]:
         severity=Severity.INFO,
         message=f"{subject} may stall above memory.high instead of being "
         f"OOM-killed promptly. Anonymous memory cannot be reclaimed without swap ({reason}).",
-        advice=disable_throttling("Disable throttling.", config),
+        advice=set_factor(
+            "Raise memory.high to the limit, so that a container that leaks is killed promptly.",
+            1.0,
+        ),
     )
+
+
+def _can_stall(cgroup: PlannedCgroup) -> bool:
+    """Return whether usage can pass memory.high far enough for the kernel to delay it."""
+    high, limit = (
+        parse_size(cgroup.files.get(file, "max")) for file in ("memory.high", "memory.max")
+    )
+    return limit > high * (1 + _HARMLESS_OVERAGE)
 
 
 def unused_swap_findings(plan: Plan) -> Iterator[Finding]:

@@ -603,8 +603,8 @@ def test_diff_fails_if_either_config_is_rejected(write: Any) -> None:
     [
         ([], 0),
         (["--fail-on", "min-equals-max"], 1),
-        (["--fail-on", "factor-one"], 0),
-        (["--fail-on", "factor-one", "--fail-on", "min-equals-max"], 1),
+        (["--fail-on", "would-stall"], 0),
+        (["--fail-on", "would-stall", "--fail-on", "min-equals-max"], 1),
         (["--fail-on", "error"], 0),
         (["--fail-on", "warning"], 1),
         (["--fail-on", "info"], 1),

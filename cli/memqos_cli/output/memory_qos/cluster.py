@@ -20,6 +20,7 @@ from memqos.memory_qos.cluster import (
 from memqos.memory_qos.updates import When
 from memqos.results import MissingInput
 from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN
+from memqos_cli.output.memory_qos.preview import behavior_text, upgrade_text, usage_text
 from memqos_cli.output.report import Output, Screen, describe
 from memqos_cli.output.screen import paragraph, sections
 from memqos_cli.output.terminal import table
@@ -31,6 +32,7 @@ STATUS_HINTS: Final = {
     **dict.fromkeys(MissingInput, "Needs the node's files; run validate-checkpoint on the node."),
     MissingInput.KERNEL_VERSION: "Needs status.nodeInfo.kernelVersion in the Node object.",
     MissingInput.SWAP_CAPACITY: "Needs status.nodeInfo.swap in the Node object.",
+    MissingInput.USAGE: "kubelet reports no usage for some containers.",
     MissingInput.VALID_KUBELET_CONFIG: "Correct the proposed configuration, and run again.",
 }
 _COUNTED_AS: Final = {Status.OK: "passed", Status.FAIL: "failed", Status.UNKNOWN: "unknown"}
@@ -42,10 +44,13 @@ def status_screen(status: ClusterStatus, output: Output) -> Screen:
     header = (*_COLUMNS, *(_WIDE_COLUMNS if wide else ()), "FINDINGS")
     verdicts = [node.report.status(output.fail_on) for node in status.nodes]
     rows = [_row(node, verdict, wide=wide) for node, verdict in zip(status.nodes, verdicts)]
+    changes = [node.proposed for node in status.nodes if node.proposed]
     body = sections(
+        _behaviors(status),
         table(header, rows),
         "".join(paragraph(text, hanging=2) for text in _legend(status)),
         _proposal_table(status, wide=wide) if status.proposal else "",
+        usage_text([change.usage for change in changes if change.usage], status.suggested_factor),
         _differences(status, wide=wide),
     )
     return Screen(
@@ -56,6 +61,20 @@ def status_screen(status: ClusterStatus, output: Output) -> Screen:
         describe=partial(_describe, {id(group.example): group for group in status.findings}),
         scope=f"{counted(sum(node.pods or 0 for node in status.nodes), 'pod')} checked",
     )
+
+
+def _behaviors(status: ClusterStatus) -> str:
+    """Format each distinct change of behavior once, with the nodes that it applies to."""
+    nodes: dict[str, list[str]] = {}
+    new_versions = set()
+    for node in status.nodes:
+        if change := node.proposed:
+            text = behavior_text(change.behavior, node.node.runtime, indent=2)
+            nodes.setdefault(text, []).append(node.node.name or "")
+            old, new = change.behavior.minor_versions
+            new_versions |= {new} - {old}
+    parts = [paragraph(f"On {abbreviate_names(names)}:") + text for text, names in nodes.items()]
+    return "".join((*parts, *map(upgrade_text, new_versions)))
 
 
 def _headline(status: ClusterStatus, verdicts: Sequence[Status]) -> str:

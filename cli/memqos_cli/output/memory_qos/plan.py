@@ -20,6 +20,12 @@ from memqos.qos import QOSClass
 from memqos.results import MissingInput
 from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN, describe_finding
 from memqos_cli.output.memory_qos.labels import value_cell
+from memqos_cli.output.memory_qos.preview import (
+    behavior_text,
+    upgrade_text,
+    usage_table,
+    usage_text,
+)
 from memqos_cli.output.memory_qos.state import state_text
 from memqos_cli.output.report import Output, Screen
 from memqos_cli.output.results import HINTS
@@ -58,13 +64,28 @@ def plan_screen(plan: Plan, output: Output) -> Screen | str:
         values = _tree(plan)
     else:
         values = sections(_workload_table(plan, verbose=output.verbose), _node_table(plan))
-    body = sections(values, _changes(plan, exact=output.is_wide))
+    body = sections(
+        _usage(plan, wide=output.is_wide), values, _changes(plan, exact=output.is_wide)
+    )
     return evolve(screen, header=plan_state(plan), body=body, scope=_scope(plan))
 
 
 def plan_state(plan: Plan) -> str:
-    """Format whether throttling and protection are on."""
-    return state_text(plan.config, plan.node.cgroup_version, version_assumed=plan.version_assumed)
+    """Format whether throttling and protection are on, and how a comparison changes them."""
+    text = state_text(plan.config, plan.node.cgroup_version, version_assumed=plan.version_assumed)
+    if plan.behavior is None:
+        return text
+    old, new = plan.behavior.minor_versions
+    behavior = behavior_text(plan.behavior, plan.node.runtime)
+    return behavior + text + (upgrade_text(new) if new != old else "")
+
+
+def _usage(plan: Plan, *, wide: bool) -> str:
+    if plan.usage is None:
+        return ""
+    return sections(
+        usage_table(plan.usage, wide=wide), usage_text([plan.usage], plan.usage.suggested_factor)
+    )
 
 
 def _scope(plan: Plan) -> str:
@@ -229,7 +250,7 @@ def _changes(plan: Plan, *, exact: bool) -> str:
     if plan.changes is None:
         return ""
     if not plan.changes:
-        return "No values change."
+        return "No values change." if plan.pods else "The node-level cgroups keep their values."
     workloads = _workload_names(plan)
     names = {
         cgroup.role: f"{workloads[cgroup.pod]} {cgroup.container or '(pod)'}"

@@ -151,18 +151,14 @@ CASES: list[Any] = [
         (TIERED, {"minor_version": 35}),
         (TIERED | ON, {"minor_version": 36}),
     ),
-    ("factor-one", "info", ({"memoryThrottlingFactor": 1.0}, {}), (FACTOR, {})),
-    (
-        "factor-one",
-        "info",
-        ({"memoryThrottlingFactor": 1}, {}),
-        ({"memoryThrottlingFactor": 1} | V1, {"cgroup_version": 1}),
-    ),
     (
         "throttled-without-swap",
         "info",
         (FACTOR, {"pods": [SMALL], "swap_bytes": 0}),
         (FACTOR | SWAP, {"pods": [SMALL], "swap_bytes": 1 << 30}),
+        ({"memoryThrottlingFactor": 1.0}, {"pods": [SMALL], "swap_bytes": 0}),
+        # Measured: killed as promptly as without throttling.
+        (FACTOR, {"pods": [pod(resources("224Mi", "256Mi"))], "swap_bytes": 0}),
         (FACTOR | SWAP, {"pods": [SMALL]}),  # skipped: the node may have swap
         ({}, {"pods": [SMALL], "swap_bytes": 0}),
     ),
@@ -619,8 +615,9 @@ def test_rejected_configuration_yields_errors_and_no_cgroups(
 
 def test_every_plan_code_has_a_test_case() -> None:
     refused = {code for _, codes in REFUSED for code in codes}
+    measured = {"would-stall", "near-memory-high", "cache-above-high"}  # in test_usage.py
     workload_codes = {"invalid-workload", "unknown-resources-field"}  # See test_workloads.py.
-    assert {case[0] for case in (*CASES, *CHANGES)} | refused | workload_codes >= {
+    assert {case[0] for case in (*CASES, *CHANGES)} | refused | workload_codes | measured >= {
         rule.code for rule in PLAN
     }
 

@@ -1,0 +1,98 @@
+"""Render what a change does to a node's behavior and to its running containers."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from memqos.memory_qos.model import BehaviorChange, ContainerUsage, FeatureChange, UsagePreview
+from memqos.memory_qos.plan.usage_checks import HEADROOM
+from memqos.memory_qos.updates import describe_event
+from memqos.quantity import format_bytes
+from memqos.versions import Feature, kubelet_has
+from memqos_cli.output.memory_qos.labels import size_cell
+from memqos_cli.output.screen import paragraph
+from memqos_cli.output.terminal import table
+
+
+_MAX_ROWS = 10
+
+
+def behavior_text(change: BehaviorChange, runtime: str | None = None, indent: int = 0) -> str:
+    """Format throttling and protection before and after a change, and when each takes effect."""
+    old, new = change.minor_versions
+    throttling, protection = change.throttling, change.protection
+    factors = _factor_text(throttling.before, old), _factor_text(throttling.after, new)
+    policies = str(protection.before or "off"), str(protection.after or "off")
+    lines = (
+        f"Throttling {_change_text(throttling, *factors, runtime)}.",
+        f"Protection {_change_text(protection, *policies, runtime)}.",
+    )
+    return "".join(paragraph(line, indent, hanging=2) for line in lines)
+
+
+def _factor_text(factor: object, minor_version: int) -> str:
+    if factor is None:
+        return "off"
+    if factor == 1:
+        return "factor 1.0 (at the limit)"
+    has_best_effort = kubelet_has(minor_version, Feature.MEMORY_QOS_BETA)
+    return f"factor {factor} (Burstable{' and BestEffort' if has_best_effort else ''} pods)"
+
+
+def _change_text(change: FeatureChange, before: str, after: str, runtime: str | None) -> str:
+    if change.when is None:
+        return f"stays {after}" if change.after is None else f"is unchanged: {after}"
+    return f"changes from {before} to {after} {describe_event(change.when, runtime)}"
+
+
+def upgrade_text(minor_version: int) -> str:
+    """Name the command that checks what a preview of another kubelet version omits."""
+    return (
+        "This preview omits kubelet's state files. Check them on each node:\n"
+        f"  memqos validate-checkpoint --kubelet-version 1.{minor_version}\n"
+    )
+
+
+def container_name(item: ContainerUsage) -> tuple[str, str]:
+    """Return ``namespace/pod`` and the name of the container."""
+    return item.pod.partition("/")[2], item.container or "(pod)"
+
+
+def usage_table(usage: UsagePreview, *, wide: bool) -> str:
+    """Format the throttled containers, closest to memory.high first."""
+    throttled = [item for item in usage.containers if item.high_bytes]
+    shown = throttled if wide else throttled[:_MAX_ROWS]
+    rows = []
+    for item in shown:
+        sizes = (item.usage_bytes, item.anon_bytes, item.high_bytes, item.limit_bytes)
+        share = f"{item.anon_bytes / (item.high_bytes or 1):.0%}"
+        rows.append(
+            (*container_name(item), *(size_cell(size, exact=wide) for size in sizes), share)
+        )
+    if not rows:
+        return ""
+    header = ("POD", "CONTAINER", "USAGE", "ANON", "HIGH", "MAX", "ANON/HIGH")
+    omitted = len(throttled) - len(shown)
+    more = f"... and {omitted} more (show with -o wide)\n" if omitted else ""
+    return table(header, rows, align_right=range(2, len(header))) + more
+
+
+def usage_text(previews: Sequence[UsagePreview], factor: float | None) -> str:
+    """Format the suggested factor, and the memory that is never reclaimed on one or more nodes."""
+    lines = []
+    headroom = f"leaves every measured container {HEADROOM:.0%} headroom"
+    if factor is not None:
+        lines.append(f"The lowest memoryThrottlingFactor that {headroom} is {factor}.")
+    elif any(preview.throttles for preview in previews):
+        lines.append(f"No memoryThrottlingFactor {headroom}. Raise the limits named below.")
+    before = [preview.never_reclaimed_before for preview in previews]
+    after = sum(preview.never_reclaimed_after for preview in previews)
+    if previews:
+        now = "" if None in before else f"{format_bytes(sum(filter(None, before)))} now, "
+        lines.append(f"Pod memory that is never reclaimed: {now}{format_bytes(after)} as planned.")
+    if spread := sum(preview.spread_bytes for preview in previews):
+        lines.append(
+            f"Of that, {format_bytes(spread)} is unused protection that spreads to Burstable and "
+            "BestEffort pods."
+        )
+    return "".join(paragraph(line, hanging=2) for line in lines)

@@ -1,0 +1,107 @@
+"""Read the memory usage of a node's pods from its cgroups or from kubelet's Summary API."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Any, NamedTuple
+
+from attrs import frozen
+
+from memqos.cgroup import CgroupFiles, CgroupTree, parse_flat, parse_size
+from memqos.errors import InputError
+from memqos.manifests.pod import Pod
+from memqos.memory_qos.hierarchy import name_cgroups
+from memqos.quantity import MAX_INT64
+
+
+class Usage(NamedTuple):
+    """One reading of a cgroup's memory, in bytes.
+
+    Attributes:
+        total_bytes: memory.current, which includes page cache.
+        anon_bytes: The part that the kernel can reclaim only by swapping.
+    """
+
+    total_bytes: int
+    anon_bytes: int
+
+
+@frozen(kw_only=True)
+class NodeUsage:
+    """The memory usage of the pods on one node.
+
+    Attributes:
+        readings: The usage by pod UID and container name. The name is None for the whole pod.
+        includes_tmpfs: Whether `Usage.anon_bytes` includes tmpfs and shared memory.
+        recursive: Whether the mount option memory_recursiveprot is set.
+    """
+
+    readings: Mapping[tuple[str, str | None], Usage]
+    includes_tmpfs: bool = True
+    recursive: bool = True
+
+
+def usage_from_cgroups(tree: CgroupTree, pods: Iterable[Pod]) -> NodeUsage:
+    """Read the usage of running pods from a cgroup tree.
+
+    Args:
+        tree: The node's cgroups. Those without memory.current or memory.stat are left out.
+        pods: The node's pods, with the container IDs from their status.
+
+    Raises:
+        InputError: A file is malformed, or pods are running but none of them is in the tree.
+    """
+    running = [pod for pod in pods if pod.active and pod.container_ids]
+    names = name_cgroups((cgroup.path for cgroup in tree.cgroups), running)
+    present = {identity.uid for identity in names.identities.values()}
+    if running and not any(pod.uid in present for pod in running):
+        raise InputError("none of these pods is in the cgroup tree; pass the pods of this node")
+    readings = {}
+    for cgroup in tree.cgroups:
+        identity = names.identities[cgroup.path]
+        container = names.containers.get(identity.container_id or "")
+        if not identity.role or not identity.uid or (identity.container_id and not container):
+            continue
+        if usage := _cgroup_usage(cgroup):
+            readings[identity.uid, container] = usage
+    return NodeUsage(readings=readings, recursive=tree.recursive is not False)
+
+
+def _cgroup_usage(cgroup: CgroupFiles) -> Usage | None:
+    total = cgroup.value("memory.current", parse_size)
+    stat = cgroup.value("memory.stat", parse_flat) or {}
+    if total is None or "anon" not in stat:
+        return None
+    return Usage(total, stat["anon"] + stat.get("shmem", 0))
+
+
+def parse_summary(response: object) -> NodeUsage:
+    """Read the usage of pods from the decoded response of kubelet's ``/stats/summary``.
+
+    Pods and containers without ``usageBytes`` or ``rssBytes`` are left out.
+
+    Source: k8s.io/kubelet/pkg/apis/stats/v1alpha1.
+
+    Raises:
+        InputError: The response is not a Summary.
+    """
+    summary: Any = response
+    readings = {}
+    try:
+        for pod in summary["pods"] or ():
+            containers = ((item["name"], item) for item in pod.get("containers") or ())
+            for name, stats in ((None, pod), *containers):
+                if usage := _summary_usage(stats.get("memory") or {}):
+                    readings[pod["podRef"]["uid"], name] = usage
+    except (AttributeError, KeyError, TypeError, ValueError):
+        raise InputError("the response is not a Summary", source="stats/summary") from None
+    return NodeUsage(readings=readings, includes_tmpfs=False)
+
+
+def _summary_usage(memory: Mapping[str, Any]) -> Usage | None:
+    total, anon = memory.get("usageBytes"), memory.get("rssBytes")
+    if not total or anon is None:  # kubelet reports zeros for a container without statistics.
+        return None
+    if not all(type(size) is int and 0 <= size <= MAX_INT64 for size in (total, anon)):
+        raise ValueError
+    return Usage(total, anon)

@@ -1,0 +1,281 @@
+"""Compare measured memory usage with the planned values."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Iterator
+from math import ceil
+from typing import Final, NamedTuple
+
+from attrs import evolve
+
+from memqos._util import counted
+from memqos.cgroup import parse_size
+from memqos.findings import Finding, Note, Report
+from memqos.manifests.pod import ContainerRole, Pod, pod_request, to_bytes
+from memqos.memory_qos import rules
+from memqos.memory_qos.advice import set_factor
+from memqos.memory_qos.calculator import memory_high
+from memqos.memory_qos.model import ContainerUsage, Plan, PlannedCgroup, UsagePreview
+from memqos.memory_qos.plan.pod_edits import edit_memory, memory_field
+from memqos.memory_qos.plan.usage import NodeUsage
+from memqos.memory_qos.protection import CgroupMemory, protect
+from memqos.qos import QOSClass
+from memqos.quantity import format_bytes
+from memqos.results import Advice, MissingInput, SkippedCheck, fix, no_action
+
+
+#: How far anonymous memory must be able to grow before it reaches memory.high.
+HEADROOM: Final = 0.1
+ONE_READING: Final = Note("usage is one reading, not a peak; repeat the preview under peak load")
+NO_TMPFS: Final = Note(
+    "the Summary API counts tmpfs and shared memory as page cache, although they cannot be "
+    "reclaimed without swap"
+)
+
+_NO_USAGE: Final = SkippedCheck(rules.WOULD_STALL.code, MissingInput.USAGE)
+_MIB: Final = 1 << 20
+_FACTORS: Final = [percent / 100 for percent in range(1, 101)]
+_CLASS_PATHS: Final = {
+    QOSClass.GUARANTEED: "/kubepods",
+    QOSClass.BURSTABLE: "/kubepods/burstable",
+    QOSClass.BEST_EFFORT: "/kubepods/besteffort",
+}
+
+
+class _Target(NamedTuple):
+    """A container, or a pod with its own memory.high. Sizes are in bytes.
+
+    Attributes:
+        ceiling: The size that memory.high is calculated from: the limit or node allocatable.
+    """
+
+    pod: Pod
+    cgroup: PlannedCgroup
+    request: int
+    ceiling: int
+    swap: int
+
+
+def preview_usage(plan: Plan, usage: NodeUsage | None, *, current: Plan | None = None) -> Plan:
+    """Determine what a plan does to containers that use as much memory as they do now.
+
+    The kernel reclaims page cache above memory.high. It cannot reclaim anonymous memory without
+    swap, so it slows the container down instead.
+
+    Source: ``mem_cgroup_handle_over_high`` in the kernel's ``mm/memcontrol.c``.
+
+    Args:
+        plan: The plan for a node's running pods, from `plan_cgroups` or `compare_plans`.
+        usage: The result of `usage_from_cgroups` or `parse_summary`. None skips the check.
+        current: The plan that is in effect. Defaults to `plan`.
+
+    Returns:
+        The plan with `Plan.usage` set. Its report adds ``would-stall``, ``near-memory-high`` and
+        ``cache-above-high``, and lists the check as skipped if a throttled container has no usage.
+    """
+    if not plan.has_values or plan.node.cgroup_version != 2:
+        return plan
+    if usage is None or not plan.pods:
+        skipped = [_NO_USAGE] if plan.config.throttles else []
+        return evolve(plan, report=plan.report + Report(skipped=skipped))
+    measured, unmeasured = [], 0
+    for target in _targets(plan):
+        if item := _measure(plan, target, usage):
+            measured.append((target, item))
+        elif plan.config.throttles and not _has_finished(target):
+            unmeasured += "memory.high" in target.cgroup.files or not target.ceiling
+    report = Report()
+    if unmeasured:
+        message = f"the usage of {counted(unmeasured, 'throttled container')} was not checked"
+        report = Report(skipped=[_NO_USAGE], notes=[Note(message)])
+    if not measured:
+        return evolve(plan, report=plan.report + report)
+
+    throttled = [(target, item) for target, item in measured if item.high_bytes is not None]
+    factors = [_lowest_factor(plan, target, item) for target, item in throttled]
+    highest = max(filter(None, factors), default=None)
+    findings = (
+        finding
+        for (target, item), factor in zip(throttled, factors)
+        for finding in _check(plan, target, item, highest if factor else None)
+    )
+    notes = [ONE_READING] if usage.includes_tmpfs or not throttled else [ONE_READING, NO_TMPFS]
+    current = current or plan
+    never_reclaimed, spread = _never_reclaimed(plan, usage)
+    preview = UsagePreview(
+        containers=tuple(sorted((item for _, item in measured), key=_closeness, reverse=True)),
+        suggested_factor=highest if all(factors) else None,
+        never_reclaimed_before=_never_reclaimed(current, usage)[0] if current.has_values else None,
+        never_reclaimed_after=never_reclaimed,
+        spread_bytes=spread,
+    )
+    report += Report(findings=findings, notes=notes)
+    return evolve(plan, usage=preview, report=plan.report + report)
+
+
+def raise_factor(factor: float) -> Advice:
+    """Build the fix that gives the measured containers headroom below memory.high."""
+    return set_factor(
+        f"Raise the factor. {factor} is the lowest that leaves {HEADROOM:.0%} headroom for every "
+        "container whose limit allows it.",
+        factor,
+    )
+
+
+def _targets(plan: Plan) -> Iterator[_Target]:
+    config, allocatable = plan.config, plan.allocatable.absolute or 0
+    cgroups = {(cgroup.pod, cgroup.container): cgroup for cgroup in plan.cgroups}
+    for pod in plan.pods:
+        pod_swap = 0
+        for container in pod.containers:
+            cgroup = cgroups[pod.path, container.name]
+            dra = container.dra.request if config.dra_memory else 0
+            request = to_bytes(container.requests.memory) + to_bytes(dra)
+            limit = _size(cgroup, "memory.max") if container.limits.memory else 0
+            swap = _size(cgroup, "memory.swap.max")
+            pod_swap += swap
+            yield _Target(pod, cgroup, request, limit or allocatable, swap)
+        cgroup = cgroups[pod.path, None]
+        if "memory.high" in cgroup.files:
+            request = to_bytes(pod_request(pod, dra=config.dra_memory))
+            if "memory.swap.max" in cgroup.files:
+                pod_swap = min(pod_swap, _size(cgroup, "memory.swap.max"))
+            yield _Target(pod, cgroup, request, _size(cgroup, "memory.max"), pod_swap)
+
+
+def _size(cgroup: PlannedCgroup, file: str) -> int:
+    return parse_size(cgroup.files.get(file, "0"))
+
+
+def _has_finished(target: _Target) -> bool:
+    """Return whether the target is an init or ephemeral container that has exited."""
+    name = target.cgroup.container
+    roles = (ContainerRole.INIT, ContainerRole.EPHEMERAL)
+    is_temporary = any(item.name == name and item.role in roles for item in target.pod.containers)
+    return is_temporary and name in dict(target.pod.ended_ids)
+
+
+def _measure(plan: Plan, target: _Target, usage: NodeUsage) -> ContainerUsage | None:
+    cgroup = target.cgroup
+    reading = usage.readings.get((target.pod.uid or "", cgroup.container))
+    if reading is None or (plan.config.throttles and not target.ceiling):
+        return None
+    high, limit = _size(cgroup, "memory.high"), _size(cgroup, "memory.max")
+    # The kernel throttles only above memory.high, which usage cannot pass if it is the limit.
+    is_reachable = 0 < high <= (limit or target.ceiling) - plan.node.page_size
+    return ContainerUsage(
+        pod=target.pod.path,
+        container=cgroup.container,
+        usage_bytes=reading.total_bytes,
+        anon_bytes=reading.anon_bytes,
+        request_bytes=target.request,
+        high_bytes=high if is_reachable else None,
+        limit_bytes=limit or None,
+    )
+
+
+def _closeness(item: ContainerUsage) -> tuple[float, int]:
+    return item.anon_bytes / item.high_bytes if item.high_bytes else -1, item.usage_bytes
+
+
+def _needed_high(item: ContainerUsage) -> int:
+    return ceil(item.anon_bytes * (1 + HEADROOM))
+
+
+def _lowest_factor(plan: Plan, target: _Target, item: ContainerUsage) -> float | None:
+    """Return the lowest factor, in steps of 0.01, that leaves headroom; None if none does."""
+    needed = _needed_high(item)
+    estimate = (needed - target.request) / (target.ceiling - target.request)
+    for factor in _FACTORS[bisect_left(_FACTORS, estimate) :]:
+        high = memory_high(target.request, target.ceiling, None, factor, plan.node.page_size)
+        if high is not None and high >= needed:  # Rounding to a page can require the next step.
+            return factor
+    return None
+
+
+def _check(
+    plan: Plan, target: _Target, item: ContainerUsage, factor: float | None
+) -> Iterator[Finding]:
+    """Check a throttled container. `factor` is None if no factor leaves it headroom."""
+    high = item.high_bytes or 0
+    if _needed_high(item) <= high and item.usage_bytes <= high:
+        return
+    anon = f"Anonymous memory ({format_bytes(item.anon_bytes)})"
+    planned = f"the planned memory.high ({format_bytes(high)})"
+    if item.anon_bytes > high + target.swap:
+        rule = rules.WOULD_STALL
+        swap = f"only {format_bytes(target.swap)} can" if target.swap else "it cannot"
+        message = f"{anon} exceeds {planned}, and {swap} be swapped. The container would stall."
+    elif item.anon_bytes > high:
+        rule = rules.NEAR_MEMORY_HIGH
+        message = f"{anon} exceeds {planned}, so the container would swap."
+    elif _needed_high(item) > high:
+        rule = rules.NEAR_MEMORY_HIGH
+        message = f"{anon} is only {format_bytes(high - item.anon_bytes)} below {planned}."
+    else:
+        rule = rules.CACHE_ABOVE_HIGH
+        message = (
+            f"Usage ({format_bytes(item.usage_bytes)}) exceeds {planned} only with page cache."
+        )
+    if rule is rules.CACHE_ABOVE_HIGH:
+        advice = no_action("The kernel reclaims page cache.")
+    else:
+        advice = raise_factor(factor) if factor else _raise_limit(plan, target, item)
+    yield Finding(
+        rule=rule,
+        message=message,
+        pod=item.pod,
+        container=item.container,
+        evidence={"anon_bytes": item.anon_bytes, "high_bytes": high},
+        advice=advice,
+    )
+
+
+def _raise_limit(plan: Plan, target: _Target, item: ContainerUsage) -> Advice:
+    """Build the fix for a container that is too close to its limit for any factor."""
+    reason = f"No factor leaves {HEADROOM:.0%} headroom."
+    if item.limit_bytes != target.ceiling:
+        return fix(f"{reason} Move the pod to a larger node.")
+    margin = _needed_high(item) + plan.node.page_size - target.request
+    limit = ceil((target.request + margin / (plan.config.factor or 1)) / _MIB) * _MIB
+    sizes = {memory_field(item.container, "limits"): limit}
+    pod_limit = to_bytes(target.pod.limits.memory) if target.pod.limits else 0
+    if item.container and 0 < pod_limit < limit:  # The API server requires this.
+        sizes[memory_field(None, "limits")] = limit
+    return edit_memory(target.pod, f"{reason} Raise the limit.", sizes)
+
+
+def _never_reclaimed(plan: Plan, usage: NodeUsage) -> tuple[int, int]:
+    """Return the bytes in use that memory.min protects under node pressure.
+
+    Also return the part that Burstable and BestEffort pods get beyond their own memory.min.
+    """
+    # Pods cannot be protected more than the parent of kubepods is.
+    if not plan.config.protects or plan.config.kubelet.cgroup_root.rstrip("/"):
+        return 0, 0
+    total = spread = 0
+    cgroups = list(_protected_cgroups(plan, usage))
+    for item in protect(cgroups, recursive=usage.recursive, page_size=plan.node.page_size):
+        if item.cgroup.path not in _CLASS_PATHS.values():
+            protected = min(item.cgroup.usage or 0, item.effective_min or 0)
+            total += protected
+            if item.cgroup.path.count("/") > 2:  # below a QoS class cgroup
+                spread += max(0, protected - item.cgroup.min)
+    return total, spread
+
+
+def _protected_cgroups(plan: Plan, usage: NodeUsage) -> Iterator[CgroupMemory]:
+    uids = {pod.path: pod.uid or "" for pod in plan.pods}
+    for number, cgroup in enumerate(plan.cgroups):
+        if cgroup.child_qos is not None:
+            path, used = _CLASS_PATHS[cgroup.child_qos], 0  # protect() adds up the children.
+        elif cgroup.pod and cgroup.qos and cgroup.container is None:
+            reading = usage.readings.get((uids[cgroup.pod], None))
+            path, used = (
+                f"{_CLASS_PATHS[cgroup.qos]}/{number}",
+                reading.total_bytes if reading else 0,
+            )
+        else:
+            continue
+        yield CgroupMemory(path, used, _size(cgroup, "memory.min"), 0)
