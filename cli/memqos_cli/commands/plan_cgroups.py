@@ -8,7 +8,9 @@ from functools import partial
 import click
 from attrs import evolve
 
+from memqos.adapters.fs.roots import open_host
 from memqos.adapters.node.kubelet_config import read_config_texts, read_kubelet_config
+from memqos.adapters.node.usage import read_usage
 from memqos.adapters.source_map import SourceMap
 from memqos.findings import Location, Note, Report
 from memqos.formats.api_fields import FieldValidation
@@ -23,8 +25,9 @@ from memqos.memory_qos.plan.targets import (
     plan_targets,
     target_workloads,
 )
+from memqos.memory_qos.plan.usage_checks import preview_usage
 from memqos.memory_qos.rules import PLAN
-from memqos.results import MissingInput
+from memqos.results import MissingInput, MissingInputError
 from memqos.suppressions import suppress, unused_suppressions
 from memqos_cli.options.common import (
     KubeletVersion,
@@ -44,6 +47,8 @@ from memqos_cli.options.suppressions import (
 )
 from memqos_cli.output.exclusions import exclusion_notes, with_exclusions
 from memqos_cli.output.memory_qos.plan import PLAN_HINTS, plan_screen, plan_state
+from memqos_cli.output.memory_qos.usage_plot import draw_usage
+from memqos_cli.output.plot import PlotFile
 from memqos_cli.output.progress import start_stage
 from memqos_cli.output.report import CI_FORMATS, Output, finish
 from memqos_cli.output.terminal import note
@@ -83,6 +88,19 @@ from memqos_cli.output.terminal import note
     metavar="1.NN",
     help="Preview an upgrade or downgrade to this kubelet version.",
 )
+@click.option(
+    "--root",
+    type=click.Path(readable=False),
+    metavar="DIR|TAR",
+    help="Read the memory usage, capacity and current kubelet configuration from a node's root "
+    "directory or a snapshot. Pass its running pods with -f.",
+)
+@click.option(
+    "--plot",
+    type=PlotFile(),
+    metavar="FILE.svg|.html|.png",
+    help="Also save a plot of the usage from --root. Requires matplotlib.",
+)
 @suppression_options
 @click.option(
     "--source-dir",
@@ -104,6 +122,8 @@ def command(
     replicas: bool,
     diff: str | None,
     diff_version: int | None,
+    root: str | None,
+    plot: str | None,
     baseline: str | None,
     no_ignores: bool,
     source_dir: str,
@@ -115,21 +135,25 @@ def command(
     PATH is a file, a directory, or - for standard input. Omit it to check only the kubelet
     configuration. Kustomizations and Helm charts in a directory are rendered and planned
     separately. LimitRange, RuntimeClass and Node objects in the manifests are taken into
-    account. With --diff or --diff-version, also shows which values change and when each change
-    takes effect. Exits 1 if kubelet would not start, or if a finding matches --fail-on.
+    account. With --diff or --diff-version, also shows what changes and when each change takes
+    effect. With --root, also names the running containers that would stall, and suggests a factor.
+    Exits 1 if kubelet would not start, a container would stall, or a finding matches --fail-on.
 
     \b
     Examples:
       memqos plan-cgroups . --kubelet-config kubelet.yaml
       kustomize build | memqos plan-cgroups -f - --capacity 64Gi
-      memqos plan-cgroups --kubelet-config kubelet.yaml --diff-version 1.38
+      memqos plan-cgroups --root node.tar.gz --diff-version 1.38
+      memqos plan-cgroups pods.json --root / --diff kubelet-next.yaml
     """
-    if not manifests.names and not kubelet_config:
+    if not manifests.names and not kubelet_config and root is None:
         raise click.UsageError(
             "nothing to plan; pass manifests with -f, a configuration with --kubelet-config, "
             "or both"
         )
-    require_one_stdin(*manifests.names, *kubelet_config, node.file, diff, baseline)
+    if plot is not None and not (root and manifests.names):
+        raise click.UsageError("--plot needs --root, and the node's running pods with -f")
+    require_one_stdin(*manifests.names, *kubelet_config, node.file, diff, baseline, root)
 
     # The kubectl plugin passes temporary files, whose line numbers would not help anyone.
     is_plugin = click.get_current_context().find_object(HiddenPods) is not None
@@ -137,8 +161,15 @@ def command(
     scan = manifests.read(replicas=replicas, validate=validate, lines=has_locations)
     scan.mark_in_use([*kubelet_config, *filter(None, [diff])])
     start_stage("Planning")
-    facts = node.resolve(scan.plain.nodes, pod_node=scan.plain.pod_node)
-    current = read_kubelet_config(kubelet_config, validate=validate)
+    host = None if root is None else open_host(root)
+    detected, usage = (None, None) if host is None else read_usage(host, scan.plain.running())
+    cgroup_version = detected.cgroup_version if detected else cgroup_version
+    facts = node.resolve(scan.plain.nodes, detected=detected, pod_node=scan.plain.pod_node)
+    current = read_kubelet_config(kubelet_config, validate=validate, host=host)
+    if host is not None and current is None:
+        raise MissingInputError(
+            MissingInput.KUBELET_CONFIG, "the node has no kubelet configuration"
+        )
     workloads = target_workloads(scan.targets, with_stated_version(facts, current))
     facts = evolve(facts, name=facts.name or scan.plain.pod_node, cgroup_version=cgroup_version)
     proposed = current
@@ -154,8 +185,11 @@ def command(
     def plan_target(pods: Sequence[Pod]) -> Plan:
         plan = make_plan(current, facts, pods)
         if diff is None and diff_version is None:
-            return plan
-        return compare_plans(plan, make_plan(proposed, facts, pods, kubelet_version=diff_version))
+            return plan if usage is None else preview_usage(plan, usage)
+        changed = compare_plans(
+            plan, make_plan(proposed, facts, pods, kubelet_version=diff_version)
+        )
+        return preview_usage(changed, usage, current=plan)
 
     plan = plan_targets(workloads, plan_target).without_pods(hidden_pods().names)
     plan = plan.escalate(output.fail_on)
@@ -184,6 +218,8 @@ def command(
         for line in plan_state(plan).splitlines():
             note(line)
     plan = evolve(plan, report=report)
+    if plot is not None:
+        _save_plot(plan, plot)
     finish(
         plan,
         output,
@@ -191,6 +227,13 @@ def command(
         hints=PLAN_HINTS,
         subjects=partial(_subjects, plan, sources),
     )
+
+
+def _save_plot(plan: Plan, file: str) -> None:
+    if plan.usage and plan.usage.containers:
+        draw_usage(plan.usage.containers, file)
+    else:
+        note(f"{file} was not written, because no container's usage was checked", always=True)
 
 
 def _subjects(plan: Plan, sources: SourceMap) -> dict[str, Location | None]:

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from attrs import evolve
 
 from memqos._util import counted
-from memqos.cgroup import parse_size
+from memqos.cgroup.values import parse_size
 from memqos.findings import Finding, Severity
 from memqos.kubelet.validation.features import WORKLOAD_SWAP
 from memqos.manifests.pod import Container, Pod

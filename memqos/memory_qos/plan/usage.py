@@ -7,7 +7,8 @@ from typing import Any, NamedTuple
 
 from attrs import frozen
 
-from memqos.cgroup import CgroupFiles, CgroupTree, parse_flat, parse_size
+from memqos.cgroup import CgroupFiles, CgroupTree
+from memqos.cgroup.values import parse_flat, parse_size
 from memqos.errors import InputError
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.hierarchy import name_cgroups

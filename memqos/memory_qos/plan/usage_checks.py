@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from attrs import evolve
 
 from memqos._util import counted
-from memqos.cgroup import parse_size
+from memqos.cgroup.values import parse_size
 from memqos.findings import Finding, Note, Report
 from memqos.manifests.pod import ContainerRole, Pod, pod_request, to_bytes
 from memqos.memory_qos import rules
@@ -27,7 +27,9 @@ from memqos.results import Advice, MissingInput, SkippedCheck, fix, no_action
 
 #: How far anonymous memory must be able to grow before it reaches memory.high.
 HEADROOM: Final = 0.1
-ONE_READING: Final = Note("usage is one reading, not a peak; repeat the preview under peak load")
+ONE_READING: Final = Note(
+    "usage is one reading, not a peak; repeat the preview under peak load", is_essential=True
+)
 NO_TMPFS: Final = Note(
     "the Summary API counts tmpfs and shared memory as page cache, although they cannot be "
     "reclaimed without swap"

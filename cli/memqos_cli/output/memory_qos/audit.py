@@ -12,8 +12,8 @@ from memqos._util import counted
 from memqos.cgroup.paths import parent_of
 from memqos.findings import Finding, Severity, Status, expand_findings
 from memqos.memory_qos import Audit, AuditedContainer, rules
-from memqos.memory_qos.updates import When
 from memqos.memory_qos.protection import EffectiveProtection
+from memqos.memory_qos.updates import When
 from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN, describe_finding
 from memqos_cli.output.memory_qos.labels import (
     DisplayName,

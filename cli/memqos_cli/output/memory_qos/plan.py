@@ -250,7 +250,7 @@ def _changes(plan: Plan, *, exact: bool) -> str:
     if plan.changes is None:
         return ""
     if not plan.changes:
-        return "No values change." if plan.pods else "The node-level cgroups keep their values."
+        return "No values change." if plan.pods else "Pass the pods with -f to see their values."
     workloads = _workload_names(plan)
     names = {
         cgroup.role: f"{workloads[cgroup.pod]} {cgroup.container or '(pod)'}"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from memqos.memory_qos.config import LEGACY_POLICY
 from memqos.memory_qos.model import BehaviorChange, ContainerUsage, FeatureChange, UsagePreview
 from memqos.memory_qos.plan.usage_checks import HEADROOM
 from memqos.memory_qos.updates import describe_event
@@ -22,7 +23,7 @@ def behavior_text(change: BehaviorChange, runtime: str | None = None, indent: in
     old, new = change.minor_versions
     throttling, protection = change.throttling, change.protection
     factors = _factor_text(throttling.before, old), _factor_text(throttling.after, new)
-    policies = str(protection.before or "off"), str(protection.after or "off")
+    policies = _policy_text(protection.before), _policy_text(protection.after)
     lines = (
         f"Throttling {_change_text(throttling, *factors, runtime)}.",
         f"Protection {_change_text(protection, *policies, runtime)}.",
@@ -37,6 +38,10 @@ def _factor_text(factor: object, minor_version: int) -> str:
         return "factor 1.0 (at the limit)"
     has_best_effort = kubelet_has(minor_version, Feature.MEMORY_QOS_BETA)
     return f"factor {factor} (Burstable{' and BestEffort' if has_best_effort else ''} pods)"
+
+
+def _policy_text(policy: object) -> str:
+    return "memory.min for all requests" if policy == LEGACY_POLICY else str(policy or "off")
 
 
 def _change_text(change: FeatureChange, before: str, after: str, runtime: str | None) -> str:

@@ -9,7 +9,7 @@ from memqos._util import counted
 from memqos.memory_qos.model import ContainerUsage
 from memqos.quantity import format_bytes
 from memqos_cli.output.memory_qos.preview import container_name
-from memqos_cli.output.plot import BLUE, GRAY, INK, ORANGE, VERMILION, save_plot
+from memqos_cli.output.plot import BLUE, INK, ORANGE, VERMILION, save_plot
 from memqos_cli.output.terminal import printable
 
 
@@ -54,8 +54,9 @@ def _scale(item: ContainerUsage) -> int:
 
 def _draw(figure: Figure, containers: Sequence[ContainerUsage], summary: str) -> None:
     figure.set_size_inches(figure.get_figwidth(), _FRAME_HEIGHT + _ROW_HEIGHT * len(containers))
-    figure.suptitle(f"{_TITLE}\n{summary}", x=0.012, ha="left", fontsize=10.5, linespacing=1.6)
+    figure.suptitle(_TITLE, x=0.012, ha="left", fontsize=13, fontweight="bold")
     axes = figure.add_subplot()
+    axes.set_title(summary, loc="left", fontsize=9.5, wrap=True)
     for row, item in enumerate(containers):
         _draw_row(axes, row, item)
     axes.set_yticks(range(len(containers)), list(map(_label, containers)), fontsize=9)
@@ -88,13 +89,16 @@ def _draw_row(axes: Axes, row: int, item: ContainerUsage) -> None:
     )
     axes.barh(row, item.usage_bytes / scale, 0.5, color=_CACHE_COLOR, label="page cache")
     axes.barh(row, item.anon_bytes / scale, 0.5, color=color, label=label)
+    if item.request_bytes:  # A marker stays visible if the request equals the limit.
+        axes.plot(item.request_bytes / scale, row, "D", color=INK, mfc="white", label="request")
     for size, name, shade in (
-        (item.request_bytes, "request", GRAY),
         (item.high_bytes, "memory.high", ORANGE),
         (item.limit_bytes, "limit", INK),
     ):
         if size:
-            axes.vlines(size / scale, row - 0.42, row + 0.42, shade, label=name, linewidth=2.5)
+            axes.vlines(
+                size / scale, row - 0.42, row + 0.42, shade, label=name, linewidth=2.5, zorder=1.5
+            )
     text = format_bytes(item.anon_bytes)
     text += f", high {format_bytes(item.high_bytes)}" if item.high_bytes else ", not throttled"
     axes.text(1.02, row, text, transform=axes.get_yaxis_transform(), fontsize=9, va="center")

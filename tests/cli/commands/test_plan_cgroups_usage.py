@@ -1,0 +1,76 @@
+"""Tests for ``memqos plan-cgroups --root``, with captures from a real node."""
+
+import json
+import tarfile
+from pathlib import Path
+
+import pytest
+
+from tests.support.program import CommandResult, memqos
+from tests.support.screens import ROOT
+
+
+NODE, PODS = (ROOT / "tests/data/usage" / name for name in ("node.tar.gz", "pods.json"))
+
+
+def preview(directory: Path, factor: float, *options: str | Path) -> CommandResult:
+    """Preview a factor on the node."""
+    config = {"featureGates": {"MemoryQoS": True}, "memoryThrottlingFactor": factor}
+    file = directory / "next.json"
+    file.write_text(json.dumps({"kind": "KubeletConfiguration", **config}))
+    return memqos("plan-cgroups", PODS, "--root", NODE, "--diff", file, *options)
+
+
+def test_container_that_stalled_on_the_node_is_the_only_error() -> None:
+    result = memqos("plan-cgroups", PODS, "--root", NODE, "-o", "json")
+
+    errors = [item for item in result.json["findings"] if item["severity"] == "error"]
+    assert result.code == 1
+    assert [(item["code"], item["container"]) for item in errors] == [("would-stall", "f09-1g")]
+    assert result.json["usage"]["suggestedFactor"] is None  # It uses 99% of its limit.
+
+
+def test_page_cache_above_the_planned_high_is_harmless(tmp_path: Path) -> None:
+    document = preview(tmp_path, 0.2, "-o", "json").json
+
+    web = [
+        (item["code"], item["severity"])
+        for item in document["findings"]
+        if item["container"] == "web"
+    ]
+    assert web == [("cache-above-high", "info")]
+
+
+def test_plot_has_no_sandboxes_and_starts_with_the_closest_container(tmp_path: Path) -> None:
+    preview(tmp_path, 0.2, "--plot", tmp_path / "usage.svg")
+    memqos("audit-cgroups", NODE, "--plot", tmp_path / "protection.svg")
+
+    usage, protection = (
+        (tmp_path / f"{name}.svg").read_text() for name in ("usage", "protection")
+    )
+    assert usage.index("default/f09-1g") < usage.index("default/web") < usage.index("default/db")
+    assert ">web<" in protection
+    assert "f3b35d9fb436" not in usage + protection  # the sandbox of web
+
+
+@pytest.mark.parametrize(
+    ("pattern", "exit_code", "skipped"), [("memory.stat", 0, True), ("config.yaml", 3, False)]
+)
+def test_missing_node_file_is_reported(
+    tmp_path: Path, pattern: str, exit_code: int, skipped: bool
+) -> None:
+    with tarfile.open(NODE) as archive:
+        archive.extractall(tmp_path, filter="data")
+    for file in tmp_path.rglob(pattern):
+        file.unlink()
+
+    result = memqos("plan-cgroups", PODS, "--root", tmp_path, "-o", "json")
+
+    assert result.code == exit_code
+    assert ({"check": "would-stall", "needs": "usage"} in result.json["skippedChecks"]) == skipped
+
+
+def test_assumed_version_is_not_compared() -> None:
+    result = memqos("plan-cgroups", PODS, "--diff-version", "1.38", "-o", "json")
+
+    assert (result.code, result.json.keys() & {"behavior", "changes"}) == (3, set())
