@@ -71,7 +71,8 @@ def apply_settings(
     _, _, on_command_line = command.make_parser(probe).parse_args(list(arguments))
     is_isolated = any(param.name == "isolated" for param in on_command_line)
     context.meta[_ISOLATED] = is_isolated
-    settings = read_settings()
+    with context.scope(cleanup=False):  # The plugin has not entered its context yet.
+        settings = read_settings()
     file_options = settings.options
     defaults: dict[str, object] = {}
     from_file = []
