@@ -201,7 +201,11 @@ def test_vector_has_the_expected_result_in_every_format(case: Case, tmp_path: Pa
     document = check(memqos(*from_json, "-o", "json"), case)
 
     as_yaml = memqos(*from_yaml, "-o", "yaml")
-    assert yaml.safe_load(as_yaml.out) == document
+    # Findings point to their configuration file, so their locations and edits differ.
+    parsed = yaml.safe_load(as_yaml.out)
+    for item in (parsed, document):
+        item["findings"] = [(entry["code"], entry["message"]) for entry in item["findings"]]
+    assert parsed == document
     text = memqos(*from_yaml)
     assert text.code == as_yaml.code == (0 if document["kubeletStarts"] else 1)
     assert text.out.startswith("OK: " if document["kubeletStarts"] else "FAIL: ")
