@@ -207,7 +207,7 @@ def fit_pod_to_node(incident: Incident) -> Advice:
 
 def _fit_service_to_node(incident: Incident) -> Advice:
     event, subject = incident.event, incident.subject
-    for name in (event.victim.name if event.victim else "", *event.cgroup.split("/")):
+    for name in (event.victim.name if event.victim else "", event.cgroup.rpartition("/")[2]):
         if _NODE_SERVICE.fullmatch(name):
             return _reserve_for(name)
     if event.is_talos:

@@ -127,6 +127,11 @@ CASES = {
         "process-memory",
         "kubeReserved",
     ),
+    "docker-container-fills-node": (
+        [line.replace(CONTAINER, f"/docker/{ID}") for line in node_report(7000)],
+        "process-memory",
+        "--memory",
+    ),
     "podman": (cgroup_report(f"/libpod-{ID}.scope/container"), "process-memory", "--memory"),
     "lxc": (cgroup_report("/lxc/39004"), "process-memory", "lxc.cgroup2.memory.max"),
     "no-victim": (["Out of memory and no killable processes..."], "nothing-killable", "-1000"),
