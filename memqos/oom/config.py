@@ -236,12 +236,23 @@ def parse_config(
 
 
 def _stated_version(versions: Sequence[str]) -> tuple[str | None, tuple[Note, ...]]:
-    """Return the Talos version that a file states, if any, and a note about it."""
+    """Return the Talos version that a file states, if any, and a note about it.
+
+    Raises:
+        InputError: That version has no OOM handler.
+    """
     if len(versions) > 1:
         message = f"the file states several Talos versions ({', '.join(versions)})"
         return None, (Note(f"{message}, so the newest known version is assumed"),)
     if not versions:
         return None, ()
+    try:
+        talos_rules(versions[0])
+    except InputError:
+        raise InputError(
+            f"the file states Talos {versions[0]}, which has no OOM handler; if the node runs a "
+            "newer version, specify that version"
+        ) from None
     return versions[0], (Note(f"the file states Talos {versions[0]}"),)
 
 

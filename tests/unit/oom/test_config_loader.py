@@ -74,3 +74,8 @@ def test_handler_that_a_talos_bug_disables_is_a_warning() -> None:
     check = check_config({"cgroupRankingExpression": "1.0"}, talos="1.12.3")
 
     assert check.report.status(["warning"]) == "FAIL"
+
+
+def test_stated_version_without_an_oom_handler_is_an_error() -> None:
+    with pytest.raises(InputError, match=r"file states Talos v1\.9\.1"):
+        check_config(f"{DISABLED}---\ntalosVersion: v1.9.1\n")
