@@ -354,6 +354,8 @@ def _pods_by_node(
             continue
         try:
             workload = parse_workload(APIObject("Pod", "", pod, "$"), "", _NO_SOURCE, lines=False)
+            if workload.error is not None:
+                raise workload.error
         except InputError as error:
             metadata = pod.get("metadata", {})
             source = f"pod {metadata.get('namespace')}/{metadata.get('name')}"

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
+
 from memqos._util import StrEnum
 from memqos.qos import QOSClass
 
@@ -36,6 +38,7 @@ def qos_path(qos: QOSClass, driver: Driver, cgroup_root: str = "/") -> str:
     return cgroup_name(_qos(qos, cgroup_root), driver)
 
 
+@lru_cache(maxsize=16)  # Pods that are not created yet share a placeholder for the UID.
 def pod_path(qos: QOSClass, uid: str, driver: Driver, cgroup_root: str = "/") -> str:
     """Return the path of a pod's cgroup."""
     return cgroup_name((*_qos(qos, cgroup_root), f"pod{uid}"), driver)

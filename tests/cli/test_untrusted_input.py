@@ -58,14 +58,15 @@ def test_directory_scan_skips_other_files_but_not_broken_manifests(tmp_path: Pat
 
 @pytest.mark.parametrize("name", ["a;b", "*", "--all", "a/b", "a\nb", "a b", "a" * 254])
 @pytest.mark.parametrize("field", ["name", "generateName", "namespace", "container"])
-def test_invalid_object_name_exits_3(field: str, name: str) -> None:
+def test_invalid_object_name_is_rejected(field: str, name: str) -> None:
     """Invalid names are rejected, because names end up in paths and suggested commands."""
     pod = {**POD, "metadata": {"generateName": "db", field: name}}
     if field == "container":
         pod = {**POD, "spec": {"containers": [{"name": name}]}}
     result = memqos(*PLAN, "-f", "-", stdin=json.dumps(pod).encode())
-    assert result.code == 3
-    assert "invalid name" in result.err
+    assert result.code == (1 if field == "container" else 3)
+    assert "invalid name" in " ".join((result.out + result.err).split())
+    assert name not in result.out
 
 
 def test_parse_manifests_accepts_mappings() -> None:

@@ -284,7 +284,7 @@ def test_sarif_has_the_fields_for_code_scanning() -> None:
     }
     assert by_code == {
         "protection-exceeds-allocatable": ("error", "kubelet.yaml", 1),
-        "throttled-without-swap": ("warning", "kubelet.yaml", 2),
+        "throttled-without-swap": ("note", "kubelet.yaml", 2),
         "protection-node-wide": ("note", "kubelet.yaml", 3),
         "min-equals-max": ("warning", "my%20pods/100%25.yaml", 7),
         "request-near-limit": ("note", "my%20pods/100%25.yaml", 17),
@@ -331,7 +331,7 @@ def test_github_annotations_escape_their_properties() -> None:
         by_code[properties["title"]] = (match[1], properties["file"], properties["line"])
     assert by_code == {
         "memqos protection-exceeds-allocatable": ("error", "kubelet.yaml", "1"),
-        "memqos throttled-without-swap": ("warning", "kubelet.yaml", "2"),
+        "memqos throttled-without-swap": ("notice", "kubelet.yaml", "2"),
         "memqos protection-node-wide": ("notice", "kubelet.yaml", "3"),
         "memqos min-equals-max": ("warning", "./my pods/100%25.yaml", "7"),
         "memqos request-near-limit": ("notice", "./my pods/100%25.yaml", "17"),

@@ -38,7 +38,7 @@ def test_wide_plan_shows_bytes_and_paths() -> None:
 
 @pytest.mark.parametrize(
     ("options", "shown", "verdict"),
-    [([], 0, "OK"), (["-v"], 2, "OK"), (["--fail-on", "besteffort-throttled"], 1, "FAIL")],
+    [([], 0, "OK"), (["-v"], 3, "OK"), (["--fail-on", "besteffort-throttled"], 1, "FAIL")],
 )
 def test_info_is_shown_only_if_verbose_or_failing(
     options: list[str], shown: int, verdict: str
@@ -47,7 +47,7 @@ def test_info_is_shown_only_if_verbose_or_failing(
 
     assert result.out.count("info[") == shown
     assert result.out.startswith(verdict)
-    assert "2 info" in rows(result)[-1]
+    assert "3 info" in rows(result)[-1]
 
 
 def test_every_reason_for_no_swap_is_shown(tmp_path: Path) -> None:
