@@ -297,3 +297,29 @@ def test_status_matches_the_library(
     assert status.findings
     assert result.code == exit_code
     assert result.json == status.to_dict(["warning"] if "--fail-on" in options else [])
+
+
+@pytest.mark.parametrize(("has_summary", "exit_code"), [(True, 1), (False, 3)])
+def test_status_previews_the_usage_in_a_real_summary(
+    plugin: Plugin, monkeypatch: pytest.MonkeyPatch, has_summary: bool, exit_code: int
+) -> None:
+    summary, pods = (
+        json.loads((Path(__file__).parents[1] / "data/usage" / name).read_text())
+        for name in ("summary.json", "pods.json")
+    )
+    objects = {"nodes": [node_object("node-1", "v1.36.3")], "pods": pods["items"]}
+    api = Mock(APIClient)
+    api.list.side_effect = lambda resource, **_: objects[resource]
+    api.fetch_configz.return_value = [
+        ("node-1", {"kubeletconfig": {"memoryThrottlingFactor": 0.8}})
+    ]
+    api.fetch_summaries.return_value = [("node-1", summary if has_summary else {})]
+    monkeypatch.setattr("memqos_cli.plugin.status.open_proxy", lambda _: nullcontext(api))
+
+    result = plugin("status --diff-version 1.37 -o json")
+
+    stalled = [
+        item["container"] for item in result.json["findings"] if item["code"] == "would-stall"
+    ]
+    assert (result.code, stalled) == (exit_code, ["f09-1g"] if has_summary else [])
+    assert "validate-checkpoint --kubelet-version 1.37" in plugin("status --diff-version 1.37").out
