@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Collection, Iterable
+from collections.abc import Collection
 from typing import TYPE_CHECKING, Any
 
 from attrs import evolve, field, frozen
@@ -131,9 +131,7 @@ def startup_area(validation: CheckpointValidation) -> Area:
 def reboot_area(forecast: RebootForecast) -> Area:
     """Summarize a reboot forecast. Nothing is wrong yet, so a risk is a warning."""
     report = forecast.report
-    findings = [
-        evolve(item, severity=min(item.severity, Severity.WARNING)) for item in report.findings
-    ]
+    findings = [_as_warning(item) for item in report.findings]
     if findings:
         summary = "kubelet may not start after a reboot"
     elif any(node.forecast and node.forecast.is_config_only for node in forecast.nodes):
@@ -174,24 +172,29 @@ def oom_area(analysis: OOMAnalysis, *, now: float | None, uptime: float | None) 
         now: When the node was read, in seconds since the epoch; None if unknown.
         uptime: The same time in seconds since boot; None if unknown.
     """
-    if not analysis.events:
-        return evolve(NO_KILLS, report=analysis.report)
     ages: dict[object, list[float | None]] = {}
     for group in analysis.groups:
         key = group.example.workload, group.example.event.line
         ages.setdefault(key, []).extend(
             _age(item.event.when, now, uptime) for item in group.events
         )
-    findings = [
-        _with_age(item, ages[item.evidence["workload"], item.location and item.location.line])
-        for item in analysis.report.findings
-    ]
     all_ages = [age for group in ages.values() for age in group]
-    summary = f"{len(analysis.events)} in the kernel log"
-    if None not in all_ages:
-        recent = sum(age is not None and age <= RECENT_SECONDS for age in all_ages)
+    recent = sum(age is not None and age <= RECENT_SECONDS for age in all_ages)
+    findings = []
+    for item in analysis.report.findings:
+        if item in analysis.node_findings:  # These have no time of their own.
+            findings.append(item if recent else _as_warning(item))
+        else:
+            line = item.location and item.location.line
+            findings.append(_with_age(item, ages[item.evidence["workload"], line]))
+    summary = f"{len(all_ages) or 'none'} in the kernel log"
+    if all_ages and None not in all_ages:
         summary += f", {recent} in the last hour"
     return Area(AreaName.OOM_KILLS, summary, evolve(analysis.report, findings=findings))
+
+
+def _as_warning(finding: Finding) -> Finding:
+    return evolve(finding, severity=min(finding.severity, Severity.WARNING))
 
 
 def _age(when: str, now: float | None, uptime: float | None) -> float | None:
@@ -206,10 +209,9 @@ def _age(when: str, now: float | None, uptime: float | None) -> float | None:
     return max(0.0, reference - moment)
 
 
-def _with_age(finding: Finding, ages: Iterable[float | None]) -> Finding:
+def _with_age(finding: Finding, ages: Collection[float | None]) -> Finding:
     age = min((age for age in ages if age is not None), default=None)
-    count = finding.evidence["count"]
-    subject = "This happened" if count == 1 else f"This happened {count} times, most recently"
+    subject = "This happened" if len(ages) == 1 else f"The last of {len(ages)} events happened"
     if age is None:
         when = "at an unknown time"
     elif age <= RECENT_SECONDS:
@@ -220,8 +222,7 @@ def _with_age(finding: Finding, ages: Iterable[float | None]) -> Finding:
         when = f"{counted(int(age // 3600), 'hour')} ago"
     is_recent = age is not None and age <= RECENT_SECONDS
     return evolve(
-        finding,
-        severity=finding.severity if is_recent else min(finding.severity, Severity.WARNING),
+        finding if is_recent else _as_warning(finding),
         message=f"{finding.message} {subject} {when}.",
         evidence={**finding.evidence, "age_seconds": age and round(age)},
     )

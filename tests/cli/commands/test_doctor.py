@@ -181,6 +181,13 @@ def test_counter_is_reported_only_if_the_log_lacks_kills(
     assert (("oom-kill", "warning") in problems(result)) is is_reported
 
 
+def test_old_storm_of_kills_is_a_warning() -> None:
+    result = run(PINNED, "--kernel-log", DATA / "reports/explain-oom/talos-kill-storm/log.txt")
+
+    assert result.code == 0
+    assert len(problems(result)) > 1
+
+
 def test_live_node_reads_the_kernel_log(
     node: Path, kmsg: Callable[[str], None], monkeypatch: pytest.MonkeyPatch
 ) -> None:
