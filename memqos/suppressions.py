@@ -121,6 +121,20 @@ def unused_suppressions(
         )
 
 
+def suppress_annotated(
+    report: Report,
+    pods: Collection[Pod],
+    codes: Collection[str],
+    labels: Mapping[str, str] | None = None,
+) -> Report:
+    """Apply only the pods' annotations; see `parse_ignore_annotations` and `suppress`."""
+    if not any(pod.ignore for pod in pods):
+        return report
+    annotations, errors = parse_ignore_annotations(pods, codes)
+    report = suppress(report, Suppressions(annotations=annotations), labels)
+    return report + Report(notes=[Note(str(error)) for error in errors])
+
+
 def _ignored_note(rule: IgnoreRule | None, count: int) -> Note:
     if rule is None:
         return Note(f"ignored {counted(count, 'finding')} listed in the baseline")

@@ -1,31 +1,81 @@
-"""Tests of the names that the top-level package exports."""
+"""Tests of the public API: its names, its types and its promises."""
 
+import ast
+import inspect
 import os
+import re
 import subprocess
 import sys
+from collections.abc import Iterator
+from enum import Enum
+from importlib import import_module
 from pathlib import Path
+from typing import Any, get_args, get_type_hints
 
 import pytest
 
 import memqos
+from tests.support.screens import ROOT, code_blocks
 
 
-PROGRAM = r"""
-from memqos import Candidate, compare_drift, container_memory, parse_iomem, select_victim
+GUIDE = ROOT / "docs/library.md"
+EXAMPLES = sorted((ROOT / "examples/library").glob("*.py"))
+#: Each line has a public name, then the parameters, attributes or enum members that it promises.
+#: If several modules export a name, only its first line lists them.
+PROMISED = {
+    name: members
+    for name, *members in map(
+        str.split, (ROOT / "tests/data/public_api.txt").read_text().splitlines()
+    )
+}
+MODULES = {name.rpartition(".")[0] for name in PROMISED}
+PUBLIC = {
+    f"{module}.{name}": getattr(import_module(module), name)
+    for module in MODULES
+    for name in import_module(module).__all__
+}
+FUNCTIONS = {value for value in PUBLIC.values() if inspect.isfunction(value)}
 
-image = parse_iomem("01000000-01ffffff : Kernel code\n02a00000-03bfffff : Kernel data\n")
-assert (image.size_bytes, image.tolerance_bytes) == (44 << 20, 108 << 20)
+# Strict mode reports an unused ignore, so each line fails unless its type is rejected.
+MISTAKES = """
+from memqos import Candidate, container_memory, parse_iomem, plan_cgroups, select_victim
 
-result = compare_drift({0: 8 << 30}, {0: (8 << 30) - 12288}, tolerance_bytes=image.tolerance_bytes)
-assert (result.within_tolerance, result.drift_bytes) == (True, {0: -12288})
+parse_iomem(1)  # type: ignore[arg-type]
+select_victim([]).victim.path  # type: ignore[union-attr]
+Candidate("a", "burstable")  # type: ignore[arg-type]
+container_memory(qos_class="burstable")  # type: ignore[arg-type]
+container_memory(qos_class="Burstable", reservation_policy="Tiered")  # type: ignore[arg-type]
+plan_cgroups({}, "node-1")  # type: ignore[arg-type]
+"""
 
-values = container_memory(qos_class="Burstable", request_bytes=256 << 20, limit_bytes=512 << 20,
-                          throttling_factor=0.9, reservation_policy="TieredReservation")
-assert (values.low, values.high, values.max) == (268435456, 510025728, 536870912)
+# The first calls race to import the modules and to load the CEL grammar.
+THREADS = """
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
-selection = select_victim([Candidate("a", "Burstable", memory_current=900),
-                           Candidate("b", "BestEffort", memory_current=1)])
-print(selection.victim.path)
+import memqos
+from memqos import adapters
+
+node = Path(sys.argv[1])
+pods = (node / "pods.json").read_text()
+config = memqos.parse_kubelet((node / "kubelet.yaml").read_text())
+
+def call(number):
+    candidates = [memqos.Candidate(str(size), "Burstable", size) for size in range(number + 2)]
+    calls = [
+        lambda: memqos.select_victim(candidates, {"cgroupRankingExpression": f"{number}.5"}),
+        lambda: memqos.plan_cgroups(config, pods=pods, kubelet_version=34 + number % 5),
+        lambda: adapters.audit_node(node / "before.tar.gz", config=config),
+        lambda: adapters.validate_node(node / "rebooted"),
+        lambda: adapters.select_node_victim(node / "before.tar.gz"),
+    ]
+    return calls[number % len(calls)]().to_dict()
+
+sys.setswitchinterval(1e-4)
+with ThreadPoolExecutor(10) as pool:
+    results = list(pool.map(call, range(10)))
+assert results == list(map(call, range(10)))
 """
 
 
@@ -44,22 +94,78 @@ def run_python(directory: Path, *arguments: str) -> str:
     return process.stdout
 
 
-def test_core_functions_accept_plain_data(tmp_path: Path) -> None:
-    assert run_python(tmp_path, "-c", PROGRAM) == "b\n"
+def types_in(annotation: Any) -> Iterator[Any]:
+    """Yield a type and its type arguments, recursively."""
+    if isinstance(annotation, list):  # the parameters of a Callable
+        arguments = annotation
+    else:
+        yield annotation
+        arguments = list(get_args(annotation))
+    for argument in arguments:
+        yield from types_in(argument)
 
 
-def test_program_outside_the_repository_passes_strict_mypy(tmp_path: Path) -> None:
-    # Strict mode reports an unused ignore, so this line fails if the exports are untyped.
-    wrong_call = "parse_iomem(1)  # type: ignore[arg-type]\n"
-    (tmp_path / "program.py").write_text(PROGRAM + wrong_call)
-    output = run_python(
-        tmp_path, "-m", "mypy", "--strict", "--cache-dir", os.devnull, "program.py"
-    )
+def test_exports_are_the_promised_names() -> None:
+    assert PUBLIC.keys() == PROMISED.keys()
+
+
+def test_promised_parameters_and_members_still_exist() -> None:
+    for name, promised in PROMISED.items():
+        value = PUBLIC[name]
+        if not promised:
+            continue
+        if inspect.isfunction(value):
+            parameters = inspect.signature(value).parameters.values()
+            positional = [item.name for item in parameters if item.kind != item.KEYWORD_ONLY]
+            required = {item.name for item in parameters if item.default is item.empty}
+            assert promised[: len(positional)] == positional[: len(promised)], name
+            assert required <= set(promised) <= {item.name for item in parameters}, name
+        elif issubclass(value, Enum):
+            assert set(promised) <= value.__members__.keys(), name
+        else:
+            assert set(promised) <= {*dir(value), *inspect.get_annotations(value)}, name
+
+
+def test_guide_shows_every_public_function() -> None:
+    called = set(re.findall(r"(\w+)\(", "".join(code_blocks(GUIDE, "python"))))
+
+    assert {function.__name__ for function in FUNCTIONS} - called == set()
+
+
+def test_every_type_in_a_public_signature_is_public() -> None:
+    hints = (hint for function in FUNCTIONS for hint in get_type_hints(function).values())
+    classes = {item for hint in hints for item in types_in(hint) if inspect.isclass(item)}
+
+    own = {item for item in classes if item.__module__.startswith("memqos")}
+    assert own - set(PUBLIC.values()) == set()
+
+
+def test_guide_and_examples_import_only_public_names() -> None:
+    sources = [*code_blocks(GUIDE, "python"), *(path.read_text() for path in EXAMPLES)]
+    imported = {
+        f"{node.module}.{alias.name}"
+        for source in sources
+        for node in ast.walk(ast.parse(source))
+        if isinstance(node, ast.ImportFrom) and str(node.module).startswith("memqos")
+        for alias in node.names
+    }
+
+    assert imported - PUBLIC.keys() == set()
+
+
+def test_programs_outside_the_repository_pass_strict_mypy(tmp_path: Path) -> None:
+    sources = [MISTAKES, *code_blocks(GUIDE, "python"), *(path.read_text() for path in EXAMPLES)]
+    for number, source in enumerate(sources):
+        if "from kubernetes" not in source:  # The client is slow to check; see tests/cluster.
+            (tmp_path / f"program_{number}.py").write_text(source)
+
+    output = run_python(tmp_path, "-m", "mypy", "--strict", "--cache-dir", os.devnull, ".")
+
     assert output.startswith("Success")
 
 
-def test_every_exported_name_resolves() -> None:
-    assert [name for name in memqos.__all__ if not hasattr(memqos, name)] == []
+def test_concurrent_calls_give_the_same_results_as_sequential_ones(tmp_path: Path) -> None:
+    run_python(tmp_path, "-c", THREADS, str(ROOT / "examples/worker-1"))
 
 
 def test_import_loads_no_subsystem_or_dependency(tmp_path: Path) -> None:

@@ -1,16 +1,20 @@
-"""Replay a recording with Talos' default OOM policy, and print each victim.
+"""Print the cgroup that the Talos OOM handler would kill on a node.
 
-Usage: python examples/library/victim.py examples/recordings/storm.jsonl.gz
+Usage: python victim.py ROOT [--json]
 """
 
+import json
 import sys
 
-from memqos import oom
-from memqos.adapters.oom.reader import read_recording
-from memqos.oom.recording import replay
+from memqos.adapters import select_node_victim
 
 
-config = oom.parse_config()  # Pass the text of an OOMConfig to test your own policy.
-for step in replay(config, read_recording(sys.argv[1])):
-    if step.fired and step.victim:
-        print(f"{step.seconds:.1f}s: would kill {step.victim.path}")
+selection = select_node_victim(sys.argv[1])  # Pass config= to test your own OOMConfig.
+if "--json" in sys.argv:
+    print(json.dumps(selection.to_dict()))
+elif selection.victim is not None:
+    print(f"would kill {selection.victim.path} (score {selection.victim.score})")
+elif selection.report.is_conclusive:
+    print("no cgroup can be killed")
+else:
+    sys.exit("\n".join(note.message for note in selection.report.unchecked))

@@ -19,10 +19,11 @@ from memqos.adapters.fs.files import (
 )
 from memqos.errors import HostIOError, InputError
 from memqos.formats.documents import Document, Stream, iterate_documents
+from memqos.manifests.clients import FORMAT_HINT
 from memqos.manifests.kinds import resembles_manifest
 from memqos.manifests.kustomization import KUSTOMIZATIONS
 from memqos.manifests.objects import is_manifest
-from memqos.manifests.reader import FORMAT_HINT, ManifestReader
+from memqos.manifests.reader import ManifestReader
 
 
 #: Ten thousand pods take about 20 MiB of YAML.

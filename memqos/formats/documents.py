@@ -89,8 +89,8 @@ def iterate_documents(
     yield from documents or _parse_yaml(text, raw_keys, hint)
 
 
-def wrap_mapping(mapping: Mapping[str, Any]) -> Document:
-    """Copy a decoded object into a document of plain dicts and lists.
+def wrap_mapping(mapping: Mapping[str, Any], name: str) -> Document:
+    """Copy the argument called `name` into a document of plain dicts and lists.
 
     Raises:
         TypeError: The argument is not a mapping.
@@ -98,7 +98,7 @@ def wrap_mapping(mapping: Mapping[str, Any]) -> Document:
     """
     data = _plain_data(mapping, 0)
     if not isinstance(data, dict):
-        raise TypeError(f"text is of type {type(mapping).__name__}; expected str or a mapping")
+        raise TypeError(f"{name} is of type {type(mapping).__name__}; expected str or a mapping")
     return Document(data, 1, 1, lambda _path: None)
 
 

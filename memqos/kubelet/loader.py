@@ -23,8 +23,6 @@ from memqos.kubelet.distributions import Field, extract, require_one_pool
 from memqos.kubelet.merge import CONFIGZ_HINT, KIND, ConfigFragment, merge_fragments, reserialize
 
 
-__all__ = ["KubeletConfig", "parse_fragment", "parse_kubelet"]
-
 _FLAGS_ONLY_NOTE: Final = "assuming kubelet's defaults for settings that the flags do not specify"
 #: The ConfigMap keys of kubeadm and k0s, and common file names.
 _KUBELET_KEYS: Final = (
@@ -50,7 +48,7 @@ _UNSUPPORTED_KEYS: Final = {
 }
 
 
-def parse_kubelet(text: str | Mapping[str, Any]) -> KubeletConfig:
+def parse_kubelet(config: str | Mapping[str, Any]) -> KubeletConfig:
     """Parse a kubelet configuration in any format listed in ``docs/inputs.md``.
 
     Source: ``SetDefaults_KubeletConfiguration`` and ``AddKubeletConfigFlags`` in kubelet.
@@ -61,7 +59,7 @@ def parse_kubelet(text: str | Mapping[str, Any]) -> KubeletConfig:
     0.9
 
     Args:
-        text: The content of a file, or a decoded document. A mapping of KubeletConfiguration
+        config: The content of a file, or a decoded document. A mapping of KubeletConfiguration
             fields does not need a ``kind``.
 
     Returns:
@@ -71,13 +69,13 @@ def parse_kubelet(text: str | Mapping[str, Any]) -> KubeletConfig:
         InputError: The format is not supported, or a field is invalid.
         TypeError: The argument is neither a string nor a mapping.
     """
-    if isinstance(text, str):
-        return parse_fragment(text.encode("utf-8", "replace"), "text").parse("text")
-    document = wrap_mapping(text)
-    config = _extract_all([document])
-    if config is None and "kind" in text:
+    if isinstance(config, str):
+        return parse_fragment(config.encode("utf-8", "replace"), "text").parse("text")
+    document = wrap_mapping(config, "config")
+    fragment = _extract_all([document])
+    if fragment is None and "kind" in config:
         raise InputError(f"{_describe([document])}; {CONFIGZ_HINT}")
-    return (config or ConfigFragment(fields=document.data)).parse("mapping")
+    return (fragment or ConfigFragment(fields=document.data)).parse("mapping")
 
 
 def parse_fragment(data: bytes, source: str) -> ConfigFragment:

@@ -10,17 +10,19 @@ from memqos._util import load_on_demand
 
 
 if TYPE_CHECKING:
+    from memqos.manifests.clients import ClientObject
     from memqos.manifests.node import NodeFacts
     from memqos.manifests.pod import Pod
     from memqos.manifests.reader import Manifests, parse_manifests
 
 
-__all__ = ["Manifests", "NodeFacts", "Pod", "parse_manifests"]
+__all__ = ["ClientObject", "Manifests", "NodeFacts", "Pod", "parse_manifests"]
 
 if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept any name
     __getattr__, __dir__ = load_on_demand(
         __name__,
         {
+            "clients": "ClientObject",
             "node": "NodeFacts",
             "pod": "Pod",
             "reader": "Manifests parse_manifests",

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from itertools import takewhile
 from operator import eq
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from attrs import Factory, define, evolve, frozen
 
@@ -16,7 +16,7 @@ from memqos.errors import InputError, require_optional
 from memqos.findings import Finding, Location, Note, Report, Rule
 from memqos.formats import fields
 from memqos.formats.api_fields import FieldValidation, has_known_field, has_type, unknown_fields
-from memqos.formats.documents import Document, parse_documents, wrap_mapping
+from memqos.formats.documents import Document
 from memqos.manifests.admission import (
     LimitRangeItem,
     admit,
@@ -24,6 +24,7 @@ from memqos.manifests.admission import (
     parse_limit_range,
     parse_overhead,
 )
+from memqos.manifests.clients import ManifestInput, as_documents
 from memqos.manifests.custom_resources import find_resources, split_templates
 from memqos.manifests.kinds import creates_no_pods, is_custom, is_supported, nearest_kind
 from memqos.manifests.kustomization import iterate_containers
@@ -44,7 +45,6 @@ from memqos.versions import DEFAULT_KUBELET
 
 #: A node about which nothing is known.
 ANY_NODE = NodeFacts()
-FORMAT_HINT = "pass the output of 'kubectl get -o yaml' or 'helm template'"
 NO_WORKLOADS = "no pods or workloads in the manifests"
 _T = TypeVar("_T")
 _MAX_LISTED = 5
@@ -72,16 +72,15 @@ class Manifests:
     notes: tuple[str, ...]
 
 
-def parse_manifests(
-    text: str | Mapping[str, Any] | Iterable[Mapping[str, Any]], *, node: str | None = None
-) -> Manifests:
+def parse_manifests(manifests: ManifestInput, *, node_name: str | None = None) -> Manifests:
     """Parse pods, workloads and nodes, and apply the API server's defaults.
 
     Source: ``SetDefaults_Pod``, and the LimitRanger and RuntimeClass admission plugins.
 
     Args:
-        text: YAML or JSON text, one decoded object, or several decoded objects.
-        node: The name of a node. Pods that are bound to a different node are skipped.
+        manifests: YAML or JSON text, one object, or several. An object is a mapping or a
+            `ClientObject`.
+        node_name: The name of a node. Pods that are bound to a different node are skipped.
 
     Returns:
         One pod per workload, the Node objects, and notes about skipped input.
@@ -89,10 +88,10 @@ def parse_manifests(
     Raises:
         InputError: A document is invalid, or the API server would reject a pod's resources.
     """
-    require_optional(node, str, "node")
+    require_optional(node_name, str, "node_name")
     reader = ManifestReader()
-    reader.add_all(text)
-    pods = tuple([workload.pod for workload in reader.workloads(NodeFacts(name=node))])
+    reader.add_all(manifests, "manifests")
+    pods = tuple([workload.pod for workload in reader.workloads(NodeFacts(name=node_name))])
     reader.require_valid()
     return Manifests(pods, tuple(reader.nodes), tuple(reader.notes()))
 
@@ -167,22 +166,10 @@ class ManifestReader:
             line = document.locate(error.path or "$") or document.line
             raise error.locate(source=source, document=document.number, line=line) from None
 
-    def add_all(self, text: str | Mapping[str, Any] | Iterable[Mapping[str, Any]]) -> None:
-        """Add YAML or JSON text, one decoded object, or several decoded objects."""
-        if isinstance(text, str):
-            documents = parse_documents(text.encode("utf-8", "replace"), "text", hint=FORMAT_HINT)
-        else:
-            is_single = isinstance(text, (Mapping, bytes)) or not isinstance(text, Iterable)
-            objects: list[Any] = [text] if is_single else list(text)
-            if any(isinstance(item, str) for item in objects):
-                raise TypeError(
-                    "a list of manifests must contain mappings; join YAML strings with --- instead"
-                )
-            documents = [
-                evolve(wrap_mapping(item), number=number) for number, item in enumerate(objects, 1)
-            ]
-        for document in documents:
-            self.add(document, source="text")
+    def add_all(self, manifests: object, name: str) -> None:
+        """Add the `ManifestInput` argument called `name`."""
+        for document in as_documents(manifests, name):
+            self.add(document, source=name)
 
     def workloads(self, node: NodeFacts = ANY_NODE) -> Iterator[Workload]:
         """Yield each active workload, with the API server's defaults applied.

@@ -15,7 +15,9 @@ from memqos._util import load_on_demand
 
 if TYPE_CHECKING:
     from memqos.memory_qos.audit.auditor import Audit, AuditedContainer, audit_cgroups
+    from memqos.memory_qos.audit.pinning import NUMAAssignments
     from memqos.memory_qos.calculator import ContainerMemory, container_memory
+    from memqos.memory_qos.hierarchy import CgroupNames
     from memqos.memory_qos.model import Plan, PlannedCgroup
     from memqos.memory_qos.paths import Driver
     from memqos.memory_qos.plan.planner import plan_cgroups
@@ -24,8 +26,10 @@ if TYPE_CHECKING:
 __all__ = [
     "Audit",
     "AuditedContainer",
+    "CgroupNames",
     "ContainerMemory",
     "Driver",
+    "NUMAAssignments",
     "Plan",
     "PlannedCgroup",
     "audit_cgroups",
@@ -38,7 +42,9 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
         __name__,
         {
             "audit.auditor": "Audit AuditedContainer audit_cgroups",
+            "audit.pinning": "NUMAAssignments",
             "calculator": "ContainerMemory container_memory",
+            "hierarchy": "CgroupNames",
             "model": "Plan PlannedCgroup",
             "paths": "Driver",
             "plan.planner": "plan_cgroups",

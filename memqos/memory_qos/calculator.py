@@ -6,25 +6,26 @@ Source: KEP-2570 and kubelet's cm package.
 from __future__ import annotations
 
 from math import floor
-from typing import TypeVar
+from typing import Literal
 
 from attrs import frozen
 
-from memqos._util import StrEnum
-from memqos.errors import InputError, require_page_size, require_type
-from memqos.qos import ALPHA_FACTOR, GATED_POLICIES, Policy, QOSClass
-from memqos.quantity import MAX_INT64
+from memqos.errors import InputError, require_page_size
+from memqos.memory_qos.arguments import (
+    validate_choice,
+    validate_factor,
+    validate_policy,
+    validate_sizes,
+    validate_version,
+)
+from memqos.qos import Policy, QOSClass
 from memqos.versions import (
-    DEFAULT_KUBELET,
     Feature,
-    first_kubelet,
     kubelet_has,
-    parse_version_argument,
 )
 
 
 _MIN, _LOW = "memory.min", "memory.low"
-_Choice = TypeVar("_Choice", bound=StrEnum)
 
 
 @frozen(kw_only=True)
@@ -46,11 +47,13 @@ class ContainerMemory:
 
 def container_memory(
     *,
-    qos_class: str,
+    qos_class: QOSClass | Literal["Guaranteed", "Burstable", "BestEffort"],
     request_bytes: int | None = None,
     limit_bytes: int | None = None,
     throttling_factor: float | None = None,
-    reservation_policy: str | None = None,
+    reservation_policy: Policy
+    | Literal["None", "TieredReservation", "Hard", "Soft"]
+    | None = None,
     node_allocatable_bytes: int | None = None,
     page_size: int = 4096,
     kubelet_version: str | int | None = None,
@@ -74,8 +77,7 @@ def container_memory(
         node_allocatable_bytes: Node capacity minus ``systemReserved`` and ``kubeReserved``.
             Required to throttle a container that has no limit.
         page_size: The node's page size in bytes. memory.high is rounded down to it.
-        kubelet_version: A version such as ``"1.38"``, or its minor number. Defaults to
-            `memqos.versions.DEFAULT_KUBELET`.
+        kubelet_version: A version such as ``"1.38"``, or its minor number. Defaults to 1.37.
         pod_limit_bytes: The pod-level limit, which a container without a limit inherits.
         dra_request_bytes: The memory of DRA devices, which is added to the request.
         dra_limit_bytes: The memory of DRA devices, which is added to the container's own limit.
@@ -92,11 +94,11 @@ def container_memory(
         ...                  throttling_factor=0.9, reservation_policy="TieredReservation")
         ContainerMemory(min=None, low=268435456, high=510025728, max=536870912)
     """
-    minor_version = _validate_version(kubelet_version)
-    qos = _validate_choice(QOSClass, qos_class, "qos_class")
-    policy = _validate_policy(reservation_policy, minor_version)
-    factor = _validate_factor(throttling_factor, minor_version)
-    _validate_sizes(
+    minor_version = validate_version(kubelet_version)
+    qos = validate_choice(QOSClass, qos_class, "qos_class")
+    policy = validate_policy(reservation_policy, minor_version)
+    factor = validate_factor(throttling_factor, minor_version)
+    validate_sizes(
         request_bytes=request_bytes,
         limit_bytes=limit_bytes,
         node_allocatable_bytes=node_allocatable_bytes,
@@ -181,52 +183,3 @@ def request_protection(
 def container_max(limit: int, dra_limit: int, pod_limit_bytes: int | None) -> int | None:
     """Return a container's memory.max in bytes, or None. A `limit` of 0 means no limit."""
     return limit + dra_limit if limit else pod_limit_bytes or None
-
-
-def _validate_version(version: str | int | None) -> int:
-    if version is None:
-        return DEFAULT_KUBELET
-    minor_version = parse_version_argument(version)
-    if not kubelet_has(minor_version, Feature.MEMORY_QOS):
-        raise InputError(f"kubelet_version must be 1.{first_kubelet(Feature.MEMORY_QOS)} or later")
-    return minor_version
-
-
-def _validate_choice(choices: type[_Choice], value: str, name: str) -> _Choice:
-    require_type(value, str, name)
-    try:
-        return choices(value)
-    except ValueError:
-        raise InputError(f"{name} must be one of {', '.join(choices)}, not {value!r}") from None
-
-
-def _validate_policy(name: str | None, minor_version: int) -> Policy:
-    policy = Policy.NONE if name is None else _validate_choice(Policy, name, "reservation_policy")
-    if policy in GATED_POLICIES and not kubelet_has(minor_version, Feature.HARD_AND_SOFT):
-        first = first_kubelet(Feature.HARD_AND_SOFT)
-        raise InputError(
-            f"reservation_policy {policy} requires kubelet_version 1.{first} or later"
-        )
-    return policy
-
-
-def _validate_factor(factor: object, minor_version: int) -> float | None:
-    if factor is None:
-        return None if kubelet_has(minor_version, Feature.MEMORY_QOS_BETA) else ALPHA_FACTOR
-    if isinstance(factor, bool) or not isinstance(factor, (int, float)):
-        raise TypeError(f"throttling_factor must be a number, not {type(factor).__name__}")
-    if not 0 < factor <= 1:
-        raise InputError(f"throttling_factor must be above 0 and at most 1, not {factor}")
-    return factor
-
-
-def _validate_sizes(**sizes: object) -> None:
-    for name, size in sizes.items():
-        if size is None and name not in ("page_size", "dra_request_bytes", "dra_limit_bytes"):
-            continue
-        if isinstance(size, bool) or not isinstance(size, int):
-            raise TypeError(
-                f"{name} must be an integer number of bytes, not {type(size).__name__}"
-            )
-        if not 0 <= size <= MAX_INT64:
-            raise InputError(f"{name} must be between 0 and 2^63-1")

@@ -387,7 +387,9 @@ def _evaluate_node(
         if proposal is not None:
             patched = apply_overlay(config, ConfigFragment(fields=proposal.patch))
             kubelet = patched.parse("proposal", FieldValidation.IGNORE)
-            proposed = plan_cgroups(kubelet, node, pods, kubelet_version=proposal.minor_version)
+            proposed = plan_cgroups(
+                kubelet, node, pods, kubelet_version=proposal.minor_version, use_ignores=False
+            )
             plan = _preview(plan, proposed, usage)
             result = evolve(result, proposed=_change(plan, proposal))
     except InputError as error:
@@ -418,7 +420,9 @@ def _apply_annotations(result: NodeStatus, workloads: Iterable[Workload]) -> Nod
 def _plan_running_node(config: ConfigFragment, node: NodeFacts, pods: Sequence[Pod]) -> Plan:
     if node.minor_version is None or node.capacity_bytes is None:
         raise InputError("the node does not report its kubelet version and memory capacity")
-    plan = plan_cgroups(config.parse("configz", FieldValidation.IGNORE), node, pods)
+    plan = plan_cgroups(
+        config.parse("configz", FieldValidation.IGNORE), node, pods, use_ignores=False
+    )
     if not plan.kubelet_starts:
         # This kubelet is running, so its validation must differ from upstream.
         reason = plan.report.findings[0].message

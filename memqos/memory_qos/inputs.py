@@ -7,11 +7,11 @@ from typing import Any, NamedTuple, Union
 
 from attrs import evolve
 
-from memqos.errors import require_optional
 from memqos.findings import Report
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.loader import parse_kubelet
 from memqos.manifests import Manifests, NodeFacts
+from memqos.manifests.clients import ManifestInput, NodeInput, as_node, is_object
 from memqos.manifests.node import resolve_node
 from memqos.manifests.pod import Pod
 from memqos.manifests.reader import ManifestReader
@@ -20,10 +20,8 @@ from memqos.manifests.workload import replicate
 
 #: A kubelet configuration: parsed, as YAML or JSON text, or as a mapping of fields.
 ConfigInput = Union[KubeletConfig, str, Mapping[str, Any]]
-#: Pods: parsed, as YAML or JSON text, as decoded objects, or in a `ManifestReader`.
-PodsInput = Union[
-    Iterable[Pod], ManifestReader, str, Mapping[str, Any], Iterable[Mapping[str, Any]]
-]
+#: Pods: as manifests, or parsed by `parse_manifests`.
+PodsInput = Union[ManifestInput, Iterable[Pod]]
 
 
 def as_config(config: object) -> KubeletConfig:
@@ -46,7 +44,7 @@ class PlanInputs(NamedTuple):
 
 def pods_to_plan(
     pods: PodsInput,
-    node: NodeFacts | None,
+    node: NodeInput | None,
     minor_version: int | None,
     config: KubeletConfig | None = None,
     *,
@@ -59,8 +57,7 @@ def pods_to_plan(
     Kubernetes version whose API defaults are applied to the pods. It defaults to the version
     of the node, and then to the one that `config` states.
     """
-    require_optional(node, NodeFacts, "node")
-    node = node or NodeFacts()
+    node = NodeFacts() if node is None else as_node(node)
     parsed = _parse(pods, replicas=replicas)
     if isinstance(parsed, tuple):
         return PlanInputs(tuple(pod for pod in parsed if pod.active), node)
@@ -89,16 +86,12 @@ def pods_to_audit(pods: PodsInput) -> tuple[Pod, ...]:
 
 
 def _parse(pods: object, *, replicas: bool) -> tuple[Pod, ...] | ManifestReader:
-    if isinstance(pods, ManifestReader):
-        return pods
     if isinstance(pods, Manifests):
         raise TypeError("pods is of type Manifests; pass its pods attribute, or the original text")
-    if isinstance(pods, bytes) or not isinstance(pods, Iterable):
-        raise TypeError(f"pods is of type {type(pods).__name__}; expected pods, text or mappings")
-    if not isinstance(pods, (str, Mapping)):
+    if isinstance(pods, Iterable) and not isinstance(pods, (str, bytes)) and not is_object(pods):
         pods = tuple(pods)
         if all(isinstance(pod, Pod) for pod in pods):
             return pods
     reader = ManifestReader(replicas=replicas)
-    reader.add_all(pods)
+    reader.add_all(pods, "pods")
     return reader

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 from enum import IntEnum
 from math import inf
 from operator import attrgetter
-from typing import Any
+from typing import Any, Literal
 
 from attrs import Attribute, Factory, evolve, field, frozen
 
@@ -19,9 +19,11 @@ from memqos.errors import InputError, require_type
 from memqos.findings import Note, Report
 from memqos.oom.config import OOMConfig, parse_config
 from memqos.oom.layout import OOMClass
+from memqos.qos import QOSClass
 from memqos.serialize import document, pick
 
 
+_ClassName = Literal["BestEffort", "Besteffort", "Burstable", "Guaranteed", "Podruntime", "System"]
 _CLASS_NAMES = {"BestEffort": OOMClass.BESTEFFORT, **{member.label: member for member in OOMClass}}
 
 
@@ -39,7 +41,7 @@ class Preference(IntEnum):
         return "plain" if self is Preference.DEFAULT else self.name.lower()
 
 
-def _to_oom_class(value: OOMClass | str) -> OOMClass:
+def _to_oom_class(value: OOMClass | QOSClass | _ClassName) -> OOMClass:
     if isinstance(value, OOMClass):
         return value
     require_type(value, str, "oom_class")
@@ -65,7 +67,7 @@ class Candidate:
     Attributes:
         path: The value of ``path`` in the ranking, such as ``/sys/fs/cgroup/kubepods/pod<UID>``.
         oom_class: ``BestEffort`` (or Talos' ``Besteffort``), ``Burstable``, ``Guaranteed``,
-            ``Podruntime`` or ``System``, as a string or an `OOMClass`.
+            ``Podruntime`` or ``System``, as a string, an `OOMClass` or a `QOSClass`.
         memory_current: memory.current.
         memory_peak: memory.peak.
         memory_max: memory.max.
@@ -166,8 +168,7 @@ class Selection:
             memory. It is UNKNOWN if the ranking failed and no victim was found.
     """
 
-    # Any stands for None, as in typeshed, so that selection.victim.path passes type checks.
-    victim: ScoredCandidate | Any
+    victim: ScoredCandidate | None
     scored: tuple[ScoredCandidate, ...]
     tied: tuple[ScoredCandidate, ...] = ()
     layout: str = ""

@@ -12,7 +12,6 @@ from random import Random
 from typing import Any
 
 from memqos.errors import InputError
-from memqos.formats.documents import wrap_mapping
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Container, Pod, qos_class, to_bytes
 from memqos.manifests.reader import ManifestReader
@@ -134,7 +133,7 @@ def memqos_result(objects: list[Object]) -> Object | str:
     """Return memqos' prediction in the format of `server_result`."""
     reader = ManifestReader()
     try:
-        reader.add(wrap_mapping({"kind": "List", "items": objects}), source="test")
+        reader.add_all(objects, "test")
         workloads = list(reader.workloads(NodeFacts(kubelet_version=VERSION)))
         reader.require_valid()
         (workload,) = workloads

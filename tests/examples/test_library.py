@@ -1,20 +1,25 @@
 """Test the Python examples in examples/library, the guides and the docstrings."""
 
 import doctest
-import re
+import io
+import json
 import runpy
-import sys
+import shutil
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import redirect_stdout
+from functools import partial
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 from attrs import evolve
 
-from memqos import adapters, memory_manager, memory_qos, oom
+from memqos import adapters, kubelet, memory_manager, memory_qos, oom
 from memqos.adapters import read_cgroups
 from memqos.cgroup import CgroupTree
-from memqos.kubelet import loader as kubelet
+from memqos.errors import InputError
 from memqos.memory_manager import Machine, ValidationInput
 from memqos.memory_manager.kubelet_log import explain_log
 from memqos.memory_manager.remediation.advice import advise
@@ -25,32 +30,124 @@ from memqos.oom.candidates import select_victim_in_tree
 from memqos.oom.killable import find_killable
 from memqos.oom.recording import replay
 from tests.support.cgroups import capture
+from tests.support.cluster import node_object, pod_object
+from tests.support.program import CommandResult, memqos
 from tests.support.screens import PAGES, ROOT, code_blocks
 
 
 PUBLIC_MODULES = (kubelet, memory_manager, memory_qos, oom)
 
 
-@pytest.mark.parametrize(
-    ("name", "expected"),
-    [
-        ("drift", "rejected total-differs"),
-        ("plan", "'memory.high': '510025728'"),
-        ("audit", "warning min-equals-max /kubepods/pod"),
-        ("victim", "16.5s: would kill /sys/fs/cgroup/kubepods/besteffort/pod5f0c9a1e-0004"),
-    ],
-)
-def test_example_program_runs_as_its_usage_line_says(
-    name: str, expected: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+EXAMPLES = ROOT / "examples/library"
+SNAPSHOT = ROOT / "examples/worker-1/before.tar.gz"
+STATE = "var/lib/kubelet/memory_manager_state"
+
+
+def run_example(name: str, *arguments: str | Path) -> CommandResult:
+    """Run an example in this process. tests/cluster runs those that need an API server."""
+    path = str(EXAMPLES / f"{name}.py")
+    with patch("sys.argv", [path, *map(str, arguments)]), redirect_stdout(io.StringIO()) as out:
+        try:
+            runpy.run_path(path)
+        except SystemExit as stop:
+            return CommandResult(int(bool(stop.code)), out.getvalue(), "")
+    return CommandResult(0, out.getvalue(), "")
+
+
+@pytest.fixture
+def drifted(tmp_path: Path) -> Path:
+    return shutil.copytree(ROOT / "examples/worker-1/rebooted", tmp_path / "node")
+
+
+@pytest.mark.parametrize("root", [SNAPSHOT, SNAPSHOT.with_name("rolled-back.tar.gz")])
+def test_agent_audits_like_the_command(root: Path) -> None:
+    result = run_example("agent", "audit", root)
+
+    expected = memqos("audit-cgroups", root, "-o", "json")
+    assert expected.json["findings"]
+    assert (result.code, result.json) == (expected.code, expected.json)
+
+
+def test_audit_with_pods_equals_the_command() -> None:
+    pods = SNAPSHOT.with_name("pods.json")
+
+    audit = adapters.audit_node(SNAPSHOT, pods=pods.read_text())
+
+    assert audit.to_dict() == memqos("audit-cgroups", SNAPSHOT, "-f", pods, "-o", "json").json
+
+
+def test_agent_repairs_like_the_command_and_keeps_a_backup(drifted: Path) -> None:
+    original = (drifted / STATE).read_bytes()
+    command = ("rebaseline-checkpoint", "--root", drifted, "-o", "json")
+    assert run_example("agent", "repair", drifted).json == memqos(*command).json
+    assert (drifted / STATE).read_bytes() == original
+
+    result = run_example("agent", "repair", drifted, "--write").json
+
+    assert Path(result["backup"]).read_bytes() == original
+    assert adapters.validate_node(drifted).result.starts
+    (drifted / STATE).write_bytes(original)
+    assert result == memqos(*command, "--write").json
+
+
+def test_agent_does_not_write_while_kubelet_runs(drifted: Path) -> None:
+    original = (drifted / STATE).read_bytes()
+    (drifted / "proc/4711").mkdir()
+    (drifted / "proc/4711/comm").write_text("kubelet\n")
+    (drifted / "proc/4711/cmdline").write_text("kubelet\0")
+
+    result = run_example("agent", "repair", drifted, "--write")
+
+    assert (result.code, result.json["written"]) == (1, False)
+    assert (drifted / STATE).read_bytes() == original
+    assert result.json == memqos("rebaseline-checkpoint", drifted, "--write", "-o", "json").json
+
+
+def test_only_one_thread_repairs_a_checkpoint(drifted: Path) -> None:
+    with ThreadPoolExecutor(4) as pool:
+        results = list(pool.map(partial(adapters.rebaseline_node, write=True), [drifted] * 4))
+
+    assert sum(result.outcome.written for result in results) == 1
+    assert adapters.validate_node(drifted).result.starts
+
+
+def test_writing_to_an_archive_is_an_error() -> None:
+    with pytest.raises(InputError, match="archive"):
+        adapters.rebaseline_node(SNAPSHOT, write=True)
+
+
+@pytest.mark.parametrize("root", [SNAPSHOT, ROOT / "examples/nodes/corrupt"])
+def test_validation_equals_the_command(root: Path) -> None:
+    expected = memqos("validate-checkpoint", "--root", root, "-o", "json").json
+
+    assert adapters.validate_node(root).to_dict() == expected
+
+
+def test_victim_is_that_of_the_command() -> None:
+    expected = memqos("select-victim", SNAPSHOT, "-o", "json").json
+
+    assert run_example("victim", SNAPSHOT, "--json").json == expected
+    assert expected["victim"]["path"] in run_example("victim", SNAPSHOT).out
+
+
+@pytest.mark.parametrize(("options", "suppressed"), [((), 1), (("--no-ignores",), 0)])
+def test_plan_equals_the_command_except_for_locations(
+    options: tuple[str, ...], suppressed: int, tmp_path: Path
 ) -> None:
-    source = (ROOT / f"examples/library/{name}.py").read_text(encoding="utf-8")
-    (usage,) = re.findall(r"Usage: python (.*)", source)
-    monkeypatch.chdir(ROOT)
-    monkeypatch.setattr(sys, "argv", usage.split())
+    config = ROOT / "examples/ci/kubelet-next.yaml"
+    pod = {"apiVersion": "v1", "kind": "Pod", **pod_object("shop/db", "a", "1Gi", "1Gi")}
+    pod["metadata"]["annotations"] = {"memqos/ignore": "min-equals-max: no page cache"}
+    node = {"apiVersion": "v1", "kind": "Node", **node_object("a")}
+    (tmp_path / "pod.json").write_text(json.dumps([pod, node]))
+    command = ("plan-cgroups", tmp_path / "pod.json", "--kubelet-config", config, "-o", "json")
+    expected = memqos(*command, *options).json
+    for finding in expected["findings"]:
+        finding["location"] = None
 
-    runpy.run_path(sys.argv[0])
+    plan = memory_qos.plan_cgroups(config.read_text(), node, pod, use_ignores=not options)
 
-    assert expected in capsys.readouterr().out
+    assert len(plan.report.suppressed) == suppressed
+    assert plan.to_dict() == expected
 
 
 @pytest.mark.parametrize(
@@ -109,6 +206,8 @@ CALLS: list[Callable[[], object]] = [
     lambda: list(replay(TEXT, [])),
     lambda: find_killable(TEXT, []),
     lambda: adapters.read_cgroups(BYTES),
+    lambda: adapters.rebaseline_node(SNAPSHOT, write=TEXT),
+    lambda: adapters.select_node_victim(SNAPSHOT, config=BYTES),
 ]
 
 

@@ -45,9 +45,9 @@ audit = partial(memqos.audit_cgroups, CgroupTree(cgroups=()))
         (NodeFacts, {"capacity_bytes": "64Gi"}, "^capacity_bytes is of type str"),
         (NodeFacts, {"kubelet_version": 1.37}, "^kubelet_version is of type float"),
         (audit, {"config": 1}, "^config is of type int"),
-        (plan, {"pods": ["kind: Pod"]}, "must contain mappings"),
+        (plan, {"pods": ["kind: Pod"]}, "^an item of pods is of type str.*Join YAML strings"),
         (plan, {"pods": memqos.parse_manifests([])}, "pass its pods attribute"),
-        (memqos.parse_manifests, {"text": None}, "^text is of type NoneType"),
+        (memqos.parse_manifests, {"manifests": None}, "^manifests is of type NoneType"),
         (memqos.Candidate, {"path": 1, "oom_class": "Burstable"}, "^path is of type int"),
         (memqos.OOMConfig, {"trigger": "true", "ranking": "1.0"}, "parse_config"),
         (memqos.select_victim, {"candidates": None}, "^candidates is of type NoneType"),
@@ -95,8 +95,8 @@ VALID_ARGUMENTS: dict[str, dict[str, Any]] = {
     "compare_drift": {"recorded": {0: 1}, "current": {0: 1}},
     "container_memory": {"qos_class": "Burstable", "request_bytes": 4096},
     "parse_iomem": {"text": ""},
-    "parse_kubelet": {"text": {}},
-    "parse_manifests": {"text": []},
+    "parse_kubelet": {"config": {}},
+    "parse_manifests": {"manifests": []},
     "plan_cgroups": {"config": {}},
     "select_victim": {"candidates": []},
     "validate_checkpoint": {"inputs": validation_input(checkpoint=b"{")},
@@ -118,7 +118,7 @@ def test_every_parameter_rejects_an_arbitrary_object_by_name(name: str) -> None:
 def test_oom_mapping_needs_no_kind_but_rejects_unknown_fields() -> None:
     candidates = [memqos.Candidate("a", "Burstable", 900), memqos.Candidate("b", "BestEffort", 1)]
     config = {"strictCgroupClassOrdering": False}
-    assert memqos.select_victim(candidates, {}).victim.path == "b"
-    assert memqos.select_victim(candidates, config).victim.path == "a"
+    victims = [memqos.select_victim(candidates, item).victim for item in ({}, config)]
+    assert [victim and victim.path for victim in victims] == ["b", "a"]
     with pytest.raises(InputError, match="did you mean sampleInterval"):
         memqos.select_victim(candidates, {**config, "sampleIntervall": "1s"})

@@ -39,4 +39,4 @@ def test_every_reachable_record_is_a_frozen_attrs_class() -> None:
     classes = filter(inspect.isclass, reachable)
     records = [cls for cls in classes if not issubclass(cls, Enum | Exception)]
     not_frozen = {cls.__name__ for cls in records if cls.__setattr__ is not Advice.__setattr__}
-    assert not_frozen == {"Host"}  # a reader
+    assert not_frozen == {"ClientObject", "Host"}  # a protocol and a reader

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from functools import partial
 
 import click
@@ -52,6 +52,9 @@ from memqos_cli.output.plot import PlotFile
 from memqos_cli.output.progress import start_stage
 from memqos_cli.output.report import CI_FORMATS, Output, finish
 from memqos_cli.output.terminal import note
+
+
+_DIFF_NOTE = Note("--diff replaces the whole configuration; omitted fields use defaults")
 
 
 @click.command(cls=ReportCommand, kind="CgroupPlan")
@@ -179,21 +182,25 @@ def command(
         proposed = evolve(proposed, minor_version=current.minor_version)
     driver = None if cgroup_driver is None else Driver(cgroup_driver)
     make_plan = partial(
-        plan_cgroups, driver=driver, colocated=replicas, allow_empty=bool(manifests.names)
+        plan_cgroups,
+        kubelet_version=node.kubelet_version,
+        driver=driver,
+        colocated=replicas,
+        allow_empty=bool(manifests.names),
+        use_ignores=False,
     )
 
     def plan_target(pods: Sequence[Pod]) -> Plan:
         plan = make_plan(current, facts, pods)
         if diff is None and diff_version is None:
             return plan if usage is None else preview_usage(plan, usage)
-        changed = compare_plans(
-            plan, make_plan(proposed, facts, pods, kubelet_version=diff_version)
-        )
+        version = diff_version or node.kubelet_version
+        changed = compare_plans(plan, make_plan(proposed, facts, pods, kubelet_version=version))
         return preview_usage(changed, usage, current=plan)
 
     plan = plan_targets(workloads, plan_target).without_pods(hidden_pods().names)
     plan = plan.escalate(output.fail_on)
-    report = plan.report + scan.report + Report(notes=_option_notes(plan, node, diff))
+    report = plan.report + scan.report + Report(notes=[_DIFF_NOTE] if diff else [])
     if manifests.names:
         report += input_report(scan.targets, has_pods=manifests.allow_empty or bool(plan.pods))
     suppressions = load_suppressions(plan.pods, baseline, no_ignores=no_ignores)
@@ -250,15 +257,3 @@ def _error_files(plan: Plan, paths: tuple[str, ...]) -> dict[str, dict[str, str]
     if plan.has_values or not (texts := read_config_texts(paths)):
         return {}
     return {finding.code: texts for finding in plan.report.findings}
-
-
-def _option_notes(plan: Plan, options: NodeOptions, diff: str | None) -> Iterator[Note]:
-    if diff is not None:
-        yield Note("--diff replaces the whole configuration; omitted fields use defaults")
-    reported = plan.node.kubelet_version
-    if options.kubelet_version is None and reported is not None:
-        if plan.node.minor_version:
-            yield Note(f"the node reports kubelet {reported}")
-        else:
-            message = f"cannot parse the node's kubelet version {reported}"
-            yield Note(message, MissingInput.KUBELET_VERSION)

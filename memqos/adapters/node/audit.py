@@ -24,7 +24,8 @@ from memqos.cgroup.tree import CgroupTree
 from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.findings import Note, Report
 from memqos.kubelet.config import KubeletConfig
-from memqos.manifests.node import NodeFacts
+from memqos.manifests.clients import NodeInput, as_node
+from memqos.manifests.node import NodeFacts, merge_node_facts
 from memqos.manifests.pod import Pod
 from memqos.memory_manager.checkpoint.loader import LoadFailure, load
 from memqos.memory_qos.audit.auditor import Audit, audit_cgroups
@@ -34,7 +35,7 @@ from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_audit
 from memqos.memory_qos.rules import CODES
 from memqos.results import MissingInput
-from memqos.suppressions import Suppressions, parse_ignore_annotations, suppress
+from memqos.suppressions import Suppressions, suppress, suppress_annotated
 from memqos.versions import NEWEST_KUBELET
 
 
@@ -101,13 +102,12 @@ class AuditInput:
         if subtrees is not None:
             audit = audit.below(subtrees)
         audit = audit.without_pods(hidden_pods)
-        notes = []
-        if suppressions is None:
-            annotations, errors = parse_ignore_annotations(self.pods or (), CODES)
-            suppressions = Suppressions(annotations=annotations)
-            notes += [Note(str(error)) for error in errors]
         labels = self.names.labels
-        report = suppress(audit.report, suppressions, labels)
+        if suppressions is None:
+            report = suppress_annotated(audit.report, self.pods or (), CODES, labels)
+        else:
+            report = suppress(audit.report, suppressions, labels)
+        notes = []
         if self.pods is not None and self.page_size_assumed:
             notes.append(PAGE_SIZE_ASSUMED)
         if self.is_copy and any(finding.advice.commands for finding in report.findings):
@@ -120,6 +120,7 @@ def read_audit_input(
     root: Root = "/",
     *,
     config: KubeletConfig | None = None,
+    node: NodeFacts | None = None,
     pods: tuple[Pod, ...] | None = None,
     kubelet_version: str | int | None = None,
     cgroup_root: str | None = None,
@@ -131,6 +132,7 @@ def read_audit_input(
     Args:
         root: The node's root directory or snapshot.
         config: Replaces the configuration on the node.
+        node: Overrides the detected facts.
         pods: The running pods. Without them, the names come from kubelet's log directories.
         kubelet_version: Replaces the detected version.
         cgroup_root: A directory with a cgroup tree. If it is given, nothing is read from `root`.
@@ -152,7 +154,7 @@ def read_audit_input(
         return tree if recursive is None else evolve(tree, recursive=recursive)
 
     tree = read_tree()
-    node = read_facts(host) if has_node else NodeFacts()
+    node = merge_node_facts(read_facts(host) if has_node else NodeFacts(), node or NodeFacts())
     if (minor_version := known_minor_version(kubelet_version)) is not None:
         node = evolve(node, kubelet_version=f"v1.{minor_version}")
     if config is None and has_node:
@@ -215,6 +217,7 @@ def audit_node(
     root: Root = "/",
     *,
     config: ConfigInput | None = None,
+    node: NodeInput | None = None,
     pods: PodsInput | None = None,
     kubelet_version: str | int | None = None,
     rollback: bool = False,
@@ -228,6 +231,7 @@ def audit_node(
     Args:
         root: The node's root directory or snapshot; this machine by default.
         config: Replaces the kubelet configuration on the node.
+        node: The Node object, or facts about the node. They override the detected ones.
         pods: The running pods, from the API server. With them, every value is checked.
         kubelet_version: Such as ``"1.38"``. Replaces the detected version.
         rollback: Report only the values that remain after Memory QoS is turned off.
@@ -244,6 +248,7 @@ def audit_node(
         root,
         config=None if config is None else as_config(config),
         pods=None if pods is None else pods_to_audit(pods),
+        node=None if node is None else as_node(node),
         kubelet_version=kubelet_version,
     )
     return inputs.audit(rollback=rollback)

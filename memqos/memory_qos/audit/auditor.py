@@ -18,6 +18,8 @@ from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
 from memqos.kubelet import rules as kubelet_rules
 from memqos.kubelet.config import KubeletConfig
 from memqos.manifests import NodeFacts
+from memqos.manifests.clients import NodeInput, as_node
+from memqos.manifests.node import merge_node_facts
 from memqos.manifests.pod import Pod
 from memqos.memory_qos import rules
 from memqos.memory_qos.audit.expected import (
@@ -190,7 +192,7 @@ def _is_related(first: str, second: str) -> bool:
 def audit_cgroups(
     tree: CgroupTree,
     config: ConfigInput | None = None,
-    node: NodeFacts | None = None,
+    node: NodeInput | None = None,
     pods: PodsInput | None = None,
     *,
     kubelet_version: str | int | None = None,
@@ -212,10 +214,10 @@ def audit_cgroups(
     Args:
         tree: The node's cgroups.
         config: The kubelet configuration, as YAML or JSON text, a mapping or a `KubeletConfig`.
-        node: Facts about the node. Its name selects its pods. Defaults to the tree's page size
-            and swap capacity.
-        pods: A pod list from the API server, as text, mappings or parsed pods. Pods of other
-            nodes are skipped.
+        node: The Node object, or facts about the node. Its name selects its pods. Defaults to the
+            tree's page size and swap capacity.
+        pods: The pods from the API server, as text, mappings, client objects or parsed pods.
+            Pods of other nodes are skipped.
         kubelet_version: Such as ``"1.38"``. Defaults to the version of `node`, then to 1.37. If
             the version is unknown and the values show errors under 1.37, the audit tries the other
             supported versions. If one matches better, the audit assumes that version and adds a
@@ -255,9 +257,11 @@ def audit_cgroups(
     require_optional(assignments, NUMAAssignments, "assignments")
     if reread is not None and not callable(reread):
         raise TypeError(f"reread is of type {type(reread).__name__}; expected a function")
+    detected = NodeFacts(page_size=tree.page_size or DEFAULT_PAGE_SIZE, swap_bytes=tree.swap_bytes)
     if node is None:
-        node = NodeFacts(page_size=tree.page_size or DEFAULT_PAGE_SIZE, swap_bytes=tree.swap_bytes)
-    require_type(node, NodeFacts, "node")
+        node = detected
+    elif not isinstance(node, NodeFacts):  # A Node object does not report the page size.
+        node = merge_node_facts(detected, as_node(node))
     if node.is_assumed:
         raise MissingInputError(
             MissingInput.NODE_NAME, "cannot tell which Node these cgroups belong to"

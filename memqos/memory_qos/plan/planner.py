@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
+from typing import Literal
 
 from attrs import astuple, evolve
 
@@ -13,6 +14,7 @@ from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.edits import redirect_to_flags
 from memqos.kubelet.rules import SWAP_REFUSED
 from memqos.manifests import NodeFacts
+from memqos.manifests.clients import NodeInput
 from memqos.manifests.pod import Pod
 from memqos.manifests.workload import accepting_annotation
 from memqos.memory_qos import rules
@@ -27,17 +29,19 @@ from memqos.memory_qos.plan.pod_edits import redirect_to_custom_resource
 from memqos.memory_qos.plan.side_effects import SideEffectCache, with_side_effects
 from memqos.memory_qos.plan.values import plan_files
 from memqos.results import KUBELET_CONFIGURATION, Advice, AdviceType, MissingInput, SkippedCheck
+from memqos.suppressions import suppress_annotated
 
 
 def plan_cgroups(
     config: ConfigInput | None,
-    node: NodeFacts | None = None,
+    node: NodeInput | None = None,
     pods: PodsInput = (),
     *,
     kubelet_version: str | int | None = None,
-    driver: Driver | None = None,
+    driver: Driver | Literal["systemd", "cgroupfs"] | None = None,
     colocated: bool = False,
     allow_empty: bool = False,
+    use_ignores: bool = True,
 ) -> Plan:
     """Calculate the values that kubelet writes to a node's memory cgroups, and check them.
 
@@ -46,8 +50,8 @@ def plan_cgroups(
     Args:
         config: The kubelet configuration, as YAML or JSON text, a mapping or a `KubeletConfig`.
             None assumes kubelet's defaults, and skips the checks of its startup.
-        node: Facts about the node. They override those of a Node object in the manifests.
-        pods: Manifests as text, mappings or a `ManifestReader`, or parsed pods.
+        node: The Node object, or facts about the node. It overrides a Node in the manifests.
+        pods: Manifests as text, mappings or client objects, or parsed pods.
         kubelet_version: Such as ``"1.38"``. Defaults to the version of `node`, then to the one
             that `config` states, then to 1.37.
         driver: The cgroup driver. Defaults to the configured one, then to systemd.
@@ -55,10 +59,12 @@ def plan_cgroups(
             the node's total requests adds up only DaemonSets and pods with ``spec.nodeName``.
         allow_empty: Whether to accept manifests that define no pods, such as an unrendered chart.
             Otherwise, their status is UNKNOWN.
+        use_ignores: Whether to move the findings that a ``memqos/ignore`` annotation covers to
+            `Report.suppressed`. Pass False if the pods' authors must not override the checks.
 
     Returns:
         The plan. If kubelet rejects the configuration, `Plan.kubelet_starts` is False and the
-        findings explain why. Use `suppress` to honor ``memqos/ignore`` annotations.
+        findings explain why.
 
     Raises:
         InputError: An input is malformed, or the node or kubelet version is not supported.
@@ -73,7 +79,7 @@ def plan_cgroups(
     """
     has_config = config is not None
     kubelet = as_config(config) if has_config else KubeletConfig(is_partial=True)
-    require_booleans(colocated=colocated, allow_empty=allow_empty)
+    require_booleans(colocated=colocated, allow_empty=allow_empty, use_ignores=use_ignores)
     if driver not in (None, *Driver):
         raise InputError(f"driver must be one of {', '.join(Driver)}, not {driver!r}")
     requested_version = known_minor_version(kubelet_version)
@@ -100,12 +106,19 @@ def plan_cgroups(
     notes = (*settings.notes, *map(Note, kubelet.notes))
     if not has_config:
         notes += (Note("kubelet's defaults are assumed", MissingInput.KUBELET_CONFIG),)
-    return evolve(
-        plan,
-        pods=active,
-        version_assumed=settings.version_assumed,
-        report=evolve(plan.report, findings=findings, notes=notes) + input_report,
-    )
+    if requested_version is None and node.kubelet_version is not None:
+        notes += (_version_note(node),)
+    report = evolve(plan.report, findings=findings, notes=notes) + input_report
+    if use_ignores:
+        report = suppress_annotated(report, active, rules.CODES)
+    return evolve(plan, pods=active, version_assumed=settings.version_assumed, report=report)
+
+
+def _version_note(node: NodeFacts) -> Note:
+    if node.minor_version:
+        return Note(f"the node reports kubelet {node.kubelet_version}")
+    message = f"cannot parse the node's kubelet version {node.kubelet_version}"
+    return Note(message, MissingInput.KUBELET_VERSION)
 
 
 def _checked_plan(

@@ -79,6 +79,7 @@ def test_removed_victim_is_replaced_in_the_same_cycle(mount: Path) -> None:
     watcher = make_watcher(mount)
     observation = watcher.observe()
     assert observation.cycle.selection is not None
+    assert observation.cycle.selection.victim is not None
     assert observation.cycle.selection.victim.path.endswith(LARGE)
 
     (mount / LARGE).rename(mount / "elsewhere")

@@ -53,9 +53,9 @@ def test_plan_of_manifests_without_pods_needs_allow_empty() -> None:
     assert plan_cgroups(CONFIG, pods=NODE, allow_empty=True).report.status() == "OK"
 
 
-@pytest.mark.parametrize("name", ["kubelet", "node", "pods", "kubelet_version"])
+@pytest.mark.parametrize("name", ["config", "node", "pods", "kubelet_version"])
 def test_plan_names_an_argument_of_the_wrong_type(name: str) -> None:
-    arguments: dict[str, Any] = {"kubelet": CONFIG, name: 1.37}
+    arguments: dict[str, Any] = {"config": CONFIG, name: 1.37}
     with pytest.raises(TypeError, match=name):
         plan_cgroups(**arguments)
 

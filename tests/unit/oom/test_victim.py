@@ -377,7 +377,7 @@ def test_large_unclassified_cgroup_warns() -> None:
 
 
 @pytest.mark.parametrize("spelling", ["BestEffort", "Besteffort"])
-def test_select_victim_takes_plain_data(spelling: str) -> None:
+def test_select_victim_takes_plain_data(spelling: Any) -> None:
     candidates = [
         Candidate("a", "Burstable", memory_current=900),
         Candidate("b", spelling, memory_current=1),

@@ -1,0 +1,74 @@
+"""Validate the arguments of `container_memory`. Each function raises TypeError or InputError."""
+
+from __future__ import annotations
+
+from typing import TypeVar
+
+from memqos._util import StrEnum
+from memqos.errors import InputError, require_type
+from memqos.qos import ALPHA_FACTOR, GATED_POLICIES, Policy
+from memqos.quantity import MAX_INT64
+from memqos.versions import (
+    DEFAULT_KUBELET,
+    Feature,
+    first_kubelet,
+    kubelet_has,
+    parse_version_argument,
+)
+
+
+_Choice = TypeVar("_Choice", bound=StrEnum)
+
+
+def validate_version(version: str | int | None) -> int:
+    """Return the minor version, which must support Memory QoS."""
+    if version is None:
+        return DEFAULT_KUBELET
+    minor_version = parse_version_argument(version)
+    if not kubelet_has(minor_version, Feature.MEMORY_QOS):
+        raise InputError(f"kubelet_version must be 1.{first_kubelet(Feature.MEMORY_QOS)} or later")
+    return minor_version
+
+
+def validate_choice(choices: type[_Choice], value: str, name: str) -> _Choice:
+    """Return the member of `choices` that the argument called `name` selects."""
+    require_type(value, str, name)
+    try:
+        return choices(value)
+    except ValueError:
+        raise InputError(f"{name} must be one of {', '.join(choices)}, not {value!r}") from None
+
+
+def validate_policy(name: str | None, minor_version: int) -> Policy:
+    """Return the reservation policy, which this kubelet version must support."""
+    policy = Policy.NONE if name is None else validate_choice(Policy, name, "reservation_policy")
+    if policy in GATED_POLICIES and not kubelet_has(minor_version, Feature.HARD_AND_SOFT):
+        first = first_kubelet(Feature.HARD_AND_SOFT)
+        raise InputError(
+            f"reservation_policy {policy} requires kubelet_version 1.{first} or later"
+        )
+    return policy
+
+
+def validate_factor(factor: object, minor_version: int) -> float | None:
+    """Return the throttling factor, or this kubelet version's default."""
+    if factor is None:
+        return None if kubelet_has(minor_version, Feature.MEMORY_QOS_BETA) else ALPHA_FACTOR
+    if isinstance(factor, bool) or not isinstance(factor, (int, float)):
+        raise TypeError(f"throttling_factor must be a number, not {type(factor).__name__}")
+    if not 0 < factor <= 1:
+        raise InputError(f"throttling_factor must be above 0 and at most 1, not {factor}")
+    return factor
+
+
+def validate_sizes(**sizes: object) -> None:
+    """Check that each argument is a number of bytes, or None if it is optional."""
+    for name, size in sizes.items():
+        if size is None and name not in ("page_size", "dra_request_bytes", "dra_limit_bytes"):
+            continue
+        if isinstance(size, bool) or not isinstance(size, int):
+            raise TypeError(
+                f"{name} must be an integer number of bytes, not {type(size).__name__}"
+            )
+        if not 0 <= size <= MAX_INT64:
+            raise InputError(f"{name} must be between 0 and 2^63-1")
