@@ -74,6 +74,13 @@ def is_component(data: object) -> bool:
     return ("kind", "Component") in _entries(data)
 
 
+def is_empty(data: object) -> bool:
+    """Return whether a kustomization has no content besides its type."""
+    if not isinstance(data, dict):
+        return data is None
+    return all(key in ("apiversion", "kind") or value is None for key, value in _entries(data))
+
+
 def is_flux_object(data: object) -> bool:
     """Return whether a document is Flux's Kustomization, which is an ordinary object."""
     return isinstance(data, dict) and "toolkit.fluxcd.io/" in str(data.get("apiVersion"))

@@ -40,7 +40,7 @@ class ManifestOptions:
         documents = scan.read(self.names, allow_empty=self.allow_empty)
         for _ in progress(documents, "Reading manifests", waits=False):
             pass
-        for _ in progress(scan.render(), "Rendering", scan.render_count):
+        for _ in progress(scan.render(), "Rendering", scan.render_count, immediately=True):
             pass
         return scan
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 from collections.abc import Iterator, Mapping
 from io import BytesIO
 from tempfile import TemporaryDirectory, gettempdir
@@ -22,6 +23,7 @@ from memqos.manifests.kustomization import (
     Reference,
     Use,
     inline_patches,
+    is_empty,
     is_inline,
     is_remote,
     only_lists_resources,
@@ -33,7 +35,12 @@ from memqos.results import Command
 
 
 _MAX_DEPTH = 50
-_PLAN_STDIN = ("memqos", "plan-cgroups", "-")
+_PLAN_STDIN = ("memqos", "plan-cgroups", "-f", "-")
+# An error of Kustomize repeats this for each base on the way to its cause.
+_ACCUMULATING = (
+    r"accumulating resources: accumulation err='accumulating resources from '[^']*': "
+    r"'[^']*' must resolve to a file': (recursed accumulation of path '[^']*': )?"
+)
 
 
 class Patch(NamedTuple):
@@ -86,9 +93,10 @@ class Kustomization:
             MemqosError: The kustomization is unsafe or invalid, or Kustomize is missing.
         """
         if self.problems:
-            build = Command(("kustomize", "build", self.directory), pipe_to=_PLAN_STDIN)
-            raise InputError(f"{next(iter(self.problems))}; if you trust it, run: {build}")
-        if self.data is None:
+            directory = f"./{self.directory}" if self.directory[0] == "-" else self.directory
+            build = Command(("kustomize", "build", directory), pipe_to=_PLAN_STDIN)
+            raise InputError(f"{next(iter(self.problems))}; run {build} if you trust it")
+        if is_empty(self.data):  # Kustomize would report an error.
             return b""
         program = find_tool("kustomize", "kubectl")
         verb = "build" if os.path.basename(program) == "kustomize" else "kustomize"
@@ -98,10 +106,8 @@ class Kustomization:
             wrapper = {"resources": [base], "buildMetadata": ["originAnnotations"]}
             with open(os.path.join(scratch, KUSTOMIZATIONS[0]), "w", encoding="utf-8") as file:
                 json.dump(wrapper, file, ensure_ascii=False)
-            try:
-                return run_tool([program, verb, "."], scratch)
-            except InputError as error:
-                raise InputError(_without_wrapper(error.message, self.root)) from None
+            noise = f"{_ACCUMULATING}|{re.escape(self.root + os.sep)}"
+            return run_tool([program, verb, "."], scratch, noise=noise)
 
     def documents(self, output: bytes) -> Iterator[Document]:
         """Parse the rendered output. `Document.template` is the path of the source file."""
@@ -115,13 +121,6 @@ class Kustomization:
     def shown(self, path: str) -> str:
         """Return a path in the style of `directory`: absolute or relative."""
         return os.path.abspath(path) if os.path.isabs(self.directory) else os.path.relpath(path)
-
-
-def _without_wrapper(message: str, root: str) -> str:
-    """Shorten an error of Kustomize, which names every kustomization on the way to the cause."""
-    tool, _, reason = message.partition(": ")
-    cause = reason.rpartition("recursed accumulation of path ")[2]
-    return f"{tool}: {cause.replace(root + os.sep, '')}"
 
 
 @define

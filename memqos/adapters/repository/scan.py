@@ -167,6 +167,8 @@ class Scan:
                     self._skip("hidden, vendor or test data folder", path)
                 elif is_directory:
                     subdirectories.append(path)
+                elif entry.is_symlink() and os.path.isdir(path):
+                    self._skip("directory link", path)
                 elif name.endswith(EXTENSIONS):
                     self._files[path] = root
                 elif name not in KUSTOMIZATIONS:
@@ -241,7 +243,7 @@ class Scan:
                     where = f"{document.template}, rendered for {name}: {error.path or '$'}"
                     self._fail(target.file, f"{where}: {error.message}")
         except MemqosError as error:
-            self._fail(target.file, f"{name} was not rendered: {error}")
+            self._fail(target.file, f"target {name} was not rendered: {error}")
             return False
         self.targets[name] = reader
         self.patches[name] = () if isinstance(target, Chart) else tuple(target.patches.values())
@@ -250,6 +252,7 @@ class Scan:
     def _fail(self, path: str, message: str) -> None:
         self._unchecked.append(Note(redact_urls(message)))
         pattern = glob.escape(path if "/" in path else f"./{path}")
+        pattern = "".join(char if char.isprintable() else "?" for char in pattern)
         if pattern not in self.exclusions:
             self.exclusions.append(pattern)
 

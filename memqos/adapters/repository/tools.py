@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import resource
 import selectors
 import shutil
@@ -20,7 +21,8 @@ MAX_OUTPUT_BYTES = 64 * 1024 * 1024
 MAX_MEMORY_BYTES = 6 * 1024 * 1024 * 1024
 # Nothing can listen on port 0.
 _UNREACHABLE_PROXY = "http://127.0.0.1:0"
-_MAX_REASON_LENGTH = 400
+_MAX_ERROR_LENGTH = 20_000
+_MAX_REASON_LENGTH = 600
 
 
 def find_tool(*names: str) -> str:
@@ -37,12 +39,13 @@ def find_tool(*names: str) -> str:
     raise MissingDependencyError(f"{' or '.join(names)} is not on PATH; install it")
 
 
-def run_tool(argv: Sequence[str], scratch: str) -> bytes:
+def run_tool(argv: Sequence[str], scratch: str, *, noise: str = "") -> bytes:
     """Run a program, and return its standard output.
 
     Args:
         argv: The absolute path of the program, and its arguments.
         scratch: A temporary directory, which becomes its home and working directory.
+        noise: A regular expression for text to remove from its error message.
 
     Raises:
         InputError: The program failed, or exceeded a limit.
@@ -74,7 +77,8 @@ def run_tool(argv: Sequence[str], scratch: str) -> bytes:
         finally:
             process.kill()
     if process.returncode:
-        raise InputError(f"{name} failed: {_reason(errors) or f'status {process.returncode}'}")
+        reason = _reason(errors, noise) or f"status {process.returncode}"
+        raise InputError(f"{name} failed: {reason}")
     return output
 
 
@@ -110,12 +114,13 @@ def _communicate(process: subprocess.Popen[bytes], name: str) -> tuple[bytes, by
     return bytes(output), bytes(errors)
 
 
-def _reason(errors: bytes) -> str:
+def _reason(errors: bytes, noise: str) -> str:
     """Return a tool's error on one line, without the warnings before it."""
     text = errors.decode("utf-8", "replace")
     for prefix in ("\nError: ", "\nerror: "):
         text = f"\n{text}".split(prefix, 1)[-1]
     reason = " ".join(text.partition("\nUse --debug")[0].split())
+    reason = re.sub(noise, "", reason[-_MAX_ERROR_LENGTH:])
     if len(reason) <= _MAX_REASON_LENGTH:
         return reason
     # Go wraps errors, so the cause is at the end.

@@ -59,7 +59,7 @@ def test_exclude_matches_a_name_or_a_path(pattern: str, is_excluded: bool) -> No
 def test_one_run_lists_every_problem_and_the_exclusions_accept_them() -> None:
     write_files(
         {
-            "a[1].yaml": "kind: Deployment\nspec: [",
+            "a[1]\N{ROCKET}\n.yaml": "kind: Deployment\nspec: [",
             "chart/Chart.yaml": CHART,
             "chart/templates/web.yaml": deployment("512m", "template"),
             "kustomization.yaml": "resources: [base.yaml]",
@@ -92,7 +92,7 @@ def test_incomplete_workload_is_a_patch_only_below_a_kustomization(missing: str)
     patch = "".join(line for line in lines if f"{missing}:" not in line)
     write_files(
         {
-            "app/kustomization.yaml": "",
+            "app/kustomization.yaml": "kind: Kustomization\nresources:",
             "app/old/patch.yaml": patch.replace("{name: web}", "{name: patch}"),
             "app/job.yaml": deployment(name="unlisted"),
             "other/web.yaml": patch,
@@ -178,8 +178,8 @@ def test_kustomization_that_leaves_the_repository_is_not_rendered(fields: object
 
     result = plan()
 
-    (reason,) = (text for text in unchecked(result) if text.startswith("app was not"))
-    assert reason.endswith("kustomize build app | memqos plan-cgroups -")
+    (reason,) = (text for text in unchecked(result) if text.startswith("target app "))
+    assert "kustomize build app | memqos plan-cgroups -f -" in reason
     assert result.code == 3
 
 
