@@ -97,7 +97,7 @@ def test_documented_annotation_ignores_the_finding(repository: Path) -> None:
     command += " --fail-on min-equals-max"
     run_shell(command, repository, exit_code=1)
     manifests = repository / "deploy/pods.yaml"
-    annotated = snippet("docs/ci.md", "memqos/ignore") + "  name: db"
+    annotated = snippet("docs/ci.md", "annotations:") + "  name: db"
 
     manifests.write_text(manifests.read_text().replace("metadata:\n  name: db", annotated))
 
