@@ -23,8 +23,8 @@ _DRAIN_EFFECTS = (
     "The drain evicts the node's pods. Recreated pods get new assignments.",
     (
         "A drain leaves DaemonSet and static pods in place. Remove those that are Guaranteed, "
-        "and restore them after kubelet has started and their containers have stopped. Otherwise, "
-        "kubelet may kill them or leave them unpinned."
+        "and restore them after kubelet has started and crictl pods no longer lists them. "
+        "Otherwise, kubelet may kill them or leave them unpinned."
     ),
 )
 

@@ -288,8 +288,18 @@ def pinning() -> dict[str, dict[str, str]]:
 
 
 def guaranteed_pods_are_gone() -> bool:
-    """Return whether kubelet has removed the cgroups of all Guaranteed pods."""
-    return not any(path.name.startswith("pod") for path in (CGROUPS / "kubepods").iterdir())
+    """Return whether the runtime lists no Guaranteed pod, and kubelet is terminating none.
+
+    kubelet skips admission for a static pod that returns while it is still terminating, which
+    leaves the pod unpinned. That state outlasts the pod's containers and cgroup.
+    """
+    filters = [f'labels."io.kubernetes.pod.name"=={name}-node' for name in GUARANTEED]
+    command = ["ctr", "--namespace", "k8s.io", "containers", "list", "--quiet", *filters]
+    time.sleep(2)  # Each call is expensive under emulation.
+    if subprocess.run(command, check=True, capture_output=True).stdout:
+        return False
+    with urllib.request.urlopen("http://127.0.0.1:10255/metrics") as answer:
+        return not re.search(rb'kubelet_working_pods\{.*"terminat.*\} [1-9]', answer.read())
 
 
 def follow_advice(policy: str) -> dict[str, Any]:
@@ -307,7 +317,7 @@ def follow_advice(policy: str) -> dict[str, Any]:
             for name in GUARANTEED:
                 (WORK / "pods" / f"{name}.json").unlink()
         elif verb == "Uncordon":
-            wait_for("the Guaranteed pods to stop", guaranteed_pods_are_gone)
+            wait_for("the removal of the Guaranteed pods", guaranteed_pods_are_gone)
             write_pods()
         elif verb == "Stop":
             kubelet.stop()
