@@ -115,6 +115,21 @@ def test_screens_match_real_output_with_the_viewer_role(cluster: ControlPlane) -
         check_screens(page, run)
 
 
+def test_status_diff_reads_usage_with_the_viewer_role(
+    cluster: ControlPlane, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    uid = cluster.call("GET", "/api/v1/namespaces/batch/pods/db")["metadata"]["uid"]
+    app = {"name": "app", "memory": {"usageBytes": 13 * GIB, "rssBytes": 13 * GIB}}
+    summary = {"pods": [{"podRef": {"uid": uid}, "containers": [app]}]}
+    monkeypatch.setitem(cluster.kubelets.summaries, "10.1.0.1", summary)
+    patch = "kind: KubeletConfiguration\nmemoryThrottlingFactor: 0.25"  # 12.5Gi
+
+    status = plugin(cluster, "status --diff - -o json", stdin=patch).json
+
+    assert [node["status"] for node in status["nodes"]] == ["FAIL", "OK", "OK"]
+    assert status["nodes"][0]["findings"]["would-stall"] == 1
+
+
 def test_status_sums_all_namespaces_and_groups_by_workload(cluster: ControlPlane) -> None:
     status = plugin(cluster, "status -o json").json
 

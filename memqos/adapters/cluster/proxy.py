@@ -23,7 +23,7 @@ _MAX_TMPDIR_LENGTH: Final = 70
 # Runs a command, and kills it when standard input closes, which happens even if we are killed.
 _SUPERVISOR: Final = 'exec 3<&0; (read -r _ <&3; kill -KILL 0) >&- & exec "$@" </dev/null'
 _PROXY_OPTIONS: Final = (
-    "--accept-paths=^/api/v1/(pods|nodes|nodes/[^/]+/proxy/configz)$",
+    "--accept-paths=^/api/v1/(pods|nodes|nodes/[^/]+/proxy/(configz|stats/summary))$",
     "--reject-methods=^(POST|PUT|PATCH|DELETE)$",
     "--append-server-path",  # for gateways such as Rancher, whose server URL has a path
 )
@@ -44,7 +44,7 @@ class _UnixConnection(HTTPConnection):
 def open_proxy(kubectl: Kubectl) -> Iterator[APIClient]:
     """Start a read-only ``kubectl proxy`` on a private Unix socket, and yield a client.
 
-    The proxy allows access only to nodes, pods and /configz.
+    The proxy allows access only to nodes, pods, /configz and /stats/summary.
 
     Raises:
         HostIOError: The cluster is unreachable, or the proxy does not start.
