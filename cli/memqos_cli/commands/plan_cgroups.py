@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from functools import partial
 
 import click
@@ -15,17 +14,12 @@ from memqos.adapters.source_map import SourceMap
 from memqos.findings import Location, Note, Report
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.rules import REJECTED
-from memqos.manifests.pod import Pod
 from memqos.memory_qos import Driver, Plan, plan_cgroups
-from memqos.memory_qos.inputs import with_stated_version
-from memqos.memory_qos.plan.planner import compare_plans
 from memqos.memory_qos.plan.targets import (
+    ProposedChange,
     all_definitions,
-    input_report,
     plan_targets,
-    target_workloads,
 )
-from memqos.memory_qos.plan.usage_checks import preview_usage
 from memqos.memory_qos.rules import PLAN
 from memqos.results import MissingInput, MissingInputError
 from memqos.suppressions import suppress, unused_suppressions
@@ -173,36 +167,25 @@ def command(
         raise MissingInputError(
             MissingInput.KUBELET_CONFIG, "the node has no kubelet configuration"
         )
-    workloads = target_workloads(scan.targets, with_stated_version(facts, current))
-    facts = evolve(facts, name=facts.name or scan.plain.pod_node, cgroup_version=cgroup_version)
-    proposed = current
-    if diff is not None:
-        proposed = read_kubelet_config([diff], validate=validate) or current
-    if current and proposed and proposed.minor_version is None:
-        proposed = evolve(proposed, minor_version=current.minor_version)
-    driver = None if cgroup_driver is None else Driver(cgroup_driver)
-    make_plan = partial(
-        plan_cgroups,
+    change = None
+    if diff is not None or diff_version is not None:
+        proposed = None if diff is None else read_kubelet_config([diff], validate=validate)
+        change = ProposedChange(proposed, diff_version)
+    facts = evolve(facts, cgroup_version=cgroup_version)
+    plan = plan_targets(
+        current,
+        facts,
+        scan.targets if manifests.names else {},
         kubelet_version=node.kubelet_version,
-        driver=driver,
+        change=change,
+        usage=usage,
+        driver=None if cgroup_driver is None else Driver(cgroup_driver),
         colocated=replicas,
-        allow_empty=bool(manifests.names),
-        use_ignores=False,
+        allow_empty=manifests.allow_empty,
     )
+    plan = plan.without_pods(hidden_pods().names).escalate(output.fail_on)
 
-    def plan_target(pods: Sequence[Pod]) -> Plan:
-        plan = make_plan(current, facts, pods)
-        if diff is None and diff_version is None:
-            return plan if usage is None else preview_usage(plan, usage)
-        version = diff_version or node.kubelet_version
-        changed = compare_plans(plan, make_plan(proposed, facts, pods, kubelet_version=version))
-        return preview_usage(changed, usage, current=plan)
-
-    plan = plan_targets(workloads, plan_target).without_pods(hidden_pods().names)
-    plan = plan.escalate(output.fail_on)
     report = plan.report + scan.report + Report(notes=[_DIFF_NOTE] if diff else [])
-    if manifests.names:
-        report += input_report(scan.targets, has_pods=manifests.allow_empty or bool(plan.pods))
     suppressions = load_suppressions(plan.pods, baseline, no_ignores=no_ignores)
     report = suppress(report, suppressions)
     if plan.pods and plan.has_values and report.is_conclusive and not is_plugin:
@@ -212,7 +195,11 @@ def command(
     sources = SourceMap(
         workloads=all_definitions(scan.targets),
         config=read_config_texts([diff] if diff else kubelet_config),
-        config_by_code=_error_files(make_plan(current, facts), kubelet_config) if diff else {},
+        config_by_code=_error_files(
+            plan_cgroups(current, facts, kubelet_version=node.kubelet_version), kubelet_config
+        )
+        if diff
+        else {},
         patches=scan.patches,
         root=source_dir,
     )

@@ -72,7 +72,7 @@ class Chart:
     def documents(self, output: bytes) -> Iterator[Document]:
         """Parse the rendered output. `Document.template` is the path of the source file."""
         template = self.file
-        for document in iterate_documents(BytesIO(output), self.name):
+        for document in iterate_documents(BytesIO(output), "the output of helm"):
             if document.template:
                 # The first part is the chart's name, which need not be that of its directory.
                 relative = document.template.partition("/")[2]

@@ -113,7 +113,7 @@ class Kustomization:
         """Parse the rendered output. `Document.template` is the path of the source file."""
         # Origins are relative to the wrapper, and all wrappers are in the same directory.
         wrapper = os.path.join(os.path.realpath(gettempdir()), "wrapper")
-        for document in iterate_documents(BytesIO(output), self.name):
+        for document in iterate_documents(BytesIO(output), "the output of kustomize"):
             origin = pop_origin(document.data)
             source = self.file if origin is None else self.shown(os.path.join(wrapper, origin))
             yield evolve(document, template=source)

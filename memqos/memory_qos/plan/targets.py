@@ -3,27 +3,105 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import partial
+from typing import NamedTuple
 
 from attrs import evolve
 
 from memqos._util import counted
 from memqos.findings import Finding, Report
+from memqos.kubelet.config import KubeletConfig
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.manifests.reader import NO_WORKLOADS, ManifestReader
 from memqos.manifests.workload import Workload, replicate
+from memqos.memory_qos.inputs import with_stated_version
 from memqos.memory_qos.model import Plan
+from memqos.memory_qos.paths import Driver
+from memqos.memory_qos.plan.planner import compare_plans, plan_cgroups
+from memqos.memory_qos.plan.usage import NodeUsage
+from memqos.memory_qos.plan.usage_checks import preview_usage
 
 
-def target_workloads(
+class ProposedChange(NamedTuple):
+    """A new kubelet configuration, a new minor version, or both. None keeps the current one."""
+
+    config: KubeletConfig | None = None
+    kubelet_version: int | None = None
+
+
+def plan_targets(
+    config: KubeletConfig | None,
+    node: NodeFacts,
+    targets: Mapping[str, ManifestReader],
+    *,
+    kubelet_version: int | None = None,
+    change: ProposedChange | None = None,
+    usage: NodeUsage | None = None,
+    driver: Driver | None = None,
+    colocated: bool = False,
+    allow_empty: bool = False,
+) -> Plan:
+    """Plan each target by itself, and combine the plans. No finding is suppressed.
+
+    A target is a set of manifests that is deployed together, such as one overlay or one chart. It
+    has its own LimitRanges.
+
+    Args:
+        config: The kubelet configuration, or None for the defaults.
+        node: Facts about the node.
+        targets: The reader of each target, by name. The name of the plain manifests is empty.
+            Without targets, only the configuration is checked.
+        kubelet_version: See `plan_cgroups`.
+        change: A change to preview; see `compare_plans`.
+        usage: What the running containers use; see `preview_usage`.
+        driver: See `plan_cgroups`.
+        colocated: Whether all pods of one target run on this node.
+        allow_empty: Whether to accept that no target defines a pod.
+
+    Returns:
+        A plan with the cgroups of all targets, including the node-level cgroups of each.
+        `PlannedCgroup.target` tells them apart.
+
+    Raises:
+        InputError: The node or a kubelet version is not supported.
+    """
+    workloads = _workloads(targets, with_stated_version(node, config))
+    if node.name is None and "" in targets:
+        node = evolve(node, name=targets[""].pod_node)
+    make_plan = partial(
+        plan_cgroups,
+        driver=driver,
+        colocated=colocated,
+        allow_empty=bool(targets),
+        use_ignores=False,
+    )
+
+    def plan_target(pods: Sequence[Pod]) -> Plan:
+        plan = make_plan(config, node, pods, kubelet_version=kubelet_version)
+        if change is None:
+            return plan if usage is None else preview_usage(plan, usage)
+        proposed = change.config or config
+        if config and proposed and proposed.minor_version is None:
+            proposed = evolve(proposed, minor_version=config.minor_version)
+        version = change.kubelet_version or kubelet_version
+        changed = compare_plans(plan, make_plan(proposed, node, pods, kubelet_version=version))
+        return preview_usage(changed, usage, current=plan)
+
+    plans = {name: plan_target(replicate(items)) for name, items in workloads.items() if items}
+    plan = _combined(plans) if plans else plan_target(())
+    report = _input_report(targets, has_pods=allow_empty or bool(plan.pods))
+    return evolve(plan, report=plan.report + report)
+
+
+def _workloads(
     targets: Mapping[str, ManifestReader], node: NodeFacts
 ) -> dict[str, list[Workload]]:
     """Return the workloads of each target, with paths that are unique among all targets.
 
-    A target is a set of manifests that is deployed together, such as one overlay or one chart. It
-    has its own LimitRanges. If several targets define a workload, `Pod.definition` names the
-    target, so that an annotation or a baseline entry for one does not apply to the others.
+    If several targets define a workload, `Pod.definition` names the target, so that an annotation
+    or a baseline entry for one does not apply to the others.
     """
     counts = Counter(path for reader in targets.values() for path in reader.definitions)
     if shared := {path for path, count in counts.items() if count > 1}:
@@ -33,26 +111,13 @@ def target_workloads(
 
 
 def all_definitions(targets: Mapping[str, ManifestReader]) -> dict[str, Workload]:
-    """Return every workload of every target by `Pod.path`. Call this after `target_workloads`."""
+    """Return every workload of every target by `Pod.path`. Call this after `plan_targets`."""
     return {path: item for reader in targets.values() for path, item in reader.definitions.items()}
 
 
-def plan_targets(
-    workloads: Mapping[str, Sequence[Workload]], plan: Callable[[Sequence[Pod]], Plan]
-) -> Plan:
-    """Plan each target by itself, and combine the plans.
-
-    Args:
-        workloads: The result of `target_workloads`.
-        plan: Plans the pods of one target.
-
-    Returns:
-        A plan with the cgroups of all targets, including the node-level cgroups of each.
-        `PlannedCgroup.target` tells them apart.
-    """
-    plans = {name: plan(replicate(items)) for name, items in workloads.items() if items}
-    if not plans or set(plans) == {""}:
-        return plans.get("") or plan(())
+def _combined(plans: Mapping[str, Plan]) -> Plan:
+    if plans.keys() == {""}:
+        return plans[""]
     first, *_ = parts = list(plans.values())
     reports = [part.report for part in parts]
     changes = dict.fromkeys(change for part in parts for change in part.changes or ())
@@ -102,11 +167,11 @@ def _node_findings(plans: Mapping[str, Plan]) -> Iterator[Finding]:
         yield evolve(finding, message=message, evidence=evidence)
 
 
-def input_report(targets: Mapping[str, ManifestReader], *, has_pods: bool) -> Report:
+def _input_report(targets: Mapping[str, ManifestReader], *, has_pods: bool) -> Report:
     """Combine what the readers of the targets found, assumed or left out.
 
     Args:
-        targets: The readers, after `target_workloads`.
+        targets: The readers, after `_workloads`.
         has_pods: False if no target has pods to check, which makes the report inconclusive.
     """
     has_pods = has_pods or any(reader.has_invalid for reader in targets.values())
