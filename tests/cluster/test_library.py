@@ -24,9 +24,9 @@ HOOKS = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations"
 
 @pytest.fixture
 def webhook(control_plane: ControlPlane, tmp_path: Path) -> Iterator[None]:
-    """Start the example webhook, and register it for pods."""
+    """Start the example webhook, and register it for the pods in the default namespace."""
     config, port = tmp_path / "kubelet.json", free_port()
-    config.write_text(json.dumps(TIERED))
+    config.write_text(json.dumps({"kind": "KubeletConfiguration", **TIERED}))
     certificate, key = (control_plane.directory / name for name in ("server.crt", "server.key"))
     rule = {"operations": ["CREATE"], "apiGroups": [""], "apiVersions": ["v1"]}
     hook = {
@@ -34,6 +34,7 @@ def webhook(control_plane: ControlPlane, tmp_path: Path) -> Iterator[None]:
         "admissionReviewVersions": ["v1"],
         "sideEffects": "None",
         "timeoutSeconds": 30,
+        "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "default"}},
         "rules": [rule | {"resources": ["pods"]}],
         "clientConfig": {
             "url": f"https://127.0.0.1:{port}",
@@ -45,7 +46,6 @@ def webhook(control_plane: ControlPlane, tmp_path: Path) -> Iterator[None]:
         try:
             control_plane.call("POST", HOOKS, {"metadata": {"name": "memqos"}, "webhooks": [hook]})
             yield
-            control_plane.call("DELETE", f"{HOOKS}/memqos")
         finally:
             server.kill()
 
@@ -64,7 +64,7 @@ def test_webhook_warns_about_a_bad_pod_and_not_about_a_good_one(
 
     wait_for("the webhook", lambda: apply(bad, "--dry-run=server").startswith("Warning"), 120)
 
-    (finding,) = plan_cgroups(TIERED, pods=bad).report.findings
+    (finding,) = plan_cgroups(TIERED, pods=bad).report.failures(["warning"])
     assert apply(bad) == f"Warning: min-equals-max: {finding.message}\n"
     assert apply(good) == ""
     assert control_plane.request("GET", "/api/v1/namespaces/default/pods/good")[0] == 200
