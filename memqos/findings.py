@@ -261,6 +261,8 @@ def merge_findings(findings: Iterable[Finding]) -> tuple[Finding, ...]:
 
     The most severe one is kept, and the others become its `Finding.symptoms`.
     """
+    if findings == ():
+        return ()
     problems: dict[object, list[Finding]] = defaultdict(list)
     for index, finding in enumerate(expand_findings(findings)):
         problems[finding.cause or index].append(finding)

@@ -113,7 +113,8 @@ class ConfigFragment:
         notes = dict.fromkeys([*self.notes, *missing])
         try:
             for name in FIELDS:
-                require_literal(document.get(name), f"$.{name}", hint=CONFIGZ_HINT)
+                if name in document:
+                    require_literal(document[name], f"$.{name}", hint=CONFIGZ_HINT)
             config = parse_kubelet_config(document, notes=notes, validate=validate)
             return evolve(
                 config,

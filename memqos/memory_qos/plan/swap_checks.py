@@ -36,10 +36,12 @@ def stall_findings(plan: Plan, pods: Sequence[Pod]) -> Iterator[Finding]:
     swap_bytes = node.swap_bytes
     if swap_bytes is None and plan.config.allows_swap and not config.kubelet.fail_swap_on:
         swap_bytes = _PLACEHOLDER_BYTES
-    assumed = evolve(
-        node, swap_bytes=swap_bytes, capacity_bytes=node.capacity_bytes or _PLACEHOLDER_BYTES
-    )
-    cgroups = plan.cgroups if assumed == node else plan_files(config, assumed, pods).cgroups
+    cgroups = plan.cgroups
+    # The node's sizes affect only swap limits, and memory.high where there is no memory limit.
+    if config.allows_swap or any(item.pod and "memory.max" not in item.files for item in cgroups):
+        capacity = node.capacity_bytes or _PLACEHOLDER_BYTES
+        if (assumed := evolve(node, swap_bytes=swap_bytes, capacity_bytes=capacity)) != node:
+            cgroups = plan_files(config, assumed, pods).cgroups
     throttled = {(item.pod, item.container) for item in cgroups if _can_stall(item)}
     count = sum(
         (item.pod, item.container) in throttled or (item.pod, None) in throttled
