@@ -120,5 +120,5 @@ def test_oom_mapping_needs_no_kind_but_rejects_unknown_fields() -> None:
     config = {"strictCgroupClassOrdering": False}
     victims = [memqos.select_victim(candidates, item).victim for item in ({}, config)]
     assert [victim and victim.path for victim in victims] == ["b", "a"]
-    with pytest.raises(InputError, match="did you mean sampleInterval"):
+    with pytest.raises(InputError, match="Did you mean sampleInterval"):
         memqos.select_victim(candidates, {**config, "sampleIntervall": "1s"})
