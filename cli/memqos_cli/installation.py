@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 import sys
-from pathlib import Path
 
 import memqos
-from memqos.adapters.node.boot_unit import DEFAULT_EXECUTABLE
 
 
 def standalone_program() -> tuple[str, ...]:
@@ -15,7 +14,7 @@ def standalone_program() -> tuple[str, ...]:
     if getattr(sys, "frozen", False):
         return (sys.executable,)
     if archive := getattr(__spec__.loader, "archive", None):
-        return (sys.executable, str(Path(archive).resolve()))
+        return (sys.executable, os.path.realpath(archive))
     return ()
 
 
@@ -23,8 +22,8 @@ def absolute_program() -> tuple[str, ...]:
     """Return a command that starts this installation without a search of PATH."""
     if program := standalone_program():
         return program
-    if Path(sys.argv[0]).name == "memqos":
-        return (str(Path(sys.argv[0]).absolute()),)
+    if os.path.basename(sys.argv[0]) == "memqos":
+        return (os.path.abspath(sys.argv[0]),)
     return (sys.executable, "-m", "memqos_cli")
 
 
@@ -32,12 +31,14 @@ def code_paths() -> tuple[str, ...]:
     """Return the executables and packages that `absolute_program` runs."""
     if program := standalone_program():
         return program
-    packages = (str(Path(file).parent) for file in (memqos.__file__, __file__))
+    packages = (os.path.dirname(file) for file in (memqos.__file__, __file__))
     return (absolute_program()[0], sys.executable, *packages)
 
 
 def installation_command() -> str:
     """Return a shell command that installs memqos for root."""
+    from memqos.adapters.node.boot_unit import DEFAULT_EXECUTABLE  # noqa: PLC0415  # startup time
+
     program = standalone_program()
     source = program[-1] if program and program[-1] != DEFAULT_EXECUTABLE else "memqos.pyz"
     return shlex.join(("sudo", "install", source, DEFAULT_EXECUTABLE))
