@@ -185,7 +185,7 @@ def command(
     )
     plan = plan.without_pods(hidden_pods().names).escalate(output.fail_on)
 
-    report = plan.report + scan.report + Report(notes=[_DIFF_NOTE] if diff else [])
+    report = scan.report + plan.report + Report(notes=[_DIFF_NOTE] if diff else [])
     suppressions = load_suppressions(plan.pods, baseline, no_ignores=no_ignores)
     report = suppress(report, suppressions)
     if plan.pods and plan.has_values and report.is_conclusive and not is_plugin:
