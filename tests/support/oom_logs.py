@@ -25,6 +25,8 @@ PROVOKED_CAUSES = {
     "tmpfs": ["tmpfs"],
     "bystander": ["bystander"],
     "hugepages": ["hugepages"],
+    "shared-mapping": ["process-memory"],
+    "swapped-leak": ["process-memory"],
     "nothing-killable": ["nothing-killable", "process-memory"],
 }
 

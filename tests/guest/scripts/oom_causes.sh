@@ -4,6 +4,7 @@ set -u
 cgroups=/sys/fs/cgroup
 container=kubepods/burstable/pod5f0c9a1e-0001-4b6d-9c3a-0d2e6f7a0001/$(printf '3c9e%.0s' {1..16})
 service=system.slice/backup.service
+neighbor=system.slice/neighbor.service
 
 create() { # CGROUP [LIMIT]
   local directory=$cgroups name
@@ -26,11 +27,31 @@ start_idle_process() {
   until grep -qsx sidecar /proc/[0-9]*/comm; do sleep 0.1; done
 }
 
+start_service() { # NAME PROCESS_COUNT PYTHON_CODE
+  create "$neighbor"
+  echo 0 > "$cgroups/$neighbor/memory.swap.max"
+  ln -s /usr/bin/python3 "/tmp/$1"
+  mkfifo "/tmp/$1.ready"
+  exec 3<> "/tmp/$1.ready"
+  run "$neighbor" 0 "/tmp/$1" -ISc "import mmap, os, signal
+$3
+os.write(3, b'.')
+signal.pause()" &
+  read -r -t 120 -N "$2" -u 3 || { echo "$1 did not start" >&2 && exit 1; }
+  echo "$SECONDS s: started $1" >&2
+}
+
+stop_service() {
+  echo 1 > "$cgroups/$neighbor/cgroup.kill"
+  until rmdir "$cgroups/$neighbor" 2> /dev/null; do sleep 0.2; done
+}
+
 save() { # SCENARIO
   echo 1 > "$cgroups/$container/cgroup.kill"
   wait
   busybox dmesg -c > "$1.log"
   rmdir "$cgroups/$container"
+  echo "$SECONDS s: saved $1" >&2
 }
 
 # The kernel logs the name of the executable. dd allocates one buffer of its block size.
@@ -68,6 +89,26 @@ echo 160 > /proc/sys/vm/nr_hugepages
 run "$container" 998 /tmp/worker "${allocate[@]}"
 echo 0 > /proc/sys/vm/nr_hugepages
 save hugepages
+
+# Eight workers map the same 64Mi, so their RSS adds up to more than the node has.
+create "$container"
+start_service database 8 "shared = mmap.mmap(-1, 64 << 20, mmap.MAP_SHARED | mmap.MAP_POPULATE)
+os.fork(), os.fork(), os.fork()
+shared[::4096]"
+run "$container" 998 /tmp/worker "${allocate[@]}"
+stop_service
+save shared-mapping
+
+# The cache cannot swap, so it has more resident memory than the leak.
+create "$container"
+busybox umount /scratch
+busybox mkswap /dev/vdd > /dev/null
+busybox swapon /dev/vdd
+start_service cache 1 "private = mmap.mmap(-1, 300 << 20, mmap.MAP_PRIVATE | mmap.MAP_POPULATE)"
+run "$container" 998 /tmp/worker "${allocate[@]}"
+stop_service
+save swapped-leak
+busybox swapoff /dev/vdd
 
 # The kernel limits full reports to ten in five seconds.
 sleep 5
