@@ -122,7 +122,7 @@ def discovered_documents(path: str, reader: ManifestReader) -> Iterator[Document
 
 
 def _read_all(stream: Stream) -> bytes:
-    return b"".join(iter(partial(stream.read, 1 << 20), b""))
+    return b"".join(iter(partial(stream.read, 1 << 16), b""))
 
 
 class _BoundedStream:

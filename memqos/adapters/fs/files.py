@@ -151,7 +151,11 @@ def _open(path: str, *, pipes: bool = False) -> int:
         raise host_io_error(path, error) from error
     mode = os.fstat(descriptor).st_mode
     # If /proc is not mounted, a pipe is rejected below like a FIFO.
-    if pipes and "/pipe:[" in os.path.realpath(f"/proc/self/fd/{descriptor}"):
+    if (
+        pipes
+        and stat.S_ISFIFO(mode)
+        and "/pipe:[" in os.path.realpath(f"/proc/self/fd/{descriptor}")
+    ):
         os.set_blocking(descriptor, True)
         return descriptor
     if not stat.S_ISREG(mode):
