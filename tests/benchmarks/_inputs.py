@@ -151,6 +151,8 @@ def make_node_root(directory: Path, pods: int) -> Path:
     """Write the root directory of a node with the Static policy, and return it."""
     root = shutil.copytree(NODES.parent / "before-reboot", directory / "node")
     cgroups, _ = make_node(root / "sys/fs", pods)
+    with (root / "var/lib/kubelet/config.yaml").open("a") as config:
+        config.write("memoryReservationPolicy: TieredReservation\nmemoryThrottlingFactor: 0.9\n")
     (cgroups / "cgroup.controllers").touch()
     (cgroups / "memory.stat").write_text(STAT)
     return root
