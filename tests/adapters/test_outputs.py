@@ -144,4 +144,5 @@ def test_only_audited_modules_write_files() -> None:
         "process.py",  # oom_score_adj
         "run.py",  # /dev/null in place of a closed output
         "inputs.py",  # a private temporary directory
+        "kustomize.py",  # a private temporary directory
     }

@@ -35,7 +35,7 @@ from memqos.results import Command
 
 
 _MAX_DEPTH = 50
-_PLAN_STDIN = ("memqos", "plan-cgroups", "-f", "-")
+_PLAN_STDIN = ("memqos", "plan-cgroups", "-")
 # An error of Kustomize repeats this for each base on the way to its cause.
 _ACCUMULATING = (
     r"accumulating resources: accumulation err='accumulating resources from '[^']*': "

@@ -179,7 +179,7 @@ def test_kustomization_that_leaves_the_repository_is_not_rendered(fields: object
     result = plan()
 
     (reason,) = (text for text in unchecked(result) if text.startswith("target app "))
-    assert "kustomize build app | memqos plan-cgroups -f -" in reason
+    assert "kustomize build app | memqos plan-cgroups -" in reason
     assert result.code == 3
 
 

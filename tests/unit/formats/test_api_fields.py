@@ -33,16 +33,16 @@ def read(validate: FieldValidation, **changes: Any) -> ManifestReader:
     return reader
 
 
-FIELD_PATH = "$.spec.template.spec.containers[0].resourses"
+FIELD_PATH = "$.spec.template.spec.containers[0].imagge"
 
 
 def test_misspelled_field_follows_the_validation_mode() -> None:
-    text = f"d.yaml: line 7: {FIELD_PATH}: unknown field; did you mean resources?"
+    text = f"d.yaml: line 7: {FIELD_PATH}: unknown field; did you mean image?"
 
-    assert text in [*read(FieldValidation.WARN, resourses={}).notes()]
-    assert [*read(FieldValidation.IGNORE, resourses={}).notes()] == []
-    with pytest.raises(InputError, match="did you mean resources"):
-        read(FieldValidation.STRICT, resourses={})
+    assert text in [*read(FieldValidation.WARN, imagge="a").notes()]
+    assert [*read(FieldValidation.IGNORE, imagge="a").notes()] == []
+    with pytest.raises(InputError, match="did you mean image"):
+        read(FieldValidation.STRICT, imagge="a")
 
 
 def test_nested_fields_are_checked_only_in_listed_types() -> None:
