@@ -18,14 +18,18 @@ from memqos import manifests, oom, quantity
 from memqos import memory_manager as manager
 from memqos.adapters.fs.archive import Archive, Listing
 from memqos.adapters.oom.reader import read_history
+from memqos.adapters.repository.kustomize import KustomizationLoader
 from memqos.cgroup.listing import table_to_listing
 from memqos.cgroup.pressure import parse_pressure
 from memqos.cgroup.values import parse_flat, parse_size
 from memqos.formats import compression as gzipped
 from memqos.formats import documents, duration, gojson
 from memqos.formats.cpu_list import parse_cpu_list
+from memqos.formats.journal import indent_binary_fields
 from memqos.kubelet import flags as kubelet_flags
 from memqos.kubelet import loader as kubelet
+from memqos.manifests.clients import as_documents, as_node
+from memqos.manifests.kustomization import is_leftover_patch, iterate_containers
 from memqos.manifests.node import parse_node
 from memqos.memory_manager.checkpoint.cpu import parse_cpu_state
 from memqos.memory_manager.checkpoint.loader import load
@@ -56,12 +60,16 @@ FUZZED_CASES = (
     "audit-cgroups/lxc-node-protection",
     "audit-cgroups/pods-yaml-two-nodes",
     "check-oom-config/nohang-conf",
+    "check-oom-config/template-around-oomconfig",
+    "check-oom-config/version-in-the-file",
     "derive-tolerance/kubectl-cp-empty-iomem",
     "plan-cgroups/completed-job",
     "plan-cgroups/helm-odd-quantities",
     "plan-cgroups/karpenter-ec2nodeclass",
+    "plan-cgroups/operator-resources-unchecked",
     "plan-cgroups/pod-level-resize-infeasible",
     "plan-cgroups/s390x-node-yaml",
+    "plan-cgroups/version-in-config",
     "replay-oom/k0s-worker-recording",
     "validate-checkpoint/aks-kubelet-config",
     "validate-checkpoint/epyc-nps4-eight-nodes",
@@ -118,6 +126,20 @@ def replay_file(name: str) -> None:
     history = read_history(name)
     if not isinstance(history, tuple):
         list(replay(oom.parse_config(None), history))
+
+
+def explain_export(data: bytes) -> None:
+    """Decode a journal export, and explain the kills in it."""
+    explain_oom(indent_binary_fields(data).decode("utf-8", "replace"))
+
+
+def load_kustomization(data: bytes) -> None:
+    """Follow the references of a kustomization, without running Kustomize."""
+    directory = scratch().resolve() / "repository"
+    directory.mkdir(exist_ok=True)
+    (directory / "kustomization.yaml").write_bytes(data)
+    item = KustomizationLoader(str(directory)).load(str(directory))
+    assert all(Path(path).is_relative_to(directory) for path in item.paths), item.paths
 
 
 def evaluate(source: str) -> None:
@@ -192,6 +214,15 @@ def boots() -> Iterable[bytes]:
         memory_bytes={0: 1 << 30, 1: 1 << 30},
     )
     yield encode_boots([boot]).encode()
+
+
+def journal_export() -> Iterable[bytes]:
+    """Return a journal export with a kill and a binary field as a seed."""
+    header = b"__CURSOR=s=1\n__REALTIME_TIMESTAMP=1750000000000000\n_TRANSPORT=kernel\n"
+    kill = b"Out of memory: Killed process 7 (app) total-vm:8kB, anon-rss:4kB, file-rss:0kB"
+    value = b"Mem-Info:\nactive_anon:1 inactive_anon:2\n\nMESSAGE=" + kill
+    binary = b"MESSAGE\n" + len(value).to_bytes(8, "little") + value
+    yield b"".join(header + field + b"\n\n" for field in (binary, b"MESSAGE=" + kill))
 
 
 def expressions() -> Iterable[bytes]:
@@ -300,6 +331,36 @@ TARGETS = (
         "kernel-log",
         text(explain_oom),
         files("tests/data/inputs/oom/dmesg*", "tests/data/oom-logs/*"),
+    ),
+    Target("journal-export", explain_export, journal_export),
+    Target(
+        "oom-objects",
+        text(explain_oom),
+        files(
+            "tests/data/reports/explain-oom/*/pod*.json",
+            "tests/data/reports/explain-oom/*/events.json",
+            "tests/data/reports/explain-oom/*/actions.yaml",
+        ),
+    ),
+    Target(
+        "kustomization",
+        load_kustomization,
+        words(
+            "resources: [a.yaml, ../base, 'https://example.com/a']\ncomponents: [.]\n"
+            "patches: [{path: b.yaml, target: {kind: Pod}}, {patch: 'kind: Pod'}]\n"
+            "secretGenerator: [{files: [key=c], envs: [d]}]\n"
+            "transformers: ['{kind: PatchTransformer, path: e.yaml}']\n"
+        ),
+    ),
+    Target(
+        "patch",
+        plain(lambda data: (is_leftover_patch(data), list(iterate_containers(data)))),
+        files("examples/ci/pods.yaml"),
+    ),
+    Target(
+        "client-objects",
+        plain(lambda data: isinstance(data, dict) and (as_documents(data, "pods"), as_node(data))),
+        files("examples/ci/pods.yaml", "tests/data/inputs/memory-qos/node*"),
     ),
     Target(
         "kubelet-config",
