@@ -90,7 +90,10 @@ def plan_targets(
         return preview_usage(changed, usage, current=plan)
 
     plans = {name: plan_target(replicate(items)) for name, items in workloads.items() if items}
-    plan = _combined(plans) if plans else plan_target(())
+    if plans.keys() <= {""}:
+        plan = plans.get("") or plan_target(())
+    else:
+        plan = _combined(plans, plan_target(()))
     report = _input_report(targets, has_pods=allow_empty or bool(plan.pods))
     return evolve(plan, report=plan.report + report)
 
@@ -115,9 +118,7 @@ def all_definitions(targets: Mapping[str, ManifestReader]) -> dict[str, Workload
     return {path: item for reader in targets.values() for path, item in reader.definitions.items()}
 
 
-def _combined(plans: Mapping[str, Plan]) -> Plan:
-    if plans.keys() == {""}:
-        return plans[""]
+def _combined(plans: Mapping[str, Plan], without_pods: Plan) -> Plan:
     first, *_ = parts = list(plans.values())
     reports = [part.report for part in parts]
     changes = dict.fromkeys(change for part in parts for change in part.changes or ())
@@ -133,7 +134,7 @@ def _combined(plans: Mapping[str, Plan]) -> Plan:
         pods=tuple(pod for part in parts for pod in part.pods),
         changes=None if first.changes is None else tuple(changes),
         report=Report(
-            findings=(*_node_findings(plans), *_pod_findings(reports)),
+            findings=(*_node_findings(plans, without_pods), *_pod_findings(reports)),
             skipped=(item for report in reports for item in report.skipped),
             notes=(item for report in reports for item in report.notes),
             unchecked=(item for report in reports for item in report.unchecked),
@@ -145,7 +146,7 @@ def _pod_findings(reports: Iterable[Report]) -> Iterator[Finding]:
     return (finding for report in reports for finding in report.findings if finding.pod)
 
 
-def _node_findings(plans: Mapping[str, Plan]) -> Iterator[Finding]:
+def _node_findings(plans: Mapping[str, Plan], without_pods: Plan) -> Iterator[Finding]:
     """Yield each problem of the node once. If it depends on the target, say which one it is."""
     groups: dict[object, list[tuple[str, Finding]]] = {}
     for name, plan in plans.items():
@@ -155,9 +156,13 @@ def _node_findings(plans: Mapping[str, Plan]) -> Iterator[Finding]:
                 key = (finding.codes, finding.severity, finding.path, finding.setting)
                 seen[key] += 1
                 groups.setdefault((key, seen[key]), []).append((name, finding))
+    # A message that counts pods is about one target, even if each target has as many.
+    general = {finding.message for finding in without_pods.report.findings}
     for group in groups.values():
         (name, finding), *others = group
-        if len(group) == len(plans) and all(item.message == finding.message for _, item in others):
+        if len(plans) == 1 or (
+            len(group) == len(plans) and all(item.message in general for _, item in group)
+        ):
             yield finding
             continue
         message = f"In {name or 'the plain manifests'}: {finding.message}"
