@@ -33,7 +33,7 @@ class Use(StrEnum):
 
 
 class Reference(NamedTuple):
-    """A path or URL as it is written, and the ``target`` selector if it names a patch."""
+    """A path, URL or inline YAML as it is written, and the ``target`` selector of a patch."""
 
     location: str
     use: Use
@@ -138,7 +138,7 @@ def references(data: object) -> Iterator[Reference]:
             yield Reference(value, Use.PLUGIN)
         elif key == "files":  # [KEY=]PATH
             yield Reference(value.split("=", 1)[-1], Use.DATA)
-        elif key in _FILE_FIELDS and not is_inline(value):
+        elif key in _FILE_FIELDS:
             yield Reference(value, Use.DATA)
 
 
@@ -162,7 +162,7 @@ def inline_patches(data: object) -> Iterator[tuple[str, str, Mapping[str, Any]]]
 def _patch_files(entry: object) -> Iterator[Reference]:
     paths = [entry, *(value for key, value in _entries(entry) if key == "path")]
     for path in paths:
-        if isinstance(path, str) and path and not is_inline(path):
+        if isinstance(path, str) and path:
             yield Reference(path, Use.PATCH, _selector(entry))
 
 

@@ -30,6 +30,7 @@ def require_inside(path: str, root: str) -> str:
     if "\0" in path or not path.isprintable():
         raise InputError(f"{path!r} is not a valid path")
     real = Path(os.path.realpath(path))
-    if not real.is_relative_to(root) or ".git" in real.relative_to(root).parts:
+    # The file system may ignore case.
+    if not real.is_relative_to(root) or ".git" in map(str.lower, real.relative_to(root).parts):
         raise InputError(f"{os.path.normpath(path)} leads outside the repository")
     return str(real)

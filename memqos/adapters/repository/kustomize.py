@@ -36,6 +36,8 @@ from memqos.results import Command
 
 _MAX_DEPTH = 50
 _PLAN_STDIN = ("memqos", "plan-cgroups", "-")
+# memqos drops every byte order mark, and Kustomize takes the others for line breaks even in JSON.
+_AMBIGUOUS_CHARACTER = "[\ufeff\x85\u2028\u2029]"
 # An error of Kustomize repeats this for each base on the way to its cause.
 _ACCUMULATING = (
     r"accumulating resources: accumulation err='accumulating resources from '[^']*': "
@@ -116,6 +118,9 @@ class Kustomization:
         for document in iterate_documents(BytesIO(output), "the output of kustomize"):
             origin = pop_origin(document.data)
             source = self.file if origin is None else self.shown(os.path.join(wrapper, origin))
+            # A kustomization can forge the annotation, and the source is read to find lines.
+            if not source.isprintable() or os.path.realpath(source) not in self.paths:
+                source = self.file
             yield evolve(document, template=source)
 
     def shown(self, path: str) -> str:
@@ -148,8 +153,7 @@ class KustomizationLoader:
 
     def _read(self, item: Kustomization) -> None:
         require_inside(item.file, self.root)
-        documents = parse_documents(read_file(item.file), item.file)
-        for document in documents:
+        for document in _parse(read_file(item.file), item.file):
             item.data = item.data or document.data
             item.changes_resources |= not only_lists_resources(document.data)
             # Bases are built before patches are applied, wherever the fields are in the file.
@@ -167,8 +171,9 @@ class KustomizationLoader:
         try:
             if use is Use.PLUGIN and is_inline(location):
                 self._add_plugins(item, location.encode("utf-8", "replace"), item.file)
-                if not os.path.lexists(path):  # Kustomize falls back to a file of this name.
-                    return
+            # A file can have a name that looks like YAML, and Kustomize then reads it.
+            if use is not Use.RESOURCE and is_inline(location) and not os.path.lexists(path):
+                return
             if is_remote(location):
                 raise InputError(f"{item.file} refers to {location}, which is remote")
             path = item.shown(path)
@@ -199,6 +204,16 @@ class KustomizationLoader:
             self._add_plugins(item, read_file(file), file)
 
     def _add_plugins(self, item: Kustomization, content: bytes, source: str) -> None:
-        for document in parse_documents(content, source):
+        for document in _parse(content, source):
             for reference in plugin_references(document.data):
                 self._follow(item, reference)
+
+
+def _parse(content: bytes, source: str) -> list[Document]:
+    """Parse a file with references, unless Kustomize could read other paths from it."""
+    text = content.decode("utf-8-sig", "replace")
+    if match := re.search(_AMBIGUOUS_CHARACTER, text):
+        line = text.count("\n", 0, match.start()) + 1
+        message = f"contains the invisible character U+{ord(match[0]):04X}"
+        raise InputError(message, source=source, line=line)
+    return parse_documents(content, source)

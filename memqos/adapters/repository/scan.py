@@ -60,6 +60,7 @@ class Scan:
     _files: dict[str, str] = Factory(dict)
     _charts: list[Chart] = Factory(list)
     _kustomizations: dict[str, Kustomization] = Factory(dict)
+    _components: list[Kustomization] = Factory(list)
     # The real paths of the files that belong to kustomizations, and of their directories.
     _claimed: set[str] = Factory(set)
     _unchecked: list[Note] = Factory(list)
@@ -81,6 +82,10 @@ class Scan:
                 self._search(name)
             else:
                 yield from read_named_file(name, reader, allow_empty=allow_empty)
+        used = set().union(*(item.paths for item in self._kustomizations.values()))
+        for component in self._components:
+            if os.path.realpath(component.directory) not in used:
+                self._skip("unused component", component.directory)
         reader.desired_state = True
         for file, root in self._files.items():
             try:
@@ -192,7 +197,11 @@ class Scan:
             return
         real = os.path.realpath(item.directory)
         self._claimed |= {real, os.path.realpath(item.file), *item.paths}
-        if not is_component(item.data) and not self._is_excluded(item.file):
+        if self._is_excluded(item.file):
+            return
+        if is_component(item.data):
+            self._components.append(item)
+        else:
             self._kustomizations[real] = item
 
     def _is_excluded(self, path: str) -> bool:

@@ -6,6 +6,11 @@ from pathlib import Path
 
 import pytest
 
+from memqos.adapters.repository.kustomize import KustomizationLoader
+from memqos.kubelet import parse_kubelet
+from memqos.manifests.node import NodeFacts
+from memqos.manifests.reader import ManifestReader
+from memqos.memory_qos.plan.targets import plan_targets
 from tests.support.program import memqos
 from tests.support.repositories import (
     CHART,
@@ -152,6 +157,10 @@ PLUGIN = {"apiVersion": "builtin", "kind": "PatchTransformer", "metadata": {"nam
         {"replacements": [{"path": URL}]},
         {"configMapGenerator": [{"files": [f"key={URL}"]}]},
         {"secretGenerator": [{"envs": ["../.git/config"]}]},
+        {"secretGenerator": [{"envs": ["{a/../link.yaml"]}]},
+        {"patchesStrategicMerge": ["a: b/../link.yaml"]},
+        {"generators": [json.dumps({"envs": ["link\ufeff"]}, ensure_ascii=False)]},
+        {"secretGenerator": [{"envs": ["../.GIT/config"]}]},
         {"openapi": {"path": URL}},
         {"crds": [URL]},
         {"configurations": [URL]},
@@ -181,6 +190,41 @@ def test_kustomization_that_leaves_the_repository_is_not_rendered(fields: object
     (reason,) = (text for text in unchecked(result) if text.startswith("target app "))
     assert "kustomize build app | memqos plan-cgroups -" in reason
     assert result.code == 3
+
+
+@pytest.mark.parametrize(("written", "name"), [("a\ufeff", "a\ufeff"), ("{a\x85b", "{a b")])
+def test_invisible_character_cannot_hide_a_link(written: str, name: str) -> None:
+    write_files({"kustomization.yaml": f'{{"secretGenerator": [{{"envs": ["{written}"]}}]}}'})
+    Path(name).symlink_to(".git/config")
+
+    (reason,) = unchecked(plan("--allow-empty"))
+
+    assert "kustomize build . | memqos plan-cgroups -" in reason
+
+
+def test_origin_that_a_kustomization_forges_is_not_opened() -> None:
+    write_files({"kustomization.yaml": "resources: [web.yaml]", "web.yaml": deployment()})
+    item = KustomizationLoader(str(Path.cwd())).load(".")
+    annotations = {"config.kubernetes.io/origin": "path: /etc/passwd"}
+
+    (document,) = item.documents(json.dumps({"metadata": {"annotations": annotations}}).encode())
+
+    assert document.template == "kustomization.yaml"
+
+
+def test_component_that_no_kustomization_uses_is_listed() -> None:
+    component = "{kind: Component, resources: [db.yaml]}"
+    write_files(
+        {
+            "kustomization.yaml": "components: [used]",
+            "used/kustomization.yaml": component,
+            "extra/kustomization.yaml": component,
+        }
+    )
+
+    notes = [note["message"] for note in plan().json["notes"] if "component" in note["message"]]
+
+    assert [note.rpartition(": ")[2] for note in notes] == ["extra"]
 
 
 @pytest.mark.parametrize("target", ["/etc/passwd", "../../.git/config", "../..", "../../shared"])
@@ -236,3 +280,15 @@ def test_suppressions_that_match_nothing_are_reported() -> None:
 
     assert "Deployment/default/web" not in in_use
     assert unused.count("limit-below-page in Deployment/default/web") == 2
+
+
+def test_count_of_one_target_is_not_reported_as_the_total() -> None:
+    targets = {name: ManifestReader() for name in ("production", "staging")}
+    for name, reader in targets.items():
+        reader.add_all(deployment().replace("limits:", "requests: {memory: 1Mi}, limits:"), name)
+    config = parse_kubelet({"kind": "KubeletConfiguration", "memoryThrottlingFactor": 0.8})
+
+    findings = plan_targets(config, NodeFacts(), targets).report.findings
+
+    (finding,) = (item for item in findings if item.code == "throttled-without-swap")
+    assert list(finding.evidence["targets"]) == ["production", "staging"]
