@@ -32,6 +32,8 @@ _OOM_KEYWORD = re.compile("oom_?config|triggerExpression|cgroupRanking", re.IGNO
 _OOM_FILE_NAME = re.compile(r"@?\S{0,255}oom\S{0,255}\.ya?ml", re.IGNORECASE)
 _DOCUMENT_START = re.compile(rb"^(?=---(?:\s|$))", re.MULTILINE)
 _TEMPLATE_SYNTAX = re.compile(r"\{[{%]")
+# A variable of Jinja, Go templates or envsubst. Such a value can still be valid YAML.
+_PLACEHOLDER = re.compile(r"\{\{-? *[A-Za-z_.$]|\$\{[A-Za-z_]")
 # A template statement that cannot produce text of its own.
 _CONTROL_STATEMENT = re.compile(r"\{[{%]-? *(?:if|el|end|set)[^{}\n]*\}\}?|^---|#.*", re.MULTILINE)
 _MAY_INCLUDE_CONFIG = re.compile(
@@ -61,7 +63,8 @@ def load_source(source: str | bytes | Iterable[object]) -> ConfigSource:
     """Read a configuration, skipping malformed documents that cannot be an OOMConfig.
 
     Raises:
-        InputError: A malformed document could be an OOMConfig, or see `find_configs`.
+        InputError: A malformed document could be an OOMConfig, a field is a template, or see
+            `find_configs`.
     """
     if isinstance(source, str):
         source = source.encode("utf-8", "surrogatepass")
@@ -83,8 +86,12 @@ def load_source(source: str | bytes | Iterable[object]) -> ConfigSource:
         )
         for line in skipped
     )
+    configs = find_configs(documents, is_machine_config=has_machine_config)
+    for name in _POLICY_FIELDS:
+        if any(_PLACEHOLDER.search(_text_at(config, name)) for config in configs):
+            raise InputError(f"{name} is a template; render it first, or {_FORMAT_HINT}")
     return ConfigSource(
-        configs=tuple(find_configs(documents, is_machine_config=has_machine_config)),
+        configs=tuple(configs),
         versions=tuple(dict.fromkeys(filter(None, map(_stated_version, documents)))),
         notes=tuple(notes),
     )

@@ -47,6 +47,19 @@ def test_malformed_document_that_could_be_an_oom_config_is_an_error(other: str) 
 
 
 @pytest.mark.parametrize(
+    "field",
+    [
+        "triggerExpression: '{{ trigger }}'",
+        "triggerExpression: memory_full_avg10 > {{ .Data.threshold }}",
+        "sampleInterval: ${INTERVAL}",
+    ],
+)
+def test_template_that_is_valid_yaml_is_not_called_invalid(field: str) -> None:
+    with pytest.raises(InputError, match=field.partition(":")[0]):
+        check_config(f"apiVersion: v1alpha1\nkind: OOMConfig\n{field}")
+
+
+@pytest.mark.parametrize(
     ("other", "version"),
     [
         ("talosVersion: v1.12.3", "v1.12.3"),
