@@ -10,6 +10,8 @@ from typing import Any
 import pytest
 from hypothesis import HealthCheck, settings
 
+from memqos.adapters.fs.host import Host
+
 
 # Makes the helpers in tests/support importable from every test directory.
 sys.path.append(str(Path(__file__).parents[1]))
@@ -38,6 +40,18 @@ def handlers() -> Iterator[Mapping[signal.Signals, Any]]:
     yield before
     for number, handler in before.items():
         signal.signal(number, handler)
+
+
+@pytest.fixture
+def workstation(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Hide this machine's kubelet directory, if it has one."""
+    resolve = Host.resolve
+
+    def hide(host: Host, path: str) -> str:
+        local = resolve(host, path)
+        return f"/nonexistent{local}" if local.startswith("/var/lib/kubelet") else local
+
+    monkeypatch.setattr(Host, "resolve", hide)
 
 
 @pytest.fixture

@@ -36,6 +36,7 @@ def cases() -> Iterator[Any]:
         yield pytest.param(name, marks=[pytest.mark.tools] if renders else [])
 
 
+@pytest.mark.usefixtures("workstation")
 @pytest.mark.parametrize("name", list(cases()))
 def test_case(name: str, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> None:
     """Each command produces the expected output when run in the case directory."""

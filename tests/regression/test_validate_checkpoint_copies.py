@@ -15,6 +15,8 @@ BUG_REPORTS = ROOT / "tests" / "data" / "inputs" / "memory-manager"
 STATE = BUG_REPORTS / "state.json"
 MACHINE = BUG_REPORTS / "machine.json"
 
+pytestmark = pytest.mark.usefixtures("workstation")
+
 
 def test_null_hugepages_from_must_gather_are_unknown(tmp_path: Path) -> None:
     machine = json.loads(MACHINE.read_text())
