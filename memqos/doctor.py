@@ -30,6 +30,7 @@ if TYPE_CHECKING:  # A healthy node without the Static policy needs few of these
 RECENT_SECONDS = 3600
 _SECONDS = re.compile(r"[0-9]{1,12}\.[0-9]+")
 _FIRST_EPOCH_SECONDS = 1e9  # No uptime is this long.
+_NO_KERNEL_MESSAGES = SkippedCheck("kernel-kills", MissingInput.KERNEL_LOG)
 
 
 class AreaName(StrEnum):
@@ -77,7 +78,7 @@ NO_KILLS = Area(AreaName.OOM_KILLS, "none in the kernel log")
 NO_KERNEL_LOG = Area(
     AreaName.OOM_KILLS,
     "a snapshot has no kernel log",
-    Report(skipped=[SkippedCheck("kernel-kills", MissingInput.KERNEL_LOG)]),
+    Report(skipped=[_NO_KERNEL_MESSAGES]),
     Omission.SKIPPED,
 )
 
@@ -172,6 +173,9 @@ def oom_area(analysis: OOMAnalysis, *, now: float | None, uptime: float | None) 
         now: When the node was read, in seconds since the epoch; None if unknown.
         uptime: The same time in seconds since boot; None if unknown.
     """
+    if not analysis.events and _NO_KERNEL_MESSAGES in analysis.report.skipped:
+        reason = Note("the log has no kernel messages", MissingInput.KERNEL_LOG)
+        return unreadable_area(AreaName.OOM_KILLS, reason)
     ages: dict[object, list[float | None]] = {}
     for group in analysis.groups:
         key = group.example.workload, group.example.event.line

@@ -12,20 +12,22 @@ from attrs import evolve
 from memqos import doctor
 from memqos.adapters.fs.files import MAX_LOG_BYTES, decode_log, read_input
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.audit import describe_error, read_audit_input
+from memqos.adapters.node.audit import AuditInput, describe_error, read_audit_input
 from memqos.adapters.node.capture_time import read_capture_time, read_uptime
-from memqos.adapters.node.checkpoint_reader import read_node_inputs
+from memqos.adapters.node.checkpoint_reader import NodeInputs, read_node_inputs
 from memqos.adapters.node.checkpoint_report import report_node
 from memqos.adapters.node.config_files import ConfigFiles
 from memqos.adapters.node.kernel_log import KMSG, has_kernel_log, read_kernel_log
 from memqos.adapters.node.kubelet_config import read_kubelet_config
+from memqos.adapters.node.kubelet_flags import find_root_dir
 from memqos.doctor import Area, AreaName, NodeDiagnosis
 from memqos.errors import InputError, MemqosError
 from memqos.findings import Status
 from memqos.manifests.pod import Pod
 from memqos.memory_manager.remediation.advice import Remedy
 from memqos.memory_qos.hierarchy import CgroupNames
-from memqos.results import Command
+from memqos.memory_qos.model import KUBEPODS
+from memqos.results import Command, MissingInput, MissingInputError
 
 
 if TYPE_CHECKING:
@@ -44,7 +46,7 @@ def diagnose_node(
     kubelet_config: Sequence[str] = (),
     kubelet_version: int | None = None,
     hidden_pods: Collection[str] = (),
-    command: Callable[[Remedy], Command] | None = None,
+    suggest: Callable[[NodeInputs], Callable[[Remedy], Command]] | None = None,
 ) -> tuple[NodeDiagnosis, CgroupNames | None]:
     """Check kubelet's startup, the next reboot, the cgroups and the kernel log of a node.
 
@@ -57,7 +59,7 @@ def diagnose_node(
         kubelet_config: Files to read instead of the node's configuration.
         kubelet_version: The minor version, such as 37 for 1.37. None detects it.
         hidden_pods: The UIDs of pods to leave out.
-        command: See `NodeContext.command`.
+        suggest: Returns the `NodeContext.command` for the inputs that were read.
 
     Returns:
         The diagnosis, and the names of the cgroups if they could be read.
@@ -66,7 +68,7 @@ def diagnose_node(
         HostIOError: The root does not exist.
     """
     host.check()
-    startup, reboot = _check_kubelet(host, kubelet_config, kubelet_version, command)
+    startup, reboot = _check_kubelet(host, kubelet_config, kubelet_version, suggest)
     try:
         kills, analysis = _check_log(host, kernel_log, pods or ())
     except MemqosError as error:
@@ -74,11 +76,21 @@ def diagnose_node(
     try:
         config = read_kubelet_config(kubelet_config)
         inputs = read_audit_input(host, config=config, pods=pods, kubelet_version=kubelet_version)
+        _require_node(host, inputs)
         audit, names = inputs.audit(hidden_pods=hidden_pods), inputs.names
         cgroups = doctor.cgroups_area(audit, analysis)
     except MemqosError as error:
         cgroups, audit, names = _unreadable(AreaName.CGROUPS, error), None, None
     return NodeDiagnosis(areas=(startup, reboot, cgroups, kills), audit=audit), names
+
+
+def _require_node(host: Host, inputs: AuditInput) -> None:
+    """Refuse to take the cgroups of a workstation for those of a node."""
+    if inputs.is_copy or any(item.role == KUBEPODS for item in inputs.names.identities.values()):
+        return
+    root_dir = find_root_dir(host, inputs.config.root_dir if inputs.config else None)
+    if not host.exists(root_dir.lstrip("/")):
+        raise MissingInputError(MissingInput.NODE_ROOT, "no kubelet has run on this machine")
 
 
 def _unreadable(name: AreaName, error: MemqosError) -> Area:
@@ -89,11 +101,12 @@ def _check_kubelet(
     host: Host,
     config: Sequence[str],
     version: int | None,
-    command: Callable[[Remedy], Command] | None,
+    suggest: Callable[[NodeInputs], Callable[[Remedy], Command]] | None,
 ) -> tuple[Area, Area]:
     """Return the areas for kubelet's startup now and after the next reboot."""
     try:
         inputs = read_node_inputs(host, kubelet_config=config, kubelet_version=version)
+        command = suggest(inputs) if suggest else None
         startup = doctor.startup_area(report_node(inputs, command=command))
     except MemqosError as error:
         return _unreadable(AreaName.STARTUP, error), _unreadable(AreaName.REBOOT, error)

@@ -23,7 +23,7 @@ from memqos_cli.options.common import (
 from memqos_cli.options.hidden_pods import hidden_pods
 from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.output.doctor import DOCTOR_HINTS, diagnosis_screen
-from memqos_cli.output.memory_manager.next_step import memqos_command
+from memqos_cli.output.memory_manager.next_step import suggest_command
 from memqos_cli.output.report import Output, finish
 
 
@@ -75,7 +75,7 @@ def command(
         kubelet_config=kubelet_config,
         kubelet_version=kubelet_version,
         hidden_pods=hidden_pods().uids,
-        command=memqos_command,
+        suggest=suggest_command,
     )
     finish(
         diagnosis, output, lambda: diagnosis_screen(diagnosis, names, output), hints=DOCTOR_HINTS

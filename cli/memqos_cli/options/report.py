@@ -78,13 +78,13 @@ class ReportCommand(GroupedCommand):
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Parse the options. Some of them, such as --root, read their input at once."""
-        ctx.meta[__name__] = tuple(args)
-        with self.reporting_errors(ctx, ctx.meta[__name__]):
+        ctx.meta["arguments"] = tuple(args)  # suggested commands reuse them
+        with self.reporting_errors(ctx, ctx.meta["arguments"]):
             return super().parse_args(ctx, args)
 
     def invoke(self, ctx: click.Context) -> Any:
         """Run the command."""
-        with self.reporting_errors(ctx, ctx.meta[__name__]):
+        with self.reporting_errors(ctx, ctx.meta["arguments"]):
             return super().invoke(ctx)
 
     @contextmanager

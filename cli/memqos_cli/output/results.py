@@ -41,6 +41,9 @@ HINTS: Final = {
     "wrote the checkpoint.",
     MissingInput.CPU_CHECKPOINT: "Needs the node's cpu_manager_state file.",
     MissingInput.CPU_TOPOLOGY: "Needs the node's /sys/devices/system/cpu/online.",
+    MissingInput.CGROUP_FILES: "Some cgroup files are missing. Take a new snapshot.",
+    MissingInput.RUNTIME_CONTAINERS: "kubelet starts only if 'crictl ps -a' lists every "
+    "container ID in cpu_manager_state.",
     MissingInput.CPUSETS: "Needs cpuset.mems of the containers. Take a new snapshot.",
     MissingInput.DAEMON_CGROUPS: "Needs memory.stat of cgroups outside kubepods.",
     MissingInput.MEMORY_STATISTICS: "Needs memory.stat and memory.events.",

@@ -34,7 +34,7 @@ from memqos.memory_qos.audit.headroom import NodeMemory, check_headroom
 from memqos.memory_qos.audit.node_checks import cgroup_v1, environment_findings
 from memqos.memory_qos.audit.pinning import NUMAAssignments, check_pinning
 from memqos.memory_qos.audit.protection_checks import protection_findings
-from memqos.memory_qos.audit.usage_checks import usage_findings
+from memqos.memory_qos.audit.usage_checks import has_unexplained_stall, usage_findings
 from memqos.memory_qos.audit.value_checks import value_findings
 from memqos.memory_qos.audit.version_match import (
     count_mismatches,
@@ -490,6 +490,8 @@ def _skipped_checks(
         yield SkippedCheck("stalls", MissingInput.PRESSURE)
     if not any("memory.events" in cgroup.files for cgroup in node.tree.cgroups):
         yield SkippedCheck(rules.OOM_KILL.code, MissingInput.MEMORY_STATISTICS)
+    if has_unexplained_stall(node):
+        yield SkippedCheck(rules.THROTTLED.code, MissingInput.CGROUP_FILES)
 
 
 def _turned_off(config: MemoryQOSConfig) -> MemoryQOSConfig:

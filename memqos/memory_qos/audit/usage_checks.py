@@ -44,6 +44,17 @@ def usage_findings(node: AuditedNode) -> Iterator[Finding]:
     yield from _check_kills(node.tree)
 
 
+def has_unexplained_stall(node: AuditedNode) -> bool:
+    """Return whether a stalled container lacks a file that would show if it is throttled."""
+    containers = {item.path for item in node.cgroups if item.kind == "container"}
+    for cgroup in node.tree.cgroups:
+        if cgroup.path in containers and {"memory.current", "memory.high"} - cgroup.files.keys():
+            pressure = cgroup.value("memory.pressure", parse_pressure)
+            if pressure and pressure.some and pressure.some.avg10:
+                return True
+    return False
+
+
 def _check_throttling(cgroup: CgroupFiles, node: AuditedNode) -> Iterator[Finding]:
     """Report usage above memory.high together with pressure. The thresholds are KEP-2570's."""
     audited = node.by_path.get(cgroup.path)

@@ -12,6 +12,7 @@ from memqos.cgroup.paths import is_below
 from memqos.cgroup.values import MAX
 from memqos.manifests.owners import workload_name
 from memqos.manifests.pod import Pod, to_bytes
+from memqos.memory_qos import rules
 from memqos.memory_qos.audit.events import (
     CgroupState,
     EventDelta,
@@ -128,9 +129,12 @@ def measure_workloads(
         skipped.append(SkippedCheck("stall-percentage", MissingInput.CAPTURE_TIME))
     if not any(delta.pressure for delta in deltas.values()):
         skipped.append(SkippedCheck("stalls", MissingInput.PRESSURE))
+    pod_deltas = [deltas[path] for path in pod_paths.values()]
+    if any(item.events is None and item.state != CgroupState.REMOVED for item in pod_deltas):
+        codes = (rules.THROTTLED.code, rules.OOM_KILL.code)
+        skipped += [SkippedCheck(code, MissingInput.CGROUP_FILES) for code in codes]
     if pod_paths and not names.pods:
         skipped.append(SkippedCheck("pod-names", MissingInput.PODS))
-    pod_deltas = [deltas[path] for path in pod_paths.values()]
     return Measurement(
         window=window,
         node_stall_percent=_node_stall_percent(deltas.get("/"), pod_deltas, window),

@@ -13,7 +13,8 @@ import pytest
 
 from memqos.adapters import doctor
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node import kernel_log
+from memqos.adapters.node import audit, kernel_log
+from memqos.cgroup.tree import CgroupTree
 from tests.support.examples import EXAMPLES
 from tests.support.permissions import unreadable
 from tests.support.program import CommandResult, memqos
@@ -216,3 +217,47 @@ def test_other_file_is_not_mistaken_for_the_kernel_log(tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "dev/kmsg")
 
     assert not kernel_log.has_kernel_log(Host(tmp_path))
+
+
+def test_log_without_kernel_messages_does_not_rule_out_kills() -> None:
+    result = run(PINNED, "--kernel-log", PINNED.with_name("pods.json"))
+
+    assert (result.code, statuses(result)[-1]) == (3, "UNKNOWN")
+
+
+def test_suggested_repair_reads_the_same_node() -> None:
+    root = EXAMPLES / "nodes/drifted"
+    pods = PINNED.with_name("pods.json")
+
+    result = run(root, "--kubelet-version", "1.36", "--kernel-log", KILL_LOG, "-f", pods)
+
+    steps = [step for item in result.json["findings"] for step in item["advice"]["steps"]]
+    (argv,) = [step["argv"] for step in steps if "--write" in (step["argv"] or ())]
+    assert set(argv[2:]) == {str(root), "--kubelet-version", "1.36", "--write"}
+
+
+@pytest.mark.usefixtures("workstation", "kmsg")
+def test_cgroups_of_a_workstation_are_not_judged(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(audit, "read_cgroups", lambda *_, **__: CgroupTree(cgroups=(), version=1))
+
+    result = run()
+
+    assert (result.code, statuses(result)[:3], problems(result)) == (3, ["UNKNOWN"] * 3, [])
+
+
+@pytest.mark.parametrize("name", ["memory.current", "memory.high"])
+def test_stall_without_its_files_skips_the_throttling_check(node: Path, name: str) -> None:
+    stall = "avg10=90.00 avg60=90.00 avg300=90.00 total=9"
+    for path in (node / KILLED_POD).glob(f"*/{name}"):
+        path.unlink()
+        path.with_name("memory.pressure").write_text(f"some {stall}\nfull {stall}\n")
+
+    assert {"check": "throttled", "needs": "cgroup-files"} in run(node).json["skippedChecks"]
+
+
+def test_measurement_without_counters_skips_their_checks(node: Path) -> None:
+    (node / KILLED_POD / "memory.events").unlink()
+
+    result = memqos("measure-events", "--before", PINNED, "--after", node, "-o", "json")
+
+    assert {"check": "oom-kill", "needs": "cgroup-files"} in result.json["skippedChecks"]

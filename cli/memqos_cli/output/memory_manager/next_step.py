@@ -18,7 +18,15 @@ from memqos_cli.installation import standalone_program
 
 #: The directories that are in sudo's PATH on every distribution.
 _SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
-_NOT_FORWARDED = ("output", "fail_on", "textfile", "drift_tolerance", "backup_dir")
+_NOT_FORWARDED = (
+    "output",
+    "fail_on",
+    "textfile",
+    "drift_tolerance",
+    "backup_dir",
+    "filenames",
+    "kernel_log",
+)
 
 
 def suggest_command(inputs: NodeInputs) -> Callable[[Remedy], Command]:
