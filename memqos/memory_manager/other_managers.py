@@ -129,7 +129,7 @@ def check_cpu_state(
     if config is not None and (error := cpu_manager_error(config, online_cpus)):
         return error
     # Text before the JSON comes from the tool that copied the file.
-    if checkpoint is None or checkpoint.lstrip(b"\0 \r\n")[:1] not in b"{":
+    if checkpoint is None or (b"\n{" in checkpoint and checkpoint.lstrip()[:1] != b"{"):
         return SkippedCheck(CPU_MANAGER_STATE.code, MissingInput.CPU_CHECKPOINT)
     try:
         state = parse_cpu_state(checkpoint, minor_version)
@@ -141,8 +141,11 @@ def check_cpu_state(
         outcome = _check_without_config(state, online_cpus)
     else:
         outcome = _check_with_config(state, config, online_cpus)
-    if isinstance(outcome, Finding) or state.has_valid_checksum:
+    if isinstance(outcome, Finding):
         return outcome
+    if state.has_valid_checksum:
+        skipped = SkippedCheck(CPU_MANAGER_STATE.code, MissingInput.RUNTIME_CONTAINERS)
+        return skipped if state.has_container_ids else outcome
     if is_first_format(checkpoint):
         skipped = SkippedCheck(CPU_MANAGER_STATE.code, MissingInput.KUBELET_VERSION)
         return skipped if version_assumed else _stale(FIRST_FORMAT)

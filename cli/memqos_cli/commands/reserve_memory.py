@@ -84,6 +84,7 @@ def command(
 
     SNAPSHOT is the same as --root. The default is this machine, if it has kubelet's root
     directory. Elsewhere, pass a copy of the node's CHECKPOINT, or its NUMA nodes with --numa-node.
+    '-' reads a checkpoint from standard input, and '--root -' reads a snapshot.
 
     Exits 1 if no valid reservation exists, or if the pod is rejected.
 
@@ -94,7 +95,7 @@ def command(
       memqos reserve-memory --machine-info machine.json --kube-reserved memory=4Gi --pod-size 9Gi
     """
     host, checkpoint = open_source(source, host)
-    require_one_stdin(*kubelet_config, machine_info)
+    require_one_stdin(checkpoint, *kubelet_config, machine_info)
     overrides = system_reserved | kube_reserved | eviction_hard
     validation, machine_source = read_reservation_input(
         host,

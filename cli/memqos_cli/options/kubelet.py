@@ -31,17 +31,10 @@ from memqos_cli.output.terminal import note
 
 
 class CheckpointCommand(ReportCommand):
-    """A CLI command that saves its unparsed arguments.
-
-    memqos reuses the arguments when it suggests which command to run next.
-    """
+    """A CLI command that takes either a checkpoint or a snapshot."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Save the arguments, then parse them.
-
-        If the CHECKPOINT argument is a snapshot, treat it as if it had been passed with --root.
-        """
-        ctx.meta["arguments"] = tuple(args)
+        """Parse the arguments. If CHECKPOINT is a snapshot, treat it like --root."""
         remaining = super().parse_args(ctx, args)
         path = None if ctx.resilient_parsing else ctx.params["checkpoint"]
         if path and _is_snapshot(path) and ctx.params["host"].root == "/":
@@ -67,7 +60,7 @@ def open_source(source: str | None, host: Host) -> tuple[Host, str | None]:
     """Return the node and the checkpoint for an argument that is a snapshot or a checkpoint."""
     if source is None:
         return host, None
-    if is_checkpoint_file(source):
+    if source == "-" or is_checkpoint_file(source):
         return host, source
     if host.root != "/":
         raise click.UsageError("--root and SNAPSHOT cannot be used together")

@@ -64,7 +64,7 @@ def _forecast_input(item: Input, options: ForecastOptions) -> NodeForecast:
     if isinstance(item, ResultDocument):
         location = f"{item.source}: line {item.line}"
         return NodeForecast(
-            name=location, error=f"{location}: expected a snapshot, got a validation result"
+            name=location, error=f"{location}: expected a snapshot, got a JSON document"
         )
     try:
         report = forecast_node(item.path, open_host(item.path), options)

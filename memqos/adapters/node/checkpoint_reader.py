@@ -274,7 +274,7 @@ def _is_live(host: Host, checkpoint: str | None, root_dir: str) -> bool:
     """Return whether the checkpoint is in kubelet's root directory on a live node."""
     if checkpoint is None:
         return host.root == "/" or host.exists(f"{root_dir}/pods".lstrip("/"))
-    return os.path.isdir(os.path.join(os.path.dirname(checkpoint), "pods"))
+    return checkpoint != "-" and os.path.isdir(os.path.join(os.path.dirname(checkpoint), "pods"))
 
 
 def _find_machine(
@@ -415,10 +415,10 @@ def _check_local_machine(
         return ()
     default_dir = os.path.dirname(CHECKPOINT)
     checkpoint_dir = os.path.dirname(os.path.abspath(checkpoint))
-    if checkpoint_dir == f"/{default_dir}":
+    if checkpoint != "-" and checkpoint_dir == f"/{default_dir}":
         return ()
     # A custom root directory, such as /var/lib/k0s/kubelet, contains a pods directory.
-    has_kubelet = host.exists(default_dir) or os.path.isdir(f"{checkpoint_dir}/pods")
+    has_kubelet = host.exists(default_dir) or _is_live(host, checkpoint, default_dir)
     if not has_kubelet:
         try:
             require_matching_machine(inputs)
@@ -474,7 +474,9 @@ def read_reservation_input(
     if machine is not None:
         return inputs, _machine_source(host, machine_info)
     if checkpoint is not None and inputs.stored_state:
-        return evolve(inputs, machine=recorded_machine(inputs.stored_state)), checkpoint
+        return evolve(inputs, machine=recorded_machine(inputs.stored_state)), _machine_source(
+            host, checkpoint
+        )
     return inputs, ""
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import posixpath
 from collections.abc import Iterable
 
@@ -16,11 +17,17 @@ ONLINE_CPUS = "sys/devices/system/cpu/online"
 
 
 def read_cpu_checkpoint(host: Host, root_dir: str) -> bytes | None:
-    """Read ``cpu_manager_state`` in kubelet's root directory; None if missing or unreadable."""
+    """Read ``cpu_manager_state`` in kubelet's root directory; None if it is missing.
+
+    Raises:
+        HostIOError: The file exists, but cannot be read.
+    """
     path = posixpath.join(root_dir, CPU_CHECKPOINT).lstrip("/")
     try:
         return host.read(path, limit=CHECKPOINT_LIMIT)
-    except HostIOError:
+    except HostIOError as error:
+        if error.errno not in (errno.ENOENT, errno.ENOTDIR):
+            raise
         return None
 
 

@@ -218,8 +218,11 @@ def _add_checkpoint(host: Host, snapshot: Snapshot) -> None:
         snapshot.directories.add(os.path.dirname(CHECKPOINT))
     else:
         snapshot.files[CHECKPOINT] = checkpoint
-    if (cpu_checkpoint := read_cpu_checkpoint(host, root_dir)) is not None:
-        snapshot.files[f"{os.path.dirname(CHECKPOINT)}/{CPU_CHECKPOINT}"] = cpu_checkpoint
+    try:
+        if (cpu_checkpoint := read_cpu_checkpoint(host, root_dir)) is not None:
+            snapshot.files[f"{os.path.dirname(CHECKPOINT)}/{CPU_CHECKPOINT}"] = cpu_checkpoint
+    except MemqosError as error:
+        snapshot.needed.append(str(error))
     if online_cpus := host.find_text(ONLINE_CPUS):
         snapshot.files[ONLINE_CPUS] = online_cpus.encode()
     root_dir = read_recorded_root_dir(host) or root_dir

@@ -9,7 +9,7 @@ import json
 from collections.abc import Mapping
 from typing import Final
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from memqos.errors import InputError
 from memqos.formats import fields
@@ -33,6 +33,8 @@ class CPUState:
         assigned: The exclusive CPUs of all containers.
         pod_assigned: The CPUs of pods with pod-level resources.
         has_valid_checksum: Whether kubelet accepts the checksum.
+        has_container_ids: Whether the assignments are in format v1. kubelet migrates them only if
+            the container runtime still has all of those containers.
     """
 
     policy: str
@@ -40,6 +42,7 @@ class CPUState:
     assigned: frozenset[int]
     pod_assigned: frozenset[int]
     has_valid_checksum: bool
+    has_container_ids: bool = False
 
 
 def parse_cpu_state(checkpoint: bytes, minor_version: int) -> CPUState:
@@ -58,7 +61,9 @@ def parse_cpu_state(checkpoint: bytes, minor_version: int) -> CPUState:
             return _state(fields.mapping(json.loads(data), "$.data"), is_valid=is_valid)
         if is_first_format(checkpoint):
             is_valid = not kubelet_has(minor_version, Feature.NO_CPU_CHECKPOINT_V1)
-            return _state({**document, "podEntries": None}, is_valid=is_valid)
+            by_id = document.get("entries")
+            migrated = {**document, "entries": {"": by_id}, "podEntries": None}
+            return evolve(_state(migrated, is_valid=is_valid), has_container_ids=bool(by_id))
         return _legacy_state(document, minor_version)
     except (ValueError, RecursionError):
         raise InputError("not a valid CPU Manager checkpoint") from None
@@ -81,22 +86,25 @@ def legacy_checksum(document: Mapping[str, object], *, has_pods: bool, suffix: s
 
 
 def is_first_format(checkpoint: bytes) -> bool:
-    """Return whether ``cpu_manager_state`` has a valid checksum of format v1, and no assignments.
+    """Return whether ``cpu_manager_state`` is in format v1, with a checksum that kubelet accepts.
 
     kubelet rewrites the file only when the state changes, so such a file survives upgrades.
     """
     try:
         document = fields.mapping(json.loads(checkpoint), "$")
+        entries = fields.string_map(document.get("entries"), "$.entries")
         dump = (
             f"(*state.{_STRUCT_NAME}){{PolicyName:(string){_string(document, 'policyName')} "
             f"DefaultCPUSet:(string){_string(document, 'defaultCpuSet')} "
-            "Entries:(map[string]string)map[] Checksum:(checksum.Checksum)0}"
+            f"Entries:(map[string]string){_dump_map(entries)} Checksum:(checksum.Checksum)0}}"
         )
         checksum = fnv1a_32(dump.encode())
     except (InputError, ValueError, RecursionError):
         return False
-    has_more = document.get("entries") or document.get("data") or document.get("dataChecksum")
-    return not has_more and document.get("checksum") == checksum
+    if document.get("data") or document.get("dataChecksum"):
+        return False
+    # kubelet accepts a missing checksum, and then only the entries tell the formats apart.
+    return document["checksum"] == checksum if document.get("checksum") else bool(entries)
 
 
 def _legacy_state(document: Mapping[str, object], minor_version: int) -> CPUState:

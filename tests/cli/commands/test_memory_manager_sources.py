@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.examples import EXAMPLES
+from tests.support.permissions import unreadable
 from tests.support.program import memqos
 
 
@@ -14,6 +15,16 @@ REPORTS = Path(__file__).parents[2] / "data" / "reports"
 STATE = REPORTS / "validate-checkpoint/checkpoint-without-its-node/state.json"
 CONFIG = REPORTS / "reserve-memory/reserve-memory-on-a-workstation/kubelet.yaml"
 TALOS = "version: v1alpha1\nmachine:\n  type: worker\n"
+# From the test "Restore checkpoint with migration" of kubelet's CPU Manager.
+FIRST_FORMAT = {
+    "policyName": "none",
+    "defaultCpuSet": "1-3",
+    "entries": {"containerID1": "4-6", "containerID2": "1-3"},
+    "checksum": 3680390589,
+}
+CPU_STATE = "var/lib/kubelet/cpu_manager_state"
+
+pytestmark = pytest.mark.usefixtures("workstation")
 
 
 @pytest.fixture
@@ -128,3 +139,62 @@ def test_log_with_a_rejected_pod_names_the_command(reason: str) -> None:
     log = f'I1021 22:44:38.101202 2001 kubelet.go:2400] "Pod admission denied" reason="{reason}"\n'
 
     assert "--pod-size" in memqos("validate-checkpoint", "-", stdin=log.encode()).err
+
+
+def test_checkpoint_on_standard_input_is_a_copy_in_any_directory(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "pods").mkdir()
+    monkeypatch.chdir(tmp_path)
+    state = STATE.read_bytes()
+
+    reservation = memqos("reserve-memory", "-", "--pod-size", "80Gi", "-o", "json", stdin=state)
+
+    assert reservation.json["pod"]["numaNodes"] == [1]
+    assert memqos("validate-checkpoint", "-", stdin=state).code == 3
+
+
+def test_incomplete_copy_is_not_taken_for_lost_memory(node: Path) -> None:
+    (node / "sys/devices/system/node/node0/meminfo").unlink()
+
+    document = memqos("validate-checkpoint", node, "-o", "json").json
+
+    assert (document["status"], document["findings"]) == ("UNKNOWN", [])
+
+
+@pytest.mark.parametrize(
+    ("version", "checksum", "loads"),
+    [
+        ("1.36", 3680390589, True),
+        ("1.36", 0, True),
+        ("1.36", 1, False),
+        ("1.37", 3680390589, False),
+    ],
+)
+def test_first_cpu_format_with_assignments_depends_on_the_containers(
+    node: Path, version: str, checksum: int, loads: bool
+) -> None:
+    (node / CPU_STATE).write_text(json.dumps(FIRST_FORMAT | {"checksum": checksum}))
+
+    document = memqos("validate-checkpoint", node, "--kubelet-version", version, "-o", "json").json
+
+    skipped = {"check": "cpu-manager-state", "needs": "runtime-containers"}
+    assert (skipped in document["skippedChecks"]) is loads
+    assert ("cpu-manager-state" in [item["code"] for item in document["findings"]]) is not loads
+
+
+@pytest.mark.parametrize("content", [b"garbage\n", b"\xff\xfe\x01", b"[]"])
+def test_cpu_state_that_is_not_a_json_object_is_rejected(node: Path, content: bytes) -> None:
+    (node / CPU_STATE).write_bytes(content)
+
+    findings = memqos("validate-checkpoint", node, "-o", "json").json["findings"]
+
+    assert "cpu-manager-state" in [item["code"] for item in findings]
+
+
+def test_forbidden_cpu_state_is_unknown(tmp_path: Path) -> None:
+    node = shutil.copytree(EXAMPLES / "before-reboot", tmp_path / "node")
+    (node / CPU_STATE).write_text("")
+
+    with unreadable(node / CPU_STATE):
+        assert memqos("validate-checkpoint", node).code == 3

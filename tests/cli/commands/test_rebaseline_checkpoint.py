@@ -145,6 +145,7 @@ def test_running_kubelet_blocks_the_write_unless_forced(root: Path) -> None:
     result = memqos("rebaseline-checkpoint", "--root", root, "--write")
     assert result.code == 1
     assert "proc/4711: a kubelet is running" in " ".join(result.out.split())
+    assert "--force" not in memqos("rebaseline-checkpoint", root, "--write", "-o", "json").out
     assert memqos("rebaseline-checkpoint", "--root", root, "--write", "--force").code == 0
 
 
