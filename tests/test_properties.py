@@ -179,7 +179,7 @@ def test_effective_protection_is_limited_by_parent_and_own_value(rng: Random) ->
         for path in rng.sample(paths[1:], len(paths) - 1)
     ]
     tree = CgroupTree(cgroups=tuple(cgroups), recursive=is_recursive)
-    by_path = {item.cgroup.path: item for item in effective_protection(tree)}
+    by_path = {item.cgroup.path: item for item in effective_protection(tree.ordered(), 4096)}
     for path, item in by_path.items():
         parent = by_path.get(path.rpartition("/")[0])
         for own, effective, parent_effective in (

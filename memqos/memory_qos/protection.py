@@ -15,8 +15,7 @@ from attrs import frozen
 from memqos.cgroup import CgroupFiles, CgroupTree
 from memqos.cgroup.paths import parent_of
 from memqos.cgroup.values import MAX, parse_size
-from memqos.errors import InputError, require_page_size, require_type
-from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
+from memqos.errors import InputError
 from memqos.serialize import pick
 
 
@@ -98,16 +97,16 @@ class EffectiveProtection:
 
 
 def effective_protection(
-    tree: CgroupTree, *, page_size: int | None = None, reclaim_root: str = "/"
+    tree: CgroupTree, page_size: int, reclaim_root: str = "/"
 ) -> tuple[EffectiveProtection, ...]:
     """Calculate the effective memory.min and memory.low of every cgroup in a tree.
 
     Source: ``effective_protection`` in the kernel's ``mm/page_counter.c``.
 
     Args:
-        tree: Cgroups with memory.current, memory.min and memory.low. If the mount options are
-            unknown, memory_recursiveprot is assumed.
-        page_size: The page size in bytes. Defaults to the tree's, then to 4096.
+        tree: Cgroups with memory.current, memory.min and memory.low, sorted by path. If the mount
+            options are unknown, memory_recursiveprot is assumed.
+        page_size: The page size in bytes.
         reclaim_root: The cgroup that reached its limit, or ``/`` for node-wide pressure. Its own
             protection does not apply.
 
@@ -115,34 +114,15 @@ def effective_protection(
         One result for each cgroup at or below `reclaim_root`, sorted by path.
 
     Raises:
-        InputError: The tree is malformed or uses cgroup v1, or `reclaim_root` is not in it.
+        InputError: The tree is malformed, or `reclaim_root` is not in it.
 
     Example:
         >>> from memqos.cgroup import CgroupFiles, CgroupTree
         >>> files = {"memory.current": "8192", "memory.min": "4096"}
         >>> tree = CgroupTree(cgroups=(CgroupFiles("/a", 0, files),))
-        >>> effective_protection(tree)[0].effective_min
+        >>> effective_protection(tree, 4096)[0].effective_min
         4096
     """
-    require_type(tree, CgroupTree, "tree")
-    if page_size is not None:
-        require_page_size(page_size)
-    if tree.version == 1:
-        raise InputError("a cgroup v1 hierarchy is not supported; use cgroup v2")
-    page_size = page_size or tree.page_size or DEFAULT_PAGE_SIZE
-    protections = tree_protection(tree.ordered(), page_size, reclaim_root)
-    if all(item.cgroup.usage is None for item in protections):
-        raise InputError(
-            "no child cgroup has memory.current; pass the node's cgroup tree, not the one "
-            "visible inside a container"
-        )
-    return protections
-
-
-def tree_protection(
-    tree: CgroupTree, page_size: int, reclaim_root: str
-) -> tuple[EffectiveProtection, ...]:
-    """Calculate `effective_protection`, but accept a tree without usage."""
     cgroups = [_parse_memory(cgroup) for cgroup in tree.cgroups if cgroup.path != "/"]
     if reclaim_root != "/" and reclaim_root not in {cgroup.path for cgroup in cgroups}:
         raise InputError("there is no such cgroup", source=reclaim_root)

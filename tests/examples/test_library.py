@@ -25,7 +25,6 @@ from memqos.memory_manager.kubelet_log import explain_log
 from memqos.memory_manager.remediation.advice import advise
 from memqos.memory_qos.audit.events import CgroupState
 from memqos.memory_qos.canary.report import measure_events
-from memqos.memory_qos.protection import effective_protection
 from memqos.oom.candidates import select_victim_in_tree
 from memqos.oom.killable import find_killable
 from memqos.oom.recording import replay
@@ -200,7 +199,6 @@ CALLS: list[Callable[[], object]] = [
     lambda: memory_qos.plan_cgroups(BYTES),
     lambda: memory_qos.audit_cgroups(TEXT),
     lambda: memory_qos.audit_cgroups(CgroupTree(), BYTES),
-    lambda: effective_protection(TEXT),
     lambda: select_victim_in_tree(TEXT, {}),
     lambda: select_victim_in_tree(oom.parse_config(), TEXT),
     lambda: list(replay(TEXT, [])),

@@ -13,7 +13,6 @@ from memqos.cgroup import CgroupTree
 from memqos.errors import InputError
 from memqos.manifests import NodeFacts
 from memqos.memory_manager import Hugepages, Machine, NUMANode
-from memqos.memory_qos.protection import effective_protection
 from memqos.oom import parse_config
 
 
@@ -65,7 +64,6 @@ def test_wrong_type_raises_type_error(
     [
         (NodeFacts, "capacity_bytes", -1),
         (NodeFacts, "page_size", 0),
-        (partial(effective_protection, CgroupTree()), "page_size", -4096),
         (NodeFacts, "cgroup_version", 3),
         (numa_node, "id", -1),
         (numa_node, "memory_bytes", 2**64),

@@ -58,7 +58,7 @@ from memqos.memory_qos.model import KUBEPODS, Plan
 from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.planner import validate_and_calculate
 from memqos.memory_qos.plan.resize_checks import resize_findings
-from memqos.memory_qos.protection import EffectiveProtection, tree_protection
+from memqos.memory_qos.protection import EffectiveProtection, effective_protection
 from memqos.results import MissingInput, MissingInputError, SkippedCheck
 from memqos.serialize import document, pick
 
@@ -286,7 +286,7 @@ def audit_cgroups(
         audit = audit_with(reading, settings)
         if not rollback:
             audit = _match_version(audit, partial(audit_with, reading))
-        return evolve(audit, effective=tree_protection(reading, node.page_size, reclaim_root))
+        return evolve(audit, effective=effective_protection(reading, node.page_size, reclaim_root))
 
     audit = audit_tree(tree.ordered())
     report = audit.report
