@@ -10,9 +10,10 @@ from typing import TYPE_CHECKING
 from attrs import evolve
 
 from memqos import doctor
+from memqos.adapters.errors import describe_error
 from memqos.adapters.fs.files import MAX_LOG_BYTES, decode_log, read_input
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.audit import AuditInput, describe_error, read_audit_input
+from memqos.adapters.node.audit import AuditInput, read_audit_input
 from memqos.adapters.node.capture_time import read_capture_time, read_uptime
 from memqos.adapters.node.checkpoint_reader import NodeInputs, read_node_inputs
 from memqos.adapters.node.checkpoint_report import report_node

@@ -218,7 +218,12 @@ class CgroupNames:
         names = [name for uid, name in self.pods.items() if uid in present]
         in_any_namespace = (name for name in names if name.endswith(f"/{pod}"))
         suggestion = next(in_any_namespace, None) or nearest(pod, names)
-        return f"; did you mean {suggestion}?" if suggestion else ""
+        if suggestion:
+            return f"; did you mean {suggestion}?"
+        if not names:
+            return "; none of the known pods is on this node"
+        more = f" and {len(names) - 5} more" if len(names) > 5 else ""
+        return f"; it has {', '.join(sorted(names)[:5])}{more}"
 
 
 def name_cgroups(

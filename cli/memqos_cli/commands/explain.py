@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+
 import click
 
 from memqos._util import did_you_mean
@@ -11,6 +13,12 @@ from memqos_cli.output.codes import entry_text, index_text
 from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.screen import sections
 from memqos_cli.output.terminal import write
+
+
+_LOG_HINT = (
+    "to analyze a log, use 'memqos explain-oom FILE' for OOM kills and evictions, or "
+    "'memqos validate-checkpoint FILE' for a kubelet that does not start"
+)
 
 
 def _complete(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
@@ -34,7 +42,7 @@ def command(code: str | None, list_all: bool) -> None:
       memqos explain --list
     """
     if list_all == (code is not None):
-        raise click.UsageError("pass either a CODE or --list")
+        raise click.UsageError(f"pass either a CODE or --list; {_LOG_HINT}")
     if code is None:
         write(index_text(code_texts()))
     else:
@@ -51,6 +59,8 @@ def _look_up(code: str) -> list[CodeText]:
         return exact
     if similar := [entry for entry in entries if _normalize(entry.code) == _normalize(code)]:
         return similar
+    if code == "-" or "\n" in code or os.path.exists(code):  # noqa: PTH110  # Path can raise.
+        raise click.UsageError(f"expected a code, not a file; {_LOG_HINT}")
     codes = [entry.code for entry in entries]
     # The argument may be a phrase from the text output, which the examples quote.
     quoted_by = [entry.code for entry in entries if code.lower() in entry.example.lower()]

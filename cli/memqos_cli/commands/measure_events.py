@@ -13,7 +13,7 @@ from attrs import evolve
 
 from memqos.adapters.fs.files import write_atomically
 from memqos.adapters.fs.host import Host
-from memqos.adapters.fs.roots import open_host
+from memqos.adapters.fs.roots import compression_of, open_host
 from memqos.adapters.node.cgroups import (
     CGROUP_MOUNT,
     EVENT_FILES,
@@ -49,7 +49,7 @@ _SNAPSHOT_PATH = click.Path(readable=False)
 
 
 @click.command(cls=ReportCommand, kind="EventDeltas")
-@click.argument("paths", nargs=-1, metavar="[PATH...]")
+@click.argument("paths", nargs=-1, metavar="[PATH... | BEFORE AFTER]")
 @live_root_option(f"; {_SNAPSHOT_HINT}")
 @cgroup_root_option
 @selector_options
@@ -88,17 +88,24 @@ def command(
     """Measure throttling, OOM kills and memory stalls over an interval.
 
     Reads memory.events, memory.pressure and memory.current twice, or compares two snapshots. PATH
-    limits the report to a cgroup, such as /kubepods.slice, and its descendants. Events are counted
-    in the cgroup where they occurred. With -o json, --watch prints one document per line. Exits 1
-    if a finding matches --fail-on.
+    limits the report to a cgroup, such as /kubepods.slice, and its descendants. BEFORE and AFTER
+    are the same as --before and --after. Events are counted in the cgroup where they occurred.
+    With -o json, --watch prints one document per line. Exits 1 if a finding matches --fail-on.
 
     \b
     Examples:
       memqos measure-events --interval 10s
       memqos measure-events --pod default/web --container nginx --watch
-      memqos measure-events --before monday.tar --after tuesday.tar -o json
+      memqos measure-events monday.tar tuesday.tar -o json
       memqos measure-events --interval 10m --diff off.json
     """
+    if before is None and after is None and any(map(_is_snapshot, paths)):
+        if len(paths) != 2:
+            raise click.UsageError(
+                "pass two snapshots, the earlier one first; to also select a PATH, pass them "
+                "with --before and --after"
+            )
+        (before, after), paths = paths, ()
     if (before is None) != (after is None):
         raise click.UsageError("pass both --before and --after")
     if paths and (selection.pod is not None or selection.pid is not None):
@@ -140,6 +147,17 @@ def command(
         show = print_result if watch else finish
         show(measured, output, metrics if output.format == "prometheus" else text, hints=hints)
         old = new
+
+
+def _is_snapshot(argument: str) -> bool:
+    """Return whether an argument names a snapshot instead of a cgroup."""
+    if argument == "-" or compression_of(argument) is not None:
+        return True
+    path = Path(argument)
+    try:
+        return path.is_file() or (bool(path.name) and (path / CGROUP_MOUNT).is_dir())
+    except OSError:
+        return False
 
 
 def _read_live(host: Host, cgroup_root: str | None, interval: float) -> Iterator[CgroupTree]:

@@ -14,8 +14,8 @@ import click
 
 from memqos._util import did_you_mean
 from memqos.adapters.fs.host import Host
-from memqos.adapters.fs.roots import open_host
-from memqos.errors import InputError
+from memqos.adapters.fs.roots import compression_of, open_host
+from memqos.errors import HostIOError, InputError
 from memqos.formats.api_fields import FieldValidation
 from memqos.formats.duration import parse_duration
 from memqos.quantity import parse_quantity
@@ -57,6 +57,17 @@ class _HostType(click.ParamType):  # type: ignore[type-arg]  # not generic in cl
 
     def convert(self, value: Any, _param: Any, _ctx: Any) -> Host:
         return value if isinstance(value, Host) else open_host(str(value))
+
+
+class _SnapshotType(_HostType):
+    def convert(self, value: Any, param: Any, ctx: Any) -> Host:
+        try:
+            return super().convert(value, param, ctx)
+        except HostIOError as error:
+            takes_pods = any("-f" in option.opts for option in ctx.command.params)
+            if takes_pods and error.errno is None and compression_of(value) is None:
+                raise InputError(f"{error}; if it is a pod list, pass it with -f") from error
+            raise
 
 
 class _LiveHostType(_HostType):
@@ -131,7 +142,7 @@ root_option = click.option(
 def snapshot_options(command: Callable[..., None]) -> Callable[..., None]:
     """Add --root and an equivalent SNAPSHOT argument. The command receives either as ``host``."""
 
-    @click.argument("snapshot", type=_HostType(), required=False, metavar="[SNAPSHOT]")
+    @click.argument("snapshot", type=_SnapshotType(), required=False, metavar="[SNAPSHOT]")
     @root_option
     @wraps(command)
     def wrapper(*, snapshot: Host | None, host: Host, **options: Any) -> None:

@@ -9,8 +9,9 @@ from typing import Any
 import click
 from attrs import evolve, frozen
 
+from memqos.adapters.errors import describe_error
 from memqos.errors import MemqosError
-from memqos.findings import Note, Report, RuleGroup, Severity
+from memqos.findings import Report, RuleGroup, Severity
 from memqos.serialize import document
 from memqos_cli.options.common import Command, option_group, output_option
 from memqos_cli.output.help import GroupedCommand
@@ -95,7 +96,7 @@ class ReportCommand(GroupedCommand):
         except MemqosError as error:
             requested = ctx.params.get("output") or self._requested_format(ctx, arguments)
             if requested in (*DOCUMENT_FORMATS, *CI_FORMATS):
-                result = _Unchecked(self.kind, Report(unchecked=[Note.from_error(error)]))
+                result = _Unchecked(self.kind, Report(unchecked=[describe_error(error)]))
                 output = _plain_output(ctx, requested)
                 with suppress(OSError):  # the original error matters more
                     write_report(result, output)

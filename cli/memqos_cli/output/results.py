@@ -8,6 +8,7 @@ import shlex
 from collections.abc import Iterable, Mapping
 from typing import Final
 
+from memqos.adapters.errors import describe_error
 from memqos.errors import MemqosError
 from memqos.findings import Note
 from memqos.kubelet.flags import format_flag
@@ -159,7 +160,7 @@ def note_text(note: Note, hints: Mapping[MissingInput, str] = HINTS) -> str:
 
 def error_text(error: MemqosError) -> str:
     """Format an error. If an input is missing, name the option that supplies it."""
-    return note_text(Note.from_error(error))
+    return note_text(describe_error(error))
 
 
 def _paragraph(text: str, indent: int, hanging: int = 2) -> str:

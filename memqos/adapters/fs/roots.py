@@ -12,7 +12,7 @@ from memqos.errors import HostIOError, require_type
 
 
 #: The path of ``/``, a mounted host or a snapshot, or a `Host` that is already open.
-Root = Union[str, "os.PathLike[str]", Host]
+Root = Union[str, os.PathLike[str], Host]
 
 #: The tarfile compression mode for each file name suffix.
 ARCHIVES = {".tar": "", ".tar.gz": "gz", ".tgz": "gz", ".tar.bz2": "bz2", ".tar.xz": "xz"}

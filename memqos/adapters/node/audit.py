@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import errno
-import os
 from collections.abc import Callable, Collection
 
 from attrs import evolve, frozen
 
+from memqos.adapters.errors import describe_error
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import Root, open_host
 from memqos.adapters.node.cgroups import (
@@ -21,7 +20,7 @@ from memqos.adapters.node.kubelet_config import read_kubelet_config
 from memqos.adapters.node.kubelet_flags import find_root_dir
 from memqos.adapters.node.memory import locate_checkpoint, read_checkpoint
 from memqos.cgroup.tree import CgroupTree
-from memqos.errors import HostIOError, InputError, MemqosError
+from memqos.errors import InputError, MemqosError
 from memqos.findings import Note, Report
 from memqos.kubelet.config import KubeletConfig
 from memqos.manifests.clients import NodeInput, as_node
@@ -203,14 +202,6 @@ def _read_assignments(
         for uid, in_pod in (loaded.content.entries or {}).items()
     }
     return NUMAAssignments(frozenset(loaded.content.machine_state or ()), containers)
-
-
-def describe_error(error: MemqosError) -> Note:
-    """Describe input that cannot be used, and say if reading it needs root."""
-    is_denied = isinstance(error, HostIOError) and error.errno in (errno.EACCES, errno.EPERM)
-    if is_denied and os.geteuid() != 0:
-        return Note(str(error), MissingInput.ROOT_ACCESS)
-    return Note.from_error(error)
 
 
 def audit_node(

@@ -1,0 +1,62 @@
+"""Common mistakes get a hint that says what to run instead."""
+
+import os
+import shutil
+from pathlib import Path
+
+import pytest
+
+from tests.support.examples import EXAMPLES
+from tests.support.permissions import unreadable
+from tests.support.program import memqos
+
+
+@pytest.fixture(autouse=True)
+def in_example_node(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(EXAMPLES / "worker-1")
+
+
+@pytest.mark.parametrize(
+    ("command", "code", "hint"),
+    [
+        ("doctor --json", 2, "'-o json'"),
+        ("plan-cgroups --yaml", 2, "'-o yaml'"),
+        ("explain --json", 2, "No such option"),
+        ("explain ../dmesg.txt", 2, "memqos explain-oom FILE"),
+        ("explain kubelet.log", 2, "memqos validate-checkpoint FILE"),
+        ("explain -", 2, "memqos explain-oom FILE"),
+        ("audit-cgroups pods.json", 3, "pass it with -f"),
+        ("doctor pods.json", 3, "pass it with -f"),
+        ("audit-cgroups after.tar.gz --pod other/thing", 3, "shop/db-worker-1, "),
+        ("measure-events after.tar.gz", 2, "pass two snapshots"),
+        ("measure-events rebooted after.tar.gz /kubepods", 2, "--before and --after"),
+        ("measure-events before.tar.gz missing", 3, "missing: No such file"),
+    ],
+)
+def test_mistake_gets_a_hint(command: str, code: int, hint: str) -> None:
+    result = memqos(*command.split())
+
+    assert result.code == code
+    assert hint in result.err
+
+
+def test_two_arguments_of_measure_events_are_snapshots() -> None:
+    result = memqos("measure-events", "before.tar.gz", "after.tar.gz")
+
+    assert result.code == 1
+    assert result == memqos("measure-events", "--before=before.tar.gz", "--after=after.tar.gz")
+
+
+@pytest.mark.parametrize("command", ["validate-checkpoint", "rebaseline-checkpoint", "doctor"])
+@pytest.mark.parametrize("user", [0, 1000])
+def test_denied_permission_suggests_root_to_other_users(
+    command: str, user: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    root = shutil.copytree(Path("rebooted"), tmp_path / "node")
+    monkeypatch.setattr(os, "geteuid", lambda: user)
+
+    with unreadable(root / "var/lib/kubelet/memory_manager_state"):
+        result = memqos(command, "--root", root)
+
+    assert result.code == 3
+    assert ("Run as root" in " ".join((result.out + result.err).split())) == (user != 0)
