@@ -1,0 +1,22 @@
+"""Check the project's GitHub workflow, and the example for users."""
+
+import subprocess
+
+import pytest
+
+from tests.support.screens import ROOT
+from tests.support.tools import conda_program
+
+
+@pytest.mark.tools
+@pytest.mark.parametrize(
+    "workflow", [".github/workflows/test.yaml", "examples/ci/github-workflow.yaml"]
+)
+def test_actionlint_has_no_findings(workflow: str) -> None:
+    actionlint = conda_program("actionlint", "actionlint=1.7.12")
+
+    process = subprocess.run(
+        [actionlint, workflow], cwd=ROOT, capture_output=True, text=True, check=False
+    )
+
+    assert (process.returncode, process.stdout, process.stderr) == (0, "", "")
