@@ -1,5 +1,6 @@
 """Sphinx configuration for the site and the man pages. Build them with `make docs`."""
 
+import re
 import shutil
 from enum import Enum
 from importlib import import_module
@@ -15,6 +16,7 @@ from memqos_cli.main import COMMAND_GROUPS, COMMANDS, cli
 
 HERE = Path(__file__).parent
 GENERATED = HERE / "generated"
+ROOT_PAGES = ("CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md")
 PUBLIC_MODULES = (
     "memqos",
     "memqos.adapters",
@@ -44,8 +46,7 @@ man_pages = [
     for name, summary in COMMANDS.items()
 ]
 myst_heading_anchors = 3
-# Some links point to files outside the site. tests/examples/test_docs.py checks them.
-suppress_warnings = ["myst.xref_missing", "misc.highlighting_failure"]
+suppress_warnings = ["misc.highlighting_failure"]
 copybutton_prompt_text = "$ "
 copybutton_line_continuation_character = "\\"
 default_role = "literal"
@@ -75,16 +76,32 @@ def write_commands(directory: Path) -> None:
 
 
 def write_rules(directory: Path) -> None:
-    """Write a page for each group of rules."""
+    """Write a page for each group of rules, and one table of all rules."""
+    rows = {}
     for group in RULE_GROUPS:
         sections = [f"# {group.title}\n\n{group.introduction}\n"]
         for rule in group:
             source = f"<{rule.source}>" if rule.source.startswith("https://") else rule.source
             sections.append(
-                f"## {rule.code}\n\n{rule.summary}\n\n- Cause: {rule.cause}\n- Fix: {rule.fix}\n"
-                f"- Example: {rule.example}\n- Correction: {rule.correction}\n- Source: {source}\n"
+                f"## {rule.code}\n\n{rule.summary}\n\n- Severity: {rule.severity}\n"
+                f"- Cause: {rule.cause}\n- Fix: {rule.fix}\n- Example: {rule.example}\n"
+                f"- Correction: {rule.correction}\n- Source: {source}\n"
             )
+            link = f"[`{rule.code}`](generated/codes/{group.page}.md#{rule.code})"
+            summary = rule.summary.replace("|", r"\|")
+            rows[rule.code] = f"| {link} | {rule.severity} | {summary} |"
         (directory / f"{group.page}.md").write_text("\n".join(sections))
+    table = ["| Code | Severity | Summary |", "| --- | --- | --- |", *map(rows.get, sorted(rows))]
+    (directory.parent / "rules.txt").write_text("\n".join(table))
+
+
+def write_root_pages(directory: Path) -> None:
+    """Copy the pages in the repository's root, and adjust their links."""
+    for name in ROOT_PAGES:
+        text = (HERE.parent / name).read_text(encoding="utf-8")
+        text = text.replace("](docs/", "](../")
+        text = re.sub(r"\]\((?=(?:examples|memqos|tests)/)", "](../../", text)
+        (directory / name).write_text(text, encoding="utf-8")
 
 
 def write_api(directory: Path) -> None:
@@ -114,17 +131,17 @@ def keep_summary_intact(_app: Any, kind: str, *arguments: Any) -> None:
         lines[0] = f": {lines[0]}"
 
 
-def unlink_repository_files(_app: Any, doctree: Any, _name: str) -> None:
-    """Replace links to files outside the site with their text."""
-    for node in list(doctree.findall(lambda node: node.tagname == "reference")):
-        if str(node.get("refid", "")).startswith("../"):
-            node.replace_self(node.children)
+def link_root_pages(_app: Any, name: str, source: list[str]) -> None:
+    """Point the links to pages in the repository's root at their copies."""
+    if not name.startswith("generated/"):
+        for page in ROOT_PAGES:
+            source[0] = source[0].replace(f"](../{page}", f"](generated/{page}")
 
 
 def setup(app: Any) -> None:
     """Register the Sphinx event handlers."""
     app.connect("autodoc-process-docstring", keep_summary_intact, priority=0)
-    app.connect("doctree-resolved", unlink_repository_files)
+    app.connect("source-read", link_root_pages)
 
 
 shutil.rmtree(GENERATED, ignore_errors=True)
@@ -132,3 +149,4 @@ shutil.copytree(HERE.parent / "memqos" / "codes", GENERATED / "codes")
 write_rules(GENERATED / "codes")
 write_commands(GENERATED / "commands")
 write_api(GENERATED / "api")
+write_root_pages(GENERATED)
