@@ -24,7 +24,7 @@ unexport PYTHONDONTWRITEBYTECODE
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-demo: $(RUNTIME_STAMP) ## Repair a checkpoint, plan cgroups and select an OOM victim
+demo: $(RUNTIME_STAMP) ## Show drift tolerance, Memory QoS and the Talos OOM handler
 	@PATH="$(CURDIR)/$(BIN):$$PATH" bash examples/demo.sh
 
 test: lint ## Run the linters and the tests that need only Python
@@ -76,7 +76,7 @@ docs: $(STAMP) ## Build the site and the man pages from docs/ into build/
 	$(BIN)/python -m sphinx -q -b man docs build/man
 	@echo "Open build/docs/index.html, or read build/man"
 
-screens: $(STAMP) ## Update the command output in the README and guides
+screens: $(STAMP) ## Update the command output and the picture in the README and guides
 	UPDATE_SCREENS=1 $(BIN)/python -m pytest -k screens_match \
 		tests/examples/test_docs.py tests/cluster/test_plugin.py
 

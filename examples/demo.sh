@@ -1,36 +1,48 @@
 #!/usr/bin/env bash
-# Demonstrate the three subsystems on a temporary copy of the examples.
+# Demonstrate the three designs on a temporary copy of the examples.
 set -eu
 copy=$(mktemp -d)
 trap 'rm -rf "$copy"' EXIT
 examples=$(dirname "$0")
-cp -R "$examples/worker-1" "$examples/ci" "$copy"
+cp -R "$examples/worker-1/rebooted" "$copy/node"
+cp "$examples"/ci/{pods,kubelet-next}.yaml "$examples/recordings/storm.jsonl.gz" "$copy"
+cp "$examples/recordings/pods.yaml" "$copy/running.yaml"
 cd "$copy"
 
-# Usage: show EXPECTED_EXIT_CODE COMMAND...
+# Run a command, and print the first paragraphs of its output.
+# Usage: show EXPECTED_EXIT_CODE PARAGRAPHS COMMAND...
 show() {
-    local expected=$1 status=0
-    shift
+    local expected=$1 paragraphs=$2 status=0
+    shift 2
     printf '$ %s\n' "$*"
-    "$@" || status=$?
-    echo
+    "$@" >output || status=$?
+    awk -v RS= -v last="$paragraphs" '
+        NR <= last { print (NR > 1 ? "\n" : "") $0 }
+        END { print (NR > last ? "…\n" : "") }' output
     if [ "$status" -ne "$expected" ]; then
         echo "Expected exit code $expected, got $status." >&2
         exit 1
     fi
 }
 
-echo "# 1. Memory Manager: after a reboot, kubelet rejects its checkpoint."
-show 1 memqos validate-checkpoint --root worker-1/rebooted
-echo "# Repair the checkpoint. The demo works on a copy."
-show 0 memqos rebaseline-checkpoint --root worker-1/rebooted --write
-echo "# kubelet now accepts it."
-show 0 memqos validate-checkpoint --root worker-1/rebooted
+echo "# 1. Memory Manager drift (KEP-6232)"
+echo "# A reboot moved the kernel image. Its size in /proc/iomem bounds the drift."
+show 0 3 memqos derive-tolerance --root node
+echo "# Today's kubelet rejects any drift."
+show 1 2 memqos validate-checkpoint --root node
+echo "# A kubelet with KEP-6232 would tolerate the same drift."
+show 0 2 memqos validate-checkpoint --root node --drift-tolerance auto
+echo "# Until then, memqos repairs the checkpoint by the same rule."
+show 0 1 memqos rebaseline-checkpoint --root node --write
+show 0 1 memqos validate-checkpoint --root node
 
-echo "# 2. Memory QoS: preview the cgroup values for three workloads."
-show 0 memqos plan-cgroups ci/pods.yaml --kubelet-config ci/kubelet-next.yaml --capacity 64Gi
+echo "# 2. Memory QoS (KEP-2570)"
+echo "# Protecting memory requests would put the database at risk."
+show 1 3 memqos plan-cgroups pods.yaml --kubelet-config kubelet-next.yaml \
+    --capacity 64Gi --fail-on warning
 
-echo "# 3. OOM handling: find the pod that the Talos policy would kill first."
-show 0 memqos select-victim --root worker-1/after.tar.gz -f worker-1/pods.json
+echo "# 3. The Talos OOM handler"
+echo "# In this recording, a pod takes all memory and system services stall."
+show 0 3 memqos replay-oom storm.jsonl.gz -f running.yaml
 
 echo "# Next: docs/quick-start.md"

@@ -16,6 +16,8 @@ from pathlib import Path
 
 import click
 import pytest
+from rich.console import Console
+from rich.text import Text
 
 from memqos_cli.main import COMMANDS, cli
 from memqos_cli.run import run
@@ -95,6 +97,25 @@ def test_screens_match_real_output(
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
 
     check_screens(page, run_command)
+
+
+def test_screens_match_in_the_picture_of_doctor(monkeypatch: pytest.MonkeyPatch) -> None:
+    command = "memqos doctor examples/worker-1/after.tar.gz"
+    picture = ROOT / "docs/static/doctor.svg"
+    monkeypatch.chdir(ROOT)
+    monkeypatch.setattr(os, "geteuid", lambda: 1000)
+    monkeypatch.setattr("memqos_cli.output.terminal._is_terminal", lambda _: True)
+    monkeypatch.delenv("NO_COLOR", raising=False)
+    first_paragraphs = "\n\n".join(str(run_command(command)).split("\n\n")[:3])
+
+    console = Console(record=True, width=80, file=io.StringIO())
+    console.print(Text.from_ansi(f"$ {command}\n{first_paragraphs}\n…"))
+    svg = console.export_svg(title="", unique_id="doctor")
+    svg = re.sub(r"@font-face {.*?}\s*", "", svg, flags=re.DOTALL)  # Do not load remote fonts.
+
+    if os.environ.get("UPDATE_SCREENS"):
+        picture.write_text(svg, encoding="utf-8")
+    assert picture.read_text(encoding="utf-8") == svg, "Run `make screens`."
 
 
 @pytest.mark.parametrize("shown", ["", "OK\n", "FAIL\n", "OK\n…\n"])
@@ -194,9 +215,11 @@ def test_demo_shows_all_three_subsystems() -> None:
 
     output = subprocess.check_output(["bash", EXAMPLES / "demo.sh"], env=environment, text=True)
 
-    assert verdicts(output) == ["FAIL", "OK", "OK", "OK", "OK"]
+    assert verdicts(output) == ["OK", "FAIL", "OK", "OK", "OK", "FAIL", "OK"]
+    assert "108Mi" in output  # 44Mi + 64Mi
     assert "486.4Mi" in output  # 256Mi + 0.9 * (512Mi - 256Mi)
-    assert "shop/report-worker-1" in output
+    assert "[min-equals-max]" in output
+    assert "would fire 1 time" in output
 
 
 @pytest.mark.parametrize("page", PAGES, ids=page_id)

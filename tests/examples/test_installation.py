@@ -37,16 +37,15 @@ def test_make_demo_installs_only_runtime_dependencies(clone: Path) -> None:
 
     output = run_shell(make_demo, clone, NEW_USER)
 
-    assert verdicts(output) == ["FAIL", "OK", "OK", "OK", "OK"]
+    assert verdicts(output) == ["OK", "FAIL", "OK", "OK", "OK", "FAIL", "OK"]
     assert not (clone / ".venv/bin/pytest").exists()
     # The test suite cannot run itself, so CI must.
     assert make_test.partition("#")[0].strip() in (ROOT / ".ci/run").read_text().splitlines()
 
 
 def test_pip_installs_the_program_the_plugin_and_completion(clone: Path) -> None:
-    install = snippet("README.md", "pip install")
+    install = snippet("docs/installation.md", "pip install")
     completion = snippet("docs/installation.md", "completion")
-    assert snippet("docs/installation.md", "pip install") == install
     inspect = "memqos version; command -v kubectl-memqos; complete -p memqos"
 
     output = run_shell(install + completion + inspect, clone, NEW_USER)
@@ -54,6 +53,30 @@ def test_pip_installs_the_program_the_plugin_and_completion(clone: Path) -> None
     assert __version__ in output
     assert f"{clone}/venv/bin/kubectl-memqos" in output
     assert output.splitlines()[-1].startswith("complete ")
+
+
+@pytest.mark.parametrize("installer", ["pipx", "uv"])
+def test_installer_puts_the_program_and_the_plugin_on_the_path(
+    installer: str, clone: Path, tmp_path: Path
+) -> None:
+    commands = snippet("docs/installation.md", "pipx install").splitlines()
+    (install,) = (command for command in commands if command.startswith(installer))
+    assert snippet("README.md", "pipx install") == f"{commands[0]}   # Or: {commands[1]}\n"
+    script = f"""
+        python -m venv '{tmp_path}/installer'
+        '{tmp_path}/installer/bin/pip' install -q {installer}
+        export PATH='{tmp_path}/bin:{tmp_path}/installer/bin':$PATH
+        export PIPX_HOME='{tmp_path}/pipx' PIPX_BIN_DIR='{tmp_path}/bin'
+        export UV_TOOL_DIR='{tmp_path}/uv' UV_TOOL_BIN_DIR='{tmp_path}/bin'
+        {install}
+        cd /
+        memqos version; kubectl-memqos --help
+    """
+
+    output = run_shell(script, clone, NEW_USER)
+
+    assert __version__ in output
+    assert "Usage: kubectl memqos" in output
 
 
 def test_pre_commit_installs_and_runs_the_hook(clone: Path, tmp_path: Path) -> None:
