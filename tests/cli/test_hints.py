@@ -47,7 +47,7 @@ def test_two_arguments_of_measure_events_are_snapshots() -> None:
     assert result == memqos("measure-events", "--before=before.tar.gz", "--after=after.tar.gz")
 
 
-@pytest.mark.parametrize("command", ["validate-checkpoint", "rebaseline-checkpoint", "doctor"])
+@pytest.mark.parametrize("command", ["validate-checkpoint", "doctor", "snapshot -"])
 @pytest.mark.parametrize("user", [0, 1000])
 def test_denied_permission_suggests_root_to_other_users(
     command: str, user: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -56,7 +56,7 @@ def test_denied_permission_suggests_root_to_other_users(
     monkeypatch.setattr(os, "geteuid", lambda: user)
 
     with unreadable(root / "var/lib/kubelet/memory_manager_state"):
-        result = memqos(command, "--root", root)
+        result = memqos(*command.split(), "--root", root)
 
     assert result.code == 3
-    assert ("Run as root" in " ".join((result.out + result.err).split())) == (user != 0)
+    assert ("run as root" in " ".join((result.out + result.err).lower().split())) == (user != 0)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import os
 from pathlib import Path
 
 import click
@@ -78,7 +79,10 @@ def command(
     if not snapshot.files:
         raise HostIOError(host.root, f"there is nothing to save: {snapshot.needed[0]}")
     if snapshot.needed and not allow_incomplete:
-        raise InputError(f"{snapshot.needed[0]}; use --allow-incomplete to save the other files")
+        as_root = "" if os.geteuid() == 0 else "run as root, or "
+        raise InputError(
+            f"{snapshot.needed[0]}; {as_root}use --allow-incomplete to save the other files"
+        )
     if target == "-":
         for item in snapshot.notes:
             note(item.message)
