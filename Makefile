@@ -19,7 +19,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
 .PHONY: docs help demo test test-tools test-cluster test-guest conformance coverage fuzz mutants lint format bench
-.PHONY: screens zipapp binary release clean
+.PHONY: screens interface zipapp binary release clean
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -79,6 +79,9 @@ docs: $(STAMP) ## Build the site and the man pages from docs/ into build/
 screens: $(STAMP) ## Update the command output and the picture in the README and guides
 	UPDATE_SCREENS=1 $(BIN)/python -m pytest -k screens_match \
 		tests/examples/test_docs.py tests/cluster/test_plugin.py
+
+interface: $(STAMP) ## Update the listing of the public interface
+	$(BIN)/python -m hack.list_interface tests/data/interface.txt
 
 bench: $(STAMP) ## Run the benchmarks
 	$(BIN)/python -m tests.benchmarks.commands

@@ -9,6 +9,7 @@ from typing import Any
 
 import click
 
+from hack.list_interface import PUBLIC_MODULES
 from memqos import __version__
 from memqos.catalog import RULE_GROUPS
 from memqos_cli.main import COMMAND_GROUPS, COMMANDS, cli
@@ -17,19 +18,6 @@ from memqos_cli.main import COMMAND_GROUPS, COMMANDS, cli
 HERE = Path(__file__).parent
 GENERATED = HERE / "generated"
 ROOT_PAGES = ("CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md")
-PUBLIC_MODULES = (
-    "memqos",
-    "memqos.adapters",
-    "memqos.cgroup",
-    "memqos.errors",
-    "memqos.findings",
-    "memqos.kubelet",
-    "memqos.manifests",
-    "memqos.memory_manager",
-    "memqos.memory_qos",
-    "memqos.oom",
-    "memqos.results",
-)
 
 project = "memqos"
 version = release = __version__

@@ -7,7 +7,6 @@ import re
 import subprocess
 import sys
 from collections.abc import Iterator
-from enum import Enum
 from importlib import import_module
 from pathlib import Path
 from typing import Any, get_args, get_type_hints
@@ -15,23 +14,15 @@ from typing import Any, get_args, get_type_hints
 import pytest
 
 import memqos
+from hack.list_interface import PUBLIC_MODULES
 from tests.support.screens import ROOT, code_blocks
 
 
 GUIDE = ROOT / "docs/library.md"
 EXAMPLES = sorted((ROOT / "examples/library").glob("*.py"))
-#: Each line has a public name, then the parameters, attributes or enum members that it promises.
-#: If several modules export a name, only its first line lists them.
-PROMISED = {
-    name: members
-    for name, *members in map(
-        str.split, (ROOT / "tests/data/public_api.txt").read_text().splitlines()
-    )
-}
-MODULES = {name.rpartition(".")[0] for name in PROMISED}
 PUBLIC = {
     f"{module}.{name}": getattr(import_module(module), name)
-    for module in MODULES
+    for module in PUBLIC_MODULES
     for name in import_module(module).__all__
 }
 FUNCTIONS = {value for value in PUBLIC.values() if inspect.isfunction(value)}
@@ -103,27 +94,6 @@ def types_in(annotation: Any) -> Iterator[Any]:
         arguments = list(get_args(annotation))
     for argument in arguments:
         yield from types_in(argument)
-
-
-def test_exports_are_the_promised_names() -> None:
-    assert PUBLIC.keys() == PROMISED.keys()
-
-
-def test_promised_parameters_and_members_still_exist() -> None:
-    for name, promised in PROMISED.items():
-        value = PUBLIC[name]
-        if not promised:
-            continue
-        if inspect.isfunction(value):
-            parameters = inspect.signature(value).parameters.values()
-            positional = [item.name for item in parameters if item.kind != item.KEYWORD_ONLY]
-            required = {item.name for item in parameters if item.default is item.empty}
-            assert promised[: len(positional)] == positional[: len(promised)], name
-            assert required <= set(promised) <= {item.name for item in parameters}, name
-        elif issubclass(value, Enum):
-            assert set(promised) <= value.__members__.keys(), name
-        else:
-            assert set(promised) <= {*dir(value), *inspect.get_annotations(value)}, name
 
 
 def test_guide_shows_every_public_function() -> None:

@@ -38,7 +38,7 @@ CONNECTION_OPTIONS: Final = (
 )
 SELECTORS: Final = ("--selector", "--field-selector")
 NODE_OPTIONS: Final = ("--namespace", "--node", "--image", "--pod-running-timeout")
-_ALL_OPTIONS: Final = (*CONNECTION_OPTIONS, *SELECTORS, *NODE_OPTIONS, "--all-namespaces")
+PLUGIN_OPTIONS: Final = (*CONNECTION_OPTIONS, *SELECTORS, *NODE_OPTIONS, "--all-namespaces")
 _FLAGS: Final = ("--all-namespaces", "--disable-compression", "--insecure-skip-tls-verify")
 _SHORT_NAMES: Final = {
     "-A": "--all-namespaces",
@@ -94,7 +94,7 @@ def parse_arguments(arguments: Sequence[str]) -> PluginArguments:
     for word in words:
         name, equals, value = re.sub("^(-[lns])(?=[^=])", r"\1=", word).partition("=")
         name = _SHORT_NAMES.get(name, name)
-        if name not in _ALL_OPTIONS:
+        if name not in PLUGIN_OPTIONS:
             rest.append(word)
             continue
         if not equals:
