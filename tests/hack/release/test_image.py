@@ -27,7 +27,12 @@ IN_CONTAINERD = f"""
 set -eu
 mount -t tmpfs none /run
 containerd --root /run/root 2>/run/log &
-ctr --connect-timeout 60s images import --snapshotter native "$1/image.tar" >&2
+# ctr gives up at once if the socket exists but does not accept connections yet.
+until ctr version >/dev/null 2>&1; do
+    kill -0 $! || {{ cat /run/log >&2; exit 1; }}
+    sleep 0.2
+done
+ctr images import --snapshotter native "$1/image.tar" >&2
 run() {{ ctr run --rm --cgroup "" --snapshotter native --read-only "$@"; }}
 run {NAME} own
 run --mount "type=bind,src=$1/host,dst=/host,options=rbind:ro" \
