@@ -13,22 +13,20 @@ from memqos import doctor
 from memqos.adapters.errors import describe_error
 from memqos.adapters.fs.files import MAX_LOG_BYTES, decode_log, read_input
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.audit import AuditInput, read_audit_input
+from memqos.adapters.node.audit import read_audit_input, require_node
 from memqos.adapters.node.capture_time import read_capture_time, read_uptime
 from memqos.adapters.node.checkpoint_reader import NodeInputs, read_node_inputs
 from memqos.adapters.node.checkpoint_report import report_node
 from memqos.adapters.node.config_files import ConfigFiles
 from memqos.adapters.node.kernel_log import KMSG, has_kernel_log, read_kernel_log
 from memqos.adapters.node.kubelet_config import read_kubelet_config
-from memqos.adapters.node.kubelet_flags import find_root_dir
 from memqos.doctor import Area, AreaName, NodeDiagnosis
 from memqos.errors import InputError, MemqosError
 from memqos.findings import Status
 from memqos.manifests.pod import Pod
 from memqos.memory_manager.remediation.advice import Remedy
 from memqos.memory_qos.hierarchy import CgroupNames
-from memqos.memory_qos.model import KUBEPODS
-from memqos.results import Command, MissingInput, MissingInputError
+from memqos.results import Command
 
 
 if TYPE_CHECKING:
@@ -77,21 +75,12 @@ def diagnose_node(
     try:
         config = read_kubelet_config(kubelet_config)
         inputs = read_audit_input(host, config=config, pods=pods, kubelet_version=kubelet_version)
-        _require_node(host, inputs)
+        require_node(host, inputs)
         audit, names = inputs.audit(hidden_pods=hidden_pods), inputs.names
         cgroups = doctor.cgroups_area(audit, analysis)
     except MemqosError as error:
         cgroups, audit, names = _unreadable(AreaName.CGROUPS, error), None, None
     return NodeDiagnosis(areas=(startup, reboot, cgroups, kills), audit=audit), names
-
-
-def _require_node(host: Host, inputs: AuditInput) -> None:
-    """Refuse to take the cgroups of a workstation for those of a node."""
-    if inputs.is_copy or any(item.role == KUBEPODS for item in inputs.names.identities.values()):
-        return
-    root_dir = find_root_dir(host, inputs.config.root_dir if inputs.config else None)
-    if not host.exists(root_dir.lstrip("/")):
-        raise MissingInputError(MissingInput.NODE_ROOT, "no kubelet has run on this machine")
 
 
 def _unreadable(name: AreaName, error: MemqosError) -> Area:

@@ -32,8 +32,9 @@ from memqos.memory_qos.audit.pinning import NUMAAssignments
 from memqos.memory_qos.config import known_minor_version
 from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_audit
+from memqos.memory_qos.model import KUBEPODS
 from memqos.memory_qos.rules import CODES
-from memqos.results import MissingInput
+from memqos.results import MissingInput, MissingInputError
 from memqos.suppressions import Suppressions, suppress, suppress_annotated
 from memqos.versions import NEWEST_KUBELET
 
@@ -165,7 +166,7 @@ def read_audit_input(
     except MemqosError as error:
         if config is not None:
             unchecked.append(describe_error(error))
-    return AuditInput(
+    inputs = AuditInput(
         tree=tree,
         config=config,
         node=node,
@@ -177,6 +178,22 @@ def read_audit_input(
         page_size_assumed=tree.page_size is None,
         is_copy=not has_node or host.root != "/",
     )
+    if tree.version != 2:  # The only finding would advise draining and rebooting this machine.
+        require_node(host, inputs)
+    return inputs
+
+
+def require_node(host: Host, inputs: AuditInput) -> None:
+    """Refuse to take the cgroups of a workstation for those of a node.
+
+    Raises:
+        MissingInputError: No kubelet has run on the local machine.
+    """
+    if inputs.is_copy or any(item.role == KUBEPODS for item in inputs.names.identities.values()):
+        return
+    root_dir = find_root_dir(host, inputs.config.root_dir if inputs.config else None)
+    if not host.exists(root_dir.lstrip("/")):
+        raise MissingInputError(MissingInput.NODE_ROOT, "no kubelet has run on this machine")
 
 
 def _read_assignments(

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from memqos.cgroup import CgroupTree
 from tests.support.cgroups import MIB, Tree, capture, captured, changed, scenario, write_tree
 from tests.support.program import CommandResult, memqos
 from tests.support.tools import run_tool
@@ -885,3 +886,14 @@ def test_long_stall_without_events_or_capture_times_is_reported(tmp_path: Path) 
 
     assert reported(result) == {("pressure", "warning", "/kubepods", None)}
     assert "stall-percentage" in [item["check"] for item in result.json["skippedChecks"]]
+
+
+@pytest.mark.usefixtures("workstation")
+def test_workstation_with_cgroup_v1_is_not_told_to_drain(monkeypatch: pytest.MonkeyPatch) -> None:
+    tree = CgroupTree(version=1)
+    monkeypatch.setattr("memqos.adapters.node.audit.read_cgroups", lambda *_, **__: tree)
+
+    result = memqos("audit-cgroups", "-o", "json")
+
+    assert (result.code, result.json["findings"]) == (3, [])
+    assert [note["needs"] for note in result.json["notes"]] == ["node-root"]
