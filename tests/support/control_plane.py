@@ -38,12 +38,17 @@ def free_port() -> int:
     return port
 
 
-def wait_for(description: str, probe: Callable[[], T | None], seconds: int = 300) -> T:
+def wait_for(
+    description: str,
+    probe: Callable[[], T | None],
+    seconds: int = 300,
+    interval_seconds: float = 0.25,
+) -> T:
     """Call `probe` until it returns a true value, and return that value."""
     deadline = time.monotonic() + seconds
     while not (value := probe()):
         assert time.monotonic() < deadline, f"timed out waiting for {description}"
-        time.sleep(0.25)
+        time.sleep(interval_seconds)
     return value
 
 

@@ -16,8 +16,8 @@ from tests.support.tools import conda_program
 
 #: Only a failure waits this long, even under emulation on a busy machine.
 NODE_TIMEOUT_SECONDS = 1200
-# Avoid what QEMU emulates slowly: locks between processors, bytewise copies and hardening.
-_KERNEL_PARAMETERS = "nr_cpus=1 clearcpuid=erms,fsrm,smap mitigations=off init_on_alloc=0 no5lvl"
+#: Avoids what QEMU emulates slowly: bytewise copies and hardening.
+KERNEL_PARAMETERS = "clearcpuid=erms,fsrm,smap mitigations=off init_on_alloc=0 no5lvl"
 _SCRIPT = Path(__file__).parents[1] / "guest" / "scripts" / "join.py"
 
 
@@ -52,7 +52,7 @@ def join_guest(guest: Guest, plane: ControlPlane, image: bytes) -> Iterator[Gues
             _SCRIPT,
             str(plane.port),
             nodes=1,
-            append=_KERNEL_PARAMETERS,
+            append=f"nr_cpus=1 {KERNEL_PARAMETERS}",  # Locks between processors are slow too.
             files=files,
             ports={kubelet_port: 10250, node.port: 8000},
             scratch_mib=2048,

@@ -24,16 +24,13 @@ conf_dir = "{IN}"
 """
 IPAM = {"type": "host-local", "subnet": "10.88.0.0/24", "routes": [{"dst": "0.0.0.0/0"}]}
 CNI = {"cniVersion": "0.4.0", "name": "pods", "plugins": [{"type": "ptp", "ipam": IPAM}]}
-START = """
+PREPARE = """
 export PATH=$PATH:/usr/sbin
 export GODEBUG=cpu.all=off  # emulated vector instructions are slower than plain ones
 ip link set lo up
 ip link set eth0 up
 ip addr add 10.0.2.15/24 dev eth0
 ip route add default via 10.0.2.2
-# Stand in for kube-proxy: forward the kubernetes Service to the API server.
-ip addr add 10.96.0.1/32 dev lo
-nc -ll -p 443 -e nc 10.0.2.2 "$1" &
 
 mkdir -p /dev/pts /dev/shm
 cp -a /etc /job/etc
@@ -43,6 +40,11 @@ echo '127.0.0.1 localhost' >/etc/hosts
 : >/etc/resolv.conf
 echo 'root:x:0:0::/tmp:/bin/sh' >/etc/passwd
 printf '%032x\\n' 1 >/etc/machine-id
+"""
+START = """
+# Stand in for kube-proxy: forward the kubernetes Service to the API server.
+ip addr add 10.96.0.1/32 dev lo
+nc -ll -p 443 -e nc 10.0.2.2 "$1" &
 
 containerd --config containerd.toml >/tmp/containerd.log 2>&1 &
 until ctr -n k8s.io images import busybox.tar; do sleep 1; done
@@ -52,8 +54,16 @@ ctr --connect-timeout 5m -n k8s.io images import memqos.tar
 """
 
 
+def serve(start: str, *arguments: str) -> None:
+    """Start the node with a bash script, and run commands until the host creates /tmp/stop."""
+    with SimpleXMLRPCServer(("", 8000), logRequests=False) as server:
+        subprocess.run(["bash", "-ec", PREPARE + start, "start", *arguments], cwd=IN, check=True)
+        server.register_function(lambda command: subprocess.getstatusoutput(str(command)), "shell")  # noqa: S605  # its purpose
+        while not Path("/tmp/stop").exists():  # noqa: S108  # in a disposable machine
+            server.handle_request()
+
+
 def main() -> None:
-    """Start the node, and serve until the host creates /tmp/stop."""
     # Under emulation, CPU limits and the default timeout are too tight.
     config = CONFIG | {"runtimeRequestTimeout": "10m", "cpuCFSQuota": False}
     config["reservedMemory"] = [{"numaNode": 0, "limits": {"memory": "200Mi"}}]
@@ -62,11 +72,7 @@ def main() -> None:
     (IN / "containerd.toml").write_text(CONTAINERD)
     (IN / "pods.conflist").write_text(json.dumps(CNI))
     (IN / "busybox.tar").write_bytes(image())
-    with SimpleXMLRPCServer(("", 8000), logRequests=False) as server:
-        subprocess.run(["bash", "-ec", START, "start", sys.argv[1]], cwd=IN, check=True)
-        server.register_function(lambda command: subprocess.getstatusoutput(str(command)), "shell")  # noqa: S605  # its purpose
-        while not Path("/tmp/stop").exists():  # noqa: S108  # in a disposable machine
-            server.handle_request()
+    serve(START, sys.argv[1])
 
 
 if __name__ == "__main__":

@@ -1,0 +1,265 @@
+"""Plant faults on a systemd node with a real kubelet, and check the diagnoses and advice.
+
+The tests share one boot. Each starts with a healthy node that runs the Guaranteed pod db and
+the Burstable pod web.
+"""
+
+import json
+import re
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+from attrs import evolve
+
+from memqos.memory_manager.checkpoint.encoder import encode_v1
+from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, load
+from tests.hack.release.test_zipapp import build_here
+from tests.support.guest import Guest
+from tests.support.standalone_node import (
+    CHECKPOINT,
+    MOUNT,
+    StandaloneNode,
+    boot_standalone,
+    container,
+    kubelet_config,
+    wait,
+)
+
+
+MIB = 1 << 20
+ZIPAPP = "/job/in/memqos.pyz"
+UNIT = "memqos-rebaseline.service"
+# Emulation needs a longer timeout.
+INSTALL_UNIT = f"""
+set -e
+{ZIPAPP} rebaseline-checkpoint --print-unit >/etc/systemd/system/{UNIT}
+grep '^ExecStart=.*{ZIPAPP}' /etc/systemd/system/{UNIT}
+sed -i 's/^TimeoutStartSec=.*/TimeoutStartSec=600/' /etc/systemd/system/{UNIT}
+systemctl daemon-reload
+systemctl enable {UNIT}
+"""
+PODS = {"db": container("db", "64Mi", "64Mi"), "web": container("web", "32Mi", "128Mi")}
+
+
+def finish(name: str) -> str:
+    """Return a command that tells `stalls` that a container has done its work."""
+    return f"/busybox touch /scratch/{name}.done"
+
+
+def allocate(name: str, mebibytes: int) -> str:
+    """Return a script that holds anonymous memory: dd fills its buffer and blocks on the pipe."""
+    reader = f"/busybox head -c 1 && {finish(name)} && /busybox sleep 1000000"
+    return f"/busybox dd if=/dev/zero bs={mebibytes}M count=1 | ({reader})"
+
+
+@pytest.fixture(scope="module")
+def booted(guest: Guest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[StandaloneNode]:
+    """Boot the node, with the zipapp and a file that is larger than memory.high."""
+    zipapp = build_here(tmp_path_factory.mktemp("zipapp"))
+    with boot_standalone(guest, {zipapp.name: zipapp.read_bytes()}) as node:
+        node.shell("memtool mkfile /scratch/data 96")
+        yield node
+
+
+@pytest.fixture
+def node(booted: StandaloneNode) -> StandaloneNode:
+    """Return the node without the faults of earlier tests."""
+    if booted.shell("systemctl is-active kubelet || true") != "active":
+        booted.shell(f"rm -f {CHECKPOINT}")
+    booted.start_kubelet()
+    running = booted.pods().keys()
+    if others := running - PODS.keys():
+        booted.remove_pods(*others)
+    for name in sorted(PODS.keys() - running):
+        booted.start_pod(name, PODS[name])
+    return booted
+
+
+def stalls(node: StandaloneNode, pod: str, name: str) -> bool:
+    """Wait until a container has done its work or is stalled, and return whether it is stalled."""
+    cgroup = node.cgroup(pod, name)
+
+    def outcome() -> str | None:
+        if node.shell(f"find /scratch -name {name}.done"):
+            return "done"
+        text = node.shell(f"cd {MOUNT}{cgroup} && cat memory.high memory.stat memory.pressure")
+        match = re.match(r"(\d+)\nanon (\d+)\n.*^full avg10=(\S+)", text, re.DOTALL | re.MULTILINE)
+        is_stalled = match and int(match[2]) > int(match[1]) and float(match[3]) > 60
+        return "stalled" if is_stalled else None
+
+    return wait(f"the container {name}", outcome) == "stalled"
+
+
+def run_workloads(node: StandaloneNode, *containers: dict[str, Any]) -> set[str]:
+    """Start containers in the pod app, and return the names of those that stall."""
+    node.shell("rm -f /scratch/*.done && memtool drop /scratch/data")
+    node.start_pod("app", *containers)
+    return {each["name"] for each in containers if stalls(node, "app", each["name"])}
+
+
+def plant_drift(node: StandaloneNode) -> None:
+    """Give the checkpoint 8Mi more on NUMA node 0, and see kubelet refuse to start."""
+    node.shell("systemctl stop kubelet")
+    loaded = load(node.shell(f"cat {CHECKPOINT}").encode(), minor_version=34)
+    assert isinstance(loaded, LoadedCheckpoint)
+    state: dict[int, Any] = dict(loaded.content.machine_state or {})
+    table = state[0].memory_map["memory"]
+    larger = {name: getattr(table, name) + 8 * MIB for name in ("total", "allocatable", "free")}
+    state[0] = evolve(
+        state[0], memory_map={**state[0].memory_map, "memory": evolve(table, **larger)}
+    )
+    node.write(CHECKPOINT, encode_v1(evolve(loaded.content, machine_state=state)))
+    node.shell("systemctl start kubelet")
+    wait("kubelet to exit", lambda: node.shell("systemctl is-active kubelet || true") == "failed")
+    node.shell("grep 'machine state is different from the real one' /var/log/kubelet.log")
+
+
+def codes(report: dict[str, Any], severity: str) -> set[str]:
+    """Return the codes of the findings with a severity, without their symptoms."""
+    return {
+        finding["code"]
+        for finding in report["findings"]
+        if finding["severity"] == severity and not finding["duplicateOf"]
+    }
+
+
+def named(report: dict[str, Any], code: str, key: str) -> list[str]:
+    """Return the value of a key in each finding with a code."""
+    return [finding[key] for finding in report["findings"] if finding["code"] == code]
+
+
+def wait_for_restart(node: StandaloneNode, name: str, count: int) -> None:
+    """Wait until the container of a single-container pod runs again after `count` restarts."""
+
+    def has_restarted() -> bool:
+        status = node.status(name, name)
+        return status["restartCount"] >= count and "running" in status["state"]
+
+    wait(f"the restart of {name}", has_restarted)
+
+
+def test_doctor_passes_a_healthy_node(node: StandaloneNode) -> None:
+    report = node.memqos("doctor")
+
+    assert (report["status"], report["exitCode"]) == ("OK", 0)
+    assert {area["status"] for area in report["areas"]} == {"OK"}
+    assert not codes(report, "warning") & {"oom-kill", "reservation-exceeded", "stale-high"}
+
+
+def test_doctor_calculates_available_memory_as_kubelet_does(node: StandaloneNode) -> None:
+    node.shell("memtool drop /scratch/data && cat /scratch/data >/dev/null")  # inactive page cache
+
+    def agrees() -> bool:
+        ours = node.memqos("doctor")["memory"]
+        theirs = node.get("/stats/summary")["node"]["memory"]
+        capacity = theirs["availableBytes"] + theirs["workingSetBytes"]
+        return bool(abs(ours["availableBytes"] - theirs["availableBytes"]) <= capacity / 100)
+
+    # The readings are not simultaneous, and kubelet's is cached.
+    assert any(agrees() for _ in range(5))
+
+
+def test_doctor_names_a_daemon_above_the_reservation(node: StandaloneNode) -> None:
+    node.shell("systemd-run --unit=agent memtool anon 400")
+    try:
+        usage = f"cat {MOUNT}/system.slice/agent.service/memory.current"
+        wait("the daemon", lambda: int(node.shell(usage)) > 400 * MIB)
+        report = node.memqos("doctor")
+    finally:
+        node.shell("systemctl stop agent")
+
+    assert codes(report, "error") == set()
+    assert "reservation-exceeded" in codes(report, "warning")
+
+
+def test_doctor_names_an_unpinned_container_until_it_restarts(node: StandaloneNode) -> None:
+    cgroup, restarts = node.cgroup("db", "db"), node.status("db", "db")["restartCount"]
+    node.shell(f"echo 0-1 >{MOUNT}{cgroup}/cpuset.mems")
+    try:
+        report = node.memqos("doctor")
+    finally:
+        node.shell(f"echo 1 >{MOUNT}{cgroup}/cgroup.kill")
+        wait_for_restart(node, "db", restarts + 1)
+
+    assert codes(report, "error") == {"numa-pinning"}
+    assert named(report, "numa-pinning", "path") == [cgroup]
+    assert node.memqos("doctor")["status"] == "OK"
+
+
+def test_doctor_names_a_container_stalled_above_memory_high(node: StandaloneNode) -> None:
+    # memory.high is 416Mi, and the allocation above it would take minutes.
+    hog = container("hog", "32Mi", "512Mi", allocate("hog", 504))
+    assert run_workloads(node, hog) == {"hog"}
+
+    report = node.memqos("doctor")
+
+    assert codes(report, "error") == {"livelock-suspected"}
+    assert named(report, "livelock-suspected", "path") == [node.cgroup("app", "hog")]
+
+
+def test_doctor_names_a_stale_value_after_a_rollback(node: StandaloneNode) -> None:
+    node.start_kubelet(featureGates={"MemoryQoS": False}, memoryThrottlingFactor=None)
+
+    report = node.memqos("doctor")
+
+    assert codes(report, "error") == {"stale-protection-effective"}
+    assert named(report, "stale-high", "path") == [node.cgroup("web", "web")]
+
+
+def test_doctor_names_a_drift_and_the_printed_unit_repairs_it(node: StandaloneNode) -> None:
+    entries = json.loads(node.shell(f"cat {CHECKPOINT}"))["entries"]
+    container_id = node.status("db", "db")["containerID"]
+    plant_drift(node)
+
+    report = node.memqos("doctor")
+    try:
+        node.shell(INSTALL_UNIT)
+        node.start_kubelet()
+        result = node.shell(f"systemctl show {UNIT} --property=Result")
+    finally:
+        node.shell(f"systemctl disable {UNIT} || true")
+
+    assert codes(report, "error") == {"total-differs"}
+    assert result == "Result=success"
+    assert node.pods()["db"]["metadata"]["uid"] in entries
+    assert json.loads(node.shell(f"cat {CHECKPOINT}"))["entries"] == entries
+    assert node.status("db", "db")["containerID"] == container_id
+
+
+def test_only_the_container_that_the_preview_names_stalls(node: StandaloneNode) -> None:
+    # A factor of 0.3 sets memory.high to 61Mi.
+    scripts = {
+        "anon": allocate("anon", 92),
+        "cache": f"/busybox cat /scratch/data >/dev/null && {finish('cache')}",
+        "small": allocate("small", 16),
+    }
+    containers = [container(name, "32Mi", "128Mi", script) for name, script in scripts.items()]
+
+    def stalled_with(factor: float) -> set[str]:
+        node.remove_pods("app")
+        node.start_kubelet(memoryThrottlingFactor=factor)
+        return run_workloads(node, *containers)
+
+    assert run_workloads(node, *containers) == set()
+    node.write("/run/next.yaml", kubelet_config(memoryThrottlingFactor=0.3))
+    node.write("/run/pods.json", json.dumps(node.get("/pods")))
+
+    plan = node.memqos("plan-cgroups --root / -f /run/pods.json --diff /run/next.yaml")
+
+    assert named(plan, "would-stall", "container") == ["anon"]
+    assert named(plan, "cache-above-high", "container") == ["cache"]
+    assert stalled_with(0.3) == {"anon"}
+    assert stalled_with(plan["usage"]["suggestedFactor"]) == set()
+
+
+# This test is last, because the kill stays in the kernel log.
+def test_doctor_names_an_oom_kill(node: StandaloneNode) -> None:
+    once = f"[ -e /scratch/leak.done ] || {{ {finish('leak')} && {allocate('leak', 64)}; }}"
+    node.start_pod("leak", container("leak", "32Mi", "32Mi", once))
+    wait_for_restart(node, "leak", 1)
+
+    report = node.memqos("doctor")
+
+    assert codes(report, "error") == {"process-memory"}
+    assert [area["name"] for area in report["areas"] if area["status"] == "FAIL"] == ["oom-kills"]
