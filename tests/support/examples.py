@@ -15,8 +15,8 @@ KUBERNETES = EXAMPLES / "kubernetes"
 SYSTEMD = EXAMPLES / "systemd"
 
 _COMMAND = re.compile(
-    r"\s*(?:# |\$ |show \d |ExecStart(?:Pre)?=-?)?(?:/usr/local/bin/)?"
-    r"memqos ([a-z]+-.*?)(?: > .*)?$"
+    r"\s*(?:# |\$ |show \d \d |ExecStart(?:Pre)?=-?)?(?:/usr/local/bin/)?"
+    r"memqos ([a-z]+-.*?)(?: > .*| \\)?$"
 )
 
 

@@ -137,7 +137,7 @@ def read_machine(host: Host) -> tuple[Machine, tuple[str, ...]]:
     """Read the NUMA nodes as cAdvisor does; return the machine and any warnings.
 
     A NUMA node that disappears during the read is omitted. If a NUMA node's meminfo file is
-    unreadable, its memory is counted as 0 bytes, unless the file is missing from a copy.
+    unreadable, its memory is counted as 0 bytes, unless the root is a copy.
 
     Raises:
         HostIOError: There are no NUMA nodes, or permission is denied.
@@ -180,7 +180,7 @@ def _read_node(host: Host, node_id: int, path: str, warnings: list[str]) -> NUMA
         if not host.exists(path):
             warnings.append(f"NUMA node {node_id} disappeared while it was being read")
             return None
-        if host.root != "/" and error.errno == errno.ENOENT:  # the copy is incomplete
+        if host.root != "/":  # kubelet may well read the original
             raise
         warnings.append(f"{error}; kubelet counts NUMA node {node_id} as 0 bytes")
         meminfo = "MemTotal: 0 kB"
