@@ -155,7 +155,8 @@ def cgroups_area(audit: Audit, analysis: OOMAnalysis | None) -> Area:
         path = kill.event.cgroup
         while path and path not in counters:
             path = parent_of(path)
-        logged[path] += len(kill.event.processes)
+        # A group kill can count its first victim twice.
+        logged[path] += len(kill.event.processes) + kill.event.is_group
     report = audit.report.select(
         lambda item: item.rule != rules.OOM_KILL or logged[item.path or ""] < counters[item.path]
     )

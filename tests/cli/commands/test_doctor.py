@@ -182,6 +182,21 @@ def test_counter_is_reported_only_if_the_log_lacks_kills(
     assert (("oom-kill", "warning") in problems(result)) is is_reported
 
 
+def test_group_kill_that_the_kernel_counts_twice_is_reported_once(
+    node: Path, tmp_path: Path
+) -> None:
+    (node / KILLED_POD / "memory.events").write_text("oom_kill 2\n")
+    text = KILL_LOG.read_text()
+    victim = next(line for line in text.splitlines() if "Killed process" in line)
+    cgroup = KILLED_POD.removeprefix("sys/fs/cgroup")
+    group = f"Tasks in {cgroup} are going to be killed due to memory.oom.group set"
+    (tmp_path / "log").write_text(text.replace(victim, f"{victim}\n{group}\n{victim}"))
+
+    result = run(node, "--kernel-log", tmp_path / "log")
+
+    assert ("oom-kill", "warning") not in problems(result)
+
+
 def test_old_storm_of_kills_is_a_warning() -> None:
     result = run(PINNED, "--kernel-log", DATA / "reports/explain-oom/talos-kill-storm/log.txt")
 
