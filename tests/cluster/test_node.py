@@ -130,7 +130,7 @@ def test_fleet_guide_reports_the_node_from_a_snapshot_and_from_a_result(node: Gu
 
     output = run_on_node(node, f"{snapshot}memqos report-drift *.tar\n{result}")
 
-    assert output.count("1 node: 1 exact") == 2, output
+    assert output.count("1 exact, 0 tolerated") == 2, output
 
 
 def test_canary_baseline_measures_the_listed_pods(

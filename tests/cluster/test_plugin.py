@@ -326,7 +326,7 @@ def test_list_killable_shows_nodes_and_a_total(cluster: ControlPlane) -> None:
 
     assert re.search(r"shop/web-b +node-2 ", result.out)
     assert "0 of 3 pods on 2 nodes can be killed." in result.out
-    assert result.err == ""
+    assert result.err == "memqos: the kernel's OOM killer can still kill a pod that Talos spares\n"
 
 
 @pytest.mark.parametrize(
