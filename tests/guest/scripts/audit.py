@@ -47,7 +47,8 @@ def memqos(*arguments: str) -> Any:
 def audit(*arguments: str) -> list[list[str | None]]:
     """Run an audit and return the code, path and file of each finding."""
     findings = memqos("audit-cgroups", *arguments)["findings"]
-    return sorted(([item["code"], item["path"], item["file"]] for item in findings), key=str)
+    keys = ([item["code"], item["path"], item["evidence"].get("file")] for item in findings)
+    return sorted(keys, key=str)
 
 
 def ids() -> dict[str, str]:
