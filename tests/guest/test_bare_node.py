@@ -92,7 +92,11 @@ def test_collected_archive_has_same_verdict_as_node(
     node_output = node_output.replace('"/usr/bin/python3",', "").replace(
         "/job/in/memqos.pyz", "memqos"
     )  # argv
-    assert archive_result.json == json.loads(node_output)
+    documents = [archive_result.json, json.loads(node_output)]
+    for document in documents:
+        for finding in document["findings"]:
+            del finding["location"]  # one is in the archive
+    assert documents[0] == documents[1]
 
 
 def test_collected_archive_is_repaired_as_documented(result: GuestResult, tmp_path: Path) -> None:
