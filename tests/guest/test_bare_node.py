@@ -86,16 +86,11 @@ def test_collected_archive_has_same_verdict_as_node(
     archive_result = memqos(
         "validate-checkpoint", "--root", archive, "--kubelet-config", config, "-o", "json"
     )
-    node_output = scenario_results["before"]["out"].replace(
-        "/usr/bin/python3 /job/in/memqos.pyz", "memqos"
-    )
-    node_output = node_output.replace('"/usr/bin/python3",', "").replace(
-        "/job/in/memqos.pyz", "memqos"
-    )  # argv
-    documents = [archive_result.json, json.loads(node_output)]
+    documents = [archive_result.json, json.loads(scenario_results["before"]["out"])]
     for document in documents:
+        del document["notes"]  # the archive has no kubelet version
         for finding in document["findings"]:
-            del finding["location"]  # one is in the archive
+            del finding["location"], finding["advice"]  # these name files and programs
     assert documents[0] == documents[1]
 
 
