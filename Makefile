@@ -37,7 +37,7 @@ test-cluster: $(STAMP) ## Test against a real API server (needs micromamba)
 	$(BIN)/python -m pytest -m cluster
 
 test-guest: $(STAMP) ## Run the tests on real kernels under QEMU
-	$(BIN)/python -m pytest -m guest $(PYTEST_ARGS)
+	$(BIN)/python -m pytest -m guest
 
 conformance: $(STAMP) ## Compare with real kubelets (the first build takes an hour)
 	$(BIN)/python hack/generate_gate_table.py

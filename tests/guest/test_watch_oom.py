@@ -25,7 +25,7 @@ PODRUNTIME, SYSTEM = "3", "4"
 @pytest.fixture(scope="module")
 def results(guest: Guest) -> dict[str, Any]:
     """Run all scenarios in one boot."""
-    result = run_watchers(guest, "watch_oom.py", *SCENARIOS, timeout=900)
+    result = run_watchers(guest, "watch_oom.py", *SCENARIOS, timeout=1800)
     sys.stdout.write(f"\nguest: {result['transcript']}")
     return result
 

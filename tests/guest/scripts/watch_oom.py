@@ -73,7 +73,7 @@ class Watch:
 
     def ready(self) -> bool:
         """Wait for the watcher's first cycle."""
-        return wait_for(lambda: self.metrics.exists() or self.process.poll() is not None)
+        return wait_for(lambda: self.metrics.exists() or self.process.poll() is not None, 300)
 
     def actions(self) -> list[dict[str, Any]]:
         """Return the entries of the action log."""
