@@ -7,8 +7,8 @@ import pytest
 
 import memqos
 from tests.support import guest as support
-from tests.support.guest import Guest, GuestError, GuestResult
-from tests.support.guest_image import CACHE, locked
+from tests.support.guest import RUN, Guest, GuestError, GuestResult
+from tests.support.guest_image import locked
 
 
 FACTS = """
@@ -80,8 +80,8 @@ def test_script_is_killed_on_timeout(guest: Guest) -> None:
 def test_guest_is_killed_and_cleaned_up_on_timeout(guest: Guest) -> None:
     with pytest.raises(GuestError, match="machine was killed after 2 s"):
         guest.run("sleep 60", timeout=1, boot_timeout=1)
-    with locked(CACHE / "run.lock"):  # another worker may be running a guest
-        assert not (CACHE / "run").exists()
+    with locked(RUN.with_suffix(".lock")):  # another worker may be running a guest
+        assert not RUN.exists()
 
 
 def test_boot_is_retried_twice_after_kernel_panic(

@@ -1,7 +1,7 @@
 """Run a script as root on a real kernel, in a disposable QEMU machine.
 
 QEMU uses software emulation, so KVM is not required and timings differ from hardware. Only one
-guest runs at a time, because concurrent guests are slower on a small host.
+guest runs at a time, unless test runs set GUEST_SLOT to different names.
 """
 
 import ctypes
@@ -24,6 +24,8 @@ from tests.support.guest_image import CACHE, Image, compile_python, guest_image,
 
 
 _ROOT = Path(__file__).parents[2]
+#: The disks and logs of the running guest.
+RUN = CACHE / f"run-{os.environ.get('GUEST_SLOT', 'main')}"
 _DISK = "if=virtio,format=raw"
 _RESULT_BYTES = 64 << 20
 _PR_SET_PDEATHSIG = 1
@@ -145,9 +147,9 @@ class Guest:
             *("-initrd", str(self.image.initrd)),
             *("-append", parameters),
         ]
-        with locked(CACHE / "run.lock"):
+        with locked(RUN.with_suffix(".lock")):
             for retries_left in reversed(range(_MAX_BOOTS)):
-                with _empty_directory(CACHE / "run") as work:
+                with _empty_directory(RUN) as work:
                     disks = self._disks(work, job, scratch_mib, scratch_mib_per_second)
                     drives = [word for disk in disks for word in ("-drive", f"{disk},{_DISK}")]
                     serial = ["-serial", f"file:{work / 'console'}"]
