@@ -5,7 +5,7 @@ from pathlib import Path
 from memqos.adapters import read_cgroups, read_validation_input
 from memqos.adapters.node.boot_history import read_boots
 from memqos.adapters.node.kubelet_config import read_kubelet_config
-from memqos.adapters.oom.reader import read_oom_tree, read_recording
+from memqos.adapters.oom.reader import read_oom_tree
 
 
 ROOT = Path(__file__).parents[2]
@@ -15,13 +15,11 @@ def test_readers_accept_str_and_path(tmp_path: Path) -> None:
     config = tmp_path / "config.yaml"
     config.write_text("kind: KubeletConfiguration\nmaxPods: 5\n")
     root = ROOT / "examples/kep-6232"
-    (tmp_path / "recording").write_text("")
 
     for kind in (str, Path):
         assert len(read_validation_input(kind(root)).machine.nodes) == 2
         assert read_boots(kind(root)).boots == ()
         assert read_kubelet_config(kind(config)) == read_kubelet_config([kind(config)])
-        assert list(read_recording(kind(tmp_path / "recording"))) == []
 
 
 def test_cgroup_readers_accept_a_compressed_snapshot() -> None:

@@ -127,7 +127,6 @@ def read_tree(
     names: Collection[str],
     *,
     root: str | None = None,
-    top: str = "/",
     unreadable: Callable[[str, HostIOError], None] = _raise,
 ) -> Iterator[CgroupFiles]:
     """Walk a cgroup tree depth-first, with siblings sorted by name.
@@ -139,18 +138,16 @@ def read_tree(
         host: The node.
         names: The files to read. Missing files are omitted.
         root: A directory with a cgroup tree to read instead of the node's.
-        top: The cgroup to start at, such as ``/kubepods``.
         unreadable: Called with the path and the error for each file or cgroup that exists but
             cannot be read. The default raises the error.
 
     Raises:
-        HostIOError: `top` does not exist, or `unreadable` raised.
+        HostIOError: The tree does not exist, or `unreadable` raised.
     """
     if root is None and host.is_archive:
-        yield from _walk_archive(cast("Archive", host), names, top, unreadable)
+        yield from _walk_archive(cast("Archive", host), names, unreadable)
         return
-    base = host.resolve(CGROUP_MOUNT) if root is None else root
-    start = os.path.join(base, top.lstrip("/")) if top != "/" else base
+    start = host.resolve(CGROUP_MOUNT) if root is None else root
     requested_names = frozenset(names)
     try:
         inode = os.stat(start).st_ino
@@ -159,7 +156,7 @@ def read_tree(
     except ValueError as error:  # a NUL in the name
         raise HostIOError(start, str(error)) from error
     # Entries are (cgroup path, local directory, inode). Recursion could overflow on deep trees.
-    pending = [(top, start, inode)]
+    pending = [("/", start, inode)]
     while pending:
         path, location, inode = pending.pop()
         prefix = "" if path == "/" else path
@@ -179,7 +176,7 @@ def read_tree(
             finally:
                 os.close(dir_fd)
         except OSError as error:
-            if path == top or error.errno not in _SKIPPED_ERRORS:
+            if path == "/" or error.errno not in _SKIPPED_ERRORS:
                 unreadable(path, host_io_error(location, error))
             continue
         yield CgroupFiles(path, inode, contents)
@@ -224,12 +221,9 @@ def _read_files(
 
 
 def _walk_archive(
-    host: Archive,
-    names: Collection[str],
-    top: str,
-    unreadable: Callable[[str, HostIOError], None],
+    host: Archive, names: Collection[str], unreadable: Callable[[str, HostIOError], None]
 ) -> Iterator[CgroupFiles]:
-    pending = [top]
+    pending = ["/"]
     while pending:
         path = pending.pop()
         prefix = "" if path == "/" else path
@@ -254,7 +248,6 @@ def read_cgroups(
     names: Collection[str] = frozenset({*AUDIT_FILES, *EVENT_FILES}),
     *,
     root: str | os.PathLike[str] | None = None,
-    subtrees: Iterable[str] = ("/",),
 ) -> CgroupTree:
     """Read a cgroup tree, its mount options and the node's memory settings.
 
@@ -262,7 +255,6 @@ def read_cgroups(
         host: The node's root directory or snapshot; this machine by default.
         names: The files to read; by default, all that `memqos.memory_qos` uses.
         root: A directory with a cgroup tree to read instead of the node's.
-        subtrees: The paths of the cgroups to read, with their descendants.
 
     Returns:
         The tree. On a cgroup v1 node it contains no cgroups.
@@ -286,9 +278,7 @@ def read_cgroups(
         )
     cgroups: tuple[CgroupFiles, ...] = ()
     if mount.version == 2:
-        cgroups = tuple(
-            cgroup for top in subtrees for cgroup in read_tree(host, names, root=root, top=top)
-        )
+        cgroups = tuple(read_tree(host, names, root=root))
         location = root or host.display(CGROUP_MOUNT)
         _reject_empty_files(cgroups, location)
         if names:

@@ -250,29 +250,6 @@ class RecordingLimits:
 _DEFAULT_LIMITS = RecordingLimits()
 
 
-def read_recording(
-    name: str | os.PathLike[str], limits: RecordingLimits = _DEFAULT_LIMITS
-) -> Iterator[Sample]:
-    """Stream the samples of a plain or gzip-compressed recording. ``-`` is standard input.
-
-    Args:
-        name: The path of the recording.
-        limits: The maximum uncompressed size and number of samples.
-
-    Yields:
-        The samples, in file order.
-
-    Raises:
-        HostIOError: The file cannot be read.
-        InputError: A line is not a sample, or the recording exceeds `limits`.
-    """
-    name = os.fspath(name)
-    history = read_history(name, limits)
-    if isinstance(history, tuple):
-        raise InputError("expected a recording, got an action log", source=name)
-    return history
-
-
 def read_history(
     name: str,
     limits: RecordingLimits = _DEFAULT_LIMITS,

@@ -27,9 +27,9 @@ from tests.support.cgroups import capture, captured, write_tree
 NAMES = ("memory.min", "memory.current")
 
 
-def walk(root: Path, names: tuple[str, ...] = NAMES, top: str = "/") -> list[str]:
+def walk(root: Path, names: tuple[str, ...] = NAMES) -> list[str]:
     """Return the cgroup paths that a tree walk visits."""
-    return [item.path for item in read_tree(Host(), names, root=str(root), top=top)]
+    return [item.path for item in read_tree(Host(), names, root=str(root))]
 
 
 def test_walk_is_sorted_and_reads_only_requested_files(tmp_path: Path) -> None:
@@ -40,12 +40,6 @@ def test_walk_is_sorted_and_reads_only_requested_files(tmp_path: Path) -> None:
         item.path: item.files for item in read_tree(Host(), NAMES, root=str(tmp_path))
     }
     assert files_by_path["/b"] == {"memory.min": "1"}
-
-
-def test_walk_with_top_reads_only_that_subtree(tmp_path: Path) -> None:
-    write_tree(tmp_path, {"/a/b/c": {}, "/d": {}})
-
-    assert walk(tmp_path, top="/a/b") == ["/a/b", "/a/b/c"]
 
 
 def test_captured_kernel_files_are_read_unchanged(tmp_path: Path) -> None:
@@ -185,7 +179,7 @@ def test_missing_root_raises(tmp_path: Path) -> None:
     with pytest.raises(HostIOError, match="cgroup"):
         list(read_tree(Host(str(tmp_path)), NAMES))
     with pytest.raises(HostIOError):
-        walk(tmp_path, top="/a\0b")
+        walk(tmp_path / "a\0b")
 
 
 # --- the mount -----------------------------------------------------------------------------------

@@ -8,9 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from memqos.adapters.oom.reader import (
-    read_recording,
-)
+from memqos.adapters.oom.reader import read_history
 from memqos.adapters.oom.recorder import Recorder
 from memqos.errors import HostIOError
 from memqos.oom.recording import Sample
@@ -22,7 +20,8 @@ def test_sample_round_trips_through_a_private_file(tmp_path: Path) -> None:
     tree = {"system": {"memory.current": "1\n"}}
     recorder.add(Sample(0.5, tree, {"proc/meminfo": "x"}, time=1e9))
     recorder.close()
-    (sample,) = read_recording(str(path))
+    (sample,) = read_history(str(path))
+    assert isinstance(sample, Sample)
     assert (sample.seconds, sample.time) == (0.5, 1e9)
     assert sample.tree == {"system": {"memory.current": "1\n"}}
     assert sample.proc == {"proc/meminfo": "x"}

@@ -11,9 +11,7 @@ from pyfakefs.helpers import set_uid
 
 from memqos.adapters.oom import kill
 from memqos.adapters.oom import watcher as watch
-from memqos.adapters.oom.reader import (
-    read_recording,
-)
+from memqos.adapters.oom.reader import read_history
 from memqos.adapters.oom.recorder import Recorder
 from memqos.adapters.oom.watcher import Observation, Watcher
 from memqos.cgroup.paths import MOUNT
@@ -243,7 +241,9 @@ def test_replay_and_nonrecording_watcher_match_a_recording_watcher(
         outputs.report(observation)
         observations.append(observation)
         now += 500_000_000
-    steps = list(replay(recording.config, read_recording(path), layout=recording.detect))
+    samples = read_history(str(path))
+    assert not isinstance(samples, tuple)
+    steps = list(replay(recording.config, samples, layout=recording.detect))
     assert sum(observation.fired for observation in observations) > 3
     for step, observation in zip(steps, observations, strict=True):
         assert dict(step.values) == dict(observation.cycle.values)

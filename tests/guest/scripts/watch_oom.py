@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
-from memqos.adapters.oom.reader import read_recording
+from memqos.adapters.oom.reader import read_history
 from memqos.adapters.oom.recorder import Recorder
 from memqos.adapters.oom.watcher import Watcher
 from memqos.oom import parse_config
@@ -208,7 +208,9 @@ def replayed() -> dict[str, Any]:
     killed = wait_for(kills)
     for _ in range(5):
         kills()
-    steps = list(replay(config, read_recording("replayed.jsonl")))
+    samples = read_history("replayed.jsonl")
+    assert not isinstance(samples, tuple)
+    steps = list(replay(config, samples))
     different = [
         name
         for step, cycle in zip(steps, cycles, strict=True)
