@@ -2,21 +2,22 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Mapping
 from enum import Enum
 from functools import lru_cache
-from math import isfinite, isnan
+from math import isfinite
 from typing import Any
 
 
-API_VERSION = "memqos/v1"
+_API_VERSION = "memqos/v1"
 _PLAIN_TYPES = frozenset({str, int, bool, type(None)})
 
 
 def document(kind: str, *parts: Mapping[str, Any]) -> dict[str, Any]:
     """Return a document of `kind` that has the keys of all `parts`, in JSON's own types."""
-    fields = {"apiVersion": API_VERSION, "kind": kind}
+    fields = {"apiVersion": _API_VERSION, "kind": kind}
     for part in parts:
         fields |= plain(part)
     return fields
@@ -44,19 +45,9 @@ def plain(value: Any, *, camel_case: bool = False) -> Any:
         return [plain(item) for item in value]
     if isinstance(value, Enum):
         return value.value
-    return number(value) if isinstance(value, float) else value
-
-
-def number(value: float | None) -> float | str | None:
-    """Return a number in a form that JSON supports.
-
-    NaN and infinite values become "NaN", "Infinity" or "-Infinity". Other values are unchanged.
-    """
-    if value is None or isfinite(value):
-        return value
-    if isnan(value):
-        return "NaN"
-    return "Infinity" if value > 0 else "-Infinity"
+    if isinstance(value, float) and not isfinite(value):
+        return json.dumps(value)  # "NaN", "Infinity" or "-Infinity"
+    return value
 
 
 @lru_cache(maxsize=1024)

@@ -56,6 +56,13 @@ def member(path: str, key: str) -> str:
     return f"{path}.{key}" if key.replace("_", "a").isalnum() else f"{path}[{key!r}]"
 
 
+def lookup(value: object, *keys: str) -> object:
+    """Return a value in nested mappings, or None if the path does not exist."""
+    for key in keys:
+        value = value.get(key) if isinstance(value, dict) else None
+    return value
+
+
 def mapping(value: object, path: str) -> Mapping[str, object]:
     """Require an object with string keys. Null becomes an empty object."""
     if value is None:

@@ -62,8 +62,7 @@ def find_resources(item: APIObject) -> Iterator[StatedResources]:
 
 
 def _has_template(value: Mapping[str, object]) -> bool:
-    template = value.get("template")
-    spec = template.get("spec") if isinstance(template, dict) else None
+    spec = fields.lookup(value, "template", "spec")
     return isinstance(spec, dict) and "containers" in spec
 
 

@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
 from memqos._util import StrEnum
+from memqos.formats.fields import lookup
 
 
 #: The names that Kustomize looks for in a directory.
@@ -91,31 +92,25 @@ def is_leftover_patch(data: object) -> bool:
 
     The API server would reject it, so below a kustomization it is a patch that is not in use.
     """
-    kind = _member(data, "kind")
+    kind = lookup(data, "kind")
     if not isinstance(kind, str) or kind not in _POD_SPECS:
         return False
-    if kind in _NEED_SELECTOR and _member(data, "spec", "selector") is None:
+    if kind in _NEED_SELECTOR and lookup(data, "spec", "selector") is None:
         return True
-    containers = _member(data, *_POD_SPECS[kind], "containers")
+    containers = lookup(data, *_POD_SPECS[kind], "containers")
     if not isinstance(containers, list):
         return containers is None
-    return not all(_member(container, "image") for container in containers)
+    return not all(lookup(container, "image") for container in containers)
 
 
 def iterate_containers(data: object) -> Iterator[tuple[str, Mapping[str, object]]]:
     """Yield the JSON path and the fields of each container in a workload or a patch for one."""
     for keys in dict.fromkeys(_POD_SPECS.values()):
         for field in ("initContainers", "containers"):
-            containers = _member(data, *keys, field)
+            containers = lookup(data, *keys, field)
             for index, item in enumerate(containers if isinstance(containers, list) else ()):
                 if isinstance(item, dict):
                     yield f"$.{'.'.join(keys)}.{field}[{index}]", item
-
-
-def _member(data: object, *keys: str) -> object:
-    for key in keys:
-        data = data.get(key) if isinstance(data, dict) else None
-    return data
 
 
 def only_lists_resources(data: object) -> bool:

@@ -250,10 +250,9 @@ def _lines(spec: Any, path: str, document: Document) -> dict[str, int]:
     return lines
 
 
-def pop_origin(data: Any) -> str | None:
+def pop_origin(data: object) -> str | None:
     """Remove kustomize's origin annotation from an object, and return the file that it names."""
-    metadata = data.get("metadata") if isinstance(data, dict) else None
-    annotations = metadata.get("annotations") if isinstance(metadata, dict) else None
+    annotations = fields.lookup(data, "metadata", "annotations")
     if not isinstance(annotations, dict):
         return None
     return _origin(str(annotations.pop(_ORIGIN_ANNOTATION, "")))

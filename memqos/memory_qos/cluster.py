@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from attrs import evolve, field, frozen
 
-from memqos._util import counted, parse_int
+from memqos._util import counted, format_names, parse_int
 from memqos.errors import InputError, MemqosError
 from memqos.findings import Finding, Note, Report, Severity
 from memqos.formats.api_fields import FieldValidation
@@ -336,8 +336,7 @@ def cluster_status(
 
 def abbreviate_names(names: Sequence[str]) -> str:
     """Join the first few names, and count the others."""
-    more = f" and {len(names) - _MAX_NAMES} more" if len(names) > _MAX_NAMES else ""
-    return ", ".join(names[:_MAX_NAMES]) + more
+    return format_names(names, _MAX_NAMES)
 
 
 def _pods_by_node(

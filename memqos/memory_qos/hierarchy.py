@@ -9,7 +9,7 @@ from functools import lru_cache
 
 from attrs import evolve, frozen
 
-from memqos._util import nearest
+from memqos._util import format_names, nearest
 from memqos.cgroup.paths import is_kubepods, parent_of, parse_pod_name
 from memqos.errors import InputError
 from memqos.manifests.pod import Pod
@@ -222,8 +222,7 @@ class CgroupNames:
             return f"; did you mean {suggestion}?"
         if not names:
             return "; none of the known pods is on this node"
-        more = f" and {len(names) - 5} more" if len(names) > 5 else ""
-        return f"; it has {', '.join(sorted(names)[:5])}{more}"
+        return f"; it has {format_names(names)}"
 
 
 def name_cgroups(

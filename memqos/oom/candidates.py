@@ -12,7 +12,7 @@ from typing import Final
 
 from attrs import Factory, evolve, frozen
 
-from memqos._util import parse_int
+from memqos._util import format_names, parse_int
 from memqos.cgroup import CgroupTree
 from memqos.cgroup.paths import MOUNT
 from memqos.cgroup.tree import TreeFiles
@@ -29,7 +29,7 @@ from memqos.oom.layout import (
 )
 from memqos.oom.lint_names import lint_variables
 from memqos.oom.victim import Candidate, Preference, ScoredCandidate, Selection, select_victim
-from memqos.quantity import format_bytes
+from memqos.quantity import MAX_INT64, format_bytes
 
 
 #: Usage values for testing a ranking without a node. The large one exceeds realistic thresholds.
@@ -39,7 +39,6 @@ LARGE_BYTES: Final = 1024**4
 PARENTS: Final = {
     part.oom_class: f"{MOUNT}/{part.path}" for part in detect_layout((), "talos").candidates
 }
-_MAX_INT64 = 2**63 - 1
 #: A placeholder for an unknown pod UID.
 EXAMPLE_UID: Final = "00000000-0000-4000-8000-000000000000"
 
@@ -134,7 +133,7 @@ def _file_size(tree: TreeFiles, path: str, name: str) -> int | None:
 def parse_cgroup_size(text: str) -> int | None:
     """Parse a non-negative int64. Return None for ``max`` and for invalid text."""
     text = text.strip()
-    if not re.fullmatch(r"\+?[0-9]{1,19}", text) or parse_int(text) > _MAX_INT64:
+    if not re.fullmatch(r"\+?[0-9]{1,19}", text) or parse_int(text) > MAX_INT64:
         return None
     return parse_int(text)
 
@@ -214,9 +213,8 @@ def unknown_uid_warnings(guards: Guards, paths: Iterable[str]) -> Iterator[Note]
     named = (*guards.protected, *guards.preferences)
     absent = [uid for uid in named if not any(uid in name for name in names)]
     if absent:
-        suffix = f" and {len(absent) - 3} more" if absent[3:] else ""
         yield Note(
-            f"no pod has the UID {', '.join(absent[:3])}{suffix}, so the setting has no effect; "
+            f"no pod has the UID {format_names(absent, 3)}, so the setting has no effect; "
             "for a static pod, use the value of its kubernetes.io/config.hash annotation as the "
             "UID"
         )

@@ -12,7 +12,7 @@ from memqos._util import nearest
 from memqos.errors import InputError
 from memqos.findings import Note
 from memqos.formats.documents import parse_documents
-from memqos.formats.fields import is_field_name
+from memqos.formats.fields import is_field_name, lookup
 
 
 KIND = "OOMConfig"
@@ -150,9 +150,8 @@ def _stated_version(document: object) -> str | None:
 
 
 def _text_at(value: object, *keys: str) -> str:
-    for key in keys:
-        value = value.get(key) if isinstance(value, dict) else None
-    return value if isinstance(value, str) else ""
+    text = lookup(value, *keys)
+    return text if isinstance(text, str) else ""
 
 
 def _expand_documents(source: str | bytes | Iterable[object]) -> list[object]:

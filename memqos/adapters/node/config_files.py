@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 from attrs import evolve, frozen
 
@@ -13,7 +13,7 @@ from memqos.errors import MemqosError
 from memqos.findings import Finding, Location, Report
 from memqos.kubelet.edits import config_source_in_log, edited_fields, locate_edits
 from memqos.kubelet.merge import ConfigFragment
-from memqos.results import Advice, Edit, Step
+from memqos.results import Advice, Step
 
 
 #: The setting to point to if a field that it requires is absent.
@@ -55,17 +55,13 @@ class ConfigFiles:
         """Return the advice with each edit aimed at the file or flags that it belongs in."""
         return evolve(advice, steps=tuple(self._placed_steps(advice)))
 
-    def edits(self, fields: Mapping[str, object]) -> list[Edit]:
-        """Return the edits that set KubeletConfiguration fields."""
-        source, config = self._read()
-        return locate_edits(fields, config, source)
-
     def _placed_steps(self, advice: Advice) -> Iterator[Step]:
         for step in advice.steps:
             if step.edit is None:
                 yield step
             else:
-                edits = self.edits(step.edit.fields)
+                source, config = self._read()
+                edits = locate_edits(step.edit.fields, config, source)
                 yield from (Step(f"Set in {edit.target}:", edit=edit) for edit in edits)
 
     def _locate(self, finding: Finding) -> Location | None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 from collections.abc import Iterator
 from io import BytesIO
 from tempfile import TemporaryDirectory
@@ -15,6 +14,7 @@ from memqos.adapters.repository.boundary import require_inside
 from memqos.adapters.repository.tools import find_tool, run_tool
 from memqos.errors import InputError
 from memqos.formats.documents import Document, iterate_documents, parse_documents
+from memqos.formats.fields import lookup
 
 
 CHART_FILE = "Chart.yaml"
@@ -55,13 +55,12 @@ class Chart:
         """
         _check_links(self.directory, self.root)
         metadata = parse_documents(read_file(self.file), self.file)
-        if any(isinstance(m.data, dict) and m.data.get("type") == "library" for m in metadata):
+        if any(lookup(document.data, "type") == "library" for document in metadata):
             return b""
         values = [require_inside(file, self.root) for file in self.values]
         for file in values:
-            if re.search(
-                '[,"]', file
-            ):  # Helm would split the name, and fetch a part that is a URL.
+            # Helm would split the name, and fetch a part that is a URL.
+            if "," in file or '"' in file:
                 raise InputError(f"Helm cannot read {file}; remove the commas and quotes")
         with TemporaryDirectory(prefix="memqos-") as scratch:
             # A values schema can refer to a URL, which Helm would fetch.

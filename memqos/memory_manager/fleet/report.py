@@ -238,9 +238,7 @@ def _assumptions(summary: DriftReport) -> Iterator[Note]:
     if not assumptions and (tolerated := summary.verdicts.get(Verdict.TOLERATED)):
         assumptions = {DriftAssumption.NEWER_VERSION: tolerated}
     for assumption, count in assumptions.items():
-        is_unknown = assumption is DriftAssumption.UNKNOWN_VERSION
-        needs = MissingInput.KUBELET_VERSION if is_unknown else None
-        yield Note(f"{summary.share(count)}: {assumption.message}", needs)
+        yield Note(f"{summary.share(count)}: {assumption.message}", assumption.note.needs)
     if warning := kubelet_warning(summary.newest_kubelet):
         yield Note(warning)
 

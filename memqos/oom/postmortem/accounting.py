@@ -9,10 +9,10 @@ from typing import NamedTuple
 from attrs import frozen
 
 from memqos._util import StrEnum
+from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
 from memqos.oom.postmortem.events import OOMEvent
 
 
-DEFAULT_PAGE_SIZE = 4096
 # Without one of these Mem-Info counters, the remainder would include known memory.
 _REQUIRED_COUNTERS = {"active_anon", "active_file", "slab_unreclaimable", "shmem", "free", "RAM"}
 

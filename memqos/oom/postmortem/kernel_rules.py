@@ -12,8 +12,9 @@ from attrs import evolve
 
 from memqos._util import counted
 from memqos.findings import Finding, Rule, Severity
+from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
 from memqos.oom.postmortem import remedies, rules
-from memqos.oom.postmortem.accounting import DEFAULT_PAGE_SIZE, Consumer, MemoryKind, anon_ceiling
+from memqos.oom.postmortem.accounting import Consumer, MemoryKind, anon_ceiling
 from memqos.oom.postmortem.events import KillCause, KilledProcess, KillOutcome, Task
 from memqos.oom.postmortem.incident import Incident, diagnosis, is_certain
 from memqos.oom.postmortem.status_rules import diagnose_termination
