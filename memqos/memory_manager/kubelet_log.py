@@ -59,7 +59,7 @@ _HOST = re.compile(
 # kubelet logs this only after the Memory Manager has started.
 _STARTED = "Starting Kubelet Plugin Manager"
 _PID = re.compile(r"\d\.\d+ +(\d+) \w+\.go:\d+\] ")
-_VERSION = re.compile(r'kubeletVersion="?v1\.(\d+)')
+_VERSION = re.compile(r'kubeletVersion="?v1\.\d')
 
 # Messages that print the recorded and the expected memory table.
 _TABLES = (
@@ -199,12 +199,10 @@ class LogDiagnosis:
     Attributes:
         decision: The verdict that kubelet logged.
         advice: The recommended action on the node.
-        minor_version: The kubelet version, such as 37 for 1.37, if the log includes it.
     """
 
     decision: ValidationResult
     advice: Remedy
-    minor_version: int | None
 
 
 def is_kubelet_log(data: bytes) -> bool:
@@ -241,7 +239,7 @@ def explain_log(text: str, image: KernelImage | None = None) -> LogDiagnosis:
     ) != text.strip():
         retry = _find_failure(unwrapped)
         failure = retry._replace(line=failure.line) if retry.cause else failure
-    cause, drifts, minor_version, host, messages, earlier_cause, line = failure
+    cause, drifts, host, messages, earlier_cause, line = failure
     if cause is None:
         problem = f"the kubelet log {_describe_unrelated_log(text, messages)}"
         if earlier_cause is not None:
@@ -265,13 +263,12 @@ def explain_log(text: str, image: KernelImage | None = None) -> LogDiagnosis:
     if is_crash_kernel_loss(decision.drifts, image):
         advice = evolve(advice, explanation=explain_drift(decision.drifts, image))
     advice = evolve(advice, needs_recheck=advice.action is Action.INVESTIGATE)
-    return LogDiagnosis(decision=decision, advice=advice, minor_version=minor_version)
+    return LogDiagnosis(decision=decision, advice=advice)
 
 
 class _LoggedFailure(NamedTuple):
     cause: Difference | ConfigRejection | None
     drifts: Mapping[int, NodeDrift]
-    minor_version: int | None
     host: str | None
     messages: Sequence[str]
     earlier_cause: Difference | ConfigRejection | None = None
@@ -282,17 +279,14 @@ def _find_failure(text: str) -> _LoggedFailure:
     """Find the cause of the last start that failed."""
     cause: Difference | ConfigRejection | None = None
     drifts: dict[int, NodeDrift] = {}
-    minor_version = None
     cause_text = None
     lines = list(startup_lines(text))
     messages, host = _last_failures(lines)
     last_start = _last_start(messages)
     if not any(map(_is_memory_failure, last_start)):
-        return _LoggedFailure(None, {}, None, host, last_start, _last_cause(messages))
+        return _LoggedFailure(None, {}, host, last_start, _last_cause(messages))
     # Each attempt names one random NUMA node, so earlier attempts of this boot add to the drifts.
     for line in filter(_RELEVANT.search, messages):
-        if version := _VERSION.search(line):
-            minor_version = parse_int(version[1])
         if line.startswith(BOOT_MARKERS):
             drifts = {}
         line_cause = _parse_difference(line) or _parse_error(line)
@@ -306,7 +300,7 @@ def _find_failure(text: str) -> _LoggedFailure:
     if isinstance(cause, ConfigRejection) and _last_cause(last_start) is None:
         cause = None  # the last start got further than the one that logged it
     number = max((number for number, line in lines if line == cause_text), default=None)
-    return _LoggedFailure(cause, drifts, minor_version, host, messages, line=number)
+    return _LoggedFailure(cause, drifts, host, messages, line=number)
 
 
 def _last_start(messages: Sequence[str]) -> Sequence[str]:

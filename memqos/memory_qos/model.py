@@ -192,14 +192,12 @@ class Allocatable:
     """Node allocatable memory in bytes. All values are None if the capacity is unknown.
 
     Attributes:
-        reservation: The sum of systemReserved, kubeReserved and the hard eviction threshold.
         status: The schedulable memory, as reported in the Node's ``status.allocatable``.
         absolute: Capacity minus systemReserved and kubeReserved. kubelet uses this for
             memory.high, without subtracting the eviction threshold or hugepages.
         kubepods_max: memory.max of kubepods.
     """
 
-    reservation: int | None
     status: int | None
     absolute: int | None
     kubepods_max: int | None

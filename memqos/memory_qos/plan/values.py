@@ -60,13 +60,12 @@ def node_allocatable(config: MemoryQOSConfig, node: NodeFacts) -> Allocatable:
     capacity = node.capacity_bytes
     reserved = config.system_reserved_bytes + config.kube_reserved_bytes
     if capacity is None:
-        return Allocatable(reservation=None, status=None, absolute=None, kubepods_max=None)
+        return Allocatable(status=None, absolute=None, kubepods_max=None)
     is_invalid = any(error.code == kubelet_rules.EVICTION_INVALID.code for error in config.errors)
     threshold = None if is_invalid else config.kubelet.memory_available
     reservation = reserved + eviction_threshold_bytes(threshold, capacity)
     absolute = max(0, capacity - reserved)
     return Allocatable(
-        reservation=reservation,
         status=max(0, capacity - reservation - (node.hugepage_bytes or 0)),
         absolute=absolute,
         kubepods_max=absolute if "pods" in config.kubelet.enforce_node_allocatable else capacity,
