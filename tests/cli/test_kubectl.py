@@ -80,6 +80,7 @@ def test_repeated_options_are_all_forwarded() -> None:
         ("audit-cgroups --node node-1 --image memqos --typo", 2, "--typo"),
         ("audit-cgroups --node node-1 --image memqos -o jsn", 2, "did you mean json?"),
         ("audit-cgroups --node node-1 --image memqos --root /", 2, "remove --root"),
+        ("reserve-memory node.tar --node node-1 --image memqos", 2, "SNAPSHOT is not supported"),
         ("watch-oom --once", 2, "run 'memqos watch-oom' on the node"),
         ("measure-events", 2, "run 'memqos measure-events' on the node"),
         ("measure-events --before=none --after=none", 3, "none: No such file"),

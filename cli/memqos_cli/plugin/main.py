@@ -144,7 +144,7 @@ def _run_status(arguments: PluginArguments, options: list[str]) -> int:
 def _check_syntax(context: click.Context, options: list[str]) -> None:
     """Reject invalid options before any request is made or a privileged pod is started."""
     values, _, params = context.command.make_parser(context).parse_args(list(options))
-    if isinstance(values.get("snapshot"), str):
+    if any(isinstance(values.get(name), str) for name in ("snapshot", "source")):
         context.fail("SNAPSHOT is not supported through kubectl; select a node with --node")
     for param in params:
         if conflicts := {"--root", "--cgroup-root", "--node-file"}.intersection(param.opts):
