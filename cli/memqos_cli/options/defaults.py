@@ -15,6 +15,7 @@ from attrs import field, frozen
 
 from memqos._util import did_you_mean
 from memqos.adapters.fs.files import read_input
+from memqos.adapters.repository.boundary import repository_root, require_inside
 from memqos.errors import InputError
 from memqos.formats import fields
 from memqos_cli.options.hidden_pods import HiddenPods
@@ -114,12 +115,15 @@ def read_settings() -> CLIDefaults:
 
     Raises:
         HostIOError: The file cannot be read.
-        InputError: The file is invalid, or another user could have planted it.
+        InputError: The file is invalid, links to a file outside the repository, or another user
+            could have planted it.
     """
     if click.get_current_context().meta.get(_ISOLATED) or not os.path.lexists(SETTINGS_FILE):
         return CLIDefaults()
     from memqos.formats.documents import parse_documents  # noqa: PLC0415  # slow to import
 
+    if os.path.islink(SETTINGS_FILE):  # A pull request can add it, and errors quote its keys.
+        require_inside(SETTINGS_FILE, repository_root("."))
     is_world_writable = os.stat(".").st_mode & stat.S_IWOTH
     if is_world_writable and os.stat(SETTINGS_FILE).st_uid not in (0, os.geteuid()):
         raise InputError(

@@ -287,3 +287,19 @@ def test_quiet_still_names_settings_and_counts_suppressions(
         "memqos: .memqos.yaml sets kubelet-config, capacity",
         "memqos: .memqos.yaml sets 1 ignore rule",
     ]
+
+
+@pytest.mark.parametrize(("target", "exit_code"), [("../secret.yaml", 3), ("shared.yaml", 0)])
+def test_settings_link_must_stay_in_the_repository(
+    directory: Path, monkeypatch: pytest.MonkeyPatch, target: str, exit_code: int
+) -> None:
+    (directory / "secret.yaml").write_text("hunter2: x")
+    (directory / "repository/.git").mkdir(parents=True)
+    monkeypatch.chdir(directory / "repository")
+    Path("shared.yaml").write_text("capacity: memory=4Gi")
+    Path(".memqos.yaml").symlink_to(target)
+
+    result = memqos("plan-cgroups", "../pod.yaml")
+
+    assert result.code == exit_code
+    assert "hunter2" not in result.out + result.err
