@@ -84,6 +84,8 @@ def test_repeated_options_are_all_forwarded() -> None:
         ("watch-oom --once", 2, "run 'memqos watch-oom' on the node"),
         ("measure-events", 2, "run 'memqos measure-events' on the node"),
         ("measure-events --before=none --after=none", 3, "none: No such file"),
+        ("measure-events /kubepods --interval 1s", 2, "on the node"),
+        ("measure-events none.tar.gz none.tar.gz", 3, "none.tar.gz: No such file"),
         ("stauts", 2, "did you mean status?"),
         ("status -n shop", 2, "status does not take --namespace"),
         ("status", 3, "kubectl: not found on PATH"),
@@ -258,6 +260,19 @@ def test_report_of_a_failure_has_the_format_from_the_settings(
 
 
 FACTOR = {"memoryThrottlingFactor": 0.9}
+
+
+def test_report_notes_that_the_default_factor_is_taken_as_unset(
+    plugin: Plugin, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    responses = fake_cluster(monkeypatch)
+    responses["node-1"] = {"apiVersion": "v1", "kind": "Node"} | node_object("node-1", "v1.36.3")
+    responses["configz"] = {"kubeletconfig": FACTOR}
+
+    notes = plugin("plan-cgroups --node node-1 -o json").json["notes"]
+
+    assert sum("memoryThrottlingFactor 0.9" in note["message"] for note in notes) == 1
+    assert plugin("plan-cgroups --node node-1").err.count("memoryThrottlingFactor 0.9") == 1
 
 
 @pytest.mark.parametrize(

@@ -99,7 +99,7 @@ def command(
       memqos measure-events monday.tar tuesday.tar -o json
       memqos measure-events --interval 10m --diff off.json
     """
-    if before is None and after is None and any(map(_is_snapshot, paths)):
+    if before is None and after is None and any(map(is_snapshot, paths)):
         if len(paths) != 2:
             raise click.UsageError(
                 "pass two snapshots, the earlier one first; to also select a PATH, pass them "
@@ -149,7 +149,7 @@ def command(
         old = new
 
 
-def _is_snapshot(argument: str) -> bool:
+def is_snapshot(argument: str) -> bool:
     """Return whether an argument names a snapshot instead of a cgroup."""
     if argument == "-" or compression_of(argument) is not None:
         return True

@@ -8,6 +8,7 @@ from time import time as now
 from typing import Any, NoReturn, Protocol
 
 from attrs import Factory, frozen
+from click import get_current_context
 from click.exceptions import Exit
 
 from memqos._util import counted
@@ -30,6 +31,8 @@ from memqos_cli.output.terminal import note, printable, write
 
 CI_FORMATS = ("junit", "sarif", "github")
 DOCUMENT_FORMATS = ("json", "yaml")
+#: The key in click's `Context.meta` of the notes on inputs that the kubectl plugin fetched.
+INPUT_NOTES = f"{__name__}.input_notes"
 _MAX_PER_CODE = 5
 _MAX_CODES_IN_VERDICT = 2
 
@@ -43,6 +46,22 @@ class Result(Protocol):
 
     def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
         """Return the document that ``-o json`` prints."""
+
+
+@frozen
+class _WithNotes:
+    """A result with notes that its check could not know."""
+
+    result: Result
+    added: Report
+
+    @property
+    def report(self) -> Report:
+        return self.result.report + self.added
+
+    def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
+        data = self.result.to_dict(fail_on)
+        return {**data, "notes": [*data["notes"], *self.added.to_dict()["notes"]]}
 
 
 @frozen(kw_only=True)
@@ -140,6 +159,9 @@ def print_result(
     subjects: Callable[[], Mapping[str, Location | None]] = dict,
 ) -> None:
     """Print a result as `finish` does, but do not exit."""
+    context = get_current_context(silent=True)
+    if context and (added := context.meta.get(INPUT_NOTES)):
+        result = _WithNotes(result, Report(notes=added))
     report = result.report
     notes = report.notes
     if output.format in (*DOCUMENT_FORMATS, *CI_FORMATS):

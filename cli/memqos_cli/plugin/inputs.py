@@ -20,7 +20,9 @@ from memqos.adapters.cluster.reader_pod import (
     remove_pod,
 )
 from memqos.errors import HostIOError, MemqosError
+from memqos.findings import Note
 from memqos.kubelet.configz import parse_configz
+from memqos.kubelet.merge import ConfigFragment
 from memqos.manifests import NodeFacts
 from memqos.manifests.node import parse_node
 from memqos_cli.options.hidden_pods import HiddenPods
@@ -78,13 +80,14 @@ _CONFIGZ_TIMEOUT_SECONDS: Final = 60
 
 def fetch_inputs(
     command: str, arguments: PluginArguments, directory: Path
-) -> tuple[list[str], HiddenPods]:
+) -> tuple[list[str], HiddenPods, list[Note]]:
     """Fetch a command's inputs from the cluster, and save them in `directory`.
 
     A node snapshot is provided on standard input instead of as a file.
 
     Returns:
-        The options that name the inputs, and the pods to omit from the output.
+        The options that name the inputs, the pods to omit from the output, and the assumptions
+        for the command's report.
 
     Raises:
         HostIOError: A required input cannot be read.
@@ -108,7 +111,7 @@ def fetch_inputs(
             _get_node(kubectl, arguments)["metadata"]["name"] if arguments.value("--node") else ""
         )
         pods = _require_pods(_selected_pods(kubectl, arguments, name))
-        return save(inputs.pods, "pods", _pod_list(pods)), HiddenPods()
+        return save(inputs.pods, "pods", _pod_list(pods)), HiddenPods(), []
 
     node = _get_node(kubectl, arguments)
     name = node["metadata"]["name"]
@@ -117,8 +120,11 @@ def fetch_inputs(
     if image:
         _require_live_kubelet(node)
     options = save(inputs.node, "node", node)
+    notes: list[Note] = []
     if inputs.config:
-        options += save(inputs.config, "configz", _get_configz(kubectl, facts))
+        config = _get_configz(kubectl, facts)
+        notes += map(Note, config.notes)
+        options += save(inputs.config, "configz", config.document())
     if inputs.version and facts.kubelet_version:
         options += [inputs.version, facts.kubelet_version]
     if image and inputs.snapshot:
@@ -136,7 +142,7 @@ def fetch_inputs(
     elif arguments.forward(SELECTORS):
         note(f"{command} covers all pods on {name}; selectors are used only to find the node")
     options += save(inputs.pods, "pods", _pod_list(pods))
-    return options, HiddenPods.from_objects(hidden)
+    return options, HiddenPods.from_objects(hidden), notes
 
 
 def _image(command: str, arguments: PluginArguments) -> str | None:
@@ -177,21 +183,18 @@ def _require_facts(node: NodeFacts, inputs: CommandInputs) -> None:
         raise HostIOError(source, "reports no memory capacity; check that kubelet runs")
 
 
-def _get_configz(kubectl: Kubectl, node: NodeFacts) -> object:
+def _get_configz(kubectl: Kubectl, node: NodeFacts) -> ConfigFragment:
     """Return kubelet's running configuration."""
     url = f"/api/v1/nodes/{node.name}/proxy/configz"
     try:
         response = kubectl.read("get", "--raw", url, timeout=_CONFIGZ_TIMEOUT_SECONDS)
-        config = parse_configz(json.loads(response), node.minor_version)
+        return parse_configz(json.loads(response), node.minor_version)
     except (MemqosError, ValueError) as error:
         raise HostIOError(
             f"node {node.name}",
             f"cannot read the running kubelet configuration: {error}; check that kubelet runs "
             "and that you can get nodes/proxy",
         ) from None
-    for assumption in config.notes:
-        note(assumption)
-    return config.document()
 
 
 def _pods_on_node(kubectl: Kubectl, node: str) -> list[Any]:

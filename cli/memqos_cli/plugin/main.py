@@ -4,17 +4,19 @@ from __future__ import annotations
 
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Final, cast
+from typing import Any, Final, cast
 
 import click
 
 from memqos.adapters.cluster.kubectl import Kubectl
 from memqos.adapters.process import exit_on_signals
+from memqos_cli.commands.measure_events import is_snapshot
 from memqos_cli.exit_codes import OK
 from memqos_cli.main import COMMANDS, cli
 from memqos_cli.options.hidden_pods import HiddenPods
 from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.progress import disable_progress, start_stage
+from memqos_cli.output.report import INPUT_NOTES
 from memqos_cli.output.terminal import write
 from memqos_cli.plugin import status
 from memqos_cli.plugin.arguments import (
@@ -111,20 +113,27 @@ def _run_with_inputs(name: str, arguments: PluginArguments, options: list[str]) 
         disable_progress()
     with exit_on_signals(), TemporaryDirectory(prefix="memqos-") as directory:
         with command.reporting_errors(context, options):
-            inputs, hidden_pods = fetch_inputs(name, arguments, Path(directory))
+            inputs, hidden_pods, notes = fetch_inputs(name, arguments, Path(directory))
+        parent.meta[INPUT_NOTES] = notes
         start_stage("Working")
         return invoke(command, [*inputs, *options], name, hidden_pods, parent)
 
 
 def _acts_on_this_machine(command: str, options: list[str]) -> bool:
     if command == "measure-events":
-        return not any(option.startswith(("--before", "--after")) for option in options)
+        values = _raw_values(command, options)
+        paths = values["paths"] if isinstance(values.get("paths"), tuple) else ()
+        return not (values.keys() & {"before", "after"} or any(map(is_snapshot, paths)))
     if command == "explain-oom":
-        explain = cast("click.Command", cli.get_command(click.Context(cli), command))
-        context = click.Context(explain, resilient_parsing=True, ignore_unknown_options=True)
-        values, _, _ = explain.make_parser(context).parse_args(list(options))
-        return not isinstance(values.get("log"), str)
+        return not isinstance(_raw_values(command, options).get("log"), str)
     return command in _NODE_ONLY_COMMANDS
+
+
+def _raw_values(name: str, options: list[str]) -> dict[str, Any]:
+    """Return a command's arguments by parameter name, without validating them."""
+    command = cast("click.Command", cli.get_command(click.Context(cli), name))
+    context = click.Context(command, resilient_parsing=True, ignore_unknown_options=True)
+    return command.make_parser(context).parse_args(list(options))[0]
 
 
 def _run_status(arguments: PluginArguments, options: list[str]) -> int:
