@@ -195,6 +195,8 @@ class MissingInput(StrEnum):
     CPU_TOPOLOGY = "cpu-topology"
     CPUSETS = "cpusets"
     COMPLETE_KUBELET_CONFIG = "complete-kubelet-config"
+    CONTAINER_USAGE = "container-usage"
+    CURRENT_PODS = "current-pods"
     DAEMON_CGROUPS = "daemon-cgroups"
     EXISTING_CHECKPOINT = "existing-checkpoint"
     HIGHER_SAMPLE_LIMIT = "higher-sample-limit"
@@ -240,6 +242,7 @@ class MissingInput(StrEnum):
     TRIGGER_VALUES = "trigger-values"
     USAGE = "usage"
     VALID_KUBELET_CONFIG = "valid-kubelet-config"
+    VALID_WORKLOADS = "valid-workloads"
 
 
 class MissingInputError(InputError):

@@ -239,10 +239,11 @@ def _parse_keys(item: object, path: str) -> Iterator[FindingKey]:
     """
     finding = dict(fields.mapping(item, path))
     finding["file"] = fields.mapping(finding.get("evidence"), f"{path}.evidence").get("file")
-    identity = [
+    values = (
         None if finding.get(name) is None else fields.string(finding[name], f"{path}.{name}")
         for name in _KEY_FIELDS
-    ]
+    )
+    identity = _identity(*values)
     for severity in Severity:
         yield (severity, *identity)
         if severity == finding.get("severity"):
@@ -251,7 +252,14 @@ def _parse_keys(item: object, path: str) -> Iterator[FindingKey]:
 
 def _key(finding: Finding) -> FindingKey:
     subject = (finding.pod, finding.container, finding.path, finding.file)
-    return (finding.severity, finding.code, *subject)
+    return (finding.severity, *_identity(finding.code, *subject))
+
+
+def _identity(
+    code: str | None, pod: str | None, container: str | None, path: str | None, file: str | None
+) -> FindingKey:
+    # The path identifies a cgroup. Whether its names are known depends on the inputs of a run.
+    return (code, None, None, path, file) if path else (code, pod, container, None, file)
 
 
 def _matching_rule(finding: Finding, label: str, suppressions: Suppressions) -> IgnoreRule | None:

@@ -80,6 +80,9 @@ def diagnose_node(
         cgroups = doctor.cgroups_area(audit, analysis)
     except MemqosError as error:
         cgroups, audit, names = _unreadable(AreaName.CGROUPS, error), None, None
+    if names is not None:
+        findings = map(names.add_subject, kills.report.findings)
+        kills = evolve(kills, report=evolve(kills.report, findings=findings))
     return NodeDiagnosis(areas=(startup, reboot, cgroups, kills), audit=audit), names
 
 

@@ -128,6 +128,11 @@ class CgroupTree:
         )
 
     @property
+    def is_talos(self) -> bool:
+        """Whether the tree has the top-level cgroups that Talos creates."""
+        return {"/init", "/podruntime", "/system"} <= {cgroup.path for cgroup in self.cgroups}
+
+    @property
     def notes(self) -> tuple[str, ...]:
         """The assumptions that memqos makes about this tree."""
         notes = []

@@ -68,6 +68,11 @@ class NodeFacts:
         return None if match is None else parse_int(match[1])
 
     @property
+    def is_talos(self) -> bool:
+        """Whether the kernel is that of Talos."""
+        return (self.kernel or "").endswith("-talos")
+
+    @property
     def kernel_version(self) -> tuple[int, int] | None:
         """The major and minor version of the kernel; None if unknown."""
         match = re.match(r"([0-9]{1,6})\.([0-9]{1,6})", self.kernel or "")

@@ -7,6 +7,7 @@ import re
 from attrs import evolve
 
 from memqos.cgroup.paths import MOUNT
+from memqos.findings import Report, expand_findings
 from memqos.manifests.names import is_object_name, node_argument
 from memqos.results import (
     KERNEL_COMMAND_LINE,
@@ -21,6 +22,10 @@ from memqos.results import (
 
 EVICTS_PODS = "Draining evicts the node's pods, except DaemonSet and static pods."
 
+_TALOS_FILES = (
+    "Talos has no shell, and talosctl cannot write files. You need a privileged container that "
+    f"mounts the node's {MOUNT}."
+)
 _UNIT = re.compile(rf"{MOUNT}/(?:[^/]+\.slice/)*(\w[^/]*\.(?:slice|scope|service))")
 _UNIT_PROPERTIES = {
     "memory.min": "MemoryMin",
@@ -84,3 +89,29 @@ def write_file(path: str, value: object) -> Step:
     setting = f"{_UNIT_PROPERTIES[file]}={'infinity' if value == 'max' else value}"
     argv = ("systemctl", "set-property", "--runtime", unit[1], setting)
     return Step(command=Command(argv, needs_root=True))
+
+
+def for_talos(report: Report) -> Report:
+    """Replace the commands that need a shell on the node, because Talos has none."""
+    findings = expand_findings(report.findings)
+    return evolve(
+        report, findings=(evolve(item, advice=_without_shell(item.advice)) for item in findings)
+    )
+
+
+def _without_shell(advice: Advice) -> Advice:
+    steps = tuple(map(_talos_step, advice.steps))
+    needs_root = any(command.needs_root for command in advice.commands)
+    effects = (*advice.side_effects, _TALOS_FILES) if needs_root else advice.side_effects
+    return evolve(advice, steps=steps, side_effects=effects)
+
+
+def _talos_step(step: Step) -> Step:
+    command = step.command
+    if command is None:
+        return step
+    if command.argv[0] == "journalctl":
+        return evolve(step, command=evolve(command, argv=("talosctl", "dmesg")))
+    if command.needs_root and command.output_file:
+        return Step(f"Write {command.argv[-1]} to {command.output_file}.")
+    return Step(f"Run '{command}' in a privileged container.") if command.needs_root else step

@@ -26,7 +26,13 @@ from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.model import BehaviorChange, Plan, UsagePreview
 from memqos.memory_qos.plan.planner import compare_plans, plan_cgroups
 from memqos.memory_qos.plan.usage import NodeUsage
-from memqos.memory_qos.plan.usage_checks import NO_TMPFS, ONE_READING, preview_usage, raise_factor
+from memqos.memory_qos.plan.usage_checks import (
+    NO_TMPFS,
+    ONE_READING,
+    postpone_restarts,
+    preview_usage,
+    raise_factor,
+)
 from memqos.memory_qos.updates import When
 from memqos.qos import ALPHA_FACTOR
 from memqos.results import MissingInput
@@ -309,6 +315,9 @@ def cluster_status(
             result = _apply_annotations(result, workloads[name])
         results.append(result)
     groups = _share_factor(_group_findings(results, workloads), results)
+    if any(group.example.rule == rules.WOULD_STALL for group in groups):
+        # A group spans several nodes, and a drain moves pods to the others.
+        groups = tuple(evolve(item, example=postpone_restarts(item.example)) for item in groups)
     notes = list(map(Note, _assumptions(results, proposal)))
     previews = [item.proposed.usage for item in results if item.proposed and item.proposed.usage]
     factors = [preview.suggested_factor for preview in previews if preview.throttles]

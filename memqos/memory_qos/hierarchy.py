@@ -12,6 +12,7 @@ from attrs import evolve, frozen
 from memqos._util import format_names, nearest
 from memqos.cgroup.paths import is_kubepods, parent_of, parse_pod_name
 from memqos.errors import InputError
+from memqos.findings import Finding
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS
 from memqos.qos import QOSClass
@@ -176,6 +177,20 @@ class CgroupNames:
         pod = self.pods.get(identity.uid, "")
         identifier = identity.container_id or ""  # Sandboxes and exited containers have no name.
         return f"{pod} {self.containers.get(identifier, identifier[:12])}".strip()
+
+    def add_subject(self, finding: Finding) -> Finding:
+        """Name the pod and container of a finding's cgroup, and those of its symptoms."""
+        path = finding.path or ""
+        while path and path not in self.identities:  # A killed container's cgroup is gone.
+            path = parent_of(path)
+        identity = self.identities.get(path, _OTHER)
+        pod = self.pods.get(identity.uid or "")
+        return evolve(
+            finding,
+            pod=finding.pod or (pod and f"Pod/{pod}"),
+            container=self.containers.get(identity.container_id or "", finding.container),
+            symptoms=tuple(map(self.add_subject, finding.symptoms)),
+        )
 
     def find(self, pod: str, container: str | None = None) -> tuple[str, ...]:
         """Return the cgroup paths of a pod, or of one of its containers.

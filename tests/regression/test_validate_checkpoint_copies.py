@@ -99,7 +99,7 @@ def test_unsupported_machine_info_suggests_a_snapshot(text: str, tmp_path: Path)
     result = memqos("validate-checkpoint", STATE, "--machine-info", file)
 
     assert (result.code, result.err.count("\n")) == (3, 1)
-    assert "pass a snapshot with --root" in result.err
+    assert "a snapshot (--root)" in result.err
 
 
 def test_sosreport_with_a_top_directory_and_hard_links_is_read(tmp_path: Path) -> None:

@@ -28,7 +28,7 @@ from memqos_cli.output.terminal import color, escape, fill
 
 #: How to supply each input. A command with different options passes ``HINTS | {...}``.
 HINTS: Final = {
-    MissingInput.CAPTURE_TIME: "Pass two snapshots of the node, taken at different times.",
+    MissingInput.CAPTURE_TIME: "Needs snapshots that record when they were taken. Take new ones.",
     MissingInput.CEL_ENGINE: "Needs cel-python. Use the memqos wheel, binary or container image.",
     MissingInput.CGROUP_DRIVER: "Needs cgroupDriver in the kubelet configuration.",
     MissingInput.CGROUP_LAYOUT: "Choose one with --layout.",
@@ -46,6 +46,10 @@ HINTS: Final = {
     MissingInput.RUNTIME_CONTAINERS: "kubelet starts only if 'crictl ps -a' lists every "
     "container ID in cpu_manager_state.",
     MissingInput.CPUSETS: "Needs cpuset.mems of the containers. Take a new snapshot.",
+    MissingInput.CONTAINER_USAGE: "Needs a current list of the running pods, and memory.current "
+    "and memory.stat of their containers.",
+    MissingInput.CURRENT_PODS: "The pod list lacks some running pods or container IDs. Pass a "
+    "current one with -f.",
     MissingInput.DAEMON_CGROUPS: "Needs memory.stat of cgroups outside kubepods.",
     MissingInput.MEMORY_STATISTICS: "Needs memory.stat and memory.events.",
     MissingInput.NUMA_ASSIGNMENTS: "Needs the node's memory_manager_state file.",
@@ -65,9 +69,10 @@ HINTS: Final = {
     MissingInput.NODE_NAME: "Select a node with --node.",
     MissingInput.GENERATED_PODS: "If these objects create pods, pass the pods with -f.",
     MissingInput.RENDERED_MANIFESTS: "Render and check each environment's manifests separately.",
-    MissingInput.NUMA_TOPOLOGY: "Run on the node, or pass a snapshot with --root.",
-    MissingInput.NODE_MEMORY: "Run on the node, or pass its snapshot, its memory_manager_state "
-    "or --machine-info.",
+    MissingInput.NUMA_TOPOLOGY: "Run on the node, or use a snapshot (--root) that includes "
+    "/sys/devices/system/node.",
+    MissingInput.NODE_MEMORY: "Needs the node's /sys/devices/system/node, on the node or in a "
+    "snapshot. Its memory_manager_state or --machine-info also works.",
     MissingInput.NODE_ROOT: "Run memqos on the node, or point --root at its root directory.",
     MissingInput.OOM_CONFIG: "To use the node's trigger, pass --config or --talos-version.",
     MissingInput.PAGE_SIZE: "Override it with --page-size.",
@@ -90,8 +95,9 @@ HINTS: Final = {
     MissingInput.SIMULATED_KILLS: "Pass --follow-kills to see the next victim.",
     MissingInput.TRIGGER_VALUES: "Show the values with --metrics -o json.",
     MissingInput.RESERVED_CPUS: "Needs reservedSystemCPUs in the kubelet configuration.",
-    MissingInput.USAGE: "Pass the node with --root, and its running pods with -f.",
+    MissingInput.USAGE: "Needs both the node (--root) and its running pods (-f).",
     MissingInput.VALID_KUBELET_CONFIG: "Correct the kubelet configuration, and run again.",
+    MissingInput.VALID_WORKLOADS: "The manifests have no valid workload.",
 }
 _LABELS: Final = {
     AdviceType.FIX: "Fix:",

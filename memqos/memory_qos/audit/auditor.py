@@ -22,6 +22,7 @@ from memqos.manifests.clients import NodeInput, as_node
 from memqos.manifests.node import merge_node_facts
 from memqos.manifests.pod import Pod
 from memqos.memory_qos import rules
+from memqos.memory_qos.advice import for_talos
 from memqos.memory_qos.audit.expected import (
     AuditedNode,
     audited_node,
@@ -299,6 +300,8 @@ def audit_cgroups(
                 or (finding.path, finding.file) in ineffective
             )
         )
+    if tree.is_talos or node.is_talos or settings.kubelet.is_talos:
+        report = for_talos(report)
     notes = (*map(Note, settings.kubelet.notes), *audit.config.notes)
     return evolve(
         audit,
@@ -411,12 +414,12 @@ def _audit(
         needs_version = SkippedCheck("cgroup-values", MissingInput.KUBELET_VERSION)
         plan = evolve(plan, report=Report(skipped=[needs_version]))
     skipped = list(plan.report.skipped)
+    # The tree may have been read again since it was named.
+    names = evolve(names or name_cgroups(identities, node_pods), identities=identities)
     memory = NodeMemory()
     if rollback:
         findings = list(_rollback_findings(findings))
     else:
-        # The tree may have been read again since it was named.
-        names = evolve(names or name_cgroups(identities, node_pods), identities=identities)
         memory, report = check_headroom(audited, names)
         report += check_pinning(audited, names, assignments)
         findings += report.findings
@@ -436,7 +439,7 @@ def _audit(
     return Audit(
         config=config,
         report=Report(
-            findings=(*plan.report.findings, *findings),
+            findings=(*plan.report.findings, *map(names.add_subject, findings)),
             skipped=skipped,
             notes=map(Note, (*notes, *tree.notes)),
             unchecked=unchecked,
@@ -476,7 +479,7 @@ def _skipped_checks(
     if not has_pods:
         yield SkippedCheck("pod-values", MissingInput.PODS)
     elif node.has_config and any(item.kind == "pod" and not item.pod for item in node.cgroups):
-        yield SkippedCheck("unlisted-pod-values", MissingInput.PODS)
+        yield SkippedCheck("unlisted-pod-values", MissingInput.CURRENT_PODS)
     if node.is_resizing:
         yield SkippedCheck("protection-totals", MissingInput.FINISHED_RESIZE)
         yield SkippedCheck("resizing-pod-values", MissingInput.FINISHED_RESIZE)

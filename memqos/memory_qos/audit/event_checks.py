@@ -395,7 +395,7 @@ def stop_throttling(directory: str, *, in_pod: bool) -> Advice:
     setting = "the memory limit or memoryThrottlingFactor" if in_pod else "its memory.high"
     subject = "container" if in_pod else "cgroup"
     return workaround(
-        f"Raise {setting}. To stop the throttling now, run:",
+        f"Raise {setting}. To stop the throttling now:",
         write_file(f"{directory}/memory.high", "max"),
         side_effects=[
             f"The {subject} can then reach its limit and be OOM-killed. "
@@ -430,7 +430,7 @@ def _raise_limit(cgroup: _Cgroup) -> Advice:
             paths.insert(0, ancestor.path)
     setting = "the limit in the manifest" if cgroup.in_pod else "the limit"
     return workaround(
-        f"Reduce memory usage or raise {setting}. To raise it now, run:",
+        f"Reduce memory usage or raise {setting}. To raise it now:",
         *(write_file(f"{cgroup.mount}{path}/memory.max", new_limit) for path in paths),
         side_effects=[_expiry_note(in_pod=cgroup.in_pod)],
     )

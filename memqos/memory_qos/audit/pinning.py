@@ -61,7 +61,8 @@ def check_pinning(
         elif (pinned or assignments.nodes) not in expected:
             findings.append(_mismatch(cgroup.path, format_cpu_list(pinned or ()), expected))
     if running - identified:
-        skipped.append(SkippedCheck(rules.NUMA_PINNING.code, MissingInput.PODS))
+        needs = MissingInput.CURRENT_PODS if node.pods else MissingInput.PODS
+        skipped.append(SkippedCheck(rules.NUMA_PINNING.code, needs))
     return Report(findings=findings, skipped=skipped)
 
 

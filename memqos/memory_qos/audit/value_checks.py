@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from memqos.cgroup.tree import CgroupFiles
 from memqos.cgroup.values import parse_size
 from memqos.findings import Finding, Rule, Severity
 from memqos.memory_qos import rules
 from memqos.memory_qos.advice import pod_command, while_drained, write_file
 from memqos.memory_qos.audit.expected import PROTECTION, SIZES, AuditedCgroup, AuditedNode
 from memqos.memory_qos.model import BESTEFFORT, KERNEL_DEFAULTS, KUBE_RESERVED, SYSTEM_RESERVED
+from memqos.memory_qos.plan.usage import cgroup_usage
 from memqos.memory_qos.plan.values import page_floor
 from memqos.memory_qos.updates import When, describe_event, update_event
 from memqos.quantity import format_bytes
@@ -134,6 +136,11 @@ def _replace_docker(node: AuditedNode) -> Advice:
 
 def _correct_value(cgroup: AuditedCgroup, file: str, expected: str, node: AuditedNode) -> Advice:
     runtime = node.runtime(cgroup)
+    if file == "memory.high" and _would_stall(cgroup, parse_size(expected)):
+        return fix(
+            "Raise memoryThrottlingFactor or the memory limit before the container restarts. Its "
+            "anonymous memory exceeds the expected value, so it would stall."
+        )
     if file in _LIMITS and not _is_safe_limit(cgroup, file, parse_size(expected)):
         return _recreate(cgroup, node)
     if cgroup.kind == "container":
@@ -151,6 +158,14 @@ def _correct_value(cgroup: AuditedCgroup, file: str, expected: str, node: Audite
         f"Write the value directly. {lasting_fix}",
         write_file(node.file(cgroup.path, file), expected),
     )
+
+
+def _would_stall(cgroup: AuditedCgroup, high: int) -> bool:
+    """Return whether a cgroup holds more than `high` bytes that it can neither drop nor swap."""
+    files = CgroupFiles(cgroup.path, 0, cgroup.actual or {})
+    usage = cgroup_usage(files)
+    swap = parse_size((cgroup.desired or {}).get("memory.swap.max", "0"))
+    return usage is not None and usage.anon_bytes > high + swap
 
 
 def _is_safe_limit(cgroup: AuditedCgroup, file: str, limit: int) -> bool:

@@ -12,6 +12,7 @@ from memqos.cgroup.paths import is_below
 from memqos.errors import InputError, require_type
 from memqos.findings import Note, Report
 from memqos.manifests.pod import Pod
+from memqos.memory_qos.advice import for_talos
 from memqos.memory_qos.audit.event_checks import event_findings
 from memqos.memory_qos.audit.events import EventDelta, event_deltas
 from memqos.memory_qos.canary.comparison import (
@@ -129,9 +130,10 @@ def measure_events(
         names = name_cgroups((item.path for item in (*before.cgroups, *after.cgroups)), pods)
     deltas = event_deltas(before, after)
     measurement = measure_workloads(before, after, names, pods or (), subtrees)
-    findings = event_findings(deltas, subtrees=subtrees)
+    findings = map(names.add_subject, event_findings(deltas, subtrees=subtrees))
+    report = Report(findings=findings, skipped=measurement.skipped)
     return MeasuredEvents(
-        report=Report(findings=findings, skipped=measurement.skipped),
+        report=for_talos(report) if after.is_talos else report,
         deltas={path: delta for path, delta in deltas.items() if is_below(path, subtrees)},
         measurement=measurement,
         interval_seconds=round(measurement.window.seconds, 6) if measurement.window else None,

@@ -8,8 +8,11 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
+from attrs import evolve
+
 from memqos._util import counted, parse_int
 from memqos.cgroup.paths import MOUNT
+from memqos.cgroup.values import parse_size
 from memqos.findings import Finding, Rule
 from memqos.kubelet.edits import edited_fields
 from memqos.memory_qos import rules
@@ -116,6 +119,9 @@ def change_findings(old: Plan, new: Plan, changes: Sequence[PlanChange]) -> Iter
         Step("Restart kubelet with the new configuration."),
         Step("Recreate the remaining DaemonSet and static pods."),
     )
+    if any(map(_lowers_high, changes)):
+        stall = "A new container stalls if it needs more than its new memory.high (would-stall)."
+        recreate = evolve(recreate, side_effects=(*recreate.side_effects, stall))
     if throttled:
         sentences = [
             f"The old memory.high remains in {counted(count, 'running container')}. It is "
@@ -130,6 +136,12 @@ def change_findings(old: Plan, new: Plan, changes: Sequence[PlanChange]) -> Iter
             "recreated. kubelet does not update existing pod cgroups when it starts.",
             recreate,
         )
+
+
+def _lowers_high(change: PlanChange) -> bool:
+    if change.file != "memory.high" or change.before is None or change.after is None:
+        return False
+    return parse_size(change.after) < parse_size(change.before)
 
 
 def _stale_protection(change: PlanChange) -> Finding:

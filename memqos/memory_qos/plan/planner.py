@@ -18,6 +18,7 @@ from memqos.manifests.clients import NodeInput
 from memqos.manifests.pod import Pod
 from memqos.manifests.workload import accepting_annotation
 from memqos.memory_qos import rules
+from memqos.memory_qos.advice import for_talos
 from memqos.memory_qos.config import MemoryQOSConfig, known_minor_version, resolve_config
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_plan
 from memqos.memory_qos.model import Plan, PlannedCgroup
@@ -90,10 +91,17 @@ def plan_cgroups(
         raise InputError(f"node {node.name} runs Windows, which has no cgroups")
     minor_version = requested_version or node.minor_version or kubelet.minor_version
     settings = resolve_config(kubelet, minor_version=minor_version)
-    driver = Driver(driver or kubelet.cgroup_driver or Driver.SYSTEMD)
+    default_driver = Driver.CGROUPFS if kubelet.is_talos or node.is_talos else Driver.SYSTEMD
+    driver = Driver(driver or kubelet.cgroup_driver or default_driver)
     plan = _checked_plan(settings, node, active, driver, colocated=colocated)
-    if not active and not allow_empty and input_report == Report():  # There are no manifests.
+    has_manifests = bool(active) or allow_empty or input_report != Report()
+    if not has_manifests:
         plan = plan.escalate([rules.THROTTLED_WITHOUT_SWAP.code])
+    if not active and plan.kubelet_starts:
+        needs = MissingInput.VALID_WORKLOADS if has_manifests else MissingInput.PODS
+        plan = evolve(
+            plan, report=Report(skipped=[SkippedCheck("pod-values", needs)]) + plan.report
+        )
     findings = tuple(
         _name_version(_preview_fix(item, plan, active, colocated=colocated), settings)
         for item in plan.report.findings
@@ -232,8 +240,6 @@ def _skipped_checks(plan: Plan, pods: Sequence[Pod], *, colocated: bool) -> Iter
         yield SkippedCheck("other-nodes", MissingInput.NODE_NAME)
     if config.kubelet.is_partial:
         yield SkippedCheck("kubelet-startup", MissingInput.KUBELET_CONFIG)
-    if not pods:
-        yield SkippedCheck("pod-values", MissingInput.PODS)
     if node.capacity_bytes is None:
         yield SkippedCheck("node-allocatable", MissingInput.NODE_CAPACITY)
         if config.throttles:
@@ -303,7 +309,10 @@ def compare_plans(current: Plan, proposed: Plan) -> Plan:
         if proposed.config.kubelet.fail_swap_on and proposed.node.swap_bytes is None:
             report += Report(skipped=[SkippedCheck(SWAP_REFUSED.code, MissingInput.SWAP_CAPACITY)])
     changes = changes_between(current, proposed)
-    report = Report(findings=change_findings(current, proposed, changes)) + report
+    stale = Report(findings=change_findings(current, proposed, changes))
+    report = (
+        for_talos(stale) if proposed.node.is_talos or old.kubelet.is_talos else stale
+    ) + report
     return evolve(
         proposed, changes=changes, behavior=behavior_change(current, proposed), report=report
     )

@@ -63,12 +63,13 @@ def usage_from_cgroups(tree: CgroupTree, pods: Iterable[Pod]) -> NodeUsage:
         container = names.containers.get(identity.container_id or "")
         if not identity.role or not identity.uid or (identity.container_id and not container):
             continue
-        if usage := _cgroup_usage(cgroup):
+        if usage := cgroup_usage(cgroup):
             readings[identity.uid, container] = usage
     return NodeUsage(readings=readings, recursive=tree.recursive is not False)
 
 
-def _cgroup_usage(cgroup: CgroupFiles) -> Usage | None:
+def cgroup_usage(cgroup: CgroupFiles) -> Usage | None:
+    """Return a cgroup's usage, or None if it lacks memory.current or memory.stat."""
     total = cgroup.value("memory.current", parse_size)
     stat = cgroup.value("memory.stat", parse_flat) or {}
     if total is None or "anon" not in stat:

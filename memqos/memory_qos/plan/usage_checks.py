@@ -90,7 +90,8 @@ def preview_usage(plan: Plan, usage: NodeUsage | None, *, current: Plan | None =
     report = Report()
     if unmeasured:
         message = f"the usage of {counted(unmeasured, 'throttled container')} was not checked"
-        report = Report(skipped=[_NO_USAGE], notes=[Note(message)])
+        incomplete = SkippedCheck(rules.WOULD_STALL.code, MissingInput.CONTAINER_USAGE)
+        report = Report(skipped=[incomplete], notes=[Note(message)])
     if not measured:
         return evolve(plan, report=plan.report + report)
 
@@ -112,8 +113,21 @@ def preview_usage(plan: Plan, usage: NodeUsage | None, *, current: Plan | None =
         never_reclaimed_after=never_reclaimed,
         spread_bytes=spread,
     )
-    report += Report(findings=findings, notes=notes)
-    return evolve(plan, usage=preview, report=plan.report + report)
+    report = plan.report + report + Report(findings=findings, notes=notes)
+    if any(finding.rule == rules.WOULD_STALL for finding in report.findings):
+        report = evolve(report, findings=map(postpone_restarts, report.findings))
+    return evolve(plan, usage=preview, report=report)
+
+
+def postpone_restarts(finding: Finding) -> Finding:
+    """Withhold the advice to recreate the pods, for a plan in which a container would stall."""
+    if finding.rule not in (rules.STALE_THROTTLING, rules.PROTECTION_DELAYED):
+        return finding
+    advice = fix(
+        "Resolve would-stall first, and preview again. Do not drain the node or recreate its pods "
+        "with this configuration, because the new containers would stall."
+    )
+    return evolve(finding, advice=advice)
 
 
 def raise_factor(factor: float) -> Advice:

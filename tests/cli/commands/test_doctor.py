@@ -276,3 +276,43 @@ def test_measurement_without_counters_skips_their_checks(node: Path) -> None:
     result = memqos("measure-events", "--before", PINNED, "--after", node, "-o", "json")
 
     assert {"check": "oom-kill", "needs": "cgroup-files"} in result.json["skippedChecks"]
+
+
+STALLED = EXAMPLES / "worker-1/after.tar.gz"
+
+
+@pytest.mark.parametrize("command", ["doctor", "audit-cgroups"])
+def test_finding_names_its_container_without_a_pod_list(command: str) -> None:
+    findings = memqos(command, STALLED, "-o", "json").json["findings"]
+
+    subjects = {
+        (item["pod"], item["container"]) for item in findings if item["code"] == "throttled"
+    }
+    assert subjects == {("Pod/shop/web-worker-1", "web")}
+
+
+def test_baseline_without_names_still_matches(tmp_path: Path) -> None:
+    document = memqos("audit-cgroups", STALLED, "-o", "json").json
+    for finding in document["findings"]:
+        finding.update(pod=None, container=None)
+    (tmp_path / "baseline.json").write_text(json.dumps(document))
+
+    result = memqos(
+        "audit-cgroups", STALLED, "--baseline", tmp_path / "baseline.json", "-o", "json"
+    )
+
+    assert (document["status"], result.json["findings"]) == ("FAIL", [])
+
+
+def test_advice_for_talos_needs_no_shell(node: Path) -> None:
+    (node / "proc/sys/kernel/osrelease").write_text("6.12.57-talos\n")
+    (node / KILLED_POD / "memory.high").write_text("4096\n")
+    (node / KILLED_POD / "memory.events").write_text("oom_kill 1\n")
+
+    steps = {item["code"]: item["advice"]["steps"] for item in run(node).json["findings"]}
+
+    assert [step["command"] for step in steps["stale-high"]] == [None]
+    assert f"/{KILLED_POD}/memory.high" in steps["stale-high"][0]["description"]
+    assert [step["command"] for step in steps["oom-kill"]] == [
+        "talosctl dmesg | memqos explain-oom -"
+    ]

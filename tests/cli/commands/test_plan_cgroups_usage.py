@@ -13,12 +13,14 @@ from tests.support.screens import ROOT
 NODE, PODS = (ROOT / "tests/data/usage" / name for name in ("node.tar.gz", "pods.json"))
 
 
-def preview(directory: Path, factor: float, *options: str | Path) -> CommandResult:
+def preview(
+    directory: Path, factor: float, *options: str | Path, pods: Path = PODS
+) -> CommandResult:
     """Preview a factor on the node."""
     config = {"featureGates": {"MemoryQoS": True}, "memoryThrottlingFactor": factor}
     file = directory / "next.json"
     file.write_text(json.dumps({"kind": "KubeletConfiguration", **config}))
-    return memqos("plan-cgroups", PODS, "--root", NODE, "--diff", file, *options)
+    return memqos("plan-cgroups", pods, "--root", NODE, "--diff", file, *options)
 
 
 def test_container_that_stalled_on_the_node_is_the_only_error() -> None:
@@ -67,10 +69,56 @@ def test_missing_node_file_is_reported(
     result = memqos("plan-cgroups", PODS, "--root", tmp_path, "-o", "json")
 
     assert result.code == exit_code
-    assert ({"check": "would-stall", "needs": "usage"} in result.json["skippedChecks"]) == skipped
+    check = {"check": "would-stall", "needs": "container-usage"}
+    assert (check in result.json["skippedChecks"]) == skipped
 
 
 def test_assumed_version_is_not_compared() -> None:
     result = memqos("plan-cgroups", PODS, "--diff-version", "1.38", "-o", "json")
 
     assert (result.code, result.json.keys() & {"behavior", "changes"}) == (3, set())
+
+
+@pytest.mark.parametrize(("factor", "stalls"), [(0.1, True), (0.95, False)])
+def test_drain_is_not_advised_while_a_container_would_stall(
+    tmp_path: Path, factor: float, stalls: bool
+) -> None:
+    pods = json.loads(PODS.read_text())
+    if not stalls:  # No factor is high enough for this pod.
+        pods["items"] = [pod for pod in pods["items"] if "f09" not in pod["metadata"]["name"]]
+    (tmp_path / "pods.json").write_text(json.dumps(pods))
+
+    findings = preview(tmp_path, factor, "-o", "json", pods=tmp_path / "pods.json").json[
+        "findings"
+    ]
+
+    commands = {item["code"]: item["advice"]["command"] for item in findings}
+    assert ("would-stall" in commands) == stalls
+    assert ("kubectl drain" in (commands["stale-throttling"] or "")) != stalls
+
+
+def test_audit_does_not_restart_a_container_into_a_stall(tmp_path: Path) -> None:
+    config = tmp_path / "kubelet.yaml"
+    config.write_text(
+        "kind: KubeletConfiguration\nfeatureGates: {MemoryQoS: true}\nmemoryThrottlingFactor: 0.1"
+    )
+
+    result = memqos("audit-cgroups", NODE, "-f", PODS, "--kubelet-config", config, "-o", "json")
+
+    advice = {
+        item["container"]: item["advice"]
+        for item in result.json["findings"]
+        if item["code"] == "value-differs" and item["evidence"]["file"] == "memory.high"
+    }
+    assert advice["f09-1g"]["steps"] == []
+    assert "delete pod" in advice["web"]["command"]  # Only its page cache is above the value.
+
+
+def test_invalid_manifests_are_not_reported_as_missing() -> None:
+    container = {"name": "a", "resources": {"requests": {"memory": 2}, "limits": {"memory": 1}}}
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a"}}
+    manifest = json.dumps({**pod, "spec": {"containers": [container]}})
+
+    result = memqos("plan-cgroups", "-", "-o", "json", stdin=manifest.encode())
+
+    assert {"check": "pod-values", "needs": "valid-workloads"} in result.json["skippedChecks"]

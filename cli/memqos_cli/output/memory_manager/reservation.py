@@ -18,7 +18,7 @@ from memqos_cli.output.terminal import escape, table
 
 
 RESERVATION_HINTS = HINTS | {
-    MissingInput.CHECKPOINT: "Run on the node, or pass its snapshot or memory_manager_state.",
+    MissingInput.CHECKPOINT: "Needs the node's memory_manager_state file.",
 }
 
 

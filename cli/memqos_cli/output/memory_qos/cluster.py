@@ -32,7 +32,7 @@ STATUS_HINTS: Final = {
     **dict.fromkeys(MissingInput, "Needs the node's files; run validate-checkpoint on the node."),
     MissingInput.KERNEL_VERSION: "Needs status.nodeInfo.kernelVersion in the Node object.",
     MissingInput.SWAP_CAPACITY: "Needs status.nodeInfo.swap in the Node object.",
-    MissingInput.USAGE: "kubelet reports no usage for some containers.",
+    MissingInput.CONTAINER_USAGE: "kubelet reports no usage for some containers.",
     MissingInput.VALID_KUBELET_CONFIG: "Correct the proposed configuration, and run again.",
 }
 _COUNTED_AS: Final = {Status.OK: "passed", Status.FAIL: "failed", Status.UNKNOWN: "unknown"}

@@ -101,11 +101,13 @@ def test_pod_level_high_is_compared_with_the_usage_of_the_pod() -> None:
     ]
 
 
-@pytest.mark.parametrize("usage", [None, NodeUsage(readings={})])
-def test_missing_usage_is_a_skipped_check(usage: NodeUsage | None) -> None:
+@pytest.mark.parametrize(
+    ("usage", "needs"), [(None, "usage"), (NodeUsage(readings={}), "container-usage")]
+)
+def test_missing_usage_is_a_skipped_check(usage: NodeUsage | None, needs: str) -> None:
     plan = preview_usage(planned(HALF, WEB), usage)
 
-    assert ("would-stall", "usage") in [(item.check, item.needs) for item in plan.report.skipped]
+    assert ("would-stall", needs) in [(item.check, item.needs) for item in plan.report.skipped]
     assert plan.usage is None
 
 
@@ -252,3 +254,24 @@ def test_advice_converges_in_any_order(seed: int) -> None:
             if not problems:
                 break
             settings, inputs = follow(rng.choice(problems).advice, settings, inputs)
+
+
+def test_no_node_is_drained_while_a_container_on_another_would_stall() -> None:
+    pods = [pod_object(f"shop/{name}", name, "100Mi", "300Mi") for name in "ab"]
+    for item in pods:
+        item["metadata"]["uid"] = item["metadata"]["name"]
+    usage = {
+        name: NodeUsage(readings={(name, "app"): Usage(size * MIB, size * MIB)})
+        for name, size in (("a", 50), ("b", 250))
+    }
+
+    status = cluster_status(
+        [parse_node(node_object(name)) for name in "ab"],
+        {name: {"kubeletconfig": FACTOR} for name in "ab"},
+        pods,
+        proposal=Proposal(patch=HALF),
+        usage=usage,
+    )
+
+    stale = [item for item in status.report.findings if item.code == "stale-throttling"]
+    assert [item.advice.commands for item in stale] == [()]
