@@ -276,10 +276,11 @@ class ManifestReader:
             message = f"the manifests define no pods on node {self._node.name}"
             no_pods = Note(message, MissingInput.NODE_NAME)
         left_out = set(self._left_out_notes())
+        notes = self._input_notes(has_totals=True)
         return Report(
             findings=self._findings(),
             skipped=self.skipped_checks(),
-            notes=(Note(text, is_essential=text in left_out) for text in self.notes()),
+            notes=(Note(text, is_essential=text in left_out) for text in notes),
             unchecked=() if has_pods or self.has_invalid else (no_pods,),
         )
 
@@ -289,6 +290,12 @@ class ManifestReader:
         Args:
             has_totals: Whether the caller adds up the pods as if they were on one node.
         """
+        yield from self._input_notes(has_totals=has_totals)
+        for workload in self._workloads.values():  # In `report`, these are findings.
+            for error in workload.unknown_fields:
+                yield str(error.locate(source=workload.source))
+
+    def _input_notes(self, *, has_totals: bool) -> Iterator[str]:
         if not self._workloads:
             yield NO_WORKLOADS
         yield from self._object_notes()

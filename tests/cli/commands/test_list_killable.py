@@ -123,3 +123,12 @@ def test_ci_formats_locate_the_pod_and_honor_fail_on(manifests: Path) -> None:
     junit = memqos("list-killable", manifests, "-o", "junit", "--fail-on", "killable-pod")
     assert junit.code == 1
     assert 'tests="2" failures="1"' in junit.out
+
+
+def test_misspelled_resources_field_is_noted(tmp_path: Path) -> None:
+    path = tmp_path / "pod.yaml"
+    path.write_text(POD % ("db", "prod", "limit: {memory: 1Gi}"))
+
+    notes = memqos("list-killable", path, "-o", "json").json["notes"]
+
+    assert any("$.spec.containers[0].resources.limit" in note["message"] for note in notes)
