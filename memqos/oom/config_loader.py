@@ -41,6 +41,7 @@ _MAY_INCLUDE_CONFIG = re.compile(
 )
 _OTHER_DOCUMENT = re.compile(r"""^(?:machine:|cluster:|kind: *["']?\w+["']? *$)""", re.MULTILINE)
 _INSTALLER_TAG = re.compile(r".*(?:installer|talos)[^:]*:(v1\.[0-9]+\.[0-9]+[\w.-]*)(?:@.*)?")
+_VERSION_LINE = re.compile(r"""^(talosVersion| +image): +["']?([^"'#\n]{1,999})""", re.MULTILINE)
 _VERSION = re.compile(r"v?1\.[0-9]+(?:\.[0-9]+)?(?:-.+)?")
 
 
@@ -90,9 +91,10 @@ def load_source(source: str | bytes | Iterable[object]) -> ConfigSource:
     for name in _POLICY_FIELDS:
         if any(_PLACEHOLDER.search(_text_at(config, name)) for config in configs):
             raise InputError(f"{name} is a template; render it first, or {_FORMAT_HINT}")
+    stating = [*documents, *(item for text in skipped.values() for item in _version_fields(text))]
     return ConfigSource(
         configs=tuple(configs),
-        versions=tuple(dict.fromkeys(filter(None, map(_stated_version, documents)))),
+        versions=tuple(dict.fromkeys(filter(None, map(_stated_version, stating)))),
         notes=tuple(notes),
     )
 
@@ -139,6 +141,15 @@ def _could_be_oom_config(text: str) -> bool:
     if _MAY_INCLUDE_CONFIG.search(content):
         return True
     return bool(content) and not _OTHER_DOCUMENT.search(content)
+
+
+def _version_fields(template: str) -> Iterator[object]:
+    """Yield each line of a template that can state the Talos version, as a document."""
+    for key, value in _VERSION_LINE.findall(template):
+        if key == "talosVersion":
+            yield {key: value.strip()}
+        elif "installer" in value:
+            yield {"machine": {"install": {"image": value.strip()}}}
 
 
 def _stated_version(document: object) -> str | None:

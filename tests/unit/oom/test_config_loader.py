@@ -66,6 +66,8 @@ def test_template_that_is_valid_yaml_is_not_called_invalid(field: str) -> None:
         ("{kind: Cluster, talos: {version: v1.12.3}}", "v1.12.3"),
         ("machine: {install: {image: 'factory.talos.dev/installer/0a:v1.12.3'}}", "v1.12.3"),
         ("machine: {install: {image: 'example.com:5000/installer:v1.12.3'}}", "v1.12.3"),
+        ("machine:\n  install:\n    image: installer/{{ id }}:v1.12.3\n{% endif %}", "v1.12.3"),
+        ("machine:\n  pod:\n    image: x.dev/talos-backup:v1.12.3\n{% endif %}", None),
         ("talosVersion: ${version}", None),
         ("talosVersion: v1.12.3\n---\ntalosVersion: v1.13.0", None),
     ],
