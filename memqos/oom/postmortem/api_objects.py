@@ -117,8 +117,10 @@ def _parse_pod(pod: Mapping[str, Any]) -> Iterator[OOMEvent]:
             # The status has the limit that is in effect during a resize.
             limit = _memory_limit(container, specs.get(name), _mapping(pod, "spec"))
             has_limit = None if limit is None or name not in specs else limit > 0
+            is_pod_limit = bool(has_limit) and not _memory_limit(specs[name])
+            limits = Termination(has_limit=has_limit, is_pod_limit=is_pod_limit)
             named = evolve(event, container=name, limit_bytes=limit or None)
-            for kill in _parse_states(named, container, has_limit=has_limit):
+            for kill in _parse_states(named, container, limits):
                 if not (is_stopping and kill.killer is Killer.UNKNOWN):
                     yield kill
 
@@ -135,7 +137,7 @@ def _memory_limit(*holders: Mapping[str, Any] | None) -> int | None:
 
 
 def _parse_states(
-    event: OOMEvent, container: Mapping[str, Any], *, has_limit: bool | None
+    event: OOMEvent, container: Mapping[str, Any], limits: Termination
 ) -> Iterator[OOMEvent]:
     """Yield a container's kills. The killer is unknown if there is only the exit code."""
     restarts = container.get("restartCount")
@@ -144,8 +146,8 @@ def _parse_states(
     for state in filter(None, ends) if any(ends) else [waiting]:
         reason, when = _text(state, "reason"), _text(state, "finishedAt")
         start, end = parse_timestamp(_text(state, "startedAt")), parse_timestamp(when)
-        termination = Termination(
-            has_limit=has_limit,
+        termination = evolve(
+            limits,
             restarts=restarts if isinstance(restarts, int) else None,
             # The start is the epoch if the container never ran.
             lifetime_seconds=int(end - start) if start and end and 0 < start <= end else None,

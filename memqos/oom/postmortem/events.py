@@ -99,6 +99,7 @@ class Termination:
 
     Attributes:
         has_limit: Whether the container or its pod has a memory limit.
+        is_pod_limit: Whether only its pod has one, in ``spec.resources``.
         restarts: The container's restart count.
         lifetime_seconds: How long the container ran.
         is_during_start: Whether the runtime was killed while it created the container or sandbox.
@@ -106,6 +107,7 @@ class Termination:
     """
 
     has_limit: bool | None = None
+    is_pod_limit: bool = False
     restarts: int | None = None
     lifetime_seconds: int | None = None
     is_during_start: bool = False

@@ -11,6 +11,7 @@ from memqos.findings import Finding, Rule
 from memqos.manifests.pod import Pod
 from memqos.oom.postmortem.accounting import MemoryAccount
 from memqos.oom.postmortem.events import KillCause, OOMEvent
+from memqos.oom.postmortem.rules import UNDETERMINED
 from memqos.qos import QOSClass
 from memqos.results import Advice
 
@@ -64,6 +65,14 @@ class Incident:
         return self.cause in (KillCause.NODE, KillCause.PODS_LIMIT)
 
     @property
+    def is_pod_limit(self) -> bool:
+        """Whether the limit that was reached is known to be the one in ``spec.resources``."""
+        if self.event.termination:
+            return self.event.termination.is_pod_limit
+        limits = self.manifest.limits if self.manifest else None
+        return self.cause is KillCause.POD_LIMIT and bool(limits and limits.memory)
+
+    @property
     def qos(self) -> QOSClass | None:
         """The QoS class of the victim's pod, from its cgroup path or its status."""
         path = self.event.cgroup or self.event.limited_cgroup or ""
@@ -87,3 +96,10 @@ class Incident:
         if self.event.programs:
             return f"the cgroup of {', '.join(self.event.programs)}"
         return f"process {self.event.victim.name}" if self.event.victim else "the process"
+
+
+def uncertainty_label(finding: Finding, event: OOMEvent) -> str | None:
+    """Return how to introduce a cause that the input only suggests, or None for any other."""
+    if is_certain(finding) or finding.rule is UNDETERMINED:
+        return None
+    return "Likely cause" if event.termination else "Possible cause"

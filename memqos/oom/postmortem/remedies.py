@@ -178,11 +178,17 @@ def resize(incident: Incident) -> Advice:
         return fix("Reduce the usage, or raise the limit.")
     if incident.qos is QOSClass.GUARANTEED:
         return fix(
-            f"Reduce the usage, or raise resources.limits.memory of {incident.subject}. Raise "
-            "the request with it, so that the pod stays Guaranteed.",
+            f"Reduce the usage, or raise {_limit_field(incident)}. Raise the request with it, so "
+            "that the pod stays Guaranteed.",
             side_effects=[_FEWER_PODS],
         )
-    return fix(f"Reduce the usage, or raise resources.limits.memory of {incident.subject}.")
+    return fix(f"Reduce the usage, or raise {_limit_field(incident)}.")
+
+
+def _limit_field(incident: Incident) -> str:
+    if incident.is_pod_limit:
+        return "spec.resources.limits.memory of the pod"
+    return f"resources.limits.memory of {incident.subject}"
 
 
 def fit_pod_to_node(incident: Incident) -> Advice:
@@ -245,9 +251,7 @@ def collect_log(incident: Incident) -> Advice:
     node = incident.event.node or "the node"
     explanation = f"Collect the unfiltered kernel log of {node}, and analyze it again."
     if incident.cause in (KillCause.CONTAINER_LIMIT, KillCause.POD_LIMIT):
-        explanation += (
-            f" If the usage is normal, raise resources.limits.memory of {incident.subject}."
-        )
+        explanation += f" If the usage is normal, raise {_limit_field(incident)}."
     elif reservation := _talos_reservation(incident.event.limited_cgroup or ""):
         explanation += f" If the usage is normal, raise {reservation}, which sets this limit."
     return fix(explanation, COLLECT_LOG)

@@ -22,7 +22,7 @@ from memqos.oom.postmortem.events import (
     OOMEvent,
     classify_trigger,
 )
-from memqos.oom.postmortem.incident import Incident, is_certain
+from memqos.oom.postmortem.incident import Incident, is_certain, uncertainty_label
 from memqos.oom.postmortem.kernel_rules import (
     diagnose_kernel_kill,
     explain_victim_choice,
@@ -186,9 +186,11 @@ def _group_findings(group: KillGroup, source: str) -> Iterator[Finding]:
     example = group.example
     has_name = example.pod is not None and "/" in example.pod
     for finding in example.diagnoses:
+        label = uncertainty_label(finding, example.event)
+        cause = f"{label}: {finding.message}" if label else finding.message
         yield evolve(
             finding,
-            message=f"{example.message} {finding.message}",
+            message=f"{example.message} {cause}",
             pod=f"Pod/{example.pod}" if has_name else None,
             container=example.container,
             path=example.event.cgroup or None,

@@ -18,7 +18,7 @@ _TIME_UNITS = (("day", 86400), ("hour", 3600), ("minute", 60))
 _KERNEL_LOG = evolve(
     remedies.COLLECT_LOG,
     description="The node's kernel log shows whether a limit or the node ran out, and whether "
-    "processes, tmpfs or the kernel used the memory:",
+    "processes, tmpfs or the kernel used the memory (on Talos, use talosctl dmesg):",
 )
 
 
@@ -27,7 +27,9 @@ def diagnose_termination(incident: Incident) -> Finding | None:
     termination, limit = incident.event.termination, incident.event.limit_bytes
     if termination is None:
         return None
-    the_limit = "The memory limit" + (f" of {format_bytes(limit)}" if limit else "")
+    the_limit = "The memory limit"
+    if limit:
+        the_limit += f" of {format_bytes(limit) if limit >= 1024 else counted(limit, 'byte')}"
     if termination.is_during_start:
         rule = rules.LIMIT_BELOW_RUNTIME
         evidence = f"{the_limit} is too low for the container runtime to start the container."

@@ -17,7 +17,7 @@ from memqos.oom.postmortem import rules
 from memqos.oom.postmortem.events import Eviction, HandlerFailure, Killer, KillOutcome, OOMEvent
 from memqos.oom.postmortem.incident import Incident, diagnosis
 from memqos.oom.postmortem.log_lines import seconds_between
-from memqos.oom.postmortem.remedies import kubectl_pod, run, talosctl
+from memqos.oom.postmortem.remedies import fit_pod_to_node, kubectl_pod, run, talosctl
 from memqos.qos import QOSClass
 from memqos.results import Advice, AdviceType, Command, MissingInput, SkippedCheck, Step, fix
 
@@ -146,10 +146,12 @@ def _eviction(incident: Incident, eviction: Eviction) -> Finding:
             for container in eviction.containers
         ]
         evidence = " ".join(["Available memory fell below the eviction threshold.", *usages])
-        advice = fix(
-            f"Set resources.requests.memory of {incident.subject} to its real usage.",
-            side_effects=["Fewer pods fit on the node, and the pod's QoS class can change."],
-        )
+        advice = fit_pod_to_node(incident)
+        if incident.qos is None:
+            advice = fix(
+                f"Set resources.requests.memory of {incident.subject} to its real usage.",
+                side_effects=["Fewer pods fit on the node, and the pod's QoS class can change."],
+            )
     elif eviction.resource:
         evidence = f"The node was low on {eviction.resource}, not on memory."
         advice = fix(f"Find what uses the node's {eviction.resource}.")

@@ -11,9 +11,8 @@ from memqos._util import counted
 from memqos.findings import Finding
 from memqos.oom.postmortem.accounting import Consumer, MemoryKind
 from memqos.oom.postmortem.events import KillCause, KillOutcome
-from memqos.oom.postmortem.incident import is_certain
+from memqos.oom.postmortem.incident import is_certain, uncertainty_label
 from memqos.oom.postmortem.report import LISTED_CONSUMERS, KillExplanation, KillGroup, OOMAnalysis
-from memqos.oom.postmortem.rules import UNDETERMINED
 from memqos.quantity import format_bytes
 from memqos.results import Advice, MissingInput
 from memqos_cli.output.report import Screen
@@ -90,7 +89,7 @@ def _group_table(groups: Sequence[KillGroup]) -> str:
         (
             group.example.workload,
             str(len(group.events)),
-            _cause_cell(group.example.diagnoses[0]),
+            _cause_cell(group.example),
             _short_time(group.events[0].event.when),
             _short_time(group.events[-1].event.when),
         )
@@ -104,16 +103,9 @@ def _group_table(groups: Sequence[KillGroup]) -> str:
     return table(header, rows, align_right=(1,))
 
 
-def _is_possible(diagnosis: Finding) -> bool:
-    return not is_certain(diagnosis) and diagnosis.rule is not UNDETERMINED
-
-
-def _uncertain_label(item: KillExplanation) -> str:
-    return "Likely cause" if item.event.termination else "Possible cause"
-
-
-def _cause_cell(diagnosis: Finding) -> str:
-    return f"{diagnosis.code}?" if _is_possible(diagnosis) else diagnosis.code
+def _cause_cell(item: KillExplanation) -> str:
+    main = item.diagnoses[0]
+    return f"{main.code}?" if uncertainty_label(main, item.event) else main.code
 
 
 def _short_time(when: str) -> str:
@@ -131,8 +123,8 @@ def _storm_texts(groups: Sequence[KillGroup], log: str) -> Iterator[str]:
         example = group.example
         for diagnosis in example.diagnoses:
             evidence = causes.setdefault((diagnosis.code, _generic_advice(example, diagnosis)), {})
-            label = f" ({_uncertain_label(example)}.)" if _is_possible(diagnosis) else ""
-            text = diagnosis.message + label
+            label = uncertainty_label(diagnosis, example.event)
+            text = f"{diagnosis.message} ({label}.)" if label else diagnosis.message
             evidence.setdefault((diagnosis.severity, text), []).append(example)
     for (code, advice), evidence in causes.items():
         for (severity, text), examples in list(evidence.items())[:_LISTED_NAMES]:
@@ -225,10 +217,11 @@ def _event_text(item: KillExplanation, log: str) -> str:
 
 
 def _evidence_text(item: KillExplanation, diagnosis: Finding) -> str:
-    label = f"{_uncertain_label(item)}: " if _is_possible(diagnosis) else ""
+    label = uncertainty_label(diagnosis, item.event)
     if diagnosis is item.diagnoses[0]:  # its code is in the heading
-        return _paragraph((label or "Cause: ") + diagnosis.message)
-    return finding_line(diagnosis.severity, diagnosis.code, label + diagnosis.message, indent=2)
+        return _paragraph(f"{label or 'Cause'}: {diagnosis.message}")
+    message = f"{label}: {diagnosis.message}" if label else diagnosis.message
+    return finding_line(diagnosis.severity, diagnosis.code, message, indent=2)
 
 
 def _memory_text(item: KillExplanation, *, is_wide: bool) -> str:

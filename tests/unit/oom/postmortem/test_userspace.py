@@ -11,6 +11,7 @@ from memqos.errors import InputError, MissingDependencyError
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
 from memqos.oom.postmortem.report import explain_oom
 from memqos.quantity import NANO
+from memqos.results import Advice
 from tests.support.oom_logs import (
     MIB,
     POD,
@@ -342,3 +343,32 @@ def test_talos_kills_within_five_seconds_are_a_storm(
     )
 
     assert [finding.code for finding in explain_oom(log).node_findings] == codes
+
+
+def advice_for_pod(spec: dict[str, object], status: dict[str, object]) -> Advice:
+    pod = {"apiVersion": "v1", "metadata": {"name": "web"}, "spec": spec, "status": status}
+    (finding,) = explain_oom(json.dumps(pod)).report.findings
+    return finding.advice
+
+
+@pytest.mark.parametrize("has_own_limit", [False, True])
+def test_advice_raises_the_limit_that_applies_to_the_container(has_own_limit: bool) -> None:
+    resources = {"limits": {"memory": "1Gi"}}
+    container = {"name": "app", "resources": resources if has_own_limit else {}}
+    killed = {"name": "app", "state": {"terminated": {"reason": "OOMKilled"}}}
+
+    advice = advice_for_pod(
+        {"containers": [container], "resources": resources}, {"containerStatuses": [killed]}
+    )
+
+    assert ("spec.resources.limits.memory" in advice.explanation) != has_own_limit
+
+
+@pytest.mark.parametrize(("qos", "sets_request"), [("Guaranteed", False), ("Burstable", True)])
+def test_advice_for_an_evicted_pod_keeps_its_class(qos: str, sets_request: bool) -> None:
+    message = "The node was low on resource: memory. Threshold quantity: 100Mi, available: 90Mi."
+
+    advice = advice_for_pod({}, {"reason": "Evicted", "message": message, "qosClass": qos})
+
+    assert ("resources.requests.memory" in advice.explanation) == sets_request
+    assert "QoS class" not in str(advice.side_effects)
