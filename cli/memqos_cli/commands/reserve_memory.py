@@ -74,7 +74,7 @@ def command(
 
     The Static policy requires reservedMemory to equal the sum of systemReserved, kubeReserved and
     the hard eviction threshold. These are read from the options, --kubelet-config or the node.
-    This command only distributes that total. To size the reservations, run audit-cgroups.
+    This command only distributes that total. To size the reservations, run doctor.
     The SAFE FOR PODS column shows how much memory remains for pods on a NUMA node, even if a
     reboot loads the kernel there. kubelet does not enforce that limit.
 

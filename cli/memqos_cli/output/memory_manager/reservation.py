@@ -106,4 +106,5 @@ def _reservation_text(reservation: Reservation, *, wide: bool) -> str:
     legend = paragraph(f"SAFE FOR PODS leaves {headroom} of headroom for the kernel image.")
     if all(node.pods_bytes is None for node in reservation.nodes):
         legend = ""
-    return sections(table(header, rows, align_right=(1, 2, 3)), explanation + legend)
+    sizing = paragraph("This distributes the configured total. To size it, run memqos doctor.")
+    return sections(table(header, rows, align_right=(1, 2, 3)), explanation + sizing + legend)
