@@ -27,6 +27,7 @@ from memqos.kubelet.flags import (
     typed_fields,
 )
 from memqos.kubelet.merge import API_VERSION, KIND, ConfigFragment, merge_fragments, reserialize
+from memqos.qos import ALPHA_FACTOR
 
 
 EKS_NOTE: Final = (
@@ -270,7 +271,16 @@ def _kubelet_configuration(document: Field) -> ConfigFragment:
 
 def _configz(document: Field) -> ConfigFragment | None:
     config = document.get("kubeletconfig")
-    return _config(config) if config.value else None
+    return _served_config(config) if config.value else None
+
+
+def _served_config(config: Field) -> ConfigFragment:
+    note = (
+        f"assuming that memoryThrottlingFactor {ALPHA_FACTOR} is set explicitly, although configz "
+        "also shows it as the default before 1.37; if it is not set, remove it from this file"
+    )
+    is_ambiguous = config.get("memoryThrottlingFactor").value == ALPHA_FACTOR
+    return _config(config, notes=(note,) if is_ambiguous else ())
 
 
 def _kubeadm(document: Field) -> ConfigFragment | None:
@@ -546,7 +556,7 @@ _BY_KIND: Final[Mapping[str, Extractor]] = {
 #: The first key in this table that a document has selects its extractor.
 _BY_KEY: Final[Mapping[str, Extractor]] = {
     "kubeletconfig": _configz,
-    "enableServer": _config,  # configz after `jq .kubeletconfig`
+    "enableServer": _served_config,  # configz after `jq .kubeletconfig`
     "machine": _talos_machine_config,
     "kubelet-arg": _k3s,
     "kubelet-arg+": _k3s,

@@ -10,7 +10,7 @@ from memqos.memory_qos import rules
 from memqos.memory_qos.advice import write_file
 from memqos.memory_qos.audit.expected import PROTECTION, AuditedCgroup, AuditedNode
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS
-from memqos.memory_qos.plan.pod_checks import lower_min
+from memqos.memory_qos.plan.pod_checks import lower_min, use_soft_policy
 from memqos.memory_qos.plan.side_effects import guaranteed_losses, with_side_effects
 from memqos.quantity import format_bytes
 from memqos.results import Advice, fix, no_action, workaround
@@ -200,7 +200,8 @@ def _lower_min(cgroup: AuditedCgroup, node: AuditedNode) -> Advice:
         pod = node.pods[cgroup.pod]
         return with_side_effects(lower_min(node.plan, pod), node.plan, pod)
     if cgroup.kind in ("pod", "container"):
-        return fix(
+        soft = use_soft_policy(node.plan) if node.has_config else None
+        return soft or fix(
             "Set the pod's memory request below its limit.", side_effects=_burstable_effects(node)
         )
     steps = (

@@ -54,8 +54,14 @@ def pod_findings(plan: Plan, pod: Pod, cgroups: Sequence[PlannedCgroup]) -> Iter
 
 def lower_min(plan: Plan, pod: Pod) -> Advice:
     """Build the least disruptive fix for a pod whose memory.min reaches its limit."""
+    explanation = "Set the memory request below the limit."
+    return use_soft_policy(plan) or scale_requests(pod, explanation, _ADVISED_RATIO)
+
+
+def use_soft_policy(plan: Plan) -> Advice | None:
+    """Build the fix that replaces memory.min with memory.low, if the kubelet version has it."""
     if not kubelet_has(plan.config.minor_version, Feature.HARD_AND_SOFT):
-        return scale_requests(pod, "Set the memory request below the limit.", _ADVISED_RATIO)
+        return None
     return configure(
         "Use the Soft policy, which protects requests with memory.low. The pod keeps its QoS "
         "class and any pinning. Otherwise, set the memory request below the limit.",

@@ -316,3 +316,24 @@ def test_advice_for_talos_needs_no_shell(node: Path) -> None:
     assert [step["command"] for step in steps["oom-kill"]] == [
         "talosctl dmesg | memqos explain-oom -"
     ]
+
+
+def test_uncertain_cause_is_labeled() -> None:
+    findings = run(PINNED, "--kernel-log", KILL_LOG).json["findings"]
+
+    labels = {
+        item["code"]: "Possible cause" in item["message"]
+        for item in findings
+        if "certain" in item["evidence"]
+    }
+    assert labels == {"numa-exhausted": False, "process-memory": True}
+
+
+def test_soft_policy_is_offered_without_a_pod_list(tmp_path: Path) -> None:
+    config = tmp_path / "kubelet.yaml"
+    config.write_text("kind: KubeletConfiguration\nmemoryReservationPolicy: TieredReservation")
+
+    result = run(STALLED, "--kubelet-config", config, "--kubelet-version", "1.38")
+
+    (finding,) = [item for item in result.json["findings"] if item["code"] == "min-equals-max"]
+    assert finding["advice"]["fields"]["memoryReservationPolicy"] == "Soft"

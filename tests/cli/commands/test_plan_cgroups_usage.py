@@ -122,3 +122,12 @@ def test_invalid_manifests_are_not_reported_as_missing() -> None:
     result = memqos("plan-cgroups", "-", "-o", "json", stdin=manifest.encode())
 
     assert {"check": "pod-values", "needs": "valid-workloads"} in result.json["skippedChecks"]
+
+
+@pytest.mark.parametrize(("factor", "is_noted"), [(0.9, True), (0.8, False)])
+def test_default_factor_in_saved_configz_is_noted(factor: float, is_noted: bool) -> None:
+    configz = json.dumps({"kubeletconfig": {"memoryThrottlingFactor": factor}}).encode()
+
+    result = memqos("plan-cgroups", "--kubelet-config", "-", "-o", "json", stdin=configz)
+
+    assert any("configz" in note["message"] for note in result.json["notes"]) == is_noted
