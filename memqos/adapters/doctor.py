@@ -13,9 +13,9 @@ from memqos import doctor
 from memqos.adapters.errors import describe_error
 from memqos.adapters.fs.files import MAX_LOG_BYTES, decode_log, read_input
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.audit import read_audit_input, require_node
+from memqos.adapters.node.audit import AuditInput, read_audit_input, require_node
 from memqos.adapters.node.capture_time import read_capture_time, read_uptime
-from memqos.adapters.node.checkpoint_reader import NodeInputs, read_node_inputs
+from memqos.adapters.node.checkpoint_reader import NodeInputs, is_talos, read_node_inputs
 from memqos.adapters.node.checkpoint_report import report_node
 from memqos.adapters.node.config_files import ConfigFiles
 from memqos.adapters.node.kernel_log import KMSG, has_kernel_log, read_kernel_log
@@ -73,8 +73,7 @@ def diagnose_node(
     except MemqosError as error:
         kills, analysis = _unreadable(AreaName.OOM_KILLS, error), None
     try:
-        config = read_kubelet_config(kubelet_config)
-        inputs = read_audit_input(host, config=config, pods=pods, kubelet_version=kubelet_version)
+        inputs = _read_cgroups(host, kubelet_config, kubelet_version, pods)
         require_node(host, inputs)
         audit, names = inputs.audit(hidden_pods=hidden_pods), inputs.names
         cgroups = doctor.cgroups_area(audit, analysis)
@@ -88,6 +87,21 @@ def diagnose_node(
 
 def _unreadable(name: AreaName, error: MemqosError) -> Area:
     return doctor.unreadable_area(name, describe_error(error))
+
+
+def _read_cgroups(
+    host: Host, files: Sequence[str], version: int | None, pods: tuple[Pod, ...] | None
+) -> AuditInput:
+    """Read the input of the audit. An unusable configuration must not hide a stall."""
+    config, unchecked = None, []
+    try:
+        config = read_kubelet_config(files, host=host)
+    except MemqosError as error:
+        unchecked.append(describe_error(error))
+    inputs = read_audit_input(
+        host, config=config, pods=pods, kubelet_version=version, find_config=False
+    )
+    return evolve(inputs, unchecked=(*inputs.unchecked, *unchecked))
 
 
 def _check_kubelet(
@@ -137,7 +151,7 @@ def _check_log(
 
     source = file or host.display(KMSG)
     try:
-        analysis = explain_oom(text, pods, source=source)
+        analysis = explain_oom(text, pods, source=source, is_talos=is_talos(host, None))
     except InputError as error:
         raise error.locate(source=source) from None
     return doctor.oom_area(analysis, now=read_capture_time(host), uptime=uptime), analysis

@@ -126,6 +126,7 @@ def read_audit_input(
     cgroup_root: str | None = None,
     recursive: bool | None = None,
     events: bool = False,
+    find_config: bool = True,
 ) -> AuditInput:
     """Read a node's cgroups, kubelet configuration, kubelet version, capacity and pod names.
 
@@ -138,6 +139,7 @@ def read_audit_input(
         cgroup_root: A directory with a cgroup tree. If it is given, nothing is read from `root`.
         recursive: Replaces the detected memory_recursiveprot mount option.
         events: Whether to also read the event counters, which the metrics need.
+        find_config: Whether to read the node's configuration if `config` is None.
 
     Raises:
         HostIOError: The tree or the configuration cannot be read.
@@ -157,7 +159,7 @@ def read_audit_input(
     node = merge_node_facts(read_facts(host) if has_node else NodeFacts(), node or NodeFacts())
     if (minor_version := known_minor_version(kubelet_version)) is not None:
         node = evolve(node, kubelet_version=f"v1.{minor_version}")
-    if config is None and has_node:
+    if config is None and has_node and find_config:
         config = read_kubelet_config(host=host)
     logs = read_log_names(host) if pods is None and has_node else ([], [])
     assignments, unchecked = None, []

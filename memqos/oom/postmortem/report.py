@@ -130,7 +130,9 @@ class OOMAnalysis:
         return document("OOMKills", self.report.to_dict(fail_on), fields)
 
 
-def explain_oom(text: str, pods: Iterable[Pod] = (), *, source: str = "-") -> OOMAnalysis:
+def explain_oom(
+    text: str, pods: Iterable[Pod] = (), *, source: str = "-", is_talos: bool = False
+) -> OOMAnalysis:
     """Find the OOM kills and evictions in a log, and diagnose their causes.
 
     Source: the kernel's ``mm/oom_kill.c``, kubelet's eviction manager and the Talos OOM
@@ -142,6 +144,7 @@ def explain_oom(text: str, pods: Iterable[Pod] = (), *, source: str = "-") -> OO
         pods: Pods from the API server. They are used to look up pod and container names, and to
             explain why Talos chose a victim.
         source: The name of the log, for the locations of findings.
+        is_talos: Whether the log is known to come from Talos, even if it does not show it.
 
     Returns:
         Every event with its diagnosis, and the events grouped by workload and cause.
@@ -154,7 +157,8 @@ def explain_oom(text: str, pods: Iterable[Pod] = (), *, source: str = "-") -> OO
     pod_index = {
         key: pod for pod in pods for key in (pod.uid, f"{pod.namespace}/{pod.name}") if key
     }
-    incidents = [_build_incident(log.events, index, pod_index) for index in range(len(log.events))]
+    logged = [evolve(event, is_talos=True) for event in log.events] if is_talos else log.events
+    incidents = [_build_incident(logged, index, pod_index) for index in range(len(logged))]
     reports = list(_diagnose_all(incidents))
     explanations = tuple(map(_explain, incidents, reports))
     by_key: dict[Hashable, list[KillExplanation]] = defaultdict(list)

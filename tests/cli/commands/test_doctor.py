@@ -337,3 +337,22 @@ def test_soft_policy_is_offered_without_a_pod_list(tmp_path: Path) -> None:
 
     (finding,) = [item for item in result.json["findings"] if item["code"] == "min-equals-max"]
     assert finding["advice"]["fields"]["memoryReservationPolicy"] == "Soft"
+
+
+def test_unusable_configuration_does_not_hide_a_stall(tmp_path: Path) -> None:
+    (tmp_path / "kubelet.yaml").write_text("{{{")
+
+    result = run(STALLED, "--kubelet-config", tmp_path / "kubelet.yaml")
+
+    assert statuses(result)[:3] == ["UNKNOWN", "UNKNOWN", "FAIL"]
+    assert problems(result)[0] == ("livelock-suspected", "error")
+    assert sum(note["unchecked"] for note in result.json["notes"]) == 1
+
+
+def test_kill_on_talos_gets_talosctl_commands_even_if_the_log_does_not_name_it(node: Path) -> None:
+    (node / "proc/sys/kernel/osrelease").write_text("6.12.57-talos\n")
+
+    findings = run(node, "--kernel-log", KILL_LOG).json["findings"]
+
+    commands = {item["code"]: item["advice"]["command"] for item in findings}
+    assert commands["numa-exhausted"] == "talosctl read /proc/zoneinfo"
