@@ -232,6 +232,7 @@ class MissingInput(StrEnum):
     RESERVED_CPUS = "reserved-cpus"
     ROOT_ACCESS = "root-access"
     RUNTIME_CONTAINERS = "runtime-containers"
+    RUNNING_PODS = "running-pods"
     RUNTIME_CGROUP = "runtime-cgroup"
     SIMULATED_KILLS = "simulated-kills"
     SOURCE_DIRECTORY = "source-directory"

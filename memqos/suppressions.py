@@ -46,11 +46,17 @@ class Suppressions:
         rules: Rules that apply to every object that their pattern matches.
         annotations: Rules that apply to one object, by its exact ``Kind/namespace/name``.
         baseline: The findings of an earlier run.
+        reads_annotations: Whether `suppress_for_pods` takes `annotations` from the pods.
     """
 
     rules: tuple[IgnoreRule, ...] = ()
     annotations: Mapping[str, tuple[IgnoreRule, ...]] = Factory(dict)
     baseline: frozenset[FindingKey] = frozenset()
+    reads_annotations: bool = True
+
+
+#: Suppresses only what the pods' ``memqos/ignore`` annotations cover.
+ANNOTATIONS = Suppressions()
 
 
 def suppress(
@@ -90,7 +96,7 @@ def suppress(
     )
 
 
-def unused_suppressions(
+def _unused_suppressions(
     report: Report, suppressions: Suppressions, codes: Collection[str]
 ) -> Iterator[Note]:
     """Yield a note for the ignore rules and baseline entries that match no finding of a plan.
@@ -121,18 +127,36 @@ def unused_suppressions(
         )
 
 
-def suppress_annotated(
+def suppress_for_pods(
     report: Report,
     pods: Collection[Pod],
     codes: Collection[str],
+    suppressions: Suppressions = ANNOTATIONS,
+    *,
     labels: Mapping[str, str] | None = None,
+    checked_codes: Collection[str] = (),
 ) -> Report:
-    """Apply only the pods' annotations; see `parse_ignore_annotations` and `suppress`."""
-    if not any(pod.ignore for pod in pods):
+    """Apply the pods' annotations together with other suppressions; see `suppress`.
+
+    Args:
+        report: A report about the pods.
+        pods: The pods. See `parse_ignore_annotations` for invalid annotations.
+        codes: The codes that an annotation may name.
+        suppressions: The ignore rules and the baseline.
+        labels: See `suppress`.
+        checked_codes: If the report covers everything that the suppressions are meant for, the
+            codes that it can contain. Suppressions that match nothing then get a note.
+    """
+    if suppressions.reads_annotations and any(pod.ignore for pod in pods):
+        annotations, errors = parse_ignore_annotations(pods, codes)
+        suppressions = evolve(suppressions, annotations=annotations)
+        report += Report(notes=[Note(str(error)) for error in errors])
+    if not (suppressions.rules or suppressions.annotations or suppressions.baseline):
         return report
-    annotations, errors = parse_ignore_annotations(pods, codes)
-    report = suppress(report, Suppressions(annotations=annotations), labels)
-    return report + Report(notes=[Note(str(error)) for error in errors])
+    report = suppress(report, suppressions, labels)
+    if checked_codes:
+        report += Report(notes=_unused_suppressions(report, suppressions, checked_codes))
+    return report
 
 
 def _ignored_note(rule: IgnoreRule | None, count: int) -> Note:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
 from functools import cached_property
 
@@ -34,14 +34,14 @@ class SourceMap:
     Attributes:
         workloads: The workloads by ``Kind/namespace/name``, parsed with line numbers.
         config: The text of each kubelet configuration file, in merge order.
-        config_by_code: Configuration files to search instead of `config`, keyed by finding code.
+        current_config: The same for the current configuration, if `config` is a proposed one.
         patches: The patches of each target that memqos rendered, by `Workload.source`.
         root: The directory that the paths in other Helm and kustomize output are relative to.
     """
 
     workloads: Mapping[str, Workload] = field(factory=dict)
     config: Mapping[str, str] = field(factory=dict)
-    config_by_code: Mapping[str, Mapping[str, str]] = field(factory=dict)
+    current_config: Mapping[str, str] = field(factory=dict)
     patches: Mapping[str, Sequence[Patch]] = field(factory=dict)
     root: str = "."
     # The documents of each source file that has been parsed.
@@ -60,7 +60,8 @@ class SourceMap:
         if finding.location and (workload is None or workload.origin is None):
             return finding.location
         fields = [name for edit in finding.advice.edits for name in edit.fields]
-        config = self.config_by_code.get(finding.code, self.config)
+        is_current = finding.evidence.get("config") == "current"
+        config = self.current_config if is_current else self.config
         if finding.pod is None and config:
             return _locate_in_config(config, [*filter(None, [finding.setting]), *fields])
         # A pod-level finding points at the container that its fix changes.
@@ -83,6 +84,10 @@ class SourceMap:
         if workload.source != "-" and not os.path.isfile(origin):
             return Location(workload.source, _line(workload, container))
         return self._locate_in_sources(workload, origin, container)
+
+    def locate_subjects(self, pods: Iterable[str | None]) -> dict[str, Location | None]:
+        """Return where the node's configuration and each pod are defined, by name."""
+        return {pod or "node": self.locate_pod(pod) for pod in dict.fromkeys([None, *pods])}
 
     def _locate_in_sources(
         self, workload: Workload, origin: str, container: str | None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
+from typing import NamedTuple
 
 from attrs import asdict, evolve, frozen
 
@@ -129,6 +130,33 @@ def parse_node(document: object, path: str = "$") -> NodeFacts:
     if facts == NodeFacts():
         raise InputError("the Node has no name, capacity or nodeInfo", path=path)
     return facts
+
+
+class NodeChoice(NamedTuple):
+    """What the user states about a node.
+
+    Attributes:
+        overrides: The values with the highest precedence; see `resolve_node`.
+        nodes: Node objects that replace those in the manifests.
+        page_size: The page size in bytes. Unlike `overrides`, it can restore the default.
+    """
+
+    overrides: NodeFacts = NodeFacts()
+    nodes: Sequence[NodeFacts] = ()
+    page_size: int | None = None
+
+    def resolve(
+        self,
+        nodes: Sequence[NodeFacts] = (),
+        *,
+        detected: NodeFacts | None = None,
+        pod_node: str | None = None,
+    ) -> tuple[NodeFacts, tuple[Note, ...]]:
+        """Combine the choice with what was found. See `resolve_node`."""
+        facts, notes = resolve_node(
+            self.nodes or nodes, self.overrides, detected=detected, pod_node=pod_node
+        )
+        return evolve(facts, page_size=self.page_size or facts.page_size), notes
 
 
 def resolve_node(

@@ -114,6 +114,7 @@ class ManifestReader:
         nodes: The Node objects.
         unknown_kinds: The number of skipped objects, by qualified kind.
         kubelet_config_files: The files in which a kubelet configuration was skipped.
+        running_pod_files: The files in which `desired_state` ignored the UID of a pod.
         skipped_documents: The file of each skipped document that is not a Kubernetes object.
         skipped_files: The files in directories that are not manifests.
         kustomizations: The kustomization files in directories. They are not applied.
@@ -129,6 +130,7 @@ class ManifestReader:
     nodes: list[NodeFacts] = Factory(list)
     unknown_kinds: Counter[str] = Factory(Counter)
     kubelet_config_files: set[str] = Factory(set)
+    running_pod_files: set[str] = Factory(set)
     skipped_documents: list[str] = Factory(list)
     skipped_files: list[str] = Factory(list)
     kustomizations: list[str] = Factory(list)
@@ -326,6 +328,8 @@ class ManifestReader:
         if self.desired_state:
             if item.kind == "Node" and is_supported(item.kind, item.group):
                 return
+            if item.kind == "Pod" and item.metadata.get("uid"):
+                self.running_pod_files.add(source)
             item = item.desired_state()
         if templates := split_templates(item):
             self._custom_kinds[item.qualified_kind] += 1

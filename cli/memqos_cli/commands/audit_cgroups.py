@@ -5,13 +5,11 @@ from __future__ import annotations
 from functools import partial
 
 import click
-from attrs import evolve
 
 from memqos.adapters.fs.files import write_atomically
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.audit import PAGE_SIZE_ASSUMED, read_audit_input
+from memqos.adapters.node.audit import read_audit_input
 from memqos.adapters.node.kubelet_config import read_kubelet_config
-from memqos.findings import Report
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.rules import REJECTED
 from memqos.memory_qos.rules import AUDIT, PLAN
@@ -107,30 +105,24 @@ def command(
       memqos audit-cgroups -o tree --pod default/web --plot web.svg
     """
     require_one_stdin(*selection.filenames, *kubelet_config, node.file, baseline)
-    pods = selection.read_pods()
     inputs = read_audit_input(
         host,
         config=read_kubelet_config(kubelet_config, validate=validate),
-        pods=pods,
+        node=node.read(),
+        pods=selection.read_pods(),
         cgroup_root=cgroup_root,
         recursive=recursive,
         events=output.format == "prometheus" or textfile is not None,
     )
     tree, names = inputs.tree, inputs.names
-    inputs = evolve(
-        inputs,
-        node=node.resolve(detected=inputs.node, pod_node=names.node),
-        page_size_assumed=inputs.page_size_assumed and node.page_size is None,
-    )
     audit = inputs.audit(
         reclaim_root=reclaim_root,
         rollback=rollback,
         subtrees=selection.subtrees(host, names),
         hidden_pods=hidden_pods().uids,
-        suppressions=load_suppressions(pods or (), baseline, no_ignores=no_ignores),
+        shows_protection=output.format == "tree" or plot is not None,
+        suppressions=load_suppressions(baseline, no_ignores=no_ignores),
     )
-    if inputs.page_size_assumed and (output.format == "tree" or plot is not None):
-        audit = evolve(audit, report=audit.report + Report(notes=[PAGE_SIZE_ASSUMED]))
     if textfile is not None:
         metrics = audit_metrics(audit, tree) if audit.protected or audit.report.findings else ""
         write_atomically(textfile, metrics.encode())

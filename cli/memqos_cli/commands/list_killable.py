@@ -15,7 +15,7 @@ from memqos.manifests.reader import ManifestReader
 from memqos.oom.killable import KillablePods, check_killable
 from memqos.oom.rules import KILLABLE, LINT
 from memqos_cli.options.common import file_option, require_one_stdin, verbosity_options
-from memqos_cli.options.hidden_pods import HiddenPods
+from memqos_cli.options.hidden_pods import is_plugin
 from memqos_cli.options.oom import Policy, policy_options, talos_label
 from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.output.oom.config import config_screen
@@ -81,8 +81,8 @@ def command(
         reason = next(reader.notes(), "pass pods or workloads")
         raise InputError(f"{error}: {reason}", source=filenames[0]) from None
     # The kubectl plugin passes a temporary file, whose line numbers would not help anyone.
-    is_plugin = click.get_current_context().find_object(HiddenPods) is not None
-    sources = SourceMap(workloads={} if is_plugin else {item.pod.path: item for item in workloads})
+    located = () if is_plugin() else workloads
+    sources = SourceMap(workloads={item.pod.path: item for item in located})
     findings = (
         evolve(item, location=sources.locate(item)) if item.pod else check.locate(item)
         for item in result.report.findings

@@ -2,27 +2,15 @@
 
 from __future__ import annotations
 
-from functools import partial
-
 import click
 from attrs import evolve
 
-from memqos.adapters.fs.roots import open_host
-from memqos.adapters.node.kubelet_config import read_config_texts, read_kubelet_config
-from memqos.adapters.node.usage import read_usage
-from memqos.adapters.source_map import SourceMap
-from memqos.findings import Location, Note, Report
+from memqos.adapters.plan import read_plan_input
+from memqos.findings import Note, Report
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.rules import REJECTED
-from memqos.memory_qos import Driver, Plan, plan_cgroups
-from memqos.memory_qos.plan.targets import (
-    ProposedChange,
-    all_definitions,
-    plan_targets,
-)
+from memqos.memory_qos import Driver, Plan
 from memqos.memory_qos.rules import PLAN
-from memqos.results import MissingInput, MissingInputError
-from memqos.suppressions import suppress, unused_suppressions
 from memqos_cli.options.common import (
     KubeletVersion,
     file_option,
@@ -31,7 +19,7 @@ from memqos_cli.options.common import (
     validate_option,
     verbosity_options,
 )
-from memqos_cli.options.hidden_pods import HiddenPods, hidden_pods
+from memqos_cli.options.hidden_pods import hidden_pods, is_plugin
 from memqos_cli.options.manifests import ManifestOptions, manifest_options
 from memqos_cli.options.node import NodeOptions, node_options
 from memqos_cli.options.report import ReportCommand, report_options
@@ -40,7 +28,7 @@ from memqos_cli.options.suppressions import (
     suppression_options,
 )
 from memqos_cli.output.exclusions import exclusion_notes, with_exclusions
-from memqos_cli.output.memory_qos.plan import PLAN_HINTS, plan_screen, plan_state
+from memqos_cli.output.memory_qos.plan import PLAN_HINTS, note_plan_state, plan_screen
 from memqos_cli.output.memory_qos.usage_plot import draw_usage
 from memqos_cli.output.plot import PlotFile
 from memqos_cli.output.progress import start_stage
@@ -153,73 +141,42 @@ def command(
     require_one_stdin(*manifests.names, *kubelet_config, node.file, diff, baseline, root)
 
     # The kubectl plugin passes temporary files, whose line numbers would not help anyone.
-    is_plugin = click.get_current_context().find_object(HiddenPods) is not None
-    has_locations = output.format in CI_FORMATS or not is_plugin
+    has_locations = output.format in CI_FORMATS or not is_plugin()
     scan = manifests.read(replicas=replicas, validate=validate, lines=has_locations)
-    scan.mark_in_use([*kubelet_config, *filter(None, [diff])])
     start_stage("Planning")
-    host = None if root is None else open_host(root)
-    detected, usage = (None, None) if host is None else read_usage(host, scan.plain.running())
-    cgroup_version = detected.cgroup_version if detected else cgroup_version
-    facts = node.resolve(scan.plain.nodes, detected=detected, pod_node=scan.plain.pod_node)
-    current = read_kubelet_config(kubelet_config, validate=validate, host=host)
-    if host is not None and current is None:
-        raise MissingInputError(
-            MissingInput.KUBELET_CONFIG, "the node has no kubelet configuration"
-        )
-    change = None
-    if diff is not None or diff_version is not None:
-        proposed = None if diff is None else read_kubelet_config([diff], validate=validate)
-        change = ProposedChange(proposed, diff_version)
-    facts = evolve(facts, cgroup_version=cgroup_version)
-    plan = plan_targets(
-        current,
-        facts,
-        scan.targets if manifests.names else {},
+    inputs = read_plan_input(
+        scan,
+        config_files=kubelet_config,
+        proposed_file=diff,
+        proposed_version=diff_version,
+        node=node.read(cgroup_version=cgroup_version),
+        root=root,
+        validate=validate,
+    )
+    plan = inputs.plan(
         kubelet_version=node.kubelet_version,
-        change=change,
-        usage=usage,
         driver=None if cgroup_driver is None else Driver(cgroup_driver),
         colocated=replicas,
         allow_empty=manifests.allow_empty,
+        fail_on=output.fail_on,
+        suppressions=load_suppressions(baseline, no_ignores=no_ignores),
+        hidden_pods=hidden_pods().names if is_plugin() else None,
     )
-    plan = plan.without_pods(hidden_pods().names).escalate(output.fail_on)
-
-    report = scan.report + plan.report + Report(notes=[_DIFF_NOTE] if diff else [])
-    suppressions = load_suppressions(plan.pods, baseline, no_ignores=no_ignores)
-    report = suppress(report, suppressions)
-    if plan.pods and plan.has_values and report.is_conclusive and not is_plugin:
-        report += Report(
-            notes=unused_suppressions(report, suppressions, {rule.code for rule in PLAN})
-        )
-    sources = SourceMap(
-        workloads=all_definitions(scan.targets),
-        config=read_config_texts([diff] if diff else kubelet_config),
-        config_by_code=_error_files(
-            plan_cgroups(current, facts, kubelet_version=node.kubelet_version), kubelet_config
-        )
-        if diff
-        else {},
-        patches=scan.patches,
-        root=source_dir,
-    )
-    report += Report(notes=exclusion_notes(scan.exclusions))
-    if has_locations:
-        report = sources.add_locations(report)
-    if output.format in CI_FORMATS:
-        report += Report(notes=sources.notes())
-    if output.format in (*CI_FORMATS, "table") and plan.has_values:
-        for line in plan_state(plan).splitlines():
-            note(line)
-    plan = evolve(plan, report=report)
+    sources = inputs.sources(source_dir)
+    notes = [_DIFF_NOTE] if diff else []
+    notes += exclusion_notes(scan.exclusions)
+    notes += sources.notes() if output.format in CI_FORMATS else ()
+    report = sources.add_locations(plan.report) if has_locations else plan.report
+    plan = evolve(plan, report=report + Report(notes=notes))
     if plot is not None:
         _save_plot(plan, plot)
+    note_plan_state(plan, output)
     finish(
         plan,
         output,
         lambda: with_exclusions(plan_screen(plan, output), scan.exclusions),
         hints=PLAN_HINTS,
-        subjects=partial(_subjects, plan, sources),
+        subjects=lambda: sources.locate_subjects(cgroup.pod for cgroup in plan.cgroups),
     )
 
 
@@ -228,19 +185,3 @@ def _save_plot(plan: Plan, file: str) -> None:
         draw_usage(plan.usage.containers, file)
     else:
         note(f"{file} was not written, because no container's usage was checked", always=True)
-
-
-def _subjects(plan: Plan, sources: SourceMap) -> dict[str, Location | None]:
-    pods = dict.fromkeys([None, *(cgroup.pod for cgroup in plan.cgroups)])
-    return {pod or "node": sources.locate_pod(pod) for pod in pods}
-
-
-def _error_files(plan: Plan, paths: tuple[str, ...]) -> dict[str, dict[str, str]]:
-    """Return the --kubelet-config files that findings should point to, keyed by finding code.
-
-    The result is empty unless kubelet rejects the current configuration. In that case, the
-    findings must not point to the --diff file. Each value maps a file name to the file's text.
-    """
-    if plan.has_values or not (texts := read_config_texts(paths)):
-        return {}
-    return {finding.code: texts for finding in plan.report.findings}

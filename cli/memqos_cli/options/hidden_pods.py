@@ -24,6 +24,11 @@ class HiddenPods(NamedTuple):
         )
 
 
+def is_plugin() -> bool:
+    """Return whether the kubectl plugin runs the current command."""
+    return click.get_current_context().find_object(HiddenPods) is not None
+
+
 def hidden_pods() -> HiddenPods:
     """Return the pods that the kubectl plugin omits from the output, if any."""
     return click.get_current_context().find_object(HiddenPods) or HiddenPods()

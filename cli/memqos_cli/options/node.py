@@ -11,7 +11,7 @@ from attrs import evolve, frozen
 from memqos.adapters.manifests import read_manifests
 from memqos.errors import InputError
 from memqos.manifests import NodeFacts
-from memqos.manifests.node import resolve_node
+from memqos.manifests.node import NodeChoice
 from memqos.manifests.reader import ManifestReader
 from memqos.quantity import is_hugepages, parse_quantity
 from memqos_cli.options.common import (
@@ -20,8 +20,6 @@ from memqos_cli.options.common import (
     option_group,
     page_size_option,
 )
-from memqos_cli.output.results import note_text
-from memqos_cli.output.terminal import note
 
 
 _MIN_CAPACITY_BYTES = 1 << 20
@@ -38,33 +36,22 @@ class NodeOptions:
     kernel: str | None
     kubelet_version: int | None
 
-    def resolve(
-        self,
-        nodes: Sequence[NodeFacts] = (),
-        *,
-        detected: NodeFacts | None = None,
-        pod_node: str | None = None,
-    ) -> NodeFacts:
-        """Select a Node object, and override its values with those from the command line.
-
-        Args:
-            nodes: The Node objects in the manifests. --node-file replaces them.
-            detected: The facts read from the host or a snapshot.
-            pod_node: The name of the node that the pods are bound to.
+    def read(self, *, cgroup_version: int = 2) -> NodeChoice:
+        """Read --node-file, and combine it with the other options.
 
         Raises:
-            HostIOError: --node-file cannot be read.
-            InputError: No Node object matches, or the node runs Windows.
+            HostIOError: The file cannot be read.
+            InputError: It has no Node object.
         """
-        if self.file is not None:
-            nodes = _read_nodes(self.file)
-        overrides = evolve(self.capacity or NodeFacts(), name=self.name, kernel=self.kernel)
-        if self.kubelet_version is not None:
-            overrides = evolve(overrides, kubelet_version=f"v1.{self.kubelet_version}")
-        facts, notes = resolve_node(nodes, overrides, detected=detected, pod_node=pod_node)
-        for item in notes:
-            note(note_text(item))
-        return evolve(facts, page_size=self.page_size or facts.page_size)
+        overrides = evolve(
+            self.capacity or NodeFacts(),
+            name=self.name,
+            kernel=self.kernel,
+            kubelet_version=None if self.kubelet_version is None else f"v1.{self.kubelet_version}",
+            cgroup_version=cgroup_version,
+        )
+        nodes = () if self.file is None else _read_nodes(self.file)
+        return NodeChoice(overrides, nodes, self.page_size)
 
 
 def _read_nodes(path: str) -> Sequence[NodeFacts]:

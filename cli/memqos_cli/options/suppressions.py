@@ -2,22 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-
 import click
 
 from memqos._util import counted
 from memqos.adapters.fs.files import read_input
 from memqos.errors import InputError
 from memqos.formats.documents import parse_documents
-from memqos.manifests.pod import Pod
 from memqos.memory_qos.rules import CODES
-from memqos.suppressions import (
-    Suppressions,
-    parse_baseline,
-    parse_ignore_annotations,
-    parse_ignore_rules,
-)
+from memqos.suppressions import Suppressions, parse_baseline, parse_ignore_rules
 from memqos_cli.options.common import combine
 from memqos_cli.options.defaults import SETTINGS_FILE, read_settings
 from memqos_cli.output.terminal import note
@@ -39,10 +31,8 @@ suppression_options = combine(
 )
 
 
-def load_suppressions(
-    pods: Iterable[Pod], baseline: str | None, *, no_ignores: bool
-) -> Suppressions:
-    """Read which findings to suppress from --baseline, .memqos.yaml and pod annotations.
+def load_suppressions(baseline: str | None, *, no_ignores: bool) -> Suppressions:
+    """Read which findings to suppress from --baseline and .memqos.yaml.
 
     Raises:
         HostIOError: A file cannot be read.
@@ -50,14 +40,11 @@ def load_suppressions(
     """
     keys = _read_baseline(baseline) if baseline else frozenset()
     if no_ignores:
-        return Suppressions(baseline=keys)
+        return Suppressions(baseline=keys, reads_annotations=False)
     rules = parse_ignore_rules(read_settings().ignore, SETTINGS_FILE, CODES)
-    annotations, errors = parse_ignore_annotations(pods, CODES)
-    for error in errors:
-        note(str(error))
     if rules:
         note(f"{SETTINGS_FILE} sets {counted(len(rules), 'ignore rule')}", always=True)
-    return Suppressions(rules=rules, annotations=annotations, baseline=keys)
+    return Suppressions(rules=rules, baseline=keys)
 
 
 def _read_baseline(path: str) -> frozenset[tuple[str | None, ...]]:

@@ -91,6 +91,8 @@ HINTS: Final = {
     MissingInput.SWAP_DEVICES: "Needs the node's /proc/swaps.",
     MissingInput.SWAP_VARIABLES: "Pass --swap-variables to enable them in memqos.",
     MissingInput.SYSTEM_CGROUP: "Pass --system-cgroup.",
+    MissingInput.RUNNING_PODS: "Pass the output of 'kubectl get pods -A -o json' as a file, "
+    "not in a directory.",
     MissingInput.RUNTIME_CGROUP: "Pass --runtime-cgroup.",
     MissingInput.SIMULATED_KILLS: "Pass --follow-kills to see the next victim.",
     MissingInput.TRIGGER_VALUES: "Show the values with --metrics -o json.",

@@ -24,7 +24,7 @@ from memqos.errors import InputError, MemqosError
 from memqos.findings import Note, Report
 from memqos.kubelet.config import KubeletConfig
 from memqos.manifests.clients import NodeInput, as_node
-from memqos.manifests.node import NodeFacts, merge_node_facts
+from memqos.manifests.node import NodeChoice, NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.memory_manager.checkpoint.loader import LoadFailure, load
 from memqos.memory_qos.audit.auditor import Audit, audit_cgroups
@@ -35,11 +35,11 @@ from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_
 from memqos.memory_qos.model import KUBEPODS
 from memqos.memory_qos.rules import CODES
 from memqos.results import MissingInput, MissingInputError
-from memqos.suppressions import Suppressions, suppress, suppress_annotated
+from memqos.suppressions import ANNOTATIONS, Suppressions, suppress_for_pods
 from memqos.versions import NEWEST_KUBELET
 
 
-PAGE_SIZE_ASSUMED = Note("a page size of 4Ki is assumed", MissingInput.PAGE_SIZE)
+_PAGE_SIZE_ASSUMED = Note("a page size of 4Ki is assumed", MissingInput.PAGE_SIZE)
 
 
 @frozen(kw_only=True)
@@ -54,6 +54,7 @@ class AuditInput:
         names: The names of the pods and containers in `tree`.
         assignments: The Memory Manager's assignments, or None if they are unknown.
         unchecked: Why the assignments of a node with the Static policy could not be read.
+        notes: What was assumed about the node.
         reread: Reads the tree again.
         page_size_assumed: Whether the page size of `node` is a default.
         is_copy: Whether the files are not those of this machine.
@@ -66,6 +67,7 @@ class AuditInput:
     names: CgroupNames
     assignments: NUMAAssignments | None
     unchecked: tuple[Note, ...]
+    notes: tuple[Note, ...]
     reread: Callable[[], CgroupTree]
     page_size_assumed: bool
     is_copy: bool
@@ -77,7 +79,8 @@ class AuditInput:
         rollback: bool = False,
         subtrees: Collection[str] | None = None,
         hidden_pods: Collection[str] = (),
-        suppressions: Suppressions | None = None,
+        shows_protection: bool = False,
+        suppressions: Suppressions = ANNOTATIONS,
     ) -> Audit:
         """Run `audit_cgroups`, name the cgroups and suppress the ignored findings.
 
@@ -86,6 +89,8 @@ class AuditInput:
             rollback: See `audit_cgroups`.
             subtrees: The cgroups to report on, with their descendants. Defaults to all.
             hidden_pods: The UIDs of pods to leave out.
+            shows_protection: Whether the caller shows the effective protection, which depends on
+                the page size.
             suppressions: Defaults to the ``memqos/ignore`` annotations of the pods.
         """
         audit = audit_cgroups(
@@ -103,13 +108,11 @@ class AuditInput:
             audit = audit.below(subtrees)
         audit = audit.without_pods(hidden_pods)
         labels = self.names.labels
-        if suppressions is None:
-            report = suppress_annotated(audit.report, self.pods or (), CODES, labels)
-        else:
-            report = suppress(audit.report, suppressions, labels)
-        notes = []
-        if self.pods is not None and self.page_size_assumed:
-            notes.append(PAGE_SIZE_ASSUMED)
+        pods = self.pods or ()
+        report = suppress_for_pods(audit.report, pods, CODES, suppressions, labels=labels)
+        notes = [*self.notes]
+        if self.page_size_assumed and (self.pods is not None or shows_protection):
+            notes.append(_PAGE_SIZE_ASSUMED)
         if self.is_copy and any(finding.advice.commands for finding in report.findings):
             notes.append(Note("run the commands on the node that these files came from"))
         report += Report(notes=notes, unchecked=() if rollback else self.unchecked)
@@ -120,7 +123,7 @@ def read_audit_input(
     root: Root = "/",
     *,
     config: KubeletConfig | None = None,
-    node: NodeFacts | None = None,
+    node: NodeChoice | None = None,
     pods: tuple[Pod, ...] | None = None,
     kubelet_version: str | int | None = None,
     cgroup_root: str | None = None,
@@ -133,7 +136,7 @@ def read_audit_input(
     Args:
         root: The node's root directory or snapshot.
         config: Replaces the configuration on the node.
-        node: Overrides the detected facts.
+        node: Selects a Node object, and overrides the detected facts.
         pods: The running pods. Without them, the names come from kubelet's log directories.
         kubelet_version: Replaces the detected version.
         cgroup_root: A directory with a cgroup tree. If it is given, nothing is read from `root`.
@@ -156,28 +159,32 @@ def read_audit_input(
         return tree if recursive is None else evolve(tree, recursive=recursive)
 
     tree = read_tree()
-    node = merge_node_facts(read_facts(host) if has_node else NodeFacts(), node or NodeFacts())
+    logs = read_log_names(host) if pods is None and has_node else ([], [])
+    names = name_cgroups((cgroup.path for cgroup in tree.cgroups), pods, logs)
+    node = node or NodeChoice()
+    detected = read_facts(host) if has_node else None
+    facts, notes = node.resolve(detected=detected, pod_node=names.node)
     if (minor_version := known_minor_version(kubelet_version)) is not None:
-        node = evolve(node, kubelet_version=f"v1.{minor_version}")
+        facts = evolve(facts, kubelet_version=f"v1.{minor_version}")
     if config is None and has_node and find_config:
         config = read_kubelet_config(host=host)
-    logs = read_log_names(host) if pods is None and has_node else ([], [])
     assignments, unchecked = None, []
     try:
-        assignments = _read_assignments(host, config, node) if has_node else None
+        assignments = _read_assignments(host, config, facts) if has_node else None
     except MemqosError as error:
         if config is not None:
             unchecked.append(describe_error(error))
     inputs = AuditInput(
         tree=tree,
         config=config,
-        node=node,
+        node=facts,
         pods=pods,
-        names=name_cgroups((cgroup.path for cgroup in tree.cgroups), pods, logs),
+        names=names,
         assignments=assignments,
         unchecked=tuple(unchecked),
+        notes=notes,
         reread=read_tree,
-        page_size_assumed=tree.page_size is None,
+        page_size_assumed=tree.page_size is None and node.page_size is None,
         is_copy=not has_node or host.root != "/",
     )
     if tree.version != 2:  # The only finding would advise draining and rebooting this machine.
@@ -258,7 +265,7 @@ def audit_node(
         root,
         config=None if config is None else as_config(config),
         pods=None if pods is None else pods_to_audit(pods),
-        node=None if node is None else as_node(node),
+        node=None if node is None else NodeChoice(as_node(node)),
         kubelet_version=kubelet_version,
     )
     return inputs.audit(rollback=rollback)

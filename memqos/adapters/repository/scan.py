@@ -47,6 +47,7 @@ class Scan:
         chart_values: For a chart's directory, the values files of each way to render it.
         targets: The reader of each target, by name. The name of the plain manifests is empty.
         patches: The patches of each rendered target.
+        has_paths: Whether any file or directory was named.
         exclusions: The patterns that would exclude everything that could not be checked.
     """
 
@@ -55,6 +56,7 @@ class Scan:
     chart_values: Mapping[str, Sequence[tuple[str, ...]]] = Factory(dict)
     targets: dict[str, ManifestReader] = Factory(dict)
     patches: dict[str, tuple[Patch, ...]] = Factory(dict)
+    has_paths: bool = False
     exclusions: list[str] = Factory(list)
     # Each file that was found, with the real path of its repository.
     _files: dict[str, str] = Factory(dict)
@@ -78,6 +80,7 @@ class Scan:
         """
         reader = self.targets[""] = self.new_reader()
         for name in names:
+            self.has_paths = True
             if name != "-" and os.path.isdir(name):
                 self._search(name)
             else:

@@ -30,7 +30,7 @@ from memqos.memory_qos.plan.pod_edits import redirect_to_custom_resource
 from memqos.memory_qos.plan.side_effects import SideEffectCache, with_side_effects
 from memqos.memory_qos.plan.values import plan_files
 from memqos.results import KUBELET_CONFIGURATION, Advice, AdviceType, MissingInput, SkippedCheck
-from memqos.suppressions import suppress_annotated
+from memqos.suppressions import suppress_for_pods
 
 
 def plan_cgroups(
@@ -118,7 +118,7 @@ def plan_cgroups(
         notes += (_version_note(node),)
     report = evolve(plan.report, findings=findings, notes=notes) + input_report
     if use_ignores:
-        report = suppress_annotated(report, active, rules.CODES)
+        report = suppress_for_pods(report, active, rules.CODES)
     return evolve(plan, pods=active, version_assumed=settings.version_assumed, report=report)
 
 
@@ -296,7 +296,11 @@ def compare_plans(current: Plan, proposed: Plan) -> Plan:
     report = Report(notes=current.report.notes) + proposed.report
     if not current.has_values:
         errors = (
-            evolve(finding, message=f"With the current configuration, {finding.message}")
+            evolve(
+                finding,
+                message=f"With the current configuration, {finding.message}",
+                evidence={**finding.evidence, "config": "current"},
+            )
             for finding in current.report.findings
         )
         return evolve(proposed, report=evolve(report, findings=(*errors, *report.findings)))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import NamedTuple
 
@@ -22,6 +22,8 @@ from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.planner import compare_plans, plan_cgroups
 from memqos.memory_qos.plan.usage import NodeUsage
 from memqos.memory_qos.plan.usage_checks import preview_usage
+from memqos.memory_qos.rules import CODES, PLAN
+from memqos.suppressions import Suppressions, suppress_for_pods
 
 
 class ProposedChange(NamedTuple):
@@ -98,6 +100,30 @@ def plan_targets(
     return evolve(plan, report=plan.report + report)
 
 
+def suppress_plan(
+    plan: Plan,
+    suppressions: Suppressions,
+    *,
+    fail_on: Collection[str] = (),
+    hidden_pods: Collection[str] | None = None,
+) -> Plan:
+    """Suppress the accepted findings of a plan, and note the suppressions that match nothing.
+
+    Args:
+        plan: The result of `plan_targets`.
+        suppressions: The ignore rules and the baseline.
+        fail_on: See `Plan.escalate`. A baseline depends on the final severity.
+        hidden_pods: If the plan is for a selection of pods, the others; see `Plan.without_pods`.
+    """
+    plan = plan.without_pods(hidden_pods or ()).escalate(fail_on)
+    is_complete = (
+        hidden_pods is None and plan.pods and plan.has_values and plan.report.is_conclusive
+    )
+    checked = {rule.code for rule in PLAN} if is_complete else ()
+    report = suppress_for_pods(plan.report, plan.pods, CODES, suppressions, checked_codes=checked)
+    return evolve(plan, report=report)
+
+
 def _workloads(
     targets: Mapping[str, ManifestReader], node: NodeFacts
 ) -> dict[str, list[Workload]]:
@@ -111,11 +137,6 @@ def _workloads(
         for name, reader in targets.items():
             reader.label_definitions(shared, name)
     return {name: list(reader.workloads(node)) for name, reader in targets.items()}
-
-
-def all_definitions(targets: Mapping[str, ManifestReader]) -> dict[str, Workload]:
-    """Return every workload of every target by `Pod.path`. Call this after `plan_targets`."""
-    return {path: item for reader in targets.values() for path, item in reader.definitions.items()}
 
 
 def _combined(plans: Mapping[str, Plan], without_pods: Plan) -> Plan:

@@ -1,6 +1,7 @@
 """Tests for ``memqos plan-cgroups --root``, with captures from a real node."""
 
 import json
+import shutil
 import tarfile
 from pathlib import Path
 
@@ -131,3 +132,12 @@ def test_default_factor_in_saved_configz_is_noted(factor: float, is_noted: bool)
     result = memqos("plan-cgroups", "--kubelet-config", "-", "-o", "json", stdin=configz)
 
     assert any("configz" in note["message"] for note in result.json["notes"]) == is_noted
+
+
+def test_running_pods_in_a_directory_are_not_reported_as_checked(tmp_path: Path) -> None:
+    shutil.copy(PODS, tmp_path)
+
+    result = memqos("plan-cgroups", tmp_path, "--root", NODE, "-o", "json")
+
+    unchecked = [note["needs"] for note in result.json["notes"] if note["unchecked"]]
+    assert (result.code, unchecked) == (3, ["running-pods"])

@@ -77,7 +77,7 @@ def read(screen: int, until: str | None = None) -> str:
     ("function", "command", "label"),
     [
         ("memqos.manifests.reader.parse_workload", f"plan-cgroups {PODS}", "Reading manifests"),
-        ("memqos_cli.commands.plan_cgroups.plan_targets", f"plan-cgroups {PODS}", "Planning"),
+        ("memqos.adapters.plan.plan_targets", f"plan-cgroups {PODS}", "Planning"),
         ("memqos.oom.postmortem.report.parse_log", "explain-oom dmesg.txt", "Working"),
     ],
 )

@@ -27,10 +27,10 @@ from memqos_cli.output.memory_qos.preview import (
     usage_text,
 )
 from memqos_cli.output.memory_qos.state import state_text
-from memqos_cli.output.report import Output, Screen
+from memqos_cli.output.report import CI_FORMATS, Output, Screen
 from memqos_cli.output.results import HINTS
 from memqos_cli.output.screen import paragraph, sections
-from memqos_cli.output.terminal import printable, table
+from memqos_cli.output.terminal import note, printable, table
 
 
 PLAN_HINTS = HINTS | {
@@ -68,6 +68,13 @@ def plan_screen(plan: Plan, output: Output) -> Screen | str:
         _usage(plan, wide=output.is_wide), values, _changes(plan, exact=output.is_wide)
     )
     return evolve(screen, header=plan_state(plan), body=body, scope=_scope(plan))
+
+
+def note_plan_state(plan: Plan, output: Output) -> None:
+    """Print the state to standard error, if the format has no place for it."""
+    if output.format in (*CI_FORMATS, "table") and plan.has_values:
+        for line in plan_state(plan).splitlines():
+            note(line)
 
 
 def plan_state(plan: Plan) -> str:

@@ -1,0 +1,146 @@
+"""Plan the manifests of a scan, with configuration files and the usage on a node."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+
+from attrs import evolve, frozen
+
+from memqos._util import format_names
+from memqos.adapters.fs.roots import Root, open_host
+from memqos.adapters.node.kubelet_config import read_config_texts, read_kubelet_config
+from memqos.adapters.node.usage import read_usage
+from memqos.adapters.repository.scan import Scan
+from memqos.adapters.source_map import SourceMap
+from memqos.findings import Note, Report
+from memqos.formats.api_fields import FieldValidation
+from memqos.kubelet.config import KubeletConfig
+from memqos.manifests.node import NodeChoice, NodeFacts
+from memqos.memory_qos.model import Plan
+from memqos.memory_qos.paths import Driver
+from memqos.memory_qos.plan.targets import ProposedChange, plan_targets, suppress_plan
+from memqos.memory_qos.plan.usage import NodeUsage
+from memqos.results import MissingInput, MissingInputError
+from memqos.suppressions import ANNOTATIONS, Suppressions
+
+
+@frozen(kw_only=True)
+class PlanInput:
+    """Everything that a plan reads from files.
+
+    Attributes:
+        scan: The manifests.
+        config: The current kubelet configuration, or None for the defaults.
+        change: The change to preview, if any.
+        node: Facts about the node.
+        usage: What the running containers use, if a node was read.
+        report: What could not be read, and what was assumed.
+        config_files: The files of `config`.
+        proposed_file: The file of the proposed configuration, if any.
+    """
+
+    scan: Scan
+    config: KubeletConfig | None
+    change: ProposedChange | None
+    node: NodeFacts
+    usage: NodeUsage | None
+    report: Report
+    config_files: Sequence[str]
+    proposed_file: str | None
+
+    def plan(
+        self,
+        *,
+        kubelet_version: int | None = None,
+        driver: Driver | None = None,
+        colocated: bool = False,
+        allow_empty: bool = False,
+        fail_on: Collection[str] = (),
+        suppressions: Suppressions = ANNOTATIONS,
+        hidden_pods: Collection[str] | None = None,
+    ) -> Plan:
+        """Run `plan_targets` and `suppress_plan`, which describe the arguments."""
+        plan = plan_targets(
+            self.config,
+            self.node,
+            self.scan.targets if self.scan.has_paths else {},
+            kubelet_version=kubelet_version,
+            change=self.change,
+            usage=self.usage,
+            driver=driver,
+            colocated=colocated,
+            allow_empty=allow_empty,
+        )
+        plan = evolve(plan, report=self.report + plan.report)
+        return suppress_plan(plan, suppressions, fail_on=fail_on, hidden_pods=hidden_pods)
+
+    def sources(self, directory: str = ".") -> SourceMap:
+        """Return the lookup of source lines. Call this after `plan`, which names the workloads.
+
+        Args:
+            directory: The chart or kustomization that piped manifests were rendered from.
+        """
+        current = read_config_texts(self.config_files)
+        readers = self.scan.targets.values()
+        return SourceMap(
+            workloads={path: item for each in readers for path, item in each.definitions.items()},
+            config=read_config_texts([self.proposed_file]) if self.proposed_file else current,
+            current_config=current,
+            patches=self.scan.patches,
+            root=directory,
+        )
+
+
+def read_plan_input(
+    scan: Scan,
+    *,
+    node: NodeChoice,
+    config_files: Sequence[str] = (),
+    proposed_file: str | None = None,
+    proposed_version: int | None = None,
+    root: Root | None = None,
+    validate: FieldValidation = FieldValidation.WARN,
+) -> PlanInput:
+    """Read the kubelet configurations and the node that belong to a set of manifests.
+
+    Args:
+        scan: The manifests, after they have been read and rendered.
+        node: Selects a Node object, and overrides its facts.
+        config_files: The current configuration. Defaults to the one in `root`.
+        proposed_file: A configuration to preview in place of the current one.
+        proposed_version: A minor version of kubelet to preview.
+        root: A node's root directory or snapshot, to read the usage and capacity from.
+        validate: How to treat unknown fields of a configuration.
+
+    Raises:
+        HostIOError: A file cannot be read.
+        InputError: A file is malformed, or `root` has no kubelet configuration.
+    """
+    scan.mark_in_use([*config_files, *filter(None, [proposed_file])])
+    host = None if root is None else open_host(root)
+    detected, usage = (None, None) if host is None else read_usage(host, scan.plain.running())
+    facts, notes = node.resolve(scan.plain.nodes, detected=detected, pod_node=scan.plain.pod_node)
+    config = read_kubelet_config(config_files, validate=validate, host=host)
+    if host is not None and config is None:
+        raise MissingInputError(
+            MissingInput.KUBELET_CONFIG, "the node has no kubelet configuration"
+        )
+    change = None
+    if proposed_file is not None or proposed_version is not None:
+        files = () if proposed_file is None else [proposed_file]
+        change = ProposedChange(read_kubelet_config(files, validate=validate), proposed_version)
+    unchecked = []
+    if host is not None and scan.plain.running_pod_files:
+        names = format_names(scan.plain.running_pod_files)
+        message = f"the pods in {names} have no usage, because a directory holds desired state"
+        unchecked.append(Note(message, MissingInput.RUNNING_PODS))
+    return PlanInput(
+        scan=scan,
+        config=config,
+        change=change,
+        node=facts,
+        usage=usage,
+        report=scan.report + Report(notes=notes, unchecked=unchecked),
+        config_files=config_files,
+        proposed_file=proposed_file,
+    )
