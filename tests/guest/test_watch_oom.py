@@ -19,6 +19,8 @@ MIB = 1 << 20
 SAFE_MIB = 450
 # The processes of the memory hog.
 HOG = ["bash", "memtool", "memtool", "sleep", "sleep"]
+# The minimum of time_since_trigger in the default trigger.
+COOLDOWN_NS = 5_000_000_000
 PODRUNTIME, SYSTEM = "3", "4"
 
 
@@ -113,10 +115,17 @@ def test_larger_protected_pod_is_skipped(results: dict[str, Any], layout: str) -
 
 
 @pytest.mark.parametrize("layout", LAYOUTS)
-def test_no_second_kill_follows_cooldown(results: dict[str, Any], layout: str) -> None:
+def test_further_kills_need_the_cooldown_and_a_new_stall(
+    results: dict[str, Any], layout: str
+) -> None:
+    # Whether the services still stall after the cooldown depends on the machine's speed.
     result = results[layout]["kill"]
-    assert len(result["actions"]) == 1
-    assert 'memqos_oom_actions_total{outcome="killed"} 1.0\n' in result["metrics"]
+    actions = result["actions"]
+    for action in actions[1:]:
+        assert json.loads(action["triggerContext"])["time_since_trigger"] > COOLDOWN_NS
+        assert default_trigger_fires(action)
+    kills = sum(action["outcome"] == "killed" for action in actions)
+    assert f'memqos_oom_actions_total{{outcome="killed"}} {kills}.0\n' in result["metrics"]
     assert result["code"] == 0
 
 

@@ -33,6 +33,10 @@ _KILLED = (124, 137)  # exit codes of timeout(1)
 # On a busy host, an emulated kernel occasionally panics while it starts its CPUs.
 _PANIC = b"Kernel panic - not syncing"
 _MAX_BOOTS = 3
+# Both speed up emulation: QEMU reuses translated code only if it is loaded at the same address,
+# and it is slow at speculation barriers and wide vector instructions.
+_FAST_KERNEL = "norandmaps mitigations=off"
+_CPU = "Nehalem,+rdrand"
 #: The virtual time per instruction with QEMU's ``-icount shift=1``.
 NS_PER_INSTRUCTION = 2
 
@@ -137,7 +141,8 @@ class Guest:
         command = [str(timeout), interpreter, f"/job/in/{name}", *arguments]
         job = {f"in/{path}": content for path, content in {**(files or {}), **scripts}.items()}
         job["command"] = "".join(f"{word}\0" for word in command).encode()
-        parameters = f"console=ttyS0 panic=-1 quiet guest.cgroup={cgroup_options} {append}"
+        parameters = f"console=ttyS0 panic=-1 quiet {_FAST_KERNEL}"
+        parameters += f" guest.cgroup={cgroup_options} {append}"
         parameters += " guest.systemd" if systemd else ""
         machine = [
             *self.image.qemu,
@@ -206,7 +211,7 @@ def _machine(nodes: int, memory_mib: int, *, counted: bool) -> list[str]:
     words = ["-nodefaults", "-no-user-config", "-no-reboot", "-display", "none"]
     threads = "single" if counted else "multi"
     words += ["-monitor", "none", "-machine", "q35", "-accel", f"tcg,thread={threads}"]
-    words += ["-cpu", "max", *(("-icount", "shift=1,sleep=off") if counted else ())]
+    words += ["-cpu", _CPU, *(("-icount", "shift=1,sleep=off") if counted else ())]
     words += ["-smp", str(processors), "-m", f"{memory_mib}M"]
     for node in range(nodes):
         first, last = processors * node // nodes, processors * (node + 1) // nodes - 1
