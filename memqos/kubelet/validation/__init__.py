@@ -21,7 +21,7 @@ from memqos.kubelet.validation.policy_options import policy_option_errors
 from memqos.kubelet.validation.topology import numa_limit_error, topology_errors
 
 
-__all__ = ["manager_errors", "validate_config"]
+__all__ = ["cpu_and_topology_errors", "manager_errors", "validate_config"]
 
 
 def validate_config(
@@ -62,7 +62,8 @@ def manager_errors(
 ) -> Iterator[Finding]:
     """Yield the startup errors of kubelet's resource managers.
 
-    Checks that need the node's NUMA topology are skipped.
+    Checks that need the node's NUMA topology are skipped. As in checkpoint validation, the Memory
+    Manager's checks and the capacity check end at the first one that fails.
 
     Args:
         config: A configuration that `validate_config` accepts.
@@ -71,13 +72,18 @@ def manager_errors(
         hugepages: The node's hugepage capacity in bytes, keyed by resource name; None if unknown.
         kep_6232: Whether to assume that kubelet implements KEP-6232.
     """
+    yield from cpu_and_topology_errors(config, minor_version)
+    errors = list(memory_manager_errors(config, capacity_bytes, hugepages))
+    if not errors and kep_6232 and config.memory_manager_policy in ("None", "Static"):
+        gates = resolve_gates(config.feature_gates, minor_version, kep_6232=True).on
+        errors += policy_option_errors(config, gate=DRIFT_TOLERANCE_GATE in gates)
+    yield from errors or capacity_errors(config, capacity_bytes, hugepages)
+
+
+def cpu_and_topology_errors(config: KubeletConfig, minor_version: int) -> Iterator[Finding]:
+    """Yield those of the `manager_errors` that can also be found in an invalid configuration."""
     # The Static policy requires every NUMA node in reservedMemory to exist.
     is_static = config.memory_manager_policy == "Static"
     node_count = len({item.numa_node for item in config.reserved_memory}) if is_static else 1
     numa_error = numa_limit_error(config, minor_version, node_count)
     yield from filter(None, (numa_error, cpu_manager_error(config)))
-    yield from memory_manager_errors(config, capacity_bytes, hugepages)
-    if kep_6232 and config.memory_manager_policy in ("None", "Static"):
-        gates = resolve_gates(config.feature_gates, minor_version, kep_6232=True).on
-        yield from policy_option_errors(config, gate=DRIFT_TOLERANCE_GATE in gates)
-    yield from capacity_errors(config, capacity_bytes, hugepages)

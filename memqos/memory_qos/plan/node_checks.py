@@ -11,7 +11,7 @@ from memqos._util import parse_int
 from memqos.findings import Finding, Rule, Severity
 from memqos.kubelet import rules as kubelet_rules
 from memqos.kubelet.edits import edited_fields
-from memqos.kubelet.validation import manager_errors
+from memqos.kubelet.validation import cpu_and_topology_errors, manager_errors
 from memqos.kubelet.validation.features import DRA_GATE
 from memqos.kubelet.validation.node import (
     active_swap_error,
@@ -65,13 +65,17 @@ def startup_errors(plan: Plan, *, is_running: bool) -> Iterator[Finding]:
     memoryManagerPolicyOptions, so that field is not checked.
     """
     config, node = plan.config, plan.node
-    yield from config.errors or manager_errors(
-        config.kubelet,
-        config.minor_version,
-        capacity_bytes=node.capacity_bytes,
-        hugepages=dict(node.hugepages_by_size or ()) or None,
-        kep_6232=config.may_have_kep_6232 and not is_running,
-    )
+    if config.errors:
+        yield from config.errors
+        yield from cpu_and_topology_errors(config.kubelet, config.minor_version)
+    else:
+        yield from manager_errors(
+            config.kubelet,
+            config.minor_version,
+            capacity_bytes=node.capacity_bytes,
+            hugepages=dict(node.hugepages_by_size or ()) or None,
+            kep_6232=config.may_have_kep_6232 and not is_running,
+        )
     if node.cgroup_version == 1 and requires_cgroup_v2(config.kubelet, config.minor_version):
         yield _finding(
             kubelet_rules.CGROUP_V1_REFUSED,

@@ -99,8 +99,7 @@ def test_plan_and_checkpoint_validation_reject_the_same_configurations_with_the_
         plan = plan_cgroups(config, node, kubelet_version=minor_version)
         planned = {item.code for item in plan.report.findings if item.prevents_startup}
         validated = {item.code for item in report_validation(inputs, result).report.failures()}
-        # After the first error, the commands differ in which other checks they still run.
-        assert planned <= validated or validated <= planned, config
+        assert planned == validated, config
         assert plan.kubelet_starts == result.starts, config
         verdicts.append(result.starts)
     assert min(verdicts.count(True), verdicts.count(False)) > 30
