@@ -8,9 +8,9 @@ from __future__ import annotations
 import re
 
 
-_EXPORT_START = re.compile(rb"\n*[A-Z0-9_]{1,64}=")
+_EXPORT_START = rb"\n*[A-Z0-9_]{1,64}="
 # A name, and the value's length as a 64-bit little-endian integer.
-_BINARY_FIELD = re.compile(rb"^([A-Z0-9_]{1,64})\n((?s:.{4}))\0\0\0\0", re.MULTILINE)
+_BINARY_FIELD = rb"(?m)^([A-Z0-9_]{1,64})\n((?s:.{4}))\0\0\0\0"
 _CONTINUATION = b"\n" + b" " * len("    MESSAGE=")
 
 
@@ -20,11 +20,12 @@ def indent_binary_fields(data: bytes) -> bytes:
     Only its length marks the end of a multi-line value, whose lines could otherwise pass for
     fields of their own. Data in any other format is returned unchanged.
     """
-    if not _EXPORT_START.match(data):
+    if not re.match(_EXPORT_START, data):
         return data
+    binary_field = re.compile(_BINARY_FIELD)
     parts = []
     offset = 0
-    while field := _BINARY_FIELD.search(data, offset):
+    while field := binary_field.search(data, offset):
         end = field.end() + int.from_bytes(field[2], "little")
         value = data[field.end() : end].replace(b"\n", _CONTINUATION)
         parts += [data[offset : field.start()], field[1], b"=", value]

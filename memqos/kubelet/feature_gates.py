@@ -7,8 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from functools import cache, lru_cache
-
-from attrs import frozen
+from typing import NamedTuple
 
 from memqos._util import nearest
 from memqos.kubelet._gate_table import KNOWN_GATES
@@ -21,8 +20,7 @@ DRIFT_TOLERANCE_GATE = "MemoryManagerDriftTolerance"
 _STAGE_GATES = {"AllAlpha": "a", "AllBeta": "b"}
 
 
-@frozen
-class FeatureGates:
+class FeatureGates(NamedTuple):
     """The effective feature gates of a configuration.
 
     Attributes:

@@ -9,8 +9,6 @@ import errno
 import os
 import re
 
-from attrs import evolve
-
 from memqos._util import parse_int
 from memqos.adapters.fs.files import host_io_error, write_atomically
 from memqos.adapters.fs.host import Host
@@ -88,7 +86,7 @@ def read_boots(host: Root = "/") -> BootRecord:
         record = _read_recorded(host)
         if not host.exists(_BOOT_ID):  # a snapshot's history ends with the captured boot
             return record
-        return evolve(record, boots=add_boot(record.boots, read_boot(host)))
+        return record._replace(boots=add_boot(record.boots, read_boot(host)))
     except MemqosError as error:
         return BootRecord((), f"ignoring the boot record: {error}")
 
@@ -144,7 +142,7 @@ def record_boot(host: Host) -> tuple[str, BootRecord]:
         InputError: A kernel file is malformed.
     """
     record = _read_recorded(host)
-    record = evolve(record, boots=add_boot(record.boots, read_boot(host)))
+    record = record._replace(boots=add_boot(record.boots, read_boot(host)))
     directory = host.resolve(os.path.dirname(BOOTS))
     path = os.path.join(directory, os.path.basename(BOOTS))
     try:

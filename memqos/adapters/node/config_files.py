@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
+from typing import NamedTuple
 
-from attrs import evolve, frozen
+from attrs import evolve
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kubelet_config import find_edit_target, find_node_config, locate_setting
@@ -23,8 +24,7 @@ _REQUIRED_BY = {
 }
 
 
-@frozen
-class ConfigFiles:
+class ConfigFiles(NamedTuple):
     """The sources of a kubelet's configuration.
 
     Attributes:

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-
-from attrs import frozen
+from typing import NamedTuple
 
 from memqos.findings import Finding, Rule
 from memqos.results import KUBELET_CONFIGURATION, Edit, Step, fix
@@ -28,8 +27,7 @@ _EFFECT_OF_NO_POLICY = {
 }
 
 
-@frozen
-class ManagerError:
+class ManagerError(NamedTuple):
     """An error of the Memory Manager. `reason` is a value of `memqos.memory_manager.Reason`."""
 
     reason: str

@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 from attrs import evolve, frozen
 
@@ -52,8 +52,7 @@ class Boot:
     memory_bytes: Mapping[int, int]
 
 
-@frozen
-class BootRecord:
+class BootRecord(NamedTuple):
     """A node's boot history.
 
     Attributes:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from typing import NamedTuple
 
 from attrs import evolve, field, frozen
 
@@ -81,8 +82,7 @@ class Action(StrEnum):
     INVESTIGATE = "look"
 
 
-@frozen
-class WhatIf:
+class WhatIf(NamedTuple):
     """The verdict for an alternative ``memory-drift-tolerance``."""
 
     option: str
