@@ -151,10 +151,12 @@ class HostIOError(MemqosError):
 
     Attributes:
         path: The path of the file.
+        message: The problem, without the path.
         errno: The operating system's error number, or None.
     """
 
     def __init__(self, path: str, message: str, errno: int | None = None) -> None:
         super().__init__(redact_urls(f"{path or repr(path)}: {message}"))
         self.path = path
+        self.message = message
         self.errno = errno

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 from hypothesis import HealthCheck, settings
 
+from memqos.adapters import program
 from memqos.adapters.fs.host import Host
 
 
@@ -20,6 +21,9 @@ pytest_plugins = ["tests.support.ci_plugin", "tests.support.repository_fixtures"
 
 # A shell starts jobs in the background with SIGINT ignored, and programs under test inherit that.
 signal.signal(signal.SIGINT, signal.default_int_handler)
+
+# In this process, advice says "memqos", whether or not the virtual environment is on PATH.
+program.SCRIPT = ""
 
 # Keep property tests deterministic and independent of machine speed.
 settings.register_profile(

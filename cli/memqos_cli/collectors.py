@@ -9,13 +9,11 @@ from attrs import define, evolve, field, frozen
 
 from memqos.adapters.cluster.api import in_cluster_client
 from memqos.adapters.node.audit import read_audit_input
-from memqos.adapters.node.boot_history import read_boots
 from memqos.adapters.node.kubelet_config import read_kubelet_config
-from memqos.adapters.node.memory import read_kernel
+from memqos.adapters.node.scenarios import evaluate_scenarios
 from memqos.errors import InputError, MemqosError
 from memqos.manifests.node import parse_node
 from memqos.memory_manager import validate_checkpoint
-from memqos.memory_manager.fleet.results import what_if
 from memqos.memory_manager.validate import NothingCheckedError
 from memqos_cli.options.kubelet import read_node
 from memqos_cli.output.memory_manager.metrics import validation_metrics
@@ -50,12 +48,10 @@ class NodeCollectors:
 
     def checkpoint(self) -> str:
         """Validate the Memory Manager checkpoint."""
-        host = self.options["host"]
         inputs = read_node(**self.options)
         if inputs.validation is None:
             raise InputError("expected a checkpoint, not a log", source=inputs.checkpoint_path)
-        boots = read_boots(host).boots
-        results = what_if(inputs.validation, kernel_release=read_kernel(host), boots=boots)
+        results = evaluate_scenarios(inputs.host, inputs.validation)
         # An unknown verdict is a result too: report-drift counts such nodes.
         is_known = results["configured"].verdict is not None
         if not is_known:

@@ -20,7 +20,8 @@ if TYPE_CHECKING:
     from memqos.adapters.node.audit import audit_node
     from memqos.adapters.node.cgroups import read_cgroups
     from memqos.adapters.node.checkpoint_reader import read_validation_input
-    from memqos.adapters.node.checkpoint_report import rebaseline_node, validate_node
+    from memqos.adapters.node.checkpoint_report import validate_node
+    from memqos.adapters.node.rebaseline import rebaseline_node
     from memqos.adapters.oom.reader import select_node_victim
 
 
@@ -42,7 +43,8 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
             "node.audit": "audit_node",
             "node.cgroups": "read_cgroups",
             "node.checkpoint_reader": "read_validation_input",
-            "node.checkpoint_report": "rebaseline_node validate_node",
+            "node.checkpoint_report": "validate_node",
+            "node.rebaseline": "rebaseline_node",
             "oom.reader": "select_node_victim",
         },
     )

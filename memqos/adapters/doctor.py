@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING
 
 from attrs import evolve
@@ -15,8 +15,8 @@ from memqos.adapters.fs.files import MAX_LOG_BYTES, decode_log, read_input
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.audit import AuditInput, read_audit_input, require_node
 from memqos.adapters.node.capture_time import read_capture_time, read_uptime
-from memqos.adapters.node.checkpoint_reader import NodeInputs, is_talos, read_node_inputs
-from memqos.adapters.node.checkpoint_report import report_node
+from memqos.adapters.node.checkpoint_reader import is_talos, read_node_inputs
+from memqos.adapters.node.checkpoint_report import node_access, report_node
 from memqos.adapters.node.config_files import ConfigFiles
 from memqos.adapters.node.kernel_log import KMSG, has_kernel_log, read_kernel_log
 from memqos.adapters.node.kubelet_config import read_kubelet_config
@@ -24,9 +24,7 @@ from memqos.doctor import Area, AreaName, NodeDiagnosis
 from memqos.errors import InputError, MemqosError
 from memqos.findings import Status
 from memqos.manifests.pod import Pod
-from memqos.memory_manager.remediation.advice import Remedy
 from memqos.memory_qos.hierarchy import CgroupNames
-from memqos.results import Command
 
 
 if TYPE_CHECKING:
@@ -45,7 +43,7 @@ def diagnose_node(
     kubelet_config: Sequence[str] = (),
     kubelet_version: int | None = None,
     hidden_pods: Collection[str] = (),
-    suggest: Callable[[NodeInputs], Callable[[Remedy], Command]] | None = None,
+    program: Sequence[str] = (),
 ) -> tuple[NodeDiagnosis, CgroupNames | None]:
     """Check kubelet's startup, the next reboot, the cgroups and the kernel log of a node.
 
@@ -58,7 +56,7 @@ def diagnose_node(
         kubelet_config: Files to read instead of the node's configuration.
         kubelet_version: The minor version, such as 37 for 1.37. None detects it.
         hidden_pods: The UIDs of pods to leave out.
-        suggest: Returns the `NodeContext.command` for the inputs that were read.
+        program: See `node_access`.
 
     Returns:
         The diagnosis, and the names of the cgroups if they could be read.
@@ -67,7 +65,7 @@ def diagnose_node(
         HostIOError: The root does not exist.
     """
     host.check()
-    startup, reboot = _check_kubelet(host, kubelet_config, kubelet_version, suggest)
+    startup, reboot = _check_kubelet(host, kubelet_config, kubelet_version, program)
     try:
         kills, analysis = _check_log(host, kernel_log, pods or ())
     except MemqosError as error:
@@ -105,16 +103,12 @@ def _read_cgroups(
 
 
 def _check_kubelet(
-    host: Host,
-    config: Sequence[str],
-    version: int | None,
-    suggest: Callable[[NodeInputs], Callable[[Remedy], Command]] | None,
+    host: Host, config: Sequence[str], version: int | None, program: Sequence[str]
 ) -> tuple[Area, Area]:
     """Return the areas for kubelet's startup now and after the next reboot."""
     try:
         inputs = read_node_inputs(host, kubelet_config=config, kubelet_version=version)
-        command = suggest(inputs) if suggest else None
-        startup = doctor.startup_area(report_node(inputs, command=command))
+        startup = doctor.startup_area(report_node(inputs, program=program))
     except MemqosError as error:
         return _unreadable(AreaName.STARTUP, error), _unreadable(AreaName.REBOOT, error)
     if inputs.validation is None or inputs.validation.settings.policy_name != "Static":
@@ -127,7 +121,7 @@ def _check_kubelet(
 
     try:
         node = forecast_inputs(host.root, inputs, ForecastOptions())
-        forecast = report_forecasts([node], command=command)
+        forecast = report_forecasts([evolve(node, access=node_access(inputs, program))])
         report = ConfigFiles(host, config, node.access.flag_fields).add_locations(forecast.report)
     except MemqosError as error:
         return startup, _unreadable(AreaName.REBOOT, error)

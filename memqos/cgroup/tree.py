@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import TypeVar
 
 from attrs import evolve, frozen
@@ -106,6 +106,17 @@ class CgroupTree:
         """Normalize a cgroup path, which may start with the mount point."""
         relative = path.removeprefix(self.mount) if is_below(path, [self.mount]) else path
         return "/" + relative.strip("/")
+
+    def outermost(self, paths: Iterable[str]) -> tuple[str, ...]:
+        """Normalize cgroup paths with `locate`, and drop those that are below another one.
+
+        Raises:
+            InputError: A cgroup is not in the tree.
+        """
+        located = set(map(self.locate, paths))
+        if unknown := located - {cgroup.path for cgroup in self.cgroups}:
+            raise InputError("no such cgroup", source=min(unknown))
+        return tuple(path for path in sorted(located) if not is_below(path, located - {path}))
 
     def below(self, roots: Collection[str]) -> CgroupTree:
         """Return a tree with only the cgroups in `roots` and their descendants."""

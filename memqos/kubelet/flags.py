@@ -332,19 +332,30 @@ def parse_flags(flags: Mapping[str, Iterable[str]]) -> dict[str, Any]:
                 hint = f"; did you mean --{similar}?" if similar else ""
                 raise InputError(f"kubelet has no flag --{name}{hint}")
             continue
-        target, parse = FLAGS[name]
-        for text in values:
-            try:
-                require_literal(text)
-                value = parse(text)
-            except InputError as error:
-                raise InputError(f"--{name}: {error.message}") from None
-            previous = fields.get(target)
-            if isinstance(value, dict) and previous:
-                value = {**previous, **value}
-            elif isinstance(value, list) and previous:
-                value = [*previous, *value]
-            fields[target] = value
+        try:
+            fields |= parse_flag(name, values)
+        except InputError as error:
+            raise InputError(f"--{name}: {error.message}") from None
+    return fields
+
+
+def parse_flag(name: str, values: Iterable[str]) -> dict[str, Any]:
+    """Return the field that the values of one of `FLAGS` set; see `parse_flags`.
+
+    Raises:
+        InputError: A value is invalid.
+    """
+    target, parse = FLAGS[name]
+    fields: dict[str, Any] = {}
+    for text in values:
+        require_literal(text)
+        value = parse(text)
+        previous = fields.get(target)
+        if isinstance(value, dict) and previous:
+            value = {**previous, **value}
+        elif isinstance(value, list) and previous:
+            value = [*previous, *value]
+        fields[target] = value
     return fields
 
 

@@ -25,12 +25,9 @@ if TYPE_CHECKING:
     from memqos.memory_manager.iomem import KernelImage, parse_iomem
     from memqos.memory_manager.machine import Hugepages, Machine, NUMANode
     from memqos.memory_manager.reasons import Reason, Verdict
+    from memqos.memory_manager.rebaseline_report import CheckpointRebaseline, WriteResult
     from memqos.memory_manager.remediation.rebaseline import RebaselineResult, rebaseline
-    from memqos.memory_manager.report import (
-        CheckpointRebaseline,
-        CheckpointValidation,
-        WriteResult,
-    )
+    from memqos.memory_manager.report import CheckpointValidation
     from memqos.memory_manager.result import NodeDrift, ValidationResult
     from memqos.memory_manager.validate import ValidationInput, validate_checkpoint
 
@@ -64,8 +61,9 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
             "iomem": "KernelImage parse_iomem",
             "machine": "Hugepages Machine NUMANode",
             "reasons": "Reason Verdict",
+            "rebaseline_report": "CheckpointRebaseline WriteResult",
             "remediation.rebaseline": "RebaselineResult rebaseline",
-            "report": "CheckpointRebaseline CheckpointValidation WriteResult",
+            "report": "CheckpointValidation",
             "result": "NodeDrift ValidationResult",
             "validate": "ValidationInput validate_checkpoint",
         },

@@ -17,7 +17,7 @@ from memqos._util import parse_int
 from memqos.errors import InputError, require_type
 from memqos.memory_manager.drift_cause import BOOT_NOISE_BYTES, explain_drift, is_crash_kernel_loss
 from memqos.memory_manager.iomem import KernelImage
-from memqos.memory_manager.log_lines import BOOT_MARKERS, is_json_line, startup_lines
+from memqos.memory_manager.log_lines import BOOT_MARKERS, is_json_line, is_talos_log, startup_lines
 from memqos.memory_manager.reasons import ConfigRejection, Reason, Verdict
 from memqos.memory_manager.remediation.advice import Action, Remedy, explain_large_drift
 from memqos.memory_manager.result import NodeDrift, ValidationResult
@@ -199,10 +199,12 @@ class LogDiagnosis:
     Attributes:
         decision: The verdict that kubelet logged.
         advice: The recommended action on the node.
+        is_talos: Whether the log comes from a Talos node.
     """
 
     decision: ValidationResult
     advice: Remedy
+    is_talos: bool = False
 
 
 def is_kubelet_log(data: bytes) -> bool:
@@ -263,7 +265,7 @@ def explain_log(text: str, image: KernelImage | None = None) -> LogDiagnosis:
     if is_crash_kernel_loss(decision.drifts, image):
         advice = evolve(advice, explanation=explain_drift(decision.drifts, image))
     advice = evolve(advice, needs_recheck=advice.action is Action.INVESTIGATE)
-    return LogDiagnosis(decision=decision, advice=advice)
+    return LogDiagnosis(decision=decision, advice=advice, is_talos=is_talos_log(text))
 
 
 class _LoggedFailure(NamedTuple):

@@ -1,25 +1,23 @@
-"""Turn the result of checkpoint validation or of a re-baseline into a report."""
+"""Turn the result of checkpoint validation into a report."""
 
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Callable, Collection, Iterator, Mapping
-from typing import TYPE_CHECKING, Any
+from collections.abc import Collection, Iterator, Mapping
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from attrs import evolve, field, frozen
 
 from memqos._util import sentence
-from memqos.findings import Finding, Location, Note, Report, Severity
+from memqos.findings import Finding, Location, Note, Report
 from memqos.memory_manager import rules
 from memqos.memory_manager.checkpoint.encoder import machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
 from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.remediation.advice import Remedy, advise, advise_failure
-from memqos.memory_manager.remediation.rebaseline import RebaselineResult
 from memqos.memory_manager.remediation.steps import NodeAccess, plan_steps
 from memqos.memory_manager.result import ValidationResult
 from memqos.memory_manager.validate import ValidationInput
-from memqos.results import Command
 from memqos.serialize import document, pick
 
 
@@ -37,22 +35,19 @@ class NodeContext:
         source: The checkpoint or log that findings point to. ``-`` is standard input.
         pod_names: The known ``namespace/name`` of each pod, by UID.
         notes: Problems found while reading the node.
-        command: Returns the command that re-baselines the checkpoint or repeats the check, as the
-            remedy requires. If None, those steps have only a description.
     """
 
     access: NodeAccess = field(factory=NodeAccess)
     source: str = NodeAccess().checkpoint
     pod_names: Mapping[str, str] = field(factory=dict)
     notes: tuple[Note, ...] = ()
-    command: Callable[[Remedy], Command] | None = None
 
     def with_remedy(self, finding: Finding, remedy: Remedy) -> Finding:
         """Give a finding the steps of its remedy, and the remedy's diagnosis as evidence."""
         is_new = remedy.explanation.lower() not in finding.message.lower()
         return evolve(
             finding,
-            advice=plan_steps(remedy, self.access, self.command(remedy) if self.command else None),
+            advice=plan_steps(remedy, self.access),
             evidence={
                 **finding.evidence,
                 "action": remedy.action,
@@ -98,11 +93,12 @@ class CheckpointValidation:
 
     def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
         """Return the ``CheckpointValidation`` document. See `Report.failures` for `fail_on`."""
-        return document("CheckpointValidation", self.report.to_dict(fail_on), _fields(self))
+        return document(
+            "CheckpointValidation", self.report.to_dict(fail_on), validation_fields(self)
+        )
 
 
-@frozen
-class CheckpointContents:
+class CheckpointContents(NamedTuple):
     """What a checkpoint records, for a node whose memory is unknown. Its status is UNKNOWN.
 
     Attributes:
@@ -180,6 +176,8 @@ def report_log(
 ) -> CheckpointValidation:
     """Describe the failure in a kubelet log, as `report_validation` does for a node."""
     result = diagnosis.decision
+    if diagnosis.is_talos:
+        node = evolve(node, access=evolve(node.access, is_talos=True))
     findings = [
         evolve(finding, location=Location(node.source, result.log_line))
         for finding in _memory_findings(result, diagnosis.advice, node)
@@ -227,7 +225,8 @@ def _checkpoint_fields(loaded: LoadedCheckpoint | LoadFailure | None) -> dict[st
     }
 
 
-def _fields(validation: CheckpointValidation) -> dict[str, Any]:
+def validation_fields(validation: CheckpointValidation) -> dict[str, Any]:
+    """Return the JSON fields of a validation, besides those of its report."""
     result, inputs = validation.result, validation.inputs
     tolerance, other = result.tolerance, result.other_order
     return {
@@ -248,59 +247,3 @@ def _fields(validation: CheckpointValidation) -> dict[str, Any]:
         "allocation": validation.allocation.to_dict(),
         "kubeletVersion": f"1.{inputs.minor_version}" if inputs else None,
     }
-
-
-@frozen(kw_only=True)
-class WriteResult:
-    """The outcome of an attempt to replace the checkpoint.
-
-    Attributes:
-        written: Whether the file was replaced.
-        backup: The path of the backup, if one was saved.
-        refusal: The reason that memqos declined to write the file.
-        kubelet_may_run: Whether that reason is a kubelet that may be running.
-    """
-
-    written: bool = False
-    backup: str | None = None
-    refusal: str | None = None
-    kubelet_may_run: bool = False
-
-
-@frozen
-class CheckpointRebaseline:
-    """A re-baseline, and what became of it.
-
-    Attributes:
-        validation: The validation of the original file, under the re-baseline's tolerance.
-        update: The new checkpoint.
-        outcome: Whether it was written.
-    """
-
-    validation: CheckpointValidation
-    update: RebaselineResult
-    outcome: WriteResult
-
-    @property
-    def report(self) -> Report:
-        """The report, which fails only if the re-baseline was refused.
-
-        Otherwise, problems that a re-baseline does not repair are warnings.
-        """
-        report = self.validation.report
-        if self.outcome.refusal is None:
-            warnings = (evolve(item, severity=Severity.WARNING) for item in report.findings)
-            return evolve(report, findings=warnings)
-        refusal = Finding(rule=rules.REBASELINE_REFUSED, message=sentence(self.outcome.refusal))
-        return evolve(report, findings=(*report.findings, refusal))
-
-    def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
-        """Return the ``CheckpointRebaseline`` document. See `Report.failures` for `fail_on`."""
-        changes = () if self.outcome.refusal else self.update.changes
-        return document(
-            "CheckpointRebaseline",
-            self.report.to_dict(fail_on),
-            _fields(self.validation),
-            pick(self.outcome, "written backup"),
-            {"changes": [pick(change, "path recorded now") for change in changes]},
-        )

@@ -30,7 +30,7 @@ from memqos.oom.killable import find_killable
 from memqos.oom.recording import replay
 from tests.support.cgroups import capture
 from tests.support.cluster import node_object, pod_object
-from tests.support.program import CommandResult, memqos
+from tests.support.program import PROGRAM, CommandResult, memqos, run_program
 from tests.support.screens import PAGES, ROOT, code_blocks
 
 
@@ -39,6 +39,12 @@ PUBLIC_MODULES = (kubelet, memory_manager, memory_qos, oom)
 
 EXAMPLES = ROOT / "examples/library"
 SNAPSHOT = ROOT / "examples/worker-1/before.tar.gz"
+NODES = sorted(
+    [
+        *(path.parent for path in ROOT.glob("examples/**/proc")),
+        *ROOT.glob("examples/worker-1/*.tar.gz"),
+    ]
+)
 STATE = "var/lib/kubelet/memory_manager_state"
 
 
@@ -115,11 +121,38 @@ def test_writing_to_an_archive_is_an_error() -> None:
         adapters.rebaseline_node(SNAPSHOT, write=True)
 
 
-@pytest.mark.parametrize("root", [SNAPSHOT, ROOT / "examples/nodes/corrupt"])
-def test_validation_equals_the_command(root: Path) -> None:
-    expected = memqos("validate-checkpoint", "--root", root, "-o", "json").json
+@pytest.mark.parametrize("root", NODES, ids=lambda root: root.name)
+@pytest.mark.parametrize(
+    "settings", [{}, {"kubelet_version": "v1.36.2", "drift_tolerance": "1Mi"}]
+)
+@pytest.mark.parametrize(
+    ("command", "function"),
+    [
+        ("validate-checkpoint", adapters.validate_node),
+        ("rebaseline-checkpoint", adapters.rebaseline_node),
+    ],
+)
+def test_checkpoint_result_equals_the_command(
+    command: str, function: Callable[..., Any], settings: dict[str, str], root: Path
+) -> None:
+    options = [f"--{name.replace('_', '-')}={value}" for name, value in settings.items()]
 
-    assert adapters.validate_node(root).to_dict() == expected
+    expected = memqos(command, "--root", root, *options, "-o", "json").json
+
+    assert function(root, **settings).to_dict() == expected
+
+
+def test_advice_equals_that_of_a_program_that_is_not_on_path(
+    drifted: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("memqos.adapters.program.SCRIPT", str(PROGRAM))
+    monkeypatch.setenv("PATH", "/nonexistent")
+
+    expected = json.loads(run_program("validate-checkpoint", drifted, "-o", "json").stdout)
+
+    assert adapters.validate_node(drifted).to_dict() == expected
+    command = expected["findings"][0]["advice"]["command"]
+    assert command == f"{PROGRAM} rebaseline-checkpoint --root {drifted} --write"
 
 
 def test_victim_is_that_of_the_command() -> None:

@@ -10,6 +10,7 @@ from memqos.kubelet.rules import REJECTED
 from memqos.memory_manager.rules import CHECKPOINT, FORECAST
 from memqos.memory_qos.rules import AUDIT, PLAN
 from memqos.oom.postmortem.rules import CAUSES
+from memqos_cli.installation import standalone_program
 from memqos_cli.options.cgroup import read_pods
 from memqos_cli.options.common import (
     file_option,
@@ -23,7 +24,6 @@ from memqos_cli.options.common import (
 from memqos_cli.options.hidden_pods import hidden_pods
 from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.output.doctor import DOCTOR_HINTS, diagnosis_screen
-from memqos_cli.output.memory_manager.next_step import suggest_command
 from memqos_cli.output.report import Output, finish
 
 
@@ -75,7 +75,7 @@ def command(
         kubelet_config=kubelet_config,
         kubelet_version=kubelet_version,
         hidden_pods=hidden_pods().uids,
-        suggest=suggest_command,
+        program=standalone_program(),
     )
     finish(
         diagnosis, output, lambda: diagnosis_screen(diagnosis, names, output), hints=DOCTOR_HINTS

@@ -2,25 +2,21 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from functools import partial
 from typing import Any
 
 import click
-from attrs import evolve
 
 from memqos.adapters.fleet.forecast import (
     ForecastOptions,
     forecast_fleet,
     forecast_node,
+    report_fleet,
 )
-from memqos.adapters.fleet.reader import LatestPerNode
 from memqos.adapters.fs.host import Host
-from memqos.adapters.fs.roots import open_host
-from memqos.adapters.node.config_files import ConfigFiles
-from memqos.errors import InputError
-from memqos.findings import Note
-from memqos.memory_manager.reboot.report import report_forecasts
+from memqos.memory_manager.reboot.report import NodeForecast
 from memqos.memory_manager.rules import FORECAST
-from memqos.memory_qos.hierarchy import name_cgroups
 from memqos_cli.options.cgroup import read_pods
 from memqos_cli.options.common import (
     file_option,
@@ -35,10 +31,8 @@ from memqos_cli.options.common import (
 )
 from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.output.memory_manager.forecast import FORECAST_HINTS, forecast_screen
-from memqos_cli.output.memory_manager.next_step import memqos_command
 from memqos_cli.output.progress import progress
 from memqos_cli.output.report import Output, finish
-from memqos_cli.output.results import note_text
 
 
 @click.command(cls=ReportCommand, kind="RebootForecast")
@@ -98,23 +92,12 @@ def command(
         require_rereadable(*options["kubelet_config"])
     require_one_stdin(*filenames, *options["kubelet_config"])
     settings = ForecastOptions(**options)
+    forecasts: Iterable[NodeForecast]
     if snapshots:
-        fleet = LatestPerNode(progress(forecast_fleet(snapshots, settings), "Reading snapshots"))
+        forecasts = progress(forecast_fleet(snapshots, settings), "Reading snapshots")
     else:
-        fleet = LatestPerNode([forecast_node(host.root, host, settings)])
-    reports = list(fleet)
-    if not reports:
-        raise InputError(f"no snapshots found in {', '.join(snapshots)}")
-    if len(reports) == 1 and (error := reports[0].unchecked):
-        raise InputError(note_text(error))
-    if filenames:
-        names = name_cgroups((), read_pods(*filenames)).pods
-        reports = [evolve(report, pods=names) for report in reports]
-    result = report_forecasts(reports, list(map(Note, fleet.warnings)), memqos_command)
-    if len(reports) == 1 and result.report.findings:
-        node = open_host(reports[0].name) if snapshots else host
-        files = ConfigFiles(node, settings.kubelet_config, reports[0].access.flag_fields)
-        result = evolve(result, report=files.add_locations(result.report))
-    finish(
-        result, output, lambda: forecast_screen(reports, wide=output.is_wide), hints=FORECAST_HINTS
-    )
+        forecasts = [forecast_node(host.root, host, settings)]
+    pods = read_pods(*filenames) if filenames else None
+    result = report_fleet(forecasts, settings, host=None if snapshots else host, pods=pods)
+    screen = partial(forecast_screen, result.nodes, wide=output.is_wide)
+    finish(result, output, screen, hints=FORECAST_HINTS)

@@ -5,14 +5,8 @@ from __future__ import annotations
 from functools import partial
 
 import click
-from attrs import evolve
 
-from memqos.adapters.manifests import read_manifests
-from memqos.adapters.source_map import SourceMap
-from memqos.errors import InputError
-from memqos.findings import Note, Report
-from memqos.manifests.reader import ManifestReader
-from memqos.oom.killable import KillablePods, check_killable
+from memqos.adapters.oom.killable import check_manifests
 from memqos.oom.rules import KILLABLE, LINT
 from memqos_cli.options.common import file_option, require_one_stdin, verbosity_options
 from memqos_cli.options.hidden_pods import is_plugin
@@ -68,29 +62,10 @@ def command(
             raise click.BadParameter(f"{pattern!r} is not of the form NAMESPACE/NAME")
     check = policy.check()
     talos = talos_label(check.talos)
-    if check.config is None:
-        screen = partial(config_screen, check, output.fail_on, talos=talos)
-        finish(KillablePods(pods=(), report=check.report), output, screen)
-    reader = ManifestReader(lines=True, assume_pods=False)
-    read_manifests(filenames, reader)
-    workloads = list(reader.workloads())
-    reader.require_valid()
-    try:
-        result = check_killable(check.config, [item.pod for item in workloads], protected=protect)
-    except InputError as error:  # the reader can explain why there are no pods
-        reason = next(reader.notes(), "pass pods or workloads")
-        raise InputError(f"{error}: {reason}", source=filenames[0]) from None
     # The kubectl plugin passes a temporary file, whose line numbers would not help anyone.
-    located = () if is_plugin() else workloads
-    sources = SourceMap(workloads={item.pod.path: item for item in located})
-    findings = (
-        evolve(item, location=sources.locate(item)) if item.pod else check.locate(item)
-        for item in result.report.findings
-    )
-    omitted = Report(
-        skipped=reader.skipped_checks(), notes=map(Note, reader.notes(has_totals=False))
-    )
-    result = evolve(result, report=evolve(result.report, findings=findings) + omitted)
+    result, sources = check_manifests(filenames, check, protected=protect, locates=not is_plugin())
+    if check.config is None:
+        finish(result, output, partial(config_screen, check, output.fail_on, talos=talos))
     finish(
         result,
         output,

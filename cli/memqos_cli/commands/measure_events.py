@@ -2,28 +2,17 @@
 
 from __future__ import annotations
 
-import math
-import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import partial
-from pathlib import Path
 
 import click
-from attrs import evolve
 
 from memqos.adapters.fs.files import write_atomically
 from memqos.adapters.fs.host import Host
-from memqos.adapters.fs.roots import compression_of, open_host
-from memqos.adapters.node.cgroups import (
-    CGROUP_MOUNT,
-    EVENT_FILES,
-    check_v2,
-    read_capture,
-    read_cgroups,
-)
+from memqos.adapters.fs.roots import open_host
+from memqos.adapters.node.cgroups import read_capture
+from memqos.adapters.node.readings import find_copied_mount, is_snapshot, read_repeatedly
 from memqos.cgroup import CgroupTree
-from memqos.cgroup.paths import is_below
-from memqos.errors import InputError
 from memqos.memory_qos.canary.report import measure_events
 from memqos.memory_qos.rules import AUDIT
 from memqos_cli.options.cgroup import CgroupSelector, SelectorOptions, selector_options
@@ -120,12 +109,13 @@ def command(
             raise click.UsageError(
                 "--before and --after cannot be used with --watch, --pid or --cgroup-root"
             )
-        later_host = open_host(after)
+        later_host, seconds = open_host(after), None
         selector = selection.load(later_host, None)
         readings: Iterator[CgroupTree] = iter([read_capture(before), read_capture(later_host)])
     else:
         selector = selection.load(host, cgroup_root)
-        readings = _read_live(host, cgroup_root, interval / 1e9)
+        seconds = interval / 1e9
+        readings = _read_live(host, cgroup_root, seconds)
     old = next(readings)
     subtrees = _select_subtrees(host, old, paths, selection, selector)
     hints = HINTS if baseline is None else COMPARISON_HINTS
@@ -135,9 +125,9 @@ def command(
         if after is None and not selection.filenames:
             selector = selection.load(host, cgroup_root)  # Restarted containers have new IDs.
         names = selector.names(cgroup.path for cgroup in (*old.cgroups, *new.cgroups))
-        measured = measure_events(old, new, selector.pods, names=names, subtrees=subtrees)
-        if after is None:
-            measured = evolve(measured, interval_seconds=interval / 1e9)
+        measured = measure_events(
+            old, new, selector.pods, names=names, subtrees=subtrees, interval_seconds=seconds
+        )
         if baseline is not None:
             measured = comparison.compare(baseline, measured)
         metrics = partial(event_metrics, measured.deltas)
@@ -149,34 +139,18 @@ def command(
         old = new
 
 
-def is_snapshot(argument: str) -> bool:
-    """Return whether an argument names a snapshot instead of a cgroup."""
-    if argument == "-" or compression_of(argument) is not None:
-        return True
-    path = Path(argument)
-    try:
-        return path.is_file() or (bool(path.name) and (path / CGROUP_MOUNT).is_dir())
-    except OSError:
-        return False
-
-
 def _read_live(host: Host, cgroup_root: str | None, interval: float) -> Iterator[CgroupTree]:
-    """Yield a new reading of the entire cgroup tree every `interval` seconds."""
-    if cgroup_root is None:
-        host.check()
-    check_v2(host, root=cgroup_root)
-    mount = Path(host.resolve(CGROUP_MOUNT))
-    if cgroup_root is None and mount.is_dir() and not mount.is_mount():
+    """Return a reading of the entire cgroup tree every `interval` seconds."""
+    readings = read_repeatedly(host, interval, root=cgroup_root, track=_show_progress)
+    if cgroup_root is None and (mount := find_copied_mount(host)):
         raise click.UsageError(
             f"{mount} is a copied directory, not a live cgroup mount; {_SNAPSHOT_HINT}"
         )
-    epoch = time.time() - time.monotonic()  # Adjusting the clock must not distort a window.
-    while True:
-        tree = read_cgroups(host, EVENT_FILES, root=cgroup_root)
-        yield evolve(tree, captured_at=epoch + time.monotonic())
-        steps = math.ceil(interval)
-        for _ in progress(range(steps), "Measuring"):
-            time.sleep(interval / steps)
+    return readings
+
+
+def _show_progress(seconds: range) -> Iterable[int]:
+    return progress(seconds, "Measuring")
 
 
 def _select_subtrees(
@@ -186,16 +160,8 @@ def _select_subtrees(
     selection: SelectorOptions,
     selector: CgroupSelector,
 ) -> tuple[str, ...]:
-    """Return the selected cgroup paths, except those below another selected cgroup."""
-    known = [cgroup.path for cgroup in tree.cgroups]
-    if not paths:
-        return selection.subtrees(host, selector.names(known)) or ("/",)
-    requested = sorted(set(map(tree.locate, paths)))
-    for path in requested:
-        if path not in known:
-            raise InputError("no such cgroup", source=path)
-    return tuple(
-        path
-        for path in requested
-        if not is_below(path, [other for other in requested if other != path])
-    )
+    """Return the cgroups that PATH, --pod or --pid select."""
+    if paths:
+        return tree.outermost(paths)
+    names = selector.names(cgroup.path for cgroup in tree.cgroups)
+    return selection.subtrees(host, names) or ("/",)

@@ -12,31 +12,33 @@ from click.core import ParameterSource
 
 from memqos.adapters.fs.files import write_atomically
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.boot_history import read_boots
 from memqos.adapters.node.boot_unit import check_installation, render_unit
 from memqos.adapters.node.checkpoint_reader import NodeInputs, is_talos, read_node_access
-from memqos.adapters.node.checkpoint_report import report_node, write_update
-from memqos.adapters.node.checkpoint_writer import (
-    parent_directory,
-    remove_leftovers,
-)
-from memqos.adapters.node.memory import read_kernel
+from memqos.adapters.node.checkpoint_report import report_node
+from memqos.adapters.node.rebaseline import write_update
+from memqos.adapters.node.scenarios import evaluate_after_update
 from memqos.errors import HostIOError, InputError
-from memqos.memory_manager import RebaselineResult, ValidationInput, rebaseline
-from memqos.memory_manager.fleet.results import what_if
-from memqos.memory_manager.report import CheckpointRebaseline, WriteResult
-from memqos.memory_manager.validate import evaluate
-from memqos_cli.installation import absolute_program, code_paths, installation_command
-from memqos_cli.options.common import check_tolerance, output_option, textfile_option
+from memqos.memory_manager import (
+    CheckpointRebaseline,
+    WriteResult,
+    rebaseline,
+)
+from memqos_cli.installation import (
+    absolute_program,
+    code_paths,
+    installation_command,
+    standalone_program,
+)
+from memqos_cli.options.common import check_tolerance, textfile_option
 from memqos_cli.options.kubelet import CheckpointCommand, checkpoint_options, read_node
+from memqos_cli.options.report import answer_options
 from memqos_cli.output.memory_manager.metrics import validation_metrics
-from memqos_cli.output.memory_manager.next_step import suggest_command
 from memqos_cli.output.memory_manager.rebaseline import (
     rebaseline_screen,
 )
 from memqos_cli.output.memory_manager.tolerance import image_hints
 from memqos_cli.output.report import DOCUMENT_FORMATS, Output, finish
-from memqos_cli.output.terminal import is_verbose, note, write
+from memqos_cli.output.terminal import note, write
 
 
 _UNIT_PARAMETERS = ("print_unit", "checkpoint", "host", "drift_tolerance")
@@ -45,7 +47,7 @@ _UNIT_PARAMETERS = ("print_unit", "checkpoint", "host", "drift_tolerance")
 @click.command(cls=CheckpointCommand, kind="CheckpointRebaseline")
 @checkpoint_options
 @textfile_option
-@output_option("wide")
+@answer_options("wide")
 @click.option(
     "--write",
     "do_write",
@@ -66,7 +68,7 @@ _UNIT_PARAMETERS = ("print_unit", "checkpoint", "host", "drift_tolerance")
 )
 def command(
     *,
-    output: str,
+    output: Output,
     textfile: str | None,
     do_write: bool,
     backup_dir: str | None,
@@ -104,13 +106,12 @@ def command(
             write_atomically(textfile, b"")  # an error must not leave the last boot's verdict
     inputs = read_node(**options)
     validation = inputs.validation
-    path = inputs.checkpoint_file
     if validation is None:
         raise InputError(
             "file is a kubelet log; pass memory_manager_state instead",
             source=inputs.checkpoint_path,
         )
-    if do_write and path is None:
+    if do_write and inputs.checkpoint_file is None:
         raise click.UsageError(
             "--write cannot change an archive or a file with text around the checkpoint; "
             "run the command on the node, or on the unpacked files"
@@ -118,19 +119,15 @@ def command(
     update = rebaseline(validation)
     outcome = WriteResult(refusal=update.refusal)
     try:
-        if do_write and path is not None:
-            backup_dir = None if no_backup else backup_dir or parent_directory(path)
-            if update.checkpoint is None:
-                _clean_up(path, backup_dir)
+        if do_write:
             outcome = write_update(
-                options["host"], path, validation, update, backup_dir=backup_dir, force=force
+                inputs, update, backup_dir=backup_dir, saves_backup=not no_backup, force=force
             )
     finally:
         if textfile is not None:
-            _publish(
-                textfile, options["host"], inputs, validation, update, written=outcome.written
-            )
-    checked = report_node(inputs, result=update.decision, command=suggest_command(inputs))
+            after = evaluate_after_update(inputs.host, validation, update, written=outcome.written)
+            _publish(textfile, validation_metrics(inputs, *after, before=update.decision))
+    checked = report_node(inputs, result=update.decision, program=standalone_program())
     _finish(CheckpointRebaseline(checked, update, outcome), inputs, output)
 
 
@@ -160,38 +157,19 @@ def _print_unit(host: Host, checkpoint: str | None, drift_tolerance: str | None)
     write(render_unit(absolute_program(), root_dir, node.unit or "kubelet", arguments))
 
 
-def _publish(
-    textfile: str,
-    host: Host,
-    inputs: NodeInputs,
-    validation: ValidationInput,
-    update: RebaselineResult,
-    *,
-    written: bool,
-) -> None:
-    """Write metrics for the checkpoint that is now on disk. If that fails, print a warning."""
-    checkpoint = update.checkpoint if written else validation.checkpoint
-    # --drift-tolerance bounds the re-baseline, but kubelet does not run with it.
-    current = evolve(validation, checkpoint=checkpoint, drift_tolerance=None)
-    scenarios = what_if(current, kernel_release=read_kernel(host), boots=read_boots(host).boots)
-    is_pending = update.checkpoint is not None and not written
-    is_unknown = scenarios["configured"].verdict is None
-    decision = None if is_unknown else evaluate(current)
-    if decision and decision.starts and is_pending:
-        decision = None  # do not report success for an update that was not written
-    metrics = validation_metrics(inputs, decision, scenarios, before=update.decision)
+def _publish(textfile: str, metrics: str) -> None:
+    """Write the metrics. If that fails, print a warning."""
     try:
         write_atomically(textfile, metrics.encode())
     except HostIOError as error:
         note(f"cannot write the metrics: {error}")
 
 
-def _finish(result: CheckpointRebaseline, inputs: NodeInputs, output_format: str) -> NoReturn:
-    output = Output(format=output_format, command="rebaseline-checkpoint", verbose=is_verbose())
+def _finish(result: CheckpointRebaseline, inputs: NodeInputs, output: Output) -> NoReturn:
     refusal = result.outcome.refusal
     if result.outcome.kubelet_may_run:
         refusal = f"{refusal}, or use --force to write anyway"
-    if output_format not in DOCUMENT_FORMATS:
+    if output.format not in DOCUMENT_FORMATS:
         result = evolve(result, outcome=evolve(result.outcome, refusal=refusal))
     elif refusal:
         note(f"refused: {refusal}")
@@ -207,11 +185,3 @@ def _finish(result: CheckpointRebaseline, inputs: NodeInputs, output_format: str
             file = inputs.checkpoint_file
             note(f"{file} was re-baselined, but writing to standard output failed")
         raise
-
-
-def _clean_up(path: str, backup_dir: str | None) -> None:
-    """Remove temporary files left by an interrupted run. If that fails, print a warning."""
-    try:
-        remove_leftovers(path, backup_dir=backup_dir)
-    except HostIOError as error:
-        note(f"cannot remove a temporary file left by an earlier run: {error}")

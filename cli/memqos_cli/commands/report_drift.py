@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import os
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import partial
 from itertools import chain
-from operator import attrgetter
 from typing import Any
 
 import click
@@ -17,6 +15,7 @@ from memqos.adapters.fleet.reader import (
     Input,
     LatestPerNode,
     ResultDocument,
+    anonymize,
     available_cores,
     find_inputs,
     read_fleet,
@@ -135,12 +134,7 @@ def command(
         inputs = _track_types(chain.from_iterable(map(find_inputs, snapshots)), input_types)
         results = read_fleet(inputs, options, jobs=jobs or available_cores())
     fleet = LatestPerNode(progress(results, "Reading nodes"))
-    outcomes = iter(fleet)
-    if anonymous:
-        key = os.urandom(16)
-        anonymized = [outcome.anonymize(key) for outcome in outcomes]
-        # The input order could identify nodes.
-        outcomes = iter(sorted(anonymized, key=attrgetter("name")))
+    outcomes = anonymize(fleet) if anonymous else fleet
     summary = report_drift(
         _print_csv(outcomes) if output.format == "csv" else outcomes,
         attention=attention,
@@ -158,7 +152,7 @@ def command(
     finish(summary, output, partial(drift_screen, summary, output), hints=drift_hints(summary))
 
 
-def _print_csv(outcomes: Iterator[NodeOutcome]) -> Iterator[NodeOutcome]:
+def _print_csv(outcomes: Iterable[NodeOutcome]) -> Iterator[NodeOutcome]:
     """Yield each outcome unchanged, and print its rows at once."""
     for number, outcome in enumerate(outcomes):
         write(("" if number else csv_header()) + csv_rows(outcome))

@@ -8,14 +8,9 @@ from typing import Any
 import click
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.checkpoint_reader import (
-    read_pod_names,
-    read_reservation_input,
-)
-from memqos.adapters.node.checkpoint_report import place_reservation
+from memqos.adapters.node.reservation import plan_node_reservation
 from memqos.errors import InputError
 from memqos.memory_manager.admission import parse_requests
-from memqos.memory_manager.remediation.reservation_plan import plan_reservation
 from memqos_cli.options.common import kubelet_version_option, require_one_stdin
 from memqos_cli.options.kubelet import open_source, reservation_options
 from memqos_cli.options.report import ReportCommand, answer_options
@@ -96,22 +91,15 @@ def command(
     """
     host, checkpoint = open_source(source, host)
     require_one_stdin(checkpoint, *kubelet_config, machine_info)
-    overrides = system_reserved | kube_reserved | eviction_hard
-    validation, machine_source = read_reservation_input(
+    plan, machine_source = plan_node_reservation(
         host,
+        reservations=system_reserved | kube_reserved | eviction_hard,
+        numa_nodes=numa_nodes,
+        requests=requests,
         kubelet_version=kubelet_version,
         kubelet_config=kubelet_config,
         machine_info=machine_info,
         checkpoint=checkpoint,
-        with_checkpoint=bool(requests) and not (overrides or numa_nodes),
     )
-    plan = plan_reservation(
-        validation,
-        reservations=overrides,
-        numa_nodes=numa_nodes,
-        requests=requests,
-        pod_names=read_pod_names(host),
-    )
-    plan = place_reservation(plan, host, validation.config, kubelet_config)
     screen = partial(reservation_screen, plan, machine_source, wide=output.is_wide)
     finish(plan, output, screen, hints=RESERVATION_HINTS)

@@ -9,11 +9,8 @@ from typing import Any
 import click
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.cgroups import CGROUP_MOUNT
 from memqos.adapters.node.checkpoint_reader import read_pod_names
-from memqos.adapters.oom.reader import read_attributes, read_oom_tree
-from memqos.errors import InputError
-from memqos.oom.candidates import select_victim_in_tree
+from memqos.adapters.oom.reader import select_host_victim
 from memqos_cli.options.common import (
     cgroup_root_option,
     output_option,
@@ -75,20 +72,9 @@ def command(
         raise click.UsageError("--xattrs does not work with a snapshot; run it on the node")
     guards = guard_args.read()
     pod_names = {**read_pod_names(host), **load_pod_names(filenames)}
-    if cgroup_root is None:
-        host.check()
-    attributes = partial(read_attributes, cgroup_root or host.resolve(CGROUP_MOUNT))
-    try:
-        selection = select_victim_in_tree(
-            config,
-            read_oom_tree(host, root=cgroup_root),
-            layout=detect,
-            guards=guards,
-            attributes=attributes if xattrs else None,
-            has_real_paths=cgroup_root is not None or not host.is_rounded,
-        )
-    except InputError as error:
-        raise error.locate(source=cgroup_root or host.display(CGROUP_MOUNT)) from None
+    selection = select_host_victim(
+        host, config, root=cgroup_root, layout=detect, guards=guards, xattrs=xattrs
+    )
     text = partial(
         selection_text,
         selection,

@@ -8,10 +8,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from memqos.adapters.fs.files import write_atomically
-from memqos.adapters.fs.host import Host
-from memqos.adapters.node.checkpoint_reader import NodeInputs
 from memqos.adapters.node.checkpoint_report import report_node
-from memqos.adapters.node.memory import read_kernel
 from memqos.errors import InputError
 from memqos.findings import Note, Report
 from memqos.kubelet.rules import REJECTED
@@ -19,6 +16,7 @@ from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint
 from memqos.memory_manager.report import CheckpointContents
 from memqos.memory_manager.rules import CHECKPOINT
 from memqos.memory_manager.validate import NothingCheckedError, OtherMachineError
+from memqos_cli.installation import standalone_program
 from memqos_cli.options.kubelet import CheckpointCommand, checkpoint_options, read_node
 from memqos_cli.options.report import report_options
 from memqos_cli.output.memory_manager.checkpoint import (
@@ -26,7 +24,6 @@ from memqos_cli.output.memory_manager.checkpoint import (
     validation_screen,
 )
 from memqos_cli.output.memory_manager.metrics import validation_metrics
-from memqos_cli.output.memory_manager.next_step import suggest_command
 from memqos_cli.output.memory_manager.tolerance import image_hints
 from memqos_cli.output.report import CI_FORMATS, Output, Screen, finish
 from memqos_cli.output.terminal import note
@@ -71,14 +68,18 @@ def command(output: Output, textfile: str | None, **options: Any) -> None:
             raise
         contents = CheckpointContents(loaded, Report(unchecked=[Note.from_error(error)]))
         finish(contents, output, lambda: contents_screen(contents))
-    scenarios = _evaluate_scenarios(inputs, options["host"]) if needs_metrics else {}
+    scenarios: Mapping[str, NodeResult] = {}
+    if needs_metrics and inputs.validation is not None:
+        from memqos.adapters.node.scenarios import evaluate_scenarios  # noqa: PLC0415 - slow
+
+        scenarios = evaluate_scenarios(inputs.host, inputs.validation, on_warning=note)
     if textfile is not None and scenarios and scenarios["configured"].verdict is None:
         # Publish "unknown" now, because validation is about to raise the reason.
         write_atomically(textfile, validation_metrics(inputs, None, scenarios).encode())
 
     try:
         validation = report_node(
-            inputs, first_start=options["first_start"], command=suggest_command(inputs)
+            inputs, first_start=options["first_start"], program=standalone_program()
         )
     except NothingCheckedError as error:
         if textfile is not None:
@@ -96,16 +97,3 @@ def command(output: Output, textfile: str | None, **options: Any) -> None:
         return validation_screen(validation, inputs, output)
 
     finish(validation, output, screen, hints=image_hints(inputs.image))
-
-
-def _evaluate_scenarios(inputs: NodeInputs, host: Host) -> Mapping[str, NodeResult]:
-    """Validate the checkpoint once for each drift tolerance shown in the Prometheus metrics."""
-    from memqos.adapters.node.boot_history import read_boots  # startup time  # noqa: PLC0415
-    from memqos.memory_manager.fleet.results import what_if  # startup time  # noqa: PLC0415
-
-    if inputs.validation is None:
-        return {}
-    history = read_boots(host)
-    if history.warning:
-        note(history.warning)
-    return what_if(inputs.validation, kernel_release=read_kernel(host), boots=history.boots)

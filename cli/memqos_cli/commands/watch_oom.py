@@ -6,25 +6,16 @@ import gc
 import sys
 from collections.abc import Callable, Iterable
 from functools import partial
-from pathlib import Path
 from typing import Any
 
 import click
 from attrs import evolve
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.cgroups import (
-    CGROUP_MOUNT,
-    OOM_FILES,
-    check_v2,
-    read_tree,
-    require_cgroups,
-)
-from memqos.adapters.oom.kill import find_kill_obstacle
 from memqos.adapters.oom.reader import read_preferences
-from memqos.adapters.oom.watcher import PATHS, Watcher
+from memqos.adapters.oom.watcher import PATHS, Watcher, find_mount, require_reloadable
 from memqos.adapters.process import SignalClock, has_watchdog, lock_memory, notify
-from memqos.errors import HostIOError, InputError, MemqosError
+from memqos.errors import MemqosError
 from memqos.oom.config import ConfigError, describe_problem
 from memqos.versions import DEFAULT_TALOS
 from memqos_cli.options.common import (
@@ -119,7 +110,7 @@ def _run_step(outputs: WatchOutputs, name: str, step: Callable[[], None]) -> Non
 def reload_config(watcher: Watcher, policy: Policy) -> None:
     """Reload the OOMConfig. If it is invalid, log the error and keep the previous one."""
     try:
-        _require_file(policy.config)
+        require_reloadable(policy.config)
         config = policy.read()
     except ConfigError as error:
         for problem in map(describe_problem, error.report.findings):
@@ -136,7 +127,7 @@ def reload_config(watcher: Watcher, policy: Policy) -> None:
 def reload_preferences(watcher: Watcher, name: str) -> None:
     """Reload the kill preferences. If they are invalid, log the error and keep the old ones."""
     try:
-        _require_file(name)
+        require_reloadable(name)
         preferences = read_preferences(name)
     except MemqosError as error:
         announce(f"reload failed; keeping the previous preferences: {error}")
@@ -145,13 +136,6 @@ def reload_preferences(watcher: Watcher, name: str) -> None:
     announce("reloaded the preferences")
     for item in watcher.missing_pod_warnings():
         announce(note_text(item))
-
-
-def _require_file(name: str | None) -> None:
-    if name == "-":
-        raise InputError("standard input cannot be read again")
-    if name is not None and Path(name).is_fifo():  # it would now be empty, which is valid
-        raise InputError("a pipe cannot be read again", source=name)
 
 
 @click.command(cls=GroupedCommand)
@@ -216,27 +200,19 @@ def command(
     clock = context.with_resource(SignalClock())
     policy = evolve(policy, talos=DEFAULT_TALOS)  # do not emulate bugs of older Talos versions
     config = policy.require()
-    mount = host.resolve(CGROUP_MOUNT) if cgroup_root is None else cgroup_root
-    check_v2(host, root=cgroup_root)
-    if kill and (problem := find_kill_obstacle(mount)) is not None:
-        raise HostIOError(mount, f"cannot use --kill: {problem}")
-    try:
-        watcher = Watcher(
-            mount=mount,
-            detect=detect,
-            config=config,
-            guards=guard_args.read(),
-            xattrs=xattrs,
-            kill=kill,
-            record=destinations.record is not None,
-            paths={name: host.resolve(name) for name in PATHS},
-            clock=clock.now_ns,
-            before=hooks.before,
-            after=hooks.after,
-        )
-    except InputError as error:
-        raise error.locate(source=mount) from None
-    require_cgroups(read_tree(host, OOM_FILES, root=mount, unreadable=lambda *_: None), mount)
+    watcher = Watcher(
+        mount=find_mount(host, cgroup_root, kill=kill),
+        detect=detect,
+        config=config,
+        guards=guard_args.read(),
+        xattrs=xattrs,
+        kill=kill,
+        record=destinations.record is not None,
+        paths={name: host.resolve(name) for name in PATHS},
+        clock=clock.now_ns,
+        before=hooks.before,
+        after=hooks.after,
+    )
     for item in watcher.startup_warnings():
         note(note_text(item))
     outputs = destinations.open(context, clock.now_ns(), kill=kill)

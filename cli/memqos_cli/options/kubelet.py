@@ -12,7 +12,7 @@ from memqos.adapters.fs.roots import ARCHIVES, open_host
 from memqos.adapters.node.checkpoint_reader import NodeInputs, is_checkpoint_file, read_node_inputs
 from memqos.adapters.node.memory import IOMEM
 from memqos.errors import InputError
-from memqos.kubelet.flags import parse_flags
+from memqos.kubelet.flags import parse_flag
 from memqos.memory_manager.reasons import UnknownReason
 from memqos.memory_manager.validate import UnknownVerdictError
 from memqos_cli.options.common import (
@@ -76,10 +76,9 @@ def _flag(help_text: str, *, metavar: str, repeatable: bool = False) -> dict[str
             return {}
         name = str(param.name).replace("_", "-")
         try:
-            fields = parse_flags({name: value if repeatable else [value]})
+            fields = parse_flag(name, value if repeatable else [value])
         except InputError as error:
-            message = error.message.removeprefix(f"--{name}: ")
-            raise click.BadParameter(message) from None
+            raise click.BadParameter(error.message) from None
         if fields.get("evictionHard", {}).get("memory.available") == "0":
             note("--eviction-hard: treating 0 as no threshold; for kubelet, write 0% instead")
             fields["evictionHard"]["memory.available"] = "0%"

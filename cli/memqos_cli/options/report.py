@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from typing import Any
+from typing import Any, NamedTuple
 
 import click
-from attrs import evolve, frozen
+from attrs import evolve
 
 from memqos.adapters.errors import describe_error
 from memqos.errors import MemqosError
@@ -55,8 +55,7 @@ def _plain_output(ctx: click.Context, requested: str) -> Output:
     return Output(format=requested, command=ctx.info_name or "", is_stream=is_stream)
 
 
-@frozen
-class _Unchecked:
+class _Unchecked(NamedTuple):
     """The result of a command that could not read its input."""
 
     kind: str
@@ -79,7 +78,7 @@ class ReportCommand(GroupedCommand):
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Parse the options. Some of them, such as --root, read their input at once."""
-        ctx.meta["arguments"] = tuple(args)  # suggested commands reuse them
+        ctx.meta["arguments"] = tuple(args)
         with self.reporting_errors(ctx, ctx.meta["arguments"]):
             return super().parse_args(ctx, args)
 

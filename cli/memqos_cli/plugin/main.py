@@ -9,8 +9,8 @@ from typing import Any, Final, cast
 import click
 
 from memqos.adapters.cluster.kubectl import Kubectl
+from memqos.adapters.node.readings import is_snapshot
 from memqos.adapters.process import exit_on_signals
-from memqos_cli.commands.measure_events import is_snapshot
 from memqos_cli.exit_codes import OK
 from memqos_cli.main import COMMANDS, cli
 from memqos_cli.options.hidden_pods import HiddenPods

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterable
+from collections.abc import Generator, Iterable, Sequence
 from functools import partial
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from memqos.adapters.fleet.reader import (
     Input,
+    LatestPerNode,
     ResultDocument,
     available_cores,
     describe_failure,
@@ -19,13 +20,17 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import open_host
 from memqos.adapters.node.boot_history import is_rebaselined, read_boots
 from memqos.adapters.node.checkpoint_reader import NodeInputs, read_node_inputs
+from memqos.adapters.node.config_files import ConfigFiles
+from memqos.errors import InputError
 from memqos.findings import Note
 from memqos.kubelet.edits import fields_to_set_as_flags
+from memqos.manifests.pod import Pod
 from memqos.memory_manager.fleet.results import NodeFailure
 from memqos.memory_manager.reboot.forecast import forecast_reboot, prepare_reboot
-from memqos.memory_manager.reboot.report import NodeForecast
+from memqos.memory_manager.reboot.report import NodeForecast, RebootForecast, report_forecasts
 from memqos.memory_manager.remediation.steps import NodeAccess
 from memqos.memory_manager.validate import NothingCheckedError
+from memqos.memory_qos.hierarchy import name_cgroups
 from memqos.results import MissingInputError
 
 
@@ -131,3 +136,42 @@ def forecast_inputs(name: str, inputs: NodeInputs, options: ForecastOptions) -> 
         notes=(*validation.notes, *inputs.notes, *([Note(warning)] if warning else ())),
         boot_ids=tuple(boot.boot_id for boot in boots) or (name,),
     )
+
+
+def report_fleet(
+    forecasts: Iterable[NodeForecast],
+    options: ForecastOptions,
+    *,
+    host: Host | None = None,
+    pods: Sequence[Pod] | None = None,
+) -> RebootForecast:
+    """Report the latest forecast of each node. For a single node, also locate the findings.
+
+    Args:
+        forecasts: The results of `forecast_fleet` or `forecast_node`.
+        options: The options that they were made with.
+        host: The node, if it is already open.
+        pods: The running pods, whose names replace those that were found on the nodes.
+
+    Raises:
+        InputError: There is only one node, and it has no forecast.
+    """
+    fleet = LatestPerNode(forecasts)
+    nodes = list(fleet)
+    if pods is not None:
+        names = name_cgroups((), pods).pods
+        nodes = [evolve(node, pods=names) for node in nodes]
+    result = report_forecasts(nodes, list(map(Note, fleet.warnings)))
+    if len(nodes) != 1:
+        return result
+    (node,) = nodes
+    if error := node.unchecked:
+        if error.needs:
+            raise MissingInputError(error.needs, error.message)
+        raise InputError(error.message)
+    if not result.report.findings:
+        return result
+    files = ConfigFiles(
+        host or open_host(node.name), options.kubelet_config, node.access.flag_fields
+    )
+    return evolve(result, report=files.add_locations(result.report))

@@ -296,6 +296,12 @@ class LatestPerNode(Generic[Node]):
         return (f"skipped {counted(self.skipped_count, 'snapshot')} superseded by newer ones",)
 
 
+def anonymize(outcomes: Iterable[NodeOutcome]) -> list[NodeOutcome]:
+    """Remove what identifies the nodes, including their order. Names differ in each call."""
+    key = os.urandom(16)
+    return sorted((outcome.anonymize(key) for outcome in outcomes), key=lambda item: item.name)
+
+
 # Parallel reading
 
 

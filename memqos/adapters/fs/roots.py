@@ -78,7 +78,6 @@ def _read_stdin() -> Host:
         try:
             archive = _open_file_root(f"/proc/self/fd/{file.fileno()}")
         except HostIOError as error:
-            message = str(error).removeprefix(f"{error.path}: ")
-            raise HostIOError("standard input", message) from None
+            raise HostIOError("standard input", error.message) from None
     archive.root = "-"
     return archive

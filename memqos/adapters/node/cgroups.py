@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 import os
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from typing import TYPE_CHECKING, NamedTuple, cast
+from typing import TYPE_CHECKING, cast
 
 from attrs import evolve
 
@@ -13,6 +13,7 @@ from memqos.adapters.fs.files import host_io_error
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import Root, open_host
 from memqos.adapters.node.capture_time import read_capture_time
+from memqos.adapters.node.cgroup_mount import CGROUP_MOUNT, read_mount
 from memqos.adapters.node.kubelet_version import read_kubelet_version
 from memqos.adapters.node.node_name import read_node_name
 from memqos.adapters.node.page_size import read_page_size
@@ -29,13 +30,6 @@ if TYPE_CHECKING:
     from memqos.manifests import NodeFacts
 
 
-CGROUP_MOUNT = "sys/fs/cgroup"
-#: Files that identify a cgroup tree and its version.
-CGROUP_MARKERS = ("cgroup.controllers", "memory/cgroup.procs", "unified/cgroup.controllers")
-#: The file in which a snapshot without cgroups records the cgroup version.
-HIERARCHY_RECORD = "memqos/hierarchy-version"
-#: PID 1 has the host's mount table. Our own is the fallback.
-MOUNT_TABLES = ("proc/1/mounts", "proc/mounts")
 #: The entries in these directories are named after pods and containers.
 LOG_DIRECTORIES = ("var/log/pods", "var/log/containers")
 
@@ -70,12 +64,6 @@ SWAP_FILES = ("memory.swap.current",)
 #: Every cgroup file that memqos reads.
 TREE_FILES = frozenset({*AUDIT_FILES, *EVENT_FILES, *OOM_FILES, *SWAP_FILES})
 
-#: The QoS cgroups below kubepods, for each cgroup driver.
-_QOS_CGROUPS = {
-    "kubepods": {"burstable", "besteffort"},
-    "kubepods.slice": {"kubepods-burstable.slice", "kubepods-besteffort.slice"},
-}
-
 _NO_TREE = "no cgroup tree found: no directory contains memory.current"
 _MAX_FILE_BYTES = 256 * 1024
 _CHUNK_BYTES = 16 * 1024  # fits most files; larger buffers are slower
@@ -92,30 +80,6 @@ _SKIPPED_ERRORS = (
     errno.EINVAL,
     errno.ENAMETOOLONG,
 )
-
-
-class Mount(NamedTuple):
-    """The version and options of a node's cgroup mount.
-
-    Attributes:
-        version: 1 or 2; None if unknown.
-        hybrid: Whether a cgroup v1 node also has a cgroup2 mount.
-        options: The cgroup2 mount options; None if unknown.
-    """
-
-    version: int | None
-    hybrid: bool
-    options: tuple[str, ...] | None
-
-    @property
-    def recursive(self) -> bool | None:
-        """Whether memory_recursiveprot is set, or None if unknown."""
-        return None if self.options is None else "memory_recursiveprot" in self.options
-
-    @property
-    def is_local(self) -> bool:
-        """Whether memory_localevents is set, so that memory.events excludes descendants."""
-        return "memory_localevents" in (self.options or ())
 
 
 def _raise(_path: str, error: HostIOError) -> None:
@@ -358,74 +322,6 @@ def read_capture(host: Root) -> CgroupTree:
     return evolve(tree, cgroups=tuple(evolve(cgroup, inode=0) for cgroup in tree.cgroups))
 
 
-def read_mount(host: Host, *, root: str | None = None) -> Mount:
-    """Detect the cgroup version and mount options from the mount table and marker files.
-
-    Raises:
-        HostIOError: `root` is a node's root directory instead of a cgroup tree.
-    """
-    if root is not None:
-        if os.path.isdir(os.path.join(root, CGROUP_MOUNT)):
-            raise HostIOError(root, f"not a cgroup tree; pass its {CGROUP_MOUNT} subdirectory")
-        is_v2 = os.path.exists(os.path.join(root, "cgroup.controllers"))
-        # A copy may lack the root cgroup's files, so assume v2 unless there are signs of v1.
-        is_v1 = not is_v2 and any(
-            os.path.exists(os.path.join(root, name))
-            for name in ("memory/cgroup.procs", "memory.usage_in_bytes")
-        )
-        unified = os.path.exists(os.path.join(root, "unified", "cgroup.controllers"))
-        if is_v1 or (unified and not is_v2):
-            return Mount(1, hybrid=unified, options=None)
-        return Mount(2, hybrid=False, options=None)
-    v1 = v2 = hybrid = False
-    options = None
-    for line in _read_mount_table(host):
-        fields = line.split(" ")
-        if len(fields) < 4:
-            continue
-        # Calico mounts cgroup2 at /run/calico/cgroup, even on a node with cgroup v1.
-        if fields[2] == "cgroup2" and fields[1].endswith((CGROUP_MOUNT, "/unified")):
-            v2 = v2 or fields[1].endswith("/cgroup")
-            hybrid = hybrid or fields[1].endswith("/unified")
-            options = tuple(fields[3].split(","))
-        elif fields[2] == "cgroup":
-            v1 = True
-    if v2 or (not v1 and host.exists(f"{CGROUP_MOUNT}/cgroup.controllers")):
-        return Mount(2, hybrid=False, options=options)
-    if v1 or host.exists(f"{CGROUP_MOUNT}/memory/cgroup.procs"):
-        hybrid = hybrid or host.exists(f"{CGROUP_MOUNT}/unified/cgroup.controllers")
-        return Mount(1, hybrid=hybrid, options=options)
-    return Mount(None, hybrid=False, options=None)
-
-
-def may_run_guaranteed_pods(host: Host, cgroup_root: str) -> bool:
-    """Return False only if the cgroup tree shows that no Guaranteed pod is running.
-
-    That is the case if kubepods contains only the Burstable and BestEffort cgroups. The tree is
-    not searched for kubepods if `cgroup_root`, kubelet's ``cgroupRoot``, is not the default.
-    """
-    tops = [top for top in _QOS_CGROUPS if host.exists(f"{CGROUP_MOUNT}/{top}")]
-    if not tops or cgroup_root.strip("/"):
-        return True
-    for top in tops:
-        try:
-            names = host.list(f"{CGROUP_MOUNT}/{top}")
-        except HostIOError:
-            return True
-        # Interface files are named like memory.max.
-        children = {name for name in names if "." not in name.removesuffix(".slice")}
-        if not children or not children <= _QOS_CGROUPS[top]:
-            return True
-    return False
-
-
-def read_cgroup_version(host: Host) -> int | None:
-    """Return the node's cgroup version, 1 or 2, or None if it is unknown."""
-    if version := read_mount(host).version:
-        return version
-    return {"1": 1, "2": 2}.get(host.find_text(HIERARCHY_RECORD).strip())
-
-
 def check_v2(host: Host, *, root: str | None = None) -> None:
     """Check that the node uses cgroup v2. An unknown version passes.
 
@@ -440,15 +336,6 @@ def check_v2(host: Host, *, root: str | None = None) -> None:
         kind = "hybrid hierarchy" if mount.hybrid else "hierarchy"
         location = host.display(CGROUP_MOUNT) if root is None else root
         raise HostIOError(location, f"a cgroup v1 {kind} is not supported; use cgroup v2")
-
-
-def _read_mount_table(host: Host) -> list[str]:
-    for table in MOUNT_TABLES:
-        try:
-            return host.read_text(table).splitlines()
-        except HostIOError:
-            continue
-    return []
 
 
 def read_log_names(host: Host) -> tuple[list[str], list[str]]:

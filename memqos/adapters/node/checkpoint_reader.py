@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from attrs import evolve
@@ -19,7 +19,7 @@ from memqos.adapters.fs.files import (
 )
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import Root, open_host
-from memqos.adapters.node.cgroups import may_run_guaranteed_pods, read_cgroup_version
+from memqos.adapters.node.cgroup_mount import may_run_guaranteed_pods, read_cgroup_version
 from memqos.adapters.node.cpus import read_cpu_checkpoint, read_online_cpus
 from memqos.adapters.node.kubelet_config import (
     apply_node_flags,
@@ -51,10 +51,10 @@ from memqos.errors import HostIOError, InputError
 from memqos.findings import Note
 from memqos.formats.documents import parse_documents
 from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.flags import format_flag
 from memqos.memory_manager import KernelImage, Machine, ValidationInput
 from memqos.memory_manager.checkpoint.detect import extract_checkpoint
 from memqos.memory_manager.config import placeholder_machine, recorded_machine
-from memqos.memory_manager.log_lines import is_talos_log
 from memqos.memory_manager.machine import find_logged_machine, parse_machine_info
 from memqos.memory_manager.other_managers import CHECKED_FIELDS
 from memqos.memory_manager.remediation.steps import NodeAccess
@@ -78,6 +78,7 @@ class NodeInputs(NamedTuple):
     Attributes:
         host: The node's root filesystem.
         config_files: The kubelet configuration files that were read instead of the node's.
+        arguments: The arguments with which the memqos commands read the same inputs.
         is_stdin: Whether the checkpoint or log came from standard input.
         validation: The data to validate, or None if a kubelet log was passed instead.
         log: The kubelet log, if one was passed.
@@ -98,6 +99,7 @@ class NodeInputs(NamedTuple):
 
     host: Host
     config_files: Sequence[str]
+    arguments: tuple[str, ...]
     is_stdin: bool
     validation: ValidationInput | None
     log: str | None
@@ -168,6 +170,8 @@ def read_node_inputs(
     """
     host.check()
     flags = flags or {}
+    files = {"kubelet-config": kubelet_config, "machine-info": [machine_info], "iomem": [iomem]}
+    arguments = tuple(_arguments(host, checkpoint, files, flags, kubelet_version))
     gates = flags.get("featureGates", {})
     if not kubelet_config and flags.keys() == {"featureGates"}:
         flags = {}  # gates alone do not describe a kubelet
@@ -188,6 +192,7 @@ def read_node_inputs(
     inputs = NodeInputs(
         host=host,
         config_files=kubelet_config,
+        arguments=arguments,
         is_stdin=checkpoint == "-",
         validation=None,
         log=decode_log(data or b"", path) if is_log else None,
@@ -203,7 +208,7 @@ def read_node_inputs(
         notes=(image_note,) if image_note and (iomem or not is_log) else (),
     )
     if is_log:
-        return inputs._replace(is_talos=is_talos_log(inputs.log or "") or is_talos(host, config))
+        return inputs._replace(is_talos=is_talos(host, config))
     if len(data or b"") > MAX_INPUT_BYTES:
         raise HostIOError(path, f"larger than {MAX_INPUT_BYTES} bytes")
     content, warnings = _check_checkpoint(
@@ -254,6 +259,27 @@ def read_node_inputs(
         machine_source=_machine_source(host, machine_info) if machine else "",
         is_talos=is_talos(host, config),
     )
+
+
+def _arguments(
+    host: Host,
+    checkpoint: str | None,
+    files: Mapping[str, Sequence[str | None]],
+    flags: Mapping[str, Any],
+    kubelet_version: int | None,
+) -> Iterator[str]:
+    """Spell the arguments of `read_node_inputs` as those of a memqos command."""
+    if checkpoint is not None:
+        yield f"./{checkpoint}" if checkpoint.startswith("-") else checkpoint
+    if host.root != "/":
+        yield from ("--root", host.root)
+    for option, names in files.items():
+        for name in filter(None, names):
+            yield from (f"--{option}", name)
+    for field, value in flags.items():
+        yield from f"--{format_flag(field, value)}".split("=", 1)
+    if kubelet_version is not None:
+        yield from ("--kubelet-version", f"1.{kubelet_version}")
 
 
 def _missing_inputs(

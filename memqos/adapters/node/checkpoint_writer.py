@@ -8,13 +8,19 @@ from __future__ import annotations
 import errno
 import fcntl
 import os
-import re
 import stat
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from typing import NamedTuple
 
 from memqos.adapters.fs.host import Host
+from memqos.adapters.node.checkpoint_backups import (
+    backup_prefix,
+    content_digest,
+    list_backups,
+    parent_directory,
+    shorten_name,
+)
 from memqos.adapters.node.kubelet_flags import find_root_dir
 from memqos.adapters.node.processes import find_kubelet
 from memqos.errors import HostIOError, MemqosError
@@ -25,9 +31,6 @@ _SELINUX = "security.selinux"
 _ACL = "system.posix_acl_access"
 _CUSTOM_PREFIXES = ("user.", "trusted.")
 _ABSENT = (errno.ENODATA, errno.EOPNOTSUPP)
-
-_MAX_NAME_BYTES = 255
-_DIGEST_LENGTH = 12
 
 # Replacements for strerror() messages that would be misleading here.
 _ERROR_MESSAGES = {errno.EBUSY: "is a bind mount; pass the mount's source file"}
@@ -94,7 +97,7 @@ def replace_checkpoint(
     temporary = _temporary_name(name)
     backup = None
     if backup_dir is not None:
-        backup = os.path.join(backup_dir, _backup_prefix(name) + _digest(expected))
+        backup = os.path.join(backup_dir, backup_prefix(name) + content_digest(expected))
     with _locked(directory, path) as dir_fd:
         with _wrap_errors(path):
             _remove(temporary, dir_fd)
@@ -120,19 +123,6 @@ def replace_checkpoint(
         if backup is not None and _is_same_directory(parent_directory(backup), directory):
             _prune_backups(path, keep=os.path.basename(backup))
     return backup
-
-
-def list_backups(path: str) -> list[str]:
-    """List a checkpoint's backups, oldest first. An unreadable directory counts as empty."""
-    prefix = _backup_prefix(os.path.basename(path))
-    pattern = re.compile(f"{re.escape(prefix)}[0-9a-f]{{{_DIGEST_LENGTH}}}")
-    directory = parent_directory(path)
-    try:
-        names = filter(pattern.fullmatch, os.listdir(directory))
-        backups = [os.path.join(directory, name) for name in names]
-        return sorted(backups, key=lambda backup: os.lstat(backup).st_mtime_ns)
-    except OSError:
-        return []
 
 
 def _require_stopped_kubelet(host: Host, path: str) -> None:
@@ -169,11 +159,6 @@ def _is_same_directory(first: str, second: str) -> bool:
         return False
 
 
-def _backup_prefix(name: str) -> str:
-    infix = ".backup-"
-    return _shorten(name, len(infix) + _DIGEST_LENGTH) + infix
-
-
 def _discard_backup(backup: str, path: str, dir_fd: int, expected: bytes) -> None:
     """Remove the backup after a failed write, unless it is the only copy of the old content."""
     with suppress(OSError, StateFileError):
@@ -187,11 +172,6 @@ def _prune_backups(path: str, *, keep: str) -> None:
     for backup in older[: -(MAX_BACKUPS - 1)]:
         with suppress(OSError):  # the checkpoint is written, and the next run tries again
             os.unlink(backup)
-
-
-def parent_directory(path: str) -> str:
-    """Return the directory of a file."""
-    return os.path.dirname(path) or "."
 
 
 def remove_leftovers(path: str, *, backup_dir: str | None) -> None:
@@ -225,30 +205,13 @@ def _wrap_errors(path: str, prefix: str = "") -> Iterator[None]:
 
 def _temporary_name(name: str, key: str = "") -> str:
     suffix = f"{key and '.'}{key}.memqos"
-    return f".{_shorten(name, 1 + len(suffix))}{suffix}"
+    return f".{shorten_name(name, 1 + len(suffix))}{suffix}"
 
 
 def _key(path: str) -> str:
     """Return an ID that distinguishes this checkpoint's backups in a shared directory."""
     location = f"{os.uname().nodename}\0{os.path.realpath(path)}"
-    return _digest(os.fsencode(location))
-
-
-def _digest(data: bytes) -> str:
-    import hashlib  # noqa: PLC0415 - loads OpenSSL, which listing backups does not need
-
-    return hashlib.sha256(data).hexdigest()[:_DIGEST_LENGTH]
-
-
-def _shorten(name: str, extra_bytes: int) -> str:
-    """Shorten a file name, if necessary, so that `extra_bytes` can be appended."""
-    data = os.fsencode(name)
-    if len(data) + extra_bytes <= _MAX_NAME_BYTES:
-        return name
-    digest = _digest(data)
-    length = _MAX_NAME_BYTES - extra_bytes - len(digest) - 1
-    prefix = data[:length].decode(errors="ignore")
-    return f"{prefix}~{digest}"
+    return content_digest(os.fsencode(location))
 
 
 def _back_up(path: str, dir_fd: int, data: bytes, metadata: _FileMetadata, backup: str) -> None:

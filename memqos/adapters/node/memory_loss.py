@@ -7,7 +7,7 @@ from contextlib import suppress
 from memqos.adapters.fs.files import read_file
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.boot_history import read_boots
-from memqos.adapters.node.checkpoint_writer import list_backups
+from memqos.adapters.node.checkpoint_backups import list_backups
 from memqos.errors import HostIOError
 from memqos.memory_manager import ValidationInput
 from memqos.memory_manager.reboot.loss import memory_loss_warnings

@@ -29,18 +29,15 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import compression_of
 from memqos.adapters.node.boot_history import BOOTS, REBASELINED, is_rebaselined, read_boots
 from memqos.adapters.node.capture_time import CAPTURE_TIME, encode_capture_time, read_uptime
-from memqos.adapters.node.cgroups import (
+from memqos.adapters.node.cgroup_mount import (
     CGROUP_MARKERS,
     CGROUP_MOUNT,
     HIERARCHY_RECORD,
-    LOG_DIRECTORIES,
     MOUNT_TABLES,
-    TREE_FILES,
     read_cgroup_version,
-    read_mglru,
     read_mount,
-    read_tree,
 )
+from memqos.adapters.node.cgroups import LOG_DIRECTORIES, TREE_FILES, read_mglru, read_tree
 from memqos.adapters.node.cpus import ONLINE_CPUS, read_cpu_checkpoint
 from memqos.adapters.node.kubelet_config import find_node_config
 from memqos.adapters.node.kubelet_flags import (

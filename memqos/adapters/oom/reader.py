@@ -9,7 +9,7 @@ import os
 import zlib
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import ExitStack, suppress
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import IO, Any, Union, cast
 
 from attrs import frozen
@@ -21,9 +21,10 @@ from memqos.adapters.fs.files import (
     read_input,
     standard_input,
 )
+from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import Root, open_host
+from memqos.adapters.node.cgroup_mount import CGROUP_MOUNT
 from memqos.adapters.node.cgroups import (
-    CGROUP_MOUNT,
     OOM_FILES,
     SWAP_FILES,
     check_v2,
@@ -36,9 +37,15 @@ from memqos.cgroup.tree import TreeFiles
 from memqos.errors import HostIOError, InputError
 from memqos.formats.compression import GZIP_MAGIC
 from memqos.oom.action_log import ActionRecord, parse_actions
-from memqos.oom.candidates import ATTRIBUTES, parse_preferences, select_victim_in_tree
+from memqos.oom.candidates import (
+    ATTRIBUTES,
+    NO_GUARDS,
+    Guards,
+    parse_preferences,
+    select_victim_in_tree,
+)
 from memqos.oom.config import OOMConfig, parse_config
-from memqos.oom.layout import MAX_DEPTH, CgroupSelector, expand_selectors
+from memqos.oom.layout import MAX_DEPTH, CgroupSelector, Layout, detect_layout, expand_selectors
 from memqos.oom.recording import Sample, parse_sample
 from memqos.oom.victim import Preference, Selection
 from memqos.results import MissingInput, MissingInputError
@@ -116,9 +123,37 @@ def select_node_victim(
     """
     if config is None or isinstance(config, (str, Mapping)):
         config = parse_config(config)
-    host = open_host(root)
-    host.check()
-    return select_victim_in_tree(config, read_oom_tree(host), has_real_paths=not host.is_rounded)
+    return select_host_victim(open_host(root), config)
+
+
+def select_host_victim(
+    host: Host,
+    config: OOMConfig,
+    *,
+    root: str | None = None,
+    layout: Callable[[TreeFiles], Layout] = detect_layout,
+    guards: Guards = NO_GUARDS,
+    xattrs: bool = False,
+) -> Selection:
+    """Like `select_node_victim`, with the options of `read_oom_tree` and `select_victim_in_tree`.
+
+    `xattrs` is whether to read kill preferences from the cgroups' extended attributes.
+    """
+    if root is None:
+        host.check()
+    try:
+        return select_victim_in_tree(
+            config,
+            read_oom_tree(host, root=root),
+            layout=layout,
+            guards=guards,
+            attributes=partial(read_attributes, root or host.resolve(CGROUP_MOUNT))
+            if xattrs
+            else None,
+            has_real_paths=root is not None or not host.is_rounded,
+        )
+    except InputError as error:
+        raise error.locate(source=root or host.display(CGROUP_MOUNT)) from None
 
 
 def read_oom_tree(host: Root = "/", *, root: str | None = None) -> CgroupTree:

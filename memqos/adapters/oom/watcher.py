@@ -6,16 +6,26 @@ import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import suppress
 from functools import partial
+from pathlib import Path
 from typing import Final, NamedTuple
 
 from attrs import define, evolve, field
 
 from memqos.adapters.fs.files import read_file
-from memqos.adapters.node.cgroups import OOM_FILES, SWAP_FILES
+from memqos.adapters.fs.host import Host
+from memqos.adapters.node.cgroup_mount import CGROUP_MOUNT
+from memqos.adapters.node.cgroups import (
+    OOM_FILES,
+    SWAP_FILES,
+    check_v2,
+    read_tree,
+    require_cgroups,
+)
 from memqos.adapters.oom.kill import (
     CgroupGoneError,
     KillReport,
     contains_self,
+    find_kill_obstacle,
     kill_cgroup,
     open_target,
 )
@@ -122,7 +132,10 @@ class Watcher:
 
     def __attrs_post_init__(self) -> None:
         """Detect the layout, and raise InputError if it is ambiguous."""
-        self.layout = self.detect(list_layout_cgroups(self.mount))
+        try:
+            self.layout = self.detect(list_layout_cgroups(self.mount))
+        except InputError as error:
+            raise error.locate(source=self.mount) from None
 
     def startup_warnings(self) -> Iterator[Note]:
         """Yield warnings about OOM handler settings that will not work on this node.
@@ -308,3 +321,25 @@ def _with_attempt(
         processes=tuple(name for _, name in report.processes),
         error="; ".join(errors) or None,
     )
+
+
+def find_mount(host: Host, root: str | None, *, kill: bool) -> str:
+    """Return the directory of the cgroup tree to watch: `root`, or else the node's.
+
+    Raises:
+        HostIOError: It has no cgroup v2 tree, or `kill` is set and kills would fail.
+    """
+    mount = host.resolve(CGROUP_MOUNT) if root is None else root
+    check_v2(host, root=root)
+    if kill and (problem := find_kill_obstacle(mount)) is not None:
+        raise HostIOError(mount, f"cannot kill processes: {problem}")
+    require_cgroups(read_tree(host, OOM_FILES, root=mount, unreadable=lambda *_: None), mount)
+    return mount
+
+
+def require_reloadable(name: str | None) -> None:
+    """Raise InputError if an input that was read at startup cannot be read again."""
+    if name == "-":
+        raise InputError("standard input cannot be read again")
+    if name is not None and Path(name).is_fifo():  # it would now be empty, which is valid
+        raise InputError("a pipe cannot be read again", source=name)

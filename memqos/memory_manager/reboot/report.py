@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any
 
 from attrs import evolve, field, frozen
@@ -14,7 +14,7 @@ from memqos.memory_manager.reboot.forecast import Forecast, Placement, RebootOut
 from memqos.memory_manager.remediation.advice import Remedy
 from memqos.memory_manager.remediation.steps import NodeAccess
 from memqos.memory_manager.report import NodeContext
-from memqos.results import Command, MissingInput
+from memqos.results import MissingInput
 from memqos.serialize import document, pick
 
 
@@ -84,11 +84,7 @@ class RebootForecast:
         return document("RebootForecast", self.report.to_dict(fail_on), {"nodes": nodes})
 
 
-def report_forecasts(
-    nodes: Sequence[NodeForecast],
-    notes: Sequence[Note] = (),
-    command: Callable[[Remedy], Command] | None = None,
-) -> RebootForecast:
+def report_forecasts(nodes: Sequence[NodeForecast], notes: Sequence[Note] = ()) -> RebootForecast:
     """Combine forecasts. The report fails if kubelet may not start on any of the nodes.
 
     Otherwise, it is inconclusive if a forecast is missing or there are no nodes.
@@ -96,12 +92,11 @@ def report_forecasts(
     Args:
         nodes: The forecast of each node.
         notes: Notes about the set of nodes.
-        command: See `NodeContext.command`.
     """
     decisions = [node.forecast.decision for node in nodes if node.forecast]
     unchecked = [node.unchecked for node in nodes] or [Note("there is no node to forecast")]
     report = Report(
-        findings=[finding for node in nodes for finding in _findings(node, command)],
+        findings=[finding for node in nodes for finding in _findings(node)],
         skipped=[check for decision in decisions for check in decision.skipped],
         notes=[
             *notes,
@@ -113,13 +108,11 @@ def report_forecasts(
     return RebootForecast(tuple(nodes), report)
 
 
-def _findings(
-    node: NodeForecast, command: Callable[[Remedy], Command] | None
-) -> Iterator[Finding]:
+def _findings(node: NodeForecast) -> Iterator[Finding]:
     forecast = node.forecast
     if forecast is None or forecast.outcome is RebootOutcome.STARTS:
         return
-    context = NodeContext(access=node.access, source=node.checkpoint_path, command=command)
+    context = NodeContext(access=node.access, source=node.checkpoint_path)
     finding = Finding(
         rule=_RULES[forecast.outcome],
         message=sentence(forecast.detail),

@@ -43,6 +43,8 @@ class NodeAccess:
         recheck_helps: Whether running again as root on the node could provide more data.
         flag_fields: The KubeletConfiguration fields that must be changed with flags.
         is_talos: Whether the node runs Talos, which has no shell and no systemd.
+        program: The command that starts memqos.
+        arguments: The arguments with which memqos reads the same inputs again.
     """
 
     name: str | None = None
@@ -54,16 +56,16 @@ class NodeAccess:
     recheck_helps: bool = True
     flag_fields: frozenset[str] = frozenset()
     is_talos: bool = False
+    program: tuple[str, ...] = ("memqos",)
+    arguments: tuple[str, ...] = ()
 
 
-def plan_steps(remedy: Remedy, node: NodeAccess, command: Command | None = None) -> Advice:
+def plan_steps(remedy: Remedy, node: NodeAccess) -> Advice:
     """Expand a remedy into the commands and edits that apply it.
 
     Args:
         remedy: The result of `advise`.
         node: The paths and privileges to use in commands.
-        command: The command to show in the step that re-baselines the checkpoint or repeats the
-            check. If None, that step has only a description.
 
     Returns:
         The steps in order, including any drain and restart, and their side effects.
@@ -75,6 +77,7 @@ def plan_steps(remedy: Remedy, node: NodeAccess, command: Command | None = None)
     effects = remedy.side_effects
     if remedy.action is Action.INVESTIGATE:
         summary = "Confirm the cause before you change the node."
+        command = Command((*node.program, "validate-checkpoint", *node.arguments), needs_root=True)
         recheck = Step("Run the check on the node as root.", command)
         steps = [recheck] if remedy.needs_recheck and node.recheck_helps else []
     elif remedy.action is Action.CONFIGURE:
@@ -89,16 +92,15 @@ def plan_steps(remedy: Remedy, node: NodeAccess, command: Command | None = None)
             summary += " No running pod depends on it, so the node needs no drain."
     elif remedy.at_every_boot:
         summary = "Re-baseline the checkpoint before each start of kubelet."
-        steps = [_install_unit(command)]
+        steps = [_install_unit(node)]
     else:
         summary = "Re-baseline the checkpoint. Pods keep their NUMA assignments."
-        rebaseline = Step("Update the checkpoint. A backup is saved.", command)
-        steps = [_control("stop", node), rebaseline]
+        steps = [_control("stop", node), _rebaseline(remedy, node)]
         if node.local_copy is not None:
             steps.append(Step(f"Copy {node.local_copy} to {node.checkpoint} on the node."))
         steps.append(evolve(_control("start", node), always=True))  # even after a refusal
         if remedy.suggests_boot_unit:
-            steps.append(_install_unit(command))
+            steps.append(_install_unit(node))
     return Advice(remedy.type, summary, tuple(steps), effects)
 
 
@@ -121,11 +123,14 @@ def _talos_advice(remedy: Remedy, node: NodeAccess) -> Advice:
     return evolve(advice, steps=tuple(steps), side_effects=(*advice.side_effects, *effects))
 
 
-def _install_unit(rebaseline: Command | None) -> Step:
-    """Return the step that installs the boot unit, with the program that `rebaseline` runs."""
-    words = rebaseline.argv if rebaseline else ()
-    program = words[: words.index(_REBASELINE)] if _REBASELINE in words else ("memqos",)
-    command = Command((*program, _REBASELINE, "--print-unit"))
+def _rebaseline(remedy: Remedy, node: NodeAccess) -> Step:
+    tolerance = ("--drift-tolerance", remedy.tolerance) if remedy.tolerance else ()
+    argv = (*node.program, _REBASELINE, *node.arguments, *tolerance, "--write")
+    return Step("Update the checkpoint. A backup is saved.", Command(argv, node.needs_root))
+
+
+def _install_unit(node: NodeAccess) -> Step:
+    command = Command((*node.program, _REBASELINE, "--print-unit"))
     # The step has no command of its own, because printing the unit does not install it.
     return Step(
         f"For future boots, install memqos-rebaseline.service. To print it, run '{command}' as "

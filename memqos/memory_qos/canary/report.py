@@ -89,6 +89,7 @@ def measure_events(
     *,
     names: CgroupNames | None = None,
     subtrees: Collection[str] = ("/",),
+    interval_seconds: float | None = None,
 ) -> MeasuredEvents:
     """Measure throttling, limit hits, OOM kills, stalls and usage between two readings.
 
@@ -103,6 +104,7 @@ def measure_events(
         names: The result of `name_cgroups` for both readings. Defaults to the names in `pods`.
         subtrees: Report only these cgroups and their descendants. A finding can still name an
             ancestor as its cause.
+        interval_seconds: The interval that was requested. Defaults to the measured one.
 
     Returns:
         The findings, and the change in each cgroup and container.
@@ -132,9 +134,11 @@ def measure_events(
     measurement = measure_workloads(before, after, names, pods or (), subtrees)
     findings = map(names.add_subject, event_findings(deltas, subtrees=subtrees))
     report = Report(findings=findings, skipped=measurement.skipped)
+    if interval_seconds is None and measurement.window:
+        interval_seconds = round(measurement.window.seconds, 6)
     return MeasuredEvents(
         report=for_talos(report) if after.is_talos else report,
         deltas={path: delta for path, delta in deltas.items() if is_below(path, subtrees)},
         measurement=measurement,
-        interval_seconds=round(measurement.window.seconds, 6) if measurement.window else None,
+        interval_seconds=interval_seconds,
     )

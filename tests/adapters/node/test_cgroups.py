@@ -11,13 +11,13 @@ import pytest
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import open_host
+from memqos.adapters.node.cgroup_mount import read_mount
 from memqos.adapters.node.cgroups import (
     cgroup_of,
     read_cgroups,
     read_log_names,
     read_meminfo,
     read_mglru,
-    read_mount,
     read_tree,
 )
 from memqos.errors import HostIOError

@@ -17,10 +17,10 @@ from pyfakefs.fake_filesystem import FakeFilesystem
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node import checkpoint_writer as state_file
+from memqos.adapters.node.checkpoint_backups import list_backups
 from memqos.adapters.node.checkpoint_writer import (
     KubeletRunningError,
     StateFileError,
-    list_backups,
     remove_leftovers,
     replace_checkpoint,
 )

@@ -248,7 +248,7 @@ def test_suggested_repair_reads_the_same_node() -> None:
 
     steps = [step for item in result.json["findings"] for step in item["advice"]["steps"]]
     (argv,) = [step["argv"] for step in steps if "--write" in (step["argv"] or ())]
-    assert set(argv[2:]) == {str(root), "--kubelet-version", "1.36", "--write"}
+    assert argv[2:] == ["--root", str(root), "--kubelet-version", "1.36", "--write"]
 
 
 @pytest.mark.usefixtures("workstation", "kmsg")

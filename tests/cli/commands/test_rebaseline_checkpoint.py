@@ -298,3 +298,15 @@ def test_print_unit_refuses_a_hidden_executable(monkeypatch: pytest.MonkeyPatch)
 @pytest.mark.parametrize("option", ["--write", "--no-backup", "--drift-tolerance=x", "state.json"])
 def test_print_unit_rejects_an_argument_that_it_cannot_use(option: str) -> None:
     assert memqos("rebaseline-checkpoint", "--print-unit", option).code == 2
+
+
+def test_summary_counts_the_errors_that_a_refusal_shows() -> None:
+    result = memqos(
+        "rebaseline-checkpoint", Path(__file__).parents[3] / "examples/nodes/lost-dimm"
+    )
+
+    assert re.findall(r"error\[(.+)\]", result.out) == [
+        "rebaseline-refused",
+        "drift-exceeds-bound",
+    ]
+    assert result.out.endswith("2 errors, 0 warnings\n")

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from memqos._util import counted
 from memqos.adapters.node.checkpoint_reader import NodeInputs
-from memqos.memory_manager import RebaselineResult
+from memqos.memory_manager import CheckpointRebaseline, RebaselineResult, WriteResult
 from memqos.memory_manager.drift_cause import explain_drift
-from memqos.memory_manager.report import CheckpointRebaseline, WriteResult
 from memqos.memory_manager.rules import REBASELINE_REFUSED
 from memqos_cli.output.memory_manager.checkpoint import (
     drift_table,
@@ -26,14 +25,15 @@ def rebaseline_screen(result: CheckpointRebaseline, inputs: NodeInputs, *, wide:
     update, outcome = result.update, result.outcome
     return Screen(
         headline=_headline(update, outcome),
-        header=paragraph(sentence(outcome.refusal), indent=2) if outcome.refusal else "",
         body=sections(
             drift_table(update.decision, wide=wide),
             tolerance_text(update.decision, inputs.image),
             _changes_table(update) if wide and update.changes else "",
             _files_text(inputs, update, outcome),
         ),
-        findings=[item for item in result.report.findings if item.rule is not REBASELINE_REFUSED],
+        findings=sorted(
+            result.report.findings, key=lambda item: item.rule is not REBASELINE_REFUSED
+        ),
         describe=describe_finding,
         footer=paragraph(_status(inputs, update, outcome)),
     )

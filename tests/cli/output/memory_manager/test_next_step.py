@@ -13,7 +13,6 @@ from typing import Any
 import pytest
 
 from memqos.memory_manager.reasons import Reason
-from memqos_cli.output.memory_manager import next_step
 from tests.cli.commands.test_validate_checkpoint import SEEN, inputs
 from tests.support.fixes import first_fix
 from tests.support.program import memqos
@@ -287,7 +286,9 @@ def test_command_uses_the_full_path_if_memqos_is_not_on_path(
     monkeypatch.setattr(os, "access", lambda _path, mode: mode != os.W_OK)
     bin_directory, other = str(program.parent), str(tmp_path)
     monkeypatch.setenv("PATH", bin_directory if is_root and is_on_path else other)
-    monkeypatch.setattr(next_step, "_SYSTEM_PATH", bin_directory if is_on_path else other)
+    monkeypatch.setattr(
+        "memqos.adapters.program._SYSTEM_PATH", bin_directory if is_on_path else other
+    )
 
     options = ["--root", str(DRIFTED), "--drift-tolerance", "off", "-o", "json"]
     step = memqos_step(memqos("validate-checkpoint", *options).json)
@@ -339,6 +340,23 @@ def test_hidden_kernel_addresses_suggest_sudo(
 
     assert memqos_step(document)["command"] == f"memqos validate-checkpoint --root {root}"
     assert memqos_step(document)["needsRoot"]
+
+
+def test_suggested_repair_repeats_the_kubelet_flags(tmp_path: Path) -> None:
+    root = shutil.copytree(DRIFTED, tmp_path / "node")
+    (root / "var/lib/kubelet/config.yaml").write_text("kind: KubeletConfiguration")
+    flags = (
+        *("--memory-manager-policy", "Static"),
+        *("--reserved-memory", "0:memory=150Mi", "--reserved-memory", "1:memory=150Mi"),
+        *("--kube-reserved", "cpu=1,memory=250Mi", "--eviction-hard", "memory.available=50Mi"),
+        *("--feature-gates", "MemoryQoS=false"),
+    )
+    check = ("validate-checkpoint", "--root", root, *flags, "-o", "json")
+
+    _, *arguments = memqos_step(memqos(*check).json)["argv"]
+
+    assert memqos(*arguments, "-o", "json").json["written"]
+    assert memqos(*check).code == 0
 
 
 def test_fix_edits_the_flag_that_overrides_the_file(tmp_path: Path) -> None:

@@ -1,0 +1,69 @@
+"""Plan the reserved memory of a node."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from attrs import evolve
+
+from memqos.adapters.fs.host import Host
+from memqos.adapters.node.checkpoint_reader import (
+    is_talos,
+    read_node_access,
+    read_pod_names,
+    read_reservation_input,
+)
+from memqos.adapters.node.config_files import ConfigFiles
+from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.edits import fields_to_set_as_flags
+from memqos.memory_manager.remediation.reservation_plan import ReservationPlan, plan_reservation
+from memqos.memory_manager.remediation.steps import plan_steps
+
+
+def plan_node_reservation(
+    host: Host,
+    *,
+    reservations: Mapping[str, Any],
+    numa_nodes: Sequence[int] = (),
+    requests: Mapping[str, int] | None = None,
+    kubelet_version: int | None = None,
+    kubelet_config: Sequence[str] = (),
+    machine_info: str | None = None,
+    checkpoint: str | None = None,
+) -> tuple[ReservationPlan, str]:
+    """Return the result of `plan_reservation` for a node, and the source of its NUMA topology.
+
+    That function and `read_reservation_input` describe the arguments and the errors.
+    """
+    inputs, machine_source = read_reservation_input(
+        host,
+        kubelet_version=kubelet_version,
+        kubelet_config=kubelet_config,
+        machine_info=machine_info,
+        checkpoint=checkpoint,
+        with_checkpoint=bool(requests) and not (reservations or numa_nodes),
+    )
+    plan = plan_reservation(
+        inputs,
+        reservations=reservations,
+        numa_nodes=numa_nodes,
+        requests=requests,
+        pod_names=read_pod_names(host),
+    )
+    return _place_advice(plan, host, inputs.config, kubelet_config), machine_source
+
+
+def _place_advice(
+    plan: ReservationPlan, host: Host, config: KubeletConfig | None, names: Sequence[str]
+) -> ReservationPlan:
+    """Return the plan with the node's own files, flags and commands in its advice."""
+    advice = plan.advice
+    if advice is None:
+        return plan
+    if plan.rollout:
+        root_dir = config.root_dir if config and names else None
+        access = evolve(read_node_access(host, root_dir), is_talos=is_talos(host, config))
+        advice = plan_steps(plan.rollout, access)
+    files = ConfigFiles(host, names, fields_to_set_as_flags(config))
+    return evolve(plan, advice=files.place_edits(advice))

@@ -1,0 +1,73 @@
+"""Turn the result of a re-baseline into a report."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Any
+
+from attrs import evolve, frozen
+
+from memqos._util import sentence
+from memqos.findings import Finding, Note, Report, Severity
+from memqos.memory_manager import rules
+from memqos.memory_manager.remediation.rebaseline import RebaselineResult
+from memqos.memory_manager.report import CheckpointValidation, validation_fields
+from memqos.serialize import document, pick
+
+
+@frozen(kw_only=True)
+class WriteResult:
+    """The outcome of an attempt to replace the checkpoint.
+
+    Attributes:
+        written: Whether the file was replaced.
+        backup: The path of the backup, if one was saved.
+        refusal: The reason that memqos declined to write the file.
+        kubelet_may_run: Whether that reason is a kubelet that may be running.
+        notes: Problems that did not affect the checkpoint.
+    """
+
+    written: bool = False
+    backup: str | None = None
+    refusal: str | None = None
+    kubelet_may_run: bool = False
+    notes: tuple[Note, ...] = ()
+
+
+@frozen
+class CheckpointRebaseline:
+    """A re-baseline, and what became of it.
+
+    Attributes:
+        validation: The validation of the original file, under the re-baseline's tolerance.
+        update: The new checkpoint.
+        outcome: Whether it was written.
+    """
+
+    validation: CheckpointValidation
+    update: RebaselineResult
+    outcome: WriteResult
+
+    @property
+    def report(self) -> Report:
+        """The report, which fails only if the re-baseline was refused.
+
+        Otherwise, problems that a re-baseline does not repair are warnings.
+        """
+        report = self.validation.report + Report(notes=self.outcome.notes)
+        if self.outcome.refusal is None:
+            warnings = (evolve(item, severity=Severity.WARNING) for item in report.findings)
+            return evolve(report, findings=warnings)
+        refusal = Finding(rule=rules.REBASELINE_REFUSED, message=sentence(self.outcome.refusal))
+        return evolve(report, findings=(*report.findings, refusal))
+
+    def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
+        """Return the ``CheckpointRebaseline`` document. See `Report.failures` for `fail_on`."""
+        changes = () if self.outcome.refusal else self.update.changes
+        return document(
+            "CheckpointRebaseline",
+            self.report.to_dict(fail_on),
+            validation_fields(self.validation),
+            pick(self.outcome, "written backup"),
+            {"changes": [pick(change, "path recorded now") for change in changes]},
+        )
