@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from typing import NamedTuple
 
 from attrs import evolve, frozen
 
@@ -284,8 +285,7 @@ class ToleranceSource(StrEnum):
     UNDERIVABLE = "underivable"
 
 
-@frozen
-class Tolerance:
+class Tolerance(NamedTuple):
     """The effective drift tolerance.
 
     Attributes:

@@ -10,8 +10,6 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from attrs import evolve, frozen
-
 from memqos._util import parse_int
 from memqos.errors import InputError
 from memqos.formats import fields
@@ -27,8 +25,7 @@ _ZONE = re.compile(r"^Node (\d+), zone", re.MULTILINE)
 _LIMITS = re.compile(r"^\s+spanned\s+(\d+)$.*?^\s+start_pfn:\s+(\d+)$", re.MULTILINE | re.DOTALL)
 
 
-@frozen(kw_only=True)
-class Boot:
+class Boot(NamedTuple):
     """One boot of a node.
 
     Attributes:
@@ -101,7 +98,7 @@ def add_boot(boots: Iterable[Boot], boot: Boot) -> tuple[Boot, ...]:
             others.append(other)
         else:
             unknown = [name for name in _IMAGE_FIELDS if getattr(boot, name) is None]
-            boot = evolve(boot, **{name: getattr(other, name) for name in unknown})
+            boot = boot._replace(**{name: getattr(other, name) for name in unknown})
     return (*others, boot)[-MAX_BOOTS:]
 
 

@@ -38,8 +38,8 @@ BOOT = Boot(
     memory_bytes={0: 4 * GIB - 35 * MIB, 1: 4 * GIB},
 )
 #: The same machine with the image on node 1: 35 MiB have moved.
-EARLIER = evolve(
-    BOOT, boot_id="then", image_node=1, memory_bytes={0: 4 * GIB, 1: 4 * GIB - 35 * MIB}
+EARLIER = BOOT._replace(
+    boot_id="then", image_node=1, memory_bytes={0: 4 * GIB, 1: 4 * GIB - 35 * MIB}
 )
 
 
@@ -107,7 +107,7 @@ def test_moved_kernel_shifts_between_its_segment_sum_and_span() -> None:
 
 
 def test_placement_probability_is_the_share_of_memory() -> None:
-    boot = evolve(BOOT, memory_bytes={0: 4 * GIB - 40 * MIB, 1: 8 * GIB})
+    boot = BOOT._replace(memory_bytes={0: 4 * GIB - 40 * MIB, 1: 8 * GIB})
 
     forecast = forecast_reboot(make_inputs(boot), [boot])
 
@@ -126,10 +126,10 @@ def test_earlier_boot_gives_the_exact_kernel_footprint() -> None:
 @pytest.mark.parametrize(
     "other",
     [
-        evolve(EARLIER, kernel="6.11"),
-        evolve(EARLIER, image_node=0),
-        evolve(EARLIER, memory_bytes={0: 4 * GIB}),
-        evolve(EARLIER, memory_bytes={0: 8 * GIB, 1: 4 * GIB}),  # a module was taken out
+        EARLIER._replace(kernel="6.11"),
+        EARLIER._replace(image_node=0),
+        EARLIER._replace(memory_bytes={0: 4 * GIB}),
+        EARLIER._replace(memory_bytes={0: 8 * GIB, 1: 4 * GIB}),  # a module was taken out
     ],
     ids=["kernel", "place", "nodes", "memory"],
 )
@@ -216,14 +216,14 @@ def test_new_kernel_changes_memory_on_the_same_node(
 
 
 def test_nokaslr_gives_a_single_placement() -> None:
-    forecast = forecast_reboot(make_inputs(), [evolve(BOOT, image_moves=False)])
+    forecast = forecast_reboot(make_inputs(), [BOOT._replace(image_moves=False)])
 
     assert [item.numa_node for item in forecast.placements] == [0]
 
 
 def test_node_smaller_than_the_kernel_is_not_a_placement() -> None:
     sizes = {0: 4 * GIB, 1: 32 * MIB, 2: 0}
-    boot = evolve(BOOT, memory_bytes=sizes)
+    boot = BOOT._replace(memory_bytes=sizes)
 
     forecast = forecast_reboot(make_inputs(boot, checkpoint=None).with_new_checkpoint(), [boot])
 
@@ -239,7 +239,7 @@ def test_policy_none_is_unaffected_by_a_reboot() -> None:
 
 
 @pytest.mark.parametrize(
-    "boots", [[], [evolve(BOOT, image_node=None)], [EARLIER]], ids=["none", "hidden", "stale"]
+    "boots", [[], [BOOT._replace(image_node=None)], [EARLIER]], ids=["none", "hidden", "stale"]
 )
 def test_unknown_kernel_node_is_uncertain_without_a_tolerance(boots: list[Boot]) -> None:
     exact = forecast_reboot(make_inputs(), boots)
@@ -265,7 +265,7 @@ def test_boot_history_supplies_a_hidden_kernel_size() -> None:
 
 
 def test_single_numa_node_needs_no_boot_history() -> None:
-    boot = evolve(BOOT, memory_bytes={0: 4 * GIB})
+    boot = BOOT._replace(memory_bytes={0: 4 * GIB})
 
     assert forecast_reboot(make_inputs(boot), []).image_node == 0
 
@@ -285,7 +285,7 @@ def test_unmoved_kernel_never_reverses_the_verdict(tolerance: str | None) -> Non
             drift_tolerance=tolerance,
         )
         memory = {node.id: node.memory_bytes for node in now.machine.nodes}
-        boot = evolve(BOOT, image_node=min(memory, default=0), memory_bytes=memory)
+        boot = BOOT._replace(image_node=min(memory, default=0), memory_bytes=memory)
         forecast = forecast_reboot(now, [boot])
         for item in forecast.placements:
             if item.numa_node == boot.image_node:

@@ -1,7 +1,6 @@
 """Tests for the boot history and for locating the kernel image."""
 
 import pytest
-from attrs import evolve
 
 from memqos.memory_manager.iomem import parse_iomem
 from memqos.memory_manager.reboot.history import (
@@ -48,8 +47,8 @@ Node 1, zone    DMA32
 def test_history_round_trips() -> None:
     boots = (
         BOOT,
-        evolve(BOOT, boot_id="b", booted=None, image_bytes=None, image_parts_bytes=None),
-        evolve(BOOT, boot_id="c", image_node=None, image_moves=False),
+        BOOT._replace(boot_id="b", booted=None, image_bytes=None, image_parts_bytes=None),
+        BOOT._replace(boot_id="c", image_node=None, image_moves=False),
     )
 
     assert parse_boots(encode_boots(boots)) == BootRecord(boots, None)
@@ -72,7 +71,7 @@ def test_unknown_fields_are_ignored() -> None:
     ],
 )
 def test_damaged_line_is_skipped_with_a_warning(line: str, message: str) -> None:
-    last = evolve(BOOT, boot_id="b")
+    last = BOOT._replace(boot_id="b")
 
     record = parse_boots(f"{LINE}\n{line}\n{encode_boots([last])}")
 
@@ -90,15 +89,15 @@ def test_many_damaged_lines_give_one_warning() -> None:
 def test_add_boot_drops_the_oldest_and_replaces_duplicates() -> None:
     boots: tuple[Boot, ...] = ()
     for number in range(MAX_BOOTS + 5):
-        boots = add_boot(boots, evolve(BOOT, boot_id=str(number)))
-    updated = add_boot(boots, evolve(boots[-1], image_node=0))
+        boots = add_boot(boots, BOOT._replace(boot_id=str(number)))
+    updated = add_boot(boots, boots[-1]._replace(image_node=0))
 
     assert [boots[0].boot_id, boots[-1].boot_id, len(boots)] == ["5", "104", MAX_BOOTS]
     assert (updated[:-1], updated[-1].image_node) == (boots[:-1], 0)
 
 
 def test_unprivileged_update_keeps_the_recorded_kernel_image() -> None:
-    hidden = evolve(BOOT, image_bytes=None, image_parts_bytes=None, image_node=None)
+    hidden = BOOT._replace(image_bytes=None, image_parts_bytes=None, image_node=None)
 
     assert add_boot([BOOT], hidden) == (BOOT,)
     assert add_boot([hidden], BOOT) == (BOOT,)
