@@ -74,8 +74,9 @@ def test_gzipped_log_is_read(tmp_path: Path) -> None:
 
 def test_log_above_20_mb_is_read(tmp_path: Path) -> None:
     log = tmp_path / "kubelet.log"
-    line = b'I0311 08:14:07.551647    9120 kubelet.go:2412] "SyncLoop ADD" source="api" pods=[]\n'
-    log.write_bytes(line * 250_000 + (DATA / "journal.txt").read_bytes())
+    line = b'I0311 08:14:07.551647    9120 kubelet.go:2412] "SyncLoop ADD" source="api" pods=['
+    line += b'"default/web" ' * 70 + b"]\n"
+    log.write_bytes(line * 20_000 + (DATA / "journal.txt").read_bytes())
 
     assert log.stat().st_size > 20_000_000
     assert memqos("validate-checkpoint", log, "-o", "json").json["reason"] == "total-differs"

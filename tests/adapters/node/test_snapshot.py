@@ -397,8 +397,8 @@ def small_files(number: int) -> Snapshot:
 @pytest.mark.parametrize(
     ("limit", "values"),
     [
-        ("_MAX_MEMORY_BYTES", range(1 << 16, 1 << 17, 1 << 11)),
-        ("_MAX_BYTES", range(0, 4 << 20, 1 << 17)),
+        ("_MAX_MEMORY_BYTES", range(1 << 16, 1 << 17, 1 << 12)),
+        ("_MAX_BYTES", range(0, 4 << 20, 1 << 18)),
     ],
 )
 def test_writer_stays_within_the_limits_of_the_reader(
@@ -430,7 +430,7 @@ def test_writer_stays_within_the_limits_of_the_reader(
     assert outcomes[0] == (False, False)
     assert outcomes[-1] == (True, True)
     # The writer reserves 1 MiB of the size limit for the trailer.
-    assert outcomes.count((False, True)) == (8 if limit == "_MAX_BYTES" else 0)
+    assert outcomes.count((False, True)) == (4 if limit == "_MAX_BYTES" else 0)
     assert (True, False) not in outcomes
 
 

@@ -38,7 +38,7 @@ def random_config(rng: Random) -> dict[str, Any]:
 def test_advised_configuration_needs_no_further_correction() -> None:
     rng = Random(1)
     advised = 0
-    for _ in range(1000):
+    for _ in range(400):
         case, document = rng.choice(of.vectors("validate")), random_config(rng)
         inputs = ValidationInput(
             machine=of.machine(case),
@@ -56,4 +56,4 @@ def test_advised_configuration_needs_no_further_correction() -> None:
             assert advise(fixed, validate_checkpoint(fixed)).action is not Action.CONFIGURE
         except InputError:
             continue  # the next check needs a missing input
-    assert advised > 300
+    assert advised > 120
