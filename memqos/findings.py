@@ -8,8 +8,8 @@ from typing import Any
 
 from attrs import Factory, evolve, field, frozen
 
-from memqos._util import StrEnum
-from memqos.errors import MemqosError
+from memqos._util import StrEnum, nearest
+from memqos.errors import InputError, MemqosError
 from memqos.results import (
     Advice,
     AdviceType,
@@ -329,10 +329,14 @@ class Report:
             fail_on: Finding codes and minimum severities, such as ``["warning"]``.
 
         Raises:
+            InputError: A severity is misspelled, as in ``warnings``.
             TypeError: `fail_on` is one string instead of a collection.
         """
         if isinstance(fail_on, str):
             raise TypeError(f"fail_on is of type str; expected a list such as ['{fail_on}']")
+        for name in set(fail_on).difference(Severity):
+            if level := nearest(name.lower(), Severity, 0.7):
+                raise InputError(f"fail_on: {name!r} is not a severity; did you mean {level}?")
         selectors = {Severity.ERROR, *fail_on}
         return tuple(finding for finding in self.findings if finding.matches(selectors))
 

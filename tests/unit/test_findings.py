@@ -3,6 +3,8 @@
 import pytest
 
 from memqos import Finding, Report, Severity, Status
+from memqos.catalog import RULES
+from memqos.errors import InputError
 from memqos.findings import Note
 from memqos.kubelet.rules import FACTOR_RANGE
 from memqos.memory_qos.rules import MIN_EQUALS_MAX
@@ -39,6 +41,16 @@ def test_status_follows_the_verdict_rule(
 ) -> None:
     assert report.status(fail_on) is status
     assert report.to_dict(fail_on)["status"] == status
+
+
+@pytest.mark.parametrize("name", ["warnings", "Warning", "warn", "INFO"])
+def test_misspelled_severity_is_rejected_instead_of_being_ignored(name: str) -> None:
+    with pytest.raises(InputError, match="did you mean"):
+        Report(findings=[WARNING]).status([name])
+
+
+def test_no_code_is_taken_for_a_misspelled_severity() -> None:
+    assert Report().status(RULES) is Status.OK
 
 
 def test_one_string_for_fail_on_is_rejected_instead_of_being_split() -> None:
