@@ -16,6 +16,7 @@ from memqos.adapters.repository.kustomize import KustomizationLoader, Patch
 from memqos.errors import HostIOError, InputError
 from memqos.findings import Finding, Location, Note, Report, expand_findings
 from memqos.formats.documents import Document, parse_documents
+from memqos.formats.fields import lookup
 from memqos.manifests.custom_resources import find_resources
 from memqos.manifests.kustomization import iterate_containers
 from memqos.manifests.objects import APIObject
@@ -163,12 +164,11 @@ def _parse(text: str) -> list[Document]:
 
 
 def _name(document: Document) -> str:
-    metadata = document.data.get("metadata") if isinstance(document.data, dict) else None
-    return str(metadata.get("name")) if isinstance(metadata, dict) else ""
+    return str(lookup(document.data, "metadata", "name") or "")
 
 
 def _kind(document: Document) -> object:
-    return document.data.get("kind") if isinstance(document.data, dict) else None
+    return lookup(document.data, "kind")
 
 
 def _nearest_name(documents: Sequence[Document], pod: Pod) -> Document | None:
@@ -209,11 +209,14 @@ def _container_line(
             else None
         )
     for path, item in iterate_containers(document.data):
-        if item.get("name") == container and (
-            not with_memory or "'memory'" in str(item.get("resources"))
-        ):
+        if item.get("name") == container and (not with_memory or _sets_memory(item)):
             return document.locate(f"{path}.resources")
     return None
+
+
+def _sets_memory(container: object) -> bool:
+    amounts = (lookup(container, "resources", key) for key in ("requests", "limits"))
+    return any(isinstance(item, dict) and "memory" in item for item in amounts)
 
 
 def _locate_in_config(texts: Mapping[str, str], settings: Sequence[str]) -> Location:

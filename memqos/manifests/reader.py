@@ -45,7 +45,6 @@ from memqos.versions import DEFAULT_KUBELET
 
 #: A node about which nothing is known.
 ANY_NODE = NodeFacts()
-NO_WORKLOADS = "no pods or workloads in the manifests"
 _T = TypeVar("_T")
 _MAX_LISTED = 5
 # A terminal truncates long messages, so a long list is split into several notes.
@@ -265,20 +264,21 @@ class ManifestReader:
         names = self.pod_nodes
         return names.pop() if len(names) == 1 else None
 
-    def report(self, *, has_pods: bool = True) -> Report:
+    def report(self, *, has_pods: bool = True, may_be_empty: bool = False) -> Report:
         """Report invalid workloads, and what was assumed or left out.
 
         Call this after exhausting `workloads`.
 
         Args:
             has_pods: False if there are no pods to check, which makes the report inconclusive.
+            may_be_empty: Whether to omit the note about manifests without workloads.
         """
         no_pods = Note("the manifests define no pods to check", MissingInput.MANIFESTS_WITH_PODS)
         if self.pod_nodes and self._node.name not in (None, *self.pod_nodes):
             message = f"the manifests define no pods on node {self._node.name}"
             no_pods = Note(message, MissingInput.NODE_NAME)
         left_out = set(self._left_out_notes())
-        notes = self._input_notes(has_totals=True)
+        notes = self._input_notes(has_totals=True, may_be_empty=may_be_empty)
         return Report(
             findings=self._findings(),
             skipped=self.skipped_checks(),
@@ -297,9 +297,9 @@ class ManifestReader:
             for error in workload.unknown_fields:
                 yield str(error.locate(source=workload.source))
 
-    def _input_notes(self, *, has_totals: bool) -> Iterator[str]:
-        if not self._workloads:
-            yield NO_WORKLOADS
+    def _input_notes(self, *, has_totals: bool, may_be_empty: bool = False) -> Iterator[str]:
+        if not self._workloads and not may_be_empty:
+            yield "no pods or workloads in the manifests"
         yield from self._object_notes()
         yield from self._file_notes()
         yield from self._left_out_notes()

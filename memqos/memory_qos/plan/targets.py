@@ -14,7 +14,7 @@ from memqos.findings import Finding, Report
 from memqos.kubelet.config import KubeletConfig
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod
-from memqos.manifests.reader import NO_WORKLOADS, ManifestReader
+from memqos.manifests.reader import ManifestReader
 from memqos.manifests.workload import Workload, replicate
 from memqos.memory_qos.inputs import with_stated_version
 from memqos.memory_qos.model import Plan
@@ -203,8 +203,6 @@ def _input_report(targets: Mapping[str, ManifestReader], *, has_pods: bool) -> R
     has_pods = has_pods or any(reader.has_invalid for reader in targets.values())
     report = Report()
     for name, reader in targets.items():
-        report += reader.report(has_pods=has_pods or bool(name))
-    if len(targets) == 1:
-        return report
-    # A target that renders no pods is normal.
-    return evolve(report, notes=(note for note in report.notes if note.message != NO_WORKLOADS))
+        # Among several targets, one that renders no pods is normal.
+        report += reader.report(has_pods=has_pods or bool(name), may_be_empty=len(targets) > 1)
+    return report
