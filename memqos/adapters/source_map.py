@@ -63,6 +63,8 @@ class SourceMap:
         fields = [name for edit in finding.advice.edits for name in edit.fields]
         is_current = finding.evidence.get("config") == "current"
         config = self.current_config if is_current else self.config
+        if is_current and not config:  # from a node or a pipe; the proposed file is not at fault
+            return None
         if finding.pod is None and config:
             return _locate_in_config(config, [*filter(None, [finding.setting]), *fields])
         # A pod-level finding points at the container that its fix changes.

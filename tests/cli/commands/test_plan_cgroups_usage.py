@@ -141,3 +141,15 @@ def test_running_pods_in_a_directory_are_not_reported_as_checked(tmp_path: Path)
 
     unchecked = [note["needs"] for note in result.json["notes"] if note["unchecked"]]
     assert (result.code, unchecked) == (3, ["running-pods"])
+
+
+def test_error_in_a_piped_configuration_does_not_point_to_the_proposed_one(tmp_path: Path) -> None:
+    current = {"kind": "KubeletConfiguration", "memoryThrottlingFactor": 1.9}
+    proposed = tmp_path / "next.json"
+    proposed.write_text(json.dumps({**current, "memoryThrottlingFactor": 0.9}))
+    options = ("--kubelet-config", "-", "--diff", proposed, "-o", "json")
+
+    result = memqos("plan-cgroups", *options, stdin=json.dumps(current).encode())
+
+    (error,) = (item for item in result.json["findings"] if item["code"] == "factor-range")
+    assert error["location"] is None
