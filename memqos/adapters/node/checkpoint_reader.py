@@ -200,7 +200,7 @@ def read_node_inputs(
         checkpoint_path=path,
         checkpoint_file=file,
         node_checkpoint="/" + locate_checkpoint(read_recorded_root_dir(host) or root_dir),
-        is_copy=checkpoint is None and not is_live,
+        is_copy=not is_live and (checkpoint is None or _is_in_snapshot(host, checkpoint)),
         node_name=read_node_name(host) if is_own and not is_remote else None,
         unit=None if is_remote else find_unit(host),
         pod_names=read_pod_names(host),
@@ -301,6 +301,12 @@ def _is_live(host: Host, checkpoint: str | None, root_dir: str) -> bool:
     if checkpoint is None:
         return host.root == "/" or host.exists(f"{root_dir}/pods".lstrip("/"))
     return checkpoint != "-" and os.path.isdir(os.path.join(os.path.dirname(checkpoint), "pods"))
+
+
+def _is_in_snapshot(host: Host, checkpoint: str) -> bool:
+    """Return whether a path names the checkpoint of a node other than this machine."""
+    own = os.path.join(host.root, locate_checkpoint(DEFAULT_ROOT_DIR))
+    return host.root != "/" and os.path.abspath(checkpoint) == os.path.abspath(own)
 
 
 def _find_machine(

@@ -375,6 +375,15 @@ def test_fix_edits_the_flag_that_overrides_the_file(tmp_path: Path) -> None:
     assert step in result.out
 
 
+@pytest.mark.parametrize("name", ["corrupt", "drifted"])
+def test_checkpoint_named_in_a_snapshot_is_still_a_copy(name: str) -> None:
+    root, path = ROOT / "examples/nodes" / name, "/var/lib/kubelet/memory_manager_state"
+
+    result = memqos("validate-checkpoint", f"{root}{path}", "--root", root)
+
+    assert f" {path} " in result.out  # The file on the node is moved or replaced.
+
+
 def test_command_for_an_archive_targets_the_node(tmp_path: Path) -> None:
     node = Path("examples/nodes/drifted")
     archive = shutil.make_archive(str(tmp_path / "node"), "tar", node)
