@@ -110,8 +110,8 @@ def measure_events(
         The findings, and the change in each cgroup and container.
 
     Raises:
-        InputError: The subtrees have no counters, the readings are out of order, or a file is
-            malformed.
+        InputError: The subtrees have no counters, the readings are the same or out of order, or a
+            file is malformed.
 
     Example:
         >>> from memqos.cgroup import CgroupFiles, CgroupTree
@@ -125,6 +125,8 @@ def measure_events(
     """
     require_type(before, CgroupTree, "before")
     require_type(after, CgroupTree, "after")
+    if before.captured_at is not None and before == after:
+        raise InputError("both captures are the same; pass an earlier and a later one")
     selected = before.below(subtrees), after.below(subtrees)
     if all(_COUNTER_FILES.isdisjoint(item.files) for tree in selected for item in tree.cgroups):
         raise InputError("no cgroup has memory.events or memory.pressure")

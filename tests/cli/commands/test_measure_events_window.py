@@ -119,6 +119,12 @@ def test_swapped_captures_exit_3(tmp_path: Path) -> None:
     assert (result.code, "wrong order" in result.err) == (3, True)
 
 
+def test_one_capture_passed_twice_exits_3(tmp_path: Path) -> None:
+    only = capture(tmp_path, 0)
+
+    assert memqos(*between(only, only)).code == 3
+
+
 def test_kills_of_replaced_containers_are_kept_at_pod_level(tmp_path: Path) -> None:
     before = capture(tmp_path, 0, containers=("app", "proxy"))
     after = capture(tmp_path, 60, containers=("app", "proxy"), kills=3)

@@ -12,6 +12,7 @@ import tarfile
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
@@ -123,7 +124,9 @@ def outcome(command: list[str], root: Path) -> tuple[int, Any]:
         root_arguments = [root]
     elif command[0] == "measure-events":
         root_arguments = ["--before", root, "--after", root]
-    result: CommandResult = memqos(*command, *root_arguments, "-o", "json")
+    # Without its time, a snapshot can be compared with itself, as a directory can.
+    with patch("memqos.adapters.node.cgroups.read_capture_time", return_value=None):
+        result: CommandResult = memqos(*command, *root_arguments, "-o", "json")
     if not result.out:
         assert result.err.count("\n") == 1
         return result.code, None
