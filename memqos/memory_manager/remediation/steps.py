@@ -95,7 +95,7 @@ def plan_steps(remedy: Remedy, node: NodeAccess) -> Advice:
         steps = [_install_unit(node)]
     else:
         summary = "Re-baseline the checkpoint. Pods keep their NUMA assignments."
-        steps = [_control("stop", node), _rebaseline(remedy, node)]
+        steps = [*_save_piped_input(node), _control("stop", node), _rebaseline(remedy, node)]
         if node.local_copy is not None:
             steps.append(Step(f"Copy {node.local_copy} to {node.checkpoint} on the node."))
         steps.append(evolve(_control("start", node), always=True))  # even after a refusal
@@ -127,6 +127,13 @@ def _rebaseline(remedy: Remedy, node: NodeAccess) -> Step:
     tolerance = ("--drift-tolerance", remedy.tolerance) if remedy.tolerance else ()
     argv = (*node.program, _REBASELINE, *node.arguments, *tolerance, "--write")
     return Step("Update the checkpoint. A backup is saved.", Command(argv, node.needs_root))
+
+
+def _save_piped_input(node: NodeAccess) -> Iterator[Step]:
+    # Otherwise, the command would wait for its input while kubelet is stopped.
+    for name in node.arguments:
+        if name in ("-", "/dev/stdin") or name.startswith("/dev/fd/"):
+            yield Step(f"Save the piped input to a file, and use its name instead of '{name}'.")
 
 
 def _install_unit(node: NodeAccess) -> Step:

@@ -415,3 +415,15 @@ def test_fix_for_piped_configuration_uses_its_syntax(
 
     assert f"Set in kubelet's {target}:" in result.out
     assert ("reserved-memory=0:" in result.out) == (target == "flags")
+
+
+def test_piped_input_is_saved_before_kubelet_is_stopped() -> None:
+    node = ROOT / "examples/nodes/drifted"
+    config = (node / "var/lib/kubelet/config.yaml").read_bytes()
+    command = ("validate-checkpoint", "--root", node, "--kubelet-config", "-", "-o", "json")
+
+    (finding,) = memqos(*command, stdin=config).json["findings"]
+
+    first, *others = finding["advice"]["steps"]
+    assert "instead of '-'" in first["description"]
+    assert any("--kubelet-config - " in str(step["command"]) for step in others)
