@@ -7,7 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from functools import cache, lru_cache
-from typing import NamedTuple
+
+from attrs import frozen
 
 from memqos._util import nearest
 from memqos.kubelet._gate_table import KNOWN_GATES
@@ -20,7 +21,8 @@ DRIFT_TOLERANCE_GATE = "MemoryManagerDriftTolerance"
 _STAGE_GATES = {"AllAlpha": "a", "AllBeta": "b"}
 
 
-class FeatureGates(NamedTuple):
+@frozen
+class FeatureGates:
     """The effective feature gates of a configuration.
 
     Attributes:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import NamedTuple
 
 from attrs import evolve, frozen
 
@@ -285,7 +284,8 @@ class ToleranceSource(StrEnum):
     UNDERIVABLE = "underivable"
 
 
-class Tolerance(NamedTuple):
+@frozen
+class Tolerance:
     """The effective drift tolerance.
 
     Attributes:

@@ -264,7 +264,7 @@ def test_snapshot_argument_is_the_same_as_root(command: str, snapshot: str) -> N
 
     result = memqos(command, snapshot)
 
-    assert (result.code, result.out) == (expected.code, expected.out.replace("--root ", ""))
+    assert (result.code, result.out) == (expected.code, expected.out)
 
 
 def test_snapshot_argument_and_pods_cannot_both_be_standard_input() -> None:

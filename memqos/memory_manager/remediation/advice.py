@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from typing import NamedTuple
 
 from attrs import evolve, field, frozen
 
@@ -82,7 +81,8 @@ class Action(StrEnum):
     INVESTIGATE = "look"
 
 
-class WhatIf(NamedTuple):
+@frozen
+class WhatIf:
     """The verdict for an alternative ``memory-drift-tolerance``."""
 
     option: str
