@@ -35,6 +35,7 @@ _MAX_PROCS_BYTES = 64 * 1024 * 1024  # Linux has at most 4 million processes
 # Cgroups can be nested beyond PATH_MAX (4,096 bytes). This leaves space for two more components.
 _MAX_PATH_BYTES = 3_500
 _WAIT_SECONDS = 5.0
+_PIDFD_OPEN = 434
 _PROCESS_MRELEASE = 448
 
 
@@ -261,10 +262,18 @@ def _wait_until_empty(events: int, deadline: float) -> bool:
     return True
 
 
+def _open_pidfd(pid: int) -> int:
+    """Call pidfd_open(2). Some builds of Python, such as conda's, lack ``os.pidfd_open``."""
+    descriptor: int = ctypes.CDLL(None, use_errno=True).syscall(_PIDFD_OPEN, pid, 0)
+    if descriptor < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return descriptor
+
+
 def _wait_for_exit(pid: int, deadline: float) -> bool:
     """Wait for a process to exit; return False on timeout, or if its PID was reused."""
     try:
-        descriptor = os.pidfd_open(pid)
+        descriptor = _open_pidfd(pid)
     except OSError as error:
         # EINVAL: it was reaped, but its pid still names a process group (Linux 6.12).
         return error.errno in (errno.ESRCH, errno.EINVAL)
@@ -296,7 +305,7 @@ def _release(pids: Iterable[int]) -> None:
     libc = ctypes.CDLL(None)
     for pid in pids:
         with suppress(OSError):  # the process has exited
-            descriptor = os.pidfd_open(pid)
+            descriptor = _open_pidfd(pid)
             # A reused PID is harmless: the call fails unless the process is dying.
             libc.syscall(_PROCESS_MRELEASE, descriptor, 0)
             os.close(descriptor)

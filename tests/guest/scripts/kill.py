@@ -50,7 +50,6 @@ SYSTEM_CALLS = {
     "write",
     "pread",
     "poll",
-    "pidfd_open",
     "close",
 }
 
@@ -104,8 +103,10 @@ class RaceInjector:
     def __exit__(self, *_: object) -> None:
         sys.setprofile(None)
 
-    def _see(self, _frame: FrameType, event: str, function: Any) -> None:
-        if event != "c_call" or function.__name__ not in SYSTEM_CALLS:
+    def _see(self, frame: FrameType, event: str, function: Any) -> None:
+        is_builtin = event == "c_call" and function.__name__ in SYSTEM_CALLS
+        uses_ctypes = event == "call" and frame.f_code.co_name == "_open_pidfd"
+        if not (is_builtin or uses_ctypes):
             return
         if self._left == 0:
             sys.setprofile(None)
