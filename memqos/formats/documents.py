@@ -214,11 +214,28 @@ def _parse_json(text: str, source: str) -> list[Document] | None:
             data, end = decoder.raw_decode(text, start)
         except (ValueError, RecursionError):
             return None
+        if _is_too_deep(data):  # The YAML parser then reports the line.
+            return None
         locate = _json_locator(text[start:end], line)
         is_large = end - start > _LARGE_JSON_BYTES
         documents.append(Document(data, len(documents) + 1, line, locate, locate_is_slow=is_large))
         line += text.count("\n", start, end)
     return documents
+
+
+def _is_too_deep(data: object) -> bool:
+    """Check the nesting, which the decoder's own limit no longer bounds in Python 3.14."""
+    level: list[Any] = [[data]]
+    for _ in range(MAX_DEPTH + 2):
+        level = [
+            child
+            for parent in level
+            for child in (parent.values() if isinstance(parent, dict) else parent)
+            if isinstance(child, (dict, list))
+        ]
+        if not level:
+            return False
+    return True
 
 
 def _reject_constant(name: str) -> None:

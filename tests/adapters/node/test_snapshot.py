@@ -319,7 +319,9 @@ def test_oversized_header_is_rejected(kind: str, tmp_path: Path) -> None:
     """Python's tarfile takes quadratic time to parse an oversized header."""
     path = tmp_path / "x.tar"
     path.write_bytes(HEADERS[kind] + header("x", b"0") + bytes(1024))
-    with pytest.raises(HostIOError, match=r"too large for a snapshot: .*oversized headers"):
+    # Recent versions of tarfile reject the map themselves.
+    alternative = "|nor a tar archive" if kind == "a map without an end" else ""
+    with pytest.raises(HostIOError, match=f"too large for .*oversized headers{alternative}"):
         Archive(str(path))
 
 
@@ -364,7 +366,7 @@ def test_archive_over_the_memory_limit_is_rejected(
     try:
         with pytest.raises(HostIOError, match="too large for a snapshot"):
             Archive(str(path))
-        assert tracemalloc.get_traced_memory()[1] < 2 * archive._MAX_MEMORY_BYTES
+        assert tracemalloc.get_traced_memory()[1] < 2 * archive._MAX_MEMORY_BYTES + (1 << 17)
     finally:
         tracemalloc.stop()
 

@@ -155,6 +155,7 @@ with progress_bar():
     return text
 
 
+TO_A_FILE = "import tempfile; file = tempfile.TemporaryFile(); os.dup2(file.fileno(), 1)"
 FOREGROUND = "os.setsid(); fcntl.ioctl(2, termios.TIOCSCTTY, 0)"
 BACKGROUND = f"{FOREGROUND}; os.fork() and os._exit(bool(os.wait()[1])); os.setpgid(0, 0)"
 
@@ -166,7 +167,7 @@ BACKGROUND = f"{FOREGROUND}; os.fork() and os._exit(bool(os.wait()[1])); os.setp
         pytest.param(BACKGROUND, False, id="background"),
         pytest.param("tty.setcbreak(2)", False, id="pager-or-password-prompt"),
         pytest.param("os.dup2(os.pipe()[1], 1); write('row')", False, id="output-to-a-pipe"),
-        pytest.param("os.dup2(os.memfd_create(''), 1); write('row')", True, id="output-to-a-file"),
+        pytest.param(f"{TO_A_FILE}; write('row')", True, id="output-to-a-file"),
     ],
 )
 def test_bar_is_drawn_only_if_nothing_else_uses_the_terminal(setup: str, is_drawn: bool) -> None:

@@ -135,7 +135,7 @@ def test_recursive_alias_raises() -> None:
         parse_error(text)
 
 
-@pytest.mark.parametrize("depth", [5_000, 100_000])
+@pytest.mark.parametrize("depth", [500, 5_000, 100_000])
 def test_deep_nesting_raises(depth: int) -> None:
     parse_error("[" * depth)
     parse_error("[" * depth + "]" * depth)
