@@ -259,3 +259,12 @@ def test_copied_cgroups_with_new_inodes_are_not_treated_as_recreated(tmp_path: P
     assert {delta.state for delta in measured.deltas.values()} == {CgroupState.SAME}
     findings = measured.report.findings
     assert any("throttled" in finding.codes for finding in findings)
+
+
+@pytest.mark.parametrize(("version", "is_noted"), [("v1.36.0", True), ("v1.37.0", False)])
+def test_factor_in_configz_is_ambiguous_only_before_1_37(version: str, is_noted: bool) -> None:
+    configz = {"kubeletconfig": {"memoryThrottlingFactor": 0.9}}
+
+    plan = memory_qos.plan_cgroups(configz, node_object("a", version))
+
+    assert any("configz" in note.message for note in plan.report.notes) == is_noted

@@ -11,6 +11,7 @@ from memqos.errors import InputError, require_booleans
 from memqos.findings import Finding, Note, Report
 from memqos.kubelet import rules as kubelet_rules
 from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.distributions import CONFIGZ_FACTOR_NOTE
 from memqos.kubelet.edits import redirect_to_flags
 from memqos.kubelet.rules import SWAP_REFUSED
 from memqos.manifests import NodeFacts
@@ -31,6 +32,7 @@ from memqos.memory_qos.plan.side_effects import SideEffectCache, with_side_effec
 from memqos.memory_qos.plan.values import plan_files
 from memqos.results import KUBELET_CONFIGURATION, Advice, AdviceType, MissingInput, SkippedCheck
 from memqos.suppressions import suppress_for_pods
+from memqos.versions import Feature, kubelet_has
 
 
 def plan_cgroups(
@@ -111,7 +113,7 @@ def plan_cgroups(
             evolve(item, advice=redirect_to_flags(item.advice, kubelet.flag_fields))
             for item in findings
         )
-    notes = (*settings.notes, *map(Note, kubelet.notes))
+    notes = (*settings.notes, *_config_notes(kubelet, None if requested_version else node))
     if not has_config:
         notes += (Note("kubelet's defaults are assumed", MissingInput.KUBELET_CONFIG),)
     if requested_version is None and node.kubelet_version is not None:
@@ -120,6 +122,15 @@ def plan_cgroups(
     if use_ignores:
         report = suppress_for_pods(report, active, rules.CODES)
     return evolve(plan, pods=active, version_assumed=settings.version_assumed, report=report)
+
+
+def _config_notes(config: KubeletConfig, node: NodeFacts | None) -> Iterator[Note]:
+    """Yield the parser's assumptions, except one that the node's own version settles."""
+    version = node.minor_version if node else None
+    has_no_default = version is not None and kubelet_has(version, Feature.MEMORY_QOS_BETA)
+    for text in config.notes:
+        if not (has_no_default and text == CONFIGZ_FACTOR_NOTE):
+            yield Note(text)
 
 
 def _version_note(node: NodeFacts) -> Note:
