@@ -160,3 +160,15 @@ class HostIOError(MemqosError):
         self.path = path
         self.message = message
         self.errno = errno
+
+
+class NodeRequestError(HostIOError):
+    """A request to a kubelet through the API server failed.
+
+    Attributes:
+        cause: The failure without the node's name and address.
+    """
+
+    def __init__(self, path: str, message: str, cause: str) -> None:
+        super().__init__(path, message)
+        self.cause = cause

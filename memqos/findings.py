@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Any
@@ -9,7 +10,7 @@ from typing import Any
 from attrs import Factory, evolve, field, frozen
 
 from memqos._util import StrEnum, nearest
-from memqos.errors import InputError, MemqosError
+from memqos.errors import InputError, MemqosError, NodeRequestError
 from memqos.results import (
     Advice,
     AdviceType,
@@ -242,18 +243,36 @@ class Note:
         needs: The input that would make the note unnecessary, if there is one.
         is_essential: Whether the verdict is misleading without the note, so that even quiet
             output must show it.
+        cause: The fact without the names that differ between nodes, if `message` has any. A
+            report on several nodes shows the notes that have the same cause once.
     """
 
     message: str
     needs: MissingInput | None = None
     is_essential: bool = field(default=False, kw_only=True)
+    cause: str | None = field(default=None, kw_only=True, eq=False)
+
+    @classmethod
+    def for_file(cls, path: str, problem: str) -> Note:
+        """Describe a problem with one of a node's files."""
+        return cls(f"{path}: {problem}", cause=f"{posixpath.basename(path)}: {problem}")
 
     @classmethod
     def from_error(cls, error: MemqosError) -> Note:
         """Describe input that could not be read or understood."""
         if isinstance(error, (MissingFileError, MissingInputError)):
             return cls(str(error), error.needs)
-        return cls(str(error))
+        return cls(str(error), cause=error.cause if isinstance(error, NodeRequestError) else None)
+
+
+def group_notes(notes: Iterable[tuple[str, Note]]) -> Iterator[tuple[list[str], Note]]:
+    """Group (node name, note) pairs by cause. Yield each group's nodes and its first note."""
+    groups: dict[Note, tuple[list[str], Note]] = {}
+    for node, note in notes:
+        key = evolve(note, message=note.cause or note.message)
+        nodes, _ = groups.setdefault(key, ([], note))
+        nodes.append(node)
+    return iter(groups.values())
 
 
 def merge_findings(findings: Iterable[Finding]) -> tuple[Finding, ...]:

@@ -185,7 +185,7 @@ class Checker:
     def _has(self, arg: Node) -> Type:
         if unwrap(arg).data != "member_dot":
             message = "invalid argument to has() macro"
-            raise CompileError(message, arg.meta.start_pos, hints.for_syntax("", 0, message))
+            raise CompileError(message, arg.meta.start_pos, hints.HAS_VALUE)
         self.check(arg)
         return BOOL
 

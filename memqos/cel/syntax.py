@@ -75,7 +75,7 @@ class Source:
         """Describe the unexpected input at an offset."""
         word = re.match(r"\w+|.", self.text[offset:])
         message = f"Syntax error: unexpected {repr(word[0]) if word else 'end of expression'}"
-        return CompileError(message, offset, hints.for_syntax(self.text, offset, message))
+        return CompileError(message, offset, hints.for_syntax(self.text, offset))
 
     def _simplify(self) -> None:
         """Remove redundant grammar nodes from a syntax tree, and fill in missing positions."""

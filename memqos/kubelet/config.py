@@ -119,6 +119,8 @@ class KubeletConfig:
         notes: Assumptions made and input skipped during parsing.
         is_partial: Whether kubelet may have settings that the input does not show.
         is_talos: Whether the source is a Talos machine configuration or resource.
+        shows_defaults: Whether the source lists kubelet's defaults as if they were set, as
+            ``/configz`` does.
         unspecified_fields: The Memory Manager fields that a partial input does not specify.
     """
 
@@ -160,6 +162,7 @@ class KubeletConfig:
     unspecified_fields: tuple[str, ...] = ()
     is_partial: bool = False
     is_talos: bool = field(default=False, eq=False)
+    shows_defaults: bool = field(default=False, eq=False)
 
     @property
     def memory_available(self) -> str | None:

@@ -27,16 +27,11 @@ from memqos.kubelet.flags import (
     typed_fields,
 )
 from memqos.kubelet.merge import API_VERSION, KIND, ConfigFragment, merge_fragments, reserialize
-from memqos.qos import ALPHA_FACTOR
 
 
 EKS_NOTE: Final = (
     "EKS sets kubeReserved by instance type; if the input does not set kubeReserved, memqos "
     "assumes that it is empty"
-)
-CONFIGZ_FACTOR_NOTE: Final = (
-    f"assuming that memoryThrottlingFactor {ALPHA_FACTOR} is set explicitly, although configz "
-    "also shows it as the default before 1.37; if it is not set, remove it from this file"
 )
 _NO_THRESHOLD_NOTE: Final = (
     "assuming no eviction threshold for memory, because {} sets none by default"
@@ -279,8 +274,7 @@ def _configz(document: Field) -> ConfigFragment | None:
 
 
 def _served_config(config: Field) -> ConfigFragment:
-    is_ambiguous = config.get("memoryThrottlingFactor").value == ALPHA_FACTOR
-    return _config(config, notes=(CONFIGZ_FACTOR_NOTE,) if is_ambiguous else ())
+    return _config(config, shows_defaults=True)
 
 
 def _kubeadm(document: Field) -> ConfigFragment | None:

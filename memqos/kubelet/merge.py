@@ -58,6 +58,7 @@ class ConfigFragment:
         is_merged: Whether drop-ins have been applied.
         is_partial: Whether kubelet may have settings that the source does not show.
         is_talos: Whether the source is a Talos machine configuration or resource.
+        shows_defaults: Whether the source lists kubelet's defaults as if they were set.
     """
 
     fields: Mapping[str, Any] | None = None
@@ -73,6 +74,7 @@ class ConfigFragment:
     is_merged: bool = False
     is_partial: bool = False
     is_talos: bool = False
+    shows_defaults: bool = False
 
     def document(self) -> dict[str, Any]:
         """Return the effective KubeletConfiguration as plain data."""
@@ -125,6 +127,7 @@ class ConfigFragment:
                 is_flags_only=self.fields is None,
                 is_partial=self.is_partial,
                 is_talos=self.is_talos,
+                shows_defaults=self.shows_defaults,
             )
         except InputError as error:
             line = self.locate(error.path) if self.locate and error.path else None
@@ -158,6 +161,7 @@ def apply_overlay(base: ConfigFragment, overlay: ConfigFragment) -> ConfigFragme
         locate=None,
         is_merged=True,
         is_partial=base.is_partial and overlay.is_partial,
+        shows_defaults=base.shows_defaults or overlay.shows_defaults,
     )
 
 

@@ -277,12 +277,10 @@ class ManifestReader:
         if self.pod_nodes and self._node.name not in (None, *self.pod_nodes):
             message = f"the manifests define no pods on node {self._node.name}"
             no_pods = Note(message, MissingInput.NODE_NAME)
-        left_out = set(self._left_out_notes())
-        notes = self._input_notes(has_totals=True, may_be_empty=may_be_empty)
         return Report(
             findings=self._findings(),
             skipped=self.skipped_checks(),
-            notes=(Note(text, is_essential=text in left_out) for text in notes),
+            notes=self._input_notes(has_totals=True, may_be_empty=may_be_empty),
             unchecked=() if has_pods or self.has_invalid else (no_pods,),
         )
 
@@ -292,23 +290,23 @@ class ManifestReader:
         Args:
             has_totals: Whether the caller adds up the pods as if they were on one node.
         """
-        yield from self._input_notes(has_totals=has_totals)
+        yield from (note.message for note in self._input_notes(has_totals=has_totals))
         for workload in self._workloads.values():  # In `report`, these are findings.
             for error in workload.unknown_fields:
                 yield str(error.locate(source=workload.source))
 
-    def _input_notes(self, *, has_totals: bool, may_be_empty: bool = False) -> Iterator[str]:
+    def _input_notes(self, *, has_totals: bool, may_be_empty: bool = False) -> Iterator[Note]:
         if not self._workloads and not may_be_empty:
-            yield "no pods or workloads in the manifests"
-        yield from self._object_notes()
-        yield from self._file_notes()
-        yield from self._left_out_notes()
+            yield Note("no pods or workloads in the manifests")
+        yield from map(Note, self._object_notes())
+        yield from map(Note, self._file_notes())
+        yield from (Note(text, is_essential=True) for text in self._left_out_notes())
         if has_totals and self._node.name is None and len(self.pod_nodes) > 1:
-            yield (
+            yield Note(
                 f"the pods run on {len(self.pod_nodes)} nodes, but the plan treats them as "
                 "if they were all on the same node; select one node"
             )
-        yield from self._admission_notes()
+        yield from map(Note, self._admission_notes())
 
     def skipped_checks(self) -> Iterator[SkippedCheck]:
         """Yield a `SkippedCheck` for each reason why `workloads` may have missed some pods.

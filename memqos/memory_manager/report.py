@@ -42,16 +42,18 @@ class NodeContext:
     pod_names: Mapping[str, str] = field(factory=dict)
     notes: tuple[Note, ...] = ()
 
-    def with_remedy(self, finding: Finding, remedy: Remedy) -> Finding:
-        """Give a finding the steps of its remedy, and the remedy's diagnosis as evidence."""
-        is_new = remedy.explanation.lower() not in finding.message.lower()
+    def with_remedy(self, finding: Finding, remedy: Remedy, *, explains: bool) -> Finding:
+        """Give a finding the steps of its remedy.
+
+        If `explains` is set, the remedy's explanation becomes the diagnosis in the evidence.
+        """
         return evolve(
             finding,
             advice=plan_steps(remedy, self.access),
             evidence={
                 **finding.evidence,
                 "action": remedy.action,
-                "diagnosis": sentence(remedy.explanation) if is_new else None,
+                "diagnosis": sentence(remedy.explanation) if explains else None,
             },
         )
 
@@ -157,7 +159,7 @@ def report_validation(
         fix = advise_failure(inputs, failure)
         location = node.state_location(fix.state_file) if fix.state_file else None
         finding = evolve(failure, message=sentence(failure.message), location=location)
-        findings.append(node.with_remedy(finding, fix))
+        findings.append(node.with_remedy(finding, fix, explains=False))  # it quotes the failure
     notes = [*inputs.notes, *node.notes, *result.notes]
     if result.assumption:
         notes.append(result.assumption.note)
@@ -213,7 +215,8 @@ def _memory_findings(
             location=None if result.rejects_config else node.state_location(),
             evidence={"reason": result.reason},
         )
-        yield node.with_remedy(located, remedy)
+        # For an excess reservation, the message and the explanation are the same.
+        yield node.with_remedy(located, remedy, explains=result.excess is None)
 
 
 def _checkpoint_fields(loaded: LoadedCheckpoint | LoadFailure | None) -> dict[str, Any]:

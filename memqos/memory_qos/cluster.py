@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-import re
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from attrs import evolve, field, frozen
 
 from memqos._util import counted, format_names, parse_int
 from memqos.errors import InputError, MemqosError
-from memqos.findings import Finding, Note, Report, Severity
+from memqos.findings import Finding, Note, Report, Severity, group_notes
 from memqos.formats.api_fields import FieldValidation
 from memqos.formats.documents import Document
 from memqos.kubelet.configz import parse_configz
@@ -536,22 +535,12 @@ def _on_node(node: str, finding: Finding) -> Finding:
     return evolve(finding, cause=(f"{node}:{origin}", setting), symptoms=symptoms)
 
 
-def _group_unchecked(results: Iterable[NodeStatus]) -> list[Note]:
-    """Return one note for each reason that nodes could not be checked."""
-    groups = defaultdict(list)
-    for result in results:
-        node = result.node.name or ""
-        for note in result.report.unchecked:
-            # The API server's errors quote the node's name or address.
-            reason = re.sub(r"(\d+\.){3}\d+", "", note.message.replace(f'"{node}"', ""))
-            groups[reason].append((node, note))
-    notes = []
-    for members in groups.values():
-        names = abbreviate_names([node for node, _ in members])
-        subject = f"node {names}" if len(members) == 1 else f"nodes {names}"
-        _, example = members[0]
-        notes.append(evolve(example, message=f"{subject}: {example.message}"))
-    return notes
+def _group_unchecked(results: Iterable[NodeStatus]) -> Iterator[Note]:
+    """Yield one note for each reason that nodes could not be checked."""
+    notes = ((item.node.name or "", note) for item in results for note in item.report.unchecked)
+    for nodes, note in group_notes(notes):
+        subject = "node" if len(nodes) == 1 else "nodes"
+        yield evolve(note, message=f"{subject} {abbreviate_names(nodes)}: {note.message}")
 
 
 def _controller(workload: Workload) -> str:

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from attrs import evolve
 
-from memqos.errors import InputError
+from memqos.errors import InputError, NodeRequestError
 from memqos.findings import Status
 from memqos.manifests import NodeFacts
 from memqos.memory_qos.cluster import ClusterStatus, Proposal, cluster_status
@@ -122,7 +122,7 @@ def test_cluster_without_a_linux_node_is_unknown() -> None:
 
 
 def test_nodes_with_the_same_error_share_one_note() -> None:
-    configz = {name: InputError(f'nodes "{name}" is forbidden') for name in "ab"}
+    configz = {name: NodeRequestError("configz", f"{name} is down", "down") for name in "ab"}
 
     status = cluster_status([evolve(NODE, name=name) for name in "abc"], configz, [])
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import ssl
 import time
 from collections.abc import Callable, Iterable, Iterator
@@ -19,7 +20,7 @@ from attrs import field, frozen
 
 from memqos._util import parse_int
 from memqos.adapters.fs.files import host_io_error
-from memqos.errors import HostIOError
+from memqos.errors import HostIOError, NodeRequestError
 
 
 _PAGE_SIZE: Final = 500
@@ -27,6 +28,7 @@ _PAGE_TIMEOUT_SECONDS: Final = 90  # longer than the API server's own limit
 _MAX_PAGE_BYTES: Final = 1 << 30
 _MAX_OBJECT_BYTES: Final = 4 << 20
 _MAX_RETRIES: Final = 5
+_IPV4_ADDRESS: Final = re.compile(r"([0-9]{1,3}\.){3}[0-9]{1,3}")
 _SERVICE_ACCOUNT: Final = "/var/run/secrets/kubernetes.io/serviceaccount"
 
 
@@ -84,7 +86,9 @@ class APIClient:
             try:
                 return node, self._get(action, path, timeout, _MAX_OBJECT_BYTES)
             except HostIOError as error:
-                return node, error
+                # The API server's errors quote the node's name or address.
+                cause = _IPV4_ADDRESS.sub("", error.message.replace(f'"{node}"', ""))
+                return node, NodeRequestError(action, error.message, f"{action}: {cause}")
 
         pool = ThreadPoolExecutor(concurrency)
         try:

@@ -74,7 +74,8 @@ def _forecast_input(item: Input, options: ForecastOptions) -> NodeForecast:
     try:
         report = forecast_node(item.path, open_host(item.path), options)
     except MissingInputError as error:
-        return NodeForecast(name=item.path, error=str(error), needs=error.needs)
+        message = describe_failure(item.path, error)
+        return NodeForecast(name=item.path, error=message, needs=error.needs)
     except Exception as error:  # noqa: BLE001  # one bad snapshot must not stop the others
         return NodeForecast(name=item.path, error=describe_failure(item.path, error))
     if report.forecast is not None and report.forecast.is_config_only:

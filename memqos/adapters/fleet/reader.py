@@ -205,14 +205,14 @@ def read_one(item: Input, options: FleetOptions) -> NodeOutcome:
         return node_result(
             name, inputs.validation, kernel_release=read_kernel(host), boots=read_boots(host).boots
         )
-    except InputError as error:
-        return NodeFailure(name, str(error.locate(source=name)))
     except Exception as error:  # noqa: BLE001  # one bad snapshot must not stop the others
         return NodeFailure(name, describe_failure(name, error))
 
 
 def describe_failure(name: str, error: Exception) -> str:
     """Format the error for one node, labeling unexpected exceptions as internal errors."""
+    if isinstance(error, InputError):
+        return str(error.locate(source=name))
     if isinstance(error, MemqosError):
         return str(error)
     return f"{name}: internal error: {type(error).__name__}: {error}"

@@ -211,7 +211,7 @@ def read_node_inputs(
         return inputs._replace(is_talos=is_talos(host, config))
     if len(data or b"") > MAX_INPUT_BYTES:
         raise HostIOError(path, f"larger than {MAX_INPUT_BYTES} bytes")
-    content, warnings = _check_checkpoint(
+    content, notes = _check_checkpoint(
         data,
         path,
         is_explicit=checkpoint is not None,
@@ -241,13 +241,10 @@ def read_node_inputs(
     if is_node and is_own and not is_remote:  # not for a laptop or a CI runner
         validation = _add_node_state(validation, host, has_user_config=bool(kubelet_config))
     if machine is None:
-        warnings, inputs = (), inputs._replace(notes=())
-    warnings += (
-        *machine_warnings,
-        *check_memory_loss(None if is_remote else host, file, validation),
-    )
-    notes = (
-        *map(Note, warnings),
+        notes, inputs = (), inputs._replace(notes=())
+    notes += (
+        *map(Note, machine_warnings),
+        *map(Note, check_memory_loss(None if is_remote else host, file, validation)),
         *_check_local_machine(host, checkpoint, machine_info, validation),
     )
     if validation.settings.policy_name == "Static":  # other policies ignore the kernel image
@@ -421,8 +418,8 @@ def _is_log(data: bytes) -> bool:
 
 def _check_checkpoint(
     data: bytes | None, path: str, *, is_explicit: bool, missing_ok: bool, is_live: bool
-) -> tuple[bytes | None, tuple[str, ...]]:
-    """Extract the checkpoint from a file's content, and return it with any warnings.
+) -> tuple[bytes | None, tuple[Note, ...]]:
+    """Extract the checkpoint from a file's content, and return it with any notes.
 
     Raise InputError if the user passed an unrelated file, or if a required file is missing.
     """
@@ -430,13 +427,13 @@ def _check_checkpoint(
         # A .old file means that the user followed the advice to reset the checkpoint.
         if is_explicit and not missing_ok and not os.path.lexists(f"{path}.old"):
             raise MissingInputError(MissingInput.EXISTING_CHECKPOINT, "no such file", source=path)
-        return None, (f"{path}: no such file; assuming kubelet's first start",)
+        return None, (Note.for_file(path, "no such file; assuming kubelet's first start"),)
     has_other_name = is_explicit and os.path.basename(path) != os.path.basename(CHECKPOINT)
     try:
         content, warning = extract_checkpoint(data, has_other_name=has_other_name, is_live=is_live)
     except InputError as error:
         raise error.locate(source=path) from None
-    return content, (f"{path}: {warning}",) if warning else ()
+    return content, (Note.for_file(path, warning),) if warning else ()
 
 
 def _check_local_machine(
@@ -582,5 +579,6 @@ def _read_image(
         try:
             image = read_image(host)
         except HostIOError as error:
-            return None, Note(f"{error}; the kernel image's size is unknown")
-    return image, Note(f"{iomem}: {image.warning}") if image.warning else None
+            problem = f"{error.message}; the kernel image's size is unknown"
+            return None, Note.for_file(error.path, problem)
+    return image, Note.for_file(iomem, image.warning) if image.warning else None

@@ -223,7 +223,7 @@ def _read_known_paths(host: Host) -> tuple[str, ConfigFragment] | None:
             if file != KUBELET_CONFIGS[0][0]:
                 config = evolve(
                     config,
-                    notes=(f"kubelet's configuration was read from {source}", *config.notes),
+                    notes=(f"kubelet's configuration was read from /{file}", *config.notes),
                 )
             return source, evolve(config, is_partial=False)  # the node has no other source
     return None

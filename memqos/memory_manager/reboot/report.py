@@ -8,7 +8,7 @@ from typing import Any
 from attrs import evolve, field, frozen
 
 from memqos._util import sentence
-from memqos.findings import Finding, Note, Report
+from memqos.findings import Finding, Note, Report, group_notes
 from memqos.memory_manager import rules
 from memqos.memory_manager.reboot.forecast import Forecast, Placement, RebootOutcome
 from memqos.memory_manager.remediation.advice import Remedy
@@ -33,7 +33,7 @@ class NodeForecast:
         steps: The remedies to apply before the reboot.
         access: The paths and the systemd unit that those remedies act on.
         checkpoint_path: The checkpoint's path, for display.
-        error: Why there is no forecast.
+        error: Why there is no forecast. It names the snapshot or the file.
         needs: The input that would resolve the error, if known.
         kubelet_version: The minor version whose rules were applied.
         rebaselined: Whether the checkpoint is re-baselined at boot.
@@ -57,12 +57,12 @@ class NodeForecast:
 
     @property
     def unchecked(self) -> Note | None:
-        """The error, with the node's name. None if there is a forecast."""
+        """The error as a note. None if there is a forecast."""
         if self.error is None:
             return None
-        message = self.error if self.error.startswith(self.name) else f"{self.name}: {self.error}"
         # Of the inputs that can be missing, only the configuration can be supplied separately.
-        return Note(message, MissingInput.KUBELET_CONFIG if self.needs in _CONFIG_INPUTS else None)
+        needs = MissingInput.KUBELET_CONFIG if self.needs in _CONFIG_INPUTS else None
+        return Note(self.error, needs)
 
 
 @frozen
@@ -121,28 +121,27 @@ def _findings(node: NodeForecast) -> Iterator[Finding]:
     if not node.steps:
         yield finding
     # The first remedies correct the current failures, in this order.
-    failures = (*forecast.decision.other_failures, *forecast.decision.memory_failures[:1])
+    decision = forecast.decision
+    failures = (*decision.other_failures, *decision.memory_failures[:1])
     rejected = (failure.setting for failure in failures)
+    # The message of a current failure already contains the explanation of such a remedy.
+    is_explained = not forecast.placements and bool(decision.other_failures or decision.excess)
     for remedy in node.steps:
         setting = next(rejected, None) or next(iter(remedy.fields), None)
         location = None if setting else context.state_location(remedy.state_file)
-        located = context.with_remedy(evolve(finding, setting=setting, location=location), remedy)
-        if remedy.at_every_boot:  # its explanation only repeats the advice
-            located = evolve(located, evidence={**located.evidence, "diagnosis": None})
-        yield located
-        finding = evolve(finding, message=_NEXT_PROBLEM)
+        located = evolve(finding, setting=setting, location=location)
+        # The explanation of a re-baseline at every boot only repeats the advice.
+        explains = not (is_explained or remedy.at_every_boot)
+        yield context.with_remedy(located, remedy, explains=explains)
+        finding, is_explained = evolve(finding, message=_NEXT_PROBLEM), False
 
 
 def _fleet_notes(nodes: Sequence[NodeForecast]) -> Iterator[Note]:
     """Yield each distinct note once, with the first affected node and the number of others."""
-    names: dict[Note, list[str]] = {}
-    for node in nodes:
-        for note in node.notes:
-            general = evolve(note, message=note.message.replace(f"{node.name}/", ""))
-            names.setdefault(general, []).append(node.name)
-    for note, (first, *others) in names.items():
+    notes = ((node.name, note) for node in nodes for note in node.notes)
+    for (first, *others), note in group_notes(notes):
         suffix = f" and {len(others):,} more" if others else ""
-        yield evolve(note, message=f"{first}{suffix}: {note.message}")
+        yield evolve(note, message=f"{first}{suffix}: {note.cause or note.message}")
 
 
 def _node_fields(node: NodeForecast) -> dict[str, Any]:

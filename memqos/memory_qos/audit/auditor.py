@@ -44,7 +44,12 @@ from memqos.memory_qos.audit.version_match import (
     other_versions,
     possibly_stale,
 )
-from memqos.memory_qos.config import MemoryQOSConfig, known_minor_version, resolve_config
+from memqos.memory_qos.config import (
+    MemoryQOSConfig,
+    known_minor_version,
+    resolve_config,
+    source_notes,
+)
 from memqos.memory_qos.hierarchy import (
     CgroupNames,
     Identity,
@@ -302,7 +307,7 @@ def audit_cgroups(
         )
     if tree.is_talos or node.is_talos or settings.kubelet.is_talos:
         report = for_talos(report)
-    notes = (*map(Note, settings.kubelet.notes), *audit.config.notes)
+    notes = (*source_notes(settings.kubelet, node.minor_version), *audit.config.notes)
     return evolve(
         audit,
         report=Report(notes=notes) + report,

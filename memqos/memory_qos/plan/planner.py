@@ -11,7 +11,6 @@ from memqos.errors import InputError, require_booleans
 from memqos.findings import Finding, Note, Report
 from memqos.kubelet import rules as kubelet_rules
 from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.distributions import CONFIGZ_FACTOR_NOTE
 from memqos.kubelet.edits import redirect_to_flags
 from memqos.kubelet.rules import SWAP_REFUSED
 from memqos.manifests import NodeFacts
@@ -20,7 +19,12 @@ from memqos.manifests.pod import Pod
 from memqos.manifests.workload import accepting_annotation
 from memqos.memory_qos import rules
 from memqos.memory_qos.advice import for_talos
-from memqos.memory_qos.config import MemoryQOSConfig, known_minor_version, resolve_config
+from memqos.memory_qos.config import (
+    MemoryQOSConfig,
+    known_minor_version,
+    resolve_config,
+    source_notes,
+)
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_plan
 from memqos.memory_qos.model import Plan, PlannedCgroup
 from memqos.memory_qos.paths import Driver
@@ -32,7 +36,6 @@ from memqos.memory_qos.plan.side_effects import SideEffectCache, with_side_effec
 from memqos.memory_qos.plan.values import plan_files
 from memqos.results import KUBELET_CONFIGURATION, Advice, AdviceType, MissingInput, SkippedCheck
 from memqos.suppressions import suppress_for_pods
-from memqos.versions import Feature, kubelet_has
 
 
 def plan_cgroups(
@@ -113,7 +116,10 @@ def plan_cgroups(
             evolve(item, advice=redirect_to_flags(item.advice, kubelet.flag_fields))
             for item in findings
         )
-    notes = (*settings.notes, *_config_notes(kubelet, None if requested_version else node))
+    notes = (
+        *settings.notes,
+        *source_notes(kubelet, None if requested_version else node.minor_version),
+    )
     if not has_config:
         notes += (Note("kubelet's defaults are assumed", MissingInput.KUBELET_CONFIG),)
     if requested_version is None and node.kubelet_version is not None:
@@ -122,15 +128,6 @@ def plan_cgroups(
     if use_ignores:
         report = suppress_for_pods(report, active, rules.CODES)
     return evolve(plan, pods=active, version_assumed=settings.version_assumed, report=report)
-
-
-def _config_notes(config: KubeletConfig, node: NodeFacts | None) -> Iterator[Note]:
-    """Yield the parser's assumptions, except one that the node's own version settles."""
-    version = node.minor_version if node else None
-    has_no_default = version is not None and kubelet_has(version, Feature.MEMORY_QOS_BETA)
-    for text in config.notes:
-        if not (has_no_default and text == CONFIGZ_FACTOR_NOTE):
-            yield Note(text)
 
 
 def _version_note(node: NodeFacts) -> Note:

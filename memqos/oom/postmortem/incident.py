@@ -49,6 +49,7 @@ class Incident:
         container: The victim's container name, or its short ID if the name is unknown.
         manifest: The victim's pod, if the caller supplied it.
         next_kills: The node-level kills that followed within a minute on the same node.
+        names_container: Whether `subject` includes the container's name.
     """
 
     event: OOMEvent
@@ -58,6 +59,7 @@ class Incident:
     container: str | None = None
     manifest: Pod | None = None
     next_kills: tuple[OOMEvent, ...] = ()
+    names_container: bool = True
 
     @property
     def is_shared(self) -> bool:
@@ -88,7 +90,7 @@ class Incident:
     def subject(self) -> str:
         """A description of the victim for messages: its container, pod, cgroup or process."""
         if self.container:
-            return f"container {self.container}"
+            return f"container {self.container}" if self.names_container else "the container"
         if self.pod:
             return "the pod"
         if self.event.cgroup.strip("/"):

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
-from attrs import evolve, frozen
+from attrs import evolve, field, frozen
 
 from memqos.cgroup.paths import find_pod
 from memqos.errors import require_type
@@ -33,7 +33,7 @@ from memqos.oom.postmortem.parser import parse_log
 from memqos.oom.postmortem.status_rules import describe_termination
 from memqos.oom.postmortem.userspace_rules import diagnose_talos_nodes, diagnose_userspace_kill
 from memqos.quantity import format_bytes
-from memqos.results import MissingInput, SkippedCheck
+from memqos.results import Advice, MissingInput, SkippedCheck
 from memqos.serialize import document, pick
 
 
@@ -71,6 +71,12 @@ class KillExplanation:
     message: str
     memory: MemoryAccount
     diagnoses: tuple[Finding, ...]
+    _incident: Incident = field(repr=False, eq=False)
+
+    def general_advice(self) -> tuple[Advice, ...]:
+        """Return the advice of each diagnosis, worded so that it applies to several containers."""
+        (report,) = _diagnose_all([evolve(self._incident, names_container=False)])
+        return tuple(finding.advice for finding in report.findings)
 
 
 @frozen
@@ -274,6 +280,7 @@ def _explain(incident: Incident, report: Report) -> KillExplanation:
         message=_describe_event(incident),
         memory=incident.memory,
         diagnoses=report.findings,
+        incident=incident,
     )
 
 

@@ -215,8 +215,8 @@ def test_fleet_prints_each_warning_once(root: Path, tmp_path: Path) -> None:
     result = memqos("forecast-reboot", tmp_path / "fleet")
 
     assert result.err == (
-        f"memqos: {tmp_path}/fleet/n0 and 2 more: var/lib/kubelet/memory_manager_state: no such "
-        "file; assuming kubelet's first start\n"
+        f"memqos: {tmp_path}/fleet/n0 and 2 more: memory_manager_state: no such file; "
+        "assuming kubelet's first start\n"
     )
 
 

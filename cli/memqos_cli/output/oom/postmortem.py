@@ -121,8 +121,8 @@ def _storm_texts(groups: Sequence[KillGroup], log: str) -> Iterator[str]:
     causes: dict[tuple[str, Advice], dict[tuple[str, str], list[KillExplanation]]] = {}
     for group in groups:
         example = group.example
-        for diagnosis in example.diagnoses:
-            evidence = causes.setdefault((diagnosis.code, _generic_advice(example, diagnosis)), {})
+        for diagnosis, advice in zip(example.diagnoses, example.general_advice()):
+            evidence = causes.setdefault((diagnosis.code, advice), {})
             label = uncertainty_label(diagnosis, example.event)
             text = f"{diagnosis.message} ({label}.)" if label else diagnosis.message
             evidence.setdefault((diagnosis.severity, text), []).append(example)
@@ -138,14 +138,6 @@ def _storm_texts(groups: Sequence[KillGroup], log: str) -> Iterator[str]:
     if node_ooms and len(causes) < _LISTED_NAMES:  # More causes already fill the screen.
         yield _paragraph(node_ooms[0].message, 0) + _memory_text(node_ooms[0], is_wide=False)
     yield "Use -o wide to see every event with its memory breakdown and full advice.\n"
-
-
-def _generic_advice(item: KillExplanation, diagnosis: Finding) -> Advice:
-    """Remove the container's name from advice, so that the text applies to several workloads."""
-    text = diagnosis.advice.explanation.replace(
-        f"of container {item.container}", "of the container"
-    )
-    return evolve(diagnosis.advice, explanation=text)
 
 
 def _group_texts(groups: Sequence[KillGroup], log: str) -> Iterator[str]:
