@@ -9,8 +9,9 @@ from typing import Any
 
 import pytest
 
+from memqos.adapters.oom.watch_outputs import Counters
 from memqos_cli.collectors import MetricsCache
-from memqos_cli.output.oom.watch import Counters
+from memqos_cli.output.oom.watch import watch_metrics
 from tests.support.cgroups import POD as POD_UID
 from tests.support.cgroups import make_cgroup_host
 from tests.support.examples import EXAMPLES, KUBERNETES, documents
@@ -189,7 +190,7 @@ def test_rules_use_metrics_that_memqos_writes(tmp_path: Path) -> None:
         for name in ("validate-checkpoint", "audit-cgroups")
     ]
     outputs.append(MetricsCache({"audit": str}, int, max_age_ns=0).render())
-    lines = "\n".join([*outputs, Counters().render()]).splitlines()
+    lines = "\n".join([*outputs, watch_metrics(Counters())]).splitlines()
     exported = {line.split()[2] for line in lines if line.startswith("# TYPE")}
     used = {
         word

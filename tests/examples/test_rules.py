@@ -8,7 +8,8 @@ from typing import Any
 import pytest
 
 from hack import generate_prometheus_rule
-from memqos_cli.output.oom.watch import Counters
+from memqos.adapters.oom.watch_outputs import Counters
+from memqos_cli.output.oom.watch import watch_metrics
 from tests.support.examples import KUBERNETES, documents
 from tests.support.tools import run_tool
 
@@ -108,7 +109,7 @@ def test_rule_tests_notice_a_changed_rule(tmp_path: Path, name: str, old: str, n
 @pytest.fixture
 def exported() -> str:
     """Return the watcher's initial metrics."""
-    return Counters().render()
+    return watch_metrics(Counters())
 
 
 def rules() -> list[dict[str, Any]]:

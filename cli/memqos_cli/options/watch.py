@@ -12,9 +12,10 @@ from attrs import frozen
 
 from memqos.adapters.oom.hooks import run_hook
 from memqos.adapters.oom.recorder import ActionLog, Recorder
+from memqos.adapters.oom.watch_outputs import WatchOutputs
 from memqos_cli.options.common import duration_option, option_group, size_option
 from memqos_cli.options.listen import listen_option
-from memqos_cli.output.oom.watch import WatchOutputs, announce
+from memqos_cli.output.oom.watch import Console, announce, log_note, watch_metrics
 from memqos_cli.output.terminal import note
 
 
@@ -37,7 +38,12 @@ class Destinations:
             ("--record (after rotation)", self.record and f"{self.record}.1"),
         )
 
-    def open(self, context: click.Context, start_ns: int, *, kill: bool) -> WatchOutputs:
+    @property
+    def is_empty(self) -> bool:
+        """Whether all of these outputs are disabled."""
+        return not (self.actions or self.textfile or self.record or self.listen)
+
+    def open(self, context: click.Context, start_ns: int, console: Console) -> WatchOutputs:
         """Open the outputs, and close them when the click context exits.
 
         Raises:
@@ -45,12 +51,14 @@ class Destinations:
         """
         outputs = WatchOutputs(
             start_ns=start_ns,
-            stdout_only=not (kill or self.actions or self.textfile or self.record or self.listen),
+            log=log_note,
+            show_action=console.show_action,
+            format_metrics=watch_metrics,
             actions=None if self.actions is None else ActionLog(self.actions, announce),
             textfile=self.textfile,
         )
         if self.textfile or self.listen:
-            outputs.counters.render()  # imports prometheus-client before memory is locked
+            watch_metrics(outputs.counters)  # imports prometheus-client before memory is locked
         context.call_on_close(outputs.write_textfile)
         if self.record is not None:
             outputs.recorder = Recorder(self.record, limit=self.record_size)
@@ -58,7 +66,7 @@ class Destinations:
         if self.listen is not None:
             from memqos.adapters.metrics_server import MetricsServer  # uses 3 MiB  # noqa: PLC0415
 
-            server = MetricsServer(*self.listen, outputs.counters.render)
+            server = MetricsServer(*self.listen, partial(watch_metrics, outputs.counters))
             context.call_on_close(server.close)
             note(f"serving metrics on {server.endpoint}")
         return outputs

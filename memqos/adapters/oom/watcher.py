@@ -6,7 +6,6 @@ import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import suppress
 from functools import partial
-from pathlib import Path
 from typing import Final, NamedTuple
 
 from attrs import define, evolve, field
@@ -335,11 +334,3 @@ def find_mount(host: Host, root: str | None, *, kill: bool) -> str:
         raise HostIOError(mount, f"cannot kill processes: {problem}")
     require_cgroups(read_tree(host, OOM_FILES, root=mount, unreadable=lambda *_: None), mount)
     return mount
-
-
-def require_reloadable(name: str | None) -> None:
-    """Raise InputError if an input that was read at startup cannot be read again."""
-    if name == "-":
-        raise InputError("standard input cannot be read again")
-    if name is not None and Path(name).is_fifo():  # it would now be empty, which is valid
-        raise InputError("a pipe cannot be read again", source=name)

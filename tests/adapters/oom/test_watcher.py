@@ -13,13 +13,13 @@ from memqos.adapters.oom import kill
 from memqos.adapters.oom import watcher as watch
 from memqos.adapters.oom.reader import read_history
 from memqos.adapters.oom.recorder import Recorder
+from memqos.adapters.oom.watch_outputs import WatchOutputs
 from memqos.adapters.oom.watcher import Observation, Watcher
 from memqos.cgroup.paths import MOUNT
 from memqos.oom import parse_config
 from memqos.oom.action_log import ActionOutcome
 from memqos.oom.layout import detect_layout
 from memqos.oom.recording import replay
-from memqos_cli.output.oom.watch import WatchOutputs
 from tests.support.cgroups import write_tree
 
 
@@ -224,7 +224,13 @@ def test_replay_and_nonrecording_watcher_match_a_recording_watcher(
     recording.clock = plain.clock = lambda: now
     recording.wall_clock = lambda: 1e9 + now / SECOND
     path = str(tmp_path / "recording.jsonl")
-    outputs = WatchOutputs(start_ns=now, stdout_only=False, recorder=Recorder(path, limit=1 << 30))
+    outputs = WatchOutputs(
+        start_ns=now,
+        log=print,
+        show_action=print,
+        format_metrics=str,
+        recorder=Recorder(path, limit=1 << 30),
+    )
     observations = []
     for number in range(60):
         if number in (20, 40):

@@ -22,13 +22,14 @@ from unittest.mock import Mock
 
 import pytest
 
+from memqos.adapters.oom.watch_loop import reload_preferences, watch
+from memqos.adapters.oom.watch_outputs import WatchOutputs
 from memqos.adapters.process import SignalClock
 from memqos.oom import Preference
 from memqos.oom.candidates import Guards
 from memqos.oom.handler import next_tick
 from memqos_cli.commands import watch_oom
-from memqos_cli.commands.watch_oom import watch
-from memqos_cli.output.oom.watch import WatchOutputs
+from memqos_cli.output.oom.watch import log_note, watch_metrics
 from tests.support.network import needs_loopback
 from tests.support.program import PROGRAM, memqos, run_program
 
@@ -691,7 +692,9 @@ class Loop:
         interval_ns = interval_ms * 10**6
         self.watcher = Mock(config=Mock(interval_ns=interval_ns))
         self.watcher.next_tick = lambda tick, now: next_tick(tick, interval_ns, now)
-        self.outputs = WatchOutputs(start_ns=clock.now, stdout_only=False)
+        self.outputs = WatchOutputs(
+            start_ns=clock.now, log=log_note, show_action=Mock(), format_metrics=watch_metrics
+        )
         self.start = clock.now
         self.reloads = 0
         #: When cycles ran, in ms since the start.
@@ -708,9 +711,10 @@ class Loop:
         times = {"restarts": False, "last_trigger_ns": None, "acted_ns": None}
         return Mock(fired=False, action=None, time_ns=self.clock.now, cycle=cycle, **times)
 
-    def reload(self) -> None:
-        """Count a reload."""
+    def reload(self) -> tuple[()]:
+        """Count a reload, which has nothing to log."""
         self.reloads += 1
+        return ()
 
     def advance(self, milliseconds: float) -> None:
         """Advance the clock."""
@@ -732,7 +736,7 @@ def test_slow_cycle_drops_and_counts_missed_ticks() -> None:
     }
     loop.run(6)
     assert loop.cycles == [0, 500, 1000, 2700, 3200, 3500]
-    assert "memqos_oom_missed_ticks_total 2.0\n" in loop.outputs.counters.render()
+    assert "memqos_oom_missed_ticks_total 2.0\n" in watch_metrics(loop.outputs.counters)
 
 
 def test_sighup_does_not_shift_the_schedule() -> None:
@@ -960,6 +964,6 @@ def test_reload_keeps_preferences_that_came_from_a_pipe() -> None:
     os.close(writer)
 
     with os.fdopen(reader):
-        watch_oom.reload_preferences(watcher, f"/dev/fd/{reader}")
+        reload_preferences(watcher, f"/dev/fd/{reader}")
 
     assert watcher.guards == guards

@@ -14,11 +14,11 @@ from typing import Any
 
 from memqos.adapters.oom.reader import read_history
 from memqos.adapters.oom.recorder import Recorder
+from memqos.adapters.oom.watch_outputs import WatchOutputs
 from memqos.adapters.oom.watcher import Watcher
 from memqos.oom import parse_config
 from memqos.oom.layout import detect_layout
 from memqos.oom.recording import replay
-from memqos_cli.output.oom.watch import WatchOutputs
 from tests.guest.scripts.node import (
     BESTEFFORT,
     MIB,
@@ -193,7 +193,9 @@ def replayed() -> dict[str, Any]:
     watcher = Watcher(
         mount=str(MOUNT), detect=detect_layout, config=config, kill=True, record=True
     )
-    outputs = WatchOutputs(start_ns=time.monotonic_ns(), stdout_only=False)
+    outputs = WatchOutputs(
+        start_ns=time.monotonic_ns(), log=print, show_action=print, format_metrics=str
+    )
     outputs.recorder = Recorder("replayed.jsonl", limit=1 << 30)
     (MOUNT / "system.slice/stalled.service/memory.high").write_text(str(24 * MIB))
     run("system.slice/stalled.service", "memtool", "hot", "64", "50", adj=SERVICE_ADJ)
