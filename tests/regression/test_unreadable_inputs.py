@@ -29,6 +29,37 @@ FAILING_EXAMPLES = (
 )
 MALFORMED = (b"\x00\xff\xfe not a supported input \x01", b'{"kind": "Pod", "items": [{"meta')
 
+STALLED = "sys/fs/cgroup/kubepods/burstable/podca8a*/7ed9*"
+
+
+def stalled_files(root: str, names: str) -> list[str]:
+    """Return the patterns for memory files of the container that stalls in the examples."""
+    return [f"{root}/{STALLED}/memory.{name}" for name in names.split()]
+
+
+# Failing commands, each with the files inside its snapshots that it reads.
+FAILING_SNAPSHOTS = {
+    "audit-cgroups after": [
+        *stalled_files("after", "current min low high max swap.max oom.group"),
+        *stalled_files("after", "pressure events stat"),
+    ],
+    "doctor after": stalled_files("after", "pressure"),
+    "audit-cgroups rolled-back --rollback": stalled_files("rolled-back", "min low high"),
+    "measure-events before after": [
+        *stalled_files("before", "pressure events events.local"),
+        *stalled_files("after", "pressure events events.local"),
+    ],
+    "plan-cgroups pods.json --root before --diff low-factor.yaml": [
+        *stalled_files("before", "current stat"),
+        "before/proc/meminfo",
+        "before/proc/sys/kernel/osrelease",
+    ],
+    "validate-checkpoint --root rebooted": [
+        "rebooted/var/lib/kubelet/config.yaml",
+        "rebooted/sys/devices/system/node/node0/meminfo",
+    ],
+}
+
 
 def failing_commands() -> Iterator[Any]:
     """Yield the directory and the arguments of each check that fails."""
@@ -56,6 +87,11 @@ def check(arguments: list[str]) -> CommandResult:
     return result
 
 
+def skips_more(result: CommandResult, complete: CommandResult) -> bool:
+    """Return whether a result lists a skipped check that the one with all inputs does not."""
+    return any(item not in complete.json["skippedChecks"] for item in result.json["skippedChecks"])
+
+
 @COMMANDS
 def test_unreadable_forbidden_or_malformed_input_is_never_ok(
     directory: Path, arguments: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -75,6 +111,30 @@ def test_unreadable_forbidden_or_malformed_input_is_never_ok(
         original.rename(path)
 
 
+@pytest.mark.parametrize(("line", "patterns"), FAILING_SNAPSHOTS.items(), ids=FAILING_SNAPSHOTS)
+def test_file_in_a_snapshot_is_never_ok_if_damaged_and_is_reported_if_missing(
+    line: str, patterns: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(shutil.copytree(EXAMPLES / "worker-1", tmp_path / "case"))
+    arguments = shlex.split(line)
+    for name in {"before", "after", "rolled-back"}.intersection(arguments):
+        shutil.unpack_archive(f"{name}.tar.gz", name, filter="data")
+    complete = check(arguments)
+    assert complete.code == 1
+    for pattern in patterns:
+        (path,) = Path.cwd().glob(pattern)
+        original = path.read_bytes()
+        with unreadable(path):
+            assert check(arguments).code != 0, f"{pattern} is forbidden"
+        for content in (b"", MALFORMED[0]):
+            path.write_bytes(content)
+            assert check(arguments).code != 0, f"{pattern} holds {content!r}"
+        path.unlink()
+        result = check(arguments)
+        assert result.code == 3 or skips_more(result, complete), f"{pattern} is missing"
+        path.write_bytes(original)
+
+
 @COMMANDS
 def test_omitted_input_is_ok_only_with_a_skipped_check(
     directory: Path, arguments: list[str], monkeypatch: pytest.MonkeyPatch
@@ -90,6 +150,4 @@ def test_omitted_input_is_ok_only_with_a_skipped_check(
             and Path(arguments[index + 1]).exists()
         ):
             result = check([*arguments[:index], *arguments[index + 2 :]])
-            if result.code == 0:
-                known = complete.json["skippedChecks"]
-                assert any(item not in known for item in result.json["skippedChecks"]), option
+            assert result.code != 0 or skips_more(result, complete), option

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, cast
 
@@ -13,7 +14,7 @@ from memqos.adapters.fs.files import host_io_error
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import Root, open_host
 from memqos.adapters.node.capture_time import read_capture_time
-from memqos.adapters.node.cgroup_mount import CGROUP_MOUNT, read_mount
+from memqos.adapters.node.cgroup_mount import CGROUP_MOUNT, MOUNT_TABLES, read_mount
 from memqos.adapters.node.kubelet_version import read_kubelet_version
 from memqos.adapters.node.node_name import read_node_name
 from memqos.adapters.node.page_size import read_page_size
@@ -64,6 +65,12 @@ SWAP_FILES = ("memory.swap.current",)
 #: Every cgroup file that memqos reads.
 TREE_FILES = frozenset({*AUDIT_FILES, *EVENT_FILES, *OOM_FILES, *SWAP_FILES})
 
+# The files in /proc that describe a tree's node, each with a pattern that the kernel's text has.
+_PROC_FILES = {
+    "proc/meminfo": r"(?m)^\w+:\s+[0-9]",
+    "proc/sys/kernel/osrelease": r"^[0-9]+\.[0-9]",
+    **dict.fromkeys(MOUNT_TABLES, r"(?m)^\S+ /"),
+}
 _NO_TREE = "no cgroup tree found: no directory contains memory.current"
 _MAX_FILE_BYTES = 256 * 1024
 _CHUNK_BYTES = 16 * 1024  # fits most files; larger buffers are slower
@@ -143,6 +150,8 @@ def read_tree(
             if path == "/" or error.errno not in _SKIPPED_ERRORS:
                 unreadable(path, host_io_error(location, error))
             continue
+        if len(contents) < len(files) and not os.path.isdir(location):
+            continue  # It was removed between two of its files.
         yield CgroupFiles(path, inode, contents)
         children.sort(reverse=True)
         pending += [
@@ -224,7 +233,7 @@ def read_cgroups(
         The tree. On a cgroup v1 node it contains no cgroups.
 
     Raises:
-        HostIOError: The tree is missing or cannot be read.
+        HostIOError: The tree is missing, or a file is unreadable or was not copied correctly.
     """
     host = open_host(host)
     if host.is_rounded:
@@ -247,6 +256,8 @@ def read_cgroups(
         _reject_empty_files(cgroups, location)
         if names:
             require_cgroups(cgroups, location)
+        if root is None:
+            _reject_damaged_proc(host)
     return CgroupTree(
         cgroups=cgroups,
         version=mount.version,
@@ -290,17 +301,38 @@ def require_cgroups(cgroups: Iterable[CgroupFiles], location: str) -> None:
         raise HostIOError(location, _NO_TREE)
 
 
-def _reject_empty_files(cgroups: Iterable[CgroupFiles], location: str) -> None:
-    """Raise HostIOError if the cgroup files are empty, as they are after copying with tar."""
+def _reject_empty_files(cgroups: Collection[CgroupFiles], location: str) -> None:
+    """Raise HostIOError if a file is empty that the kernel never leaves empty."""
+    may_be_empty = {"cpuset.mems"}
+    # With psi=0, older kernels fail each read of memory.pressure, so cp leaves all of them empty.
+    if not any(cgroup.files.get("memory.pressure") for cgroup in cgroups):
+        may_be_empty.add("memory.pressure")
     for cgroup in cgroups:
-        for name in ("memory.current", "memory.min", "memory.low", "memory.high", "memory.max"):
-            text = cgroup.files.get(name)
-            if text is not None and not text.strip("\0\n "):
+        for name, text in cgroup.files.items():
+            if not text.strip("\0\n ") and name not in may_be_empty:
                 raise HostIOError(
-                    f"{location}{cgroup.path}/{name}",
-                    "file is empty, because tar cannot copy cgroup files; use 'memqos snapshot' "
+                    f"{location}{cgroup.path.rstrip('/')}/{name}",
+                    "file is empty (tar cannot copy cgroup files); use 'memqos snapshot' "
                     "or the output of 'grep -r . /sys/fs/cgroup'",
                 )
+
+
+def _reject_damaged_proc(host: Host) -> None:
+    """Raise HostIOError if one of `_PROC_FILES` exists, but is unreadable, empty or malformed."""
+    for path, pattern in _PROC_FILES.items():
+        try:
+            text = host.read_text(path)
+        except HostIOError as error:
+            # The mount option hidepid forbids PID 1's mount table, which has a fallback.
+            if error.errno in _SKIPPED_ERRORS or path == MOUNT_TABLES[0]:
+                continue
+            raise
+        if not re.search(pattern, text):
+            raise HostIOError(
+                host.display(path),
+                "file is empty or malformed (tar cannot copy files in /proc); "
+                "use 'memqos snapshot'",
+            )
 
 
 def read_capture(host: Root) -> CgroupTree:

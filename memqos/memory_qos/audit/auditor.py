@@ -24,6 +24,8 @@ from memqos.manifests.pod import Pod
 from memqos.memory_qos import rules
 from memqos.memory_qos.advice import for_talos
 from memqos.memory_qos.audit.expected import (
+    PROTECTION,
+    SIZES,
     AuditedNode,
     audited_node,
     expect_config,
@@ -31,6 +33,7 @@ from memqos.memory_qos.audit.expected import (
     expect_plan,
     is_sandboxed,
 )
+from memqos.memory_qos.audit.gaps import skipped_for_gaps
 from memqos.memory_qos.audit.headroom import NodeMemory, check_headroom
 from memqos.memory_qos.audit.node_checks import cgroup_v1, environment_findings
 from memqos.memory_qos.audit.pinning import NUMAAssignments, check_pinning
@@ -70,6 +73,14 @@ from memqos.serialize import document, pick
 
 
 _GATE_OFF = KubeletConfig(feature_gates={"MemoryQoS": False})
+# The files that each check needs from every cgroup.
+_AUDIT_NEEDS = {
+    "cgroup-values": (*SIZES, "memory.oom.group"),
+    "stalls": ("memory.pressure",),
+    rules.THROTTLED.code: ("memory.current", "memory.high", "memory.stat"),
+    rules.OOM_KILL.code: ("memory.events",),
+}
+_ROLLBACK_NEEDS = {"cgroup-values": (*PROTECTION, "memory.high")}
 
 
 @frozen(kw_only=True)
@@ -430,6 +441,7 @@ def _audit(
         findings += report.findings
         skipped += _skipped_checks(audited, has_config=has_config, has_pods=pods is not None)
         skipped += report.skipped
+    skipped += skipped_for_gaps(_ROLLBACK_NEEDS if rollback else _AUDIT_NEEDS, tree)
     has_kubepods = any(item.role == KUBEPODS for item in identities.values())
     if not has_kubepods:
         notes.append("there is no kubepods cgroup, so this tree contains no Kubernetes pods")
@@ -494,9 +506,9 @@ def _skipped_checks(
             yield SkippedCheck("memory-high-without-limit", MissingInput.NODE_CAPACITY)
     if node.plan.node.kernel_version is None:
         yield SkippedCheck("kernel-livelock", MissingInput.KERNEL_VERSION)
-    if not any("memory.pressure" in cgroup.files for cgroup in node.tree.cgroups):
+    if not any(cgroup.files.get("memory.pressure") for cgroup in node.tree.cgroups):
         yield SkippedCheck("stalls", MissingInput.PRESSURE)
-    if not any("memory.events" in cgroup.files for cgroup in node.tree.cgroups):
+    if not any(cgroup.files.get("memory.events") for cgroup in node.tree.cgroups):
         yield SkippedCheck(rules.OOM_KILL.code, MissingInput.MEMORY_STATISTICS)
     if has_unexplained_stall(node):
         yield SkippedCheck(rules.THROTTLED.code, MissingInput.CGROUP_FILES)

@@ -20,6 +20,7 @@ from memqos.memory_qos.audit.events import (
     event_deltas,
     measurement_window,
 )
+from memqos.memory_qos.audit.gaps import skipped_for_gaps
 from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.results import MissingInput, SkippedCheck
 
@@ -27,6 +28,12 @@ from memqos.results import MissingInput, SkippedCheck
 #: The container name for events that the kernel counted only for the pod as a whole.
 POD_LEVEL = "(pod)"
 _SHORT_ID_LENGTH = 12
+# The files that each check needs from every cgroup.
+_NEEDS = {
+    "stalls": ("memory.pressure",),
+    rules.THROTTLED.code: ("memory.events", "memory.events.local"),
+    rules.OOM_KILL.code: ("memory.events", "memory.events.local"),
+}
 
 
 @frozen(kw_only=True)
@@ -124,7 +131,7 @@ def measure_workloads(
             for sample in _pod_samples(workload, deltas[pod_path], containers, after.local_events)
             if is_below(paths.get(sample.container, pod_path), subtrees)
         ]
-    skipped = []
+    skipped = skipped_for_gaps(_NEEDS, before, after)
     if window is None:
         skipped.append(SkippedCheck("stall-percentage", MissingInput.CAPTURE_TIME))
     if not any(delta.pressure for delta in deltas.values()):
@@ -139,7 +146,7 @@ def measure_workloads(
         window=window,
         node_stall_percent=_node_stall_percent(deltas.get("/"), pod_deltas, window),
         containers=tuple(samples),
-        skipped=tuple(skipped),
+        skipped=tuple(dict.fromkeys(skipped)),
     )
 
 

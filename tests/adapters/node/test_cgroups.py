@@ -2,6 +2,7 @@
 
 import errno
 import os
+import shutil
 import tarfile
 from collections.abc import Iterator
 from contextlib import chdir, contextmanager
@@ -299,3 +300,41 @@ def test_cgroup_named_like_a_memory_file_does_not_abort_the_walk(tmp_path: Path)
     cgroups = read_tree(Host(), ["memory.min"], root=str(tmp_path))
 
     assert [cgroup.path for cgroup in cgroups if cgroup.files] == ["/web"]
+
+
+def test_files_that_can_be_empty_on_a_node_without_psi_are_accepted(tmp_path: Path) -> None:
+    files = {"memory.current": "1", "memory.pressure": "", "cpuset.mems": "\n"}
+    write_tree(tmp_path, {"/a": files, "/b": files})
+
+    assert [item.files for item in read_cgroups(root=tmp_path).cgroups] == [{}, files, files]
+
+
+def test_cgroup_removed_between_two_files_is_left_out(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    write_tree(tmp_path, {"/a": dict.fromkeys(NAMES, "1"), "/b": {}})
+    real = os.read
+
+    def read_and_remove(descriptor: int, size: int) -> bytes:
+        shutil.rmtree(tmp_path / "a")
+        return real(descriptor, size)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "read", read_and_remove)
+        paths = walk(tmp_path)
+
+    assert paths == ["/", "/b"]
+
+
+@pytest.mark.parametrize("text", ["", "junk\n"])
+@pytest.mark.parametrize("name", ["meminfo", "sys/kernel/osrelease", "1/mounts", "mounts"])
+def test_damaged_file_in_proc_is_rejected(name: str, text: str, tmp_path: Path) -> None:
+    write_tree(tmp_path / "sys/fs/cgroup", {"/": {"cgroup.controllers": ""}, "/kubepods": {}})
+    path = tmp_path / "proc" / name
+    path.parent.mkdir(parents=True)
+    path.write_text(text)
+
+    with pytest.raises(HostIOError) as error:
+        read_cgroups(tmp_path)
+
+    assert error.value.path == str(path)
