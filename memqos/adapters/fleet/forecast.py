@@ -101,8 +101,7 @@ def forecast_node(name: str, host: Host, options: ForecastOptions) -> NodeForeca
 
 def forecast_inputs(name: str, inputs: NodeInputs, options: ForecastOptions) -> NodeForecast:
     """Like `forecast_node`, for a node whose checkpoint and configuration were already read."""
-    host, validation = inputs.host, inputs.validation
-    assert validation is not None  # noqa: S101  # None only for a log
+    host, validation = inputs.host, inputs.require_validation()
     rebaselined = options.rebaselined
     if rebaselined is None:
         rebaselined = is_rebaselined(host)

@@ -201,9 +201,11 @@ def read_one(item: Input, options: FleetOptions) -> NodeOutcome:
             kubelet_version=options.kubelet_version,
             drift_tolerance=options.drift_tolerance,
         )
-        assert inputs.validation is not None  # noqa: S101  # None only for a log
         return node_result(
-            name, inputs.validation, kernel_release=read_kernel(host), boots=read_boots(host).boots
+            name,
+            inputs.require_validation(),
+            kernel_release=read_kernel(host),
+            boots=read_boots(host).boots,
         )
     except Exception as error:  # noqa: BLE001  # one bad snapshot must not stop the others
         return NodeFailure(name, describe_failure(name, error))

@@ -116,6 +116,13 @@ class NodeInputs(NamedTuple):
     machine_source: str = ""
     is_talos: bool = False
 
+    def require_validation(self) -> ValidationInput:
+        """Return the data to validate. Raise `InputError` if a kubelet log was passed instead."""
+        if self.validation is None:
+            message = "file is a kubelet log; pass memory_manager_state instead"
+            raise InputError(message, source=self.checkpoint_path)
+        return self.validation
+
 
 def read_validation_input(root: Root = "/") -> ValidationInput:
     """Read a live node or a snapshot for `memqos.validate_checkpoint`.
@@ -130,9 +137,7 @@ def read_validation_input(root: Root = "/") -> ValidationInput:
         HostIOError: A file cannot be read.
         InputError: A file is invalid.
     """
-    validation = read_node_inputs(open_host(root)).validation
-    assert validation is not None  # noqa: S101  # only an explicit file can be a log
-    return validation
+    return read_node_inputs(open_host(root)).require_validation()
 
 
 def read_node_inputs(
