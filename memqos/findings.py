@@ -5,7 +5,7 @@ from __future__ import annotations
 import posixpath
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from typing import Any
+from typing import Any, NamedTuple, Protocol
 
 from attrs import Factory, evolve, field, frozen
 
@@ -383,11 +383,7 @@ class Report:
                 for finding in (main, *main.symptoms)
             ],
             "skippedChecks": [pick(item, "check needs") for item in self.skipped],
-            "notes": [
-                {**pick(note, "message needs"), "unchecked": is_unchecked}
-                for notes, is_unchecked in ((self.unchecked, True), (self.notes, False))
-                for note in notes
-            ],
+            "notes": _note_fields(self),
             "suppressed": len(self.suppressed),
         }
 
@@ -399,6 +395,46 @@ class Report:
             unchecked=(*self.unchecked, *other.unchecked),
             suppressed=_union(self.suppressed, other.suppressed),
         )
+
+
+class Result(Protocol):
+    """What a check in the library returns."""
+
+    @property
+    def report(self) -> Report:
+        """The findings, and what was not checked."""
+
+    def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
+        """Return the document that ``-o json`` prints."""
+
+
+class AmendedResult(NamedTuple):
+    """A result, with the notes and the unchecked input that only its caller knows."""
+
+    result: Result
+    added: Report
+
+    @property
+    def report(self) -> Report:
+        """The combined report."""
+        report = self.result.report
+        return report + self.added if self.added.notes or self.added.unchecked else report
+
+    def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
+        """Return the result's document, with the combined status and notes."""
+        return {
+            **self.result.to_dict(fail_on),
+            "status": self.report.status(fail_on).value,
+            "notes": _note_fields(self.report),
+        }
+
+
+def _note_fields(report: Report) -> list[dict[str, Any]]:
+    return [
+        {**pick(note, "message needs"), "unchecked": is_unchecked}
+        for notes, is_unchecked in ((report.unchecked, True), (report.notes, False))
+        for note in notes
+    ]
 
 
 def _union(first: tuple[Finding, ...], second: tuple[Finding, ...]) -> tuple[Finding, ...]:

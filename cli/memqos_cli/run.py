@@ -7,6 +7,7 @@ import re
 import sys
 from collections.abc import Callable
 from contextlib import suppress
+from contextvars import copy_context
 from typing import TextIO
 
 import click
@@ -52,7 +53,7 @@ def run(
     if not has_output():
         return _fail("memqos: standard output is closed", UNKNOWN)
     try:
-        return _run(arguments, name, dispatch)
+        return copy_context().run(_run, arguments, name, dispatch)  # keeps --quiet local
     finally:
         drop_unwritten(sys.stdout)
         drop_unwritten(sys.stderr)

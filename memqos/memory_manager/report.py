@@ -17,7 +17,7 @@ from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.remediation.advice import Remedy, advise, advise_failure
 from memqos.memory_manager.remediation.steps import NodeAccess, plan_steps
 from memqos.memory_manager.result import ValidationResult
-from memqos.memory_manager.validate import ValidationInput
+from memqos.memory_manager.validate import OtherMachineError, ValidationInput
 from memqos.serialize import document, pick
 
 
@@ -110,6 +110,14 @@ class CheckpointContents(NamedTuple):
 
     checkpoint: LoadedCheckpoint
     report: Report
+
+    @classmethod
+    def from_error(cls, error: OtherMachineError) -> CheckpointContents | None:
+        """Return the contents of another machine's checkpoint, or None if it records no state."""
+        loaded = error.inputs.loaded
+        if not isinstance(loaded, LoadedCheckpoint) or not error.inputs.stored_state:
+            return None
+        return cls(loaded, Report(unchecked=[Note.from_error(error)]))
 
     @property
     def allocation(self) -> Allocation:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from attrs import evolve, frozen
@@ -59,20 +59,23 @@ class RecordingResult:
         replays: The result of `collect_replay` for each configuration.
         metrics: Whether `to_dict` includes the variables of each step.
         summed: Whether each class's pressure was calculated from its child cgroups.
+        notes: Problems with the recording itself.
     """
 
     configs: Sequence[OOMConfig]
     replays: Sequence[Replay]
     metrics: bool = False
     summed: bool = False
+    notes: tuple[Note, ...] = ()
 
     @property
     def report(self) -> Report:
         """The notes of all replays. It is UNKNOWN if one of them could evaluate no sample."""
-        return sum((replay.summary.report for replay in self.replays), _lint(self.configs))
+        common = _lint(self.configs) + Report(notes=self.notes)
+        return sum((replay.summary.report for replay in self.replays), common)
 
-    def to_dict(self) -> dict[str, Any]:
-        """Return the OOMReplay document."""
+    def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
+        """Return the OOMReplay document. See `Report.failures` for `fail_on`."""
         summary = self.replays[0].summary
         current, *proposed = (_replay_fields(item, metrics=self.metrics) for item in self.replays)
         fields = {
@@ -82,7 +85,7 @@ class RecordingResult:
             **current,
             **({"compared": proposed[0]} if proposed else {}),
         }
-        return document("OOMReplay", self.report.to_dict(), fields)
+        return document("OOMReplay", self.report.to_dict(fail_on), fields)
 
 
 @frozen(kw_only=True)
@@ -99,10 +102,10 @@ class ActionsResult:
     cycles: Sequence[Sequence[Cycle]]
     report: Report
 
-    def to_dict(self) -> dict[str, Any]:
-        """Return the OOMActions document."""
+    def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
+        """Return the OOMActions document. See `Report.failures` for `fail_on`."""
         fields = {"actions": list(map(_action_fields, self.actions, self.cycles))}
-        return document("OOMActions", self.report.to_dict(), fields)
+        return document("OOMActions", self.report.to_dict(fail_on), fields)
 
 
 def replay_actions(

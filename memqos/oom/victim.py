@@ -5,7 +5,7 @@ Source: RankCgroups and SelectVictim in Talos' OOM controller.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from enum import IntEnum
 from math import inf
 from operator import attrgetter
@@ -175,8 +175,8 @@ class Selection:
     strict: bool = True
     report: Report = Factory(Report)
 
-    def to_dict(self) -> dict[str, Any]:
-        """Return the VictimSelection document."""
+    def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
+        """Return the VictimSelection document. See `Report.failures` for `fail_on`."""
         victim = self.victim and {
             "path": self.victim.path,
             "class": self.victim.candidate.oom_class.label,
@@ -189,7 +189,7 @@ class Selection:
             "tied": [item.path for item in self.tied],
             **pick(self, "layout strict"),
         }
-        return document("VictimSelection", self.report.to_dict(), fields)
+        return document("VictimSelection", self.report.to_dict(fail_on), fields)
 
 
 def select_victim(

@@ -116,3 +116,76 @@ def test_exit_code_and_document_match_across_formats(name: str, tmp_path: Path) 
         if "yaml" in answers and answers["json"].out:
             as_yaml = answers["yaml"].out.replace("new-yaml", "new-json")
             assert yaml.safe_load(as_yaml) == answers["json"].json
+
+
+WORKER = ROOT / "examples/worker-1"
+SNAPSHOTS = (WORKER / "before.tar.gz", WORKER / "after.tar.gz")
+PREVIEW = (WORKER / "pods.json", "--root", SNAPSHOTS[1], "--diff", WORKER / "low-factor.yaml")
+
+
+@pytest.mark.parametrize(
+    ("arguments", "option", "code"),
+    [
+        (("audit-cgroups", SNAPSHOTS[1]), "--textfile", 1),
+        (("audit-cgroups", SNAPSHOTS[1]), "--plot", 1),
+        (("measure-events", *SNAPSHOTS), "--textfile", 1),
+        (("plan-cgroups", *PREVIEW), "--plot", 1),
+        (("validate-checkpoint", ROOT / "examples/nodes/drifted"), "--textfile", 1),
+        (("report-drift", ROOT / "examples/nodes", "--jobs", "1"), "--plot", 1),
+        (("replay-oom", ROOT / "examples/recordings/calm.jsonl.gz"), "--plot", 3),
+    ],
+)
+def test_report_is_complete_if_another_file_cannot_be_written(
+    arguments: tuple[str | Path, ...], option: str, code: int, tmp_path: Path
+) -> None:
+    file = tmp_path / "missing" / "out.svg"
+    expected = memqos(*arguments, "-o", "json").json
+
+    result = memqos(*arguments, "-o", "json", option, file)
+
+    assert (result.code, result.json["status"]) == (code, "FAIL" if code == 1 else "UNKNOWN")
+    assert result.json["findings"] == expected["findings"]
+    assert any(note["unchecked"] and str(file) in note["message"] for note in result.json["notes"])
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        ("audit-cgroups", "missing"),
+        ("validate-checkpoint", "--root", "missing.tar"),
+        ("validate-checkpoint", "missing"),
+        ("rebaseline-checkpoint", "--root", "missing.tar"),
+        ("measure-events", "missing.tar", "missing.tar"),
+    ],
+)
+def test_unusable_input_leaves_no_earlier_verdict_in_the_textfile(
+    arguments: tuple[str, ...], tmp_path: Path
+) -> None:
+    file = tmp_path / "memqos.prom"
+    file.write_text("memqos_kubelet_starts 1.0\n")
+
+    assert memqos(*arguments, "--textfile", file).code == 3
+    assert file.read_text() == ""
+
+
+@pytest.mark.parametrize(
+    ("name", "kind"), [("select-victim", "VictimSelection"), ("replay-oom", "OOMReplay")]
+)
+def test_question_about_unusable_input_gets_an_unknown_document(name: str, kind: str) -> None:
+    result = memqos(name, "missing.tar", "-o", "json")
+
+    assert (result.code, result.json["kind"], result.json["status"]) == (3, kind, "UNKNOWN")
+
+
+def test_quiet_metrics_still_name_the_skipped_checks() -> None:
+    skipped = memqos("audit-cgroups", SNAPSHOTS[1], "-o", "json").json["skippedChecks"]
+
+    result = memqos("audit-cgroups", SNAPSHOTS[1], "-o", "prometheus", "-q")
+
+    assert skipped
+    assert all(item["check"] in result.err for item in skipped)
+
+
+def test_renderers_do_not_read_the_click_context() -> None:
+    for module in (ROOT / "cli/memqos_cli/output").rglob("*.py"):
+        assert "get_current_context" not in module.read_text(encoding="utf-8"), module

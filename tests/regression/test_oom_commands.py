@@ -309,7 +309,10 @@ def test_truncated_recording_replays_its_complete_samples(
     result = memqos("replay-oom", file, "-o", "json")
     assert result.code == 0
     assert result.json["steps"]
-    assert "skipped the last sample, which is truncated" in result.err
+    assert (
+        sum("the recording is truncated" in note["message"] for note in result.json["notes"]) == 1
+    )
+    assert "the recording is truncated" in " ".join(memqos("replay-oom", file, "-q").out.split())
 
 
 def test_filtered_kernel_log_asks_for_the_full_log(tmp_path: Path) -> None:

@@ -6,8 +6,8 @@ from functools import partial
 
 import click
 
-from memqos.adapters.fs.files import write_atomically
 from memqos.adapters.fs.host import Host
+from memqos.adapters.fs.metrics_file import MetricsFile
 from memqos.adapters.node.audit import read_audit_input
 from memqos.adapters.node.kubelet_config import read_kubelet_config
 from memqos.formats.api_fields import FieldValidation
@@ -82,7 +82,7 @@ def command(
     no_ignores: bool,
     validate: FieldValidation,
     output: Output,
-    textfile: str | None,
+    textfile: MetricsFile | None,
     plot: str | None,
 ) -> None:
     """Find wrong, stale or ineffective memory settings in a node's cgroups.
@@ -125,9 +125,10 @@ def command(
     )
     if textfile is not None:
         metrics = audit_metrics(audit, tree) if audit.protected or audit.report.findings else ""
-        write_atomically(textfile, metrics.encode())
+        output = output.after_saving(partial(textfile.write, metrics))
     if plot is not None:
-        draw(plotted_cgroups(audit, display_names(names)), plot, display_names(names))
+        cgroups = plotted_cgroups(audit, display_names(names))
+        output = output.after_saving(partial(draw, cgroups, plot, display_names(names)))
     if output.format == "prometheus":
         finish(audit, output, partial(audit_metrics, audit, tree))
     finish(audit, output, partial(audit_screen, audit, display_names(names), output))

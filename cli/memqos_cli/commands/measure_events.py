@@ -7,8 +7,8 @@ from functools import partial
 
 import click
 
-from memqos.adapters.fs.files import write_atomically
 from memqos.adapters.fs.host import Host
+from memqos.adapters.fs.metrics_file import MetricsFile
 from memqos.adapters.fs.roots import open_host
 from memqos.adapters.node.cgroups import read_capture
 from memqos.adapters.node.readings import find_copied_mount, is_snapshot, read_repeatedly
@@ -72,7 +72,7 @@ def command(
     after: str | None,
     comparison: ComparisonOptions,
     output: Output,
-    textfile: str | None,
+    textfile: MetricsFile | None,
 ) -> None:
     """Measure throttling, OOM kills and memory stalls over an interval.
 
@@ -131,11 +131,10 @@ def command(
         if baseline is not None:
             measured = comparison.compare(baseline, measured)
         metrics = partial(event_metrics, measured.deltas)
-        if textfile is not None:
-            write_atomically(textfile, metrics().encode())
+        saved = output.after_saving(partial(textfile.write, metrics())) if textfile else output
         text = partial(events_screen, measured, display_names(names), output)
         show = print_result if watch else finish
-        show(measured, output, metrics if output.format == "prometheus" else text, hints=hints)
+        show(measured, saved, metrics if output.format == "prometheus" else text, hints=hints)
         old = new
 
 

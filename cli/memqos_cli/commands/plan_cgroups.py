@@ -169,7 +169,7 @@ def command(
     report = sources.add_locations(plan.report) if has_locations else plan.report
     plan = evolve(plan, report=report + Report(notes=notes))
     if plot is not None:
-        _save_plot(plan, plot)
+        output = output.after_saving(lambda: _save_plot(plan, plot))
     note_plan_state(plan, output)
     finish(
         plan,

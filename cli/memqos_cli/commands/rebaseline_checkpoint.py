@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, NoReturn
 
@@ -10,18 +10,17 @@ import click
 from attrs import evolve
 from click.core import ParameterSource
 
-from memqos.adapters.fs.files import write_atomically
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.boot_unit import check_installation, render_unit
-from memqos.adapters.node.checkpoint_reader import NodeInputs, is_talos, read_node_access
-from memqos.adapters.node.checkpoint_report import report_node
-from memqos.adapters.node.rebaseline import write_update
+from memqos.adapters.fs.metrics_file import MetricsFile
+from memqos.adapters.node.boot_unit import Installation, prepare_unit
+from memqos.adapters.node.checkpoint_reader import NodeInputs
+from memqos.adapters.node.rebaseline import rebaseline_inputs
 from memqos.adapters.node.scenarios import evaluate_after_update
-from memqos.errors import HostIOError, InputError
+from memqos.errors import HostIOError
 from memqos.memory_manager import (
     CheckpointRebaseline,
+    RebaselineResult,
     WriteResult,
-    rebaseline,
 )
 from memqos_cli.installation import (
     absolute_program,
@@ -69,7 +68,7 @@ _UNIT_PARAMETERS = ("print_unit", "checkpoint", "host", "drift_tolerance")
 def command(
     *,
     output: Output,
-    textfile: str | None,
+    textfile: MetricsFile | None,
     do_write: bool,
     backup_dir: str | None,
     no_backup: bool,
@@ -102,33 +101,24 @@ def command(
     if do_write and options["checkpoint"] == "-":
         raise click.UsageError("--write needs a file to replace, not standard input")
     if textfile is not None:
-        with suppress(HostIOError):  # reported when the metrics are published
-            write_atomically(textfile, b"")  # an error must not leave the last boot's verdict
+        textfile.discard_outdated()  # a crash must not leave the last boot's verdict
     inputs = read_node(**options)
-    validation = inputs.validation
-    if validation is None:
-        raise InputError(
-            "file is a kubelet log; pass memory_manager_state instead",
-            source=inputs.checkpoint_path,
-        )
+    inputs.require_validation()
     if do_write and inputs.checkpoint_file is None:
         raise click.UsageError(
             "--write cannot change an archive or a file with text around the checkpoint; "
             "run the command on the node, or on the unpacked files"
         )
-    update = rebaseline(validation)
-    outcome = WriteResult(refusal=update.refusal)
-    try:
-        if do_write:
-            outcome = write_update(
-                inputs, update, backup_dir=backup_dir, saves_backup=not no_backup, force=force
-            )
-    finally:
-        if textfile is not None:
-            after = evaluate_after_update(inputs.host, validation, update, written=outcome.written)
-            _publish(textfile, validation_metrics(inputs, *after, before=update.decision))
-    checked = report_node(inputs, result=update.decision, program=standalone_program())
-    _finish(CheckpointRebaseline(checked, update, outcome), inputs, output)
+    result = rebaseline_inputs(
+        inputs,
+        write=do_write,
+        backup_dir=backup_dir,
+        saves_backup=not no_backup,
+        force=force,
+        program=standalone_program(),
+        on_outcome=None if textfile is None else partial(_publish, textfile, inputs),
+    )
+    _finish(result, inputs, output)
 
 
 def _print_unit(host: Host, checkpoint: str | None, drift_tolerance: str | None) -> None:
@@ -138,29 +128,22 @@ def _print_unit(host: Host, checkpoint: str | None, drift_tolerance: str | None)
         if is_passed and param.name not in _UNIT_PARAMETERS:
             raise click.UsageError(f"--print-unit and {param.opts[-1]} cannot be used together")
     check_tolerance(context, None, drift_tolerance)
+    if checkpoint is not None and Path(checkpoint).name != "memory_manager_state":
+        raise click.UsageError("--print-unit needs the path of kubelet's memory_manager_state")
     arguments = ["--drift-tolerance", drift_tolerance] if drift_tolerance else []
-    if checkpoint is not None:
-        if Path(checkpoint).name != "memory_manager_state":
-            raise click.UsageError("--print-unit needs the path of kubelet's memory_manager_state")
-        checkpoint = str(Path(checkpoint).absolute())
-        arguments.append(checkpoint)
-    host.check()
-    if is_talos(host, None):
-        raise InputError("Talos has no systemd, so it cannot run the unit")
-    node = read_node_access(host, str(Path(checkpoint).parent) if checkpoint else None)
-    root_dir = str(Path(node.checkpoint).parent)
-    if problem := check_installation(code_paths(), root_dir):
-        raise InputError(
-            f"{problem}. Install the zipapp or the binary where only root can write, "
-            f"and run that copy: {installation_command()}"
-        )
-    write(render_unit(absolute_program(), root_dir, node.unit or "kubelet", arguments))
+    installation = Installation(absolute_program(), code_paths(), installation_command())
+    write(prepare_unit(host, installation, checkpoint=checkpoint, options=arguments))
 
 
-def _publish(textfile: str, metrics: str) -> None:
-    """Write the metrics. If that fails, print a warning."""
+def _publish(
+    textfile: MetricsFile, inputs: NodeInputs, update: RebaselineResult, outcome: WriteResult
+) -> None:
+    """Write the metrics for the checkpoint that is now on disk. If that fails, print a warning."""
+    after = evaluate_after_update(
+        inputs.host, inputs.require_validation(), update, written=outcome.written
+    )
     try:
-        write_atomically(textfile, metrics.encode())
+        textfile.write(validation_metrics(inputs, *after, before=update.decision))
     except HostIOError as error:
         note(f"cannot write the metrics: {error}")
 

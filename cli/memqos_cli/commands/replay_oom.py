@@ -9,14 +9,13 @@ from typing import Any
 import click
 from attrs import evolve
 
-from memqos.adapters.oom.reader import RecordingLimits, read_history
-from memqos.errors import InputError
+from memqos.adapters.oom.reader import RecordingLimits
+from memqos.adapters.oom.replay import replay_file
 from memqos.oom.recording import replay
-from memqos.oom.replay_results import RecordingResult, collect_replay, replay_actions
+from memqos.oom.replay_results import ActionsResult
 from memqos_cli.options.common import (
     duration_option,
     file_option,
-    output_option,
     require_one_stdin,
     require_rereadable,
     size_option,
@@ -31,16 +30,15 @@ from memqos_cli.options.oom import (
     timed_guard_options,
 )
 from memqos_cli.options.pod_names import load_pod_names, pod_names_option
-from memqos_cli.output.help import GroupedCommand
-from memqos_cli.output.oom.answer import finish_answer
-from memqos_cli.output.oom.replay import actions_text, replay_text
+from memqos_cli.options.report import ReportCommand, answer_options
+from memqos_cli.output.oom.replay import actions_screen, replay_screen
 from memqos_cli.output.oom.replay_plot import draw
 from memqos_cli.output.plot import PlotFile
 from memqos_cli.output.progress import progress
-from memqos_cli.output.terminal import note
+from memqos_cli.output.report import DOCUMENT_FORMATS, Output, finish
 
 
-@click.command(cls=GroupedCommand)
+@click.command(cls=ReportCommand, kind="OOMReplay")
 @click.argument("recording", type=click.Path(readable=False, allow_dash=True))
 @pod_names_option
 @policy_options("config", "talos", "trigger", "ranking", "strict", "swap", "interval_ns")
@@ -82,7 +80,7 @@ from memqos_cli.output.terminal import note
     metavar="FILE.svg|.html|.png",
     help="Also save a plot of the timeline. Requires matplotlib.",
 )
-@output_option("wide")
+@answer_options("wide")
 @verbosity_options
 def command(
     recording: str,
@@ -98,7 +96,7 @@ def command(
     max_samples: int,
     metrics: bool,
     plot: str | None,
-    output: str,
+    output: Output,
 ) -> None:
     """Test an OOM policy against a recording of memory pressure.
 
@@ -119,10 +117,10 @@ def command(
     if diff is not None:
         require_rereadable(recording)
     pod_names = load_pod_names(filenames)
-    configs = [policy.require(output)]
+    configs = [policy.require(output.format)]
     if diff is not None:
         other = evolve(policy, config=diff, trigger=None, ranking=None, strict=None)
-        configs.append(other.require(output))
+        configs.append(other.require(output.format))
     run = partial(
         replay,
         layout=partial(detect, summed=sum_children),
@@ -130,30 +128,23 @@ def command(
         since_trigger_ns=time_since_trigger,
         follow_kills=follow_kills,
     )
-    replays = []
-    for config in configs:
-        source = read_history(recording, RecordingLimits(max_size, max_samples), on_truncated=note)
-        if isinstance(source, tuple):
-            if plot is not None:
-                raise click.UsageError("--plot needs a recording, not an action log")
-            actions = replay_actions(configs, source, is_assumed=policy == Policy())
-            finish_answer(actions, output, partial(actions_text, actions, pod_names))
-        keep_all = output in ("json", "yaml") or plot is not None
-        try:
-            steps = progress(run(config, source), "Replaying")
-            replays.append(collect_replay(steps, keep_all=keep_all, metrics=metrics or bool(plot)))
-        except InputError as error:
-            raise error.locate(source=recording) from None
+    result = replay_file(
+        recording,
+        configs,
+        lambda config, samples: progress(run(config, samples), "Replaying"),
+        limits=RecordingLimits(max_size, max_samples),
+        keep_all=output.format in DOCUMENT_FORMATS or plot is not None,
+        metrics=metrics or plot is not None,
+        is_assumed=policy == Policy(),
+    )
+    if isinstance(result, ActionsResult):
+        if plot is not None:
+            raise click.UsageError("--plot needs a recording, not an action log")
+        finish(result, output, partial(actions_screen, result, pod_names))
+    result = evolve(result, metrics=metrics, summed=bool(sum_children))
     if plot is not None:
-        draw([item.steps for item in replays], pod_names, plot)
-    result = RecordingResult(
-        configs=configs, replays=replays, metrics=metrics, summed=bool(sum_children)
-    )
-    text = partial(
-        replay_text,
-        result,
-        pod_names,
-        talos=talos_label(configs[0].talos.version),
-        is_wide=output == "wide",
-    )
-    finish_answer(result, output, text)
+        steps = [item.steps for item in result.replays]
+        output = output.after_saving(partial(draw, steps, pod_names, plot))
+    talos = talos_label(configs[0].talos.version)
+    screen = partial(replay_screen, result, pod_names, talos=talos, is_wide=output.is_wide)
+    finish(result, output, screen)

@@ -141,7 +141,7 @@ def command(
         keep_nodes=output.format in DOCUMENT_FORMATS,
     )
     if plot is not None:
-        save_drift_plot(plot, summary)
+        output = output.after_saving(partial(save_drift_plot, plot, summary))
     summary = evolve(summary, report=summary.report + Report(notes=map(Note, fleet.warnings)))
     snapshot_only = {"--drift-tolerance": drift_tolerance, "--kubelet-version": kubelet_version}
     for option, value in snapshot_only.items():

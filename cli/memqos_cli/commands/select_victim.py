@@ -13,7 +13,6 @@ from memqos.adapters.node.checkpoint_reader import read_pod_names
 from memqos.adapters.oom.reader import select_host_victim
 from memqos_cli.options.common import (
     cgroup_root_option,
-    output_option,
     require_one_stdin,
     snapshot_options,
     verbosity_options,
@@ -28,12 +27,12 @@ from memqos_cli.options.oom import (
     xattrs_option,
 )
 from memqos_cli.options.pod_names import load_pod_names, pod_names_option
-from memqos_cli.output.help import GroupedCommand
-from memqos_cli.output.oom.answer import finish_answer
-from memqos_cli.output.oom.victim import selection_text
+from memqos_cli.options.report import ReportCommand, answer_options
+from memqos_cli.output.oom.victim import selection_screen
+from memqos_cli.output.report import Output, finish
 
 
-@click.command(cls=GroupedCommand)
+@click.command(cls=ReportCommand, kind="VictimSelection")
 @snapshot_options
 @cgroup_root_option
 @pod_names_option
@@ -41,7 +40,7 @@ from memqos_cli.output.oom.victim import selection_text
 @policy_options("config", "talos", "ranking", "strict", "swap")
 @guard_options
 @xattrs_option
-@output_option("wide")
+@answer_options("wide")
 @verbosity_options
 def command(
     host: Host,
@@ -51,7 +50,7 @@ def command(
     policy: Policy,
     guard_args: GuardOptions,
     xattrs: bool,
-    output: str,
+    output: Output,
 ) -> None:
     """Show which pod the OOM handler would kill now.
 
@@ -67,7 +66,7 @@ def command(
       talosctl cgroups --preset memory | memqos select-victim --root -
     """
     require_one_stdin(*filenames, policy.config, guard_args.preferences)
-    config = policy.require(output)
+    config = policy.require(output.format)
     if xattrs and cgroup_root is None and host.is_archive:
         raise click.UsageError("--xattrs does not work with a snapshot; run it on the node")
     guards = guard_args.read()
@@ -75,11 +74,11 @@ def command(
     selection = select_host_victim(
         host, config, root=cgroup_root, layout=detect, guards=guards, xattrs=xattrs
     )
-    text = partial(
-        selection_text,
+    screen = partial(
+        selection_screen,
         selection,
         pod_names,
         talos=talos_label(config.talos.version),
-        is_wide=output == "wide",
+        is_wide=output.is_wide,
     )
-    finish_answer(selection, output, text)
+    finish(selection, output, screen)

@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import click
 
-from memqos.adapters.fs.files import write_atomically
+from memqos.adapters.fs.metrics_file import MetricsFile
 from memqos.adapters.node.checkpoint_report import report_node
 from memqos.errors import InputError
-from memqos.findings import Note, Report
 from memqos.kubelet.rules import REJECTED
-from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint
 from memqos.memory_manager.report import CheckpointContents
 from memqos.memory_manager.rules import CHECKPOINT
 from memqos.memory_manager.validate import NothingCheckedError, OtherMachineError
@@ -36,7 +35,7 @@ if TYPE_CHECKING:
 @click.command(cls=CheckpointCommand, kind="CheckpointValidation")
 @checkpoint_options
 @report_options((CHECKPOINT, REJECTED), "wide", "prometheus", *CI_FORMATS)
-def command(output: Output, textfile: str | None, **options: Any) -> None:
+def command(output: Output, textfile: MetricsFile | None, **options: Any) -> None:
     """Check whether kubelet accepts its Memory Manager checkpoint, and show how to fix it.
 
     CHECKPOINT defaults to memory_manager_state in kubelet's --root-dir. You can also pass a
@@ -59,14 +58,9 @@ def command(output: Output, textfile: str | None, **options: Any) -> None:
     try:
         inputs = read_node(**options)
     except OtherMachineError as error:
-        loaded = error.inputs.loaded
-        if (
-            needs_metrics
-            or not isinstance(loaded, LoadedCheckpoint)
-            or not error.inputs.stored_state
-        ):
+        contents = CheckpointContents.from_error(error)
+        if contents is None or needs_metrics:
             raise
-        contents = CheckpointContents(loaded, Report(unchecked=[Note.from_error(error)]))
         finish(contents, output, lambda: contents_screen(contents))
     scenarios: Mapping[str, NodeResult] = {}
     if needs_metrics and inputs.validation is not None:
@@ -75,21 +69,21 @@ def command(output: Output, textfile: str | None, **options: Any) -> None:
         scenarios = evaluate_scenarios(inputs.host, inputs.validation, on_warning=note)
     if textfile is not None and scenarios and scenarios["configured"].verdict is None:
         # Publish "unknown" now, because validation is about to raise the reason.
-        write_atomically(textfile, validation_metrics(inputs, None, scenarios).encode())
+        output = output.after_saving(
+            partial(textfile.write, validation_metrics(inputs, None, scenarios))
+        )
 
     try:
         validation = report_node(
             inputs, first_start=options["first_start"], program=standalone_program()
         )
     except NothingCheckedError as error:
-        if textfile is not None:
-            write_atomically(textfile, b"")  # do not leave an earlier verdict
         message = f"{error}; pass CHECKPOINT or --kubelet-config"
         raise InputError(message, source=inputs.checkpoint_path) from None
 
     if textfile is not None:
         metrics = validation_metrics(inputs, validation.result, scenarios)
-        write_atomically(textfile, metrics.encode())
+        output = output.after_saving(partial(textfile.write, metrics))
 
     def screen() -> Screen | str:
         if output.format == "prometheus":

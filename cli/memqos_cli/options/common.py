@@ -14,6 +14,7 @@ import click
 
 from memqos._util import did_you_mean
 from memqos.adapters.fs.host import Host
+from memqos.adapters.fs.metrics_file import MetricsFile
 from memqos.adapters.fs.roots import compression_of, open_host
 from memqos.errors import HostIOError, InputError
 from memqos.formats.api_fields import FieldValidation
@@ -24,7 +25,7 @@ from memqos.versions import (
     parse_kubelet_version,
 )
 from memqos_cli.output.progress import disable_progress
-from memqos_cli.output.terminal import QUIET, VERBOSE, note
+from memqos_cli.output.terminal import QUIET, note
 
 
 Command = TypeVar("Command", bound=Callable[..., Any])
@@ -216,8 +217,12 @@ cgroup_root_option = click.option(
 )
 
 
-def _set_quiet(ctx: click.Context, _param: Any, is_quiet: bool) -> None:
-    ctx.meta[QUIET] = is_quiet
+#: The key in click's `Context.meta` that --verbose sets.
+VERBOSE = "memqos.verbose"
+
+
+def _set_quiet(_ctx: click.Context, _param: Any, is_quiet: bool) -> None:
+    QUIET.set(is_quiet)
     if is_quiet:
         disable_progress()
 
@@ -314,6 +319,8 @@ textfile_option = click.option(
     "--textfile",
     type=click.Path(readable=False),
     metavar="FILE",
+    is_eager=True,  # so that it is known if another option fails to read its input
+    callback=lambda _ctx, _param, path: None if path is None else MetricsFile(path),
     help="Also write the Prometheus metrics to FILE, atomically, for node_exporter.",
 )
 

@@ -13,10 +13,13 @@ from memqos.adapters.errors import describe_error
 from memqos.errors import MemqosError
 from memqos.findings import Report, RuleGroup, Severity
 from memqos.serialize import document
-from memqos_cli.options.common import Command, option_group, output_option
+from memqos_cli.options.common import VERBOSE, Command, option_group, output_option
 from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.report import CI_FORMATS, DOCUMENT_FORMATS, Output, write_report
-from memqos_cli.output.terminal import is_verbose
+
+
+#: The key in click's `Context.meta` of the notes on inputs that the kubectl plugin fetched.
+INPUT_NOTES = f"{__name__}.input_notes"
 
 
 def report_options(groups: Sequence[RuleGroup], *formats: str) -> Callable[[Command], Command]:
@@ -47,7 +50,12 @@ def answer_options(*formats: str) -> Callable[[Command], Command]:
 
 def _output(output: str, fail_on: tuple[str, ...] = ()) -> Output:
     ctx = click.get_current_context()
-    return evolve(_plain_output(ctx, output), fail_on=fail_on, verbose=is_verbose())
+    return evolve(
+        _plain_output(ctx, output),
+        fail_on=fail_on,
+        verbose=ctx.meta.get(VERBOSE, False),
+        added=Report(notes=ctx.meta.get(INPUT_NOTES, ())),
+    )
 
 
 def _plain_output(ctx: click.Context, requested: str) -> Output:
@@ -93,6 +101,8 @@ class ReportCommand(GroupedCommand):
         try:
             yield
         except MemqosError as error:
+            if textfile := ctx.params.get("textfile"):
+                textfile.discard_outdated()
             requested = ctx.params.get("output") or self._requested_format(ctx, arguments)
             if requested in (*DOCUMENT_FORMATS, *CI_FORMATS):
                 result = _Unchecked(self.kind, Report(unchecked=[describe_error(error)]))

@@ -5,14 +5,23 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from time import time as now
-from typing import Any, NoReturn, Protocol
+from typing import NoReturn
 
-from attrs import Factory, frozen
-from click import get_current_context
+from attrs import Factory, evolve, frozen
 from click.exceptions import Exit
 
 from memqos._util import counted
-from memqos.findings import Finding, Location, Note, Report, Severity, Status
+from memqos.errors import HostIOError
+from memqos.findings import (
+    AmendedResult,
+    Finding,
+    Location,
+    Note,
+    Report,
+    Result,
+    Severity,
+    Status,
+)
 from memqos.results import MissingInput
 from memqos_cli.exit_codes import BY_STATUS
 from memqos_cli.output import document
@@ -31,37 +40,8 @@ from memqos_cli.output.terminal import note, printable, write
 
 CI_FORMATS = ("junit", "sarif", "github")
 DOCUMENT_FORMATS = ("json", "yaml")
-#: The key in click's `Context.meta` of the notes on inputs that the kubectl plugin fetched.
-INPUT_NOTES = f"{__name__}.input_notes"
 _MAX_PER_CODE = 5
 _MAX_CODES_IN_VERDICT = 2
-
-
-class Result(Protocol):
-    """What a check in the library returns."""
-
-    @property
-    def report(self) -> Report:
-        """The findings, and what was not checked."""
-
-    def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
-        """Return the document that ``-o json`` prints."""
-
-
-@frozen
-class _WithNotes:
-    """A result with notes that its check could not know."""
-
-    result: Result
-    added: Report
-
-    @property
-    def report(self) -> Report:
-        return self.result.report + self.added
-
-    def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
-        data = self.result.to_dict(fail_on)
-        return {**data, "notes": [*data["notes"], *self.added.to_dict()["notes"]]}
 
 
 @frozen(kw_only=True)
@@ -75,6 +55,7 @@ class Output:
         verbose: Whether to list informational findings and all details.
         is_stream: Whether the command prints one report after another.
         start_time: When the command started, in seconds since the epoch.
+        added: The notes that the check cannot know, such as a plot that was not written.
     """
 
     format: str
@@ -83,11 +64,24 @@ class Output:
     verbose: bool = False
     is_stream: bool = False
     start_time: float = Factory(lambda: now())  # noqa: PLW0108 - tests replace the clock
+    added: Report = Factory(Report)
 
     @property
     def is_wide(self) -> bool:
         """Whether to print exact values and complete paths."""
         return self.format == "wide"
+
+    def after_saving(self, save: Callable[[], None]) -> Output:
+        """Call `save`, which writes a requested file besides the report.
+
+        If it fails, the report keeps its findings, but is never OK.
+        """
+        try:
+            save()
+        except HostIOError as error:
+            failure = Note(f"cannot write {error}")
+            return evolve(self, added=self.added + Report(unchecked=[failure]))
+        return self
 
 
 def describe(finding: Finding) -> tuple[str, str]:
@@ -146,8 +140,8 @@ def finish(
         hints: How to supply each missing input.
         subjects: Returns what was checked, so that JUnit also lists the test cases that pass.
     """
-    print_result(result, output, screen, hints=hints, subjects=subjects)
-    raise Exit(BY_STATUS[result.report.status(output.fail_on)])
+    status = print_result(result, output, screen, hints=hints, subjects=subjects)
+    raise Exit(BY_STATUS[status])
 
 
 def print_result(
@@ -157,11 +151,9 @@ def print_result(
     *,
     hints: Mapping[MissingInput, str] = HINTS,
     subjects: Callable[[], Mapping[str, Location | None]] = dict,
-) -> None:
-    """Print a result as `finish` does, but do not exit."""
-    context = get_current_context(silent=True)
-    if context and (added := context.meta.get(INPUT_NOTES)):
-        result = _WithNotes(result, Report(notes=added))
+) -> Status:
+    """Print a result as `finish` does, and return its verdict."""
+    result = AmendedResult(result, output.added)
     report = result.report
     notes = report.notes
     if output.format in (*DOCUMENT_FORMATS, *CI_FORMATS):
@@ -175,6 +167,7 @@ def print_result(
         _note_omitted(report, output, hints)
     for item in notes:
         note(note_text(item, hints), always=item.is_essential)
+    return report.status(output.fail_on)
 
 
 def write_report(
@@ -216,7 +209,7 @@ def _note_omitted(report: Report, output: Output, hints: Mapping[MissingInput, s
     for code in dict.fromkeys(finding.code for finding in report.failures(output.fail_on)):
         note(f"found {code}; use -o text for details")
     for line in skipped_text(report.skipped, hints).splitlines():
-        note(line)
+        note(line, always=True)
     if report.suppressed:
         note(f"{counted(len(report.suppressed), 'finding')} suppressed", always=True)
 

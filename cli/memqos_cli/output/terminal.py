@@ -10,6 +10,7 @@ import sys
 import textwrap
 from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
+from contextvars import ContextVar
 from time import gmtime, strftime
 from typing import TextIO
 
@@ -18,24 +19,12 @@ import click
 from memqos_cli.output.progress import erase_progress, make_room_for_output
 
 
-#: Keys in ``click.Context.meta``, set by --quiet and --verbose.
-QUIET = "memqos.quiet"
-VERBOSE = "memqos.verbose"
-
 WIDTH = 80
 _MAX_TEXT_LENGTH = 2000
 _UNBREAKABLE = r"(?<!\w)'[^']+'(?!\w)|\(see [\w -]+\)|memqos \w+-[\w-]+"
 _LEADING_COLONS = re.compile(r"(?<![^\r\n])([^\S\r\n]*)::")
-
-
-def is_verbose() -> bool:
-    """Return whether the current command was run with -v."""
-    return _is_set(VERBOSE)
-
-
-def _is_set(key: str) -> bool:
-    context = click.get_current_context(silent=True)
-    return context is not None and bool(context.meta.get(key))
+#: Whether `note` prints only essential messages. --quiet sets it.
+QUIET = ContextVar("quiet", default=False)
 
 
 def printable(text: str) -> str:
@@ -67,7 +56,7 @@ def escape_workflow_commands(text: str) -> str:
 
 def note(text: str, *, always: bool = False) -> None:
     """Write a message to standard error. --quiet hides it, unless `always` is set."""
-    if not always and _is_set(QUIET):
+    if not always and QUIET.get():
         return
     erase_progress()
     with suppress(OSError):  # a closed standard error must not cost the result

@@ -14,9 +14,9 @@ from memqos.adapters.process import exit_on_signals
 from memqos_cli.exit_codes import OK
 from memqos_cli.main import COMMANDS, cli
 from memqos_cli.options.hidden_pods import HiddenPods
+from memqos_cli.options.report import INPUT_NOTES
 from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.progress import disable_progress, start_stage
-from memqos_cli.output.report import INPUT_NOTES
 from memqos_cli.output.terminal import write
 from memqos_cli.plugin import status
 from memqos_cli.plugin.arguments import (

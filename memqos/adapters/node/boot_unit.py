@@ -8,8 +8,11 @@ import stat
 from collections.abc import Iterable, Iterator, Sequence
 from importlib.resources import files
 from pathlib import Path
+from typing import NamedTuple
 
 from memqos.adapters.fs.files import host_io_error
+from memqos.adapters.fs.host import Host
+from memqos.adapters.node.checkpoint_reader import is_talos, read_node_access
 from memqos.adapters.node.kubelet_flags import DEFAULT_ROOT_DIR, DISTRIBUTION_UNITS
 from memqos.errors import InputError
 
@@ -22,6 +25,54 @@ _HIDDEN = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")  # noqa: S108  # n
 _SECRETS = ("pods", "plugins", "pki")
 #: The words that mean the same in every setting of a unit, without quotes or escapes.
 _PLAIN_WORD = re.compile(r"[\w@+.,=/-]+", re.ASCII)
+
+
+class Installation(NamedTuple):
+    """The installation of memqos that the unit runs.
+
+    Attributes:
+        program: The command that starts it, with absolute paths.
+        paths: The executables and packages that this command runs.
+        install_command: A shell command that installs a copy for root.
+    """
+
+    program: Sequence[str]
+    paths: Sequence[str]
+    install_command: str
+
+
+def prepare_unit(
+    host: Host,
+    installation: Installation,
+    *,
+    checkpoint: str | None = None,
+    options: Sequence[str] = (),
+) -> str:
+    """Return the unit for a node, after checking that the node can run it safely.
+
+    Args:
+        host: The node.
+        installation: The memqos to run.
+        checkpoint: The path of kubelet's ``memory_manager_state``. None detects it.
+        options: More options for the re-baseline.
+
+    Raises:
+        HostIOError: A file cannot be read.
+        InputError: The node has no systemd, or see `check_installation` and `render_unit`.
+    """
+    host.check()
+    if is_talos(host, None):
+        raise InputError("Talos has no systemd, so it cannot run the unit")
+    path = None if checkpoint is None else Path(checkpoint).absolute()
+    node = read_node_access(host, None if path is None else str(path.parent))
+    root_dir = str(Path(node.checkpoint).parent)
+    if problem := check_installation(installation.paths, root_dir):
+        raise InputError(
+            f"{problem}. Install the zipapp or the binary where only root can write, "
+            f"and run that copy: {installation.install_command}"
+        )
+    arguments = options if path is None else (*options, str(path))
+    return render_unit(installation.program, root_dir, node.unit or "kubelet", arguments)
 
 
 def render_unit(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Callable, Sequence
 
 from memqos.adapters.fs.roots import Root
 from memqos.adapters.node.checkpoint_backups import parent_directory
@@ -63,32 +64,60 @@ def rebaseline_node(
     if not isinstance(backup_dir, os.PathLike):
         require_optional(backup_dir, str, "backup_dir")
     inputs = read_root(root, kubelet_version, drift_tolerance)
-    assert inputs.validation is not None  # noqa: S101  # only an explicit file can be a log
-    update = rebaseline(inputs.validation)
-    outcome = WriteResult(refusal=update.refusal)
-    if write:
-        outcome = write_update(inputs, update, backup_dir=os.fspath(backup_dir or ""))
-    return CheckpointRebaseline(report_node(inputs, result=update.decision), update, outcome)
+    return rebaseline_inputs(inputs, write=write, backup_dir=os.fspath(backup_dir or ""))
 
 
-def write_update(
+def rebaseline_inputs(
     inputs: NodeInputs,
-    update: RebaselineResult,
     *,
+    write: bool,
     backup_dir: str | None = None,
     saves_backup: bool = True,
     force: bool = False,
+    program: Sequence[str] = (),
+    on_outcome: Callable[[RebaselineResult, WriteResult], None] | None = None,
+) -> CheckpointRebaseline:
+    """Like `rebaseline_node`, for a node that was already read.
+
+    Args:
+        inputs: The result of `read_node_inputs`.
+        write: Whether to replace the file.
+        backup_dir: The directory for the backup. Defaults to that of the checkpoint.
+        saves_backup: Whether to save a backup.
+        force: Whether to write even if kubelet may be running.
+        program: See `node_access`.
+        on_outcome: Called after the attempt to write, even if that raises an error.
+    """
+    update = rebaseline(inputs.require_validation())
+    outcome = WriteResult(refusal=update.refusal)
+    try:
+        if write:
+            outcome = _write_update(
+                inputs, update, backup_dir=backup_dir, saves_backup=saves_backup, force=force
+            )
+    finally:
+        if on_outcome is not None:
+            on_outcome(update, outcome)
+    validation = report_node(inputs, result=update.decision, program=program)
+    return CheckpointRebaseline(validation, update, outcome)
+
+
+def _write_update(
+    inputs: NodeInputs,
+    update: RebaselineResult,
+    *,
+    backup_dir: str | None,
+    saves_backup: bool,
+    force: bool,
 ) -> WriteResult:
     """Write the result of `rebaseline`, or return why that is unsafe. See `replace_checkpoint`.
-
-    The backup is saved next to the checkpoint, unless `backup_dir` names another directory.
 
     Raises:
         HostIOError: A file cannot be written.
         InputError: The checkpoint is not a file of its own.
     """
     path = inputs.checkpoint_file
-    if path is None or inputs.validation is None:
+    if path is None:
         raise InputError("cannot write to an archive; unpack it first", source=inputs.host.root)
     backup_dir = (backup_dir or parent_directory(path)) if saves_backup else None
     if update.checkpoint is None:
@@ -96,7 +125,7 @@ def write_update(
     try:
         backup = replace_checkpoint(
             path,
-            expected=inputs.validation.checkpoint or b"",
+            expected=inputs.require_validation().checkpoint or b"",
             new=update.checkpoint,
             backup_dir=backup_dir,
             host=inputs.host,

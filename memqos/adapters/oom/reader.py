@@ -56,6 +56,7 @@ _NO_RECORDING = (
     "not a recording; expected a memqos watch-oom recording or the output of "
     "'talosctl get oomactions -o yaml'. For logs, use explain-oom"
 )
+_TRUNCATED = "the recording is truncated; everything after its last complete sample is missing"
 _BUFFER_BYTES = 1024 * 1024  # one sample is about 100 KiB
 
 
@@ -344,7 +345,7 @@ def _stream_samples(
                 line = file.readline(max_line_bytes + 1)
             except (OSError, EOFError, zlib.error) as error:
                 if on_truncated is not None and samples and isinstance(error, EOFError):
-                    on_truncated(f"{name}: skipped the last sample, which is truncated")
+                    on_truncated(f"{name}: {_TRUNCATED}")
                     return
                 raise HostIOError(name, f"file is truncated or corrupt: {error}") from None
             if not line:
@@ -371,7 +372,7 @@ def _stream_samples(
                 raise error.locate(source=name, line=line_number) from None
             except (ValueError, RecursionError):
                 if on_truncated is not None and samples > 1 and not line.endswith(b"\n"):
-                    on_truncated(f"{name}: skipped the last sample, which is truncated")
+                    on_truncated(f"{name}: {_TRUNCATED}")
                     return
                 problem = "line is not valid JSON" if samples > 1 else _NO_RECORDING
                 raise InputError(problem, source=name, line=line_number) from None

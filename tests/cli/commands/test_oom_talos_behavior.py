@@ -77,7 +77,7 @@ def test_usage_derivative_warns_in_check_and_replay(file: str) -> None:
     trigger = f"d_qos_memory_{file}[Besteffort] > 1.0"
     assert "derivative-always-zero" in warnings(config(trigger))
     replay = memqos("replay-oom", RECORDING, "--trigger", trigger, "-o", "json")
-    assert f"d_qos_memory_{file} is always 0 on Talos" in replay.err
+    assert [finding["code"] for finding in replay.json["findings"]] == ["derivative-always-zero"]
     assert replay.json["steps"][1]["outcome"] == ("no-fire" if file == "max" else "fire")
 
 

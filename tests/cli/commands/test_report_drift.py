@@ -548,12 +548,6 @@ def test_plot_names_failing_nodes_and_leaves_the_output_unchanged(
         assert label in plot.replace("&#x27;", "'")
 
 
-def test_unwritable_plot_exits_3(tmp_path: Path) -> None:
-    result = memqos(COMMAND, NODES, "--plot", tmp_path / "no" / "drift.svg")
-
-    assert (result.code, result.out, result.err.count("\n")) == (3, "", 1)
-
-
 def test_plot_without_matplotlib_is_a_usage_error(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

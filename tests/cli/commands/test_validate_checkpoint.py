@@ -629,9 +629,11 @@ def test_textfile_equals_prometheus_output_and_is_world_readable(
 def test_unwritable_textfile_exits_3(root: Path) -> None:
     target = root / "no/such/memqos.prom"
 
-    result = memqos(COMMAND, "--root", root, *FLAGS, "--textfile", target)
+    result = memqos(COMMAND, "--root", root, *FLAGS, "--textfile", target, "-o", "json")
 
-    assert_unknown(result.code, result.out, result.err, str(target))
+    assert (result.code, result.json["status"]) == (3, "UNKNOWN")
+    assert result.json["kubeletStarts"]
+    assert str(target) in result.err
 
 
 def test_control_characters_in_a_checkpoint_are_escaped(root: Path) -> None:

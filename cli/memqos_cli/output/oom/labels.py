@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from memqos.cgroup.paths import MOUNT, pod_uid
-from memqos.findings import Note, Report
+from memqos.findings import Note
 from memqos.oom import OOMClass
 from memqos.quantity import format_bytes
 from memqos_cli.output.results import note_text
@@ -15,13 +15,10 @@ from memqos_cli.output.screen import paragraph
 _SHORT_UID_LENGTH = 13
 
 
-def notes_text(report: Report, *others: Note) -> str:
-    """Format what was not checked, and each note, as paragraphs."""
-    groups = (("Not checked", report.unchecked), ("Note", (*others, *report.notes)))
+def notes_text(notes: Iterable[Note]) -> str:
+    """Format each note as a paragraph."""
     return "".join(
-        paragraph(f"{label}: {note_text(note).removesuffix('.')}.", hanging=2)
-        for label, notes in groups
-        for note in notes
+        paragraph(f"Note: {note_text(note).removesuffix('.')}.", hanging=2) for note in notes
     )
 
 

@@ -21,14 +21,15 @@ from memqos_cli.output.oom.labels import (
     score_label,
     size_label,
 )
-from memqos_cli.output.screen import paragraph, sections, status_line
+from memqos_cli.output.report import Screen
+from memqos_cli.output.screen import paragraph, sections
 from memqos_cli.output.terminal import table, utc
 
 
-def replay_text(
+def replay_screen(
     result: RecordingResult, pod_names: Mapping[str, str], *, talos: str, is_wide: bool
-) -> str:
-    """Format one replay, or a comparison of the current and proposed configurations."""
+) -> Screen:
+    """Lay out one replay, or a comparison of the current and proposed configurations."""
     replays = result.replays
     counts = [counted(len(replay.summary.fires), "time") for replay in replays]
     verdict = f"the trigger would fire {counts[0]}"
@@ -47,13 +48,17 @@ def replay_text(
         f"{', '.join(sources[oom_class]) or 'none'} ({oom_class.label})"
         for oom_class in (OOMClass.SYSTEM, OOMClass.PODRUNTIME)
     ]
-    return sections(
-        status_line(result.report.status(), f"{verdict}."),
-        *(
-            title + _replay_section(replay, pod_names, is_wide=is_wide)
-            for title, replay in zip(titles, replays)
-        ),
-        paragraph(f"{talos}. Cgroups: {'; '.join(cgroups)}", hanging=2),
+    bodies = (
+        title + _replay_section(replay, pod_names, is_wide=is_wide)
+        for title, replay in zip(titles, replays)
+    )
+    scope = paragraph(f"{talos}. Cgroups: {'; '.join(cgroups)}", hanging=2)
+    return Screen(
+        headline=f"{verdict}.",
+        body=sections(*bodies),
+        footer=notes_text(result.notes) + scope,
+        has_summary=False,
+        shown_notes=result.report.notes,
     )
 
 
@@ -78,7 +83,8 @@ def _replay_section(replay: Replay, pod_names: Mapping[str, str], *, is_wide: bo
     return sections(
         _trigger_table(fired, pod_names, is_wide=is_wide) if fired else "",
         *(_step_text(step, pod_names) for step in detailed),
-        notes_text(summary.report, *notes) + f"{counted(summary.steps, 'sample')}: {outcomes}",
+        notes_text((*notes, *summary.report.notes))
+        + f"{counted(summary.steps, 'sample')}: {outcomes}",
     )
 
 
@@ -121,8 +127,8 @@ def _clause_lines(cycle: Step | Cycle) -> str:
     )
 
 
-def actions_text(result: ActionsResult, pod_names: Mapping[str, str]) -> str:
-    """Format the entries of the OOM action log.
+def actions_screen(result: ActionsResult, pod_names: Mapping[str, str]) -> Screen:
+    """Lay out the entries of the OOM action log.
 
     For each entry, show the clauses and variables of each configuration's trigger expression.
     """
@@ -135,8 +141,13 @@ def actions_text(result: ActionsResult, pod_names: Mapping[str, str]) -> str:
     elif failures:
         verdict += f" Evaluation failed for {counted(failures, 'action')}."
     details = (_action_text(action, cycles, pod_names) for action, cycles in zip(actions, results))
-    return sections(
-        status_line(result.report.status(), verdict), *details, notes_text(result.report)
+    notes = result.report.notes
+    return Screen(
+        headline=verdict,
+        body=sections(*details),
+        footer=notes_text(notes),
+        has_summary=False,
+        shown_notes=notes,
     )
 
 

@@ -13,7 +13,8 @@ from memqos_cli.output.oom.labels import (
     score_label,
     size_label,
 )
-from memqos_cli.output.screen import paragraph, sections, status_line
+from memqos_cli.output.report import Screen
+from memqos_cli.output.screen import paragraph
 from memqos_cli.output.terminal import table
 
 
@@ -29,10 +30,10 @@ _STATUS = {
 }
 
 
-def selection_text(
+def selection_screen(
     selection: Selection, pod_names: Mapping[str, str], *, talos: str, is_wide: bool
-) -> str:
-    """Format the OOM victim and the candidates, and explain why the victim was chosen.
+) -> Screen:
+    """Lay out the OOM victim and the candidates, and explain why the victim was chosen.
 
     `pod_names` maps pod UIDs to pod names.
     """
@@ -45,10 +46,13 @@ def selection_text(
     if victim := selection.victim:
         verdict = f"the victim would be {cgroup_label(victim.path, pod_names, full_uid=True)}."
         reason = paragraph(_reason(selection))
-    return sections(
-        status_line(selection.report.status(), verdict),
-        _table(selection, pod_names, is_wide=is_wide),
-        reason + notes_text(selection.report) + paragraph(summary),
+    notes = selection.report.notes
+    return Screen(
+        headline=verdict,
+        body=_table(selection, pod_names, is_wide=is_wide),
+        footer=reason + notes_text(notes) + paragraph(summary),
+        has_summary=False,
+        shown_notes=notes,
     )
 
 

@@ -1,0 +1,59 @@
+"""Test OOM configurations against a file with a recording or an action log."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+
+from memqos.adapters.oom.reader import RecordingLimits, read_history
+from memqos.errors import InputError
+from memqos.findings import Note
+from memqos.oom.config import OOMConfig
+from memqos.oom.recording import Sample, Step
+from memqos.oom.replay_results import (
+    ActionsResult,
+    RecordingResult,
+    collect_replay,
+    replay_actions,
+)
+
+
+def replay_file(
+    name: str,
+    configs: Sequence[OOMConfig],
+    run: Callable[[OOMConfig, Iterator[Sample]], Iterable[Step]],
+    *,
+    limits: RecordingLimits,
+    keep_all: bool = False,
+    metrics: bool = False,
+    is_assumed: bool = False,
+) -> RecordingResult | ActionsResult:
+    """Replay a recording with each configuration, or evaluate their triggers on an action log.
+
+    A recording is not kept in memory, so it is read once for each configuration.
+
+    Args:
+        name: The file, or ``-`` for standard input.
+        configs: The current configuration, and optionally a proposed one.
+        run: `memqos.oom.recording.replay`, with its options.
+        limits: The size limits for a recording.
+        keep_all: See `collect_replay`.
+        metrics: See `collect_replay`.
+        is_assumed: See `replay_actions`.
+
+    Raises:
+        HostIOError: The file cannot be read.
+        InputError: The file is malformed or exceeds `limits`.
+    """
+    replays = []
+    warnings: list[str] = []
+    for config in configs:
+        history = read_history(name, limits, on_truncated=warnings.append)
+        if isinstance(history, tuple):
+            return replay_actions(configs, history, is_assumed=is_assumed)
+        try:
+            steps = run(config, history)
+            replays.append(collect_replay(steps, keep_all=keep_all, metrics=metrics))
+        except InputError as error:
+            raise error.locate(source=name) from None
+    notes = tuple(Note(text, is_essential=True) for text in dict.fromkeys(warnings))
+    return RecordingResult(configs=configs, replays=replays, notes=notes)
