@@ -177,12 +177,12 @@ def _node_findings(plans: Mapping[str, Plan], without_pods: Plan) -> Iterator[Fi
                 key = (finding.codes, finding.severity, finding.path, finding.setting)
                 seen[key] += 1
                 groups.setdefault((key, seen[key]), []).append((name, finding))
-    # A message that counts pods is about one target, even if each target has as many.
-    general = {finding.message for finding in without_pods.report.findings}
+    # A finding that changes without pods is about one target, even if all targets agree on it.
+    general = without_pods.report.findings
     for group in groups.values():
         (name, finding), *others = group
         if len(plans) == 1 or (
-            len(group) == len(plans) and all(item.message in general for _, item in group)
+            len(group) == len(plans) and all(item in general for _, item in group)
         ):
             yield finding
             continue

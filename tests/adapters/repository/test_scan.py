@@ -286,9 +286,12 @@ def test_count_of_one_target_is_not_reported_as_the_total() -> None:
     targets = {name: ManifestReader() for name in ("production", "staging")}
     for name, reader in targets.items():
         reader.add_all(deployment().replace("limits:", "requests: {memory: 1Mi}, limits:"), name)
-    config = parse_kubelet({"kind": "KubeletConfiguration", "memoryThrottlingFactor": 0.8})
+    settings = {"memoryThrottlingFactor": 0.8, "cgroupRoot": "/pods.slice"}
+    config = parse_kubelet({"kind": "KubeletConfiguration", **settings})
 
     findings = plan_targets(config, NodeFacts(), targets).report.findings
 
     (finding,) = (item for item in findings if item.code == "throttled-without-swap")
     assert list(finding.evidence["targets"]) == ["production", "staging"]
+    (general,) = (item for item in findings if item.code == "cgroup-root-slice")
+    assert "targets" not in general.evidence
