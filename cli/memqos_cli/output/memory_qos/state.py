@@ -20,7 +20,7 @@ def state_text(config: MemoryQOSConfig, cgroup_version: int, *, version_assumed:
     version = version_text(config, assumed=version_assumed)
     features = f"{version}: throttling {throttling}, protection {protection}\n"
     if len(features.rstrip()) > WIDTH:
-        features = features.replace(", protection", ",\n  protection")
+        features = f"{version}: throttling {throttling},\n  protection {protection}\n"
     if cgroup_version != 2:
         reason = "the node uses cgroup v1"
     elif not config.enabled:
