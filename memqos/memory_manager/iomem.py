@@ -94,6 +94,10 @@ class KernelImage:
         """
         return None if self.size_bytes is None else self.size_bytes + self.GRACE_BYTES
 
+    def covers(self, drift_bytes: int) -> bool:
+        """Return whether a gain or loss is within `tolerance_bytes`. False if that is unknown."""
+        return self.tolerance_bytes is not None and abs(drift_bytes) <= self.tolerance_bytes
+
     @property
     def is_inconclusive(self) -> bool:
         """Whether the image size is unknown only because ``/proc/iomem`` was not fully read.

@@ -7,6 +7,7 @@ from attrs import evolve
 
 from memqos import compare_drift
 from memqos.errors import InputError
+from memqos.memory_manager.iomem import ImageStatus, KernelImage
 from memqos.memory_manager.reasons import Reason
 from memqos.memory_manager.state import MachineState, MemoryTable, NUMANodeState
 from memqos.memory_manager.state_comparison import Difference, compare_exactly, compare_within
@@ -286,3 +287,13 @@ def test_compare_drift_names_an_invalid_argument(
 ) -> None:
     with pytest.raises(error, match=message):
         compare_drift(recorded, {0: 1}, tolerance_bytes=tolerance)
+
+
+@pytest.mark.parametrize("sign", [1, -1])
+def test_automatic_tolerance_covers_the_image_and_the_margin_inclusively(sign: int) -> None:
+    image = KernelImage(status=ImageStatus.OK, size_bytes=40 << 20, segments=())
+    hidden = KernelImage(status=ImageStatus.HIDDEN, size_bytes=None, segments=())
+
+    assert image.covers(sign * (104 << 20))
+    assert not image.covers(sign * ((104 << 20) + 1))
+    assert not hidden.covers(sign)

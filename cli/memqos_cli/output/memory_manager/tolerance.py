@@ -22,12 +22,12 @@ NO_TOLERANCE = (
 
 def tolerance_text(result: ValidationResult, image: KernelImage | None) -> str:
     """If drift fails the exact comparison, say whether the automatic tolerance would cover it."""
-    drift_bytes = abs(result.largest_drift_bytes)
+    drift_bytes = result.largest_drift_bytes
     if result.reason is not Reason.TOTAL_DIFFERS or not drift_bytes:
         return ""
     if image is None or image.size_bytes is None or image.tolerance_bytes is None:
         return paragraph(NO_TOLERANCE)
-    covers = "would cover" if drift_bytes <= image.tolerance_bytes else "would not cover"
+    covers = "would cover" if image.covers(drift_bytes) else "would not cover"
     return paragraph(
         f"KEP-6232's bound {covers} the drift: "
         f"{format_bytes(image.tolerance_bytes)} ({format_bytes(image.size_bytes)} kernel + "
