@@ -19,6 +19,7 @@ from memqos_cli.options.kubelet import read_node
 from memqos_cli.output.memory_manager.metrics import validation_metrics
 from memqos_cli.output.memory_qos.metrics import audit_metrics
 from memqos_cli.output.prometheus import counter, gauge, render
+from memqos_cli.output.results import error_text
 from memqos_cli.output.terminal import note
 
 
@@ -66,21 +67,14 @@ class NodeCollectors:
 
     def audit(self) -> str:
         """Audit the cgroup tree."""
-        host = self.options["host"]
         inputs = read_audit_input(
-            host,
+            self.options["host"],
             config=read_kubelet_config(self.options["kubelet_config"]),
+            feature_gates=self.options["feature_gates"].get("featureGates"),
             kubelet_version=self.options["kubelet_version"],
             events=True,
         )
-        if inputs.config and (flag := self.options["feature_gates"]):
-            gates = {**inputs.config.feature_gates, **flag["featureGates"]}
-            inputs = evolve(inputs, config=inputs.config.with_fields({"featureGates": gates}))
-        # The checkpoint collector reports an unreadable checkpoint.
-        audit = evolve(inputs, unchecked=()).audit()
-        if not audit.report.is_conclusive:
-            raise InputError("found no cgroups to audit; check --root")
-        return audit_metrics(audit, inputs.tree)
+        return audit_metrics(inputs.audit_for_metrics(), inputs.tree)
 
 
 @frozen
@@ -113,7 +107,7 @@ class MetricsCache:
                 metrics = collector()
             except Exception as error:  # noqa: BLE001  # even a bug must not stop the other collectors
                 self._latest[name] = _Collection(failures=previous.failures + 1)
-                reason = str(error) if isinstance(error, MemqosError) else repr(error)
+                reason = error_text(error) if isinstance(error, MemqosError) else repr(error)
                 note(f"{name} collector failed: {reason}")
             else:
                 self._latest[name] = evolve(previous, metrics=metrics, finished_ns=self.now_ns())

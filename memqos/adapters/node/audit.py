@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 
 from attrs import evolve, frozen
 
@@ -118,11 +118,28 @@ class AuditInput:
         report += Report(notes=notes, unchecked=() if rollback else self.unchecked)
         return evolve(audit, report=report, labels=labels)
 
+    def audit_for_metrics(self) -> Audit:
+        """Run `audit` for metrics, in which an absent finding must mean that there is no problem.
+
+        An unreadable checkpoint is not an error here, because it has its own metrics.
+
+        Raises:
+            InputError: The audit is not conclusive.
+        """
+        audit = evolve(self, unchecked=()).audit()
+        if audit.report.is_conclusive:
+            return audit
+        reason = audit.report.unchecked[0]
+        if reason.needs is not None:
+            raise MissingInputError(reason.needs, reason.message)
+        raise InputError(reason.message)
+
 
 def read_audit_input(
     root: Root = "/",
     *,
     config: KubeletConfig | None = None,
+    feature_gates: Mapping[str, bool] | None = None,
     node: NodeChoice | None = None,
     pods: tuple[Pod, ...] | None = None,
     kubelet_version: str | int | None = None,
@@ -136,6 +153,7 @@ def read_audit_input(
     Args:
         root: The node's root directory or snapshot.
         config: Replaces the configuration on the node.
+        feature_gates: Overrides for the configuration's feature gates.
         node: Selects a Node object, and overrides the detected facts.
         pods: The running pods. Without them, the names come from kubelet's log directories.
         kubelet_version: Replaces the detected version.
@@ -168,6 +186,8 @@ def read_audit_input(
         facts = evolve(facts, kubelet_version=f"v1.{minor_version}")
     if config is None and has_node and find_config:
         config = read_kubelet_config(host=host)
+    if config is not None and feature_gates:
+        config = config.with_fields({"featureGates": {**config.feature_gates, **feature_gates}})
     assignments, unchecked = None, []
     try:
         assignments = _read_assignments(host, config, facts) if has_node else None

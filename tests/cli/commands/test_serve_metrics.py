@@ -8,7 +8,9 @@ from pathlib import Path
 import pytest
 
 from memqos.adapters.fs.host import Host
+from memqos.adapters.node.audit import read_audit_input
 from memqos.errors import InputError
+from memqos.kubelet.config import KubeletConfig
 from memqos_cli.collectors import MetricsCache, NodeCollectors
 from tests.support.cgroups import make_cgroup_host, write_tree
 from tests.support.control_plane import wait_for
@@ -85,3 +87,19 @@ def test_audit_that_checked_nothing_publishes_no_metrics(tmp_path: Path) -> None
     assert textfile.read_text() == ""
     with pytest.raises(InputError, match="no cgroups to audit"):
         NodeCollectors({"host": Host(tmp_path), **defaults}).audit()
+
+
+def test_audit_for_metrics_overrides_gates_and_ignores_a_damaged_checkpoint(
+    tmp_path: Path,
+) -> None:
+    host = make_cgroup_host(tmp_path / "host")
+    (host / "var/lib/kubelet/memory_manager_state").write_text("{")
+    gates = {"MemoryQoS": True, "NodeSwap": True}
+    config = KubeletConfig(memory_manager_policy="Static", feature_gates=gates)
+
+    inputs = read_audit_input(host, config=config, feature_gates={"MemoryQoS": False})
+
+    assert inputs.config
+    assert inputs.config.feature_gates == {"MemoryQoS": False, "NodeSwap": True}
+    assert not inputs.audit().report.is_conclusive
+    assert inputs.audit_for_metrics().report.is_conclusive
