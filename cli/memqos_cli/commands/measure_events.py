@@ -9,13 +9,13 @@ import click
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.metrics_file import MetricsFile
-from memqos.adapters.fs.roots import open_host
-from memqos.adapters.node.cgroups import read_capture
+from memqos.adapters.node.events import measure_readings, measure_snapshots
 from memqos.adapters.node.readings import find_copied_mount, is_snapshot, read_repeatedly
 from memqos.cgroup import CgroupTree
-from memqos.memory_qos.canary.report import measure_events
+from memqos.memory_qos.canary.report import MeasuredEvents
+from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.memory_qos.rules import AUDIT
-from memqos_cli.options.cgroup import CgroupSelector, SelectorOptions, selector_options
+from memqos_cli.options.cgroup import SelectorOptions, selector_options
 from memqos_cli.options.common import (
     cgroup_root_option,
     duration_option,
@@ -104,38 +104,28 @@ def command(
     require_one_stdin(*selection.filenames, before, after, comparison.diff)
     require_rereadable(comparison.bearer_token_file)
     baseline = comparison.read_baseline()
+    select = partial(_select_subtrees, host, paths, selection)
     if before is not None and after is not None:
         if watch or selection.pid is not None or cgroup_root is not None:
             raise click.UsageError(
                 "--before and --after cannot be used with --watch, --pid or --cgroup-root"
             )
-        later_host, seconds = open_host(after), None
-        selector = selection.load(later_host, None)
-        readings: Iterator[CgroupTree] = iter([read_capture(before), read_capture(later_host)])
+        results: Iterable[MeasuredEvents] = [
+            measure_snapshots(before, after, selection.read_pods(), select)
+        ]
     else:
-        selector = selection.load(host, cgroup_root)
-        seconds = interval / 1e9
+        pods, seconds = selection.read_pods(), interval / 1e9
         readings = _read_live(host, cgroup_root, seconds)
-    old = next(readings)
-    subtrees = _select_subtrees(host, old, paths, selection, selector)
+        node = host if cgroup_root is None else None
+        results = measure_readings(readings, pods, select, host=node, interval_seconds=seconds)
     hints = HINTS if baseline is None else COMPARISON_HINTS
-    for new in readings:
-        if after is not None:
-            subtrees += _select_subtrees(host, new, paths, selection, selector)
-        if after is None and not selection.filenames:
-            selector = selection.load(host, cgroup_root)  # Restarted containers have new IDs.
-        names = selector.names(cgroup.path for cgroup in (*old.cgroups, *new.cgroups))
-        measured = measure_events(
-            old, new, selector.pods, names=names, subtrees=subtrees, interval_seconds=seconds
-        )
-        if baseline is not None:
-            measured = comparison.compare(baseline, measured)
+    for result in results:
+        measured = result if baseline is None else comparison.compare(baseline, result)
         metrics = partial(event_metrics, measured.deltas)
         saved = output.after_saving(partial(textfile.write, metrics())) if textfile else output
-        text = partial(events_screen, measured, display_names(names), output)
+        text = partial(events_screen, measured, display_names(measured.names), output)
         show = print_result if watch else finish
         show(measured, saved, metrics if output.format == "prometheus" else text, hints=hints)
-        old = new
 
 
 def _read_live(host: Host, cgroup_root: str | None, interval: float) -> Iterator[CgroupTree]:
@@ -154,13 +144,12 @@ def _show_progress(seconds: range) -> Iterable[int]:
 
 def _select_subtrees(
     host: Host,
-    tree: CgroupTree,
     paths: tuple[str, ...],
     selection: SelectorOptions,
-    selector: CgroupSelector,
+    tree: CgroupTree,
+    names: CgroupNames,
 ) -> tuple[str, ...]:
     """Return the cgroups that PATH, --pod or --pid select."""
     if paths:
         return tree.outermost(paths)
-    names = selector.names(cgroup.path for cgroup in tree.cgroups)
     return selection.subtrees(host, names) or ("/",)

@@ -2,37 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-
 import click
 from attrs import frozen
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.manifests import read_manifests
-from memqos.adapters.node.cgroups import cgroup_of, read_log_names
+from memqos.adapters.node.cgroups import cgroup_of
 from memqos.errors import InputError
 from memqos.formats.api_fields import FieldValidation
 from memqos.manifests.pod import Pod
 from memqos.manifests.reader import ManifestReader
-from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups
+from memqos.memory_qos.hierarchy import CgroupNames
 from memqos_cli.options.common import file_option, option_group
-
-
-@frozen(kw_only=True)
-class CgroupSelector:
-    """The data needed to look up pod and container names.
-
-    Attributes:
-        pods: The pods passed with -f, or None.
-        log_names: The entries of kubelet's log directories, used when `pods` is None.
-    """
-
-    pods: tuple[Pod, ...] | None
-    log_names: tuple[list[str], list[str]]
-
-    def names(self, paths: Iterable[str]) -> CgroupNames:
-        """Return the pod and container names for cgroup paths."""
-        return name_cgroups(paths, self.pods, self.log_names)
 
 
 @frozen(kw_only=True)
@@ -74,12 +55,6 @@ class SelectorOptions:
         if self.pod is not None and self.pid is not None:
             raise click.UsageError("--pod and --pid cannot be used together")
         return read_pods(*self.filenames) if self.filenames else None
-
-    def load(self, host: Host, cgroup_root: str | None) -> CgroupSelector:
-        """Read the pods passed with -f. Without -f, get names from kubelet's log directories."""
-        pods = self.read_pods()
-        log_names = read_log_names(host) if pods is None and cgroup_root is None else ([], [])
-        return CgroupSelector(pods=pods, log_names=log_names)
 
 
 #: Passes a `SelectorOptions` to the command as ``selection``.

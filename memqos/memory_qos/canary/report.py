@@ -41,6 +41,7 @@ class MeasuredEvents:
         report: The throttling, limit hits, OOM kills and stalls, and what was not checked.
         deltas: The change in each cgroup, by path.
         measurement: The same events by workload and container.
+        names: The names of the pods and containers in both readings.
         interval_seconds: The time between the readings, or None if it is unknown.
         comparison: The comparison with an earlier measurement; see `compared_with`.
     """
@@ -48,6 +49,7 @@ class MeasuredEvents:
     report: Report
     deltas: Mapping[str, EventDelta]
     measurement: Measurement
+    names: CgroupNames
     interval_seconds: float | None
     comparison: MeasurementComparison | None = None
 
@@ -142,5 +144,6 @@ def measure_events(
         report=for_talos(report) if after.is_talos else report,
         deltas={path: delta for path, delta in deltas.items() if is_below(path, subtrees)},
         measurement=measurement,
+        names=names,
         interval_seconds=interval_seconds,
     )

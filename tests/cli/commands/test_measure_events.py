@@ -9,6 +9,9 @@ from typing import Any
 
 import pytest
 
+from memqos.adapters.fs.host import Host
+from memqos.adapters.node.events import measure_readings
+from memqos.adapters.node.readings import read_repeatedly
 from tests.support.cgroups import capture, scenario, write_tree
 from tests.support.program import PROGRAM, memqos, validator
 from tests.support.tools import run_tool
@@ -225,6 +228,19 @@ def test_live_container_is_selected_by_name_pid_or_path(
         f"/kubepods/pod{'0a' * 16}/{'01' * 32}"
     ]
     assert result.json["intervalSeconds"] == 0.001
+
+
+def test_container_that_starts_between_readings_gets_its_name(tmp_path: Path) -> None:
+    host = Host(live(tmp_path))
+    readings = read_repeatedly(host, 0)
+    results = measure_readings(readings, None, lambda *_: ("/",), host=host, interval_seconds=0)
+    identifier = "02" * 32
+
+    first = next(results)
+    (tmp_path / f"var/log/containers/web_shop_sidecar-{identifier}.log").touch()
+
+    assert identifier not in first.names.containers
+    assert next(results).names.containers[identifier] == "sidecar"
 
 
 def watch(root: Path, *arguments: str) -> subprocess.Popen[str]:
