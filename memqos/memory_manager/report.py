@@ -14,10 +14,21 @@ from memqos.memory_manager import rules
 from memqos.memory_manager.checkpoint.encoder import machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
 from memqos.memory_manager.iomem import KernelImage
-from memqos.memory_manager.remediation.advice import Remedy, advise, advise_failure
+from memqos.memory_manager.remediation.advice import (
+    Remedy,
+    advise,
+    advise_failure,
+    advise_with_excess,
+)
 from memqos.memory_manager.remediation.steps import NodeAccess, plan_steps
 from memqos.memory_manager.result import ValidationResult
-from memqos.memory_manager.validate import OtherMachineError, ValidationInput
+from memqos.memory_manager.validate import (
+    RESERVATION_FITS,
+    OtherMachineError,
+    ValidationInput,
+    hidden_excess,
+)
+from memqos.results import MissingInput, SkippedCheck
 from memqos.serialize import document, pick
 
 
@@ -141,7 +152,8 @@ def report_validation(
 ) -> CheckpointValidation:
     """Describe each failed startup check as a finding, with the steps that fix it.
 
-    A rejected setting has the same code as in `memqos.plan_cgroups`.
+    A rejected setting has the same code as in `memqos.plan_cgroups`. It is reported even if
+    kubelet would stop at the checkpoint before it reaches that setting.
 
     Args:
         inputs: The node that was validated.
@@ -161,8 +173,15 @@ def report_validation(
     'checkpoint-invalid-json'
     """
     node = node or NodeContext()
-    remedy = advise(inputs, result)
+    skipped = result.skipped
+    hidden = hidden_excess(inputs, result)
+    if hidden and any(note.needs is MissingInput.MATCHING_MACHINE for note in node.notes):
+        hidden = None  # The reservations may well fit the node that the checkpoint came from.
+        skipped += (SkippedCheck(RESERVATION_FITS, MissingInput.MATCHING_MACHINE),)
+    remedy = advise_with_excess(inputs, hidden) if hidden else advise(inputs, result)
     findings = list(_memory_findings(result, remedy, node))
+    if hidden:
+        findings += _memory_findings(hidden, advise(inputs, hidden), node)
     for failure in result.other_failures:
         fix = advise_failure(inputs, failure)
         location = node.state_location(fix.state_file) if fix.state_file else None
@@ -172,7 +191,7 @@ def report_validation(
     if result.assumption:
         notes.append(result.assumption.note)
     return CheckpointValidation(
-        report=Report(findings=findings, skipped=result.skipped, notes=notes),
+        report=Report(findings=findings, skipped=skipped, notes=notes),
         result=result,
         remedy=remedy,
         inputs=inputs,

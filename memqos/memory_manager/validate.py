@@ -78,6 +78,8 @@ from memqos.versions import (
 
 #: The skipped check of a result that rests on an assumed kubelet configuration.
 NO_CONFIGURATION = SkippedCheck("kubelet-startup", MissingInput.KUBELET_CONFIG)
+#: The name of the check that compares the reservations with the node's memory.
+RESERVATION_FITS = "reservation-fits-machine"
 _NO_TOLERANCE = Tolerance(0, ToleranceSource.UNSET)
 
 
@@ -402,6 +404,18 @@ def evaluate(
     return evolve(result, excess=excess_reservation(inputs.config, machine))
 
 
+def hidden_excess(inputs: ValidationInput, result: ValidationResult) -> ValidationResult | None:
+    """Return the result without a checkpoint, if it has an excess reservation that `result` hides.
+
+    kubelet stops at a rejected checkpoint. The only setting that it checks afterward is whether
+    the reservations fit the node, so no other error in the configuration can be hidden.
+    """
+    if result.verdict in STARTING:
+        return None
+    first_start = evaluate(evolve(inputs, checkpoint=None))
+    return None if first_start.excess is None else first_start
+
+
 def check_memory_manager(
     settings: MemoryManagerConfig,
     machine: Machine,
@@ -613,7 +627,7 @@ def _skipped_checks(inputs: ValidationInput, result: ValidationResult) -> Iterat
     if is_relative and inputs.settings.policy_name == "Static" and not inputs.machine_known:
         yield SkippedCheck("reserved-memory-total", MissingInput.NUMA_TOPOLOGY)
     if not inputs.machine_known:
-        for check in ("reservation-fits-machine", NUMA_NODE_LIMIT.code):
+        for check in (RESERVATION_FITS, NUMA_NODE_LIMIT.code):
             yield SkippedCheck(check, MissingInput.NUMA_TOPOLOGY)
     image_bytes = inputs.kernel_image.size_bytes if inputs.kernel_image else None
     if image_bytes is None and any(drift.drift_bytes for drift in result.drifts):

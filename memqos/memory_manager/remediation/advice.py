@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from attrs import evolve, field, frozen
 
@@ -12,7 +12,7 @@ from memqos.errors import require_type
 from memqos.findings import Finding
 from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.feature_gates import describe_gate_repair
-from memqos.kubelet.validation.error import UNPINNED
+from memqos.kubelet.validation.error import UNPINNED, describe_changes
 from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE
 from memqos.memory_manager.assignments import AssignmentFailure
 from memqos.memory_manager.checkpoint.loader import LoadFailure
@@ -97,7 +97,7 @@ class Remedy:
     Attributes:
         action: The kind of remedy.
         explanation: The cause, as far as it is known.
-        fields: For `CONFIGURE`, the KubeletConfiguration fields and their new values.
+        fields: For `CONFIGURE` and `RESET`, the KubeletConfiguration fields and their new values.
         what_if: The verdicts for ``off``, ``auto`` and the smallest sufficient tolerance. A
             tolerance is omitted if it is unknown or unsafely large.
         type: Whether the action is a fix or a workaround.
@@ -157,11 +157,47 @@ def advise(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
         remedy = advise_failure(inputs, decision.other_failures[0])
     elif remedy.fields:
         remedy = evolve(remedy, side_effects=describe_side_effects(inputs, remedy.fields))
-    elif decision.other_failures and remedy.action in (Action.RESET, Action.REBASELINE):
-        checks = " and ".join(failure.code for failure in decision.other_failures)
-        caution = f"Also fix {checks} before you start kubelet, or it will still fail."
-        remedy = evolve(remedy, side_effects=(*remedy.side_effects, caution))
+    else:
+        remedy = _also_fix(remedy, decision.other_failures)
     return evolve(remedy, what_if=_try_tolerances(inputs))
+
+
+def advise_with_excess(inputs: ValidationInput, first_start: ValidationResult) -> Remedy:
+    """Recommend a remedy for a rejected checkpoint on a node that also reserves too much memory.
+
+    The remedy is the one that the checkpoint needs once the reservations are corrected. A reset
+    includes the correction, because kubelet records ``reservedMemory`` in the new checkpoint
+    before it compares the reservations with the node's capacity.
+
+    Args:
+        inputs: The node that was validated.
+        first_start: The result of `hidden_excess` for those inputs.
+    """
+    fields = repair_config(inputs)
+    corrected = evolve(inputs, config=inputs.config and inputs.config.with_fields(fields))
+    decision = evaluate(corrected)
+    remedy = _choose_remedy(corrected, decision)
+    if remedy.action is Action.NONE:
+        explanation = "the checkpoint matches this machine once the reservations are corrected"
+        remedy = Remedy(action=Action.CONFIGURE, explanation=explanation)
+    if remedy.action is Action.CONFIGURE:
+        fields = {**fields, **remedy.fields}
+        remedy = evolve(remedy, fields=fields, side_effects=describe_side_effects(inputs, fields))
+    elif remedy.action is Action.RESET and fields:
+        effects = (*describe_changes(fields), *remedy.side_effects)
+        remedy = evolve(remedy, fields=fields, side_effects=effects)
+    else:
+        remedy = _also_fix(remedy, first_start.memory_failures)
+    return evolve(_also_fix(remedy, decision.other_failures), what_if=_try_tolerances(inputs))
+
+
+def _also_fix(remedy: Remedy, failures: Sequence[Finding]) -> Remedy:
+    """Warn that a change to the checkpoint does not correct the other failures."""
+    if not failures or remedy.action not in (Action.RESET, Action.REBASELINE):
+        return remedy
+    checks = " and ".join(failure.code for failure in failures)
+    caution = f"Also fix {checks} before you start kubelet, or it will still fail."
+    return evolve(remedy, side_effects=(*remedy.side_effects, caution))
 
 
 def advise_failure(inputs: ValidationInput, failure: Finding) -> Remedy:
@@ -223,6 +259,9 @@ def reset_needs_drain(inputs: ValidationInput, state_file: str | None = None) ->
 
 def _choose_remedy(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     reason = decision.reason
+    if decision.excess is not None:
+        fields = repair_config(inputs)
+        return Remedy(action=Action.CONFIGURE, explanation=decision.excess, fields=fields)
     if decision.order_dependent:
         remedy = _reset(
             inputs,
@@ -232,9 +271,6 @@ def _choose_remedy(inputs: ValidationInput, decision: ValidationResult) -> Remed
             ),
         )
         return evolve(remedy, type=AdviceType.WORKAROUND)
-    if decision.excess is not None:
-        fields = repair_config(inputs)
-        return Remedy(action=Action.CONFIGURE, explanation=decision.excess, fields=fields)
     if decision.memory_checks_pass:
         text = "Other causes of startup failure are not checked."
         if decision.verdict is Verdict.TOLERATED:

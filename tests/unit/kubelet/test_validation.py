@@ -8,7 +8,9 @@ from typing import Any
 import pytest
 from attrs import evolve
 
+from memqos.findings import Note
 from memqos.kubelet.config import KubeletConfig, parse_kubelet_config
+from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.loader import parse_fragment
 from memqos.kubelet.merge import ConfigFragment, apply_overlay
 from memqos.manifests import NodeFacts
@@ -22,8 +24,9 @@ from memqos.memory_manager import (
 )
 from memqos.memory_manager.config import placeholder_machine
 from memqos.memory_manager.remediation.advice import advise
-from memqos.memory_manager.report import report_validation
+from memqos.memory_manager.report import NodeContext, report_validation
 from memqos.memory_qos import plan_cgroups
+from memqos.results import MissingInput
 from tests.conformance.manager_cases import CAPACITY_BYTES, random_settings
 from tests.unit.memory_qos.plan.test_planner import REFUSED, SYSTEM
 
@@ -31,6 +34,15 @@ from tests.unit.memory_qos.plan.test_planner import REFUSED, SYSTEM
 MACHINE = Machine((NUMANode(0, CAPACITY_BYTES, ()),), CAPACITY_BYTES)
 STATIC = {"memoryManagerPolicy": "Static", "reservedMemory": [{"limits": {"memory": "100Mi"}}]}
 DRIFT_GATE = {"featureGates": {"MemoryManagerDriftTolerance": True}}
+TOO_LARGE: list[dict[str, Any]] = [
+    {"kubeReserved": {"memory": "900Gi"}},
+    {
+        "kubeReserved": {"memory": "900Gi"},
+        "evictionHard": {"memory.available": "1Gi"},
+        "memoryManagerPolicy": "Static",
+        "reservedMemory": [{"numaNode": 0, "limits": {"memory": "901Gi"}}],
+    },
+]
 NODES = pytest.mark.parametrize(
     ("minor_version", "machine"),
     [(None, None), (None, MACHINE), (35, MACHINE), (38, MACHINE), (39, None)],
@@ -38,7 +50,7 @@ NODES = pytest.mark.parametrize(
 
 
 def configurations() -> Iterator[KubeletConfig]:
-    documents: list[Any] = [settings for settings, _ in REFUSED]
+    documents: list[Any] = [*(settings for settings, _ in REFUSED), *TOO_LARGE]
     documents.append(SYSTEM | {"cgroupDriver": "systemd", "systemReservedCgroup": "/a.service"})
     options = [{"memory-drift-tolerance": value} for value in ("bad", "auto", "0", "-1", "1Mi")]
     for policy, gates, option in product((STATIC, {}), (DRIFT_GATE, {}), [*options, {"x": "1"}]):
@@ -103,6 +115,78 @@ def test_plan_and_checkpoint_validation_reject_the_same_configurations_with_the_
         assert plan.kubelet_starts == result.starts, config
         verdicts.append(result.starts)
     assert min(verdicts.count(True), verdicts.count(False)) > 30
+
+
+def checkpoints() -> list[bytes | None]:
+    """Return a damaged checkpoint, one for each policy, and one with another reservation."""
+    reserved = STATIC | {
+        "kubeReserved": {"memory": "100Mi"},
+        "reservedMemory": [{"limits": {"memory": "200Mi"}}],
+    }
+    configs = map(parse_kubelet_config, ({}, STATIC, reserved))
+    nodes = (first_start(config, None, MACHINE) for config in configs)
+    return [b'{"policyName":', *(node.with_new_checkpoint().checkpoint for node in nodes)]
+
+
+def test_checkpoint_does_not_hide_the_code_of_a_rejected_configuration() -> None:
+    node = NodeFacts(capacity_bytes=CAPACITY_BYTES)
+    files = checkpoints()
+    checkpoint_codes = {"checkpoint-invalid-json", "policy-mismatch", "system-reserved-differs"}
+    seen = set()
+    for config in configurations():
+        plan = plan_cgroups(config, node)
+        planned = {item.code for item in plan.report.findings if item.prevents_startup}
+        for checkpoint in files if planned else ():
+            inputs = evolve(first_start(config, None, MACHINE), checkpoint=checkpoint)
+            report = report_validation(inputs, validate_checkpoint(inputs)).report
+            validated = {item.code for item in report.failures()}
+            assert planned == validated - checkpoint_codes, config
+            if "reservation-exceeds-capacity" in planned:
+                seen |= validated
+    assert seen > checkpoint_codes
+
+
+@pytest.mark.parametrize("settings", TOO_LARGE)
+def test_advice_for_a_checkpoint_that_hides_an_excess_reservation_starts_kubelet(
+    settings: dict[str, Any],
+) -> None:
+    config = parse_kubelet_config(settings)
+    # The last checkpoint has the reservations that the advice leads to, so it can stay.
+    fresh = first_start(config, None, MACHINE)
+    corrected = config.with_fields(advise(fresh, validate_checkpoint(fresh)).fields)
+    matching = evolve(fresh, config=corrected).with_new_checkpoint().checkpoint
+    for checkpoint in (*checkpoints(), matching):
+        inputs = evolve(fresh, checkpoint=checkpoint)
+        result = validate_checkpoint(inputs)
+        findings = report_validation(inputs, result).report.findings
+        first, last = findings[0], findings[-1]
+
+        resets = first.evidence["action"] == "reset"
+        fixed = evolve(inputs, config=config.with_fields(edited_fields(first.advice)))
+
+        assert first.code == result.failure_codes[0]
+        assert last.code == "reservation-exceeds-capacity"
+        assert edited_fields(last.advice) == edited_fields(first.advice)
+        assert resets != validate_checkpoint(fixed).starts
+        assert validate_checkpoint(fixed.with_new_checkpoint()).starts
+
+
+def test_excess_is_not_reported_for_a_machine_that_may_not_be_the_node() -> None:
+    config = parse_kubelet_config(TOO_LARGE[0])
+    inputs = evolve(first_start(config, None, MACHINE), checkpoint=b'{"policyName":')
+    node = NodeContext(notes=(Note("a copy", MissingInput.MATCHING_MACHINE),))
+
+    report = report_validation(inputs, validate_checkpoint(inputs), node).report
+
+    assert [item.code for item in report.findings] == ["checkpoint-invalid-json"]
+    assert "reservation-fits-machine" in {item.check for item in report.skipped}
+
+
+def test_excess_is_corrected_even_if_the_order_of_pods_matters() -> None:
+    inputs = first_start(parse_kubelet_config(TOO_LARGE[0]), None, MACHINE)
+    result = evolve(validate_checkpoint(inputs), order_dependent=True)
+
+    assert "kubeReserved" in advise(inputs, result).fields
 
 
 @NODES
