@@ -21,11 +21,6 @@ _POD = re.compile(
 )
 # A UUID, or the manifest hash of a static pod.
 _UID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|[0-9a-f]{32}")
-# A container ID, or a pod UID as either cgroup driver writes it.
-_ID = re.compile(
-    r"(?<=pod)[0-9a-f]{32}(?![0-9a-f])|(?<![0-9a-zA-Z])[0-9a-f]{32,64}(?![0-9a-zA-Z])|"
-    r"[0-9a-f]{8}([-_])[0-9a-f]{4}\1[0-9a-f]{4}\1[0-9a-f]{4}\1[0-9a-f]{12}"
-)
 _NAME_MAX = 255
 
 
@@ -37,11 +32,6 @@ def is_below(path: str, roots: Iterable[str]) -> bool:
 def parent_of(path: str) -> str:
     """Return the path of a cgroup's parent, or "" for the root."""
     return path.rpartition("/")[0] or ("/" if path != "/" else "")
-
-
-def abbreviate_ids(path: str) -> str:
-    """Abbreviate the pod UIDs and container IDs in a cgroup's path or name, for display."""
-    return _ID.sub(lambda match: f"{match[0][:8]}…{match[0][-4:]}", path)
 
 
 def is_kubepods(path: str) -> bool:

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from attrs import frozen
 
 from memqos._util import counted
-from memqos.cgroup.paths import MOUNT, abbreviate_ids, is_below, parent_of
+from memqos.cgroup.paths import MOUNT, is_below, parent_of
 from memqos.cgroup.values import MAX
 from memqos.findings import Finding, Rule, Severity, merge_findings
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
@@ -317,7 +317,7 @@ def _check_removed(cgroup: _Cgroup, children: Sequence[EventDelta]) -> Iterator[
         exhausted = cgroup.nearest_with("oom")
         child_reached_limit = events.get("oom", 0) > cgroup.count("oom")
         if exhausted and not child_reached_limit:
-            message += f" Its ancestor {abbreviate_ids(exhausted.path)} reached its limit."
+            message += f" Its ancestor {exhausted.path} reached its limit."
             advice, cause = _raise_limit(exhausted), exhausted.limit_cause
         yield cgroup.finding(rules.OOM_KILL, message, kills, advice, cause)
     throttles = events.get("high", 0) - cgroup.count("high")
@@ -342,7 +342,7 @@ def read_kernel_log() -> Advice:
 def _describe_exhaustion(victim: _Cgroup, exhausted: _Cgroup) -> str:
     if exhausted is victim:
         return "The cgroup reached its own limit."
-    return f"Its ancestor {abbreviate_ids(exhausted.path)} reached its limit."
+    return f"Its ancestor {exhausted.path} reached its limit."
 
 
 def _check_low(cgroup: _Cgroup) -> Iterator[Finding]:

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from attrs import frozen
 
-from memqos.cgroup.paths import abbreviate_ids, is_below, parent_of
+from memqos.cgroup.paths import is_below, parent_of
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import parse_flat, parse_size
 from memqos.findings import Finding, Report, Severity
@@ -144,9 +144,7 @@ def _check_eviction(
         severity = Severity.ERROR if available < hard else severity
     first = sorted(_candidates(node, names), key=_eviction_rank)[:_LISTED]
     if first and threshold != 0:
-        listed = ", ".join(
-            f"{abbreviate_ids(pod.name)} ({format_bytes(pod.working_set)})" for pod in first
-        )
+        listed = ", ".join(f"{pod.name} ({format_bytes(pod.working_set)})" for pod in first)
         message += f" First to be evicted: {listed}."
         if not all(pod.is_listed for pod in first):
             message += " This order is an estimate, because it also depends on the pod specs."
@@ -217,9 +215,7 @@ def _check_daemons(
     if daemons is None or used is None or reserved is None or used <= reserved:
         return
     largest = sorted(daemons, key=daemons.__getitem__, reverse=True)[:_LISTED]
-    listed = ", ".join(
-        f"{abbreviate_ids(path)} ({format_bytes(daemons[path])})" for path in largest
-    )
+    listed = ", ".join(f"{path} ({format_bytes(daemons[path])})" for path in largest)
     with_margin = used + used * _RESERVATION_MARGIN_PERCENT // 100
     suggested = -(-with_margin // _RESERVATION_STEP_BYTES) * _RESERVATION_STEP_BYTES
     side_effects = ["Allocatable memory shrinks, so kubelet may evict or reject running pods."]
@@ -233,12 +229,7 @@ def _check_daemons(
         rule=rules.RESERVATION_EXCEEDED,
         message=f"The daemons outside kubepods have a working set of {format_bytes(used)}, but "
         f"kubeReserved and systemReserved reserve {total}. Largest: {listed}.",
-        evidence={
-            "expected": str(reserved),
-            "actual": str(used),
-            "suggested_bytes": suggested,
-            "largest": largest,
-        },
+        evidence={"expected": str(reserved), "actual": str(used), "suggested_bytes": suggested},
         advice=fix(
             f"Unless a daemon is leaking, raise kubeReserved and systemReserved to a total of "
             f"{suggested >> 20}Mi. That is the current working set plus "

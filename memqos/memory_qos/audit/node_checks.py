@@ -6,7 +6,6 @@ from collections.abc import Iterator, Sequence
 
 from memqos._util import counted
 from memqos.cgroup import CgroupTree
-from memqos.cgroup.paths import abbreviate_ids
 from memqos.cgroup.values import MAX
 from memqos.findings import Finding, Severity
 from memqos.memory_qos import rules
@@ -56,14 +55,12 @@ def _check_driver(node: AuditedNode) -> Iterator[Finding]:
     # Kata's shim leaves empty cgroups with such names behind.
     strays = stray_containers(cgroup.path for cgroup in node.cgroups if cgroup.usage != 0)
     if strays:
-        example = next(iter(strays.values()))
         yield Finding(
             rule=rules.CGROUP_MISSING,
             severity=Severity.ERROR,
             message="kubelet uses the systemd cgroup driver, but containerd does not. Pod limits "
             f"and protection do not apply to {counted(len(strays), 'container')}, such as "
-            f"{abbreviate_ids(example)}.",
-            evidence={"example": example},
+            f"{next(iter(strays.values()))}.",
             advice=while_drained(
                 "Use the systemd driver in containerd.",
                 node.plan.node.name,
@@ -93,13 +90,11 @@ def _check_mount_options(node: AuditedNode) -> Iterator[Finding]:
     )
     affected = [cgroup.path for cgroup in node.cgroups if _has_unprotected_children(cgroup, node)]
     if affected:
-        example = abbreviate_ids(affected[0])
-        message += f" This affects {counted(len(affected), 'cgroup')}, such as {example}."
+        message += f" This affects {counted(len(affected), 'cgroup')}, such as {affected[0]}."
     yield Finding(
         rule=rules.RECURSIVEPROT_MISSING,
         severity=Severity.WARNING if affected else Severity.INFO,
         message=message,
-        evidence={"example": affected[0]} if affected else {},
         advice=workaround(
             "Set the mount option until the next reboot.",
             Step(command=Command((*_REMOUNT, node.tree.mount), needs_root=True)),

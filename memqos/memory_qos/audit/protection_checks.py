@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from memqos.cgroup.paths import abbreviate_ids
 from memqos.cgroup.values import MAX
 from memqos.findings import Finding, Severity
 from memqos.memory_qos import rules
@@ -58,7 +57,7 @@ def _check_effective(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Findi
             },
             message=f"{file} ({format_bytes(setting)}) protects {format_bytes(effective)} "
             f"instead of {format_bytes(claim)}. It is limited by its ancestor "
-            f"{abbreviate_ids(ancestor)}, where {file} is {format_bytes(available)}.",
+            f"{ancestor}, where {file} is {format_bytes(available)}.",
             advice=_protect_parent(ancestor, file, node),
         )
 

@@ -6,7 +6,6 @@ from collections import Counter, defaultdict
 from collections.abc import Sequence
 
 from memqos._util import counted
-from memqos.cgroup.paths import abbreviate_ids
 from memqos.memory_qos.canary.comparison import (
     Change,
     ContainerComparison,
@@ -15,6 +14,7 @@ from memqos.memory_qos.canary.comparison import (
     QueryComparison,
 )
 from memqos.quantity import format_bytes
+from memqos_cli.output.memory_qos.labels import short_text
 from memqos_cli.output.screen import sections
 from memqos_cli.output.terminal import printable, table, utc, wrap
 
@@ -48,7 +48,7 @@ def comparison_summary(comparison: MeasurementComparison) -> str:
 
 
 def _name(item: ContainerComparison) -> str:
-    return printable(f"{abbreviate_ids(item.workload)} {item.container}")
+    return printable(f"{short_text(item.workload)} {item.container}")
 
 
 def _container_table(containers: Sequence[ContainerComparison]) -> str:

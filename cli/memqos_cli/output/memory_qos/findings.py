@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from memqos.findings import Finding
 from memqos.memory_qos import rules
-from memqos_cli.output.memory_qos.labels import DisplayName, short_path
+from memqos_cli.output.memory_qos.labels import DisplayName, short_path, short_text
 
 
 #: The values in the table would be misleading without these informational findings.
@@ -27,14 +27,13 @@ ALWAYS_SHOWN = frozenset(
 def describe_finding(
     finding: Finding, *, names: Mapping[str, DisplayName], wide: bool
 ) -> tuple[str, str]:
-    """Return a finding's subject and message. Unless `wide` is set, the subject is shortened.
+    """Return a finding's subject and message. Unless `wide` is set, cgroup paths are shortened.
 
     `names` has the pod and container names, by cgroup path.
     """
+    message = finding.message if wide else short_text(finding.message)
     if finding.path is None:
-        subject = str(DisplayName(finding.pod or "node", finding.container))
-    elif wide:
-        subject = finding.path
-    else:
-        subject = str(names.get(finding.path) or short_path(finding.path))
-    return subject, finding.message
+        return str(DisplayName(finding.pod or "node", finding.container)), message
+    if wide:
+        return finding.path, message
+    return str(names.get(finding.path) or short_path(finding.path)), message

@@ -2,17 +2,23 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from functools import lru_cache
 from typing import NamedTuple
 
 from memqos._util import parse_int
-from memqos.cgroup.paths import abbreviate_ids, parent_of
+from memqos.cgroup.paths import parent_of
 from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.quantity import format_bytes
 from memqos_cli.output.terminal import printable
 
 
+# A container ID, or a pod UID as either cgroup driver writes it.
+_ID = re.compile(
+    r"(?<=pod)[0-9a-f]{32}(?![0-9a-f])|(?<![0-9a-zA-Z])[0-9a-f]{32,64}(?![0-9a-zA-Z])|"
+    r"[0-9a-f]{8}([-_])[0-9a-f]{4}\1[0-9a-f]{4}\1[0-9a-f]{4}\1[0-9a-f]{12}"
+)
 _MAX_NAME_LENGTH = 44
 _CONTAINER_ID_LENGTH = 12
 # The kernel rounds "max" down to a page, so its value depends on the page size.
@@ -75,8 +81,13 @@ def short_name(path: str) -> str:
     return printable(_shorten(name))
 
 
+def short_text(text: str) -> str:
+    """Abbreviate the pod UIDs and container IDs in a text."""
+    return _ID.sub(lambda match: f"{match[0][:8]}…{match[0][-4:]}", text)
+
+
 def _shorten(name: str) -> str:
-    name = abbreviate_ids(name)
+    name = short_text(name)
     if len(name) > _MAX_NAME_LENGTH:
         return f"{name[: _MAX_NAME_LENGTH - 9]}…{name[-8:]}"
     return name

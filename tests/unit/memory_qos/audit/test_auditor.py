@@ -210,8 +210,7 @@ def test_container_outside_its_pod_reveals_a_driver_mismatch() -> None:
         findings = audit_cgroups(tree(cgroups), KubeletConfig(), pods=pods).report.findings
         (finding,) = (item for item in findings if item.code == "cgroup-missing")
         assert finding.path is None  # Selecting one pod must not hide it.
-        assert "1 container" in finding.message
-        assert finding.evidence["example"] == paths[2]
+        assert f"1 container, such as {paths[2]}" in finding.message
         assert "SystemdCgroup = true" in finding.advice.steps[1].description
 
     empty = tree({f"/{name}:cri-containerd:{ID}": {"current": 0}})

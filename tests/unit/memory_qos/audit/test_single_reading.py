@@ -195,15 +195,6 @@ def test_pods_are_ranked_as_in_the_eviction_documentation() -> None:
     assert finding.evidence["pods"] == ["a/large-excess", "a/small-excess", "a/important"]
 
 
-def test_message_abbreviates_a_uid_and_the_evidence_does_not() -> None:
-    cgroups = {"/": root(9800), f"/kubepods/burstable/pod{UID}": usage(500)}
-
-    (finding,) = found(audit(cgroups, {}), "eviction-headroom")
-
-    assert finding.evidence["pods"] == [f"pod{UID}"]
-    assert f"pod{UID[:8]}…{UID[-4:]}" in finding.message
-
-
 def test_suggested_reservation_removes_the_warning() -> None:
     cgroups = {"/system": usage(900, 300), "/system/x": usage(500), "/init": usage(200)}
     cgroups["/kubepods"] = usage(5000)
