@@ -317,7 +317,9 @@ def _resolve_difference(inputs: ValidationInput, decision: ValidationResult) -> 
                 "memoryManagerPolicyOptions": options,
             },
         )
-    return _resolve_change(inputs, decision)
+    # Drift can hide a changed reservation, which is then the reason that a re-baseline fails.
+    is_reservation_changed = auto.reason is Reason.SYSTEM_RESERVED_DIFFERS
+    return _resolve_change(inputs, auto if is_reservation_changed else decision)
 
 
 def _with_tolerance(inputs: ValidationInput, option: str) -> ValidationResult:
@@ -403,7 +405,9 @@ def _resolve_change(inputs: ValidationInput, decision: ValidationResult) -> Reme
     if cause.reason is Reason.SYSTEM_RESERVED_DIFFERS:
         explanation = "reservedMemory has changed since the checkpoint was written"
         if fields := repair_config(inputs):
-            explanation += "; restore the values that the checkpoint records"
+            corrected = evolve(inputs, config=inputs.config and inputs.config.with_fields(fields))
+            if _with_tolerance(corrected, "auto").reason is not Reason.SYSTEM_RESERVED_DIFFERS:
+                explanation += "; restore the values that the checkpoint records"
             return Remedy(action=Action.CONFIGURE, explanation=explanation, fields=fields)
         return _reset(inputs, explanation)
     if cause.reason in _ASSIGNMENTS and not any(drift.drift_bytes for drift in decision.drifts):

@@ -797,3 +797,19 @@ def test_fix_for_supplied_file_edits_the_node_flag_that_overrides_it(tmp_path: P
     root = copy_node("many-numa-nodes", tmp_path)
     flag = "topology-manager-policy-options=max-allowable-numa-nodes"
     assert f"{flag}=9" in validate_file_with_node_flags(root, f"--{flag}=8").out
+
+
+def test_drift_with_a_changed_reservation_is_repaired_without_a_drain(tmp_path: Path) -> None:
+    root = shutil.copytree(CASES.parents[2] / "examples/nodes/drifted", tmp_path / "node")
+    changed = [
+        {"numaNode": 0, "limits": {"memory": "200Mi"}},
+        {"numaNode": 1, "limits": {"memory": "100Mi"}},
+    ]
+    configure(root, {"reservedMemory": changed})
+
+    (finding,) = memqos("validate-checkpoint", root, "-o", "json").json["findings"]
+    configure(root, finding["advice"]["steps"][0]["fields"])
+
+    assert finding["evidence"]["action"] == "configure"
+    assert memqos("rebaseline-checkpoint", root, "--write").code == 0
+    assert memqos("validate-checkpoint", root).code == 0
