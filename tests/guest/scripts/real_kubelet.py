@@ -70,6 +70,11 @@ QOS_OFF: dict[str, Any] = {
     "memoryThrottlingFactor": None,
     "memoryReservationPolicy": None,
 }
+# kubelet checks these against the node's memory only after it has accepted the checkpoint.
+EXCESS: dict[str, Any] = {
+    "systemReserved": {"memory": "102300Mi"},
+    "reservedMemory": [{"numaNode": node, "limits": {"memory": "50Gi"}} for node in (0, 1)],
+}
 BOTH = {"cpu": "100m", "memory": "64Mi"}
 PODS: dict[str, list[dict[str, Any]]] = {
     "sure": [{"requests": BOTH, "limits": BOTH}],
@@ -302,12 +307,12 @@ def guaranteed_pods_are_gone() -> bool:
         return not re.search(rb'kubelet_working_pods\{.*"terminat.*\} [1-9]', answer.read())
 
 
-def follow_advice(policy: str) -> dict[str, Any]:
+def follow_advice(policy: str, **changes: Any) -> dict[str, Any]:
     """Let kubelet fail to start with a Memory Manager policy, and follow the steps of memqos.
 
     All pods are static, so a drain consists of what memqos advises for static pods.
     """
-    settings = {**QOS_OFF, "memoryManagerPolicy": policy}
+    settings = {**QOS_OFF, "memoryManagerPolicy": policy, **changes}
     kubelet = Kubelet("refused", **settings)
     code = kubelet.process.wait(TIMEOUT_SECONDS)
     advice = memqos("validate-checkpoint")["findings"][0]["advice"]
@@ -321,6 +326,8 @@ def follow_advice(policy: str) -> dict[str, Any]:
             write_pods()
         elif verb == "Stop":
             kubelet.stop()
+        elif verb == "Set":
+            settings |= step["fields"]
         elif verb == "Start":
             kubelet = Kubelet("reset", **settings)
         else:
@@ -339,7 +346,10 @@ def follow_advice(policy: str) -> dict[str, Any]:
 
 
 def reset_state_files() -> dict[str, Any]:
-    """Damage each state file under the default policies, then change to the Static policy."""
+    """Damage each state file under the default policies, then change to the Static policy.
+
+    That change also reserves too much memory, so its advice must correct the configuration too.
+    """
     CHECKPOINT.unlink()
     PODS["unpinned"] = PODS["sure"]
     write_pods()
@@ -350,7 +360,7 @@ def reset_state_files() -> dict[str, Any]:
     for name in ("cpu_manager_state", "memory_manager_state"):
         (KUBELET / name).write_text("")
         answer[name] = follow_advice("None")
-    answer["static"] = follow_advice("Static")
+    answer["static"] = follow_advice("Static", **EXCESS)
     return answer
 
 
