@@ -320,6 +320,8 @@ def _reject_empty_files(cgroups: Collection[CgroupFiles], location: str) -> None
 def _reject_damaged_proc(host: Host) -> None:
     """Raise HostIOError if one of `_PROC_FILES` exists, but is unreadable, empty or malformed."""
     for path, pattern in _PROC_FILES.items():
+        if path == MOUNT_TABLES[1] and host.find_text(MOUNT_TABLES[0]):
+            continue  # The fallback is not used.
         try:
             text = host.read_text(path)
         except HostIOError as error:
