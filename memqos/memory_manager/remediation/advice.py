@@ -174,7 +174,7 @@ def advise_with_excess(inputs: ValidationInput, first_start: ValidationResult) -
         first_start: The result of `hidden_excess` for those inputs.
     """
     fields = repair_config(inputs)
-    corrected = evolve(inputs, config=inputs.config and inputs.config.with_fields(fields))
+    corrected = _with_fields(inputs, fields)
     decision = evaluate(corrected)
     remedy = _choose_remedy(corrected, decision)
     if remedy.action is Action.NONE:
@@ -186,6 +186,9 @@ def advise_with_excess(inputs: ValidationInput, first_start: ValidationResult) -
     elif remedy.action is Action.RESET and fields:
         effects = (*describe_changes(fields), *remedy.side_effects)
         remedy = evolve(remedy, fields=fields, side_effects=effects)
+        if _records_other_reservation(corrected):
+            explanation = "the checkpoint does not match the corrected reservedMemory either"
+            remedy = evolve(remedy, explanation=explanation)
     else:
         remedy = _also_fix(remedy, first_start.memory_failures)
     return evolve(_also_fix(remedy, decision.other_failures), what_if=_try_tolerances(inputs))
@@ -326,6 +329,15 @@ def _with_tolerance(inputs: ValidationInput, option: str) -> ValidationResult:
     return evaluate(inputs, inputs.settings.with_tolerance(option))
 
 
+def _with_fields(inputs: ValidationInput, fields: Mapping[str, object]) -> ValidationInput:
+    return evolve(inputs, config=inputs.config and inputs.config.with_fields(fields))
+
+
+def _records_other_reservation(inputs: ValidationInput) -> bool:
+    """Return whether the checkpoint has a different ``reservedMemory``, apart from any drift."""
+    return _with_tolerance(inputs, "auto").reason is Reason.SYSTEM_RESERVED_DIFFERS
+
+
 def _reset(inputs: ValidationInput, explanation: str) -> Remedy:
     """Recommend resetting the checkpoint.
 
@@ -405,8 +417,7 @@ def _resolve_change(inputs: ValidationInput, decision: ValidationResult) -> Reme
     if cause.reason is Reason.SYSTEM_RESERVED_DIFFERS:
         explanation = "reservedMemory has changed since the checkpoint was written"
         if fields := repair_config(inputs):
-            corrected = evolve(inputs, config=inputs.config and inputs.config.with_fields(fields))
-            if _with_tolerance(corrected, "auto").reason is not Reason.SYSTEM_RESERVED_DIFFERS:
+            if not _records_other_reservation(_with_fields(inputs, fields)):
                 explanation += "; restore the values that the checkpoint records"
             return Remedy(action=Action.CONFIGURE, explanation=explanation, fields=fields)
         return _reset(inputs, explanation)

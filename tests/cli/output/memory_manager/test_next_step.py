@@ -217,9 +217,12 @@ def test_one_fix_covers_both_drift_and_excess_reservation(tmp_path: Path) -> Non
     command += ["--kubelet-config", config, "--iomem", iomem, "-o", "json"]
 
     step = first_fix(memqos(*command).json)
+    config.write_text(json.dumps(fields | step["fields"]))
 
-    assert step["action"] == "configure"
-    assert set(step["fields"]) > {"memoryManagerPolicyOptions", "systemReserved"}
+    assert step["action"] == "reset"  # The checkpoint records the old reservation.
+    assert memqos(*command).code == 1
+    (tmp_path / "memory_manager_state").unlink()
+    assert memqos(*command, "--first-start").code == 0
 
 
 def test_fix_for_kubelet_arg_is_printed_as_a_flag(tmp_path: Path) -> None:
