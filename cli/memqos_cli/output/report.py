@@ -44,7 +44,7 @@ _MAX_PER_CODE = 5
 _MAX_CODES_IN_VERDICT = 2
 
 
-@frozen(kw_only=True)
+@frozen(kw_only=True, eq=False, repr=False)  # fewer methods to compile at each start
 class Output:
     """The options that decide how a report is printed.
 
@@ -90,7 +90,7 @@ def describe(finding: Finding) -> tuple[str, str]:
     return pod or finding.path or finding.setting or "node", finding.message
 
 
-@frozen(kw_only=True)
+@frozen(kw_only=True, eq=False, repr=False)  # fewer methods to compile at each start
 class Screen:
     """A command's own parts of the text output.
 
