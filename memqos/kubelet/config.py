@@ -364,22 +364,35 @@ def reservation_bytes(amounts: Mapping[str, str]) -> int:
     return quantity.value
 
 
-def smaller_reservations(config: KubeletConfig, capacity_bytes: int) -> dict[str, dict[str, str]]:
+def smaller_reservations(
+    config: KubeletConfig, capacity_bytes: int, total_bytes: int = 0
+) -> dict[str, dict[str, str]]:
     """Return lower values for memory reservations that are too large for the node.
 
     ``systemReserved``, ``kubeReserved`` and ``evictionHard`` are checked separately. A memory
-    amount above one eighth of `capacity_bytes` is lowered to one eighth.
+    amount above one eighth of `capacity_bytes` is lowered to one eighth. If the three amounts can
+    add up to `total_bytes` and fit the node, the lowered ones share the rest of that total.
     """
     limit = capacity_bytes // 8
-    size = str(bytes_quantity(limit))
-    changes: dict[str, dict[str, str]] = {}
-    if reservation_bytes(config.system_reserved) > limit:
-        changes["systemReserved"] = {**config.system_reserved, "memory": size}
-    if reservation_bytes(config.kube_reserved) > limit:
-        changes["kubeReserved"] = {**config.kube_reserved, "memory": size}
-    if eviction_threshold_bytes(config.memory_available, capacity_bytes) > limit:
-        changes["evictionHard"] = {**(config.eviction_hard or {}), MEMORY_AVAILABLE: size}
-    return changes
+    amounts = {
+        "systemReserved": reservation_bytes(config.system_reserved),
+        "kubeReserved": reservation_bytes(config.kube_reserved),
+        "evictionHard": eviction_threshold_bytes(config.memory_available, capacity_bytes),
+    }
+    sizes = {name: limit for name, amount in amounts.items() if amount > limit}
+    rest = total_bytes - sum(amount for name, amount in amounts.items() if name not in sizes)
+    if 0 < len(sizes) <= rest and total_bytes < capacity_bytes:
+        sizes = {name: (rest + index) // len(sizes) for index, name in enumerate(sizes)}
+    entries = {
+        "systemReserved": (config.system_reserved, "memory"),
+        "kubeReserved": (config.kube_reserved, "memory"),
+        "evictionHard": (config.eviction_hard or {}, MEMORY_AVAILABLE),
+    }
+    return {
+        name: {**current, key: str(bytes_quantity(sizes[name]))}
+        for name, (current, key) in entries.items()
+        if name in sizes
+    }
 
 
 def _float32(value: float) -> float:

@@ -138,7 +138,13 @@ def _fix_reservations(inputs: ValidationInput, config: KubeletConfig) -> Kubelet
         if hugepages.get(resource, 0) > capacity:
             config = without_reservation(config, resource)
     if excess_reservation(config, inputs.machine):
-        fields = smaller_reservations(config, inputs.machine.capacity_bytes)
+        # The recorded total keeps the checkpoint valid, which avoids a drain.
+        recorded = recorded_reservations(inputs.loaded).values()
+        total = sum(amounts.get(MEMORY, 0) for amounts in recorded)
+        is_static = config.memory_manager_policy == "Static"
+        fields = smaller_reservations(
+            config, inputs.machine.capacity_bytes, total if is_static else 0
+        )
         config = evolve(
             config,
             system_reserved=fields.get("systemReserved", config.system_reserved),

@@ -813,3 +813,27 @@ def test_drift_with_a_changed_reservation_is_repaired_without_a_drain(tmp_path: 
     assert finding["evidence"]["action"] == "configure"
     assert memqos("rebaseline-checkpoint", root, "--write").code == 0
     assert memqos("validate-checkpoint", root).code == 0
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"systemReserved": {"memory": "8Gi"}},
+        {
+            "systemReserved": {"memory": "4Gi"},
+            "kubeReserved": {"memory": "3996Mi"},
+            "reservedMemory": [{"numaNode": node, "limits": {"memory": "4Gi"}} for node in (0, 1)],
+        },
+    ],
+)
+def test_excess_reservation_is_lowered_to_the_recorded_total(
+    fields: dict[str, Any], tmp_path: Path
+) -> None:
+    root = shutil.copytree(CASES.parents[2] / "examples/before-reboot", tmp_path / "node")
+    configure(root, fields)
+
+    finding = memqos("validate-checkpoint", root, "-o", "json").json["findings"][0]
+    configure(root, finding["advice"]["steps"][0]["fields"])
+
+    assert finding["evidence"]["action"] == "configure"
+    assert memqos("validate-checkpoint", root).code == 0
