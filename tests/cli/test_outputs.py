@@ -189,3 +189,15 @@ def test_quiet_metrics_still_name_the_skipped_checks() -> None:
 def test_renderers_do_not_read_the_click_context() -> None:
     for module in (ROOT / "cli/memqos_cli/output").rglob("*.py"):
         assert "get_current_context" not in module.read_text(encoding="utf-8"), module
+
+
+@pytest.mark.parametrize("name", ["validate-checkpoint", "rebaseline-checkpoint", "audit-cgroups"])
+def test_unusable_input_does_not_empty_or_create_another_file(name: str, tmp_path: Path) -> None:
+    state = tmp_path / "memory_manager_state"
+    state.write_text(FILES["state"])
+
+    for file in (state, tmp_path / "new.prom"):
+        assert memqos(name, "--textfile", file, "--root", tmp_path / "missing").code == 3
+
+    assert list(tmp_path.iterdir()) == [state]
+    assert state.read_text() == FILES["state"]

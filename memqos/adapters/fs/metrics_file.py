@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from contextlib import suppress
 
 from memqos.adapters.fs.files import write_atomically
@@ -21,7 +22,10 @@ class MetricsFile:
         self._is_current = True
 
     def discard_outdated(self) -> None:
-        """Empty the file unless `write` has replaced it, so that no earlier verdict remains."""
-        if not self._is_current:
+        """Empty the file unless `write` has replaced it, so that no earlier verdict remains.
+
+        node_exporter reads only ``*.prom``. Any other file may have been named by mistake.
+        """
+        if not self._is_current and self.path.endswith(".prom") and os.path.isfile(self.path):
             with suppress(HostIOError):  # the error that prevented a verdict matters more
                 self.write("")
