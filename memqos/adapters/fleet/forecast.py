@@ -117,6 +117,9 @@ def forecast_inputs(name: str, inputs: NodeInputs, options: ForecastOptions) -> 
     steps = prepare_reboot(
         forecast, validation, boots, next_image_bytes=image_size, rebaselined=rebaselined
     )
+    notes = [*validation.notes, *inputs.notes]
+    if warning:
+        notes.append(Note(warning, cause="the boot record is damaged or unreadable"))
     return NodeForecast(
         name=name,
         forecast=forecast,
@@ -133,7 +136,7 @@ def forecast_inputs(name: str, inputs: NodeInputs, options: ForecastOptions) -> 
         rebaselined=rebaselined,
         checkpoint_path=inputs.checkpoint_path,
         pods=inputs.pod_names,
-        notes=(*validation.notes, *inputs.notes, *([Note(warning)] if warning else ())),
+        notes=tuple(notes),
         boot_ids=tuple(boot.boot_id for boot in boots) or (name,),
     )
 

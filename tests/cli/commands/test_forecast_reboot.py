@@ -286,3 +286,15 @@ def test_tolerance_option_is_labeled_as_a_what_if(root: Path) -> None:
     for version in ("1.37", "1.38", "1.39"):
         (node,) = memqos(*command, version, "-o", "json").json["nodes"]
         assert "what-if assumes a kubelet with KEP-6232" in node["message"]
+
+
+def test_fleet_reports_damaged_boot_records_once(root: Path, tmp_path: Path) -> None:
+    for number in range(2):
+        copy = shutil.copytree(root, tmp_path / f"fleet/n{number}")
+        (copy / "var/lib/memqos").mkdir(exist_ok=True)
+        (copy / "var/lib/memqos/boots.jsonl").write_text("damaged\n")
+        (copy / "proc/sys/kernel/random/boot_id").write_text(f"{number}\n")
+
+    notes = memqos("forecast-reboot", tmp_path / "fleet", "-o", "json").json["notes"]
+
+    assert sum("damaged" in note["message"] for note in notes) == 1
