@@ -98,6 +98,7 @@ copy var/lib/memqos/boots.jsonl
 
 if [ -n "$cgroups" ]; then
     extract proc/mounts -E '^[^ ]+ [^ ]+ cgroup2? '
+    [ -s "$work/proc/mounts" ] || rm -f "$work/proc/mounts" # an empty file counts as damaged
     for logs in var/log/pods var/log/containers; do # names only
         absent "$logs" || [ -r "$logs/." ] || missing "/$logs cannot be read"
         for entry in "$logs"/*; do

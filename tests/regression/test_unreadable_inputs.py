@@ -151,3 +151,21 @@ def test_omitted_input_is_ok_only_with_a_skipped_check(
         ):
             result = check([*arguments[:index], *arguments[index + 2 :]])
             assert result.code != 0 or skips_more(result, complete), option
+
+
+def test_victim_is_not_selected_from_an_empty_file(tmp_path: Path) -> None:
+    shutil.unpack_archive(EXAMPLES / "worker-1/after.tar.gz", tmp_path, filter="data")
+    (path,) = tmp_path.glob("sys/fs/cgroup/kubepods/burstable/podca8a*/memory.current")
+    path.write_text("")
+
+    assert check(["select-victim", str(tmp_path)]).code == 3
+
+
+def test_snapshot_of_a_copy_without_cgroup_mounts_can_be_audited(tmp_path: Path) -> None:
+    root, snapshot = tmp_path / "node", tmp_path / "node.tar"
+    shutil.unpack_archive(EXAMPLES / "worker-1/after.tar.gz", root, filter="data")
+    (root / "proc/1").mkdir(exist_ok=True)
+    (root / "proc/1/mounts").write_text("/dev/root / ext4 rw 0 0\n")
+
+    assert check(["snapshot", str(snapshot), "--root", str(root)]).code == 0
+    assert check(["audit-cgroups", str(snapshot)]).code == 1

@@ -253,7 +253,7 @@ def read_cgroups(
     if mount.version == 2:
         cgroups = tuple(read_tree(host, names, root=root))
         location = root or host.display(CGROUP_MOUNT)
-        _reject_empty_files(cgroups, location)
+        reject_empty_files(cgroups, location)
         if names:
             require_cgroups(cgroups, location)
         if root is None:
@@ -301,7 +301,7 @@ def require_cgroups(cgroups: Iterable[CgroupFiles], location: str) -> None:
         raise HostIOError(location, _NO_TREE)
 
 
-def _reject_empty_files(cgroups: Collection[CgroupFiles], location: str) -> None:
+def reject_empty_files(cgroups: Collection[CgroupFiles], location: str) -> None:
     """Raise HostIOError if a file is empty that the kernel never leaves empty."""
     may_be_empty = {"cpuset.mems"}
     # With psi=0, older kernels fail each read of memory.pressure, so cp leaves all of them empty.

@@ -258,7 +258,9 @@ def _add_cgroups(host: Host, snapshot: Snapshot) -> None:
         with suppress(HostIOError):
             # The options of other mounts can contain credentials.
             lines = host.read(table).splitlines(keepends=True)
-            snapshot.files[table] = b"".join(line for line in lines if _is_cgroup(line))
+            mounts = b"".join(line for line in lines if _is_cgroup(line))
+            if mounts:  # An empty file counts as damaged.
+                snapshot.files[table] = mounts
             break
     version = read_mount(host).version
     if version is None:

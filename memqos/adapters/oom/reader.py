@@ -29,6 +29,7 @@ from memqos.adapters.node.cgroups import (
     SWAP_FILES,
     check_v2,
     read_tree,
+    reject_empty_files,
     require_cgroups,
 )
 from memqos.cgroup import CgroupTree
@@ -118,7 +119,7 @@ def select_node_victim(
         The victim, if there is one, and the score and eligibility of every candidate.
 
     Raises:
-        HostIOError: The tree cannot be read, has no cgroups, or uses cgroup v1.
+        HostIOError: The tree cannot be read, has no cgroups or an empty file, or uses cgroup v1.
         InputError: The configuration is invalid, or the cgroup layout is ambiguous.
         TypeError: An argument has the wrong type.
     """
@@ -169,12 +170,14 @@ def read_oom_tree(host: Root = "/", *, root: str | None = None) -> CgroupTree:
         a ``talosctl cgroups`` table.
 
     Raises:
-        HostIOError: The tree cannot be read, has no cgroups, or uses cgroup v1.
+        HostIOError: The tree cannot be read, has no cgroups or an empty file, or uses cgroup v1.
     """
     host = open_host(host)
     check_v2(host, root=root)
     tree = tuple(read_tree(host, (*OOM_FILES, *SWAP_FILES), root=root))
-    require_cgroups(tree, root or host.display(CGROUP_MOUNT))
+    location = root or host.display(CGROUP_MOUNT)
+    reject_empty_files(tree, location)
+    require_cgroups(tree, location)
     return CgroupTree(cgroups=tree)
 
 
