@@ -417,15 +417,15 @@ class AmendedResult(NamedTuple):
     @property
     def report(self) -> Report:
         """The combined report."""
-        report = self.result.report
-        return report + self.added if self.added.notes or self.added.unchecked else report
+        return self.result.report + self.added
 
     def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
         """Return the result's document, with the combined status and notes."""
+        report = self.report
         return {
             **self.result.to_dict(fail_on),
-            "status": self.report.status(fail_on).value,
-            "notes": _note_fields(self.report),
+            "status": report.status(fail_on).value,
+            "notes": _note_fields(report),
         }
 
 

@@ -153,7 +153,8 @@ def print_result(
     subjects: Callable[[], Mapping[str, Location | None]] = dict,
 ) -> Status:
     """Print a result as `finish` does, and return its verdict."""
-    result = AmendedResult(result, output.added)
+    if output.added != Report():
+        result = AmendedResult(result, output.added)
     report = result.report
     notes = report.notes
     if output.format in (*DOCUMENT_FORMATS, *CI_FORMATS):
