@@ -7,7 +7,7 @@ restriction on kills (see `Guards`). Both are features of memqos that Talos does
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from attrs import Factory, evolve, frozen
@@ -284,12 +284,21 @@ def select_victim_in_tree(
     unclassified = _unclassified_memory_warnings(node_layout, tree, selection.scored)
     notes = [*missing_cgroup_warnings(node_layout, tree), *unclassified, *absent]
     unchecked: list[Note] = []
-    if selection.scored and all(
-        item.candidate.memory_current is None for item in selection.scored
-    ):
-        unknown = Note("no cgroup has a memory.current file, so memory usage is unknown")
+    if unknown := _unknown_usage(tree, selection.scored):
         (unchecked if "memory_current" in config.ranking.names else notes).append(unknown)
     # The trigger is not evaluated here.
     findings = (item for item in lint_variables(config) if item.setting == RANKING_FIELD)
     report = selection.report + Report(findings=findings, notes=notes, unchecked=unchecked)
     return evolve(selection, layout=node_layout.name, report=report)
+
+
+def _unknown_usage(tree: TreeFiles, scored: Sequence[ScoredCandidate]) -> Note | None:
+    """Return a note if memory.current is missing for all candidates, or was lost for one."""
+    lacking = [item.path for item in scored if item.candidate.memory_current is None]
+    if lacking and len(lacking) == len(scored):
+        return Note("no cgroup has a memory.current file, so memory usage is unknown")
+    # A cgroup without the memory controller has neither file, and Talos ranks it as it is.
+    lost = [
+        path for path in lacking if "memory.max" in tree.get(path.removeprefix(f"{MOUNT}/"), {})
+    ]
+    return Note(f"the memory usage of {format_names(lost)} is unknown") if lost else None

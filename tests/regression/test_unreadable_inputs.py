@@ -153,11 +153,13 @@ def test_omitted_input_is_ok_only_with_a_skipped_check(
             assert result.code != 0 or skips_more(result, complete), option
 
 
-def test_victim_is_not_selected_from_an_empty_file(tmp_path: Path) -> None:
+def test_victim_is_not_selected_if_a_usage_is_empty_or_missing(tmp_path: Path) -> None:
     shutil.unpack_archive(EXAMPLES / "worker-1/after.tar.gz", tmp_path, filter="data")
     (path,) = tmp_path.glob("sys/fs/cgroup/kubepods/burstable/podca8a*/memory.current")
     path.write_text("")
 
+    assert check(["select-victim", str(tmp_path)]).code == 3
+    path.unlink()
     assert check(["select-victim", str(tmp_path)]).code == 3
 
 
