@@ -59,19 +59,27 @@ class RecordingResult:
         replays: The result of `collect_replay` for each configuration.
         metrics: Whether `to_dict` includes the variables of each step.
         summed: Whether each class's pressure was calculated from its child cgroups.
-        notes: Problems with the recording itself.
+        truncation: Set if the end of the recording could not be read.
     """
 
     configs: Sequence[OOMConfig]
     replays: Sequence[Replay]
     metrics: bool = False
     summed: bool = False
-    notes: tuple[Note, ...] = ()
+    truncation: Note | None = None
 
     @property
     def report(self) -> Report:
-        """The notes of all replays. It is UNKNOWN if one of them could evaluate no sample."""
-        common = _lint(self.configs) + Report(notes=self.notes)
+        """The notes of all replays. It is UNKNOWN if one of them could evaluate no sample.
+
+        It is also UNKNOWN if a trigger never fired in a truncated recording, because it may have
+        fired in the missing part.
+        """
+        common = _lint(self.configs)
+        if self.truncation and all(replay.summary.fires for replay in self.replays):
+            common += Report(notes=[self.truncation])
+        elif self.truncation:
+            common += Report(unchecked=[self.truncation])
         return sum((replay.summary.report for replay in self.replays), common)
 
     def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:

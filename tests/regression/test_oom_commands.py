@@ -307,7 +307,7 @@ def test_truncated_recording_replays_its_complete_samples(
     else:
         file.write_bytes(complete + lines[len(complete) : len(complete) + 50])
     result = memqos("replay-oom", file, "-o", "json")
-    assert result.code == 0
+    assert (result.code, result.json["summary"]["fires"]) == (3, [])
     assert result.json["steps"]
     assert (
         sum("the recording is truncated" in note["message"] for note in result.json["notes"]) == 1
@@ -324,3 +324,13 @@ def test_filtered_kernel_log_asks_for_the_full_log(tmp_path: Path) -> None:
     assert result.code == 1
     assert "An unidentified cgroup reached its memory limit" in result.out
     assert "Collect the unfiltered kernel log" in result.out
+
+
+@pytest.mark.parametrize(("trigger", "code"), [("true", 0), ("false", 3)])
+def test_truncated_recording_cannot_show_that_a_trigger_never_fires(
+    trigger: str, code: int, tmp_path: Path
+) -> None:
+    file = tmp_path / "r.jsonl.gz"
+    file.write_bytes((ROOT / "examples/recordings/storm.jsonl.gz").read_bytes()[:3000])
+
+    assert memqos("replay-oom", file, "--trigger", trigger).code == code

@@ -55,5 +55,5 @@ def replay_file(
             replays.append(collect_replay(steps, keep_all=keep_all, metrics=metrics))
         except InputError as error:
             raise error.locate(source=name) from None
-    notes = tuple(Note(text, is_essential=True) for text in dict.fromkeys(warnings))
-    return RecordingResult(configs=configs, replays=replays, notes=notes)
+    truncation = Note(warnings[0], is_essential=True) if warnings else None
+    return RecordingResult(configs=configs, replays=replays, truncation=truncation)

@@ -39,7 +39,7 @@ def replay_screen(
         titles = ["Current configuration (A):\n", "Proposed configuration (B):\n"]
     if not any(replay.summary.report.is_conclusive for replay in replays):
         verdict = "the trigger could not be evaluated for any sample"
-    elif not result.report.is_conclusive:
+    elif not all(replay.summary.report.is_conclusive for replay in replays):
         verdict = "one of the triggers could not be evaluated for any sample"
     elif any(step.error for replay in replays for step in replay.steps):
         verdict += ", but some samples were skipped"
@@ -52,13 +52,14 @@ def replay_screen(
         title + _replay_section(replay, pod_names, is_wide=is_wide)
         for title, replay in zip(titles, replays)
     )
+    notes = result.report.notes
     scope = paragraph(f"{talos}. Cgroups: {'; '.join(cgroups)}", hanging=2)
     return Screen(
         headline=f"{verdict}.",
         body=sections(*bodies),
-        footer=notes_text(result.notes) + scope,
+        footer=notes_text(note for note in notes if note == result.truncation) + scope,
         has_summary=False,
-        shown_notes=result.report.notes,
+        shown_notes=notes,
     )
 
 
