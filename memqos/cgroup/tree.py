@@ -63,7 +63,7 @@ class CgroupTree:
         meminfo: The content of /proc/meminfo; empty if unknown.
         page_size: The node's page size in bytes, None if unknown.
         captured_at: When it was read, in seconds since the epoch; None if unknown.
-        mount: The mount point, for use in suggested commands.
+        mount: The directory that it was read from, which `locate` accepts as a prefix.
     """
 
     cgroups: tuple[CgroupFiles, ...] = ()

@@ -9,6 +9,7 @@ from attrs import evolve
 from memqos.cgroup.paths import MOUNT
 from memqos.findings import Report, expand_findings
 from memqos.manifests.names import is_object_name, node_argument
+from memqos.memory_qos.model import KERNEL_DEFAULTS
 from memqos.results import (
     KERNEL_COMMAND_LINE,
     KUBELET_CONFIGURATION,
@@ -26,13 +27,11 @@ _TALOS_FILES = (
     "Talos has no shell, and talosctl cannot write files. You need a privileged container that "
     f"mounts the node's {MOUNT}."
 )
-_UNIT = re.compile(rf"{MOUNT}/(?:[^/]+\.slice/)*(\w[^/]*\.(?:slice|scope|service))")
+_UNIT = re.compile(r"/(?:[^/]+\.slice/)*(\w[^/]*\.(?:slice|scope|service))")
 _UNIT_PROPERTIES = {
     "memory.min": "MemoryMin",
     "memory.low": "MemoryLow",
     "memory.high": "MemoryHigh",
-    "memory.max": "MemoryMax",
-    "memory.swap.max": "MemorySwapMax",
 }
 
 
@@ -76,16 +75,21 @@ def pod_command(verb: str, namespace: str, name: str, *options: str) -> Command 
     return Command(("kubectl", "-n", namespace, verb, "pod", name, *options))
 
 
-def write_file(path: str, value: object) -> Step:
-    """Build a step that writes a kernel file, through systemd if it manages the cgroup.
+def reset_file(cgroup: str, file: str) -> Step:
+    """Build a step that restores the kernel's default in memory.min, memory.low or memory.high.
 
-    systemd restores its own values on every daemon-reload (kubernetes/kubernetes#104289). A cgroup
-    is treated as a unit of the host's systemd only if all of its ancestors are slices.
+    This is the only cgroup write that memqos advises. kubelet owns the files, so any other value
+    must come from a manifest or from its configuration.
+
+    systemd restores its own values on every daemon-reload (kubernetes/kubernetes#104289), so its
+    cgroups are changed through systemctl. A cgroup is treated as a unit of the host's systemd only
+    if all of its ancestors are slices.
     """
-    directory, _, file = path.rpartition("/")
-    unit = _UNIT.fullmatch(directory)
-    if unit is None or file not in _UNIT_PROPERTIES:
-        return Step(command=Command(("echo", str(value)), needs_root=True, output_file=path))
+    value = KERNEL_DEFAULTS[file]
+    unit = _UNIT.fullmatch(cgroup)
+    if unit is None:
+        path = f"{MOUNT}{cgroup}/{file}"
+        return Step(command=Command(("echo", value), needs_root=True, output_file=path))
     setting = f"{_UNIT_PROPERTIES[file]}={'infinity' if value == 'max' else value}"
     argv = ("systemctl", "set-property", "--runtime", unit[1], setting)
     return Step(command=Command(argv, needs_root=True))

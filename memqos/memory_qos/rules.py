@@ -239,10 +239,10 @@ STALE_PROTECTION = PLAN.add(
     severity=Severity.WARNING,
     summary="Protection from the old configuration stays active after the change.",
     cause="kubelet does not reset this cgroup's `memory.min` or `memory.low`.",
-    fix="Write 0 to the file after the change. `memqos audit-cgroups --rollback` lists the stale "
-    "values.",
+    fix="After the change, run `memqos audit-cgroups --rollback` on the node. It prints the "
+    "resets.",
     example="disabling TieredReservation on a node with running pods",
-    correction="writing 0 to each file that the finding names",
+    correction="running those resets after the change",
     source="https://github.com/kubernetes/kubernetes/issues/138436",
 )
 PROTECTION_DELAYED = PLAN.add(
@@ -457,7 +457,8 @@ FILE_MISSING = AUDIT.add(
     severity=Severity.ERROR,
     summary="A memory controller file is missing from a cgroup.",
     cause="The controller is not enabled in its parent.",
-    fix="Write `+memory` to the parent's `cgroup.subtree_control`.",
+    fix="Check that the copy of the cgroups is complete. If the file is also missing on the node, "
+    "find the program that disabled the memory controller in the parent cgroup.",
     example="no `memory.min` in a pod's cgroup",
     correction="`+memory` in the parent's `cgroup.subtree_control`",
     source="https://docs.kernel.org/admin-guide/cgroup-v2.html",
@@ -466,10 +467,11 @@ VALUE_MISSING = AUDIT.add(
     "value-missing",
     severity=Severity.ERROR,
     summary="A file has the kernel's default instead of the value that kubelet sets.",
-    cause="The pod started before the configuration changed, or the container runtime ignores the "
-    "value.",
-    fix="Restart the container or recreate the pod.",
-    example="`memory.min is 0 (the kernel's default), but should be 128Mi`",
+    cause="Either the pod list or the configuration is not the node's, or the node is wrong: the "
+    "pod started before the configuration changed, or the container runtime ignores the value.",
+    fix="Check that the pod list is current and that kubelet runs this configuration. If both are "
+    "true, recreate the pod.",
+    example="`memory.min is 0 (the kernel's default), but the inputs imply 128Mi`",
     correction="`memory.min` is 128Mi in the recreated pod",
     source="https://github.com/kubernetes/kubernetes/issues/137674",
     precedence=8,
@@ -477,12 +479,12 @@ VALUE_MISSING = AUDIT.add(
 VALUE_DIFFERS = AUDIT.add(
     "value-differs",
     severity=Severity.ERROR,
-    summary="A value differs from the one that kubelet sets.",
-    cause="The configuration or the pod's resources changed, or another program, such as systemd, "
-    "overwrote the value.",
-    fix="Restart the container or recreate the pod. For `kubepods`, find the program that changed "
-    "the value.",
-    example="`memory.min is 128Mi, but should be 256Mi`",
+    summary="A value differs from the one that the pod list and the configuration imply.",
+    cause="Either the pod list or the configuration is not the node's, or the node is wrong: the "
+    "configuration changed, or another program, such as systemd, overwrote the value.",
+    fix="Check that the pod list is current and that kubelet runs this configuration. If both are "
+    "true, recreate the pod. For `kubepods`, find the program that changed the value.",
+    example="`memory.min is 128Mi, but the inputs imply 256Mi`",
     correction="`memory.min` is 256Mi in the recreated pod",
     source="https://github.com/kubernetes/kubernetes/issues/140262",
     precedence=7,
@@ -490,19 +492,29 @@ VALUE_DIFFERS = AUDIT.add(
 UNEXPECTED = AUDIT.add(
     "unexpected",
     severity=Severity.WARNING,
-    summary="A cgroup file has a value that kubelet did not set.",
-    cause="systemd, an agent or an administrator wrote it.",
-    fix="Reset the value. If it changes again, find the program that sets it.",
+    summary="A cgroup file has a value, but the pod list and the configuration imply none.",
+    cause="Either the pod list or the configuration is not the node's, or systemd, an agent or an "
+    "administrator wrote the value.",
+    fix="Check that the pod list is current and that kubelet runs this configuration. If both are "
+    "true, find the program that sets the value.",
     example="`memory.low` on the `besteffort` cgroup",
     correction="`memory.low` is 0 on the `besteffort` cgroup",
     source="https://kep.k8s.io/2570",
 )
+#: The fix for a value that the configuration does not set.
+STALE_FIX = (
+    "Either the input is wrong, or the values are left over or set by another program. Check that "
+    "kubelet runs this configuration and that any pod list is current. If so, `memqos "
+    "audit-cgroups --rollback` prints the resets for what a rollback left. Recreating a pod also "
+    "clears its values."
+)
 STALE_HIGH = AUDIT.add(
     "stale-high",
     severity=Severity.WARNING,
-    summary="A container is still throttled by an earlier configuration.",
-    cause="kubelet does not reset `memory.high` of running containers.",
-    fix="Restart the container, or write `max` to `memory.high`.",
+    summary="A container has a `memory.high` that the configuration does not set.",
+    cause="The value may be left over, because kubelet does not reset `memory.high` of running "
+    "containers.",
+    fix=STALE_FIX,
     example="after `memoryThrottlingFactor` was removed",
     correction="`memory.high` is `max` in the restarted container",
     source="https://github.com/kubernetes/kubernetes/issues/139377",
@@ -510,10 +522,10 @@ STALE_HIGH = AUDIT.add(
 STALE_PROTECTION_NEUTRAL = AUDIT.add(
     "stale-protection-neutral",
     severity=Severity.INFO,
-    summary="Protection from an earlier configuration remains, but has no effect.",
-    cause="kubelet does not reset running pods. The value is inactive because an ancestor is "
-    "unprotected or the cgroup uses no memory.",
-    fix="Write 0 to the file, or wait until the pod is recreated.",
+    summary="A cgroup has protection that the configuration does not set, without effect.",
+    cause="The value may be left over, because kubelet does not reset running pods. It is "
+    "inactive because an ancestor is unprotected or the cgroup uses no memory.",
+    fix=STALE_FIX,
     example="a container with `memory.min` in an unprotected pod",
     correction="the container's `memory.min` is 0",
     source="https://github.com/kubernetes/kubernetes/issues/138436",
@@ -521,10 +533,10 @@ STALE_PROTECTION_NEUTRAL = AUDIT.add(
 STALE_PROTECTION_EFFECTIVE = AUDIT.add(
     "stale-protection-effective",
     severity=Severity.ERROR,
-    summary="Protection from an earlier configuration is still active.",
-    cause="kubelet does not reset every `memory.min` and `memory.low` when "
-    "protection is disabled.",
-    fix="Write 0 to the file, with the command that the audit prints.",
+    summary="A cgroup has active protection that the configuration does not set.",
+    cause="The value may be left over, because kubelet does not reset every `memory.min` and "
+    "`memory.low` when protection is disabled.",
+    fix=STALE_FIX,
     example="`memory.min` on a pod and its ancestors after a rollback",
     correction="`memory.min` and `memory.low` are 0",
     source="https://github.com/kubernetes/kubernetes/issues/138436",
@@ -534,7 +546,7 @@ INEFFECTIVE_ANCESTOR = AUDIT.add(
     severity=Severity.ERROR,
     summary="An ancestor cgroup reduces or cancels a cgroup's protection.",
     cause="Effective protection cannot exceed that of any ancestor.",
-    fix="Raise the protection of the ancestor that the finding names.",
+    fix="Correct the setting that decides the protection of the ancestor. The finding names it.",
     example="`memory.low` is 128Mi for a pod, but 0 for `kubepods`",
     correction="`memory.low` is at least 128Mi for `kubepods`",
     source="https://docs.kernel.org/admin-guide/cgroup-v2.html",
@@ -544,7 +556,7 @@ PROTECTION_OVERCOMMIT = AUDIT.add(
     severity=Severity.WARNING,
     summary="Child cgroups claim more protection than their parent has.",
     cause="Pods were added after the parent's value was set, or another program changed it.",
-    fix="Raise the parent's value to the total of its children.",
+    fix="Correct the setting that decides the protection of the parent. The finding names it.",
     example="`memory.min is 2Gi, but the child cgroups claim 3Gi`",
     correction="the parent's `memory.min` is 3Gi",
     source="https://docs.kernel.org/admin-guide/cgroup-v2.html",
@@ -575,7 +587,7 @@ HIGH_BELOW_PROTECTION = AUDIT.add(
     severity=Severity.ERROR,
     summary="A cgroup is throttled before it can use all of its protected memory.",
     cause="`memory.high` was calculated for an earlier configuration or request.",
-    fix="Restart the container, or write `max` to `memory.high`.",
+    fix="Recreate the pod. For a systemd unit, raise `MemoryHigh=` above its protection.",
     example="a request that was raised by a resize",
     correction="`memory.high` is above the request in the restarted container",
     source="https://docs.kernel.org/admin-guide/cgroup-v2.html",
@@ -680,8 +692,8 @@ EVICTION_HEADROOM = AUDIT.add(
     cause="The node's working set leaves less than 5% of its capacity above the hard or soft "
     "threshold. Below the hard threshold, this is an error. kubelet first evicts the pods that "
     "exceed their requests, by priority and then by their excess.",
-    fix="Move pods to other nodes, or give the largest pods requests and limits that match their "
-    "usage.",
+    fix="Find what uses the memory. If the pods do, move some to other nodes, or give the largest "
+    "ones requests and limits that match their usage.",
     example="`memory.available is 110Mi of 16Gi, and kubelet evicts pods below 100Mi`",
     correction="1Gi available on that node",
     source="https://kubernetes.io/docs/concepts/scheduling-eviction/node-pressure-eviction/",
@@ -692,9 +704,10 @@ RESERVATION_EXCEEDED = AUDIT.add(
     summary="The daemons outside `kubepods` use more memory than is reserved for them.",
     cause="Their working set exceeds the sum of `kubeReserved` and `systemReserved`, so the "
     "scheduler can give pods memory that the node does not have.",
-    fix="Raise the reservations to the suggested total, or reduce the usage of the daemons.",
+    fix="Check the largest daemons for a leak. Only if their usage is normal, raise the "
+    "reservations.",
     example="a working set of 2.9Gi, with 2.5Gi reserved",
-    correction="3776Mi reserved",
+    correction="a working set of 1.2Gi, after a leak in one daemon was fixed",
     source="https://kubernetes.io/docs/tasks/administer-cluster/reserve-compute-resources/",
 )
 NUMA_PINNING = AUDIT.add(

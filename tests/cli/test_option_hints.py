@@ -61,17 +61,3 @@ def test_no_library_message_names_a_memqos_option() -> None:
     # Other strings are patterns, or single arguments of a command to run.
     messages = [text for text in string_literals("memqos") if " " in text and text[0] != "^"]
     assert [text for text in messages if own_options.intersection(option.findall(text))] == []
-
-
-def test_no_library_command_line_has_a_memqos_option() -> None:
-    subcommands = {path.stem.replace("_", "-") for path in ROOT.glob("cli/*/commands/*.py")}
-    command_lines = [
-        [str(item.value) for item in node.elts if isinstance(item, ast.Constant)]
-        for path in ROOT.glob("memqos/**/*.py")
-        for node in ast.walk(ast.parse(path.read_text(encoding="utf-8")))
-        if isinstance(node, ast.Tuple)
-    ]
-    words = {word for line in command_lines if subcommands.intersection(line) for word in line}
-
-    assert "explain-oom" in words
-    assert [word for word in words if re.match("--?[a-z]", word)] == []

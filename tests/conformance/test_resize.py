@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from memqos.cgroup import CgroupFiles, CgroupTree
+from memqos.findings import expand_findings
 from memqos.memory_qos import audit_cgroups, plan_cgroups
 from memqos.memory_qos.plan.planner import compare_plans
 from memqos.memory_qos.updates import When
@@ -55,7 +56,7 @@ def test_audit_says_that_a_resize_clears_exactly_what_kubelet_resets(minor: int)
         findings = audit_cgroups(tree, config, kubelet_version=minor).report.findings
         cleared = {
             (item.path, item.file)
-            for item in findings
+            for item in expand_findings(findings)
             if item.evidence.get("cleared_by") is When.RESIZE
         }
         for case in recorded_resizes(minor, name):

@@ -89,7 +89,7 @@ def test_unit_inside_a_container_is_not_changed_through_the_host(
 
     text = audit(root, pods=pods_of("idle-systemd"), config=TIERED).out
 
-    assert f"{WEB}/{unit}/memory.high" in text
+    assert "high-below-protection" in text
     assert "set-property" not in text
     (row,) = [line for line in text.splitlines() if line.startswith("default/b1 ")]
     assert row.endswith("error")

@@ -435,6 +435,9 @@ def test_audit_drain_step_names_the_node(source: str, tmp_path: Path) -> None:
     for pod in pods.get("items", [pods]):
         pod["spec"]["nodeName"] = "worker-7" if source == "pods" else None
     path.write_text(json.dumps(pods))
+    # containerd creates such a cgroup if only kubelet uses the systemd driver.
+    stray = f"/system.slice/kubepods-burstable-poda.slice:cri-containerd:{'a' * 64}"
+    write_tree(case / "node/sys/fs/cgroup", {stray: {"memory.current": "4096"}})
     if source == "snapshot":
         (case / "node/memqos").mkdir(exist_ok=True)
         (case / "node/memqos/node-name").write_text("worker-7\n")

@@ -49,7 +49,9 @@ from memqos_cli.output.report import Output, finish
 @node_options
 @recursiveprot_option
 @click.option(
-    "--rollback", is_flag=True, help="List the values left over after disabling Memory QoS."
+    "--rollback",
+    is_flag=True,
+    help="List the values that the configuration no longer sets, and how to reset them.",
 )
 @click.option(
     "--reclaim-root",

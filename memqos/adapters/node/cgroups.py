@@ -283,7 +283,7 @@ def _reject_bare_tree(host: Host) -> None:
 
 
 def _mount_point(host: Host) -> str:
-    """Return the cgroup mount point to use in suggested commands.
+    """Return the cgroup mount point, as this process sees it.
 
     A snapshot has no real mount point, so the result for a snapshot is /sys/fs/cgroup.
     """

@@ -39,7 +39,7 @@ from memqos.memory_qos.audit.node_checks import cgroup_v1, environment_findings
 from memqos.memory_qos.audit.pinning import NUMAAssignments, check_pinning
 from memqos.memory_qos.audit.protection_checks import protection_findings
 from memqos.memory_qos.audit.usage_checks import has_unexplained_stall, usage_findings
-from memqos.memory_qos.audit.value_checks import value_findings
+from memqos.memory_qos.audit.value_checks import LEFTOVERS, reset_advice, value_findings
 from memqos.memory_qos.audit.version_match import (
     count_mismatches,
     matches_better,
@@ -68,7 +68,7 @@ from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.planner import validate_and_calculate
 from memqos.memory_qos.plan.resize_checks import resize_findings
 from memqos.memory_qos.protection import EffectiveProtection, effective_protection
-from memqos.results import MissingInput, MissingInputError, SkippedCheck
+from memqos.results import MissingInput, MissingInputError, SkippedCheck, fix
 from memqos.serialize import document, pick
 
 
@@ -125,6 +125,7 @@ class Audit:
         has_config: Whether the kubelet configuration was provided.
         version_assumed: Whether the kubelet version is an assumption instead of the node's.
         rollback: Whether this is a rollback audit.
+        is_preview: Whether it shows what a future rollback would leave.
     """
 
     config: MemoryQOSConfig
@@ -141,11 +142,7 @@ class Audit:
     has_config: bool = False
     version_assumed: bool = False
     rollback: bool = False
-
-    @property
-    def is_preview(self) -> bool:
-        """Whether this is a rollback audit of a node that still has Memory QoS enabled."""
-        return self.rollback and (self.config.protects or self.config.throttles)
+    is_preview: bool = False
 
     def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
         """Return the CgroupAudit document. `fail_on` selects the findings that set its status."""
@@ -242,9 +239,11 @@ def audit_cgroups(
             `rollback` audit never assumes another version.
         reclaim_root: The cgroup whose limit `Audit.effective` simulates. The findings always
             assume node-wide pressure.
-        rollback: Report only the values that remain after Memory QoS is turned off. Without a
-            configuration, the MemoryQoS feature gate is assumed to be off. A value that still
-            throttles or protects is an error, and a skipped check makes the status UNKNOWN.
+        rollback: Report only the values that the configuration no longer sets, with the commands
+            that reset them. Without a configuration, the MemoryQoS feature gate is assumed to be
+            off. If there are no such values and Memory QoS is still on, preview what turning it
+            off would leave, without commands. A value that still throttles or protects is an
+            error, and a skipped check makes the status UNKNOWN.
         reread: A function that reads the tree again. If it is given, ineffective protection is
             reported only if both readings show it. This avoids false findings caused by usage that
             changes while the tree is being read.
@@ -303,6 +302,8 @@ def audit_cgroups(
         audit = audit_with(reading, settings)
         if not rollback:
             audit = _match_version(audit, partial(audit_with, reading))
+        elif (settings.protects or settings.throttles) and not _has_stale_values(audit):
+            audit = audit_with(reading, settings, is_preview=True)
         return evolve(audit, effective=effective_protection(reading, node.page_size, reclaim_root))
 
     audit = audit_tree(tree.ordered())
@@ -364,6 +365,10 @@ def _match_version(assumed: Audit, audit_with: Callable[[MemoryQOSConfig], Audit
     return evolve(audit, report=report + audit.report)
 
 
+def _has_stale_values(audit: Audit) -> bool:
+    return any(item.rule in rules.STALE for item in expand_findings(audit.report.findings))
+
+
 def _ineffective(audit: Audit) -> set[tuple[str | None, str | None]]:
     return {
         (finding.path, finding.file)
@@ -382,6 +387,7 @@ def _audit(
     assignments: NUMAAssignments | None,
     has_config: bool,
     rollback: bool,
+    is_preview: bool = False,
 ) -> Audit:
     if tree.version != 2:
         report = Report(findings=[cgroup_v1(tree, node.name)])
@@ -400,9 +406,10 @@ def _audit(
         path.endswith(".slice") and item.role == KUBEPODS for path, item in identities.items()
     )
     driver = Driver.SYSTEMD if is_systemd else Driver.CGROUPFS
-    is_preview = rollback and (config.protects or config.throttles)
     if is_preview:
         notes.append("the kubelet configuration still enables Memory QoS; previewing a rollback")
+    elif rollback and (config.protects or config.throttles):
+        notes.append("the values that the kubelet configuration still sets are not listed")
     elif rollback and not has_config:
         notes.append(
             "assuming that the MemoryQoS gate is off; if the gate is on, resizing a pod "
@@ -434,7 +441,7 @@ def _audit(
     names = evolve(names or name_cgroups(identities, node_pods), identities=identities)
     memory = NodeMemory()
     if rollback:
-        findings = list(_rollback_findings(findings))
+        findings = list(_rollback_findings(findings, audited, is_preview=is_preview))
     else:
         memory, report = check_headroom(audited, names)
         report += check_pinning(audited, names, assignments)
@@ -464,6 +471,7 @@ def _audit(
         protected=audited.protected,
         containers=tuple(_containers(audited)),
         memory=memory,
+        is_preview=is_preview,
     )
 
 
@@ -536,15 +544,29 @@ def _run_checks(node: AuditedNode) -> Iterator[Finding]:
     yield from findings
 
 
-def _rollback_findings(findings: Sequence[Finding]) -> Iterator[Finding]:
-    """Select the findings of a rollback audit. A stale value that is in effect is an error."""
+def _rollback_findings(
+    findings: Sequence[Finding], node: AuditedNode, *, is_preview: bool
+) -> Iterator[Finding]:
+    """Report each stale value separately. A value that is in effect is an error."""
     for finding in findings:
-        if finding.rule in rules.ACTIVE_STALE:
-            yield evolve(finding, severity=Severity.ERROR)
-        elif finding.rule in rules.STALE or (
-            finding.rule == rules.MIN_EQUALS_MAX and finding.severity is Severity.WARNING
-        ):
-            yield finding
+        is_value = finding.rule in rules.STALE
+        if finding.cause != LEFTOVERS or not (is_value or finding.severity > Severity.INFO):
+            continue
+        message = finding.message
+        if is_preview:
+            message = f"After a rollback: {message}"
+            advice = fix("Change nothing yet. After the rollback, audit again for the resets.")
+        elif is_value:
+            advice = reset_advice(finding, node)
+        else:
+            advice = fix("Clear the stale memory.min of this cgroup and its children.")
+        yield evolve(
+            finding,
+            severity=Severity.ERROR if finding.rule in rules.ACTIVE_STALE else finding.severity,
+            message=message,
+            advice=advice,
+            cause=(finding.path or "/", finding.evidence["file"]),
+        )
 
 
 def _pod_notes(

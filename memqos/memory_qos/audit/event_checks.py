@@ -8,12 +8,11 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from attrs import frozen
 
 from memqos._util import counted
-from memqos.cgroup.paths import MOUNT, is_below, parent_of
+from memqos.cgroup.paths import is_below, parent_of
 from memqos.cgroup.values import MAX
 from memqos.findings import Finding, Rule, Severity, merge_findings
-from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
 from memqos.memory_qos import rules
-from memqos.memory_qos.advice import write_file
+from memqos.memory_qos.advice import reset_file
 from memqos.memory_qos.audit.events import CgroupState, EventDelta
 from memqos.memory_qos.hierarchy import identify
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS
@@ -43,7 +42,6 @@ class _Cgroup:
         parent: Its parent, if that was measured.
         role: Its role in kubelet's hierarchy, such as ``kubepods``; empty if it has none.
         in_pod: Whether it belongs to a pod.
-        mount: The directory of the tree.
     """
 
     path: str
@@ -53,7 +51,6 @@ class _Cgroup:
     parent: _Cgroup | None
     role: str
     in_pod: bool
-    mount: str
 
     def count(self, event: str) -> int:
         """Return how often an event occurred in this cgroup itself."""
@@ -107,7 +104,7 @@ class _Cgroup:
 
 
 def event_findings(
-    deltas: Mapping[str, EventDelta], *, mount: str = MOUNT, subtrees: Collection[str] = ("/",)
+    deltas: Mapping[str, EventDelta], *, subtrees: Collection[str] = ("/",)
 ) -> Iterator[Finding]:
     """Report throttling, limit hits, OOM kills and stalls at the cgroup responsible for each.
 
@@ -122,19 +119,16 @@ def event_findings(
 
     Args:
         deltas: The change in each cgroup, by path.
-        mount: The directory of the tree, for suggested commands.
         subtrees: Report only these cgroups and their descendants. A finding can still name an
             ancestor outside these subtrees as its cause.
 
     Yields:
         The findings, each with its cgroup path and advice.
     """
-    yield from merge_findings(_check_tree(deltas, mount, subtrees))
+    yield from merge_findings(_check_tree(deltas, subtrees))
 
 
-def _check_tree(
-    deltas: Mapping[str, EventDelta], mount: str, subtrees: Collection[str]
-) -> Iterator[Finding]:
+def _check_tree(deltas: Mapping[str, EventDelta], subtrees: Collection[str]) -> Iterator[Finding]:
     children: dict[str, list[str]] = defaultdict(list)
     for path in deltas:
         children[_measured_parent(path, deltas)].append(path)
@@ -157,7 +151,6 @@ def _check_tree(
             parent=cgroups.get(_measured_parent(path, deltas)),
             role=identities[path].role,
             in_pod=identities[path].uid is not None,
-            mount=mount,
         )
         removed = [child for child in children[path] if deltas[child].state in _REMOVED]
         if any(is_below(item, subtrees) for item in (path, *removed)):
@@ -274,9 +267,7 @@ def _check_oom(cgroup: _Cgroup) -> Iterator[Finding]:
     if kills:
         exhausted = cgroup.nearest_with("oom")
         if exhausted is not None:
-            # Raising only the pod's limit would leave the container at the same limit.
-            shares_limit = cgroup.limit_cause == exhausted.limit_cause
-            advice = _raise_limit(cgroup if shares_limit else exhausted)
+            advice = _raise_limit(exhausted)
             reason = _describe_exhaustion(cgroup, exhausted)
         else:
             reason = "No measured cgroup reached its limit; the node may have run out of memory."
@@ -349,17 +340,16 @@ def _check_low(cgroup: _Cgroup) -> Iterator[Finding]:
     count = cgroup.count("low")
     if not count:
         return
-    directory = f"{cgroup.mount}{cgroup.path}"
-    copy = Command(
-        ("cat", f"{directory}/memory.low"), needs_root=True, output_file=f"{directory}/memory.min"
-    )
-    advice = workaround(
-        "Protect the memory with memory.min instead. The TieredReservation policy does "
-        "this for Guaranteed pods. To set memory.min now, run:",
-        Step(command=copy),
+    setting = "For a systemd unit, set MemoryMin=."
+    if cgroup.in_pod or cgroup.role:
+        setting = (
+            "The TieredReservation policy does this for Guaranteed pods, whose "
+            "resources.requests equal their resources.limits."
+        )
+    advice = fix(
+        f"Protect the memory with memory.min instead. {setting}",
         side_effects=[
-            _expiry_note(in_pod=cgroup.in_pod),
-            "Memory below memory.min is never reclaimed, so OOM kills become more likely.",
+            "Memory below memory.min is never reclaimed, so OOM kills become more likely."
         ],
     )
     message = f"Memory protected by memory.low was reclaimed {counted(count, 'time')}."
@@ -387,53 +377,32 @@ def _check_pressure(cgroup: _Cgroup) -> Iterator[Finding]:
 
 
 def _stop_throttling(cgroup: _Cgroup) -> Advice:
-    return stop_throttling(f"{cgroup.mount}{cgroup.path}", in_pod=cgroup.in_pod)
+    return stop_throttling(cgroup.path, in_pod=cgroup.in_pod)
 
 
-def stop_throttling(directory: str, *, in_pod: bool) -> Advice:
-    """Advise raising or removing the memory.high of the cgroup at `directory`."""
-    setting = "the memory limit or memoryThrottlingFactor" if in_pod else "its memory.high"
-    subject = "container" if in_pod else "cgroup"
-    return workaround(
-        f"Raise {setting}. To stop the throttling now:",
-        write_file(f"{directory}/memory.high", "max"),
-        side_effects=[
-            f"The {subject} can then reach its limit and be OOM-killed. "
-            + _expiry_note(in_pod=in_pod)
-        ],
+def stop_throttling(path: str, *, in_pod: bool) -> Advice:
+    """Advise raising or removing the memory.high of a cgroup that was seen throttled."""
+    if not in_pod:
+        return fix("Reduce memory usage, or raise memory.high (MemoryHigh= for a systemd unit).")
+    effect = (
+        "The container can then reach its limit and be OOM-killed. The command's effect ends when "
+        "the container restarts."
     )
-
-
-def _expiry_note(*, in_pod: bool) -> str:
-    """Explain how long a manual change to a cgroup lasts."""
-    event = "the container restarts" if in_pod else "the node reboots"
-    return f"The command's effect ends when {event}."
+    return workaround(
+        "Raise the memory limit or memoryThrottlingFactor. To stop the throttling now:",
+        reset_file(path, "memory.high"),
+        side_effects=[effect],
+    )
 
 
 def _raise_limit(cgroup: _Cgroup) -> Advice:
-    """Advise raising a cgroup's memory limit by 25%.
-
-    If the new limit would exceed the pod's limit, the advice raises the pod's limit too.
-    """
+    """Name the setting that decides a cgroup's memory.max."""
     if cgroup.role in (KUBEPODS, BURSTABLE, BESTEFFORT):
         # kubelet derives these limits from the node's reservations.
         return fix("Move pods to other nodes, or raise their requests to match their usage.")
-    limit = cgroup.delta.limit
-    if limit is None or limit >= MAX:
-        return _measure(cgroup, "Reduce memory usage or raise the limit, then measure again.")
-    new_limit = limit * 5 // 4 // DEFAULT_PAGE_SIZE * DEFAULT_PAGE_SIZE
-    _, *ancestors = cgroup.lineage()
-    paths = [cgroup.path]
-    for ancestor in ancestors:
-        protects_node = ancestor.role == KUBEPODS or parent_of(ancestor.path) in ("", "/")
-        if not protects_node and (ancestor.delta.limit or MAX) < new_limit:
-            paths.insert(0, ancestor.path)
-    setting = "the limit in the manifest" if cgroup.in_pod else "the limit"
-    return workaround(
-        f"Reduce memory usage or raise {setting}. To raise it now:",
-        *(write_file(f"{cgroup.mount}{path}/memory.max", new_limit) for path in paths),
-        side_effects=[_expiry_note(in_pod=cgroup.in_pod)],
-    )
+    if cgroup.in_pod:
+        return fix("Reduce memory usage, or raise resources.limits.memory in the pod's manifest.")
+    return fix("Reduce memory usage, or raise the limit (MemoryMax= for a systemd unit).")
 
 
 def _measure(cgroup: _Cgroup, explanation: str) -> Advice:

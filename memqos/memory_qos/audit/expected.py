@@ -122,10 +122,6 @@ class AuditedNode:
             return "cri-o"
         return (self.plan.node.runtime or "").partition("://")[0] or None
 
-    def file(self, path: str, name: str) -> str:
-        """Return the filesystem path of a cgroup file on the node."""
-        return f"{self.tree.mount}{path}/{name}"
-
 
 def audited_node(
     tree: CgroupTree,
@@ -280,17 +276,18 @@ def expect_config(
 ) -> list[AuditedCgroup]:
     """Pair each cgroup with the values expected from the configuration alone, without pods.
 
-    A reserved cgroup that is not listed in enforceNodeAllocatable is checked only if `rollback` is
-    true. An administrator may have protected that cgroup on purpose.
+    A reserved cgroup that is not listed in enforceNodeAllocatable is checked only after a
+    `rollback` of protection. An administrator may have protected that cgroup on purpose.
     """
     kubelet = plan.config.kubelet
+    ends_protection = rollback and not plan.config.protects
     reserved = {
         f"/{reserved_path(cgroup, plan.driver)}": role
         for role, cgroup in (
             (SYSTEM_RESERVED, kubelet.system_reserved_cgroup),
             (KUBE_RESERVED, kubelet.kube_reserved_cgroup),
         )
-        if cgroup and (rollback or role in kubelet.enforce_node_allocatable)
+        if cgroup and (ends_protection or role in kubelet.enforce_node_allocatable)
     }
     resets = _files_by_kind(plan)
     cgroups = [

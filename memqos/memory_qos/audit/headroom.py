@@ -20,15 +20,13 @@ from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.memory_qos.model import KUBEPODS
 from memqos.qos import QOSClass
 from memqos.quantity import format_bytes
-from memqos.results import MissingInput, SkippedCheck, fix
+from memqos.results import Advice, MissingInput, SkippedCheck, fix
 from memqos.serialize import pick
 
 
 # memory.available is close to the threshold within this share of the node's capacity.
 _CLOSE_PERCENT = 5
 _LISTED = 3
-_RESERVATION_MARGIN_PERCENT = 25
-_RESERVATION_STEP_BYTES = 64 << 20
 
 
 @frozen(kw_only=True)
@@ -153,6 +151,29 @@ def _check_eviction(
         severity=severity,
         message=message,
         evidence={"actual": str(available), "pods": [pod.name for pod in first]},
+        advice=_free_memory(capacity - available, node),
+    )
+
+
+def _free_memory(used: int, node: AuditedNode) -> Advice:
+    """Advise moving pods only if they hold most of the `used` bytes."""
+    kubepods = {item.path: item.usage for item in node.cgroups if item.role == KUBEPODS}
+    sizes = [
+        kubepods[item.path] if (size := _working_set(item)) is None else size
+        for item in node.tree.cgroups
+        if item.path in kubepods
+    ]
+    if None in sizes:
+        return fix("Find out whether pods or the node's daemons use the memory.")
+    pods = sum(filter(None, sizes))
+    if pods > used / 2:
+        return fix(
+            "Move pods to other nodes, or give the largest pods requests and limits that match "
+            "their usage."
+        )
+    return fix(
+        f"Find what uses the memory outside kubepods. The pods use only {format_bytes(pods)} of "
+        f"the {format_bytes(used)} in use."
     )
 
 
@@ -208,16 +229,26 @@ def _daemons(node: AuditedNode) -> dict[str, int] | None:
     return sizes or None
 
 
+def _services(daemons: dict[str, int], tree: CgroupTree) -> dict[str, int]:
+    """Replace each systemd slice with the units in it, if their working sets are known."""
+    sizes, slices = dict(daemons), set()
+    for cgroup in tree.cgroups:
+        parent = parent_of(cgroup.path)
+        if parent in sizes and parent.endswith(".slice") and (size := _working_set(cgroup)):
+            sizes[cgroup.path] = size
+            slices.add(parent)
+    return {path: size for path, size in sizes.items() if path not in slices}
+
+
 def _check_daemons(
     memory: NodeMemory, daemons: dict[str, int] | None, node: AuditedNode
 ) -> Iterator[Finding]:
     used, reserved = memory.daemons_bytes, memory.reserved_bytes
     if daemons is None or used is None or reserved is None or used <= reserved:
         return
-    largest = sorted(daemons, key=daemons.__getitem__, reverse=True)[:_LISTED]
-    listed = ", ".join(f"{path} ({format_bytes(daemons[path])})" for path in largest)
-    with_margin = used + used * _RESERVATION_MARGIN_PERCENT // 100
-    suggested = -(-with_margin // _RESERVATION_STEP_BYTES) * _RESERVATION_STEP_BYTES
+    services = _services(daemons, node.tree)
+    largest = sorted(services, key=services.__getitem__, reverse=True)[:_LISTED]
+    listed = ", ".join(f"{path} ({format_bytes(services[path])})" for path in largest)
     side_effects = ["Allocatable memory shrinks, so kubelet may evict or reject running pods."]
     if node.plan.config.kubelet.memory_manager_policy == "Static":
         side_effects.append(
@@ -229,11 +260,10 @@ def _check_daemons(
         rule=rules.RESERVATION_EXCEEDED,
         message=f"The daemons outside kubepods have a working set of {format_bytes(used)}, but "
         f"kubeReserved and systemReserved reserve {total}. Largest: {listed}.",
-        evidence={"expected": str(reserved), "actual": str(used), "suggested_bytes": suggested},
+        evidence={"expected": str(reserved), "actual": str(used)},
         advice=fix(
-            f"Unless a daemon is leaking, raise kubeReserved and systemReserved to a total of "
-            f"{suggested >> 20}Mi. That is the current working set plus "
-            f"{_RESERVATION_MARGIN_PERCENT}%, rounded up; the peak may be higher.",
+            "Check the largest daemons for a leak. Only if their usage is normal, raise "
+            "kubeReserved or systemReserved.",
             side_effects=side_effects,
         ),
     )

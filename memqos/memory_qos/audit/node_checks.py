@@ -6,18 +6,19 @@ from collections.abc import Iterator, Sequence
 
 from memqos._util import counted
 from memqos.cgroup import CgroupTree
+from memqos.cgroup.paths import MOUNT
 from memqos.cgroup.values import MAX
 from memqos.findings import Finding, Severity
 from memqos.memory_qos import rules
-from memqos.memory_qos.advice import enable_cgroup_v2, while_drained, write_file
+from memqos.memory_qos.advice import enable_cgroup_v2, while_drained
 from memqos.memory_qos.audit.expected import PROTECTION, AuditedCgroup, AuditedNode
 from memqos.memory_qos.hierarchy import stray_containers
 from memqos.memory_qos.plan.node_checks import kernel_livelock
 from memqos.quantity import format_bytes
-from memqos.results import Command, Step, no_action, workaround
+from memqos.results import Command, Step, fix, no_action, workaround
 
 
-_REMOUNT = ("mount", "-o", "remount,nsdelegate,memory_recursiveprot", "none")
+_REMOUNT = ("mount", "-o", "remount,nsdelegate,memory_recursiveprot", "none", MOUNT)
 
 
 def cgroup_v1(tree: CgroupTree, node_name: str | None) -> Finding:
@@ -97,7 +98,7 @@ def _check_mount_options(node: AuditedNode) -> Iterator[Finding]:
         message=message,
         advice=workaround(
             "Set the mount option until the next reboot.",
-            Step(command=Command((*_REMOUNT, node.tree.mount), needs_root=True)),
+            Step(command=Command(_REMOUNT, needs_root=True)),
         ),
     )
 
@@ -105,21 +106,17 @@ def _check_mount_options(node: AuditedNode) -> Iterator[Finding]:
 def _check_total(node: AuditedNode) -> Iterator[Finding]:
     """Check that the top-level cgroups do not protect more memory than the node has."""
     capacity = node.plan.node.capacity_bytes
-    top_level = node.children.get("/", [])
     total = node.claims["/", "memory.min"]
     if capacity is not None and total > capacity:
-        largest = max(top_level, key=lambda cgroup: cgroup.sizes["memory.min"])
-        reduced = max(0, largest.sizes["memory.min"] - (total - capacity))
         yield Finding(
             rule=rules.PROTECTION_EXCEEDS_ALLOCATABLE,
             severity=Severity.ERROR,
             evidence={"file": "memory.min", "expected": str(capacity), "actual": str(total)},
             message=f"memory.min of the top-level cgroups totals {format_bytes(total)}, but the "
             f"node has only {format_bytes(capacity)}.",
-            advice=workaround(
-                "Temporarily lower the largest memory.min. Then reduce the reservations or move "
-                "pods.",
-                write_file(node.file(largest.path, "memory.min"), reduced),
+            advice=fix(
+                "Lower kubeReserved, systemReserved or the pods' resources.requests.memory. Also "
+                "check MemoryMin= of the top-level systemd slices."
             ),
         )
 

@@ -7,19 +7,19 @@ from collections.abc import Iterator
 from memqos.cgroup.values import MAX
 from memqos.findings import Finding, Severity
 from memqos.memory_qos import rules
-from memqos.memory_qos.advice import write_file
 from memqos.memory_qos.audit.expected import PROTECTION, AuditedCgroup, AuditedNode
+from memqos.memory_qos.audit.value_checks import CHECK_LEFTOVERS, LEFTOVERS
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS
 from memqos.memory_qos.plan.pod_checks import lower_min, use_soft_policy
 from memqos.memory_qos.plan.side_effects import guaranteed_losses, with_side_effects
 from memqos.quantity import format_bytes
-from memqos.results import Advice, fix, no_action, workaround
+from memqos.results import Advice, fix, no_action
 
 
 def protection_findings(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
     """Check a cgroup's actual protection and limits, regardless of who set them."""
     yield from _check_effective(cgroup, node)
-    yield from _check_high(cgroup, node)
+    yield from _check_high(cgroup)
     yield from _check_min_equals_max(cgroup, node)
     yield from _check_overcommit(cgroup, node)
     yield from _check_allocatable(cgroup, node)
@@ -80,7 +80,7 @@ def _limiting_ancestor(cgroup: AuditedCgroup, file: str, claim: int, node: Audit
 
 
 def _protect_parent(path: str, file: str, node: AuditedNode) -> Advice:
-    """Advise raising a cgroup's protection to the total protection of its children."""
+    """Advise on a cgroup that has less protection than its children."""
     cgroup = node.by_path.get(path)
     role = "" if cgroup is None else cgroup.role
     if role in (KUBEPODS, BURSTABLE) and not node.has_config:
@@ -89,37 +89,27 @@ def _protect_parent(path: str, file: str, node: AuditedNode) -> Advice:
             "rollback, or kubelet has failed to protect the parent."
         )
     if role == KUBEPODS and file == "memory.low" and not node.plan.config.is_beta:
-        cause = "kubelet 1.37 and later protect kubepods (kubernetes/kubernetes#140267)."
-    elif role in (KUBEPODS, BURSTABLE):
-        cause = "kubelet should update that cgroup every minute, so check the kubelet log."
-    elif role.startswith("pod:"):
-        cause = "kubelet updates that cgroup when the pod is recreated."
-    else:
-        cause = "kubelet does not manage that cgroup."
-    steps = (write_file(target, size) for target, size in _required_writes(path, file, node))
-    return workaround(f"Protect the parent cgroup. {cause}", *steps)
+        return fix(
+            "Upgrade kubelet to 1.37 or later, which protects kubepods "
+            "(kubernetes/kubernetes#140267)."
+        )
+    if role in (KUBEPODS, BURSTABLE):
+        return fix(
+            "Check that kubelet runs this configuration. If it does, check its log, because it "
+            "should update the parent cgroup every minute."
+        )
+    if role.startswith("pod:"):
+        return fix("Recreate the pod, so that kubelet updates the pod's cgroup.")
+    return fix(
+        f"kubelet does not manage {path}. Raise its {file} where it is configured, such as in a "
+        "systemd unit. If it contains kubepods, you can also remove cgroupRoot."
+    )
 
 
-def _required_writes(path: str, file: str, node: AuditedNode) -> Iterator[tuple[str, int]]:
-    """Yield the writes needed to raise the protection of a cgroup and its ancestors.
-
-    Each write consists of a file path and a size in bytes.
-    """
-    needed = node.claims[path, file]
-    yield node.file(path, file), needed
-    while (cgroup := node.by_path.get(path)) and cgroup.parent in node.by_path:
-        needed += node.claims[cgroup.parent, file] - cgroup.sizes[file]
-        path = cgroup.parent
-        if path == "/" or node.by_path[path].sizes[file] >= needed:
-            break
-        yield node.file(path, file), needed
-
-
-def _check_high(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
+def _check_high(cgroup: AuditedCgroup) -> Iterator[Finding]:
     """Compare a cgroup's memory.high with its protection and its limit."""
     if cgroup.is_stale("memory.high"):
         return
-    high_file = node.file(cgroup.path, "memory.high")
     protected = max(cgroup.sizes[file] for file in PROTECTION)
     high, limit = cgroup.sizes["memory.high"], cgroup.sizes["memory.max"]
     if limit <= high < MAX:
@@ -142,7 +132,6 @@ def _check_high(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
             evidence={"file": "memory.high", "actual": str(high)},
             message=f"memory.high ({format_bytes(high)}) throttles the cgroup before it can use "
             f"its protected memory ({format_bytes(protected)}).",
-            advice=workaround("Remove memory.high.", write_file(high_file, "max")),
         )
 
 
@@ -163,16 +152,18 @@ def _check_min_equals_max(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[
         and _is_filled_by_children(parent, node)
     ):
         return  # Already reported for the pod.
+    children = node.children.get(cgroup.path, ())
+    is_stale = any(item.is_stale("memory.min") for item in (cgroup, *children))
     severity = Severity.INFO
     message = f"memory.min equals the {format_bytes(limit)} limit."
     advice = no_action("Page cache can still be reclaimed at this limit.")
-    if is_filled or (cgroup.kind != "container" and cgroup.path not in node.children):
+    if is_filled or (cgroup.kind != "container" and not children):
         severity = Severity.WARNING
         message += " Page cache cannot be reclaimed and can cause an OOM kill."
-        advice = _lower_min(cgroup, node)
+        advice = CHECK_LEFTOVERS if is_stale else _lower_min(cgroup, node)
     yield Finding(
         rule=rules.MIN_EQUALS_MAX,
-        cause=(cgroup.path, "memory.min") if cgroup.is_stale("memory.min") else None,
+        cause=LEFTOVERS if is_stale else None,
         severity=severity,
         path=cgroup.path,
         evidence={
@@ -192,10 +183,6 @@ def _is_filled_by_children(cgroup: AuditedCgroup, node: AuditedNode) -> bool:
 
 
 def _lower_min(cgroup: AuditedCgroup, node: AuditedNode) -> Advice:
-    children = [item for item in node.children.get(cgroup.path, ()) if item.sizes["memory.min"]]
-    if stale := [item for item in (cgroup, *children) if item.is_stale("memory.min")]:
-        resets = (write_file(node.file(item.path, "memory.min"), 0) for item in stale)
-        return fix("Reset the stale memory.min.", *resets)
     if cgroup.pod is not None:
         pod = node.pods[cgroup.pod]
         return with_side_effects(lower_min(node.plan, pod), node.plan, pod)
@@ -204,11 +191,12 @@ def _lower_min(cgroup: AuditedCgroup, node: AuditedNode) -> Advice:
         return soft or fix(
             "Set the pod's memory request below its limit.", side_effects=_burstable_effects(node)
         )
-    steps = (
-        write_file(node.file(item.path, "memory.min"), item.sizes["memory.min"] * 9 // 10)
-        for item in children or [cgroup]
+    if cgroup.role == KUBEPODS:
+        return fix("Move pods to other nodes, or lower their resources.requests.memory.")
+    return fix(
+        "Keep memory.min below the limit. If kubelet enforces a reservation on this cgroup, "
+        "remove it from enforceNodeAllocatable. Otherwise, lower MemoryMin= in its systemd unit."
     )
-    return workaround("Lower memory.min by 10%.", *steps)
 
 
 def _burstable_effects(node: AuditedNode) -> Iterator[str]:

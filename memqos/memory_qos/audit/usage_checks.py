@@ -86,7 +86,7 @@ def _check_throttling(cgroup: CgroupFiles, node: AuditedNode) -> Iterator[Findin
         container=audited.container,
         message=message,
         evidence={"actual": str(level)},
-        advice=stop_throttling(f"{node.tree.mount}{cgroup.path}", in_pod=in_pod),
+        advice=stop_throttling(cgroup.path, in_pod=in_pod),
         cause=(cgroup.path, "throttling"),
     )
     is_mostly_cache = cache is not None and cache > usage / 2 and not is_stuck
@@ -105,7 +105,7 @@ def _pressure_findings(tree: CgroupTree) -> Iterator[Finding]:
         for path, pressure in pressures.items()
         if path != "/" and pressure is not None and pressure.full and pressure.full.avg10
     }
-    return event_findings(deltas, mount=tree.mount)
+    return event_findings(deltas)
 
 
 def _check_kills(tree: CgroupTree) -> Iterator[Finding]:

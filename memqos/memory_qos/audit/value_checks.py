@@ -8,19 +8,22 @@ from memqos.cgroup.tree import CgroupFiles
 from memqos.cgroup.values import parse_size
 from memqos.findings import Finding, Rule, Severity
 from memqos.memory_qos import rules
-from memqos.memory_qos.advice import pod_command, while_drained, write_file
+from memqos.memory_qos.advice import reset_file
 from memqos.memory_qos.audit.expected import PROTECTION, SIZES, AuditedCgroup, AuditedNode
 from memqos.memory_qos.model import BESTEFFORT, KERNEL_DEFAULTS, KUBE_RESERVED, SYSTEM_RESERVED
 from memqos.memory_qos.plan.usage import cgroup_usage
 from memqos.memory_qos.plan.values import page_floor
 from memqos.memory_qos.updates import When, describe_event, update_event
 from memqos.quantity import format_bytes
-from memqos.results import Advice, Command, Step, fix, workaround
+from memqos.results import Advice, Command, Step, fix
 
+
+#: The `Finding.cause` of all values that the configuration does not set. They are one problem.
+LEFTOVERS = ("kubelet", "rollback")
+#: The advice for that problem.
+CHECK_LEFTOVERS = fix(rules.STALE_FIX.replace("`", ""))
 
 _OOM_GROUP = "memory.oom.group"
-# Writing these can throttle or kill.
-_LIMITS = ("memory.high", "memory.max")
 _RESERVED = (SYSTEM_RESERVED, KUBE_RESERVED)
 
 
@@ -39,7 +42,7 @@ def value_findings(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding
         actual = cgroup.actual.get(file)
         if actual is None:
             if file in cgroup.desired:
-                yield _missing_file(cgroup, file, expected, node)
+                yield _missing_file(cgroup, file, expected)
         elif actual != rounded and rounded == KERNEL_DEFAULTS[file]:
             yield _stale_value(cgroup, file, actual, node)
         elif actual != rounded:
@@ -50,7 +53,7 @@ def value_findings(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding
 
 
 def _missing_cgroup(cgroup: AuditedCgroup) -> Finding:
-    advice = fix("Start kubelet, which creates the cgroup.")
+    advice = fix("Check that kubelet is running, and that it runs this configuration.")
     if cgroup.pod is not None:
         command = Command(
             ("kubectl", "get", "pods", "-A", "-o", "json"), output_file="current-pods.json"
@@ -72,7 +75,7 @@ def _missing_cgroup(cgroup: AuditedCgroup) -> Finding:
     )
 
 
-def _missing_file(cgroup: AuditedCgroup, file: str, expected: str, node: AuditedNode) -> Finding:
+def _missing_file(cgroup: AuditedCgroup, file: str, expected: str) -> Finding:
     return Finding(
         rule=rules.FILE_MISSING,
         cause=(cgroup.parent, "cgroup.subtree_control"),
@@ -80,10 +83,6 @@ def _missing_file(cgroup: AuditedCgroup, file: str, expected: str, node: Audited
         path=cgroup.path,
         evidence={"file": file, "expected": expected},
         message=f"{file} does not exist.",
-        advice=fix(
-            "Enable the memory controller in the parent cgroup.",
-            write_file(node.file(cgroup.parent, "cgroup.subtree_control"), "+memory"),
-        ),
     )
 
 
@@ -95,19 +94,23 @@ def _wrong_value(
     if is_default:
         actual_text += " (the kernel's default)"
     cause = (cgroup.path, file)
-    advice = _correct_value(cgroup, file, expected, node)
+    remedy = _remedy(cgroup, file, expected, node)
     uses_docker = cgroup.kind == "container" and node.runtime(cgroup) == "docker"
     if is_default and uses_docker and file != "memory.max":
         cause = ("node", "runtime")
-        advice = _replace_docker(node)
+        remedy = (
+            "switch to another container runtime. cri-dockerd ignores the cgroup v2 values that "
+            "kubelet sends, even for new containers (Mirantis/cri-dockerd#343)"
+        )
+    source = "the pod list says" if cgroup.pod and file == "memory.max" else "the inputs imply"
     return Finding(
         rule=rules.VALUE_MISSING if is_default else rules.VALUE_DIFFERS,
         cause=cause,
         severity=Severity.ERROR,
         path=cgroup.path,
         evidence={"file": file, "expected": expected, "actual": actual},
-        message=f"{file} is {actual_text}, but should be {expected_text}.",
-        advice=advice,
+        message=f"{file} is {actual_text}, but {source} {expected_text}.",
+        advice=_check_inputs(remedy),
     )
 
 
@@ -125,39 +128,26 @@ def _format_difference(file: str, *values: str) -> tuple[str, ...]:
     return quantities if len(set(quantities)) == len(quantities) else values
 
 
-def _replace_docker(node: AuditedNode) -> Advice:
-    return while_drained(
-        "Switch to another container runtime. cri-dockerd ignores the cgroup v2 values "
-        "that kubelet sends, even for new containers (Mirantis/cri-dockerd#343).",
-        node.plan.node.name,
-        Step("Switch kubelet to containerd."),
+def _check_inputs(remedy: str) -> Advice:
+    """Advise on a value that differs. The difference does not show which side is wrong."""
+    return fix(
+        "Either the input or the node is wrong. Check that the pod list is current and that "
+        f"kubelet runs this configuration. If both are true, {remedy}."
     )
 
 
-def _correct_value(cgroup: AuditedCgroup, file: str, expected: str, node: AuditedNode) -> Advice:
-    runtime = node.runtime(cgroup)
+def _remedy(cgroup: AuditedCgroup, file: str, expected: str, node: AuditedNode) -> str:
+    """Return what to do if the node is wrong, as a clause."""
+    if cgroup.pod is None:
+        return "check the kubelet log, and look for another program that writes to this cgroup"
     if file == "memory.high" and _would_stall(cgroup, parse_size(expected)):
-        return fix(
-            "Raise memoryThrottlingFactor or the memory limit before the container restarts. Its "
-            "anonymous memory exceeds the expected value, so it would stall."
+        return (
+            "raise memoryThrottlingFactor or resources.limits.memory before the container "
+            "restarts. Its anonymous memory exceeds the expected value, so it would stall"
         )
-    if file in _LIMITS and not _is_safe_limit(cgroup, file, parse_size(expected)):
-        return _recreate(cgroup, node)
-    if cgroup.kind == "container":
-        lasting_fix = "Restart the container to apply the value."
-        if runtime == "cri-o":
-            lasting_fix += " CRI-O before March 2026 does not apply the value on a resize."
-    elif cgroup.kind == "pod":
-        lasting_fix = "Recreate the pod to apply the value."
-    else:
-        lasting_fix = (
-            "If the value changes again, check the kubelet log, and look for another "
-            "program that writes to this cgroup."
-        )
-    return workaround(
-        f"Write the value directly. {lasting_fix}",
-        write_file(node.file(cgroup.path, file), expected),
-    )
+    if cgroup.kind == "container" and node.runtime(cgroup) == "cri-o":
+        return "recreate the pod. CRI-O before March 2026 does not apply the value on a resize"
+    return "recreate the pod"
 
 
 def _would_stall(cgroup: AuditedCgroup, high: int) -> bool:
@@ -168,31 +158,12 @@ def _would_stall(cgroup: AuditedCgroup, high: int) -> bool:
     return usage is not None and usage.anon_bytes > high + swap
 
 
-def _is_safe_limit(cgroup: AuditedCgroup, file: str, limit: int) -> bool:
-    """Return whether a limit can be written without throttling or killing anything."""
-    return cgroup.sizes[file] < limit or (cgroup.usage is not None and cgroup.usage < limit)
-
-
-def _recreate(cgroup: AuditedCgroup, node: AuditedNode) -> Advice:
-    reason = "Writing the value now could throttle or kill running processes."
-    if cgroup.pod is None:
-        explanation = f"Drain the node and restart kubelet. {reason}"
-        return while_drained(explanation, node.plan.node.name, Step("Restart kubelet."))
-    pod = node.pods[cgroup.pod]
-    return fix(
-        f"Recreate the pod. {reason}",
-        Step("Delete the pod.", pod_command("delete", pod.namespace, pod.name)),
-        side_effects=["The pod stops, and is replaced only if it has a controller."],
-    )
-
-
 def _stale_value(cgroup: AuditedCgroup, file: str, actual: str, node: AuditedNode) -> Finding:
-    """Report a value that is left over from an earlier kubelet configuration."""
-    reset = write_file(node.file(cgroup.path, file), KERNEL_DEFAULTS[file])
+    """Report a value in a file that should have the kernel's default."""
     size = actual if actual == "max" else format_bytes(cgroup.sizes[file])
     evidence = {"file": file, "expected": KERNEL_DEFAULTS[file], "actual": actual}
     if file == "memory.high" and cgroup.kind in ("container", "pod"):
-        rule, severity, effect = rules.STALE_HIGH, Severity.WARNING, "still throttles"
+        rule, severity, effect = rules.STALE_HIGH, Severity.WARNING, "throttles the cgroup"
     elif file in PROTECTION and cgroup.role != BESTEFFORT:
         rule, severity, effect = _stale_protection(cgroup, file, node)
     else:
@@ -201,29 +172,33 @@ def _stale_value(cgroup: AuditedCgroup, file: str, actual: str, node: AuditedNod
             path=cgroup.path,
             evidence=evidence,
             severity=Severity.WARNING,
-            message=f"{file} is {size}, but kubelet sets no value here.",
-            advice=workaround(
-                "Reset the value. If it reappears, find the program that sets it.", reset
-            ),
+            message=f"{file} is {size}, but the inputs imply no value here.",
+            advice=_check_inputs("find the program that sets the value"),
         )
     is_written = file in (cgroup.desired or {})
     event = update_event(
         cgroup.kind, file, is_written=is_written, minor_version=node.plan.config.minor_version
     )
+    return Finding(
+        rule=rule,
+        path=cgroup.path,
+        severity=severity,
+        message=f"{file} ({size}) {effect}, but the configuration does not set it.",
+        evidence={**evidence, "cleared_by": event},
+        cause=LEFTOVERS,
+    )
+
+
+def reset_advice(stale: Finding, node: AuditedNode) -> Advice:
+    """Advise resetting the value of a finding whose rule is in `rules.STALE`."""
+    cgroup, event = node.by_path[stale.path or ""], stale.evidence["cleared_by"]
     alternative = (
         f"Without a reset, the value is cleared {describe_event(event, node.runtime(cgroup))}."
     )
     if event is When.NEVER:
         alternative = "kubelet does not clear it."
-    return Finding(
-        rule=rule,
-        path=cgroup.path,
-        severity=severity,
-        message=f"{file} ({size}) is left over from an earlier configuration and {effect}.",
-        advice=fix(f"Reset the value now. {alternative}", reset),
-        evidence={**evidence, "cleared_by": event},
-        cause=(cgroup.path, file),
-    )
+    reset = reset_file(cgroup.path, stale.evidence["file"])
+    return fix(f"Reset the value now. {alternative}", reset)
 
 
 def _stale_protection(
@@ -236,7 +211,7 @@ def _stale_protection(
         return (
             rules.STALE_PROTECTION_EFFECTIVE,
             severity,
-            f"still protects {format_bytes(min(effective, cgroup.sizes[file]))}",
+            f"protects {format_bytes(min(effective, cgroup.sizes[file]))}",
         )
     effect = (
         "applies only when the pod reaches its memory limit"

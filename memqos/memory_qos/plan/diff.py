@@ -11,12 +11,11 @@ from collections.abc import Iterator, Sequence
 from attrs import evolve
 
 from memqos._util import counted, parse_int
-from memqos.cgroup.paths import MOUNT
 from memqos.cgroup.values import parse_size
 from memqos.findings import Finding, Rule
 from memqos.kubelet.edits import edited_fields
 from memqos.memory_qos import rules
-from memqos.memory_qos.advice import configure, while_drained, write_file
+from memqos.memory_qos.advice import configure, while_drained
 from memqos.memory_qos.model import (
     KERNEL_DEFAULTS,
     BehaviorChange,
@@ -26,7 +25,7 @@ from memqos.memory_qos.model import (
 )
 from memqos.memory_qos.updates import When, describe_event, update_event
 from memqos.quantity import format_bytes
-from memqos.results import Advice, Step, fix
+from memqos.results import Advice, Step
 
 
 def behavior_change(old: Plan, new: Plan) -> BehaviorChange:
@@ -146,13 +145,9 @@ def _lowers_high(change: PlanChange) -> bool:
 
 def _stale_protection(change: PlanChange) -> Finding:
     size = format_bytes(parse_int(change.before or "0"))
-    return _warning(
-        rules.STALE_PROTECTION,
-        f"{change.path} keeps {change.file}={size}, because kubelet does not reset it.",
-        fix(
-            "Reset the value after kubelet has restarted.",
-            write_file(f"{MOUNT}/{change.path}/{change.file}", change.after or 0),
-        ),
+    return Finding(
+        rule=rules.STALE_PROTECTION,
+        message=f"{change.path} keeps {change.file}={size}, because kubelet does not reset it.",
     )
 
 

@@ -102,11 +102,18 @@ def _by_consumer(
 def _nothing_killable(incident: Incident) -> Finding | None:
     if incident.event.outcome is not KillOutcome.NO_VICTIM:
         return None
+    memory = incident.memory
+    advice = _undetermined(incident).advice
+    # Stopping a small process, such as sshd, frees nothing and can lock the operator out.
+    if memory.total_bytes and memory.consumers:
+        largest = memory.consumers[0]
+        if memory.share(largest.size_bytes) > POSSIBLE_SHARE:
+            advice = remedies.stop_unkillable(largest.name)
     return diagnosis(
         rules.NOTHING_KILLABLE,
         "The kernel found no killable process. Every process either had oom_score_adj "
         "-1000 or was already exiting. Allocations stall or fail until memory is freed.",
-        remedies.NOTHING_KILLABLE,
+        advice,
     )
 
 

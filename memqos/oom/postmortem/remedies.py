@@ -123,10 +123,6 @@ TALOS_SERVICE = fix(
     "Upgrade Talos; newer releases have higher memory limits for Talos services. If the kills "
     "continue, reduce the load on the service and report the log to the Talos project."
 )
-NOTHING_KILLABLE = fix(
-    "Stop the process that has oom_score_adj -1000, or give it more memory. Keep oom_score_adj "
-    "above -1000 for processes that can grow."
-)
 SYSRQ = fix(
     "Find the program that writes 'f' to /proc/sysrq-trigger, such as a watchdog or a test."
 )
@@ -160,10 +156,17 @@ def limit_other_process(incident: Incident, name: str, oom_score_adj: int | None
     return fix(f"Reduce or limit the memory of {name}. Use {settings}.")
 
 
+def stop_unkillable(name: str) -> Advice:
+    """Return advice for a process that used up the memory, and that the kernel cannot kill."""
+    return fix(
+        f"Stop the process {name}, or give it more memory. Keep oom_score_adj above -1000 for "
+        "processes that can grow."
+    )
+
+
 def _reserve_for(name: str) -> Advice:
     return fix(
-        f"The node is too small, or reserves too little for {name}. Add memory, or raise "
-        f"kubeReserved to the usage of {name}.",
+        f"Check {name} for a leak. If its usage is normal, add memory or raise kubeReserved.",
         side_effects=[_FEWER_PODS],
     )
 

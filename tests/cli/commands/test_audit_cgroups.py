@@ -360,7 +360,7 @@ def test_rollback_with_reset_ancestors_leaves_memory_high_active(tmp_path: Path)
     # A container's memory.min applies at its pod's limit, regardless of the ancestors.
     assert set(by_code) == {"stale-high", "stale-protection-neutral", "min-equals-max"}
     commands = " ".join(str(item["advice"]["command"]) for item in result.json["findings"])
-    assert set(re.findall(r"echo (\w+) > \S+/memory\.min", commands)) == {"0"}
+    assert set(re.findall(r"MemoryMin=(\w+)", commands)) == {"0"}
     # Depths: 2 and 3 are Guaranteed pod and container, 3 and 4 Burstable ones.
     assert by_code["stale-protection-neutral"] == {
         "2 memory.min", "3 memory.min", "3 memory.low", "4 memory.low",
@@ -629,10 +629,10 @@ def test_unknown_config_skips_value_checks(tmp_path: Path) -> None:
 def test_each_stale_file_gets_a_command(tmp_path: Path) -> None:
     files = {"memory.min": "4096\n", "memory.low": "4096\n", "memory.current": "8192\n"}
     root = write_tree(tmp_path / "t", {"/kubepods": files})
-    result = audit(root, pods=pod_list(), config=OFF)
+    result = audit(root, "--rollback", "-v", config=OFF)
 
     for name in ("min", "low"):
-        assert f"echo 0 > {root}/kubepods/memory.{name}\n" in result.out
+        assert f"echo 0 > /sys/fs/cgroup/kubepods/memory.{name}\n" in result.out
 
 
 def test_pod_without_status_is_still_compared(tmp_path: Path) -> None:
@@ -663,7 +663,7 @@ def test_text_lists_errors_first_and_each_cause_once(tmp_path: Path) -> None:
     assert result.out.count("ineffective-ancestor") == 1
     assert "Same cause: ineffective-ancestor (6 more)." in result.out
     assert "error[value-differs] default/b1, container b1\n" in result.out
-    assert "memory.high is 230.4Mi, but should be 243.2Mi" in result.out
+    assert "memory.high is 230.4Mi, but the inputs imply 243.2Mi" in result.out
     assert result.out.splitlines()[-1].startswith("25 cgroups, ")
 
 

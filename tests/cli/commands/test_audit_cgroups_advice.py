@@ -4,6 +4,7 @@ Commands that write files are executed. kubectl, mount and kubelet are simulated
 """
 
 import json
+import re
 import shutil
 import subprocess
 from collections.abc import Callable, Mapping
@@ -93,39 +94,30 @@ class Node:
     def run(self, command: str, finding: Any) -> None:
         """Run a command as root."""
         if command.startswith("mount "):
-            assert command == (
-                f"mount -o remount,nsdelegate,memory_recursiveprot none {self.root}"
+            assert (
+                command == "mount -o remount,nsdelegate,memory_recursiveprot none /sys/fs/cgroup"
             )
             self.arguments[self.arguments.index("--no-memory-recursiveprot")] = (
                 "--memory-recursiveprot"
             )
         elif command == "kubectl get pods -A -o json > current-pods.json":
             self.pods = []  # the pod has terminated
-        elif command.startswith("kubectl -n default delete pod "):
-            self.remove_pods()
-            self.start_kubelet()
         elif command.startswith("memqos measure-events "):
             assert command.split()[2] == finding["path"]
         else:
-            assert command.startswith(("echo ", "cat "))
-            subprocess.run(["sh", "-ec", command], check=True)
-            self.round_to_pages()
+            assert re.match(r"echo (0|max) > /sys/fs/cgroup/", command)
+            in_copy = command.replace("/sys/fs/cgroup", str(self.root))
+            subprocess.run(["sh", "-ec", in_copy], check=True)
         for file in self.root.rglob("memory.pressure"):
             file.write_text("")
 
     def round_to_pages(self) -> None:
-        """Simulate the kernel: round values down to pages and create the controller files."""
+        """Round values down to pages, as the kernel does."""
         for name in ("min", "low", "high", "max"):
             for file in self.root.rglob(f"memory.{name}"):
                 text = file.read_text().strip()
                 if text.isdigit():
                     file.write_text(f"{int(text) // 4096 * 4096}\n")
-        for file in self.root.rglob("cgroup.subtree_control"):
-            file.unlink()
-            for inner in file.parent.iterdir():
-                for name, text in DEFAULTS.items():
-                    if inner.is_dir() and not (inner / name).exists():
-                        (inner / name).write_text(f"{text}\n")
 
     def start_kubelet(self) -> None:
         """Write the values that kubelet sets at startup and for new pods."""
@@ -243,27 +235,15 @@ def test_advice_resolves_findings_without_a_vector(code: str, tmp_path: Path) ->
     assert code in resolve_each_finding(make, tmp_path)
 
 
-def test_one_fix_protects_all_ancestors(tmp_path: Path) -> None:
-    tree, _, _ = TREES["ineffective-ancestor"]
-    node = Node(write_tree(tmp_path / "now", tree), ["-o", "json"], None, dict(TIERED))
-    (finding,) = (item for item in node.findings() if item["code"] == "ineffective-ancestor")
-
-    node.follow(finding)
-
-    assert (node.root / "edge/a/memory.min").read_text() == "8192\n"
-    assert (node.root / "edge/memory.min").read_text() == "8192\n"
-    assert "ineffective-ancestor" not in {item["code"] for item in node.findings()}
-
-
 EVENTS = {
-    "oom": ("oom 1", files(max=4 * MIB), f"echo {5 * MIB} > ROOT/a/memory.max"),
-    "low-breached": ("low 1", files(low=MIB), "cat ROOT/a/memory.low > ROOT/a/memory.min"),
+    "oom": ("oom 1", files(max=4 * MIB), "MemoryMax="),
+    "low-breached": ("low 1", files(low=MIB), "MemoryMin="),
 }
 
 
 @pytest.mark.parametrize("code", EVENTS)
-def test_event_advice_changes_the_responsible_setting(code: str, tmp_path: Path) -> None:
-    text, extra, command = EVENTS[code]
+def test_event_advice_names_the_responsible_setting(code: str, tmp_path: Path) -> None:
+    text, extra, setting = EVENTS[code]
     for directory, count in (("before", text.split()[0] + " 0"), ("now", text)):
         counters = files(events=count, **{"events.local": count})
         write_tree(tmp_path / directory, {"/a": counters | extra})
@@ -271,32 +251,68 @@ def test_event_advice_changes_the_responsible_setting(code: str, tmp_path: Path)
     (finding,) = measure(tmp_path / "before", tmp_path / "now").json["findings"]
 
     assert finding["code"] == code
-    assert finding["advice"]["command"] == command.replace("ROOT", "/sys/fs/cgroup")
+    assert finding["advice"]["steps"] == []
+    assert setting in finding["advice"]["explanation"]
 
 
-def test_oom_advice_raises_pod_and_container_limits(tmp_path: Path) -> None:
-    pod = {"/kubepods": files(max=4 * MIB), "/kubepods/poda": files(max=4 * MIB)}
-    for directory, count in (("before", "oom 0"), ("now", "oom 1")):
-        own = files(events=count, **{"events.local": count}) | files(max=4 * MIB)
-        write_tree(tmp_path / directory, {**pod, POD: own})
-    findings = measure(tmp_path / "before", tmp_path / "now").json["findings"]
+@pytest.mark.parametrize("runtime", ["containerd", "docker"])
+def test_value_that_differs_gets_both_explanations_and_no_command(
+    runtime: str, tmp_path: Path
+) -> None:
+    pods = pods_of("idle-systemd").replace(b"containerd://", f"{runtime}://".encode())
+    besteffort = "/kubepods.slice/kubepods-besteffort.slice"
+    tree = changed(unprotected("idle-systemd"), {besteffort: {"memory.low": MIB}})
+    root = write_tree(tmp_path / "now", tree)
+    config = TIERED | {"memoryThrottlingFactor": 0.5}
 
-    (step,) = [item["advice"] for item in findings if item["code"] == "oom"]
-    assert step["command"] == " && ".join(
-        f"echo {5 * MIB} > /sys/fs/cgroup{path}/memory.max" for path in ("/kubepods/poda", POD)
-    )
+    findings = audit(root, "-o", "json", pods=pods, config=config).json["findings"]
+
+    codes = {"value-missing", "value-differs", "unexpected"}
+    assert codes <= {item["code"] for item in findings}
+    for advice in (item["advice"] for item in findings if item["code"] in codes):
+        assert advice["steps"] == []
+        assert advice["explanation"].startswith("Either the input or the node is wrong.")
 
 
-def test_advice_restores_missing_values_on_a_captured_node(tmp_path: Path) -> None:
-    pods = json.loads(pods_of("idle-systemd"))["items"]
-    root = write_tree(tmp_path / "now", unprotected("idle-systemd"))
-    node = Node(root, ["-o", "json"], pods, dict(TIERED))
+def resets(root: Path, config: Any) -> set[str]:
+    """Return the systemd settings that a rollback audit prints."""
+    findings = audit(root, "--rollback", "-o", "json", config=config).json["findings"]
+    assert findings
+    return {step["argv"][-1] for item in findings for step in item["advice"]["steps"]}
 
-    missing = [item for item in node.findings() if item["code"] == "value-missing"]
-    for item in missing:
-        node.follow(item)
-    assert missing
-    assert not {key(item) for item in missing} & {key(item) for item in node.findings()}
+
+@pytest.mark.parametrize(
+    ("removed", "expected"),
+    [
+        ([], set()),  # a preview
+        (["memoryThrottlingFactor"], {"MemoryHigh=infinity"}),
+        (["memoryReservationPolicy"], {"MemoryMin=0", "MemoryLow=0"}),
+        (
+            ["memoryThrottlingFactor", "memoryReservationPolicy"],
+            {"MemoryHigh=infinity", "MemoryMin=0", "MemoryLow=0"},
+        ),
+    ],
+)
+def test_rollback_resets_only_what_the_configuration_no_longer_sets(
+    removed: list[str], expected: set[str], tmp_path: Path
+) -> None:
+    root = write_tree(tmp_path / "now", captured("idle-systemd", "t0"))
+    write_tree(root, {"/system.slice": files(current=MIB, min=MIB)})
+    config = {name: value for name, value in TIERED.items() if name not in removed}
+
+    assert resets(root, config | {"systemReservedCgroup": "/system.slice"}) == expected
+
+
+def test_leftovers_are_one_problem_that_points_to_rollback(tmp_path: Path) -> None:
+    root = write_tree(tmp_path / "now", captured("idle-systemd", "t0"))
+
+    result = audit(root, "--kubelet-version", "1.37", "-o", "json", config=OFF)
+
+    findings = [item for item in result.json["findings"] if item["severity"] != "info"]
+    (problem,) = (item for item in findings if item["duplicateOf"] is None)
+    assert {"stale-high", "min-equals-max"} < {item["code"] for item in findings}
+    assert "audit-cgroups --rollback" in problem["advice"]["explanation"]
+    assert [step for item in findings for step in item["advice"]["steps"]] == []
 
 
 def test_fresh_pod_list_resolves_a_missing_cgroup(tmp_path: Path) -> None:
@@ -324,14 +340,14 @@ def test_commands_use_sudo_for_other_users(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setattr("os.geteuid", lambda: 1000)
-    root = write_tree(tmp_path / "now", {"/kubepods": files(high=MIB, min=2 * MIB)})
+    root = write_tree(tmp_path / "now", HIGH)
 
-    (finding,) = audit(root, "-o", "json").json["findings"]
-    command = f"echo max > {root}/kubepods/memory.high"
+    (finding,) = audit(root, "--rollback", "-o", "json").json["findings"]
+    command = f"echo max > /sys/fs/cgroup{POD}/memory.high"
     assert [(step["command"], step["needsRoot"]) for step in finding["advice"]["steps"]] == [
         (command, True)
     ]
-    assert f"sudo sh -c '{command}'" in audit(root).out
+    assert f"sudo sh -c '{command}'" in audit(root, "--rollback", "-v").out
 
 
 def test_every_finding_code_has_an_advice_test() -> None:

@@ -310,9 +310,11 @@ def test_advice_for_talos_needs_no_shell(node: Path) -> None:
     (node / KILLED_POD / "memory.events").write_text("oom_kill 1\n")
 
     steps = {item["code"]: item["advice"]["steps"] for item in run(node).json["findings"]}
+    (stale,) = memqos("audit-cgroups", node, "--rollback", "-o", "json").json["findings"]
 
-    assert [step["command"] for step in steps["stale-high"]] == [None]
-    assert f"/{KILLED_POD}/memory.high" in steps["stale-high"][0]["description"]
+    (reset,) = stale["advice"]["steps"]
+    assert reset["command"] is None
+    assert f"/{KILLED_POD}/memory.high" in reset["description"]
     assert [step["command"] for step in steps["oom-kill"]] == [
         "talosctl dmesg | memqos explain-oom -"
     ]

@@ -80,7 +80,7 @@ def test_idle_node_reports_no_events(tmp_path: Path) -> None:
     assert result.out.startswith("OK: no errors or warnings.\n\nNo memory events or stalls.\n")
 
 
-def test_text_output_shows_the_workaround_within_80_columns(tmp_path: Path) -> None:
+def test_text_output_shows_the_fix_within_80_columns(tmp_path: Path) -> None:
     result = memqos(
         "measure-events",
         "--before", capture(tmp_path, "oomstuck-systemd", "t0-stuck"),
@@ -91,7 +91,7 @@ def test_text_output_shows_the_workaround_within_80_columns(tmp_path: Path) -> N
     assert (
         "496 allocations failed at the cgroup's memory.max, and nothing was killed" in result.out
     )
-    assert "Workaround: Reduce memory usage" in result.out
+    assert "Fix: Reduce memory usage, or raise resources.limits.memory" in result.out
     sentences = [
         line for line in result.out.splitlines() if line[:4].strip() and "/kubepods" not in line
     ]

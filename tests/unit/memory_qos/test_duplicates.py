@@ -62,21 +62,20 @@ def test_selected_container_keeps_a_cause_in_its_pod() -> None:
     (finding,) = measure({POD: "max oom", CONTAINER: "oom_kill"}, subtrees=[CONTAINER])
 
     assert f"{POD} reached its limit" in finding.message
-    assert [command.output_file for command in finding.advice.commands] == [
-        f"/sys/fs/cgroup{path}/memory.max" for path in (POD, CONTAINER)
-    ]
+    assert "resources.limits.memory" in finding.advice.explanation
 
 
 def test_kill_at_the_kubepods_limit_does_not_advise_raising_it() -> None:
     (finding,) = measure({"/kubepods": "max oom", CONTAINER: "oom_kill"})
 
-    assert finding.advice.commands == ()
+    assert finding.advice.explanation.startswith("Move pods")
 
 
 @pytest.mark.parametrize("event", ["high", "max"])
 def test_advice_for_a_host_service_names_no_kubernetes_setting(event: str) -> None:
     (finding,) = measure({"/a.service": event})
 
+    assert finding.advice.commands == ()
     for word in ("manifest", "memoryThrottlingFactor", "container"):
         assert word not in str(finding.advice)
 

@@ -68,6 +68,8 @@ def _rollback_screen(
     if stale and not output.verbose:
         listed = listed.select(lambda finding: finding.rule not in rules.STALE)
         fix = "Clear the values as shown under CLEARED BY. Pass -v for the commands."
+        if audit.is_preview:
+            fix = "Change nothing yet. After the rollback, run this command again for the resets."
         body = sections(body, labeled("Fix", fix, width=0))
     return evolve(
         screen,
@@ -122,7 +124,7 @@ def _container_table(audit: Audit, names: Mapping[str, DisplayName], *, wide: bo
         rows.append([*row, container.path] if wide else row)
     header = ["POD", "CONTAINER", "USAGE", "MIN", "LOW", "HIGH", "MAX", "STATUS"]
     text = table([*header, "PATH"] if wide else header, sorted(rows), align_right=range(2, 7))
-    return text + ("* Left over from a previous configuration." if stale else "")
+    return text + ("* The configuration does not set this value." if stale else "")
 
 
 def plotted_cgroups(

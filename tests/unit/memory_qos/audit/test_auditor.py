@@ -128,7 +128,7 @@ POSSIBLE_ROLLBACK = ("stale-protection-effective", "warning", "/kubepods")
     [
         (37, OFF, "container", "high", "resize"),
         (37, OFF, "container", "low", "container-restart"),
-        (37, TIERED, "container", "high", "resize"),
+        (37, TIERED, "container", "high", "container-restart"),
         (37, ON, "container", "high", "container-restart"),
         (37, ON, "container", "low", "resize"),
         (36, OFF, "container", "high", "container-restart"),

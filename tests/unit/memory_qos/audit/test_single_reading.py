@@ -195,16 +195,45 @@ def test_pods_are_ranked_as_in_the_eviction_documentation() -> None:
     assert finding.evidence["pods"] == ["a/large-excess", "a/small-excess", "a/important"]
 
 
-def test_suggested_reservation_removes_the_warning() -> None:
+def test_daemons_are_compared_with_the_reservation() -> None:
     cgroups = {"/system": usage(900, 300), "/system/x": usage(500), "/init": usage(200)}
     cgroups["/kubepods"] = usage(5000)
     config = {"kubeReserved": {"memory": "500Mi"}, "systemReserved": {"memory": "299Mi"}}
 
     (finding,) = found(audit(cgroups, config), "reservation-exceeded")
 
-    assert finding.evidence["actual"] == str(800 * MIB)
-    assert finding.evidence["suggested_bytes"] == 1024 * MIB
+    assert finding.evidence == {"actual": str(800 * MIB), "expected": str(799 * MIB)}
+    assert not any(map(str.isdigit, finding.advice.explanation))
     assert not found(audit(cgroups, {"kubeReserved": {"memory": "1Gi"}}), "reservation-exceeded")
+
+
+def test_largest_daemons_are_the_units_in_a_slice() -> None:
+    sizes = {
+        "/system.slice": 900,
+        "/system.slice/a.service": 100,
+        "/system.slice/system-b.slice": 700,
+        "/system.slice/system-b.slice/b@1.service": 700,
+        "/system.slice/system-b.slice/b@1.service/worker": 600,
+        "/user.slice": 200,
+    }
+
+    result = audit({path: usage(size) for path, size in sizes.items()}, {})
+
+    (finding,) = found(result, "reservation-exceeded")
+    assert finding.evidence["actual"] == str(1100 * MIB)
+    assert finding.message.endswith(
+        "Largest: /system.slice/system-b.slice/b@1.service (700Mi), /user.slice (200Mi), "
+        "/system.slice/a.service (100Mi)."
+    )
+
+
+@pytest.mark.parametrize(
+    ("pods", "moves"), [(usage(9000), True), (usage(9000, inactive=8000), False), ({}, False)]
+)
+def test_moving_pods_is_advised_only_if_they_use_the_memory(pods: Any, moves: bool) -> None:
+    (finding,) = found(audit({"/": root(9900), "/kubepods": pods}, {}), "eviction-headroom")
+
+    assert ("Move pods" in finding.advice.explanation) is moves
 
 
 def test_pods_below_a_cgroup_root_are_not_daemons() -> None:

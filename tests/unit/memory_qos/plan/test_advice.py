@@ -3,14 +3,13 @@
 import json
 from collections import Counter
 from collections.abc import Mapping
-from pathlib import Path
 from random import Random
 from typing import Any
 
 import pytest
 
 from memqos.memory_qos import Plan
-from memqos.memory_qos.advice import write_file
+from memqos.memory_qos.advice import reset_file
 from memqos.memory_qos.plan.planner import compare_plans
 from memqos.results import Advice, AdviceType
 from memqos_cli.output.results import command_line
@@ -39,26 +38,23 @@ SET = "systemctl set-property --runtime "
     [
         ("kubepods.slice/memory.low", 0, f"{SET}kubepods.slice MemoryLow=0"),
         ("a.slice/a-b.slice/c-1.scope/memory.high", "max", f"{SET}c-1.scope MemoryHigh=infinity"),
-        # not a unit, not a unit property, and a unit of a nested systemd
+        # not a unit, and a unit of a nested systemd
         ("kubepods/burstable/memory.low", 0, None),
-        ("kubepods.slice/memory.oom.group", 1, None),
         ("system.slice/docker-1.scope/kubepods.slice/memory.low", 0, None),
         ("kubepods/poda/0123/system.slice/memory.low", 0, None),
         ("kubepods.slice/a.scope/container/sshd.service/memory.high", "max", None),
     ],
 )
 @pytest.mark.usefixtures("as_root")
-def test_write_file_uses_systemctl_for_systemd_units(
+def test_reset_uses_systemctl_for_systemd_units(
     path: str, value: object, command: str | None
 ) -> None:
-    file = f"/sys/fs/cgroup/{path}"
+    cgroup, _, file = f"/{path}".rpartition("/")
 
-    on_host, in_copy = write_file(file, value).command, write_file(f"/host{file}", value).command
+    reset = reset_file(cgroup, file).command
 
-    assert on_host is not None
-    assert in_copy is not None
-    assert command_line(on_host) == (command or f"echo {value} > {file}")
-    assert command_line(in_copy) == f"echo {value} > /host{file}"
+    assert reset is not None
+    assert command_line(reset) == (command or f"echo {value} > /sys/fs/cgroup/{path}")
 
 
 def follow(advice: Advice, old: Mapping[str, Any], pods_and_node: Mapping[str, Any]) -> Any:
@@ -194,7 +190,6 @@ def test_fix_resolves_a_finding_about_a_configuration_change(
         for minor_version, settings in (before, after)
     )
     compared = compare_plans(current, proposed)
-    files = {f"{Path(item.path).name}/{item.file}": item for item in compared.changes or ()}
     findings = [item for item in compared.report.findings if item.code == code]
 
     assert findings
@@ -206,17 +201,15 @@ def test_fix_resolves_a_finding_about_a_configuration_change(
             assert code not in fixed_codes
             for new_code in fixed_codes - {finding.code for finding in compared.report.findings}:
                 assert new_code in " ".join(item.advice.side_effects)
-        elif item.advice.commands[0].argv[:2] == ("kubectl", "drain"):
+        elif item.advice.commands:
+            assert item.advice.commands[0].argv[:2] == ("kubectl", "drain")
             drained = [
                 planned(settings, minor_version=minor_version)
                 for minor_version, settings in (before, after)
             ]
             assert code not in {item.code for item in compare_plans(*drained).report.findings}
         else:
-            unit, setting = item.advice.commands[0].argv[-2:]
-            name = setting.replace("Memory", "memory.").lower().partition("=")[0]
-            change = files[f"{unit}/{name}"]
-            assert (change.when, setting[9:]) == ("never", f"={change.after or 0}")
+            assert "audit-cgroups --rollback" in item.advice.explanation
 
 
 def advised_values(code: str, workload: Any) -> list[object]:

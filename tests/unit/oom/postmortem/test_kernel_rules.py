@@ -134,7 +134,11 @@ CASES = {
     ),
     "podman": (cgroup_report(f"/libpod-{ID}.scope/container"), "process-memory", "--memory"),
     "lxc": (cgroup_report("/lxc/39004"), "process-memory", "lxc.cgroup2.memory.max"),
-    "no-victim": (["Out of memory and no killable processes..."], "nothing-killable", "-1000"),
+    "no-victim": (
+        ["Out of memory and no killable processes..."],
+        "nothing-killable",
+        "kernel log",
+    ),
     "sysrq": (
         [HEADER.replace("order=0", "order=-1"), *node_report()[1:]],
         "sysrq",
@@ -153,6 +157,16 @@ def test_diagnosis_follows_the_evidence(name: str) -> None:
         item.code + ("" if item.evidence["certain"] else "?") for item in diagnoses
     ] == expected.split()
     assert advice in diagnoses[-1].advice.explanation
+
+
+@pytest.mark.parametrize(("mebibytes", "stops"), [(7000, True), (20, False)])
+def test_unkillable_process_is_stopped_only_if_it_is_large(mebibytes: int, stops: bool) -> None:
+    report = node_report(1, [("daemon", mebibytes)], slab_unreclaimable=7500 - mebibytes)[:-2]
+
+    finding = explain(*report, "Out of memory and no killable processes...")[0].diagnoses[0]
+
+    assert finding.code == "nothing-killable"
+    assert ("Stop the process daemon" in finding.advice.explanation) is stops
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,186 @@
+"""Check the advice that the commands give for every regression case and example node."""
+
+import json
+import re
+import shlex
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import click
+import pytest
+
+from memqos import plan_cgroups
+from memqos.adapters.node.audit import read_audit_input
+from memqos.cgroup.paths import find_pod
+from memqos.kubelet.config import parse_kubelet_config
+from memqos.results import KUBELET_CONFIGURATION
+from tests.support.examples import EXAMPLES, check_command
+from tests.support.program import memqos
+
+
+pytestmark = pytest.mark.usefixtures("workstation")
+
+CASES = Path(__file__).parents[1] / "data" / "reports"
+LEAKING = CASES / "doctor/leaking-daemon/node.tar.gz"
+DIRECTORIES = [
+    *sorted(case.parent for case in CASES.glob("*/*/case.json")),
+    *(EXAMPLES / name for name in (".", "nodes", "worker-1")),
+]
+NODE_COMMANDS = ("doctor", "audit-cgroups", "validate-checkpoint", "forecast-reboot")
+#: The commands that give advice and change nothing.
+ADVISERS = {
+    *NODE_COMMANDS,
+    *("plan-cgroups", "measure-events", "reserve-memory", "derive-tolerance", "report-drift"),
+    *("explain-oom", "check-oom-config", "list-killable", "select-victim", "replay-oom"),
+}
+WRITE = re.compile(r"set-property|(>|\btee|^Write \S+ to) \S*(cgroup|/memory\.)")
+UNTHROTTLE = re.compile(
+    r"(echo max >|Write max to) /sys/fs/cgroup/\S+/memory\.high|MemoryHigh=infinity"
+)
+UNPROTECT = re.compile(
+    r"(echo 0 >|Write 0 to) /sys/fs/cgroup/\S+/memory\.(min|low)|Memory(Min|Low)=0\b"
+)
+
+
+def nodes_in(directory: Path) -> list[Path]:
+    """Return the snapshots in a directory."""
+    roots = [path.parent for path in directory.glob("*/sys")]
+    return sorted([*roots, *directory.glob("*.tar.gz")])
+
+
+def case_commands(directory: Path) -> Iterator[tuple[tuple[str, ...], bytes]]:
+    """Yield the arguments and the standard input of each step of a case that needs no tools."""
+    file = directory / "case.json"
+    case = json.loads(file.read_text(encoding="utf-8")) if file.exists() else {}
+    for step in () if case.get("renders") else case.get("steps", ()):
+        if step["run"][0] in ADVISERS:
+            stdin = (directory / step["stdin"]).read_bytes() if "stdin" in step else b""
+            yield tuple(step["run"]), stdin
+
+
+def node_commands(directory: Path) -> Iterator[tuple[tuple[str, ...], bytes]]:
+    """Yield the same for each snapshot in a directory."""
+    pods = ("-f", "pods.json") if (directory / "pods.json").exists() else ()
+    for node in nodes_in(directory):
+        for command in NODE_COMMANDS:
+            yield (command, node.name, *(pods if command == "audit-cgroups" else ())), b""
+        yield ("audit-cgroups", node.name, "--rollback"), b""
+    if (directory / "before.tar.gz").exists():
+        yield ("measure-events", "before.tar.gz", "after.tar.gz"), b""
+
+
+def findings_of(*arguments: str | Path, stdin: bytes = b"") -> list[Any]:
+    """Return a command's findings. There are none if it does not accept the input."""
+    output = memqos(*arguments, "-o", "json", stdin=stdin).out
+    findings: list[Any] = json.loads(output).get("findings", []) if output[:1] == "{" else []
+    return findings
+
+
+def check_steps(finding: Any, *, is_rollback: bool) -> set[str]:
+    """Check the cgroup writes and the memqos commands of a finding. Return their kinds."""
+    kinds = set()
+    for step in finding["advice"]["steps"]:
+        text = step["command"] or step["description"]  # On Talos, a write has no command.
+        if WRITE.search(text) and is_rollback:
+            assert finding["code"].startswith("stale-"), text
+            assert UNTHROTTLE.search(text) or UNPROTECT.search(text), text
+            kinds.add("reset")
+        elif WRITE.search(text):
+            assert finding["code"] in ("throttled", "livelock-suspected", "pressure"), text
+            assert find_pod(finding["path"]), text
+            assert UNTHROTTLE.search(text), text
+            kinds.add("unthrottle")
+        for command in (step["command"] or "").split(" | "):
+            if command.startswith("memqos "):
+                check_command(shlex.split(command)[1:])
+                kinds.add("memqos")
+    return kinds
+
+
+def check_settings(node: Path, findings: list[Any]) -> int:
+    """Apply all advised kubelet settings, check that kubelet starts, and count the edits."""
+    edits = []
+    for advice in (finding["advice"] for finding in findings):
+        steps = [step for step in advice["steps"] if step["place"] == KUBELET_CONFIGURATION]
+        # A reservation that appears only in a sentence would escape this check.
+        assert steps or not re.search(r"Reserved to [^.]*\d[MG]i", advice["explanation"])
+        edits += [step["fields"] for step in steps]
+    if edits:
+        inputs = read_audit_input(node)
+        config = inputs.config or parse_kubelet_config({})
+        for fields in edits:
+            config = config.with_fields(fields)
+        failures = plan_cgroups(config, inputs.node).report.findings
+        assert [item.code for item in failures if item.prevents_startup] == []
+    return len(edits)
+
+
+@pytest.mark.parametrize("directory", DIRECTORIES, ids=lambda path: path.name)
+def test_advice_is_safe_to_follow(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Cgroup writes are of two kinds, memqos commands parse, and settings let kubelet start."""
+    monkeypatch.chdir(directory)
+    on_nodes = list(node_commands(directory))
+    for arguments, stdin in dict.fromkeys([*case_commands(directory), *on_nodes]):
+        findings = findings_of(*arguments, stdin=stdin)
+
+        for finding in findings:
+            check_steps(finding, is_rollback="--rollback" in arguments)
+        if arguments[0] in ("doctor", "audit-cgroups") and (arguments, stdin) in on_nodes:
+            check_settings(directory / arguments[1], findings)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "kind"),
+    [
+        (("audit-cgroups", EXAMPLES / "worker-1/after.tar.gz"), "unthrottle"),
+        (("audit-cgroups", EXAMPLES / "worker-1/rolled-back.tar.gz", "--rollback"), "reset"),
+        (("validate-checkpoint", EXAMPLES / "nodes/drifted"), "memqos"),
+    ],
+)
+def test_check_recognizes_each_kind_of_step(arguments: tuple[str, ...], kind: str) -> None:
+    is_rollback = "--rollback" in arguments
+
+    kinds = [check_steps(item, is_rollback=is_rollback) for item in findings_of(*arguments)]
+
+    assert {kind} in kinds
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "echo 209715200 > /sys/fs/cgroup/kubepods/poda/memory.max",
+        "echo max > copy/kubepods/poda/memory.high",
+        "systemctl set-property --runtime kubepods.slice MemoryMax=792723456",
+        "memqos rebaseline-checkpoint --no-such-option",
+    ],
+)
+def test_check_rejects_other_steps(command: str) -> None:
+    advice = {"steps": [{"command": command}]}
+    finding = {"code": "throttled", "path": "/kubepods/poda", "advice": advice}
+
+    with pytest.raises((AssertionError, click.UsageError)):
+        check_steps(finding, is_rollback=False)
+
+
+@pytest.mark.parametrize("command", ["doctor", "audit-cgroups"])
+def test_advised_settings_correct_an_excessive_reservation(command: str, tmp_path: Path) -> None:
+    node = shutil.copytree(CASES / "doctor/daemons-exceed-reservation/node", tmp_path / "node")
+    (node / "var/lib/kubelet/config.yaml").write_text(
+        "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\n"
+        "systemReserved: {memory: 900Gi}\n"
+    )
+
+    assert check_settings(node, findings_of(command, node))
+
+
+def test_check_rejects_an_advised_reservation_above_the_capacity() -> None:
+    """On this node of 2920Mi, kubelet 1.34.3 exited with this reservation."""
+    findings = findings_of("doctor", LEAKING)
+    (finding,) = (item for item in findings if item["code"] == "reservation-exceeded")
+    fields = {"systemReserved": {"memory": "3136Mi"}}
+    finding["advice"]["steps"] = [{"place": KUBELET_CONFIGURATION, "fields": fields}]
+
+    with pytest.raises(AssertionError, match="reservation-exceeds-capacity"):
+        check_settings(LEAKING, findings)
