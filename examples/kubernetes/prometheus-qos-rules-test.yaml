@@ -53,7 +53,7 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: Cgroup values from an earlier configuration are active on a.
-              description: Run memqos audit-cgroups on the node to see how to clear them.
+              description: Run memqos audit-cgroups --rollback on the node to see how to clear them.
 
   - name: ineffective protection alerts after 30 minutes
     interval: 1m

@@ -25,7 +25,7 @@ groups:
           severity: warning
         annotations:
           summary: Cgroup values from an earlier configuration are active on {{ $labels.instance }}.
-          description: Run memqos audit-cgroups on the node to see how to clear them.
+          description: Run memqos audit-cgroups --rollback on the node to see how to clear them.
 
       - alert: MemqosProtectionIneffective
         expr: >-

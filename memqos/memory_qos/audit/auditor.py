@@ -46,6 +46,7 @@ from memqos.memory_qos.audit.version_match import (
     may_throttle_by_default,
     other_versions,
     possibly_stale,
+    set_by_other_versions,
 )
 from memqos.memory_qos.config import (
     MemoryQOSConfig,
@@ -81,6 +82,7 @@ _AUDIT_NEEDS = {
     rules.OOM_KILL.code: ("memory.events",),
 }
 _ROLLBACK_NEEDS = {"cgroup-values": (*PROTECTION, "memory.high")}
+_VERSION_DEPENDENT = SkippedCheck("version-dependent-values", MissingInput.KUBELET_VERSION)
 
 
 @frozen(kw_only=True)
@@ -236,7 +238,8 @@ def audit_cgroups(
             the version is unknown and the values show errors under 1.37, the audit tries the other
             supported versions. If one matches better, the audit assumes that version and adds a
             note and a skipped check. Values that would be stale in 1.37 still get a warning. A
-            `rollback` audit never assumes another version.
+            `rollback` audit never assumes another version, and skips the values that one would
+            set.
         reclaim_root: The cgroup whose limit `Audit.effective` simulates. The findings always
             assume node-wide pressure.
         rollback: Report only the values that the configuration no longer sets, with the commands
@@ -339,7 +342,6 @@ def _match_version(assumed: Audit, audit_with: Callable[[MemoryQOSConfig], Audit
     better = [
         audit for audit in others if matches_better(audit.report.findings, assumed.report.findings)
     ]
-    skipped = SkippedCheck("version-dependent-values", MissingInput.KUBELET_VERSION)
     if not better:
         if not may_throttle_by_default(assumed.config, assumed.report.findings):
             return assumed
@@ -348,7 +350,8 @@ def _match_version(assumed: Audit, audit_with: Callable[[MemoryQOSConfig], Audit
             "default, so check the version before you reset memory.high"
         )
         return evolve(
-            assumed, report=Report(notes=[Note(note)], skipped=[skipped]) + assumed.report
+            assumed,
+            report=Report(notes=[Note(note)], skipped=[_VERSION_DEPENDENT]) + assumed.report,
         )
     fewest = min(count_mismatches(audit.report.findings) for audit in better)
     matches = [audit for audit in better if count_mismatches(audit.report.findings) == fewest]
@@ -361,7 +364,7 @@ def _match_version(assumed: Audit, audit_with: Callable[[MemoryQOSConfig], Audit
     warnings = possibly_stale(
         assumed.report.findings, audit.report.findings, versions, assumed.protected
     )
-    report = Report(findings=warnings, notes=[Note(note)], skipped=[skipped])
+    report = Report(findings=warnings, notes=[Note(note)], skipped=[_VERSION_DEPENDENT])
     return evolve(audit, report=report + audit.report)
 
 
@@ -442,6 +445,10 @@ def _audit(
     memory = NodeMemory()
     if rollback:
         findings = list(_rollback_findings(findings, audited, is_preview=is_preview))
+        undecided = set_by_other_versions(plan.config)
+        if any(item.file in undecided for item in findings):
+            findings = [item for item in findings if item.file not in undecided]
+            skipped.append(_VERSION_DEPENDENT)
     else:
         memory, report = check_headroom(audited, names)
         report += check_pinning(audited, names, assignments)

@@ -100,10 +100,19 @@ def may_throttle_by_default(config: MemoryQOSConfig, findings: Iterable[Finding]
     Before 1.37, memoryThrottlingFactor has a default value.
     """
     has_stale_high = any(rules.STALE_HIGH.code in finding.codes for finding in findings)
-    if not config.version_assumed or config.throttles or not has_stale_high:
-        return False
-    others = (resolve_config(config.kubelet, minor_version=minor) for minor in VERIFIED_KUBELETS)
-    return any(other.throttles and not other.errors for other in others)
+    return has_stale_high and "memory.high" in set_by_other_versions(config)
+
+
+def set_by_other_versions(config: MemoryQOSConfig) -> set[str]:
+    """Return the files that the assumed kubelet version leaves alone, but another one sets."""
+    files: set[str] = set()
+    for minor_version in VERIFIED_KUBELETS if config.version_assumed else ():
+        other = resolve_config(config.kubelet, minor_version=minor_version)
+        if other.throttles and not (config.throttles or other.errors):
+            files.add("memory.high")
+        if other.protects and not (config.protects or other.errors):
+            files.add("memory.min")  # memory.low needs a policy in every version.
+    return files
 
 
 def count_mismatches(findings: Iterable[Finding]) -> int:

@@ -115,7 +115,8 @@ spec:
       annotations:
         summary: Cgroup values from an earlier configuration are active on {{ $labels.instance
           }}.
-        description: Run memqos audit-cgroups on the node to see how to clear them.
+        description: Run memqos audit-cgroups --rollback on the node to see how to
+          clear them.
     - alert: MemqosProtectionIneffective
       expr: sum without (code, severity) (memqos_cgroup_findings{code="ineffective-ancestor",
         severity!="info"}) > 0

@@ -389,7 +389,7 @@ def test_value_that_is_wrong_in_every_version_is_reported() -> None:
     ("file", "config", "options"),
     [
         ("min", ON, {"kubelet_version": "1.37"}),
-        ("min", ON, {"rollback": True}),
+        ("min", ON, {"rollback": True, "kubelet_version": 37}),
         ("min", OFF, {}),
         ("min", KubeletConfig(), {}),
         ("low", ON, {}),
@@ -401,3 +401,10 @@ def test_stale_protection_is_reported_unless_another_version_can_explain_it(
     audit = audit_cgroups(burstable_tree(file), config, **options)
 
     assert ("stale-protection-effective", "error", "/kubepods") in summarize(audit)
+
+
+def test_rollback_is_not_verified_if_the_version_decides_what_is_stale() -> None:
+    audit = audit_cgroups(tree({"/kubepods": {"current": MIB, "min": MIB}}), ON, rollback=True)
+
+    assert (audit.report.status(), audit.report.findings) == ("UNKNOWN", ())
+    assert [item.needs for item in audit.report.skipped] == ["kubelet-version"]
