@@ -100,8 +100,13 @@ class NodeDiagnosis:
         """The findings of all areas, each once, most urgent first."""
         # Running workloads come before the next start of kubelet, and that before a reboot.
         order = (AreaName.CGROUPS, AreaName.OOM_KILLS, AreaName.STARTUP, AreaName.REBOOT)
-        areas = sorted(self.areas, key=lambda area: order.index(area.name))
-        report = sum((area.report for area in areas), Report())
+        reports = {area.name: area.report for area in self.areas}
+        # The audit also finds rejected settings, but only the startup checks know the whole fix.
+        rejected = {item.code for item in reports[AreaName.STARTUP].findings}
+        reports[AreaName.CGROUPS] = reports[AreaName.CGROUPS].select(
+            lambda item: item.code not in rejected
+        )
+        report = sum((reports[name] for name in order), Report())
         findings = sorted(report.findings, key=lambda item: item.severity, reverse=True)
         return evolve(report, findings=findings)
 

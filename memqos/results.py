@@ -229,6 +229,7 @@ class MissingInput(StrEnum):
     KERNEL_VERSION = "kernel-version"
     GENERATED_PODS = "generated-pods"
     RENDERED_MANIFESTS = "rendered-manifests"
+    RESERVATIONS = "reservations"
     RESERVED_CPUS = "reserved-cpus"
     ROOT_ACCESS = "root-access"
     RUNTIME_CONTAINERS = "runtime-containers"

@@ -10,7 +10,7 @@ from typing import Final
 from attrs import evolve
 
 from memqos.errors import InputError
-from memqos.kubelet.distributions import EKS_NOTE, Field, parse_rancher_arguments
+from memqos.kubelet.distributions import EKS_RESERVATIONS, Field, parse_rancher_arguments
 from memqos.kubelet.merge import ConfigFragment
 from memqos.versions import parse_kubelet_version
 
@@ -93,7 +93,7 @@ def tool_defaults(objects: Sequence[Field]) -> ConfigFragment | None:
         parse_rancher_arguments([]) if tool in ("k3s or RKE2", "Rancher") else ConfigFragment()
     )
     if tool in ("EKS", "eksctl", "Karpenter"):
-        config = ConfigFragment(notes=(EKS_NOTE,))
+        config = ConfigFragment(added_reservations=EKS_RESERVATIONS)
     note = f"the {tool} configuration has no kubelet settings, so the defaults are assumed"
     return evolve(config, fields={}, notes=(note, *config.notes), is_partial=True)
 

@@ -122,6 +122,8 @@ class KubeletConfig:
         shows_defaults: Whether the source lists kubelet's defaults as if they were set, as
             ``/configz`` does.
         unspecified_fields: The Memory Manager fields that a partial input does not specify.
+        added_reservations: The fields among ``systemReserved``, ``kubeReserved`` and
+            ``evictionHard`` to which a provisioning tool adds memory, unless the input states it.
     """
 
     memory_manager_policy: str = "None"
@@ -160,6 +162,7 @@ class KubeletConfig:
     is_flags_only: bool = field(default=False, eq=False)
     notes: tuple[str, ...] = ()
     unspecified_fields: tuple[str, ...] = ()
+    added_reservations: tuple[str, ...] = ()
     is_partial: bool = False
     is_talos: bool = field(default=False, eq=False)
     shows_defaults: bool = field(default=False, eq=False)
@@ -177,6 +180,20 @@ class KubeletConfig:
         """Whether the hard eviction threshold depends on the node's capacity."""
         threshold = self.memory_available or ""
         return threshold.endswith("%") and threshold not in ("0%", "100%")
+
+    @property
+    def unknown_reservations(self) -> tuple[str, ...]:
+        """The `added_reservations` whose amount of memory the input does not show."""
+        amounts = {
+            "systemReserved": self.system_reserved.get("memory"),
+            "kubeReserved": self.kube_reserved.get("memory"),
+            "evictionHard": self.memory_available,
+        }
+        return tuple(
+            name
+            for name in self.added_reservations
+            if amounts[name] is None and name not in self.flag_fields  # a flag replaces the map
+        )
 
     def with_fields(self, fields: Mapping[str, object]) -> KubeletConfig:
         """Return a copy with new values for KubeletConfiguration fields. None resets a field.

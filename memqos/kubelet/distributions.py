@@ -29,10 +29,8 @@ from memqos.kubelet.flags import (
 from memqos.kubelet.merge import API_VERSION, KIND, ConfigFragment, merge_fragments, reserialize
 
 
-EKS_NOTE: Final = (
-    "EKS sets kubeReserved by instance type; if the input does not set kubeReserved, memqos "
-    "assumes that it is empty"
-)
+#: EKS calculates kubeReserved from the instance type, and merges evictionHard with its own.
+EKS_RESERVATIONS: Final = ("kubeReserved", "evictionHard")
 _NO_THRESHOLD_NOTE: Final = (
     "assuming no eviction threshold for memory, because {} sets none by default"
 )
@@ -185,7 +183,8 @@ def extract_bottlerocket(document: Mapping[str, object]) -> ConfigFragment:
         fields={
             name: value for name, value in settings.items() if has_known_field(KIND, {name: value})
         },
-        notes=(EKS_NOTE, _BOTTLEROCKET_NOTE) if "memoryManagerPolicy" in settings else (EKS_NOTE,),
+        added_reservations=("kubeReserved",),
+        notes=(_BOTTLEROCKET_NOTE,) if "memoryManagerPolicy" in settings else (),
         is_partial=True,
     )
 
@@ -229,6 +228,10 @@ def _node_pool(tool: str, *pools: ConfigFragment) -> ConfigFragment:
     pool = require_one_pool(pools)
     note = f"assuming kubelet's defaults for fields that the {tool} does not set"
     return evolve(pool, fields=pool.fields or {}, notes=(*pool.notes, note), is_partial=True)
+
+
+def _eks_node_pool(tool: str, *pools: ConfigFragment) -> ConfigFragment:
+    return evolve(_node_pool(tool, *pools), added_reservations=EKS_RESERVATIONS)
 
 
 def _embedded_configs(*sources: Field) -> list[ConfigFragment]:
@@ -287,10 +290,9 @@ def _openshift(document: Field) -> ConfigFragment | None:
     config = document.get("spec", "kubeletConfig")
     if not config.value:
         return None
-    notes = []
-    if document.get("spec", "autoSizingReserved").value is True:
-        notes.append("OpenShift sets systemReserved by node size; assuming no reservation")
-    return _node_pool("KubeletConfig", reserialize(_config(config, notes=tuple(notes))))
+    # OpenShift sets systemReserved by default, or by node size with autoSizingReserved.
+    pool = _config(config, added_reservations=("systemReserved",))
+    return _node_pool("KubeletConfig", reserialize(pool))
 
 
 def _openshift_machine_config(document: Field) -> None:
@@ -311,10 +313,11 @@ def _eks_node_config(document: Field) -> ConfigFragment | None:
     kubelet = document.get("spec", "kubelet")
     if not kubelet.value:
         return None
-    notes = (EKS_NOTE, *_unknown_field_notes("NodeConfig.spec.kubelet", kubelet))
+    notes = tuple(_unknown_field_notes("NodeConfig.spec.kubelet", kubelet))
     # nodeadm joins the flags with spaces, so one element can hold several.
     flags = parse_flags(_joined_flags(kubelet.get("flags")))
-    return _config(kubelet.get("config"), flags=flags, notes=notes, is_partial=True)
+    config = _config(kubelet.get("config"), flags=flags, notes=notes, is_partial=True)
+    return evolve(config, added_reservations=EKS_RESERVATIONS)
 
 
 def _joined_flags(field: Field) -> dict[str, list[str]]:
@@ -323,11 +326,11 @@ def _joined_flags(field: Field) -> dict[str, list[str]]:
 
 def _karpenter_node_class(document: Field) -> ConfigFragment:
     _reject_user_data(document.get("spec"), "userData")
-    return _node_pool("EC2NodeClass", _config(document.get("spec", "kubelet")))
+    return _eks_node_pool("EC2NodeClass", _config(document.get("spec", "kubelet")))
 
 
 def _karpenter_node_pool(document: Field) -> ConfigFragment:
-    return _node_pool("NodePool", _config(document.get("spec", "template", "spec", "kubelet")))
+    return _eks_node_pool("NodePool", _config(document.get("spec", "template", "spec", "kubelet")))
 
 
 def _eksctl(document: Field) -> ConfigFragment | None:
@@ -341,7 +344,7 @@ def _eksctl(document: Field) -> ConfigFragment | None:
                 group.get("bottlerocket", "settings"), "kubernetes", "bootstrap-containers"
             )
             pools.append(_loose_config(group.get("kubeletExtraConfig")))
-    return _node_pool("node group", *pools) if pools else None
+    return _eks_node_pool("node group", *pools) if pools else None
 
 
 def _k0s(document: Field) -> ConfigFragment | None:
@@ -485,7 +488,7 @@ def _cluster_api_k3s(document: Field) -> ConfigFragment:
 
 def _cluster_api_eks(document: Field) -> ConfigFragment:
     spec = _cluster_api_spec(document, "preBootstrapCommands", "postBootstrapCommands")
-    return _node_pool("bootstrap config", _flags(spec.get("kubeletExtraArgs")))
+    return _eks_node_pool("bootstrap config", _flags(spec.get("kubeletExtraArgs")))
 
 
 def _talos_machine_config(document: Field) -> ConfigFragment | None:
@@ -493,15 +496,20 @@ def _talos_machine_config(document: Field) -> ConfigFragment | None:
     is_complete = document.get("version").value == "v1alpha1"
     if not is_complete and kubelet.value is None:
         return None
-    reserved = "512Mi" if document.get("machine", "type").value == "controlplane" else "384Mi"
-    note = f"if systemReserved is not set, memqos assumes the Talos default of {reserved}"
     config = _config(
         kubelet.get("extraConfig"),
         flags=_flags(kubelet.get("extraArgs")).flags,
-        defaults={"systemReserved": {"memory": reserved}, "failSwapOn": False},
-        notes=(note, *_unknown_field_notes("machine.kubelet", kubelet)),
+        defaults={"failSwapOn": False},
+        notes=tuple(_unknown_field_notes("machine.kubelet", kubelet)),
         is_partial=not is_complete,
     )
+    if machine_type := document.get("machine", "type").value:
+        reserved = "512Mi" if machine_type in ("controlplane", "init") else "384Mi"
+        note = f"if systemReserved is not set, memqos assumes the Talos default of {reserved}"
+        defaults = {**config.defaults, "systemReserved": {"memory": reserved}}
+        config = evolve(config, defaults=defaults, notes=(note, *config.notes))
+    elif not kubelet.get("extraConfig", "systemReserved").value:  # a patch fits either type
+        config = evolve(config, added_reservations=("systemReserved",))
     return evolve(reserialize(config), is_talos=True)
 
 

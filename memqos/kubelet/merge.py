@@ -47,6 +47,7 @@ class ConfigFragment:
         fields: The KubeletConfiguration fields; None if the source has only flags.
         flags: The fields that flags set. A flag replaces an entire map or list.
         defaults: The distribution's defaults for fields that are not set otherwise.
+        added_reservations: See `KubeletConfig.added_reservations`.
         notes: Assumptions made during parsing.
         referenced_files: Other files that kubelet reads according to this source.
         node_files: The paths of the merged files, in merge order. Each path is relative to the
@@ -64,6 +65,7 @@ class ConfigFragment:
     fields: Mapping[str, Any] | None = None
     flags: Mapping[str, Any] = Factory(dict)
     defaults: Mapping[str, Any] = Factory(dict)
+    added_reservations: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
     referenced_files: tuple[str, ...] = ()
     node_files: tuple[str, ...] = ()
@@ -121,6 +123,7 @@ class ConfigFragment:
             return evolve(
                 config,
                 unspecified_fields=tuple(unspecified_fields),
+                added_reservations=tuple(dict.fromkeys(self.added_reservations)),
                 root_dir=self.root_dir,
                 minor_version=self.minor_version,
                 flag_fields=frozenset(self.flags),
@@ -144,6 +147,7 @@ def apply_overlay(base: ConfigFragment, overlay: ConfigFragment) -> ConfigFragme
             (base if overlay.fields is None else overlay),
             flags={**base.flags, **overlay.flags},
             defaults={**base.defaults, **overlay.defaults},
+            added_reservations=(*base.added_reservations, *overlay.added_reservations),
             notes=(*base.notes, *overlay.notes),
             referenced_files=(*base.referenced_files, *overlay.referenced_files),
             root_dir=overlay.root_dir or base.root_dir,
@@ -154,6 +158,7 @@ def apply_overlay(base: ConfigFragment, overlay: ConfigFragment) -> ConfigFragme
         base,
         fields=_merge_patch(fields, overlay.fields),
         flags={**base.flags, **overlay.flags},
+        added_reservations=(*base.added_reservations, *overlay.added_reservations),
         notes=(*base.notes, *overlay.notes),
         referenced_files=(*base.referenced_files, *overlay.referenced_files),
         root_dir=overlay.root_dir or base.root_dir,

@@ -20,10 +20,12 @@ from memqos.quantity import (
     nearest_quantity,
     parse_quantity,
 )
+from memqos.results import MissingInput, MissingInputError
 from memqos.versions import Feature, first_kubelet, kubelet_has
 
 
 _HUGEPAGES = "hugepages-"
+_MIB = 1024 * 1024
 
 
 def reservation_error(resource: str, amount: str, minor_version: int) -> str | None:
@@ -123,6 +125,43 @@ def allocatable_reservation(
         if hugepages is None or resource in hugepages:  # kubelet skips sizes that the node lacks.
             reservation[resource] = bytes_quantity(amount)
     return reservation
+
+
+def unknown_total(config: KubeletConfig) -> MissingInputError | None:
+    """Return why the memory in `allocatable_reservation` is unknown, or None if it is known."""
+    if not config.unknown_reservations:
+        return None
+    return MissingInputError(
+        MissingInput.RESERVATIONS,
+        "the total of reservedMemory is unknown, because the node's provisioning adds memory to "
+        f"{' and '.join(config.unknown_reservations)} that the configuration does not show",
+    )
+
+
+def split_evenly(required: int, headroom: Mapping[int, int]) -> dict[int, int]:
+    """Split `required` bytes evenly across the NUMA nodes, rounding down to whole MiB.
+
+    No NUMA node gets more than its `headroom`. The first node with enough headroom also gets the
+    remainder.
+    """
+    shares: dict[int, int] = {}
+    open_nodes = dict(headroom)
+    unassigned = required
+    while open_nodes:
+        even = unassigned // len(open_nodes) // _MIB * _MIB
+        small = {node: size for node, size in open_nodes.items() if size < even}
+        if not small:
+            remainder = unassigned - even * len(open_nodes)
+            recipient = next(
+                (node for node, size in open_nodes.items() if size >= even + remainder), None
+            )
+            return shares | {
+                node: even + (remainder if node == recipient else 0) for node in open_nodes
+            }
+        shares |= small
+        unassigned -= sum(small.values())
+        open_nodes = {node: size for node, size in open_nodes.items() if node not in small}
+    return shares
 
 
 def _quantity(name: str, text: str) -> Quantity:

@@ -117,7 +117,7 @@ def _parse_k0s_flags(flags: Mapping[str, list[str]]) -> ConfigFragment:
 
 
 def _parse_eks_bootstrap_flags(flags: Mapping[str, list[str]]) -> ConfigFragment:
-    return evolve(_parse_extra_args(flags), notes=(distributions.EKS_NOTE,))
+    return evolve(_parse_extra_args(flags), added_reservations=distributions.EKS_RESERVATIONS)
 
 
 def _parse_minikube_flags(flags: Mapping[str, list[str]]) -> ConfigFragment:

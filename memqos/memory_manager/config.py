@@ -127,6 +127,7 @@ def settings_from_config(
     try:
         rejection = _first_config_error(config, minor_version, kep_6232=kep_6232)
         is_sum_known = machine_known or not config.has_relative_threshold
+        is_sum_known = is_sum_known and not config.unknown_reservations
         reservation = node_reservation(config, machine) if is_sum_known else None
         reserved = check_reserved_memory(config.reserved_memory, reservation, machine)
     except (InputError, QuantityError) as error:

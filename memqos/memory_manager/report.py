@@ -14,6 +14,7 @@ from memqos.memory_manager import rules
 from memqos.memory_manager.checkpoint.encoder import machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
 from memqos.memory_manager.iomem import KernelImage
+from memqos.memory_manager.other_managers import CPU_CHECKPOINT
 from memqos.memory_manager.remediation.advice import (
     Remedy,
     advise,
@@ -178,13 +179,13 @@ def report_validation(
     if hidden and any(note.needs is MissingInput.MATCHING_MACHINE for note in node.notes):
         hidden = None  # The reservations may well fit the node that the checkpoint came from.
         skipped += (SkippedCheck(RESERVATION_FITS, MissingInput.MATCHING_MACHINE),)
-    remedy = advise_with_excess(inputs, hidden) if hidden else advise(inputs, result)
+    remedy = advise_with_excess(inputs) if hidden else advise(inputs, result)
     findings = list(_memory_findings(result, remedy, node))
     if hidden:
-        findings += _memory_findings(hidden, advise(inputs, hidden), node)
+        findings += _memory_findings(hidden, remedy, node)
     for failure in result.other_failures:
         fix = advise_failure(inputs, failure)
-        location = node.state_location(fix.state_file) if fix.state_file else None
+        location = None if failure.advice.edits else node.state_location(CPU_CHECKPOINT)
         finding = evolve(failure, message=sentence(failure.message), location=location)
         findings.append(node.with_remedy(finding, fix, explains=False))  # it quotes the failure
     notes = [*inputs.notes, *node.notes, *result.notes]

@@ -23,6 +23,7 @@ from memqos.findings import Finding, Note
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
 from memqos.kubelet.loader import parse_kubelet
+from memqos.kubelet.reservations import unknown_total
 from memqos.kubelet.rules import NUMA_NODE_LIMIT
 from memqos.kubelet.validation.memory_manager import policy_error
 from memqos.kubelet.validation.policy_options import option_error
@@ -642,7 +643,12 @@ def require_verdict(inputs: ValidationInput) -> None:
 def _require_complete_config(inputs: ValidationInput) -> None:
     """Raise MissingInputError if the verdict depends on fields that the configuration omits."""
     config = inputs.config
-    if config is None or not config.unspecified_fields:
+    if config is None:
+        return
+    is_static = config.memory_manager_policy == "Static"
+    if is_static and (error := unknown_total(config)) and not inputs.settings.config_rejection:
+        raise error
+    if not config.unspecified_fields:
         return
     needs = MissingInput.COMPLETE_KUBELET_CONFIG
     prefix = "the kubelet configuration does not specify"
@@ -659,7 +665,7 @@ def _require_complete_config(inputs: ValidationInput) -> None:
     reserved = inputs.settings.system_reserved
     sum_errors = (Reason.RESERVED_MEMORY_MISMATCH, Reason.NO_SYSTEM_RESERVED_MEMORY)
     has_wrong_sum = isinstance(reserved, ConfigRejection) and reserved.reason in sum_errors
-    if policy == "Static" and has_wrong_sum:
+    if is_static and has_wrong_sum:
         names = " and ".join(config.unspecified_fields)
         raise MissingInputError(
             needs,

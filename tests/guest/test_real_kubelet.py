@@ -151,7 +151,7 @@ def test_change_to_static_policy_leaves_no_pod_rejected_or_unpinned(first: dict[
     guaranteed = [pod for pod in pods if pod["status"]["qosClass"] == "Guaranteed"]
 
     assert reset["refused"] != 0
-    assert any("systemReserved" in (step["fields"] or {}) for step in reset["advice"]["steps"])
+    assert any("reservedMemory" in (step["fields"] or {}) for step in reset["advice"]["steps"])
     assert [pod["status"]["phase"] for pod in pods] == ["Running"] * 4
     assert len(guaranteed) == 2
     for pod in guaranteed:

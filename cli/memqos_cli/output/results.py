@@ -96,6 +96,8 @@ HINTS: Final = {
     MissingInput.RUNTIME_CGROUP: "Pass --runtime-cgroup.",
     MissingInput.SIMULATED_KILLS: "Pass --follow-kills to see the next victim.",
     MissingInput.TRIGGER_VALUES: "Show the values with --metrics -o json.",
+    MissingInput.RESERVATIONS: "State the amount in the configuration, or pass the output of "
+    "'kubectl get --raw /api/v1/nodes/NODE/proxy/configz' with --kubelet-config.",
     MissingInput.RESERVED_CPUS: "Needs reservedSystemCPUs in the kubelet configuration.",
     MissingInput.USAGE: "Needs both the node (--root) and its running pods (-f).",
     MissingInput.VALID_KUBELET_CONFIG: "Correct the kubelet configuration, and run again.",

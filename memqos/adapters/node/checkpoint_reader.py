@@ -86,8 +86,7 @@ class NodeInputs(NamedTuple):
         checkpoint_path: The path to display.
         checkpoint_file: The file that a re-baseline replaces, or None if there is no such file.
         node_checkpoint: The absolute path of the checkpoint on its node.
-        is_copy: Whether the checkpoint was found in a snapshot or copied directory, rather than
-            on the live node.
+        is_copy: Whether the checkpoint is a copy, rather than the file on the live node.
         node_name: The name of the Node object, if known.
         unit: kubelet's systemd unit, if known.
         pod_names: The known ``namespace/name`` of each pod, by UID.
@@ -205,7 +204,7 @@ def read_node_inputs(
         checkpoint_path=path,
         checkpoint_file=file,
         node_checkpoint="/" + locate_checkpoint(read_recorded_root_dir(host) or root_dir),
-        is_copy=not is_live and (checkpoint is None or _is_in_snapshot(host, checkpoint)),
+        is_copy=not is_live and os.path.abspath(path) != f"/{CHECKPOINT}",
         node_name=read_node_name(host) if is_own and not is_remote else None,
         unit=None if is_remote else find_unit(host),
         pod_names=read_pod_names(host),
@@ -303,12 +302,6 @@ def _is_live(host: Host, checkpoint: str | None, root_dir: str) -> bool:
     if checkpoint is None:
         return host.root == "/" or host.exists(f"{root_dir}/pods".lstrip("/"))
     return checkpoint != "-" and os.path.isdir(os.path.join(os.path.dirname(checkpoint), "pods"))
-
-
-def _is_in_snapshot(host: Host, checkpoint: str) -> bool:
-    """Return whether a path names the checkpoint of a node other than this machine."""
-    own = os.path.join(host.root, locate_checkpoint(DEFAULT_ROOT_DIR))
-    return host.root != "/" and os.path.abspath(checkpoint) == os.path.abspath(own)
 
 
 def _find_machine(
@@ -468,21 +461,19 @@ def read_reservation_input(
     kubelet_config: Sequence[str] = (),
     machine_info: str | None = None,
     checkpoint: str | None = None,
-    with_checkpoint: bool = False,
+    needs_checkpoint: bool = False,
 ) -> tuple[ValidationInput, str]:
     """Read the inputs of `plan_reservation`, and name the source of their NUMA topology.
 
     This machine counts as the node only if it has kubelet's root directory. Otherwise, the
-    topology is the one that `checkpoint` records, or a placeholder. The node's own checkpoint is
-    read only if `with_checkpoint` is set, because that requires root. The other arguments and the
-    errors are the same as for `read_node_inputs`.
+    topology is the one that `checkpoint` records, or a placeholder. Only root can read the node's
+    own checkpoint, so a failure is an error only if `needs_checkpoint` is set. The other arguments
+    and the errors are the same as for `read_node_inputs`.
     """
     host.check()
     is_copy = host.root == "/" and checkpoint is not None and not _is_live(host, checkpoint, "")
     config = read_kubelet_config(kubelet_config, host=None if is_copy else host)
-    root_dir = DEFAULT_ROOT_DIR
-    if with_checkpoint or host.root == "/":
-        root_dir = find_root_dir(host, config.root_dir if config and kubelet_config else None)
+    root_dir = find_root_dir(host, config.root_dir if config and kubelet_config else None)
     is_node = host.root != "/" or (
         machine_info is None and not is_copy and host.exists(root_dir.lstrip("/"))
     )
@@ -492,9 +483,13 @@ def read_reservation_input(
         content, _ = _check_checkpoint(
             data, path, is_explicit=True, missing_ok=False, is_live=False
         )
-    elif with_checkpoint and is_node:
+    elif is_node:
         location = locate_checkpoint(root_dir)
-        content = read_checkpoint(host, location=location, directory_required=False)
+        try:
+            content = read_checkpoint(host, location=location, directory_required=False)
+        except HostIOError:
+            if needs_checkpoint:
+                raise
     machine = _read_machine(host, machine_info)[0] if is_node or machine_info else None
     inputs = ValidationInput(
         machine=machine or placeholder_machine(config),

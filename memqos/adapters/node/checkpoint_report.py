@@ -53,7 +53,7 @@ def node_access(inputs: NodeInputs, program: Sequence[str] = ()) -> NodeAccess:
         access,
         checkpoint=inputs.node_checkpoint if inputs.is_copy else path,
         local_copy=path if inputs.is_copy else None,
-        is_local=inputs.host.root == "/",
+        is_local=inputs.host.root == "/" and not inputs.is_copy,
         needs_root=needs_root,
         recheck_helps=is_hidden and os.geteuid() != 0,
         program=tuple(program) or (find_program(needs_root=needs_root),),

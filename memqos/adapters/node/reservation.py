@@ -42,7 +42,7 @@ def plan_node_reservation(
         kubelet_config=kubelet_config,
         machine_info=machine_info,
         checkpoint=checkpoint,
-        with_checkpoint=bool(requests) and not (reservations or numa_nodes),
+        needs_checkpoint=bool(requests) and not (reservations or numa_nodes),
     )
     plan = plan_reservation(
         inputs,

@@ -13,7 +13,7 @@ from memqos.kubelet.config import (
     MemoryReservation,
     eviction_threshold_bytes,
 )
-from memqos.kubelet.reservations import allocatable_reservation
+from memqos.kubelet.reservations import allocatable_reservation, split_evenly
 from memqos.kubelet.validation.error import ManagerError, reject
 from memqos.quantity import Quantity, bytes_quantity, is_hugepages, parse_quantity
 
@@ -100,8 +100,8 @@ def memory_manager_errors(
     """Validate the Memory Manager settings that do not depend on the node's NUMA topology.
 
     The ``reservedMemory`` totals are not checked if a partial configuration omits a Memory Manager
-    field. They are also not checked if the hard eviction threshold is a percentage and the node's
-    capacity is unknown.
+    field or a reservation. They are also not checked if the hard eviction threshold is a
+    percentage and the node's capacity is unknown.
 
     Args:
         config: A configuration that `validate_config` accepts.
@@ -117,7 +117,7 @@ def memory_manager_errors(
             side_effects=(_INVALIDATES_CHECKPOINT,),
         )
     is_relative = config.has_relative_threshold
-    if policy != "Static" or config.unspecified_fields:
+    if policy != "Static" or config.unspecified_fields or config.unknown_reservations:
         return
     capacity = capacity_bytes or 0
     reservation = allocatable_reservation(config, capacity, hugepages)
@@ -137,8 +137,7 @@ def memory_manager_errors(
         rules.RESERVED_MEMORY_INVALID,
         f"reservedMemory: {error.message}",
         {**fields, "reservedMemory": _matching_entries(config.reserved_memory, reservation)},
-        "Use whole numbers in reservedMemory. Their total must equal the sum of "
-        "systemReserved, kubeReserved and evictionHard.",
+        "Make reservedMemory add up to the sum of systemReserved, kubeReserved and evictionHard.",
         (_INVALIDATES_CHECKPOINT,),
         setting="reservedMemory",
     )
@@ -204,23 +203,23 @@ def _matching_entries(
 ) -> list[dict[str, object]]:
     """Return ``reservedMemory`` entries that add up to `reservation`.
 
-    The amount on the first NUMA node is adjusted. If the other NUMA nodes already reserve more
-    than the total, the entire reservation moves to the first NUMA node.
+    Amounts that already add up are kept. Otherwise, memory is split evenly across the listed NUMA
+    nodes, and hugepages go to the first one.
     """
-    first_node = min((item.numa_node for item in reserved_memory), default=0)
+    nodes = sorted({item.numa_node for item in reserved_memory}) or [0]
     limits: dict[int, dict[str, str]] = {}
     for resource, total in reservation.items():
         sizes = {
             item.numa_node: item.limits[resource].value
             for item in reserved_memory
-            if item.numa_node != first_node and resource in item.limits
+            if resource in item.limits
         }
-        if sum(sizes.values()) > total.value:
-            sizes = {}
-        if remainder := total.value - sum(sizes.values()):
-            sizes[first_node] = remainder
+        if sum(sizes.values()) != total.value:
+            recipients = nodes if resource == _MEMORY else nodes[:1]
+            sizes = split_evenly(total.value, dict.fromkeys(recipients, total.value))
         for node, size in sizes.items():
-            limits.setdefault(node, {})[resource] = str(bytes_quantity(size))
+            if size:
+                limits.setdefault(node, {})[resource] = str(bytes_quantity(size))
     return _entries(limits)
 
 

@@ -29,13 +29,16 @@ from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint
 from memqos.memory_manager.config import MemoryManagerConfig
 from memqos.memory_manager.iomem import ImageStatus, KernelImage
 from memqos.memory_manager.machine import Machine, NUMANode, default_state
+from memqos.memory_manager.other_managers import CPU_CHECKPOINT
 from memqos.memory_manager.reasons import ConfigRejection, Reason
 from memqos.memory_manager.reboot.history import Boot
 from memqos.memory_manager.remediation.advice import (
+    MEMORY_CHECKPOINT,
     Action,
     Remedy,
     advise,
     advise_failure,
+    complete_remedy,
     reset_needs_drain,
 )
 from memqos.memory_manager.remediation.config_fixes import repair_config
@@ -584,21 +587,10 @@ def prepare_reboot(
         if _remedy_key(step) in map(_remedy_key, steps):  # repeating it does not help
             break
         steps.append(step)
-        if step.action is Action.REBASELINE and not step.at_every_boot:
-            repaired = rebaseline(evolve(inputs, drift_tolerance=step.tolerance))
-            inputs = evolve(inputs, checkpoint=repaired.checkpoint)
-        elif step.action is Action.REBASELINE:
-            rebaselined = True
-        elif step.action is Action.RESET and step.state_file is not None:
-            inputs = evolve(inputs, cpu_checkpoint=None)
-        elif step.action is Action.RESET:
-            inputs = inputs.with_new_checkpoint()
-        elif step.action is Action.CONFIGURE and inputs.config is not None:
-            config = inputs.config.with_fields(step.fields)
-            inputs = evolve(inputs, config=config, feature_gates={}, drift_tolerance=None)
-            inputs = inputs.with_new_checkpoint() if inputs.checkpoint is None else inputs
-        else:
+        if step.action in (Action.NONE, Action.INVESTIGATE):
             break
+        inputs = _after(step, inputs)
+        rebaselined = rebaselined or step.at_every_boot
         try:
             forecast = forecast_reboot(
                 inputs, boots, next_image_bytes=next_image_bytes, rebaselined=rebaselined
@@ -608,18 +600,33 @@ def prepare_reboot(
     return tuple(_without_redundancy(steps))
 
 
+def _after(remedy: Remedy, inputs: ValidationInput) -> ValidationInput:
+    """Simulate the steps of a remedy."""
+    if remedy.fields and inputs.config is not None:
+        config = inputs.config.with_fields(remedy.fields)
+        inputs = evolve(inputs, config=config, feature_gates={}, drift_tolerance=None)
+    if CPU_CHECKPOINT in remedy.state_files:
+        inputs = evolve(inputs, cpu_checkpoint=None)
+    if MEMORY_CHECKPOINT in remedy.state_files or (remedy.fields and inputs.checkpoint is None):
+        return inputs.with_new_checkpoint()
+    if remedy.action is Action.REBASELINE and not remedy.at_every_boot:
+        repaired = rebaseline(evolve(inputs, drift_tolerance=remedy.tolerance))
+        return evolve(inputs, checkpoint=repaired.checkpoint)
+    return inputs
+
+
 def _without_redundancy(remedies: Sequence[Remedy]) -> Iterator[Remedy]:
     """Drop one-time re-baselines if another remedy resets the Memory Manager checkpoint."""
-    resets = any(item.action is Action.RESET and item.state_file is None for item in remedies)
+    resets = any(MEMORY_CHECKPOINT in item.state_files for item in remedies)
     for remedy in remedies:
         if remedy.action is not Action.REBASELINE or remedy.at_every_boot:
             yield remedy
-        elif not resets:
+        elif not resets or remedy.fields or remedy.state_files:
             yield evolve(remedy, suggests_boot_unit=False)
 
 
 def _remedy_key(remedy: Remedy) -> tuple[object, ...]:
-    return remedy.action, remedy.state_file, remedy.at_every_boot, set(remedy.fields)
+    return remedy.action, remedy.state_files, remedy.at_every_boot, set(remedy.fields)
 
 
 def _next_step(inputs: ValidationInput, forecast: Forecast) -> Remedy:
@@ -635,4 +642,4 @@ def _next_step(inputs: ValidationInput, forecast: Forecast) -> Remedy:
     if remedy.action is Action.REBASELINE and worst.advice.action is Action.RESET:
         # The present drift and that of the next boot may each fit the tolerance, avoiding a drain.
         return remedy
-    return worst.advice
+    return complete_remedy(inputs, worst.advice) if worst.advice.fields else worst.advice

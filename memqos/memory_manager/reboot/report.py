@@ -10,6 +10,7 @@ from attrs import evolve, field, frozen
 from memqos._util import sentence
 from memqos.findings import Finding, Note, Report, group_notes
 from memqos.memory_manager import rules
+from memqos.memory_manager.other_managers import CPU_CHECKPOINT
 from memqos.memory_manager.reboot.forecast import Forecast, Placement, RebootOutcome
 from memqos.memory_manager.remediation.advice import Remedy
 from memqos.memory_manager.remediation.steps import NodeAccess
@@ -120,15 +121,16 @@ def _findings(node: NodeForecast) -> Iterator[Finding]:
     )
     if not node.steps:
         yield finding
-    # The first remedies correct the current failures, in this order.
+    # The first remedy corrects all current failures.
     decision = forecast.decision
-    failures = (*decision.other_failures, *decision.memory_failures[:1])
-    rejected = (failure.setting for failure in failures)
+    failures = (*decision.other_failures, *decision.memory_failures)
+    rejected = (failure.setting for failure in failures[:1])
     # The message of a current failure already contains the explanation of such a remedy.
     is_explained = not forecast.placements and bool(decision.other_failures or decision.excess)
     for remedy in node.steps:
         setting = next(rejected, None) or next(iter(remedy.fields), None)
-        location = None if setting else context.state_location(remedy.state_file)
+        state_file = CPU_CHECKPOINT if CPU_CHECKPOINT in remedy.state_files else None
+        location = None if setting else context.state_location(state_file)
         located = evolve(finding, setting=setting, location=location)
         # The explanation of a re-baseline at every boot only repeats the advice.
         explains = not (is_explained or remedy.at_every_boot)

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 
-from attrs import evolve, field, frozen
+from attrs import Factory, evolve, field, frozen
 
-from memqos._util import StrEnum
+from memqos._util import StrEnum, sentence
 from memqos.errors import require_type
 from memqos.findings import Finding
 from memqos.kubelet.edits import edited_fields
@@ -28,7 +28,6 @@ from memqos.memory_manager.reasons import (
     Verdict,
 )
 from memqos.memory_manager.remediation.config_fixes import (
-    describe_side_effects,
     explain_reservation,
     loses_pinning,
     repair_config,
@@ -48,9 +47,13 @@ from memqos.quantity import (
 from memqos.results import AdviceType
 
 
+MEMORY_CHECKPOINT = "memory_manager_state"
+# Correcting one setting can reveal an error in another.
+_MAX_CORRECTIONS = 10
 # Kernel images reach about 130Mi. A much larger tolerance could hide failed memory.
 _MAX_TOLERANCE_BYTES = 256 * 1024 * 1024
 
+_STILL_FAILS = "Do not restart kubelet yet, because it would still fail."
 _CONFIG_ERRORS = (*POLICY_ERRORS, *RESERVATION_ERRORS, *OPTION_ERRORS, Reason.CONFIG_INVALID)
 _ASSIGNMENTS = (
     Reason.ASSIGNMENT_COUNT_DIFFERS,
@@ -90,6 +93,10 @@ class WhatIf:
     reason: Reason
 
 
+def _usual_state_files(remedy: Remedy) -> tuple[str, ...]:
+    return (MEMORY_CHECKPOINT,) if remedy.action is Action.RESET else ()
+
+
 @frozen(kw_only=True)
 class Remedy:
     """A diagnosis and its recommended action. `plan_steps` expands it into steps.
@@ -97,13 +104,13 @@ class Remedy:
     Attributes:
         action: The kind of remedy.
         explanation: The cause, as far as it is known.
-        fields: For `CONFIGURE` and `RESET`, the KubeletConfiguration fields and their new values.
+        fields: The KubeletConfiguration fields to change, and their new values.
         what_if: The verdicts for ``off``, ``auto`` and the smallest sufficient tolerance. A
             tolerance is omitted if it is unknown or unsafely large.
         type: Whether the action is a fix or a workaround.
         side_effects: Other consequences, one sentence each.
-        needs_drain: For `RESET`, whether the node must be drained first.
-        state_file: For `RESET`, the name of the file to reset. None means
+        needs_drain: Whether the node must be drained before `state_files` are moved.
+        state_files: The names of the files to move aside. For `RESET`, the default is
             ``memory_manager_state``.
         tolerance: For `REBASELINE`, the tolerance to use if the automatic one is too small.
         at_every_boot: For `REBASELINE`, whether to re-baseline before each start of kubelet
@@ -120,7 +127,7 @@ class Remedy:
     type: AdviceType = AdviceType.FIX
     side_effects: tuple[str, ...] = ()
     needs_drain: bool = True
-    state_file: str | None = None
+    state_files: tuple[str, ...] = Factory(_usual_state_files, takes_self=True)
     tolerance: str | None = None
     at_every_boot: bool = False
     suggests_boot_unit: bool = True
@@ -155,52 +162,75 @@ def advise(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     remedy = _choose_remedy(inputs, decision)
     if remedy.action is Action.NONE and decision.other_failures:
         remedy = advise_failure(inputs, decision.other_failures[0])
-    elif remedy.fields:
-        remedy = evolve(remedy, side_effects=describe_side_effects(inputs, remedy.fields))
-    else:
-        remedy = _also_fix(remedy, decision.other_failures)
+    elif remedy.fields or decision.other_failures:
+        remedy = complete_remedy(inputs, remedy)
     return evolve(remedy, what_if=_try_tolerances(inputs))
 
 
-def advise_with_excess(inputs: ValidationInput, first_start: ValidationResult) -> Remedy:
+def advise_with_excess(inputs: ValidationInput) -> Remedy:
     """Recommend a remedy for a rejected checkpoint on a node that also reserves too much memory.
 
     The remedy is the one that the checkpoint needs once the reservations are corrected. A reset
     includes the correction, because kubelet records ``reservedMemory`` in the new checkpoint
     before it compares the reservations with the node's capacity.
-
-    Args:
-        inputs: The node that was validated.
-        first_start: The result of `hidden_excess` for those inputs.
     """
     fields = repair_config(inputs)
     corrected = _with_fields(inputs, fields)
-    decision = evaluate(corrected)
-    remedy = _choose_remedy(corrected, decision)
+    remedy = _choose_remedy(corrected, evaluate(corrected))
     if remedy.action is Action.NONE:
         explanation = "the checkpoint matches this machine once the reservations are corrected"
         remedy = Remedy(action=Action.CONFIGURE, explanation=explanation)
-    if remedy.action is Action.CONFIGURE:
-        fields = {**fields, **remedy.fields}
-        remedy = evolve(remedy, fields=fields, side_effects=describe_side_effects(inputs, fields))
-    elif remedy.action is Action.RESET and fields:
-        effects = (*describe_changes(fields), *remedy.side_effects)
-        remedy = evolve(remedy, fields=fields, side_effects=effects)
-        if _records_other_reservation(corrected):
-            explanation = "the checkpoint does not match the corrected reservedMemory either"
-            remedy = evolve(remedy, explanation=explanation)
-    else:
-        remedy = _also_fix(remedy, first_start.memory_failures)
-    return evolve(_also_fix(remedy, decision.other_failures), what_if=_try_tolerances(inputs))
+    elif remedy.action is Action.RESET and fields and _records_other_reservation(corrected):
+        explanation = "the checkpoint does not match the corrected reservedMemory either"
+        remedy = evolve(remedy, explanation=explanation)
+    remedy = complete_remedy(inputs, evolve(remedy, fields={**fields, **remedy.fields}))
+    return evolve(remedy, what_if=_try_tolerances(inputs))
 
 
-def _also_fix(remedy: Remedy, failures: Sequence[Finding]) -> Remedy:
-    """Warn that a change to the checkpoint does not correct the other failures."""
-    if not failures or remedy.action not in (Action.RESET, Action.REBASELINE):
+def complete_remedy(inputs: ValidationInput, remedy: Remedy) -> Remedy:
+    """Extend a remedy with everything else that kubelet needs before it can start.
+
+    A corrected setting can expose another error, or a mismatch with a state file. A restart with
+    only part of the fix would stop a kubelet that is still running.
+    """
+    if remedy.action in (Action.NONE, Action.INVESTIGATE):
         return remedy
-    checks = " and ".join(failure.code for failure in failures)
-    caution = f"Also fix {checks} before you start kubelet, or it will still fail."
-    return evolve(remedy, side_effects=(*remedy.side_effects, caution))
+    fields, effects = dict(remedy.fields), list(remedy.side_effects)
+    for _ in range(_MAX_CORRECTIONS):
+        remaining = _remaining_remedies(_with_fields(inputs, fields))
+        correction = next(
+            (item for item in remaining if {**fields, **item.fields} != fields), None
+        )
+        if correction is None:
+            break
+        fields.update(correction.fields)
+        effects += correction.side_effects
+    resets = [item for item in remaining if item.action is Action.RESET]
+    rebaselines = [item for item in remaining if item.action is Action.REBASELINE]
+    unresolved = [item for item in remaining if item not in (*resets, *rebaselines)]
+    if rebaselines or resets:
+        first = (rebaselines or resets)[0]
+        remedy = evolve(remedy, action=first.action, tolerance=first.tolerance)
+    elif unresolved:
+        needs_recheck = any(item.needs_recheck for item in unresolved)
+        remedy = evolve(remedy, action=Action.INVESTIGATE, needs_recheck=needs_recheck)
+    effects += (effect for item in resets for effect in item.side_effects)
+    effects += (f"{_STILL_FAILS} {sentence(item.explanation)}" for item in unresolved)
+    return evolve(
+        remedy,
+        fields=fields,
+        state_files=tuple(name for item in resets for name in item.state_files),
+        needs_drain=any(item.needs_drain for item in resets),
+        side_effects=tuple(dict.fromkeys((*describe_changes(fields), *effects))),
+    )
+
+
+def _remaining_remedies(inputs: ValidationInput) -> list[Remedy]:
+    """Return a remedy for each failed check, without regard to the other checks."""
+    decision = evaluate(inputs)
+    remedies = [_choose_remedy(inputs, decision)]
+    remedies += (_resolve_failure(inputs, failure) for failure in decision.other_failures)
+    return [remedy for remedy in remedies if remedy.action is not Action.NONE]
 
 
 def advise_failure(inputs: ValidationInput, failure: Finding) -> Remedy:
@@ -214,8 +244,13 @@ def advise_failure(inputs: ValidationInput, failure: Finding) -> Remedy:
 
     Returns:
         A configuration change if one fixes the failure, otherwise a reset of
-        ``cpu_manager_state``. A reset is never advised if inputs are missing.
+        ``cpu_manager_state``, extended by `complete_remedy`. A reset is never advised if inputs
+        are missing.
     """
+    return complete_remedy(inputs, _resolve_failure(inputs, failure))
+
+
+def _resolve_failure(inputs: ValidationInput, failure: Finding) -> Remedy:
     fields, effects = edited_fields(failure.advice), failure.advice.side_effects
     if not fields:
         action = Action.INVESTIGATE if inputs.missing_inputs else Action.RESET
@@ -224,13 +259,13 @@ def advise_failure(inputs: ValidationInput, failure: Finding) -> Remedy:
             explanation=failure.message,
             side_effects=effects,
             needs_drain=reset_needs_drain(inputs, CPU_CHECKPOINT),
-            state_file=CPU_CHECKPOINT,
+            state_files=(CPU_CHECKPOINT,),
         )
     return Remedy(
         action=Action.CONFIGURE,
         explanation=failure.message,
         fields=fields,
-        side_effects=tuple(dict.fromkeys((*effects, *describe_side_effects(inputs, fields)))),
+        side_effects=effects,
     )
 
 
@@ -330,7 +365,10 @@ def _with_tolerance(inputs: ValidationInput, option: str) -> ValidationResult:
 
 
 def _with_fields(inputs: ValidationInput, fields: Mapping[str, object]) -> ValidationInput:
-    return evolve(inputs, config=inputs.config and inputs.config.with_fields(fields))
+    if inputs.config is None or not fields:
+        return inputs
+    gates = {} if "featureGates" in fields else inputs.feature_gates
+    return evolve(inputs, config=inputs.config.with_fields(fields), feature_gates=gates)
 
 
 def _records_other_reservation(inputs: ValidationInput) -> bool:

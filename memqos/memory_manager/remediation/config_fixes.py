@@ -10,14 +10,12 @@ from attrs import evolve
 from memqos.kubelet.config import (
     MEMORY_AVAILABLE,
     KubeletConfig,
-    MemoryReservation,
     eviction_threshold_bytes,
     smaller_reservations,
 )
 from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.reservations import reserved_hugepages, without_reservation
 from memqos.kubelet.validation import validate_config
-from memqos.kubelet.validation.error import describe_changes
 from memqos.kubelet.validation.memory_manager import memory_manager_errors, whole_reservations
 from memqos.kubelet.validation.policy_options import repair_options
 from memqos.memory_manager.config import (
@@ -26,8 +24,9 @@ from memqos.memory_manager.config import (
     recorded_reservations,
     settings_from_config,
 )
-from memqos.memory_manager.machine import Machine, SystemReserved
+from memqos.memory_manager.machine import Machine
 from memqos.memory_manager.reasons import ConfigRejection, Reason
+from memqos.memory_manager.remediation.numa_split import image_headroom, split_reservation
 from memqos.memory_manager.state import MEMORY
 from memqos.memory_manager.validate import ValidationInput, evaluate
 from memqos.quantity import bytes_quantity
@@ -43,23 +42,6 @@ _VALIDATION_STAGES = 3
 def loses_pinning(inputs: ValidationInput, policy: str) -> bool:
     """Return whether switching to `policy` disables NUMA pinning."""
     return inputs.content.policy_name == "Static" and policy != "Static"
-
-
-def describe_side_effects(
-    inputs: ValidationInput, fields: Mapping[str, object]
-) -> tuple[str, ...]:
-    """Describe the side effects of setting `fields`, including any remaining failure."""
-    if inputs.config is None:
-        return ()
-    effects = list(describe_changes(fields))
-    gates = {} if "featureGates" in fields else inputs.feature_gates
-    fixed = evolve(inputs, config=inputs.config.with_fields(fields), feature_gates=gates)
-    if failures := evaluate(fixed).failure_codes:
-        effects.append(
-            f"kubelet will still fail, with {' and '.join(failures)}. Apply this change, then "
-            "run this check again for the next step."
-        )
-    return tuple(effects)
 
 
 def repair_config(inputs: ValidationInput) -> dict[str, object]:
@@ -176,69 +158,10 @@ def _fix_hugepages(inputs: ValidationInput, config: KubeletConfig) -> KubeletCon
     return config
 
 
-def build_reserved_memory(
-    config: KubeletConfig, machine: Machine, memory: Mapping[int, int], recorded: SystemReserved
-) -> tuple[MemoryReservation, ...]:
-    """Build the ``reservedMemory`` entries for regular memory and hugepages.
-
-    `memory` gives the bytes to reserve on each NUMA node. Hugepages are split across the NUMA
-    nodes as in the checkpoint (`recorded`), or else as in `config`. If neither split adds up to
-    the required total, the NUMA nodes are filled in order.
-    """
-    configured = configured_reservations(config)
-    shares = {MEMORY: memory}
-    for resource, total in node_reservation(config, machine).items():
-        if resource != MEMORY:
-            shares[resource] = _place_hugepages(
-                resource, total.value, machine, recorded, configured
-            )
-    reservations = []
-    for node in machine.nodes:
-        amounts = {resource: share.get(node.id, 0) for resource, share in shares.items()}
-        limits = {resource: bytes_quantity(size) for resource, size in amounts.items() if size}
-        if limits:
-            reservations.append(MemoryReservation(node.id, limits))
-    return tuple(reservations)
-
-
-def configured_reservations(config: KubeletConfig) -> SystemReserved:
-    """Return ``reservedMemory`` in bytes, keyed by NUMA node ID and then by resource name."""
-    reserved: dict[int, dict[str, int]] = {}
-    for item in config.reserved_memory:
-        for resource, quantity in item.limits.items():
-            reserved.setdefault(item.numa_node, {})[resource] = quantity.value
-    return reserved
-
-
-def _place_hugepages(
-    resource: str, total: int, machine: Machine, *preferred: SystemReserved
-) -> dict[int, int]:
-    """Distribute a hugepage reservation across the NUMA nodes.
-
-    Use the first `preferred` distribution that adds up to `total`. If there is none, fill the
-    nodes in order.
-    """
-    for reserved in preferred:
-        shares = {node.id: reserved.get(node.id, {}).get(resource, 0) for node in machine.nodes}
-        if sum(shares.values()) == total:
-            return shares
-    shares = {}
-    for node in machine.nodes:
-        remaining = total - sum(shares.values())
-        if node.hugepages is None:
-            shares[node.id] = remaining
-        else:
-            sizes = {size.resource: size.total_bytes for size in node.hugepages}
-            shares[node.id] = min(remaining, sizes.get(resource, 0))
-    return shares
-
-
 def _fix_reserved_memory(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
-    """Adjust ``reservedMemory`` to the sum that Node Allocatable requires.
-
-    Use the amounts in the checkpoint if they have the required sum, because they keep the
-    checkpoint valid. Otherwise, change one NUMA node's amount to reach that sum.
-    """
+    """Adjust ``reservedMemory`` to the sum that Node Allocatable requires, if that is known."""
+    if config.unknown_reservations:
+        return config
     if config.memory_manager_policy != "Static" or not inputs.machine.nodes:
         settings = settings_from_config(
             config, inputs.machine, minor_version=inputs.minor_version, kep_6232=True
@@ -247,42 +170,8 @@ def _fix_reserved_memory(inputs: ValidationInput, config: KubeletConfig) -> Kube
     if config.has_relative_threshold and not inputs.machine_known:
         error = next(memory_manager_errors(config, None), None)
         return config.with_fields(edited_fields(error.advice)) if error else config
-    nodes = [node.id for node in inputs.machine.nodes]
-    required = node_reservation(config, inputs.machine)[MEMORY].value
-    shares = dict.fromkeys(nodes, 0)
-    for item in config.reserved_memory:
-        if item.numa_node in shares and MEMORY in item.limits:
-            shares[item.numa_node] += max(0, item.limits[MEMORY].value)
-    threshold = config.memory_available or ""
-    if config.has_relative_threshold:  # a percentage changes with MemTotal at each boot
-        absolute = eviction_threshold_bytes(threshold, inputs.machine.capacity_bytes)
-        difference = sum(shares.values()) - required
-        if abs(difference) <= required // 100 and absolute + difference > 0:
-            absolute = absolute + difference
-            required = required + difference
-        eviction = {
-            **(config.eviction_hard or {}),
-            MEMORY_AVAILABLE: str(bytes_quantity(absolute)),
-        }
-        config = evolve(config, eviction_hard=eviction)
-    recorded = {
-        node: amounts.get(MEMORY, 0)
-        for node, amounts in recorded_reservations(inputs.loaded).items()
-    }
-    if recorded.keys() == shares.keys() and sum(recorded.values()) == required:
-        shares = recorded
-    difference = required - sum(shares.values())
-    if difference:
-        adjusted_node = next((node for node in nodes if shares[node] + difference > 0), None)
-        if adjusted_node is None:
-            shares = dict.fromkeys(nodes, 0)
-            adjusted_node = nodes[0]
-            difference = required
-        shares[adjusted_node] += difference
-    reserved = build_reserved_memory(
-        config, inputs.machine, shares, recorded_reservations(inputs.loaded)
-    )
-    return evolve(config, reserved_memory=reserved)
+    recorded = recorded_reservations(inputs.loaded)
+    return split_reservation(config, inputs.machine, recorded, image_headroom(inputs.kernel_image))
 
 
 def explain_reservation(config: KubeletConfig, machine: Machine) -> str:

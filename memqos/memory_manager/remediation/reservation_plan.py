@@ -11,16 +11,19 @@ from memqos.errors import InputError, require_type
 from memqos.findings import Finding, Note, Report
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.edits import edited_fields
+from memqos.kubelet.reservations import unknown_total
 from memqos.kubelet.validation import validate_config
 from memqos.memory_manager import rules
 from memqos.memory_manager.admission import Admission, admit_container
 from memqos.memory_manager.allocation import Allocation, summarize_allocation
 from memqos.memory_manager.checkpoint.loader import LoadFailure
-from memqos.memory_manager.config import placeholder_machine
+from memqos.memory_manager.config import placeholder_machine, recorded_reservations
 from memqos.memory_manager.reasons import Reason
 from memqos.memory_manager.remediation.advice import Remedy
+from memqos.memory_manager.remediation.numa_split import image_headroom
 from memqos.memory_manager.remediation.reserved_memory import (
     Reservation,
+    changed_fields,
     keep_reservation,
     reserve_memory,
 )
@@ -48,6 +51,10 @@ _NO_CONFIG = Note(
 _NOT_STATIC = "memoryManagerPolicy is {}: kubelet uses reservedMemory only with Static"
 _NO_HUGEPAGES = Note(
     "the machine's hugepages are unknown; any hugepages reduce the memory left for pods"
+)
+_NO_CHECKPOINT = Note(
+    "kubelet refuses a checkpoint from another policy; run memqos validate-checkpoint on the "
+    "node before you restart kubelet"
 )
 _STALE = Note("kubelet will fail at its next start; run memqos validate-checkpoint")
 
@@ -130,9 +137,13 @@ def plan_reservation(
 
     Raises:
         InputError: An amount or a NUMA node is invalid, or the checkpoint cannot be loaded.
-        MissingInputError: The answer depends on the unknown machine.
+        MissingInputError: The answer depends on the unknown machine, or on a reservation that
+            the configuration does not show.
     """
     require_type(inputs, ValidationInput, "inputs")
+    config = inputs.config or KubeletConfig()
+    if error := unknown_total(config.with_fields(changed_fields(config, reservations or {}))):
+        raise error
     has_sizes = inputs.machine_known or bool(inputs.stored_state)
     if not has_sizes:
         inputs = _without_sizes(inputs, reservations or {}, numa_nodes, has_pod=bool(requests))
@@ -141,10 +152,11 @@ def plan_reservation(
         reservation = keep_reservation(inputs)
     if reservation is None:
         reservation = reserve_memory(
-            inputs.config or KubeletConfig(),
+            config,
             inputs.machine,
             reservations=reservations or {},
-            image_bytes=inputs.kernel_image.size_bytes if inputs.kernel_image else None,
+            recorded=recorded_reservations(inputs.loaded),
+            image_bytes=image_headroom(inputs.kernel_image),
             numa_nodes=numa_nodes,
             minor_version=inputs.minor_version,
         )
@@ -236,6 +248,8 @@ def _notes(inputs: ValidationInput, reservation: Reservation) -> Iterator[Note]:
         yield _NO_CONFIG
     elif config.memory_manager_policy != "Static":
         yield Note(_NOT_STATIC.format(config.memory_manager_policy))
+    elif inputs.checkpoint is None and not config.reserved_memory:
+        yield _NO_CHECKPOINT
     if not inputs.machine_known and not inputs.stored_state:
         return
     if inputs.kernel_image is None or inputs.kernel_image.size_bytes is None:

@@ -9,29 +9,32 @@ from typing import Any
 from attrs import evolve, frozen
 
 from memqos.errors import InputError
-from memqos.kubelet.config import MEMORY_AVAILABLE, KubeletConfig, eviction_threshold_bytes
+from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.merge import DEFAULT_EVICTION_HARD
 from memqos.kubelet.validation.allocatable import reservation_errors
-from memqos.memory_manager.checkpoint.loader import LoadFailure
-from memqos.memory_manager.config import excess_reservation, node_reservation
-from memqos.memory_manager.machine import Machine, NUMANode, SystemReserved, default_state
+from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
+from memqos.memory_manager.config import (
+    excess_reservation,
+    node_reservation,
+    recorded_reservations,
+)
+from memqos.memory_manager.machine import Machine, SystemReserved, default_state
 from memqos.memory_manager.reasons import ConfigRejection, Reason
 from memqos.memory_manager.remediation.advice import Action, Remedy, reset_needs_drain
-from memqos.memory_manager.remediation.config_fixes import (
-    build_reserved_memory,
+from memqos.memory_manager.remediation.config_fixes import explain_reservation
+from memqos.memory_manager.remediation.numa_split import (
+    DEFAULT_IMAGE_BYTES,
     configured_reservations,
-    explain_reservation,
+    image_headroom,
+    regular_memory,
+    reservable_memory,
+    split_reservation,
 )
 from memqos.memory_manager.state import MEMORY, CheckpointContent
 from memqos.memory_manager.validate import ValidationInput, evaluate
-from memqos.quantity import bytes_quantity, format_bytes
+from memqos.quantity import format_bytes
 from memqos.results import MissingInput, SkippedCheck
 from memqos.versions import DEFAULT_KUBELET
-
-
-# The headroom for a kernel image of unknown size. Few kernels are larger.
-_DEFAULT_IMAGE_BYTES = 128 * 1024 * 1024
-_MIB = 1024 * 1024
 
 
 @frozen
@@ -75,23 +78,37 @@ class Reservation:
     state: CheckpointContent
     skipped: tuple[SkippedCheck, ...] = ()
 
-    def changes(self, config: KubeletConfig) -> bool:
-        """Return whether any NUMA node's reservation differs from that in `config`."""
-        return configured_reservations(config) != configured_reservations(self.config)
-
     def rollout(self, inputs: ValidationInput) -> Remedy | None:
         """Return the remedy that resets the checkpoint, or None if no reset is needed."""
         current = inputs.config
-        if current is None or current.memory_manager_policy != "Static" or self.refusal:
+        if current is None or current.memory_manager_policy != "Static":
             return None
-        if not self.fields or not current.reserved_memory or not self.changes(current):
+        if self.refusal or not self.fields:
+            return None
+        proposed = configured_reservations(self.config)
+        if isinstance(inputs.loaded, LoadedCheckpoint):
+            is_changed = _amounts(recorded_reservations(inputs.loaded)) != _amounts(proposed)
+        else:  # kubelet may have run with the current configuration
+            is_changed = configured_reservations(current) not in ({}, proposed)
+        if not is_changed:
             return None
         return Remedy(
             action=Action.RESET,
-            explanation="kubelet refuses a checkpoint written with a different reservedMemory",
+            explanation="kubelet refuses a checkpoint written with a different policy or "
+            "reservedMemory",
             fields=self.fields,
             needs_drain=reset_needs_drain(inputs),
         )
+
+
+def _amounts(reserved: SystemReserved) -> set[tuple[int, str, int]]:
+    """List the reserved amounts, without the zeros that only a checkpoint has."""
+    return {
+        (node, resource, size)
+        for node, sizes in reserved.items()
+        for resource, size in sizes.items()
+        if size
+    }
 
 
 def reserve_memory(
@@ -99,7 +116,8 @@ def reserve_memory(
     machine: Machine,
     *,
     reservations: Mapping[str, Mapping[str, str]] = MappingProxyType({}),
-    image_bytes: int | None = None,
+    recorded: SystemReserved = MappingProxyType({}),
+    image_bytes: int = DEFAULT_IMAGE_BYTES,
     numa_nodes: Collection[int] = (),
     minor_version: int = DEFAULT_KUBELET,
 ) -> Reservation:
@@ -107,8 +125,8 @@ def reserve_memory(
 
     Even shares let all machines of a node group use one configuration. A percentage eviction
     threshold becomes an absolute one, because a percentage varies with MemTotal and the
-    ``reservedMemory`` total must be exact at every boot. A configured split that is already valid
-    is kept, because changing it requires a drain.
+    ``reservedMemory`` total must be exact at every boot. A recorded or configured split that is
+    already valid is kept, because changing it requires a drain.
 
     Source: ``validateReservedMemory`` in kubelet's ``memory_manager.go``.
 
@@ -116,6 +134,7 @@ def reserve_memory(
         config: The source of ``systemReserved``, ``kubeReserved`` and ``evictionHard``.
         machine: The NUMA topology.
         reservations: Overrides for those fields, such as ``{"kubeReserved": {"memory": "1Gi"}}``.
+        recorded: The reservations in the checkpoint.
         image_bytes: The headroom for the kernel image on each NUMA node. Defaults to 128Mi.
         numa_nodes: The NUMA nodes to reserve on. Defaults to all nodes with CPUs.
         minor_version: The kubelet version, which determines whether hugepages can be reserved.
@@ -127,7 +146,7 @@ def reserve_memory(
     Raises:
         InputError: An amount is not a valid quantity, or a NUMA node does not exist.
 
-    >>> from memqos.kubelet.config import KubeletConfig
+    >>> from memqos.memory_manager import NUMANode
     >>> node = NUMANode(0, memory_bytes=8 << 30, hugepages=())
     >>> reserve_memory(KubeletConfig(), Machine((node,), 8 << 30)).fields["reservedMemory"]
     [{'numaNode': 0, 'limits': {'memory': '100Mi'}}]
@@ -139,34 +158,15 @@ def reserve_memory(
                 f"there is no NUMA node {numa_node}; "
                 f"the machine has only {', '.join(map(str, node_ids))}"
             )
-    image_bytes = _DEFAULT_IMAGE_BYTES if image_bytes is None else image_bytes
-    fields = _changed_fields(config, reservations)
-    config = evolve(
-        config,
-        system_reserved=fields.get("systemReserved", config.system_reserved),
-        kube_reserved=fields.get("kubeReserved", config.kube_reserved),
-        eviction_hard=fields.get("evictionHard", config.eviction_hard),
-    )
-    threshold = config.memory_available or ""
-    if threshold.endswith("%"):
-        share = eviction_threshold_bytes(threshold, machine.capacity_bytes)
-        if share:
-            amount = str(bytes_quantity(-(-share // _MIB) * _MIB))
-            eviction = {**(config.eviction_hard or {}), MEMORY_AVAILABLE: amount}
-            config = evolve(config, eviction_hard=eviction)
-            fields["evictionHard"] = eviction
-    reservation = node_reservation(config, machine).get(MEMORY)
+    fields = changed_fields(config, reservations)
+    config = config.with_fields(fields)
+    proposed = split_reservation(config, machine, recorded, image_bytes, numa_nodes)
+    if proposed.eviction_hard != config.eviction_hard:
+        fields["evictionHard"] = proposed.eviction_hard
+    fields["reservedMemory"] = [entry.document() for entry in proposed.reserved_memory]
+    reserved = configured_reservations(proposed)
+    reservation = node_reservation(proposed, machine).get(MEMORY)
     required = reservation.value if reservation else 0
-    available = {node.id: _regular_memory(node) for node in machine.nodes}
-    chosen = numa_nodes or [node.id for node in machine.nodes if node.has_cpus] or node_ids
-    headroom = {
-        node: max(0, size - image_bytes) for node, size in available.items() if node in chosen
-    }
-    current = {} if numa_nodes else _valid_shares(config, required, headroom)
-    shares = current or _distribute(required, headroom)
-    fields["reservedMemory"] = [
-        entry.document() for entry in build_reserved_memory(config, machine, shares, {})
-    ]
     refusal = None
     invalid = next(reservation_errors(config, minor_version), None)
     if invalid is not None:
@@ -175,25 +175,21 @@ def reserve_memory(
         refusal = "nothing is reserved, but the Static policy needs some memory for the system"
     elif reservation and not reservation.is_integer:
         refusal = f"{reservation} is not a whole number of bytes, which reservedMemory requires"
-    elif sum(shares.values()) < required:
+    elif sum(sizes.get(MEMORY, 0) for sizes in reserved.values()) < required:
+        headroom = reservable_memory(machine, image_bytes, numa_nodes)
         refusal = (
             f"{format_bytes(required)} must be reserved, but the NUMA nodes have "
             f"{format_bytes(sum(headroom.values()))} available "
             "after subtracting the kernel image and hugepages"
         )
     else:
-        refusal = excess_reservation(config, machine)
-    proposed = config.with_fields(fields)
-    reserved = {
-        item.numa_node: {name: quantity.value for name, quantity in item.limits.items()}
-        for item in proposed.reserved_memory
-    }
+        refusal = excess_reservation(proposed, machine)
     return Reservation(
         nodes=_node_shares(machine, reserved, image_bytes),
         image_bytes=image_bytes,
         fields=fields,
         config=proposed,
-        explanation=explain_reservation(config, machine),
+        explanation=explain_reservation(proposed, machine),
         refusal=refusal,
         state=CheckpointContent("Static", default_state(machine, reserved)),
     )
@@ -228,7 +224,7 @@ def keep_reservation(inputs: ValidationInput) -> Reservation | None:
         return None
     # A kubelet that is still running keeps using a state that its next start would reject.
     state = result.state_after or inputs.content.machine_state
-    image_bytes = (inputs.kernel_image and inputs.kernel_image.size_bytes) or _DEFAULT_IMAGE_BYTES
+    image_bytes = image_headroom(inputs.kernel_image)
     reserved = inputs.settings.system_reserved
     skipped = []
     if inputs.config is None:
@@ -249,23 +245,19 @@ def keep_reservation(inputs: ValidationInput) -> Reservation | None:
     )
 
 
-def _regular_memory(node: NUMANode) -> int:
-    return node.memory_bytes - sum(size.total_bytes for size in node.hugepages or ())
-
-
 def _node_shares(
     machine: Machine, reserved: SystemReserved, image_bytes: int
 ) -> tuple[NodeShare, ...]:
     shares = []
     for node in machine.nodes:
-        memory_bytes = _regular_memory(node)
+        memory_bytes = regular_memory(node)
         reserved_bytes = reserved.get(node.id, {}).get(MEMORY, 0)
         pods_bytes = max(0, memory_bytes - image_bytes - reserved_bytes)
         shares.append(NodeShare(node.id, memory_bytes, reserved_bytes, pods_bytes))
     return tuple(shares)
 
 
-def _changed_fields(
+def changed_fields(
     config: KubeletConfig, overrides: Mapping[str, Mapping[str, str]]
 ) -> dict[str, Any]:
     """Merge overrides into the reservation fields, and return the affected fields.
@@ -280,46 +272,3 @@ def _changed_fields(
         "evictionHard": DEFAULT_EVICTION_HARD if eviction is None else eviction,
     }
     return {name: {**fields[name], **amounts} for name, amounts in overrides.items()}
-
-
-def _valid_shares(
-    config: KubeletConfig, required: int, headroom: Mapping[int, int]
-) -> dict[int, int]:
-    """Return the bytes of memory that ``reservedMemory`` reserves on each NUMA node.
-
-    Each amount must be positive and no larger than that NUMA node's `headroom`. The amounts must
-    also add up to `required`. Otherwise, return an empty dict.
-    """
-    shares = {
-        entry.numa_node: entry.limits[MEMORY].value
-        for entry in config.reserved_memory
-        if MEMORY in entry.limits
-    }
-    fits = all(0 < size <= headroom.get(node, 0) for node, size in shares.items())
-    return shares if fits and sum(shares.values()) == required else {}
-
-
-def _distribute(required: int, headroom: Mapping[int, int]) -> dict[int, int]:
-    """Split `required` bytes evenly across the NUMA nodes, rounding down to whole MiB.
-
-    No NUMA node gets more than its `headroom`. The first node with enough headroom also gets the
-    remainder.
-    """
-    shares: dict[int, int] = {}
-    open_nodes = dict(headroom)
-    unassigned = required
-    while open_nodes:
-        even = unassigned // len(open_nodes) // _MIB * _MIB
-        small = {node: size for node, size in open_nodes.items() if size < even}
-        if not small:
-            remainder = unassigned - even * len(open_nodes)
-            recipient = next(
-                (node for node, size in open_nodes.items() if size >= even + remainder), None
-            )
-            return shares | {
-                node: even + (remainder if node == recipient else 0) for node in open_nodes
-            }
-        shares |= small
-        unassigned -= sum(small.values())
-        open_nodes = {node: size for node, size in open_nodes.items() if node not in small}
-    return shares

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from attrs import evolve, frozen
 
 from memqos.manifests.names import node_argument
-from memqos.memory_manager.remediation.advice import Action, Remedy
+from memqos.memory_manager.remediation.advice import MEMORY_CHECKPOINT, Action, Remedy
 from memqos.results import KUBELET_CONFIGURATION, Advice, AdviceType, Command, Edit, Step
 
 
@@ -80,28 +80,37 @@ def plan_steps(remedy: Remedy, node: NodeAccess) -> Advice:
         command = Command((*node.program, "validate-checkpoint", *node.arguments), needs_root=True)
         recheck = Step("Run the check on the node as root.", command)
         steps = [recheck] if remedy.needs_recheck and node.recheck_helps else []
+        if remedy.fields:
+            steps.append(_edit(remedy))
     elif remedy.action is Action.CONFIGURE:
         summary = "Correct the kubelet configuration."
         steps = [_edit(remedy), _control("restart", node)]
-    elif remedy.action is Action.RESET:
-        summary = "Let kubelet write a new state file."
-        steps = list(_reset_steps(remedy, node))
-        if remedy.needs_drain:
-            effects += _DRAIN_EFFECTS
-        else:
-            summary += " No running pod depends on it, so the node needs no drain."
     elif remedy.at_every_boot:
         summary = "Re-baseline the checkpoint before each start of kubelet."
         steps = [_install_unit(node)]
     else:
-        summary = "Re-baseline the checkpoint. Pods keep their NUMA assignments."
-        steps = [*_save_piped_input(node), _control("stop", node), _rebaseline(remedy, node)]
-        if node.local_copy is not None:
-            steps.append(Step(f"Copy {node.local_copy} to {node.checkpoint} on the node."))
-        steps.append(evolve(_control("start", node), always=True))  # even after a refusal
-        if remedy.suggests_boot_unit:
-            steps.append(_install_unit(node))
+        summary = _state_summary(remedy)
+        steps = list(_state_steps(remedy, node))
+        if _drains(remedy):
+            effects += _DRAIN_EFFECTS
     return Advice(remedy.type, summary, tuple(steps), effects)
+
+
+def _drains(remedy: Remedy) -> bool:
+    return bool(remedy.state_files) and remedy.needs_drain
+
+
+def _state_summary(remedy: Remedy) -> str:
+    sentences = ["Correct the kubelet configuration."] if remedy.fields else []
+    if remedy.action is Action.REBASELINE:
+        sentences.append("Re-baseline the checkpoint.")
+        if not _drains(remedy):
+            sentences.append("Pods keep their NUMA assignments.")
+    if remedy.state_files:
+        sentences.append("Let kubelet write a new state file.")
+        if not remedy.needs_drain:
+            sentences.append("No running pod depends on it, so the node needs no drain.")
+    return " ".join(sentences)
 
 
 def _talos_advice(remedy: Remedy, node: NodeAccess) -> Advice:
@@ -145,26 +154,38 @@ def _install_unit(node: NodeAccess) -> Step:
     )
 
 
-def _move_state_file(remedy: Remedy, node: NodeAccess) -> Command:
+def _move_state_file(name: str, node: NodeAccess) -> Step:
     path = node.checkpoint
-    if remedy.state_file:
-        path = posixpath.join(posixpath.dirname(path), remedy.state_file)
+    if name != MEMORY_CHECKPOINT:
+        path = posixpath.join(posixpath.dirname(path), name)
     if path.startswith("-"):
         path = f"./{path}"
-    return Command(("mv", path, f"{path}.old"), node.needs_root or bool(node.local_copy))
+    command = Command(("mv", path, f"{path}.old"), node.needs_root or bool(node.local_copy))
+    return Step("Move the state file aside.", command)
 
 
-def _reset_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
+def _state_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
+    """Yield the steps that change the settings and state files while kubelet is stopped."""
     name = node_argument(node.name)
-    if remedy.needs_drain:
+    is_rebaseline = remedy.action is Action.REBASELINE
+    if is_rebaseline:
+        yield from _save_piped_input(node)
+    if _drains(remedy):
         yield Step("Drain the node.", Command(("kubectl", "drain", name, *_DRAIN_OPTIONS)))
     yield _control("stop", node)
     if remedy.fields:
         yield _edit(remedy)
-    yield Step("Move the state file aside.", _move_state_file(remedy, node))
-    yield _control("start", node)
-    if remedy.needs_drain:
+    for state_file in remedy.state_files:
+        yield _move_state_file(state_file, node)
+    if is_rebaseline:
+        yield _rebaseline(remedy, node)
+        if node.local_copy is not None:
+            yield Step(f"Copy {node.local_copy} to {node.checkpoint} on the node.")
+    yield evolve(_control("start", node), always=is_rebaseline)  # even after a refusal
+    if _drains(remedy):
         yield Step("Uncordon the node.", Command(("kubectl", "uncordon", name)))
+    if is_rebaseline and remedy.suggests_boot_unit:
+        yield _install_unit(node)
 
 
 def _edit(remedy: Remedy) -> Step:

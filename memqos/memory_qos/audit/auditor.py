@@ -66,7 +66,7 @@ from memqos.memory_qos.hierarchy import (
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_audit
 from memqos.memory_qos.model import KUBEPODS, Plan
 from memqos.memory_qos.paths import Driver
-from memqos.memory_qos.plan.planner import validate_and_calculate
+from memqos.memory_qos.plan.planner import skipped_for_allocatable, validate_and_calculate
 from memqos.memory_qos.plan.resize_checks import resize_findings
 from memqos.memory_qos.protection import EffectiveProtection, effective_protection
 from memqos.results import MissingInput, MissingInputError, SkippedCheck, fix
@@ -515,10 +515,7 @@ def _skipped_checks(
     if node.is_resizing:
         yield SkippedCheck("protection-totals", MissingInput.FINISHED_RESIZE)
         yield SkippedCheck("resizing-pod-values", MissingInput.FINISHED_RESIZE)
-    if node.plan.node.capacity_bytes is None:
-        yield SkippedCheck("node-allocatable", MissingInput.NODE_CAPACITY)
-        if node.plan.config.throttles:
-            yield SkippedCheck("memory-high-without-limit", MissingInput.NODE_CAPACITY)
+    yield from skipped_for_allocatable(node.plan)
     if node.plan.node.kernel_version is None:
         yield SkippedCheck("kernel-livelock", MissingInput.KERNEL_VERSION)
     if not any(cgroup.files.get("memory.pressure") for cgroup in node.tree.cgroups):

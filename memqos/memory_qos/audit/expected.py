@@ -389,7 +389,7 @@ def _parse_cgroup(
 def _unchecked_files(role: str, files: Mapping[str, str], plan: Plan) -> Collection[str]:
     """Return the files whose expected value depends on missing node facts."""
     unchecked = set()
-    if plan.node.capacity_bytes is None:
+    if plan.allocatable.absolute is None:
         if role == KUBEPODS:
             unchecked.add("memory.max")
         # Without a limit, memory.high depends on node allocatable memory.

@@ -12,6 +12,7 @@ from memqos.findings import Finding, Note, Report
 from memqos.kubelet import rules as kubelet_rules
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.edits import redirect_to_flags
+from memqos.kubelet.reservations import unknown_total
 from memqos.kubelet.rules import SWAP_REFUSED
 from memqos.manifests import NodeFacts
 from memqos.manifests.clients import NodeInput
@@ -150,7 +151,10 @@ def _checked_plan(
         return plan
     findings = (*node_findings(plan, pods, colocated=colocated), *_check_pods(plan, pods))
     skipped = _skipped_checks(plan, pods, colocated=colocated)
-    return evolve(plan, report=Report(findings=findings, skipped=skipped))
+    is_static = config.kubelet.memory_manager_policy == "Static"
+    error = unknown_total(config.kubelet) if is_static else None
+    unchecked = [Note.from_error(error)] if error else []
+    return evolve(plan, report=Report(findings=findings, skipped=skipped, unchecked=unchecked))
 
 
 def _name_version(finding: Finding, config: MemoryQOSConfig) -> Finding:
@@ -248,10 +252,7 @@ def _skipped_checks(plan: Plan, pods: Sequence[Pod], *, colocated: bool) -> Iter
         yield SkippedCheck("other-nodes", MissingInput.NODE_NAME)
     if config.kubelet.is_partial:
         yield SkippedCheck("kubelet-startup", MissingInput.KUBELET_CONFIG)
-    if node.capacity_bytes is None:
-        yield SkippedCheck("node-allocatable", MissingInput.NODE_CAPACITY)
-        if config.throttles:
-            yield SkippedCheck("memory-high-without-limit", MissingInput.NODE_CAPACITY)
+    yield from skipped_for_allocatable(plan)
     if config.throttles and node.kernel_version is None:
         yield SkippedCheck("kernel-livelock", MissingInput.KERNEL_VERSION)
     yield from _skipped_swap_checks(config, node)
@@ -264,6 +265,17 @@ def _skipped_checks(plan: Plan, pods: Sequence[Pod], *, colocated: bool) -> Iter
     has_unbound_pods = any(not pod.node and pod.kind != "DaemonSet" for pod in pods)
     if config.protects and has_unbound_pods and not colocated:
         yield SkippedCheck("node-totals", MissingInput.POD_PLACEMENT)
+
+
+def skipped_for_allocatable(plan: Plan) -> Iterator[SkippedCheck]:
+    """Yield the checks that are skipped if node allocatable memory is unknown."""
+    if plan.allocatable.absolute is not None:
+        return
+    has_capacity = plan.node.capacity_bytes is not None
+    needs = MissingInput.RESERVATIONS if has_capacity else MissingInput.NODE_CAPACITY
+    yield SkippedCheck("node-allocatable", needs)
+    if plan.config.throttles:
+        yield SkippedCheck("memory-high-without-limit", needs)
 
 
 def _skipped_swap_checks(config: MemoryQOSConfig, node: NodeFacts) -> Iterator[SkippedCheck]:

@@ -59,7 +59,7 @@ def node_allocatable(config: MemoryQOSConfig, node: NodeFacts) -> Allocatable:
     """Calculate node allocatable memory. An invalid reservation or threshold counts as 0."""
     capacity = node.capacity_bytes
     reserved = config.system_reserved_bytes + config.kube_reserved_bytes
-    if capacity is None:
+    if capacity is None or config.kubelet.unknown_reservations:
         return Allocatable(status=None, absolute=None, kubepods_max=None)
     is_invalid = any(error.code == kubelet_rules.EVICTION_INVALID.code for error in config.errors)
     threshold = None if is_invalid else config.kubelet.memory_available

@@ -70,11 +70,6 @@ QOS_OFF: dict[str, Any] = {
     "memoryThrottlingFactor": None,
     "memoryReservationPolicy": None,
 }
-# kubelet checks these against the node's memory only after it has accepted the checkpoint.
-EXCESS: dict[str, Any] = {
-    "systemReserved": {"memory": "102300Mi"},
-    "reservedMemory": [{"numaNode": node, "limits": {"memory": "50Gi"}} for node in (0, 1)],
-}
 BOTH = {"cpu": "100m", "memory": "64Mi"}
 PODS: dict[str, list[dict[str, Any]]] = {
     "sure": [{"requests": BOTH, "limits": BOTH}],
@@ -348,7 +343,7 @@ def follow_advice(policy: str, **changes: Any) -> dict[str, Any]:
 def reset_state_files() -> dict[str, Any]:
     """Damage each state file under the default policies, then change to the Static policy.
 
-    That change also reserves too much memory, so its advice must correct the configuration too.
+    That change lacks reservedMemory, so the first answer must cover it and the state file.
     """
     CHECKPOINT.unlink()
     PODS["unpinned"] = PODS["sure"]
@@ -360,7 +355,7 @@ def reset_state_files() -> dict[str, Any]:
     for name in ("cpu_manager_state", "memory_manager_state"):
         (KUBELET / name).write_text("")
         answer[name] = follow_advice("None")
-    answer["static"] = follow_advice("Static", **EXCESS)
+    answer["static"] = follow_advice("Static", reservedMemory=None)
     return answer
 
 

@@ -1,0 +1,146 @@
+"""Split the reserved memory across the NUMA nodes. Every command proposes this split."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from attrs import evolve
+
+from memqos.kubelet.config import (
+    MEMORY_AVAILABLE,
+    KubeletConfig,
+    MemoryReservation,
+    eviction_threshold_bytes,
+)
+from memqos.kubelet.reservations import split_evenly
+from memqos.memory_manager.config import node_reservation
+from memqos.memory_manager.iomem import KernelImage
+from memqos.memory_manager.machine import Machine, NUMANode, SystemReserved
+from memqos.memory_manager.state import MEMORY
+from memqos.quantity import bytes_quantity
+
+
+_MIB = 1024 * 1024
+#: The headroom for a kernel image of unknown size. Few kernels are larger.
+DEFAULT_IMAGE_BYTES = 128 * _MIB
+
+
+def image_headroom(image: KernelImage | None) -> int:
+    """Return the bytes that each NUMA node keeps free for the kernel image."""
+    return (image and image.size_bytes) or DEFAULT_IMAGE_BYTES
+
+
+def regular_memory(node: NUMANode) -> int:
+    """Return the bytes of a NUMA node's memory that are not hugepages."""
+    return node.memory_bytes - sum(size.total_bytes for size in node.hugepages or ())
+
+
+def reservable_memory(
+    machine: Machine, image_bytes: int, numa_nodes: Collection[int] = ()
+) -> dict[int, int]:
+    """Return the bytes that can be reserved on `numa_nodes`, by default on those with CPUs."""
+    chosen = [node for node in machine.nodes if node.id in numa_nodes]
+    nodes = chosen or [node for node in machine.nodes if node.has_cpus] or machine.nodes
+    return {node.id: max(0, regular_memory(node) - image_bytes) for node in nodes}
+
+
+def split_reservation(
+    config: KubeletConfig,
+    machine: Machine,
+    recorded: SystemReserved,
+    image_bytes: int,
+    numa_nodes: Collection[int] = (),
+) -> KubeletConfig:
+    """Return the configuration with a ``reservedMemory`` that adds up to its reservations.
+
+    The split that the checkpoint records is preferred, because changing it requires a drain. Next
+    is a valid split in `config`, and then an even one. The total falls short if the NUMA nodes
+    are too small. A percentage eviction threshold becomes an absolute one.
+
+    Args:
+        config: The source of the reservations.
+        machine: The NUMA topology.
+        recorded: The reservations in the checkpoint; empty if there is none.
+        image_bytes: The headroom for the kernel image on each NUMA node.
+        numa_nodes: If given, the memory is split evenly across these NUMA nodes.
+    """
+    configured = configured_reservations(config)
+    headroom = reservable_memory(machine, image_bytes, numa_nodes)
+    existing = []
+    if recorded.keys() == {node.id for node in machine.nodes}:
+        existing.append(_memory_shares(recorded))
+    shares = _memory_shares(configured)
+    if all(0 < size <= headroom.get(node, 0) for node, size in shares.items()):
+        existing.append(shares)
+    if config.has_relative_threshold:
+        config = _with_absolute_threshold(config, machine, [sum(s.values()) for s in existing])
+    totals = {name: total.value for name, total in node_reservation(config, machine).items()}
+    required = totals.pop(MEMORY, 0)
+    kept = [shares for shares in existing if sum(shares.values()) == required and not numa_nodes]
+    split = {MEMORY: kept[0] if kept else split_evenly(required, headroom)}
+    for resource, total in totals.items():
+        split[resource] = _place_hugepages(resource, total, machine, recorded, configured)
+    entries = []
+    for node in machine.nodes:
+        amounts = {resource: sizes.get(node.id, 0) for resource, sizes in split.items()}
+        limits = {resource: bytes_quantity(size) for resource, size in amounts.items() if size}
+        if limits:
+            entries.append(MemoryReservation(node.id, limits))
+    return evolve(config, reserved_memory=tuple(entries))
+
+
+def configured_reservations(config: KubeletConfig) -> SystemReserved:
+    """Return ``reservedMemory`` in bytes, keyed by NUMA node ID and then by resource name."""
+    reserved: dict[int, dict[str, int]] = {}
+    for item in config.reserved_memory:
+        for resource, quantity in item.limits.items():
+            reserved.setdefault(item.numa_node, {})[resource] = quantity.value
+    return reserved
+
+
+def _memory_shares(reserved: SystemReserved) -> dict[int, int]:
+    return {node: amounts[MEMORY] for node, amounts in reserved.items() if MEMORY in amounts}
+
+
+def _with_absolute_threshold(
+    config: KubeletConfig, machine: Machine, existing_totals: Collection[int]
+) -> KubeletConfig:
+    """Replace a percentage, which changes with MemTotal at each boot, by an amount.
+
+    The amount keeps the first existing total that is within 1%, or is rounded up to whole MiB.
+    """
+    threshold = eviction_threshold_bytes(config.memory_available, machine.capacity_bytes)
+    if not threshold:
+        return config
+    required = node_reservation(config, machine)[MEMORY].value
+    amounts = (
+        threshold + total - required
+        for total in existing_totals
+        if abs(total - required) <= required // 100 and threshold + total > required
+    )
+    amount = bytes_quantity(next(amounts, -(-threshold // _MIB) * _MIB))
+    eviction = {**(config.eviction_hard or {}), MEMORY_AVAILABLE: str(amount)}
+    return evolve(config, eviction_hard=eviction)
+
+
+def _place_hugepages(
+    resource: str, total: int, machine: Machine, *preferred: SystemReserved
+) -> dict[int, int]:
+    """Distribute a hugepage reservation across the NUMA nodes.
+
+    Use the first `preferred` distribution that adds up to `total`. If there is none, fill the
+    nodes in order.
+    """
+    for reserved in preferred:
+        shares = {node.id: reserved.get(node.id, {}).get(resource, 0) for node in machine.nodes}
+        if sum(shares.values()) == total:
+            return shares
+    shares = {}
+    for node in machine.nodes:
+        remaining = total - sum(shares.values())
+        if node.hugepages is None:
+            shares[node.id] = remaining
+        else:
+            sizes = {size.resource: size.total_bytes for size in node.hugepages}
+            shares[node.id] = min(remaining, sizes.get(resource, 0))
+    return shares
