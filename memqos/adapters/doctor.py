@@ -97,7 +97,12 @@ def _read_cgroups(
     except MemqosError as error:
         unchecked.append(describe_error(error))
     inputs = read_audit_input(
-        host, config=config, pods=pods, kubelet_version=version, find_config=False
+        host,
+        config=config,
+        config_names=files,
+        pods=pods,
+        kubelet_version=version,
+        find_config=False,
     )
     return evolve(inputs, unchecked=(*inputs.unchecked, *unchecked))
 

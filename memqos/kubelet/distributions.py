@@ -134,6 +134,7 @@ def parse_rancher_arguments(arguments: object) -> ConfigFragment:
     files = config_paths(values)
     return ConfigFragment(
         flags=flags,
+        flags_setting="kubelet-arg",
         defaults={
             "evictionHard": {"imagefs.available": "5%", "nodefs.available": "5%"},
             "failSwapOn": False,

@@ -32,7 +32,8 @@ def locate_edits(
     """
     if config is not None and config.fields is None:
         flag_fields = [name for name in fields if flag_name(name)]
-        return _split(fields, flag_fields, "kubelet's configuration file", source)
+        place = f"{config.flags_setting} of {source}" if config.flags_setting else source
+        return _split(fields, flag_fields, "kubelet's configuration file", place)
     config = config or ConfigFragment()
     by_target: dict[str, dict[str, object]] = {}
     for name, value in fields.items():

@@ -46,6 +46,7 @@ class ConfigFragment:
     Attributes:
         fields: The KubeletConfiguration fields; None if the source has only flags.
         flags: The fields that flags set. A flag replaces an entire map or list.
+        flags_setting: The distribution's setting that holds the flags, such as ``kubelet-arg``.
         defaults: The distribution's defaults for fields that are not set otherwise.
         added_reservations: See `KubeletConfig.added_reservations`.
         notes: Assumptions made during parsing.
@@ -64,6 +65,7 @@ class ConfigFragment:
 
     fields: Mapping[str, Any] | None = None
     flags: Mapping[str, Any] = Factory(dict)
+    flags_setting: str | None = None
     defaults: Mapping[str, Any] = Factory(dict)
     added_reservations: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()

@@ -19,7 +19,12 @@ PODS = {
     "items": [{"metadata": {"name": "p", "uid": "u"}, "spec": {"containers": [POD]}}],
 }
 RESERVED = [{"numaNode": 0, "limits": {"memory": "100Mi"}}]
-CONFIG = {"memoryManagerPolicy": "Static", "reservedMemory": RESERVED}
+CONFIG = {
+    "memoryManagerPolicy": "Static",
+    "reservedMemory": RESERVED,
+    "systemReserved": {"memory": "0"},
+    "kubeReserved": {"memory": "0"},
+}
 ARGUMENTS = ["memory-manager-policy=Static", "reserved-memory=0:memory=1Gi"]
 TYPED = {"kind": "KubeletConfiguration", **CONFIG}
 MACHINE = {"version": "v1alpha1", "machine": {"type": "worker"}}

@@ -193,26 +193,24 @@ PINNED = (
 
 
 @pytest.mark.parametrize(
-    ("part", "unspecified_fields"),
+    ("part", "problem"),
     [
         (
             "/usr/bin/kubelet --config=/etc/k.yaml --memory-manager-policy=Static",
-            "reservedMemory and systemReserved and kubeReserved",
+            "does not specify reservedMemory and systemReserved and kubeReserved",
         ),
-        (OPENSHIFT, "systemReserved"),
+        (OPENSHIFT, "adds memory to systemReserved"),
     ],
 )
 def test_partial_configuration_exits_3_and_lists_missing_fields(
-    part: str, unspecified_fields: str, tmp_path: Path
+    part: str, problem: str, tmp_path: Path
 ) -> None:
     (tmp_path / "part").write_text(part)
 
     result = memqos(*PINNED, "--kubelet-config", tmp_path / "part")
 
     assert (result.code, result.out) == (3, "")
-    assert (
-        f"does not specify {unspecified_fields}, and reservedMemory does not add up" in result.err
-    )
+    assert problem in result.err
 
 
 @pytest.mark.parametrize(

@@ -110,6 +110,7 @@ def command(
     inputs = read_audit_input(
         host,
         config=read_kubelet_config(kubelet_config, validate=validate),
+        config_names=kubelet_config,
         node=node.read(),
         pods=selection.read_pods(),
         cgroup_root=cgroup_root,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 
 from attrs import evolve, frozen
 
@@ -16,13 +16,15 @@ from memqos.adapters.node.cgroups import (
     read_facts,
     read_log_names,
 )
+from memqos.adapters.node.config_files import ConfigFiles
 from memqos.adapters.node.kubelet_config import read_kubelet_config
 from memqos.adapters.node.kubelet_flags import find_root_dir
 from memqos.adapters.node.memory import locate_checkpoint, read_checkpoint
 from memqos.cgroup.tree import CgroupTree
 from memqos.errors import InputError, MemqosError
-from memqos.findings import Note, Report
+from memqos.findings import Finding, Note, Report, expand_findings
 from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.edits import edited_fields, fields_to_set_as_flags, redirect_to_flags
 from memqos.manifests.clients import NodeInput, as_node
 from memqos.manifests.node import NodeChoice, NodeFacts
 from memqos.manifests.pod import Pod
@@ -34,7 +36,7 @@ from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_audit
 from memqos.memory_qos.model import KUBEPODS
 from memqos.memory_qos.rules import CODES
-from memqos.results import MissingInput, MissingInputError
+from memqos.results import Advice, MissingInput, MissingInputError
 from memqos.suppressions import ANNOTATIONS, Suppressions, suppress_for_pods
 from memqos.versions import NEWEST_KUBELET
 
@@ -58,6 +60,7 @@ class AuditInput:
         reread: Reads the tree again.
         page_size_assumed: Whether the page size of `node` is a default.
         is_copy: Whether the files are not those of this machine.
+        config_files: The sources of `config`, or None if they are unknown.
     """
 
     tree: CgroupTree
@@ -71,6 +74,7 @@ class AuditInput:
     reread: Callable[[], CgroupTree]
     page_size_assumed: bool
     is_copy: bool
+    config_files: ConfigFiles | None
 
     def audit(
         self,
@@ -110,6 +114,7 @@ class AuditInput:
         labels = self.names.labels
         pods = self.pods or ()
         report = suppress_for_pods(audit.report, pods, CODES, suppressions, labels=labels)
+        report = evolve(report, findings=map(self._place_fix, expand_findings(report.findings)))
         notes = [*self.notes]
         if self.page_size_assumed and (self.pods is not None or shows_protection):
             notes.append(_PAGE_SIZE_ASSUMED)
@@ -117,6 +122,17 @@ class AuditInput:
             notes.append(Note("run the commands on the node that these files came from"))
         report += Report(notes=notes, unchecked=() if rollback else self.unchecked)
         return evolve(audit, report=report, labels=labels)
+
+    def _place_fix(self, finding: Finding) -> Finding:
+        """Aim a fix at the flag or file that decides the value."""
+        files = self.config_files
+        if files is None:
+            flag_fields = fields_to_set_as_flags(self.config)
+            return evolve(finding, advice=redirect_to_flags(finding.advice, flag_fields))
+        advice = None
+        if finding.prevents_startup and edited_fields(finding.advice):
+            advice = _startup_fix(finding.code, files, self.node.minor_version)
+        return evolve(finding, advice=advice or files.place_edits(finding.advice))
 
     def audit_for_metrics(self) -> Audit:
         """Run `audit` for metrics, in which an absent finding must mean that there is no problem.
@@ -135,10 +151,27 @@ class AuditInput:
         raise InputError(reason.message)
 
 
+def _startup_fix(code: str, files: ConfigFiles, minor_version: int | None) -> Advice | None:
+    """Return the fix of the startup checks, which also read the NUMA nodes and the state files."""
+    # Most nodes do not need these modules.
+    from memqos.adapters.node.checkpoint_reader import read_node_inputs  # noqa: PLC0415
+    from memqos.adapters.node.checkpoint_report import report_node  # noqa: PLC0415
+
+    try:
+        inputs = read_node_inputs(
+            files.host, kubelet_config=files.names, kubelet_version=minor_version
+        )
+        findings = report_node(inputs).report.findings
+    except MemqosError:  # the audit's own fix has a caution about the state files
+        return None
+    return next((item.advice for item in findings if item.code == code), None)
+
+
 def read_audit_input(
     root: Root = "/",
     *,
     config: KubeletConfig | None = None,
+    config_names: Sequence[str] = (),
     feature_gates: Mapping[str, bool] | None = None,
     node: NodeChoice | None = None,
     pods: tuple[Pod, ...] | None = None,
@@ -153,6 +186,7 @@ def read_audit_input(
     Args:
         root: The node's root directory or snapshot.
         config: Replaces the configuration on the node.
+        config_names: The files that `config` was read from, which fixes name.
         feature_gates: Overrides for the configuration's feature gates.
         node: Selects a Node object, and overrides the detected facts.
         pods: The running pods. Without them, the names come from kubelet's log directories.
@@ -184,6 +218,7 @@ def read_audit_input(
     facts, notes = node.resolve(detected=detected, pod_node=names.node)
     if (minor_version := known_minor_version(kubelet_version)) is not None:
         facts = evolve(facts, kubelet_version=f"v1.{minor_version}")
+    has_sources = has_node and bool(config is None or config_names or not find_config)
     if config is None and has_node and find_config:
         config = read_kubelet_config(host=host)
     if config is not None and feature_gates:
@@ -206,6 +241,9 @@ def read_audit_input(
         reread=read_tree,
         page_size_assumed=tree.page_size is None and node.page_size is None,
         is_copy=not has_node or host.root != "/",
+        config_files=ConfigFiles(host, config_names, fields_to_set_as_flags(config))
+        if has_sources
+        else None,
     )
     if tree.version != 2:  # The only finding would advise draining and rebooting this machine.
         require_node(host, inputs)

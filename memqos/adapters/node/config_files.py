@@ -14,7 +14,7 @@ from memqos.errors import MemqosError
 from memqos.findings import Finding, Location, Report
 from memqos.kubelet.edits import config_source_in_log, edited_fields, locate_edits
 from memqos.kubelet.merge import ConfigFragment
-from memqos.results import Advice, Step
+from memqos.results import KUBELET_CONFIGURATION, Advice, Step
 
 
 #: The setting to point to if a field that it requires is absent.
@@ -57,7 +57,7 @@ class ConfigFiles(NamedTuple):
 
     def _placed_steps(self, advice: Advice) -> Iterator[Step]:
         for step in advice.steps:
-            if step.edit is None:
+            if step.edit is None or step.edit.target != KUBELET_CONFIGURATION:
                 yield step
             else:
                 source, config = self._read()

@@ -124,18 +124,18 @@ def _findings(node: NodeForecast) -> Iterator[Finding]:
     # The first remedy corrects all current failures.
     decision = forecast.decision
     failures = (*decision.other_failures, *decision.memory_failures)
-    rejected = (failure.setting for failure in failures[:1])
+    rejected = next((failure.setting for failure in failures if failure.setting), None)
     # The message of a current failure already contains the explanation of such a remedy.
     is_explained = not forecast.placements and bool(decision.other_failures or decision.excess)
     for remedy in node.steps:
-        setting = next(rejected, None) or next(iter(remedy.fields), None)
+        setting = rejected or next(iter(remedy.fields), None)
         state_file = CPU_CHECKPOINT if CPU_CHECKPOINT in remedy.state_files else None
         location = None if setting else context.state_location(state_file)
         located = evolve(finding, setting=setting, location=location)
         # The explanation of a re-baseline at every boot only repeats the advice.
         explains = not (is_explained or remedy.at_every_boot)
         yield context.with_remedy(located, remedy, explains=explains)
-        finding, is_explained = evolve(finding, message=_NEXT_PROBLEM), False
+        finding, rejected, is_explained = evolve(finding, message=_NEXT_PROBLEM), None, False
 
 
 def _fleet_notes(nodes: Sequence[NodeForecast]) -> Iterator[Note]:

@@ -53,7 +53,7 @@ _MAX_CORRECTIONS = 10
 # Kernel images reach about 130Mi. A much larger tolerance could hide failed memory.
 _MAX_TOLERANCE_BYTES = 256 * 1024 * 1024
 
-_STILL_FAILS = "Do not restart kubelet yet, because it would still fail."
+_STILL_FAILS = "kubelet will still fail, so resolve this before you restart it."
 _CONFIG_ERRORS = (*POLICY_ERRORS, *RESERVATION_ERRORS, *OPTION_ERRORS, Reason.CONFIG_INVALID)
 _ASSIGNMENTS = (
     Reason.ASSIGNMENT_COUNT_DIFFERS,
@@ -214,6 +214,8 @@ def complete_remedy(inputs: ValidationInput, remedy: Remedy) -> Remedy:
     elif unresolved:
         needs_recheck = any(item.needs_recheck for item in unresolved)
         remedy = evolve(remedy, action=Action.INVESTIGATE, needs_recheck=needs_recheck)
+    else:
+        remedy = evolve(remedy, action=Action.CONFIGURE)
     effects += (effect for item in resets for effect in item.side_effects)
     effects += (f"{_STILL_FAILS} {sentence(item.explanation)}" for item in unresolved)
     return evolve(

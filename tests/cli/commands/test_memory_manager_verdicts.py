@@ -165,7 +165,7 @@ def test_other_failure_is_reported_but_allows_a_rebaseline(
     root = copy_node(case, tmp_path)
     resize(root, -1)
     assert text in other_failures(validate(root).json)[0]["message"]
-    assert "before you start kubelet" in first_fix(validate(root).json)["sideEffects"][0]
+    assert text in json.dumps(first_fix(validate(root).json)["steps"])
     result = memqos("rebaseline-checkpoint", "--root", root, "--write", "-o", "json")
     assert (result.code, result.json["written"], result.json["kubeletStarts"]) == (0, True, False)
 
@@ -184,21 +184,92 @@ def test_other_failure_is_reported_but_allows_a_rebaseline(
             {"topologyManagerPolicyOptions": {"max-allowable-numa-nodes": "4"}},
             "slow",
         ),
-        ("admission", {"systemReserved": {"memory": "2Gi"}}, "system-reserved-differs"),
+        ("admission", {"systemReserved": {"memory": "2Gi"}}, "drain evicts"),
         ("admission", {"memoryManagerPolicy": "none"}, "no longer pinned"),
         ("admission", {"systemReserved": {"memroy": "1Gi"}}, "allocatable"),
     ],
 )
-def test_configuration_fix_works_and_announces_what_follows(
+def test_configuration_fix_works_in_one_round_and_announces_its_effects(
     case: str, fields: dict[str, Any], side_effect: str, tmp_path: Path
 ) -> None:
     root = copy_node(case, tmp_path, **fields)
     advice = first_fix(validate(root).json)
     announced = " ".join(advice["sideEffects"])
-    configure(root, advice["steps"][0]["fields"])
-    after = validate(root)
+    follow(root, advice)
     assert side_effect in announced
-    assert after.code == 0 or after.json["reason"] in announced
+    assert validate(root).code == 0
+
+
+def follow(root: Path, advice: dict[str, Any]) -> None:
+    """Apply the edits and the commands for the state files to a copy of a node."""
+    for step in advice["steps"]:
+        program, *arguments = step["argv"] or [""]
+        if step["fields"]:
+            configure(root, step["fields"])
+        elif program == "mv":
+            Path(f"{root}{arguments[0]}").rename(f"{root}{arguments[1]}")
+        elif "rebaseline-checkpoint" in arguments:
+            assert memqos(*arguments).code == 0
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"reservedMemory": None},
+        {"reservedMemory": None, "systemReserved": {"memory": "3Gi"}},
+        {"reservedMemory": None, "evictionHard": {"memory.available": "2%"}},
+    ],
+)
+@pytest.mark.parametrize("recorded_policy", ["Static", "None"])
+def test_every_command_gives_the_same_fix_for_a_wrong_total(
+    recorded_policy: str, fields: dict[str, Any], tmp_path: Path
+) -> None:
+    root = copy_node("admission", tmp_path, **fields)
+    if recorded_policy == "None":
+        state = '{"policyName":"None","machineState":{},"checksum":4236770233}'
+        (root / KUBELET / "memory_manager_state").write_text(state)
+    write_files(root, {"sys/fs/cgroup/cgroup.controllers": "memory\n"})
+    write_files(root, {"sys/fs/cgroup/kubepods/memory.max": "max\n"})
+    (finding,) = validate(root).json["findings"]
+    advice = finding["advice"]
+
+    for command in ("doctor", "audit-cgroups"):
+        findings = memqos(command, "--root", root, "-o", "json").json["findings"]
+        assert [item["advice"] for item in findings if item["code"] == finding["code"]] == [advice]
+    proposal = memqos("reserve-memory", "--root", root, "-o", "json").json["advice"]
+    assert proposal["fields"] == advice["fields"]
+    assert [step["argv"] for step in proposal["steps"] if step["argv"]] == [
+        step["argv"] for step in advice["steps"] if step["argv"]
+    ]
+    follow(root, advice)
+    assert validate(root).code == 0
+
+
+def test_fix_has_no_restart_if_the_reset_that_it_needs_is_uncertain(tmp_path: Path) -> None:
+    root = copy_node("admission", tmp_path, systemReserved={"memory": "3Gi"})
+    write_files(root, {"memqos/kubelet-root-dir": f"/{KUBELET}\n"})
+    (root / "memqos/kubelet-release").unlink(missing_ok=True)
+    advice = first_fix(memqos("validate-checkpoint", "--root", root, "-o", "json").json)
+    assert advice["action"] == "look"
+    assert [list(step["fields"]) for step in advice["steps"]] == [["reservedMemory"]]
+
+
+def test_reset_of_a_copied_checkpoint_names_the_file_on_the_node(tmp_path: Path) -> None:
+    root = copy_node("admission", tmp_path, memoryManagerPolicy="None")
+    copy = shutil.copy(root / KUBELET / "memory_manager_state", tmp_path / "worker-1.json")
+    result = memqos("validate-checkpoint", copy, "--root", root, "-o", "json")
+    commands = [step["argv"] for step in first_fix(result.json)["steps"] if step["argv"]]
+    path = "/var/lib/kubelet/memory_manager_state"
+    assert ["mv", path, f"{path}.old"] in commands
+
+
+def test_fix_on_k3s_names_the_setting_that_holds_the_flags(tmp_path: Path) -> None:
+    root = copy_node("admission", tmp_path)
+    (root / KUBELET / "config.yaml").unlink()
+    arguments = ["memory-manager-policy=Static", "system-reserved=memory=1Gi"]
+    write_files(root, {"etc/rancher/k3s/config.yaml": json.dumps({"kubelet-arg": arguments})})
+    place = first_fix(validate(root).json)["place"]
+    assert place == f"kubelet-arg of {root}/etc/rancher/k3s/config.yaml"
 
 
 def test_memory_options_alone_do_not_imply_a_cpu_policy(tmp_path: Path) -> None:
@@ -657,15 +728,14 @@ def test_cgroup_v1_fails_only_if_kubelet_is_known_to_refuse_it(
     assert validate(root).code == 0
 
 
-def test_switch_to_static_cpus_adds_a_reservation_before_the_drain(tmp_path: Path) -> None:
+def test_switch_to_static_cpus_adds_a_reservation_and_resets_the_state(tmp_path: Path) -> None:
     root = copy_node("cpu-state", tmp_path, reservedSystemCPUs=None)
     state = '{"policyName":"none","defaultCpuSet":"","checksum":1353318690}'
     (root / KUBELET / "cpu_manager_state").write_text(state)
     advice = first_fix(validate(root).json)
     assert advice["fields"] == {"systemReserved": {"memory": "1Gi", "cpu": "1"}}
-    assert "will still fail" in advice["sideEffects"][-1]
-    configure(root, advice["fields"])
-    assert first_fix(validate(root).json)["action"] == "reset"
+    follow(root, advice)
+    assert validate(root).code == 0
 
 
 @pytest.mark.parametrize(
@@ -808,10 +878,9 @@ def test_drift_with_a_changed_reservation_is_repaired_without_a_drain(tmp_path: 
     configure(root, {"reservedMemory": changed})
 
     (finding,) = memqos("validate-checkpoint", root, "-o", "json").json["findings"]
-    configure(root, finding["advice"]["steps"][0]["fields"])
+    follow(root, finding["advice"])
 
-    assert finding["evidence"]["action"] == "configure"
-    assert memqos("rebaseline-checkpoint", root, "--write").code == 0
+    assert finding["evidence"]["action"] == "rebaseline"
     assert memqos("validate-checkpoint", root).code == 0
 
 

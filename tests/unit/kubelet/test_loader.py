@@ -133,7 +133,7 @@ IGNITION = {
         (UNIT, "kubelet also reads /etc/k.yaml"),
         (f"k3s server {K3S}", "no eviction threshold"),
         (f"[Service]\nExecStart=/usr/local/bin/k3s \\\n    server \\\n  {K3S}\n", "no eviction"),
-        (SCRIPT.splitlines()[-1], "EKS sets kubeReserved"),
+        (SCRIPT.splitlines()[-1], "assuming kubelet's defaults"),
     ],
 )
 def test_unit_or_launcher_yields_settings_and_assumptions(text: str, note: str) -> None:
@@ -368,9 +368,37 @@ def test_file_after_flags_is_not_treated_as_a_drop_in() -> None:
     assert (config.memory_available, config.kube_reserved) == (None, {"memory": "1Gi"})
 
 
-def test_openshift_auto_sizing_adds_a_note() -> None:
-    text = b"kind: KubeletConfig\nspec: {autoSizingReserved: true, kubeletConfig: {maxPods: 9}}"
-    assert "by node size" in " ".join(parse_fragment(text, "f").notes)
+NODE_CONFIG = "kind: NodeConfig\nspec: {kubelet: %s}"
+UNKNOWN_RESERVATIONS = [
+    (NODE_CONFIG % "{config: {maxPods: 9}}", ["kubeReserved"]),
+    (NODE_CONFIG % "{config: {kubeReserved: {cpu: '1'}}}", ["kubeReserved"]),
+    (NODE_CONFIG % "{config: {kubeReserved: {memory: 1Gi}}}", []),
+    (NODE_CONFIG % "{flags: [--kube-reserved=cpu=1]}", []),
+    (
+        NODE_CONFIG % "{config: {evictionHard: {nodefs.available: 5%}}}",
+        ["kubeReserved", "evictionHard"],
+    ),
+    ("apiVersion: node.eks.aws/v1alpha1\nkind: NodeConfig", ["kubeReserved"]),
+    ("kind: EC2NodeClass\nspec: {kubelet: {maxPods: 9}}", ["kubeReserved"]),
+    ("kind: NodePool\nspec: {template: {spec: {kubelet: {maxPods: 9}}}}", ["kubeReserved"]),
+    ("nodeGroups: [{kubeletExtraConfig: {maxPods: 9}}]", ["kubeReserved"]),
+    ("kind: EKSConfig\nspec: {kubeletExtraArgs: {cpu-manager-policy: static}}", ["kubeReserved"]),
+    ("/etc/eks/bootstrap.sh c --kubelet-extra-args --cpu-manager-policy=static", ["kubeReserved"]),
+    ("[settings.kubernetes]\nmax-pods = 9", ["kubeReserved"]),
+    ("kind: KubeletConfig\nspec: {kubeletConfig: {maxPods: 9}}", ["systemReserved"]),
+    ("kind: KubeletConfig\nspec: {kubeletConfig: {systemReserved: {memory: 1Gi}}}", []),
+    ("machine: {kubelet: {extraConfig: {maxPods: 9}}}", ["systemReserved"]),
+    ("machine: {type: worker, kubelet: {extraConfig: {maxPods: 9}}}", []),
+    ("kubelet-arg: [cpu-manager-policy=static]", []),
+    ("kind: KubeletConfiguration\nmaxPods: 9", []),
+]
+
+
+@pytest.mark.parametrize(("text", "names"), UNKNOWN_RESERVATIONS)
+def test_reservation_that_a_tool_adds_is_unknown_unless_stated(
+    text: str, names: list[str]
+) -> None:
+    assert list(parse_fragment(text.encode(), "f").parse("f").unknown_reservations) == names
 
 
 VARIABLE = "[Service]\nEnvironment=A=" + "a" * 60_000 + "\nExecStart=kubelet "

@@ -35,7 +35,7 @@ def random_config(rng: Random) -> dict[str, Any]:
     return {name: value for name, value in fields.items() if rng.random() < 0.6}
 
 
-def test_advised_configuration_needs_no_further_correction() -> None:
+def test_advised_configuration_needs_no_second_round() -> None:
     rng = Random(1)
     advised = 0
     for _ in range(400):
@@ -48,12 +48,17 @@ def test_advised_configuration_needs_no_further_correction() -> None:
             kubelet_version=rng.choice((36, 37, 38)),
         )
         advice = advise(inputs, validate_checkpoint(inputs))
-        if advice.action is not Action.CONFIGURE:
+        if not advice.fields:
             continue
         advised += 1
         fixed = evolve(inputs, config=parse_kubelet_config({**document, **advice.fields}))
+        if advice.state_files:
+            fixed = evolve(fixed, checkpoint=None)
         try:
-            assert advise(fixed, validate_checkpoint(fixed)).action is not Action.CONFIGURE
+            remaining = advise(fixed, validate_checkpoint(fixed))
         except InputError:
             continue  # the next check needs a missing input
+        assert not remaining.fields
+        is_settled = advice.action in (Action.CONFIGURE, Action.RESET)
+        assert remaining.action is (Action.NONE if is_settled else advice.action)
     assert advised > 120
