@@ -123,7 +123,7 @@ class KubeletConfig:
             ``/configz`` does.
         unspecified_fields: The Memory Manager fields that a partial input does not specify.
         added_reservations: The fields among ``systemReserved``, ``kubeReserved`` and
-            ``evictionHard`` to which a provisioning tool adds memory, unless the input states it.
+            ``evictionHard`` that come from a provisioning tool or a missing file, unless stated.
     """
 
     memory_manager_policy: str = "None"

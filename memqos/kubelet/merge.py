@@ -117,6 +117,9 @@ class ConfigFragment:
             for file in self.referenced_files
         )
         notes = dict.fromkeys([*self.notes, *missing])
+        added = self.added_reservations
+        if self.referenced_files and self.fields is None:  # the missing file can reserve memory
+            added += ("systemReserved", "kubeReserved")
         try:
             for name in FIELDS:
                 if name in document:
@@ -125,7 +128,7 @@ class ConfigFragment:
             return evolve(
                 config,
                 unspecified_fields=tuple(unspecified_fields),
-                added_reservations=tuple(dict.fromkeys(self.added_reservations)),
+                added_reservations=tuple(dict.fromkeys(added)),
                 root_dir=self.root_dir,
                 minor_version=self.minor_version,
                 flag_fields=frozenset(self.flags),

@@ -133,8 +133,8 @@ def unknown_total(config: KubeletConfig) -> MissingInputError | None:
         return None
     return MissingInputError(
         MissingInput.RESERVATIONS,
-        "the total of reservedMemory is unknown, because the node's provisioning adds memory to "
-        f"{' and '.join(config.unknown_reservations)} that the configuration does not show",
+        "the total of reservedMemory is unknown, because the node gets its "
+        f"{' and '.join(config.unknown_reservations)} from outside this configuration",
     )
 
 

@@ -197,9 +197,10 @@ PINNED = (
     [
         (
             "/usr/bin/kubelet --config=/etc/k.yaml --memory-manager-policy=Static",
-            "does not specify reservedMemory and systemReserved and kubeReserved",
+            "gets its systemReserved and kubeReserved from",
         ),
-        (OPENSHIFT, "adds memory to systemReserved"),
+        (OPENSHIFT, "gets its systemReserved from"),
+        ("--memory-manager-policy=Static", "does not specify reservedMemory and systemReserved"),
     ],
 )
 def test_partial_configuration_exits_3_and_lists_missing_fields(

@@ -389,6 +389,7 @@ UNKNOWN_RESERVATIONS = [
     ("kind: KubeletConfig\nspec: {kubeletConfig: {systemReserved: {memory: 1Gi}}}", []),
     ("machine: {kubelet: {extraConfig: {maxPods: 9}}}", ["systemReserved"]),
     ("machine: {type: worker, kubelet: {extraConfig: {maxPods: 9}}}", []),
+    ("kubelet --config=/etc/k.yaml --kube-reserved=memory=1Gi", ["systemReserved"]),
     ("kubelet-arg: [cpu-manager-policy=static]", []),
     ("kind: KubeletConfiguration\nmaxPods: 9", []),
 ]

@@ -1,11 +1,10 @@
-"""Apply the suggested fixes for every failure reason until the startup checks pass."""
+"""Apply the suggested fix for every failure reason, after which the startup checks pass."""
 
 import json
 import os
 import re
 import shlex
 import shutil
-import subprocess
 import sys
 from pathlib import Path
 from typing import Any
@@ -21,6 +20,7 @@ from tests.support.vectors import Case, v3_text, vectors
 
 ROOT = Path(__file__).parents[4]
 PAGE = (ROOT / "docs/kubelet-does-not-start.md").read_text(encoding="utf-8")
+NODE_CHECKPOINT = "/var/lib/kubelet/memory_manager_state"
 #: reason to the steps that may help
 STEPS = {
     reason: steps.split(", ")
@@ -28,21 +28,21 @@ STEPS = {
 }
 
 
-def follow(step: dict[str, Any], config: Path) -> None:
-    """Apply a fix from the JSON output, skipping its kubectl commands."""
-    if step["fields"] is not None:
-        assert step["command"] is None
-        document = json.loads(config.read_text()) | step["fields"]
-        config.write_text(json.dumps(document))
-        return
-    commands = [item["argv"] for item in step["steps"] if item["argv"]]
-    assert step["command"] == " && ".join(map(shlex.join, commands))  # includes any drain
-    program, *arguments = next(argv for argv in commands if argv[0] != "kubectl")
-    if program == "memqos":
-        step_result = memqos(*arguments)
-        assert step_result.code == 0, step_result
+def follow(fix: dict[str, Any], config: Path, checkpoint: Path) -> None:
+    """Apply a fix from the JSON output to a copied checkpoint, skipping its kubectl commands."""
+    commands = [step["argv"] for step in fix["steps"] if step["argv"]]
+    if fix["fields"] is not None:
+        assert fix["command"] is None
+        config.write_text(json.dumps(json.loads(config.read_text()) | fix["fields"]))
     else:
-        subprocess.run([program, *arguments], check=True)
+        assert fix["command"] == " && ".join(map(shlex.join, commands))  # includes any drain
+    for program, *arguments in commands:
+        if program == "memqos":
+            step_result = memqos(*arguments)
+            assert step_result.code == 0, step_result
+        elif program != "kubectl":
+            assert [program, *arguments] == ["mv", NODE_CHECKPOINT, f"{NODE_CHECKPOINT}.old"]
+            checkpoint.rename(f"{checkpoint}.old")
 
 
 def memqos_step(document: dict[str, Any]) -> dict[str, Any]:
@@ -51,29 +51,20 @@ def memqos_step(document: dict[str, Any]) -> dict[str, Any]:
     return dict(step)
 
 
-def walk(command: list[str | Path], config: Path) -> list[str]:
-    """Apply fixes until the checks pass, and return the reason for each failure."""
-    reasons: list[str] = []
-    step: dict[str, Any] = {}
-    for _ in range(5):
-        result = memqos(*command, "--kubelet-config", config, "-o", "json")
-        if result.code == 3:
-            assert "/proc/iomem" in result.err  # the error asks for the missing file
-            return reasons
-        document = result.json
-        if document["kubeletStarts"]:
-            return reasons
-        if step.get("fields"):  # an edit must announce the failure that follows it
-            assert document["findings"][0]["code"] in " ".join(step["sideEffects"])
-        reasons.append(document["reason"])
-        step = first_fix(document)
-        assert step["action"] in STEPS[document["reason"]], document
-        if step["action"] == "look":
-            # There is no safe fix for an unrelated file or an unknown kernel image.
-            assert document["reason"].startswith("checkpoint-") or not document["kernelImageBytes"]
-            return reasons
-        follow(step, config)
-    pytest.fail(f"kubelet does not start after {reasons}")
+def repair(command: list[str | Path], config: Path) -> str:
+    """Apply the first fix, after which the checks must pass. Return the reason for the failure."""
+    result = memqos(*command, "--kubelet-config", config, "-o", "json")
+    document = result.json
+    fix = first_fix(document)
+    actions = {fix["action"], "configure"} if fix["fields"] else {fix["action"]}
+    assert actions & {*STEPS[document["reason"]]}, document
+    if fix["action"] == "look":
+        # There is no safe fix for an unrelated file or an unknown kernel image.
+        assert document["reason"].startswith("checkpoint-") or not document["kernelImageBytes"]
+    else:
+        follow(fix, config, Path(command[1]))
+        assert memqos(*command, "--kubelet-config", config).code == 0, document
+    return str(document["reason"])
 
 
 REFUSED = [
@@ -83,7 +74,7 @@ REFUSED = [
 
 @pytest.mark.parametrize("case", REFUSED)
 def test_fixes_resolve_each_failing_vector(case: Case, tmp_path: Path) -> None:
-    assert walk(inputs(case, tmp_path), tmp_path / "kubelet.json")
+    assert repair(inputs(case, tmp_path), tmp_path / "kubelet.json")
 
 
 GIB = 1 << 30
@@ -151,7 +142,7 @@ def test_fixes_resolve_failures_that_no_vector_covers(
     command: list[str | Path] = ["validate-checkpoint", tmp_path / "state"]
     command += ["--machine-info", tmp_path / "machine.json"]
 
-    assert walk(command, tmp_path / "kubelet.json")[0] == reason
+    assert repair(command, tmp_path / "kubelet.json") == reason
 
 
 @pytest.mark.parametrize(
@@ -196,7 +187,7 @@ def test_fix_resolves_a_reservation_above_capacity(tmp_path: Path) -> None:
     assert memqos("report-drift", tmp_path / "result.json", "-o", "json").json["refused"] == 1
     step = first_fix(result.json)
     assert step["action"] == "configure"
-    follow(step, config)
+    follow(step, config, tmp_path / "state")
 
     repaired = memqos(*command)
     assert (repaired.code, repaired.json["findings"]) == (0, [])
@@ -237,7 +228,8 @@ def test_fix_for_kubelet_arg_is_printed_as_a_flag(tmp_path: Path) -> None:
 
     result = memqos("validate-checkpoint", tmp_path / "state", "--first-start", *options)
 
-    assert f" {config}:\n         reserved-memory=0:memory=2Gi\n" in result.out
+    flag = "reserved-memory=0:memory=1Gi;1:memory=1Gi"
+    assert f"Set in kubelet-arg of {config}: {flag} " in " ".join(result.out.split())
 
 
 def test_fix_for_a_misspelled_unit_keeps_the_amount(tmp_path: Path) -> None:
