@@ -39,8 +39,8 @@ def _parse_pod_size(_ctx: Any, _param: Any, value: str | None) -> dict[str, int]
     type=click.IntRange(0),
     multiple=True,
     metavar="N",
-    help="Reserve memory on this NUMA node. Repeatable.  [default: split evenly across NUMA "
-    "nodes with CPUs]",
+    help="Reserve memory on this NUMA node. Repeatable.  [default: the NUMA nodes in "
+    "reservedMemory, or all that have CPUs]",
 )
 @click.option(
     "--pod-size",

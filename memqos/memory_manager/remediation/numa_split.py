@@ -54,8 +54,9 @@ def split_reservation(
     """Return the configuration with a ``reservedMemory`` that adds up to its reservations.
 
     The split that the checkpoint records is preferred, because changing it requires a drain. Next
-    is a valid split in `config`, and then an even one. The total falls short if the NUMA nodes
-    are too small. A percentage eviction threshold becomes an absolute one.
+    is a valid split in `config`. Otherwise, the split is even: across the NUMA nodes that `config`
+    lists if they have room, or else across those with CPUs. The total falls short if these are too
+    small. A percentage eviction threshold becomes an absolute one.
 
     Args:
         config: The source of the reservations.
@@ -76,7 +77,10 @@ def split_reservation(
         config = _with_absolute_threshold(config, machine, [sum(s.values()) for s in existing])
     totals = {name: total.value for name, total in node_reservation(config, machine).items()}
     required = totals.pop(MEMORY, 0)
-    kept = [shares for shares in existing if sum(shares.values()) == required and not numa_nodes]
+    kept = [sizes for sizes in existing if sum(sizes.values()) == required and not numa_nodes]
+    listed = {node: size for node, size in headroom.items() if node in shares}
+    if not numa_nodes and sum(listed.values()) >= required:
+        headroom = listed
     split = {MEMORY: kept[0] if kept else split_evenly(required, headroom)}
     for resource, total in totals.items():
         split[resource] = _place_hugepages(resource, total, machine, recorded, configured)

@@ -128,7 +128,7 @@ def plan_reservation(
         inputs: The node. Unless its machine is known, the NUMA nodes are those of the checkpoint,
             or else those in `numa_nodes` and ``reservedMemory``, whose sizes are unknown.
         reservations: Overrides such as ``{"kubeReserved": {"memory": "1Gi"}}``.
-        numa_nodes: The NUMA nodes to reserve on. Defaults to all nodes with CPUs.
+        numa_nodes: The NUMA nodes to reserve on. See `split_reservation` for the default.
         requests: The bytes that a Guaranteed pod's only container requests, by resource name.
         pod_names: The ``namespace/name`` of each pod, by UID.
 

@@ -136,7 +136,7 @@ def reserve_memory(
         reservations: Overrides for those fields, such as ``{"kubeReserved": {"memory": "1Gi"}}``.
         recorded: The reservations in the checkpoint.
         image_bytes: The headroom for the kernel image on each NUMA node. Defaults to 128Mi.
-        numa_nodes: The NUMA nodes to reserve on. Defaults to all nodes with CPUs.
+        numa_nodes: The NUMA nodes to reserve on. See `split_reservation` for the default.
         minor_version: The kubelet version, which determines whether hugepages can be reserved.
 
     Returns:

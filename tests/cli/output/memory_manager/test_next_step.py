@@ -228,7 +228,7 @@ def test_fix_for_kubelet_arg_is_printed_as_a_flag(tmp_path: Path) -> None:
 
     result = memqos("validate-checkpoint", tmp_path / "state", "--first-start", *options)
 
-    flag = "reserved-memory=0:memory=1Gi;1:memory=1Gi"
+    flag = "reserved-memory=0:memory=2Gi"
     assert f"Set in kubelet-arg of {config}: {flag} " in " ".join(result.out.split())
 
 
