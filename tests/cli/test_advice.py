@@ -14,7 +14,7 @@ import pytest
 from memqos import plan_cgroups
 from memqos.adapters.node.audit import read_audit_input
 from memqos.cgroup.paths import find_pod
-from memqos.kubelet.config import parse_kubelet_config
+from memqos.kubelet.config import FIELDS, parse_kubelet_config
 from memqos.results import KUBELET_CONFIGURATION
 from tests.support.examples import EXAMPLES, check_command
 from tests.support.program import memqos
@@ -103,7 +103,7 @@ def check_settings(node: Path, findings: list[Any]) -> int:
     """Apply all advised kubelet settings, check that kubelet starts, and count the edits."""
     edits = []
     for advice in (finding["advice"] for finding in findings):
-        steps = [step for step in advice["steps"] if step["place"] == KUBELET_CONFIGURATION]
+        steps = [step for step in advice["steps"] if {*(step["fields"] or ())} & {*FIELDS}]
         # A reservation that appears only in a sentence would escape this check.
         assert steps or not re.search(r"Reserved to [^.]*\d[MG]i", advice["explanation"])
         edits += [step["fields"] for step in steps]

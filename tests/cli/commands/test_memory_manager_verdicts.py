@@ -699,7 +699,9 @@ def test_fix_for_a_running_rke2_avoids_its_generated_files(tmp_path: Path) -> No
     }
     write_files(root, rancher_files("rke2", "v=2") | process)
     result = memqos("validate-checkpoint", "--root", root)
-    assert re.search(r"Set in kubelet-arg of\s+\S+/etc/rancher/rke2/config.yaml:\s+reserved-memory=", result.out)
+    assert re.search(
+        r"Set in kubelet-arg of\s+\S+/etc/rancher/rke2/config.yaml:\s+reserved-memory=", result.out
+    )
 
 
 @pytest.mark.parametrize(
