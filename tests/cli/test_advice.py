@@ -16,13 +16,13 @@ from memqos.adapters.node.audit import read_audit_input
 from memqos.cgroup.paths import find_pod
 from memqos.kubelet.config import FIELDS, parse_kubelet_config
 from memqos.results import KUBELET_CONFIGURATION
+from tests.support.cases import CASES
 from tests.support.examples import EXAMPLES, check_command
 from tests.support.program import memqos
 
 
 pytestmark = pytest.mark.usefixtures("workstation")
 
-CASES = Path(__file__).parents[1] / "data" / "reports"
 LEAKING = CASES / "doctor/leaking-daemon/node.tar.gz"
 DIRECTORIES = [
     *sorted(case.parent for case in CASES.glob("*/*/case.json")),
@@ -166,7 +166,9 @@ def test_check_rejects_other_steps(command: str) -> None:
 
 @pytest.mark.parametrize("command", ["doctor", "audit-cgroups"])
 def test_advised_settings_correct_an_excessive_reservation(command: str, tmp_path: Path) -> None:
-    node = shutil.copytree(CASES / "doctor/daemons-exceed-reservation/node", tmp_path / "node")
+    node = shutil.copytree(
+        CASES / "audit-cgroups/daemons-exceed-reservation/node", tmp_path / "node"
+    )
     (node / "var/lib/kubelet/config.yaml").write_text(
         "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\n"
         "systemReserved: {memory: 900Gi}\n"

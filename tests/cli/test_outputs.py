@@ -10,8 +10,8 @@ import pytest
 import yaml
 
 from memqos_cli.main import COMMANDS, cli
-from tests.cli.test_inputs import INPUTS, OOM_CONFIG, PODS, REPORTS, ROOT
 from tests.support.cgroups import captured, write_tree
+from tests.support.input_formats import INPUTS, OOM_CONFIG, PODS, REPORTS, ROOT
 from tests.support.program import memqos
 
 

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.hack.release.test_zipapp import build_here
 from tests.support.examples import EXAMPLES, documents
 from tests.support.program import memqos
 from tests.support.snippets import run_shell, snippet, verdicts
+from tests.support.zipapp import build_here
 
 
 CI = EXAMPLES / "ci"

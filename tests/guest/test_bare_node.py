@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 
 from tests.guest.scripts.kubelet import CONFIG
-from tests.hack.release.test_zipapp import build_here
 from tests.support.debian import APT_FAILED
 from tests.support.guest import Guest, GuestResult
 from tests.support.program import memqos
 from tests.support.snippets import run_shell, snippet, verdicts
+from tests.support.zipapp import build_here
 
 
 ROOT = Path(__file__).parents[2]

@@ -14,7 +14,6 @@ from attrs import evolve
 
 from memqos.memory_manager.checkpoint.encoder import encode_v1
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, load
-from tests.hack.release.test_zipapp import build_here
 from tests.support.guest import Guest
 from tests.support.standalone_node import (
     CHECKPOINT,
@@ -25,6 +24,7 @@ from tests.support.standalone_node import (
     kubelet_config,
     wait,
 )
+from tests.support.zipapp import build_here
 
 
 MIB = 1 << 20

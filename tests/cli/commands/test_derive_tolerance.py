@@ -1,5 +1,6 @@
 """Tests for memqos derive-tolerance."""
 
+import tarfile
 from pathlib import Path
 
 import pytest
@@ -10,6 +11,9 @@ from tests.support.vectors import Case, named
 
 
 COMMAND = "derive-tolerance"
+
+
+ROOT = Path(__file__).parents[3]
 
 
 @pytest.mark.parametrize("case", named("iomem"))
@@ -104,3 +108,25 @@ def test_iomem_from_two_machines_exits_3(tmp_path: Path) -> None:
     result = memqos("derive-tolerance", "--iomem", tmp_path / "iomem")
     assert (result.code, result.out) == (3, "")
     assert "/proc/iomem from 2 machines; expected one" in result.err
+
+
+@pytest.mark.parametrize("prefix", ["> > ", "/proc/iomem:", "w7: ", "  12  "])
+def test_iomem_line_prefixes_are_ignored(prefix: str, tmp_path: Path) -> None:
+    lines = ("00100000-17ffcfff : System RAM", "  01000000-02ffffff : Kernel code")
+    file = tmp_path / "iomem"
+    file.write_text("".join(f"{prefix}{line}\n" for line in lines))
+
+    result = memqos("derive-tolerance", "--iomem", file, "-o", "json")
+
+    assert result.json["segments"] == [
+        {"name": "Kernel code", "start": 0x1000000, "end": 0x2FFFFFF}
+    ]
+
+
+def test_proc_in_an_archive_is_not_mistaken_for_the_root(tmp_path: Path) -> None:
+    node = ROOT / "examples" / "kep-6232"
+    with tarfile.open(tmp_path / "proc.tar", "w") as tar:
+        tar.add(node / "proc", "proc")
+        tar.add(node / "sys", "proc/sys")
+
+    assert memqos("derive-tolerance", "--root", tmp_path / "proc.tar").code == 0

@@ -22,7 +22,7 @@ from tests.support.program import CommandResult, memqos
 
 DATA = Path(__file__).parents[2] / "data"
 CAPTURES = DATA / "inputs/real-kubelet"
-PINNED = DATA / "reports/doctor/checkpoint-differs-from-cpuset/pinned.tar.gz"
+PINNED = DATA / "reports/audit-cgroups/checkpoint-differs-from-cpuset/pinned.tar.gz"
 KILL_LOG = CAPTURES / "numa-kill.log"
 KILLED_POD = "sys/fs/cgroup/kubepods/pod6ad75ba4a4f445575c711817348326b9"
 CHECKPOINT = "var/lib/kubelet/memory_manager_state"

@@ -23,6 +23,9 @@ from tests.support.program import memqos
 REPORTS = Path(__file__).parents[2] / "data/inputs/oom"
 
 
+ROOT = Path(__file__).parents[3]
+
+
 def write_pods(path: Path, *pods: dict[str, Any]) -> Path:
     items = [{"apiVersion": "v1", "kind": "Pod", **pod} for pod in pods]
     path.write_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": items}))
@@ -205,3 +208,14 @@ def test_kubectl_describe_output_exits_3() -> None:
 
     assert (result.code, result.out) == (3, "")
     assert "kubectl get pod -n x a -o yaml" in result.err
+
+
+def test_filtered_kernel_log_asks_for_the_full_log(tmp_path: Path) -> None:
+    text = (REPORTS / "dmesg-pod-limit").read_text()
+    lines = [line for line in text.splitlines() if "Killed process" in line]
+    assert lines
+    (tmp_path / "log").write_text("\n".join(lines))
+    result = memqos("explain-oom", tmp_path / "log")
+    assert result.code == 1
+    assert "An unidentified cgroup reached its memory limit" in result.out
+    assert "Collect the unfiltered kernel log" in result.out

@@ -1,9 +1,11 @@
 """Tests for ``memqos list-killable``."""
 
+import json
 from pathlib import Path
 
 import pytest
 
+from tests.support.examples import EXAMPLES
 from tests.support.oom_commands import config_file, unwrap
 from tests.support.program import memqos
 
@@ -132,3 +134,30 @@ def test_misspelled_resources_field_is_noted(tmp_path: Path) -> None:
     notes = memqos("list-killable", path, "-o", "json").json["notes"]
 
     assert any("$.spec.containers[0].resources.limit" in note["message"] for note in notes)
+
+
+@pytest.mark.parametrize(
+    ("version", "cpu", "eligible"),
+    [("1.13.2", "0", True), ("1.13.4", "0", False), ("1.13.2", "1", False)],
+)
+def test_limited_pod_is_killable_on_old_talos_unless_guaranteed(
+    version: str, cpu: str, eligible: bool
+) -> None:
+    container = {"name": "c", "resources": {"limits": {"memory": "1Gi", "cpu": cpu}}}
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"}}
+    manifest = json.dumps({**pod, "spec": {"containers": [container]}}).encode()
+    result = memqos("list-killable", "-f-", "--talos-version", version, "-ojson", stdin=manifest)
+    assert result.json["pods"][0]["eligible"] is eligible
+
+
+@pytest.mark.parametrize(("literal", "count"), [("postgres", 1), ("besteffort", 0)])
+def test_name_in_path_gets_the_same_warning_from_both_commands(literal: str, count: int) -> None:
+    ranking = f'path.contains("{literal}") ? 0.0 : 1.0'
+    config = {"apiVersion": "v1alpha1", "kind": "OOMConfig", "cgroupRankingExpression": ranking}
+    for arguments in (
+        ("select-victim", "--root", EXAMPLES / "worker-1/after.tar.gz"),
+        ("list-killable", "-f", EXAMPLES / "worker-1/pods.json"),
+    ):
+        result = memqos(*arguments, "--config", "-", stdin=json.dumps(config).encode())
+        assert result.code == 0
+        assert (result.out + result.err).count(f"'{literal}' cannot identify a pod") == count

@@ -8,8 +8,19 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.cases import CASES
 from tests.support.oom_commands import unwrap
+from tests.support.oom_configs import config, warnings
 from tests.support.program import memqos
+
+
+TABLE = CASES / "select-victim/path-from-talosctl-table/cgroups.txt"
+
+
+ROOT = Path(__file__).parents[3]
+REPORTS = ROOT / "tests/data/inputs/oom"
+MIB = 1024**2
+POD = "kubepods-besteffort-pod11111111_1111_4111_8111_111111111111.slice"
 
 
 def cgroup(directory: Path, **files: str) -> None:
@@ -183,3 +194,122 @@ def test_missing_tree_exits_3(tmp_path: Path) -> None:
     result = memqos("select-victim", "--cgroup-root", tmp_path / "gone")
     assert result.code == 3
     assert len(result.err.splitlines()) == 1
+
+
+@pytest.mark.parametrize("ranking", ["-1.0", "0.0 * double(class)"])
+@pytest.mark.parametrize(
+    ("version", "strict", "kills"),
+    [
+        ("1.12.8", None, True),
+        ("1.12.9", None, False),
+        ("1.12.9", False, True),
+        ("1.13.3", None, True),
+        ("1.13.4", False, False),
+    ],
+)
+def test_zero_score_protects_only_on_fixed_versions(
+    ranking: str, version: str, strict: bool | None, kills: bool
+) -> None:
+    text = config(ranking=ranking, strictCgroupClassOrdering=strict)
+    messages = warnings(text, "--talos-version", version)
+    assert ("kills-at-random" in messages) is kills
+    assert ("nothing is ever killed" in str(messages)) is not kills
+    options = ("--config", "-", "--talos-version", version, "-o", "json")
+    selection = memqos("select-victim", "--root", TABLE, *options, stdin=text.encode())
+    assert selection.json["outcome"] == ("victim" if kills else "none")
+
+
+@pytest.mark.parametrize("ranking", ["double(size(path))", "path.matches('-') ? 1.0 : 0.0"])
+def test_ranking_that_reads_path_rejects_talosctl_table(ranking: str) -> None:
+    result = memqos("select-victim", "--root", "-", "--ranking", ranking, stdin=TABLE.read_bytes())
+    assert (result.code, result.out) == (3, "")
+    assert "UIDs" in result.err
+
+
+@pytest.mark.parametrize("command", ["replay-oom", "list-killable", "select-victim", "watch-oom"])
+@pytest.mark.parametrize("name", ["config-without-kind.yaml", "config-kind-misspelt.yaml"])
+def test_config_with_wrong_kind_never_falls_back_to_defaults(command: str, name: str) -> None:
+    arguments: dict[str, tuple[str | Path, ...]] = {
+        "replay-oom": (REPORTS / "recording-bare-slices.jsonl",),
+        "list-killable": ("-f", REPORTS / "config-fetched.yaml"),
+        "watch-oom": ("--once", "--cgroup-root", REPORTS / "tree-below-container-slice"),
+    }
+    result = memqos(command, *arguments.get(command, ()), "--config", REPORTS / name)
+    assert (result.code, result.out, result.err.count("\n")) == (3, "", 1)
+    assert "OOMConfig" in result.err
+
+
+def test_pods_under_a_custom_cgroup_root_are_candidates() -> None:
+    tree = REPORTS / "tree-below-container-slice"
+    result = memqos("select-victim", "--cgroup-root", tree, "-o", "json").json
+    assert result["victim"]["path"].endswith(POD)
+    classes = {each["path"].rpartition("/")[2]: each["class"] for each in result["candidates"]}
+    assert classes == {POD: "Besteffort", "docker.service": "Podruntime", "sshd.service": "System"}
+    assert result["notes"] == []
+
+
+def test_tree_without_pods_is_reported(tmp_path: Path) -> None:
+    service = tmp_path / "system.slice/kubelet.service"
+    service.mkdir(parents=True)
+    (service / "memory.current").write_text("4096\n")
+    result = memqos("select-victim", "--cgroup-root", tmp_path)
+    assert result.code == 0
+    assert "no pods found" in result.out
+    watched = memqos("watch-oom", "--cgroup-root", tmp_path, "--once")
+    assert "no pods found" in watched.err
+
+
+def test_talosctl_table_works_for_select_victim_but_not_for_audit() -> None:
+    """See siderolabs/talos#13329."""
+    table = (REPORTS / "talosctl-cgroups.txt").read_text()
+    result = memqos("select-victim", "--root", "-", "-o", "json", stdin=table.encode()).json
+    assert result["victim"]["path"].endswith("/kubepods/besteffort/kube-system_kube-proxy-a")
+    sizes = {
+        each["path"].rpartition("/")[2]: (each["memoryCurrent"], each["memoryMax"])
+        for each in result["candidates"]
+    }
+    assert sizes == {
+        "kube-system_kube-proxy-a": (12 * MIB, None),
+        "kube-system_coredns-b": (1536 * MIB, 170 * MIB),
+        "kubelet": (47 * MIB, None),
+        "apid": (18 * MIB, None),
+    }
+    assert result["notes"] == []
+    command_result = memqos(
+        "select-victim", "--root", "-", stdin=table.replace("MemMax", "").encode()
+    )
+    assert command_result.code == 3
+    assert "'talosctl cgroups --preset memory'" in command_result.err
+    command_result = memqos("audit-cgroups", "--root", REPORTS / "talosctl-cgroups.txt")
+    assert (command_result.code, "talosctl rounds sizes" in command_result.err) == (3, True)
+
+
+@pytest.mark.parametrize(
+    ("source", "message"),
+    [
+        (".", "not a cgroup tree; pass its sys/fs/cgroup subdirectory"),
+        ("proc", "no cgroup tree found: no directory contains memory.current"),
+        ("sys/fs/cgroup/memory", "a cgroup v1 hierarchy is not supported; use cgroup v2"),
+        ("sys/fs/cgroup/memory/kubepods", "a cgroup v1 hierarchy is not supported; use cgroup v2"),
+    ],
+)
+@pytest.mark.parametrize("command", ["select-victim", "measure-events"])
+def test_directory_that_is_not_cgroup_v2_exits_3(
+    command: str, source: str, message: str, tmp_path: Path
+) -> None:
+    for name in ("proc", "sys/fs/cgroup/memory/kubepods/burstable"):
+        (tmp_path / name).mkdir(parents=True)
+    for name in ("memory", "memory/kubepods"):
+        (tmp_path / "sys/fs/cgroup" / name / "memory.usage_in_bytes").write_text("4096\n")
+    result = memqos(command, "--cgroup-root", tmp_path / source)
+    assert (result.code, result.err) == (3, f"memqos: {tmp_path / source}: {message}\n")
+
+
+@pytest.mark.parametrize("command", ["select-victim", "audit-cgroups", "measure-events"])
+def test_cgroup_tree_passed_as_root_names_the_correct_option(command: str, tmp_path: Path) -> None:
+    (tmp_path / "kubepods.slice").mkdir()
+    result = memqos(command, "--root", tmp_path)
+    message = (
+        "is a cgroup tree, not a node's root. Pass the root cgroup directory with --cgroup-root."
+    )
+    assert (result.code, result.err) == (3, f"memqos: {tmp_path}: {message}\n")

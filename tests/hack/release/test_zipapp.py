@@ -6,7 +6,6 @@ import shlex
 import shutil
 import subprocess
 import sys
-from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
@@ -18,6 +17,7 @@ from memqos_cli.main import cli
 from tests.support.debian import debian_root
 from tests.support.fixes import first_fix
 from tests.support.program import memqos
+from tests.support.zipapp import build_here
 
 
 ROOT = Path(__file__).parents[3]
@@ -38,19 +38,6 @@ SAMPLE_COMMANDS = (
     "audit-cgroups --root examples/memory-qos.tar.gz -o yaml",
     "validate-checkpoint --root examples/nodes/drifted -o prometheus",
 )
-
-
-def build_here(directory: Path) -> Path:
-    """Build the zipapp offline, from the installed packages."""
-    site = directory / "site"
-    for name in ("attr", "attrs", "click", "prometheus_client", "yaml"):
-        spec = find_spec(name)
-        assert spec is not None
-        assert spec.origin is not None
-        shutil.copytree(Path(spec.origin).parent, site / name)
-    target = directory / "memqos.pyz"
-    build(target, site)
-    return target
 
 
 @pytest.fixture(scope="module")

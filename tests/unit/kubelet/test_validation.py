@@ -28,7 +28,7 @@ from memqos.memory_manager.report import NodeContext, report_validation
 from memqos.memory_qos import plan_cgroups
 from memqos.results import MissingInput
 from tests.conformance.manager_cases import CAPACITY_BYTES, random_settings
-from tests.unit.memory_qos.plan.test_planner import REFUSED, SYSTEM
+from tests.support.plans import REFUSED, SYSTEM
 
 
 MACHINE = Machine((NUMANode(0, CAPACITY_BYTES, ()),), CAPACITY_BYTES)

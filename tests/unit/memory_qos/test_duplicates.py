@@ -12,7 +12,7 @@ from memqos.memory_qos.audit.event_checks import event_findings
 from memqos.memory_qos.audit.events import event_deltas
 from memqos.memory_qos.cluster import Proposal, cluster_status
 from memqos.suppressions import IgnoreRule, Suppressions, suppress
-from tests.unit.memory_qos.audit.test_auditor import ID, MIB, tree
+from tests.support.audit_trees import ID, MIB, tree
 
 
 POD = "/kubepods/poda"

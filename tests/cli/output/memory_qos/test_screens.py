@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.commands.test_plan_cgroups import deployment, memory, plan, pod, stream
 from tests.support.cgroups import MIB, write_tree
+from tests.support.plan_command import deployment, memory, plan, pod, stream
 from tests.support.program import CommandResult, memqos
 
 

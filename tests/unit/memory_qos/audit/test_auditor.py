@@ -1,35 +1,23 @@
 """Tests for audit rules that the vectors in test_audit_cgroups.py do not cover."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from typing import Any
 
 import pytest
 from attrs import evolve
 
-from memqos.cgroup import CgroupFiles, CgroupTree
+from memqos.cgroup import CgroupTree
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
 from memqos.memory_qos import Audit, audit_cgroups
 from memqos.quantity import NANO
+from tests.support.audit_trees import ID, MIB, tree
 
 
-MIB = 1 << 20
 TIERED = KubeletConfig(memory_reservation_policy="TieredReservation")
 OFF = KubeletConfig(feature_gates={"MemoryQoS": False})
-ID = "0201" * 16
-
-
-def tree(cgroups: Mapping[str, Mapping[str, Any]], **mount: Any) -> CgroupTree:
-    """Build a cgroup tree. File names omit the ``memory.`` prefix."""
-    return CgroupTree(
-        cgroups=tuple(
-            CgroupFiles(path, 0, {f"memory.{name}": str(text) for name, text in files.items()})
-            for path, files in cgroups.items()
-        ),
-        **mount,
-    )
 
 
 def summarize(audit: Audit) -> list[tuple[str, str, str | None]]:

@@ -1,6 +1,5 @@
 """Apply the fix of every plan finding, and check the result against its side effects."""
 
-import json
 from collections import Counter
 from collections.abc import Mapping
 from random import Random
@@ -8,13 +7,12 @@ from typing import Any
 
 import pytest
 
-from memqos.memory_qos import Plan
 from memqos.memory_qos.advice import reset_file
 from memqos.memory_qos.plan.planner import compare_plans
-from memqos.results import Advice, AdviceType
+from memqos.results import AdviceType
 from memqos_cli.output.results import command_line
 from tests.conformance.manager_cases import random_settings
-from tests.unit.memory_qos.plan.test_planner import (
+from tests.support.plans import (
     CASES,
     CHANGES,
     FACTOR,
@@ -24,6 +22,8 @@ from tests.unit.memory_qos.plan.test_planner import (
     SWAP,
     SYSTEM,
     TIERED,
+    follow,
+    plan_of,
     planned,
     pod,
     resources,
@@ -55,64 +55,6 @@ def test_reset_uses_systemctl_for_systemd_units(
 
     assert reset is not None
     assert command_line(reset) == (command or f"echo {value} > /sys/fs/cgroup/{path}")
-
-
-def follow(advice: Advice, old: Mapping[str, Any], pods_and_node: Mapping[str, Any]) -> Any:
-    """Apply advice, and return the new configuration with the new pods and node."""
-    settings, inputs = dict(old), json.loads(json.dumps(pods_and_node))
-    for edit in advice.edits:
-        match edit.target:
-            case "the KubeletConfiguration":
-                settings |= edit.fields
-            case "the kernel's command line":
-                assert edit.fields == {"systemd.unified_cgroup_hierarchy": 1}
-                inputs["cgroup_version"] = 2
-            case "the node" if "kubelet" in edit.fields:
-                inputs["minor_version"] = int(str(edit.fields["kubelet"]).removeprefix("1."))
-            case "the node":
-                inputs |= edit.fields
-            case target:
-                assert target == "Pod/default/p"
-                for path, value in edit.fields.items():
-                    set_field(inputs["pods"][0]["spec"], path, value)
-                if "resources" in edit.fields:  # the recreated pod gets a new QoS class
-                    inputs["pods"][0]["status"] = None
-    for command in advice.commands:
-        if command.argv[1] != "drain":
-            run(list(command.argv), inputs)
-    return settings, inputs
-
-
-def set_field(spec: Any, path: str, value: object) -> None:
-    """Set a PodSpec field. The path selects containers by name."""
-    if path.startswith("containers["):
-        name, _, path = path.removeprefix("containers[").partition("].")
-        spec = next(
-            item
-            for field in ("containers", "initContainers")
-            for item in spec.get(field, ())
-            if item["name"] == name
-        )
-    *parents, last = path.split(".")
-    for parent in parents:
-        spec = spec.setdefault(parent, {})
-    spec[last] = value
-
-
-def run(words: list[str], inputs: dict[str, Any]) -> None:
-    """Simulate the effect of a command on the node."""
-    assert words[:6] == ["kubectl", "-n", "default", "patch", "pod", "p"]
-    patch = json.loads(words[words.index("--patch") + 1])
-    containers = inputs["pods"][0]["spec"]["containers"]
-    for container, change in zip(containers, patch["spec"]["containers"], strict=True):
-        container.update(change)
-    inputs["pods"][0]["status"] = {}  # kubelet clears the resize condition.
-
-
-def plan_of(settings: Any, inputs: Mapping[str, Any]) -> Plan:
-    """Plan the pods and node of a case."""
-    options = {name: value for name, value in inputs.items() if name != "pods"}
-    return planned(settings, *inputs.get("pods", ()), **options)
 
 
 def check_fixes(settings: Any, inputs: Mapping[str, Any]) -> set[str]:

@@ -19,19 +19,20 @@ from memqos.memory_qos.plan.planner import compare_plans
 from memqos.memory_qos.plan.usage import NodeUsage, Usage, parse_summary, usage_from_cgroups
 from memqos.memory_qos.plan.usage_checks import preview_usage
 from tests.support.cluster import node_object, pod_object
-from tests.support.screens import ROOT
-from tests.unit.memory_qos.plan.test_advice import follow, plan_of
-from tests.unit.memory_qos.plan.test_planner import (
+from tests.support.plans import (
     FACTOR,
     GUARANTEED,
     ON,
     SWAP,
     SYSTEM,
     TIERED,
+    follow,
+    plan_of,
     planned,
     pod,
     resources,
 )
+from tests.support.screens import ROOT
 
 
 MIB = 1 << 20

@@ -1,0 +1,247 @@
+"""Tests for the values, table and plot of effective protection in ``memqos audit-cgroups``."""
+
+import json
+from pathlib import Path
+from typing import Any
+from xml.etree import ElementTree as ET
+
+import pytest
+
+from memqos.memory_qos.protection import CgroupMemory, protect
+from memqos_cli.output.memory_qos.labels import short_name, short_path, size_cell
+from memqos_cli.output.memory_qos.protection_plot import draw, plot_rows, plot_title
+from tests.support.cgroups import MIB, Tree, capture, captured, changed, scenario, write_tree
+from tests.support.program import memqos
+
+
+VECTORS = Path(__file__).parents[3] / "data" / "vectors" / "effective-protection.json"
+CASES = json.loads(VECTORS.read_text(encoding="utf-8"))["cases"]
+
+
+@pytest.mark.parametrize("case", [pytest.param(case, id=case["name"]) for case in CASES])
+def test_effective_values_match_vector(case: Any, tmp_path: Path) -> None:
+    inputs = case["input"]
+    write_tree(
+        tmp_path,
+        {
+            node["path"]: {
+                "memory.current": node["usage"],
+                "memory.min": node["min"],
+                "memory.low": node["low"],
+            }
+            for node in inputs["nodes"]
+        },
+    )
+    option = (
+        "--memory-recursiveprot" if inputs["memoryRecursiveprot"] else "--no-memory-recursiveprot"
+    )
+    result = memqos(
+        "audit-cgroups",
+        "--cgroup-root", tmp_path,
+        "--reclaim-root", inputs["reclaimRoot"],
+        "--page-size", str(inputs["pageSize"]),
+        option,
+        "-o", "json",
+    )  # fmt: skip
+    protection = {item["path"]: item for item in result.json["effective"]}
+
+    assert {
+        path: {"emin": protection[path]["effectiveMin"], "elow": protection[path]["effectiveLow"]}
+        for path in case["expect"]
+    } == case["expect"]
+
+
+def rolled_back(name: str = "protect-full-6.1") -> Tree:
+    """Return a tree whose ancestors were reset, as kubelet 1.37 does when the gate is off."""
+    tree = captured(name, "t0-full-before")
+    zero = {"memory.min": 0, "memory.low": 0}
+    return changed(
+        tree, {"/kubepods.slice": zero, "/kubepods.slice/kubepods-burstable.slice": zero}
+    )
+
+
+def test_ineffective_settings_name_the_limiting_ancestor(tmp_path: Path) -> None:
+    write_tree(tmp_path, rolled_back())
+    result = memqos("audit-cgroups", "-o", "tree", "--cgroup-root", tmp_path)
+    lines = result.out.splitlines()
+
+    rows = {line.split()[0]: line.split()[2:] for line in lines[3:15]}
+    assert rows["pod5f0c9a1e…0001"][:2] == ["256Mi", "0*"]
+    assert rows["pod5f0c9a1e…0002"][3] == "0*"
+    assert "* memory.min has no effect in 2 cgroups: limited by /kubepods.slice" in lines
+    assert "  /kubepods.slice/kubepods-burstable.slice" in lines
+    assert "Parent cgroups limit 4 protection settings: 4 ineffective, 0 reduced." in lines
+    assert "mount options are unknown" in result.err
+
+
+def test_healthy_tree_has_no_markers(tmp_path: Path) -> None:
+    result = memqos(
+        "audit-cgroups", "-o", "tree", "--cgroup-root", capture(tmp_path, "idle-systemd", "t0")
+    )
+
+    assert "*" not in result.out
+    assert "No protection is limited by a parent cgroup.\n" in result.out
+
+
+def test_pod_option_keeps_ancestors_and_values(tmp_path: Path) -> None:
+    root = capture(tmp_path, "idle-systemd", "t0")
+    pod = scenario("idle-systemd")["pods"]["b2"]
+    all_cgroups = memqos("audit-cgroups", "--cgroup-root", root, "-o", "json").json["effective"]
+    uid = "5f0c9a1e-0003-4b6d-9c3a-0d2e6f7a0003"
+    selected = memqos("audit-cgroups", "--cgroup-root", root, "--pod", uid, "-o", "json").json
+    paths = [item["path"] for item in selected["effective"]]
+
+    assert paths[:3] == ["/kubepods.slice", "/kubepods.slice/kubepods-burstable.slice", pod]
+    assert len(paths) == 6  # sandbox and two containers
+    assert [item for item in all_cgroups if item["path"] in paths] == selected["effective"]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "code", "message"),
+    [
+        (["--reclaim-root", "/nowhere"], 3, "/nowhere: there is no such cgroup"),
+        (["--pod", "a/b"], 3, "pass its UID"),
+        (["--pod", "a", "--pid", "1"], 2, "cannot be used together"),
+        (["--container", "a"], 2, "--container needs --pod"),
+        (["--page-size", "1000"], 2, "is not a page size"),
+        (["--plot", "x.gif"], 2, "does not end in"),
+        (["-f", "/nowhere"], 3, "/nowhere: No such file"),
+    ],
+)
+def test_invalid_arguments_print_an_error(
+    arguments: list[str], code: int, message: str, tmp_path: Path
+) -> None:
+    write_tree(tmp_path, {"/a": {"memory.current": 1}})
+    result = memqos("audit-cgroups", "-o", "tree", "--cgroup-root", tmp_path, *arguments)
+
+    assert (result.code, result.out) == (code, "")
+    assert message in result.err.splitlines()[-1]
+
+
+def test_reclaim_root_does_not_change_the_findings(tmp_path: Path) -> None:
+    command = ("audit-cgroups", "--cgroup-root", write_tree(tmp_path, rolled_back()), "-o", "json")
+    node_wide = memqos(*command).json
+    at_limit = memqos(*command, "--reclaim-root", "kubepods.slice").json
+
+    assert at_limit["reclaimRoot"] == "/kubepods.slice"
+    assert at_limit["effective"] != node_wide["effective"]
+    assert at_limit["findings"] == node_wide["findings"]
+
+
+def test_cgroup_without_memory_files_has_null_values(tmp_path: Path) -> None:
+    write_tree(tmp_path, {"/a": {"memory.pressure": ""}, "/a/b": {"memory.current": 8192}})
+    result = memqos("audit-cgroups", "--cgroup-root", tmp_path, "-o", "json")
+
+    assert [(item["usage"], item["effectiveMin"]) for item in result.json["effective"]] == [
+        (None, None),
+        (8192, 0),
+    ]
+
+
+def test_control_characters_in_names_are_escaped(tmp_path: Path) -> None:
+    write_tree(tmp_path, {"/a\x1b[31m\nb c": {"memory.current": 4096}})
+    result = memqos("audit-cgroups", "-o", "tree", "--cgroup-root", tmp_path)
+
+    assert "a\\x1b[31m\\nb c" in result.out
+    assert "\x1b" not in result.out
+
+
+@pytest.mark.parametrize(
+    ("path", "name"),
+    [
+        ("/kubepods.slice", "kubepods.slice"),
+        ("/kubepods.slice/kubepods-burstable.slice", "burstable.slice"),
+        ("/k/pod5f0c9a1e-0002-4b6d-9c3a-0d2e6f7a0002", "pod5f0c9a1e…0002"),
+        (f"/k/cri-containerd-{'0201' * 16}.scope", "cri-containerd-02010201…0201.scope"),
+        ("/a/kubepods-x.slice", "kubepods-x.slice"),
+        (f"/a/{'x' * 60}", f"{'x' * 35}…{'x' * 8}"),
+    ],
+)
+def test_short_name_abbreviates_ids_and_drops_the_parent_prefix(path: str, name: str) -> None:
+    assert short_name(path) == name
+
+
+def test_short_path_abbreviates_each_component() -> None:
+    assert short_path(f"/k/pod{'0a' * 16}/{'01' * 32}") == "/k/pod0a0a0a0a…0a0a/01010101…0101"
+
+
+@pytest.mark.parametrize(
+    ("value", "text"),
+    [
+        (0, "0"),
+        (1023, "1023"),
+        (128 * MIB, "128Mi"),
+        (255012864, "243.2Mi"),
+        (3 * 2**40, "3Ti"),
+        (2**60, "1024Pi"),
+        (None, "-"),
+        (2**63 - 1, "max"),
+        ((2**63 - 1) // 4096 * 4096, "max"),
+        ((2**63 - 1) // 65536 * 65536, "max"),
+    ],
+)
+def test_size_cell_uses_the_largest_unit(value: int | None, text: str) -> None:
+    assert size_cell(value) == text
+
+
+def node(pods: int) -> list[CgroupMemory]:
+    """Build a tree with an unprotected parent and fully protected pods of increasing size."""
+    inner = [
+        CgroupMemory(f"/k/p{size:04}", size * MIB, size * MIB, 0) for size in range(1, pods + 1)
+    ]
+    return [CgroupMemory("/k", sum(item.usage or 0 for item in inner), 0, 0), *inner]
+
+
+def test_plot_sums_up_the_smallest_cgroups() -> None:
+    protection = protect(node(100), recursive=True, page_size=4096)
+    rows = plot_rows(protection, max_rows=10)
+
+    assert [row.label for row in rows] == [
+        "k",
+        *(f"p{size:04}" for size in range(100, 91, -1)),
+        "91 more",
+    ]
+    assert rows[-1].usage == 91 * 92 // 2 * MIB
+    assert rows[-1].configured == (91 * 92 // 2 * MIB, 0)
+    assert rows[-1].note == "91 with ineffective protection"
+    assert rows[1].note == "min limited to 0 by k"
+
+
+@pytest.mark.parametrize("ending", ["svg", "html"])
+def test_plot_contains_its_labels_as_text(ending: str, tmp_path: Path) -> None:
+    write_tree(tmp_path / "tree", rolled_back())
+    file = tmp_path / f"tree.{ending}"
+    result = memqos("audit-cgroups", "--cgroup-root", tmp_path / "tree", "--plot", file)
+    text = file.read_text("utf-8")
+
+    assert result.out == memqos("audit-cgroups", "--cgroup-root", tmp_path / "tree").out
+    for words in (
+        "Memory protection of 11 cgroups",
+        "min limited to 0 by kubepods.slice",
+        "4 ineffective, 0 reduced",
+    ):
+        assert words in text
+
+
+@pytest.mark.parametrize("count", [0, 1, 40, 300])
+def test_plot_height_is_bounded(count: int, tmp_path: Path) -> None:
+    protection = protect(node(count)[: count or 0], recursive=True, page_size=4096)
+    draw(protection, str(tmp_path / "x.svg"), {})
+    height = ET.parse(tmp_path / "x.svg").getroot().get("height", "")
+
+    assert float(height.removesuffix("pt")) < 72 * 16
+
+
+def test_plot_title_uses_the_singular_for_one_cgroup() -> None:
+    protection = protect(node(1)[:1], recursive=True, page_size=4096)
+
+    assert plot_title(protection) == "Memory protection of 1 cgroup"
+
+
+def test_plot_handles_unlimited_protection(tmp_path: Path) -> None:
+    huge = 2**63 - 1
+    cgroups = [CgroupMemory(f"/{name}", MIB, huge, huge) for name in "abc"]
+    protection = protect(cgroups, recursive=True, page_size=4096)
+
+    draw(protection, str(tmp_path / "x.svg"), {})
+    assert plot_rows(protection, max_rows=1)[-1].configured == (huge, huge)

@@ -1,0 +1,97 @@
+"""Tests that ``memqos check-oom-config`` follows the selected Talos version."""
+
+import re
+
+import pytest
+
+from tests.support.cases import CASES
+from tests.support.oom_configs import check, config, warnings
+from tests.support.program import memqos
+
+
+RECORDING = CASES / "check-oom-config/usage-derivative/growing.jsonl"
+
+
+def test_unsupported_expression_has_no_verdict_in_json() -> None:
+    result = check(config("true &&\n  type(1) == int"))
+    assert (result.code, result.json["valid"], result.json["status"]) == (3, None, "UNKNOWN")
+    (problem,) = result.json["findings"]
+    assert (problem["code"], problem["setting"]) == ("unsupported-expression", "triggerExpression")
+    assert (problem["evidence"]["line"], problem["evidence"]["column"]) == (2, 7)
+
+
+@pytest.mark.parametrize(
+    "command", ["check-oom-config", "select-victim --config", "watch-oom --config"]
+)
+def test_unsupported_expression_exits_3_with_a_caret(command: str) -> None:
+    result = memqos(*command.split(), "-", stdin=config("type(1) == int").encode())
+    assert result.code == 3
+    assert re.search(r"(?m)^( +)\| type\(1\) == int\n\1\| \.{4}\^$", result.out + result.err)
+    assert "invalid" not in result.out + result.err
+
+
+def test_invalid_ranking_outweighs_unsupported_trigger() -> None:
+    result = check(config("type(1) == int", "0"))
+    assert (result.code, result.json["valid"]) == (1, False)
+
+
+@pytest.mark.parametrize(
+    ("patches", "reset"),
+    [
+        ([config("false", None)], ["cgroupRankingExpression"]),
+        ([config(None, "0.0")], ["triggerExpression"]),
+        ([config(None, None), config("false", "0.0")], []),
+    ],
+)
+def test_patch_resets_the_expressions_it_omits(patches: list[str], reset: list[str]) -> None:
+    result = check(config("false", "0.0"), *(f"--config-patch={patch}" for patch in patches)).json
+    assert [
+        item["setting"] for item in result["findings"] if item["code"] == "patch-resets"
+    ] == reset
+    assert all("memory_" in result["effective"][field] for field in reset)
+
+
+@pytest.mark.parametrize("file", ["current", "peak", "max"])
+def test_usage_derivative_warns_in_check_and_replay(file: str) -> None:
+    trigger = f"d_qos_memory_{file}[Besteffort] > 1.0"
+    assert "derivative-always-zero" in warnings(config(trigger))
+    replay = memqos("replay-oom", RECORDING, "--trigger", trigger, "-o", "json")
+    assert [finding["code"] for finding in replay.json["findings"]] == ["derivative-always-zero"]
+    assert replay.json["steps"][1]["outcome"] == ("no-fire" if file == "max" else "fire")
+
+
+@pytest.mark.parametrize(
+    ("condition", "warns"),
+    [
+        ("path.endsWith('/postgres-0')", True),
+        ("path.contains('db')", True),
+        ("path.contains('/kube-system/')", True),
+        ("path.matches('.*(rook-ceph|cilium).*')", True),
+        ("['monitoring', 'shop'].exists(name, path.contains(name))", True),
+        ("path.startsWith('/sys/fs/cgroup/kubepods/burstable/')", False),
+        ("path.contains('ece134c3-f873')", False),
+        ("path.contains('-')", False),
+        ("path.endsWith('/system/ext-tailscale')", False),
+        ("matches(path, '/pod[0-9a-f]{32}$')", False),
+        ("['/etcd$', '/kubelet$'].exists(pattern, path.matches(pattern))", False),
+    ],
+)
+def test_path_test_warns_only_about_names(condition: str, warns: bool) -> None:
+    assert ("path-has-no-names" in warnings(config(ranking=f"{condition} ? 0.0 : 1.0"))) is warns
+
+
+@pytest.mark.parametrize(
+    ("version", "is_default"), [("1.12.5", True), ("1.13.5", True), ("1.13.6", False)]
+)
+def test_warning_says_when_it_is_about_the_default(version: str, is_default: bool) -> None:
+    messages = warnings(config("memory_full_avg10 > 9.0", None), "--talos-version", version)
+    assert ("default" in messages["no-cool-down"]) is is_default
+
+
+@pytest.mark.parametrize(("version", "fails"), [("1.12", True), ("1.13", True), ("1.14", False)])
+def test_ordering_nan_fails_before_1_14(version: str, fails: bool) -> None:
+    text = config(
+        "memory_full_avg10 / memory_full_avg60 >= 1.0", "0.0 / double(class) < 1.0 ? 1.0 : 2.0"
+    )
+    codes = warnings(text, "--talos-version", version)
+    assert ("trigger-fails" in codes, "ranking-fails" in codes) == (fails, fails)

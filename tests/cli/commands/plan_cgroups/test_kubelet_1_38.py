@@ -1,0 +1,106 @@
+"""Tests for ``memqos plan-cgroups`` with kubelet 1.38.
+
+The recorded conformance answers cover further cgroup values, including swap and DRA memory.
+"""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from memqos.kubelet import KubeletConfig
+from memqos.manifests import NodeFacts
+from memqos.manifests.admission import default_requests
+from memqos.manifests.pod_spec import parse_pod
+from memqos.memory_qos import Plan, plan_cgroups
+from memqos.memory_qos.plan.planner import compare_plans
+from tests.support.cases import CASES
+from tests.support.kubelet_1_38 import DRIFT_GATE, POLICY_GATE, configure, run
+
+
+GUARANTEED, BURSTABLE = 1 << 30, 256 << 20
+
+
+@pytest.mark.parametrize(
+    ("gates", "line"),
+    [
+        (
+            {"NodeSwap": True, "InPlacePodVerticalScaling": True},
+            '"InPlacePodVerticalScaling: true"',
+        ),
+        ({"PodLevelResources": False}, '"PodLevelResources: false"'),
+        ({"MemoryQOS": True}, "did you mean MemoryQoS"),
+        ({"AllAlpha": True}, "GenericWorkload"),
+        ({DRIFT_GATE: True}, f'Remove "{DRIFT_GATE}: true"'),
+        ({POLICY_GATE: True, "MemoryQoS": False}, f'Remove "{POLICY_GATE}: true"'),
+    ],
+)
+def test_upgrade_check_without_manifests_names_the_rejected_gate(
+    tmp_path: Path, gates: dict[str, bool], line: str
+) -> None:
+    config = configure(tmp_path / "kubelet.yaml", featureGates=gates)
+
+    status, output = run("plan-cgroups", "--kubelet-config", config, "--diff-version", "1.38")
+
+    assert status == 1
+    assert line in output
+
+
+@pytest.mark.parametrize("case", ["k138-workload-swap", "k138-pod-pids-limit"])
+def test_swap_and_pids_limits_are_rejected_before_1_38(tmp_path: Path, case: str) -> None:
+    new_pods = tmp_path / "pods.yaml"
+    new_pods.write_text(
+        re.sub(r"uid: \S+", "", (CASES / "plan-cgroups" / case / "pods.yaml").read_text())
+    )
+
+    _, output = run("plan-cgroups", "-f", new_pods, "--kubelet-version=1.37")
+
+    assert "requires Kubernetes 1.38" in output
+
+
+def plan(policy: str, release: int = 38) -> Plan:
+    """Plan one Guaranteed and one Burstable pod."""
+    resources = {
+        "db": {"limits": {"cpu": "1", "memory": "1Gi"}},
+        "web": {"requests": {"memory": "256Mi"}},
+    }
+    pods = [
+        parse_pod("Pod", {"name": name}, {"containers": [{"name": "c", "resources": amounts}]})
+        for name, amounts in resources.items()
+    ]
+    gates = {POLICY_GATE if release == 38 else "MemoryQoS": True}
+    config = KubeletConfig(memory_reservation_policy=policy, feature_gates=gates)
+    return plan_cgroups(config, NodeFacts(), map(default_requests, pods), kubelet_version=release)
+
+
+@pytest.mark.parametrize(
+    ("policy", "expected"),
+    [("Hard", [GUARANTEED + BURSTABLE, 0]), ("Soft", [0, GUARANTEED + BURSTABLE])],
+)
+def test_node_gauges_follow_the_policy(policy: str, expected: list[int]) -> None:
+    assert list(plan(policy).metrics.values()) == expected
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "role", "when"),
+    [
+        (("Hard", 38), ("None", 38), "qos:burstable", "kubelet-start"),
+        (("", 35), ("TieredReservation", 38), "qos:burstable", "kubelet-start"),
+        (("Hard", 38), ("None", 37), "qos:burstable", "never"),
+        (("Hard", 38), ("Soft", 38), "pod:Pod/default/web", "pod-recreate"),
+    ],
+)
+def test_diff_reports_when_memory_min_is_cleared(
+    old: tuple[str, int], new: tuple[str, int], role: str, when: str
+) -> None:
+    changes = compare_plans(plan(*old), plan(*new)).changes or ()
+
+    (change,) = (item for item in changes if (item.role, item.file) == (role, "memory.min"))
+    assert (change.before, change.after, change.when) == (str(BURSTABLE), "0", when)
+
+
+def test_rollback_from_hard_drops_the_policy_and_its_gate() -> None:
+    assert plan("Hard").config.rollback_fields() == {
+        "featureGates": {"MemoryQoS": False},
+        "memoryReservationPolicy": None,
+    }

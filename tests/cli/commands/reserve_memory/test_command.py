@@ -1,0 +1,194 @@
+"""Tests for memqos reserve-memory."""
+
+import shutil
+import tarfile
+from pathlib import Path
+
+import pytest
+import yaml
+
+from tests.support.boots import EXAMPLE
+from tests.support.examples import EXAMPLES
+from tests.support.program import memqos
+
+
+REJECTED = "FAIL: kubelet would reject this reservation.\n"
+MACHINE = Path(__file__).parents[3] / "data/inputs/memory-manager/machine.json"
+
+
+ROOT = Path(__file__).parents[4]
+
+
+def test_text_names_the_file_and_prints_valid_yaml() -> None:
+    result = memqos("reserve-memory", "--root", EXAMPLE)
+
+    verdict, _, explanation, edit, _ = result.out.split("\n\n")
+    heading, _, lines = edit.partition(":\n")
+    assert (result.code, result.err) == (0, "")
+    assert verdict == "OK: reserve a total of 300Mi on 2 NUMA nodes."
+    assert heading.split() == f"Set in {EXAMPLE}/var/lib/kubelet/config.yaml".split()
+    assert yaml.safe_load(lines) == {
+        "reservedMemory": [
+            {"numaNode": 0, "limits": {"memory": "150Mi"}},
+            {"numaNode": 1, "limits": {"memory": "150Mi"}},
+        ]
+    }
+    assert explanation.startswith("reservedMemory must add up to 300Mi: 100Mi systemReserved")
+
+
+def test_kubelet_configured_by_flags_gets_a_flag(tmp_path: Path) -> None:
+    flags = tmp_path / "kubeadm-flags.env"
+    flags.write_text(
+        'KUBELET_KUBEADM_ARGS="--memory-manager-policy=Static --kube-reserved=memory=1Gi"'
+    )
+
+    result = memqos("reserve-memory", "--machine-info", MACHINE, "--kubelet-config", flags)
+
+    assert "\n  reserved-memory=0:memory=562Mi;1:memory=562Mi\n" in result.out
+
+
+@pytest.mark.parametrize(
+    ("size", "code", "nodes"), [("20Gi", 0, [0]), ("100Gi", 0, [0, 1]), ("200Gi", 1, [])]
+)
+def test_pod_size_works_with_machine_info_alone(size: str, code: int, nodes: list[int]) -> None:
+    result = memqos(
+        "reserve-memory",
+        "--machine-info",
+        MACHINE,
+        "--system-reserved",
+        "memory=2Gi",
+        "--pod-size",
+        size,
+        "-o",
+        "json",
+    )
+
+    assert result.code == code
+    assert result.json["pod"]["numaNodes"] == nodes
+    assert [finding["code"] for finding in result.json["findings"]] == ["pod-rejected"] * code
+    assert "kernel image size is unknown; assuming 128Mi" in result.err
+
+
+@pytest.mark.parametrize(
+    ("arguments", "code", "message"),
+    [
+        (("--numa-node", "7"), 3, "there is no NUMA node 7; the machine has only 0, 1"),
+        (("--pod-size", "0"), 2, "0 is not the size of a pod"),
+        (("--system-reserved", "memory=x"), 2, "x"),
+        (("--machine-info", "/nowhere"), 3, "/nowhere: No such file or directory"),
+    ],
+)
+def test_invalid_input_prints_one_error_line(
+    arguments: tuple[str, ...], code: int, message: str
+) -> None:
+    result = memqos("reserve-memory", "--root", EXAMPLE, *arguments)
+
+    assert (result.code, result.out, result.err.count("\n")) == (code, "", 1)
+    assert message in result.err
+
+
+def test_reservation_above_capacity_exits_1() -> None:
+    result = memqos("reserve-memory", "--root", EXAMPLE, "--system-reserved", "memory=20Gi")
+
+    assert result.code == 1
+    assert result.out.startswith(REJECTED)
+    assert "error[reservation-rejected]\n  20.2Gi must be reserved" in result.out
+
+
+def test_output_includes_the_fields_set_by_options() -> None:
+    result = memqos(
+        *("reserve-memory", "--root", EXAMPLE, "-o", "json"),
+        *("--system-reserved", "memory=200Mi", "--eviction-hard", "memory.available=50Mi"),
+    )
+
+    # 100Mi of kubeReserved are in the file
+    assert result.json["kubeletConfiguration"] == {
+        "systemReserved": {"memory": "200Mi"},
+        "evictionHard": {"memory.available": "50Mi"},
+        "reservedMemory": [
+            {"numaNode": 0, "limits": {"memory": "175Mi"}},
+            {"numaNode": 1, "limits": {"memory": "175Mi"}},
+        ],
+    }
+
+
+def test_fractional_byte_exits_1() -> None:
+    result = memqos("reserve-memory", "--root", EXAMPLE, "--system-reserved", "memory=0.1")
+    assert result.code == 1
+    assert "is not a whole number of bytes" in result.out
+
+
+def test_output_preserves_other_resources_and_eviction_signals(tmp_path: Path) -> None:
+    config = tmp_path / "kubelet.yaml"
+    config.write_text("kind: KubeletConfiguration\nkubeReserved: {cpu: 100m, memory: 1Gi}\n")
+    result = memqos(
+        *("reserve-memory", "--machine-info", MACHINE, "--kubelet-config", config, "-o", "json"),
+        *("--kube-reserved", "memory=2Gi", "--eviction-hard", "memory.available=200Mi"),
+        *("--kube-reserved", "pid=100"),  # kubelet merges repeated flags
+    )
+
+    fields = result.json["kubeletConfiguration"]
+    assert fields["kubeReserved"] == {"cpu": "100m", "memory": "2Gi", "pid": "100"}
+    # kubelet's defaults, which it drops where evictionHard has any signal
+    assert fields["evictionHard"] == {
+        "memory.available": "200Mi",
+        "nodefs.available": "10%",
+        "nodefs.inodesFree": "5%",
+        "imagefs.available": "15%",
+        "imagefs.inodesFree": "5%",
+    }
+
+
+@pytest.mark.parametrize(
+    ("amount", "message"),
+    [
+        ("memory=-1Gi", 'resource quantity for "memory" cannot be negative'),
+        ("memory=1Gi,hugepages-1Gi=1Gi", 'cannot reserve "hugepages-1Gi" resource'),
+    ],
+)
+def test_invalid_reservation_exits_1_with_the_kubelet_message(amount: str, message: str) -> None:
+    result = memqos("reserve-memory", "--machine-info", MACHINE, "--system-reserved", amount)
+
+    assert result.code == 1
+    assert result.out.startswith(REJECTED)
+    assert f"systemReserved: {message}" in result.out
+
+
+def test_changed_reservation_drains_before_moving_the_checkpoint(tmp_path: Path) -> None:
+    options = ("--system-reserved", "memory=200Mi")
+    changed = memqos("reserve-memory", "--root", EXAMPLE, *options)
+    unused = tmp_path / "kubelet.yaml"
+    unused.write_text("kind: KubeletConfiguration\nmemoryManagerPolicy: None\n")
+    other = memqos("reserve-memory", "--root", EXAMPLE, "--kubelet-config", unused, *options)
+
+    assert changed.out.index("kubectl drain") < changed.out.index(" mv /var/lib/kubelet/memory_")
+    assert other.err.startswith("memqos: memoryManagerPolicy is None: ")
+
+
+def test_feature_gate_that_stops_kubelet_is_reported() -> None:
+    result = memqos("reserve-memory", "--root", EXAMPLE, "--kubelet-version", "1.38")
+
+    assert "unrecognized feature gate: MemoryManagerDriftTolerance" in result.err
+
+
+def test_root_dir_in_the_supplied_flags_locates_the_checkpoint(tmp_path: Path) -> None:
+    node = shutil.copytree(EXAMPLES / "worker-1/rebooted", tmp_path / "node")
+    assert memqos("rebaseline-checkpoint", "--root", node, "--write").code == 0
+    command = ("reserve-memory", "--root", node, "-o", "json")
+    expected = memqos(*command, "--pod-size=2560Mi").json["pod"]
+    (node / "var/lib/kubelet").rename(node / "data")
+    (tmp_path / "flags").write_text("kubelet --config=/data/config.yaml --root-dir=/data")
+    configs = (f"--kubelet-config={node}/data/config.yaml", f"--kubelet-config={tmp_path}/flags")
+
+    assert not expected["admitted"]
+    assert memqos(*command, *configs, "--pod-size=2560Mi").json["pod"] == expected
+    assert '"/data/memory_manager_state"' in memqos(*command, *configs, "--numa-node=0").out
+
+
+def test_fix_for_an_archive_names_the_file_on_the_node(tmp_path: Path) -> None:
+    with tarfile.open(tmp_path / "sysinfo.tgz", "w:gz") as tar:
+        tar.add(ROOT / "examples" / "kep-6232" / "sys", "sys")
+
+    result = memqos("reserve-memory", "--root", tmp_path / "sysinfo.tgz")
+
+    assert "Set in /var/lib/kubelet/config.yaml:\n" in result.out

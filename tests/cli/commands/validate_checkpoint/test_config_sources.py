@@ -1,0 +1,196 @@
+"""Tests that ``memqos validate-checkpoint`` combines flags, files and drop-ins as kubelet does."""
+
+import re
+import shutil
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.support.fixes import other_failures
+from tests.support.nodes import (
+    ACTIVE_SWAP,
+    FRACTION,
+    HEAD,
+    KUBELET,
+    STATIC,
+    STRICT,
+    configure,
+    copy_node,
+    validate,
+    write_files,
+)
+from tests.support.program import CommandResult, memqos
+
+
+#: The reservation of the admission case, for a kubelet without an eviction threshold.
+NO_THRESHOLD = FRACTION.replace("1436Mi", "1124Mi").replace("1.5Gi", "1124Mi")
+
+
+@pytest.mark.parametrize("file", ["etc/default/kubelet", f"{KUBELET}/kubeadm-flags.env"])
+def test_flags_in_an_environment_file_override_any_configuration_file(
+    file: str, tmp_path: Path
+) -> None:
+    root = copy_node("cpu-state", tmp_path, cpuManagerPolicy=None)
+    write_files(root, {"sys/devices/system/cpu/online": "0-3\n", "proc/swaps": ACTIVE_SWAP})
+    assert len(other_failures(validate(root).json)) == 2
+
+    write_files(
+        root, {file: 'KUBELET_EXTRA_ARGS="--fail-swap-on=false --cpu-manager-policy=static"\n'}
+    )
+    config = root / KUBELET / "config.yaml"
+    assert validate(root).code == 0
+    assert memqos("validate-checkpoint", "--root", root, "--kubelet-config", config).code == 0
+
+
+def rancher_files(name: str, argument: str) -> dict[str, str]:
+    drop_ins = f"var/lib/rancher/{name}/agent/etc/kubelet.conf.d"
+    is_directory = argument.startswith("config-dir")
+    stale_copy = "20-cli-config-dir/a.conf" if is_directory else "10-cli-config.conf"
+    return {
+        f"etc/rancher/{name}/config.yaml": f"kubelet-arg: [{argument}]\n",
+        "etc/own/a.conf": NO_THRESHOLD,
+        f"{drop_ins}/00-{name}-defaults.conf": HEAD + "evictionHard: {nodefs.available: 5%}\n",
+        f"{drop_ins}/{stale_copy}": FRACTION,
+    }
+
+
+UNIT_PATH = "etc/systemd/system/kubelet.service"
+UNIT = "[Service]\nExecStart=/bin/kubelet --fail-swap-on=false --memory-manager-policy=Static"
+RESERVATION_FLAGS = "--system-reserved=memory=1124Mi --reserved-memory=0:memory=1124Mi"
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        rancher_files("k3s", "config=/etc/own/a.conf"),
+        rancher_files("rke2", "config-dir=/etc/own"),
+        {"run/k0s/kubelet/config.yaml": NO_THRESHOLD + "evictionHard: {}\nfailSwapOn: false\n"},
+        {
+            "var/snap/microk8s/current/args/kubelet": "--fail-swap-on=false\n"
+            "--memory-manager-policy=Static\n"
+            f'--eviction-hard="nodefs.available<1Gi"\n{RESERVATION_FLAGS}\n'
+        },
+        # kubelet 1.34.3 applies its default eviction thresholds only with --config.
+        {UNIT_PATH: f"{UNIT} {RESERVATION_FLAGS}\n"},
+        {UNIT_PATH: f"{UNIT} --config-dir=/etc/own\n", "etc/own/a.conf": NO_THRESHOLD},
+    ],
+    ids=["k3s", "rke2", "k0s", "microk8s", "flags-only", "drop-ins-only"],
+)
+def test_healthy_node_with_swap_passes_in_each_layout(
+    files: dict[str, str], tmp_path: Path
+) -> None:
+    root = copy_node("admission", tmp_path)
+    for name in ("config.yaml", "cpu_manager_state"):
+        (root / KUBELET / name).unlink()
+    write_files(root, files | {"proc/swaps": ACTIVE_SWAP})
+    memqos("snapshot", "--root", root, tmp_path / "node.tar")
+    for result in (validate(root), validate(tmp_path / "node.tar")):
+        assert (result.code, result.json["reason"]) == (0, "equal")
+        assert not any(note["needs"] for note in result.json["notes"])
+
+
+def test_fix_for_a_running_rke2_avoids_its_generated_files(tmp_path: Path) -> None:
+    root = copy_node("admission", tmp_path)
+    process = {
+        "proc/7/comm": "kubelet\n",
+        "proc/7/cmdline": "kubelet\0--config-dir=/var/lib/rancher/rke2/agent/etc/kubelet.conf.d\0",
+        "proc/7/status": "Uid: 0 0 0 0\nNSpid: 7\n",
+        "proc/7/cgroup": "0::/system.slice/rke2-agent.service\n",
+    }
+    write_files(root, rancher_files("rke2", "v=2") | process)
+    result = memqos("validate-checkpoint", "--root", root)
+    assert re.search(
+        r"Set in kubelet-arg of\s+\S+/etc/rancher/rke2/config.yaml:\s+reserved-memory=", result.out
+    )
+
+
+@pytest.mark.parametrize(
+    ("case", "fields", "setting"),
+    [
+        ("many-numa-nodes", {}, "topologyManagerPolicy"),
+        ("cpu-state", {"memoryManagerPolicy": "None"}, "memoryManagerPolicy"),
+        (
+            "cpu-state",
+            {"cpuManagerPolicy": "none", "kubeReserved": {"memory": "1Gi"}},
+            "reservedMemory",
+        ),
+    ],
+)
+def test_location_is_the_line_of_the_responsible_setting(
+    case: str, fields: dict[str, Any], setting: str, tmp_path: Path
+) -> None:
+    root = copy_node(case, tmp_path, **fields)
+    lines = (root / KUBELET / "config.yaml").read_text().splitlines()
+    for command in ("validate-checkpoint", "forecast-reboot"):
+        (number,) = re.findall(r"config.yaml:(\d+):", memqos(command, "--root", root).out)
+        assert lines[int(number) - 1].startswith(f"{setting}:")
+
+
+def test_fix_edits_the_drop_in_that_overrides_the_main_file(tmp_path: Path) -> None:
+    write_files(tmp_path, {"main.yaml": STATIC, "conf.d/10.conf": FRACTION})
+    options = [f"--kubelet-config={tmp_path / name}" for name in ("main.yaml", "conf.d")]
+    result = memqos("validate-checkpoint", "--root", tmp_path, *options)
+    assert "conf.d/10.conf:4:" in result.out
+    assert re.search(r"Set in\s+\S+/conf.d/10.conf:", result.out)
+
+
+def test_fix_removes_a_gate_from_the_file_that_sets_it(tmp_path: Path) -> None:
+    root = copy_node("admission", tmp_path, featureGates={"NoSuchGate": True})
+    unit = f"{UNIT} --config=/{KUBELET}/config.yaml --config-dir=/etc/own\n"
+    write_files(root, {UNIT_PATH: unit, "etc/own/a.conf": f"{HEAD}maxPods: 9\n"})
+    result = memqos("validate-checkpoint", "--root", root)
+    assert re.search(r"Set in\s+\S+/config.yaml:\s+featureGates: \{\}", result.out)
+
+
+def test_variable_that_kubeadm_does_not_pass_is_ignored(tmp_path: Path) -> None:
+    root = copy_node("admission", tmp_path)
+    write_files(root, {"etc/default/kubelet": "OLD_ARGS=--memory-manager-policy=None\n"})
+    assert validate(root).code == 0
+
+
+def test_config_flag_in_extra_args_replaces_the_kubeadm_file(tmp_path: Path) -> None:
+    root = copy_node("admission", tmp_path)
+    shutil.copy(root / KUBELET / "config.yaml", root / "own.yaml")
+    configure(root, {"memoryManagerPolicy": "None"})
+    write_files(root, {"etc/default/kubelet": "KUBELET_EXTRA_ARGS=--config=/own.yaml\n"})
+    assert validate(root).code == 0
+
+
+def test_microk8s_has_no_default_eviction_threshold(tmp_path: Path) -> None:
+    root = copy_node("admission", tmp_path)
+    (root / KUBELET / "config.yaml").unlink()
+    flags = (
+        "--memory-manager-policy=Static\n--kube-reserved=memory=1124Mi\n"
+        "--reserved-memory=0:memory=1124Mi\n"
+    )
+    write_files(root, {"var/snap/microk8s/current/args/kubelet": flags})
+    assert validate(root).json["reason"] == "equal"
+
+
+def validate_file_with_node_flags(root: Path, flags: str) -> CommandResult:
+    write_files(root, {"etc/default/kubelet": f"KUBELET_EXTRA_ARGS={flags}\n"})
+    config = root / KUBELET / "config.yaml"
+    return memqos(
+        "validate-checkpoint", root, "--kubelet-config", config, "--kubelet-version=1.38"
+    )
+
+
+def test_supplied_file_keeps_the_cpu_reservation_in_node_flags(tmp_path: Path) -> None:
+    root = copy_node("cpu-state", tmp_path, reservedSystemCPUs="", **STRICT)
+    flags = "--kube-reserved=cpu=4"  # the state has 4 of the 8 CPUs
+    assert validate_file_with_node_flags(root, flags).code == 0
+
+
+def test_supplied_file_keeps_the_gate_that_a_node_flag_requires(tmp_path: Path) -> None:
+    root = copy_node("admission", tmp_path, topologyManagerPolicy="restricted")
+    option = "--topology-manager-policy-options=numa-allocation-strategy=most-allocated"
+    gate = "--feature-gates=TopologyManagerPolicyAlphaOptions=true"
+    assert validate_file_with_node_flags(root, option).code == 1
+    assert validate_file_with_node_flags(root, f"{option} {gate}").code == 0
+
+
+def test_fix_for_supplied_file_edits_the_node_flag_that_overrides_it(tmp_path: Path) -> None:
+    root = copy_node("many-numa-nodes", tmp_path)
+    flag = "topology-manager-policy-options=max-allowable-numa-nodes"
+    assert f"{flag}=9" in validate_file_with_node_flags(root, f"--{flag}=8").out

@@ -1,0 +1,63 @@
+"""A sample of each input format."""
+
+import json
+from pathlib import Path
+
+
+ROOT = Path(__file__).parents[2]
+REPORTS = ROOT / "tests" / "data" / "inputs"
+POD = {"name": "c", "resources": {"limits": {"memory": "1Gi"}}}
+PODS = {
+    "apiVersion": "v1",
+    "kind": "PodList",
+    "items": [{"metadata": {"name": "p", "uid": "u"}, "spec": {"containers": [POD]}}],
+}
+RESERVED = [{"numaNode": 0, "limits": {"memory": "100Mi"}}]
+CONFIG = {
+    "memoryManagerPolicy": "Static",
+    "reservedMemory": RESERVED,
+    "systemReserved": {"memory": "0"},
+    "kubeReserved": {"memory": "0"},
+}
+ARGUMENTS = ["memory-manager-policy=Static", "reserved-memory=0:memory=1Gi"]
+TYPED = {"kind": "KubeletConfiguration", **CONFIG}
+MACHINE = {"version": "v1alpha1", "machine": {"type": "worker"}}
+OOM_CONFIG = {"apiVersion": "v1alpha1", "kind": "OOMConfig", "triggerExpression": "false"}
+MACHINE_INFO = {
+    "memory_capacity": 1 << 34,
+    "topology": [{"node_id": 0, "memory": 1 << 34, "hugepages": []}],
+}
+FETCHED = {"metadata": {"type": "MachineConfigs.config.talos.dev", "id": "v1alpha1"}}
+PRESSURE = "".join(f"{line} avg10=0 avg60=0 avg300=0 total=0\n" for line in ("some", "full"))
+SAMPLE = {"t": 0, "tree": {"": {"memory.pressure": PRESSURE}, "kubepods/besteffort/pod1": {}}}
+INPUTS = {
+    "KubeletConfiguration": json.dumps(TYPED),
+    "`configz`": json.dumps({"kubeletconfig": CONFIG}),
+    "OpenShift's KubeletConfig": json.dumps(
+        {"kind": "KubeletConfig", "spec": {"kubeletConfig": CONFIG}}
+    ),
+    "kubeadm's ConfigMap": json.dumps(
+        {"kind": "ConfigMap", "data": {"kubelet": json.dumps(TYPED)}}
+    ),
+    "EKS NodeConfig": json.dumps({"kind": "NodeConfig", "spec": {"kubelet": {"config": CONFIG}}}),
+    "k3s or RKE2 configuration": json.dumps({"kubelet-arg": ARGUMENTS}),
+    "kubelet's flags": "/usr/bin/kubelet --memory-manager-policy=Static\n",
+    "systemd unit of kubelet": "[Service]\nExecStart=/kubelet --memory-manager-policy=Static\n",
+    "command line of k3s or RKE2": " ".join(
+        ["k3s server", *(f"--kubelet-arg={text}" for text in ARGUMENTS)]
+    ),
+    "user data of a cloud": "#cloud-config\n"
+    + json.dumps({"write_files": [{"content": json.dumps(TYPED)}]}),
+    "Talos machine configuration": json.dumps(MACHINE),
+    "`talosctl get machineconfig`": json.dumps({**FETCHED, "spec": json.dumps(MACHINE)}),
+    "OOMConfig": json.dumps(OOM_CONFIG),
+    "PodList": json.dumps(PODS),
+    "Node": json.dumps({"kind": "Node", "metadata": {"name": "n"}, "status": {}}),
+    "checkpoint": (REPORTS / "memory-manager" / "overcommitted-state.json").read_text(),
+    "kubelet's log": (REPORTS / "memory-manager" / "journal.txt").read_text(),
+    "cAdvisor's MachineInfo": json.dumps(MACHINE_INFO),
+    "recording of watch-oom": json.dumps(SAMPLE),
+    "kernel's log": (REPORTS / "oom" / "dmesg-pod-limit").read_text(),
+    "/proc/iomem": "01000000-02ffffff : Kernel code\n",
+    "empty file": "",
+}
