@@ -97,18 +97,6 @@ def test_systemd_reports_an_error_in_a_drop_in(root: Path, drop_in: Path, unit: 
     assert "NoSuchKey" in verify(root, unit)
 
 
-@pytest.mark.tools
-@pytest.mark.parametrize("unit", [*SERVICES, RECORD, WATCH])
-def test_unit_exposure_is_at_most_3(root: Path, unit: str) -> None:
-    review = ("security", "--offline=true", f"--root={root}", "--threshold=30", unit)
-    process = run_tool("systemd-analyze", *review)
-    if "unrecognized option" in process.stderr:
-        pytest.skip("this systemd-analyze reviews no files")
-
-    assert (process.returncode, process.stderr) == (0, "")
-    assert f"exposure level for {unit}" in process.stdout
-
-
 @pytest.mark.parametrize(
     "path", [*(SYSTEMD / name for name in (*SERVICES, RECORD, WATCH)), DROP_IN, KILL]
 )

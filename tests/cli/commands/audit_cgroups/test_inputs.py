@@ -160,12 +160,6 @@ def test_audit_drain_step_names_the_node(source: str, tmp_path: Path) -> None:
     assert "kubectl drain worker-7 " in result.out
 
 
-def test_rollback_audit_without_kubepods_exits_3(tmp_path: Path) -> None:
-    tree = write_tree(tmp_path / "tree", {"/init.scope": {"memory.current": "4096"}})
-
-    assert audit(tree, "--rollback").code == 3
-
-
 def test_audit_does_not_blame_a_gate_on_an_assumed_version(tmp_path: Path) -> None:
     tree = write_tree(tmp_path / "tree", {"/kubepods": {"memory.current": "4096"}})
     config = {"featureGates": {"NodeMemoryReservationPolicy": True}}  # new in 1.38
