@@ -210,7 +210,6 @@ class MissingInput(StrEnum):
     KUBELET_CONFIG = "kubelet-config"
     KUBELET_VERSION = "kubelet-version"
     NODE_CAPACITY = "node-capacity"
-    NODE_LABEL = "node-label"
     NODE_MEMORY = "node-memory"
     NODE_NAME = "node-name"
     NODE_ROOT = "node-root"

@@ -52,18 +52,16 @@ class NodeCollectors:
         inputs = read_node(**self.options)
         if inputs.validation is None:
             raise InputError("expected a checkpoint, not a log", source=inputs.checkpoint_path)
-        results = evaluate_scenarios(inputs.host, inputs.validation)
-        # An unknown verdict is a result too: report-drift counts such nodes.
-        is_known = results["configured"].verdict is not None
-        if not is_known:
-            return validation_metrics(inputs, None, results)
+        scenarios = evaluate_scenarios(inputs.host, inputs.validation)
+        if not scenarios.has_verdict:  # a result too: the dashboard counts such nodes
+            return validation_metrics(inputs, None, scenarios)
         first_start = self.options["first_start"]
         try:
             decision = validate_checkpoint(inputs.validation, first_start=first_start)
         except NothingCheckedError:
             message = "found neither a checkpoint nor a kubelet configuration; check --root"
             raise InputError(message, source=inputs.checkpoint_path) from None
-        return validation_metrics(inputs, decision, results)
+        return validation_metrics(inputs, decision, scenarios)
 
     def audit(self) -> str:
         """Audit the cgroup tree."""

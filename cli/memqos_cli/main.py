@@ -27,7 +27,6 @@ COMMAND_GROUPS = {
     },
     "Memory Manager": {
         "forecast-reboot": "Predict whether kubelet will start after a reboot.",
-        "report-drift": "Summarize NUMA memory drift across many nodes.",
         "reserve-memory": "Calculate reservedMemory, or explain a rejected pod.",
     },
     "Userspace OOM handling": {
@@ -61,7 +60,6 @@ WITHOUT_SETTINGS = (
     "forecast-reboot",
     "rebaseline-checkpoint",
     "record-boot",
-    "report-drift",
     "serve-metrics",
     "validate-checkpoint",
     "watch-oom",

@@ -88,16 +88,6 @@ class UnknownReason(StrEnum):
 
     KERNEL_IMAGE = "kernel-image-not-collected"
     HUGEPAGES = "hugepages-not-collected"
-    NOT_REPORTING = "silent"
-
-    @property
-    def message(self) -> str:
-        """A short description for reports."""
-        return {
-            UnknownReason.KERNEL_IMAGE: "collected without /proc/iomem, which requires root",
-            UnknownReason.HUGEPAGES: "incomplete copy of /sys/devices/system/node",
-            UnknownReason.NOT_REPORTING: "has stopped reporting and may be down",
-        }[self]
 
 
 @frozen

@@ -44,24 +44,24 @@ _SETTINGS = {
 }
 
 
-@frozen(order=True)
+@frozen
 class NodeDrift:
     """The change in a NUMA node's memory since the checkpoint was written.
 
     Attributes:
         numa_node: The NUMA node ID.
         drift_bytes: The current total minus the recorded total.
-        recorded_bytes: The recorded total, or None if only the drift is known.
+        recorded_bytes: The recorded total.
     """
 
     numa_node: int
     drift_bytes: int
-    recorded_bytes: int | None = None
+    recorded_bytes: int
 
     @property
-    def current_bytes(self) -> int | None:
-        """The NUMA node's current memory in bytes, or None if only its drift is known."""
-        return None if self.recorded_bytes is None else self.recorded_bytes + self.drift_bytes
+    def current_bytes(self) -> int:
+        """The NUMA node's current memory in bytes."""
+        return self.recorded_bytes + self.drift_bytes
 
 
 @frozen

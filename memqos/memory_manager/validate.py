@@ -77,8 +77,6 @@ from memqos.versions import (
 )
 
 
-#: The skipped check of a result that rests on an assumed kubelet configuration.
-NO_CONFIGURATION = SkippedCheck("kubelet-startup", MissingInput.KUBELET_CONFIG)
 #: The name of the check that compares the reservations with the node's memory.
 RESERVATION_FITS = "reservation-fits-machine"
 _NO_TOLERANCE = Tolerance(0, ToleranceSource.UNSET)
@@ -88,7 +86,7 @@ class UnknownVerdictError(MissingInputError):
     """The verdict depends on data that was not collected from the node.
 
     Attributes:
-        reason: The code that fleet reports and metrics use for the missing data.
+        reason: The code that the metrics use for the missing data.
     """
 
     def __init__(self, reason: UnknownReason, needs: MissingInput, message: str) -> None:
@@ -621,7 +619,7 @@ def _node_drifts(stored: MachineState, current: MachineState) -> tuple[NodeDrift
 
 def _skipped_checks(inputs: ValidationInput, result: ValidationResult) -> Iterator[SkippedCheck]:
     if inputs.config is None:
-        yield NO_CONFIGURATION
+        yield SkippedCheck("kubelet-startup", MissingInput.KUBELET_CONFIG)
     if inputs.checkpoint is None:
         yield SkippedCheck("memory-manager-state", MissingInput.CHECKPOINT)
     is_relative = inputs.config is not None and inputs.config.has_relative_threshold

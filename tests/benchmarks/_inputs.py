@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import random
-import re
 import shutil
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -204,23 +203,3 @@ def make_manifests(pods: int) -> Iterator[str]:
         request = rng.choice([64, 128, 256, 512, 1024])
         limit = request * rng.choice([1, 2, 4])
         yield DEPLOYMENT.format(number=number, team=number % 40, request=request, limit=limit)
-
-
-def make_snapshots(directory: Path, count: int) -> None:
-    """Copy the KEP-6232 example node with random drift, sometimes beyond the tolerance."""
-    rng = random.Random(6232)
-    source = NODES.parent / "kep-6232"
-    files = [path for path in source.rglob("*") if path.is_file()]
-    contents = {path.relative_to(source): path.read_bytes() for path in files}
-    for number in range(count):
-        moved_kib = rng.choice((0, 0, 4, 12)) + rng.choice((0, 0, 37656, 48524))
-        moved_kib += rng.choice((0,) * 40 + (70_000, 98_304, 131_072))
-        for name, data in contents.items():
-            path = directory / f"node-{number:05}" / name
-            path.parent.mkdir(parents=True, exist_ok=True)
-            if node := re.search(r"node([01])/meminfo", str(name)):
-                recorded_kib, sign = ((1030716, -1), (988272, 1))[int(node[1])]
-                now = recorded_kib + sign * moved_kib
-                path.write_bytes(re.sub(rb"MemTotal: +\d+", b"MemTotal: %d" % now, data))
-            else:
-                path.write_bytes(data)

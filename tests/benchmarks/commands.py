@@ -18,7 +18,6 @@ from tests.benchmarks._inputs import (
     make_node,
     make_node_root,
     make_recording,
-    make_snapshots,
 )
 from tests.benchmarks.timing import Command, compare, format_ratios, peak_mebibytes
 from tests.support.control_plane import VERSION
@@ -140,11 +139,6 @@ def replay_oom(directory: Path, samples: int) -> Command:
     return (*MEMQOS, "replay-oom", path)
 
 
-def report_drift(directory: Path, nodes: int) -> Command:
-    make_snapshots(directory, nodes)
-    return (*MEMQOS, "report-drift", directory)
-
-
 def versus_kubectl(deployments: int) -> tuple[Case, Case]:
     """Pair a plan with a kubectl command that only reads the same file."""
     return (
@@ -175,7 +169,6 @@ COMPARISONS = (
     versus_tenth(Case("`audit-cgroups`, {} pods", audit_cgroups, 250)),
     versus_tenth(Case("`explain-oom`, {} kills", explain_oom, 1000)),
     versus_tenth(Case("`replay-oom`, {} samples", replay_oom, 500)),
-    versus_tenth(Case("`report-drift`, {} nodes", report_drift, 500)),
 )
 
 

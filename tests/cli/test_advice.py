@@ -32,7 +32,7 @@ NODE_COMMANDS = ("doctor", "audit-cgroups", "validate-checkpoint", "forecast-reb
 #: The commands that give advice and change nothing.
 ADVISERS = {
     *NODE_COMMANDS,
-    *("plan-cgroups", "measure-events", "reserve-memory", "derive-tolerance", "report-drift"),
+    *("plan-cgroups", "measure-events", "reserve-memory", "derive-tolerance"),
     *("explain-oom", "check-oom-config", "list-killable", "select-victim", "replay-oom"),
 }
 WRITE = re.compile(r"set-property|(>|\btee|^Write \S+ to) \S*(cgroup|/memory\.)")

@@ -34,7 +34,7 @@ OPTIONS = {
         ),
         (["plan-cgroups", "--kubelet-confg", "x"], "Did you mean one of: '--kubelet-config'"),
         (
-            ["report-drift", "x", "--drift-tolerance", "0"],
+            ["forecast-reboot", "x", "--drift-tolerance", "0"],
             "0 is not auto, off or a positive quantity",
         ),
         (["forecast-reboot", "--drift-tolerance", "40MB"], "did you mean 40M?"),
@@ -181,7 +181,6 @@ def test_later_snapshot_can_come_from_standard_input() -> None:
     [
         "forecast-reboot nodes --kubelet-config",
         "replay-oom --diff oom.yaml",
-        "report-drift --prometheus http://localhost:1 --bearer-token-file",
         "serve-metrics --root missing --kubelet-config",
     ],
 )

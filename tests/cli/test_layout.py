@@ -42,8 +42,6 @@ SCREENS = {
     "rebaseline-checkpoint --root nodes/lost-dimm": "FAIL",
     "record-boot --root before-reboot": "OK",
     "replay-oom recordings/storm.jsonl.gz -f recordings/pods.yaml": "OK",
-    "report-drift nodes --jobs 1": "FAIL",
-    "report-drift worker-1/before.tar.gz missing.tar.gz --jobs 1": "UNKNOWN",
     f"reserve-memory {NODE}": "OK",
     f"reserve-memory {NODE} --pod-size 2560Mi": "FAIL",
     f"select-victim {NODE}": "OK",

@@ -39,7 +39,6 @@ ARGUMENTS = {
     "forecast-reboot": "--root {node}",
     "reserve-memory": "--machine-info {machine} --kubelet-config {config}",
     "snapshot": "{new} --root {node}",
-    "report-drift": "{node} --jobs 1",
     "plan-cgroups": PLAN,
     "audit-cgroups": "--cgroup-root {tree} -f {pods} --kubelet-config {config}",
     "measure-events": "--before {tree} --after {tree}",
@@ -131,7 +130,6 @@ PREVIEW = (WORKER / "pods.json", "--root", SNAPSHOTS[1], "--diff", WORKER / "low
         (("measure-events", *SNAPSHOTS), "--textfile", 1),
         (("plan-cgroups", *PREVIEW), "--plot", 1),
         (("validate-checkpoint", ROOT / "examples/nodes/drifted"), "--textfile", 1),
-        (("report-drift", ROOT / "examples/nodes", "--jobs", "1"), "--plot", 1),
         (("replay-oom", ROOT / "examples/recordings/calm.jsonl.gz"), "--plot", 3),
     ],
 )

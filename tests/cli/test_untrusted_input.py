@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 from memqos.kubelet import parse_kubelet
 from memqos.manifests import parse_manifests
 from memqos.oom.config_loader import find_configs
+from tests.support.examples import EXAMPLES
 from tests.support.program import CommandResult, memqos
 
 
@@ -115,13 +116,20 @@ def test_error_does_not_echo_file_content(text: str) -> None:
         assert "CANARY" not in result.out + result.err, command
 
 
+def query_prometheus(url: str, directory: Path) -> CommandResult:
+    """Run a comparison of two measurements that sends a query to `url`."""
+    before, after = (EXAMPLES / f"worker-1/{name}.tar.gz" for name in ("before", "after"))
+    command = ("measure-events", before, after)
+    earlier = directory / "earlier.json"
+    earlier.write_text(memqos(*command, "-o", "json").out)
+    return memqos(*command, "--diff", earlier, "--query", "rate=up", "--prometheus", url)
+
+
 @pytest.mark.parametrize(
     "url",
     ["http://me:CANARY@localhost", "http://me:a@/CANARY@localhost", "http://[::1]/?k=CANARY"],
 )
-@pytest.mark.parametrize(
-    "command", [(*PLAN, "-f"), ("report-drift", "--prometheus"), ("version",)]
-)
+@pytest.mark.parametrize("command", [(*PLAN, "-f"), ("version",)])
 def test_error_does_not_echo_url_credentials(command: tuple[str, ...], url: str) -> None:
     """Both input errors and usage errors redact credentials."""
     result = memqos(*command, url)
@@ -137,11 +145,13 @@ def test_error_does_not_echo_url_credentials(command: tuple[str, ...], url: str)
         "http://localhost/?a=b c&token=CANARY",
         "http://localhost/a b?token=CANARY",
         "http://localhost/#token=CANARY",
+        "http://me:a@/CANARY@localhost",
     ],
 )
-def test_error_does_not_echo_the_query_of_a_prometheus_url(url: str) -> None:
-    result = memqos("report-drift", "--prometheus", url)
+def test_error_does_not_echo_the_query_of_a_prometheus_url(url: str, tmp_path: Path) -> None:
+    result = query_prometheus(url, tmp_path)
     assert result.code == 3
+    assert "Prometheus URL" in result.err
     assert "CANARY" not in result.out + result.err
 
 

@@ -124,15 +124,6 @@ def test_quick_start_passes_on_a_healthy_node(node: GuestNode) -> None:
     assert "sys/fs/cgroup/kubepods/memory.min" in output
 
 
-def test_fleet_guide_reports_the_node_from_a_snapshot_and_from_a_result(node: GuestNode) -> None:
-    snapshot = snippet("docs/fleet.md", "memqos snapshot")
-    result = snippet("docs/fleet.md", "validate-checkpoint -o json")
-
-    output = run_on_node(node, f"{snapshot}memqos report-drift *.tar\n{result}")
-
-    assert output.count("1 exact, 0 tolerated") == 2, output
-
-
 def test_canary_baseline_measures_the_listed_pods(
     control_plane: ControlPlane, node: GuestNode, tmp_path: Path
 ) -> None:

@@ -6,7 +6,6 @@ Prometheus is real. `talosctl` and `journalctl` are shell functions that print s
 import os
 import re
 import shutil
-import time
 from datetime import datetime
 from pathlib import Path
 
@@ -14,7 +13,7 @@ import pytest
 
 from tests.support.examples import EXAMPLES
 from tests.support.program import memqos
-from tests.support.prometheus import add_labels, fill, prometheus
+from tests.support.prometheus import fill, prometheus
 from tests.support.screens import ROOT
 from tests.support.snippets import run_shell, snippet, verdicts
 
@@ -66,18 +65,6 @@ def test_talos_troubleshooting_reads_the_policy_the_kills_and_the_cgroups(tmp_pa
     assert verdicts(output) == ["OK", "OK", "OK"]
     assert "storage-manager" in output
     assert re.search(r"kube-proxy-a .* victim", output)
-
-
-@pytest.mark.tools
-def test_prometheus_reports_the_drift_of_the_example_node(tmp_path: Path) -> None:
-    metrics = memqos("validate-checkpoint", "--root", NODE / "rebooted", "-o", "prometheus").out
-    fill(tmp_path / "data", add_labels(metrics, {"instance": "worker-1"}, [int(time.time()) - 1]))
-    script = snippet("docs/fleet.md", "--prometheus")
-
-    with prometheus(tmp_path / "data") as url:
-        output = run_shell(script.replace("http://prometheus:9090", url), tmp_path, exit_code=1)
-
-    assert re.search(r"worker-1 +fails +total-differs +.36\.8Mi", output)
 
 
 @pytest.mark.tools

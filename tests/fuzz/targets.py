@@ -33,7 +33,6 @@ from memqos.manifests.kustomization import is_leftover_patch, iterate_containers
 from memqos.manifests.node import parse_node
 from memqos.memory_manager.checkpoint.cpu import parse_cpu_state
 from memqos.memory_manager.checkpoint.loader import load
-from memqos.memory_manager.fleet.results import parse_validation
 from memqos.memory_manager.kubelet_log import explain_log
 from memqos.memory_manager.machine import (
     find_logged_machine,
@@ -310,11 +309,6 @@ TARGETS = (
         "machine-info",
         plain(parse_machine_info),
         files("tests/data/inputs/memory-manager/*machine.json"),
-    ),
-    Target(
-        "validation",
-        plain(lambda data: parse_validation(data, "x")),
-        command_output("validate-checkpoint", "--root", "examples/nodes/drifted", "-o", "json"),
     ),
     Target("boots", text(parse_boots), boots),
     Target(

@@ -1,5 +1,6 @@
 """Run a real Prometheus on backfilled samples, so that tests never wait for a scrape."""
 
+import json
 import re
 import subprocess
 from collections.abc import Iterable, Iterator, Mapping
@@ -71,3 +72,12 @@ def prometheus(data: Path) -> Iterator[str]:
         finally:
             process.terminate()
             process.stderr.read()
+
+
+def query(url: str, expression: str, time: int) -> list[float]:
+    """Return the values of an instant query."""
+    result = run_tool(
+        "promtool", "query", "instant", "--format=json", f"--time={time}", url, expression
+    )
+    assert result.returncode == 0, result.stderr
+    return [float(sample["value"][1]) for sample in json.loads(result.stdout)]

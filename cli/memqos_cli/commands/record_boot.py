@@ -21,8 +21,8 @@ def command(host: Host) -> None:
     """Record this boot's kernel placement and NUMA memory sizes.
 
     Run this once per boot, before kubelet starts. See examples/systemd for a unit that does so.
-    The last 100 boots are kept in ROOT/var/lib/memqos/boots.jsonl. forecast-reboot and
-    report-drift use this history to measure how much memory moves between NUMA nodes.
+    The last 100 boots are kept in ROOT/var/lib/memqos/boots.jsonl. forecast-reboot uses this
+    history to measure how much memory moves between NUMA nodes.
 
     \b
     Examples:

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -26,10 +25,6 @@ from memqos_cli.output.memory_manager.metrics import validation_metrics
 from memqos_cli.output.memory_manager.tolerance import image_hints
 from memqos_cli.output.report import CI_FORMATS, Output, Screen, finish
 from memqos_cli.output.terminal import note
-
-
-if TYPE_CHECKING:
-    from memqos.memory_manager.fleet.results import NodeResult
 
 
 @click.command(cls=CheckpointCommand, kind="CheckpointValidation")
@@ -62,12 +57,12 @@ def command(output: Output, textfile: MetricsFile | None, **options: Any) -> Non
         if contents is None or needs_metrics:
             raise
         finish(contents, output, lambda: contents_screen(contents))
-    scenarios: Mapping[str, NodeResult] = {}
+    scenarios = None
     if needs_metrics and inputs.validation is not None:
         from memqos.adapters.node.scenarios import evaluate_scenarios  # noqa: PLC0415 - slow
 
         scenarios = evaluate_scenarios(inputs.host, inputs.validation, on_warning=note)
-    if textfile is not None and scenarios and scenarios["configured"].verdict is None:
+    if textfile is not None and scenarios and not scenarios.has_verdict:
         # Publish "unknown" now, because validation is about to raise the reason.
         output = output.after_saving(
             partial(textfile.write, validation_metrics(inputs, None, scenarios))

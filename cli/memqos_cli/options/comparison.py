@@ -74,7 +74,7 @@ class ComparisonOptions:
     def _query_means(self, measurement: Measurement) -> dict[str, float | None]:
         if self.prometheus is None:
             return {}
-        from memqos.adapters.fleet.prometheus import Prometheus  # Loading OpenSSL is slow.  # noqa: PLC0415
+        from memqos.adapters.prometheus import Prometheus  # Loading OpenSSL is slow.  # noqa: PLC0415
 
         start_stage("Querying Prometheus", waits=True)
         server = Prometheus(url=self.prometheus, token_file=self.bearer_token_file)

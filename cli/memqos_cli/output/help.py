@@ -32,7 +32,7 @@ OPTION_GROUPS: Final = {
         unless-available
     """,
     "Hook": "before-kill after-kill hook-timeout",
-    "Prometheus": "prometheus query node-label range at bearer-token-file",
+    "Prometheus": "prometheus query bearer-token-file",
     "Finding": "fail-on fail-on-unknown-kinds baseline no-ignores",
     "Output": "output plot textfile listen metrics record record-size actions source-dir",
     "General": "quiet verbose isolated debug help",

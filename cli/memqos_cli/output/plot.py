@@ -57,7 +57,6 @@ _STYLE: Any = {
     "font.sans-serif": ["DejaVu Sans", "Verdana", "Arial", "sans-serif"],
     "font.size": 10.5,
     "grid.color": "#dddddd",
-    "hatch.linewidth": 0.8,
     "legend.frameon": False,
     "svg.fonttype": "none",  # keep text searchable
     "svg.hashsalt": "memqos",  # make the output reproducible

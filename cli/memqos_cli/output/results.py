@@ -65,7 +65,6 @@ HINTS: Final = {
     MissingInput.MANIFESTS_WITH_PODS: "Render them with 'helm template' or 'kustomize build' and "
     "pipe the result into '-f -', or pass --allow-empty.",
     MissingInput.NODE_CAPACITY: "Pass --capacity or --node-file.",
-    MissingInput.NODE_LABEL: "Pass the node's labels with --node-label.",
     MissingInput.NODE_NAME: "Select a node with --node.",
     MissingInput.GENERATED_PODS: "If these objects create pods, pass the pods with -f.",
     MissingInput.RENDERED_MANIFESTS: "Render and check each environment's manifests separately.",

@@ -1,1 +1,1 @@
-"""Read results for many nodes from files or Prometheus."""
+"""Read the snapshots of many nodes."""

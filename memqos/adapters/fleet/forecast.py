@@ -9,10 +9,8 @@ from attrs import evolve, frozen
 
 from memqos.adapters.fleet.reader import (
     Input,
-    LatestPerNode,
-    ResultDocument,
+    UnusablePath,
     available_cores,
-    describe_failure,
     find_inputs,
     read_inputs,
 )
@@ -21,11 +19,10 @@ from memqos.adapters.fs.roots import open_host
 from memqos.adapters.node.boot_history import is_rebaselined, read_boots
 from memqos.adapters.node.checkpoint_reader import NodeInputs, read_node_inputs
 from memqos.adapters.node.config_files import ConfigFiles
-from memqos.errors import InputError
+from memqos.errors import InputError, MemqosError
 from memqos.findings import Note
 from memqos.kubelet.edits import fields_to_set_as_flags
 from memqos.manifests.pod import Pod
-from memqos.memory_manager.fleet.results import NodeFailure
 from memqos.memory_manager.reboot.forecast import forecast_reboot, prepare_reboot
 from memqos.memory_manager.reboot.report import NodeForecast, RebootForecast, report_forecasts
 from memqos.memory_manager.remediation.steps import NodeAccess
@@ -64,23 +61,28 @@ def forecast_fleet(names: Iterable[str], options: ForecastOptions) -> Generator[
 
 
 def _forecast_input(item: Input, options: ForecastOptions) -> NodeForecast:
-    if isinstance(item, NodeFailure):
-        return NodeForecast(name=item.name, error=item.message)
-    if isinstance(item, ResultDocument):
-        location = f"{item.source}: line {item.line}"
-        return NodeForecast(
-            name=location, error=f"{location}: expected a snapshot, got a JSON document"
-        )
+    if isinstance(item, UnusablePath):
+        return NodeForecast(name=item.path, error=item.message)
     try:
         report = forecast_node(item.path, open_host(item.path), options)
-    except MissingInputError as error:
-        message = describe_failure(item.path, error)
-        return NodeForecast(name=item.path, error=message, needs=error.needs)
     except Exception as error:  # noqa: BLE001  # one bad snapshot must not stop the others
-        return NodeForecast(name=item.path, error=describe_failure(item.path, error))
+        return NodeForecast(
+            name=item.path,
+            error=_describe_failure(item.path, error),
+            needs=error.needs if isinstance(error, MissingInputError) else None,
+        )
     if report.forecast is not None and report.forecast.is_config_only:
         return NodeForecast(name=item.path, error=f"{item.path}: the snapshot has no NUMA nodes")
     return report
+
+
+def _describe_failure(name: str, error: Exception) -> str:
+    """Format the error for one node, labeling unexpected exceptions as internal errors."""
+    if isinstance(error, InputError):
+        return str(error.locate(source=name))
+    if isinstance(error, MemqosError):
+        return str(error)
+    return f"{name}: internal error: {type(error).__name__}: {error}"
 
 
 def forecast_node(name: str, host: Host, options: ForecastOptions) -> NodeForecast:
@@ -159,15 +161,14 @@ def report_fleet(
     Raises:
         InputError: There is only one node, and it has no forecast.
     """
-    fleet = LatestPerNode(forecasts)
-    nodes = list(fleet)
+    nodes = list(forecasts)
     if pods is not None:
         names = name_cgroups((), pods).pods
         nodes = [evolve(node, pods=names) for node in nodes]
-    result = report_forecasts(nodes, list(map(Note, fleet.warnings)))
-    if len(nodes) != 1:
+    result = report_forecasts(nodes)
+    if len(result.nodes) != 1:
         return result
-    (node,) = nodes
+    (node,) = result.nodes
     if error := node.unchecked:
         if error.needs:
             raise MissingInputError(error.needs, error.message)

@@ -1,52 +1,31 @@
-"""Read many snapshots and ``CheckpointValidation`` documents in parallel.
+"""Find many snapshots, and read them in parallel.
 
 Inputs are streamed in chunks to a bounded pool of workers. Results keep the input order.
 """
 
 from __future__ import annotations
 
-import json
 import os
-import pickle
 import signal
 import stat
 import threading
 from collections import deque
-from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
-from functools import partial
+from collections.abc import Callable, Generator, Iterable, Iterator
 from itertools import chain, islice
-from tempfile import SpooledTemporaryFile
-from typing import IO, BinaryIO, Generic, NamedTuple, Protocol, TypeVar, Union
+from typing import NamedTuple, TypeVar, Union
 
-from attrs import define, frozen
-
-from memqos._util import counted
-from memqos.adapters.fs.files import MAX_INPUT_BYTES, host_io_error, open_file, standard_input
-from memqos.adapters.fs.roots import ARCHIVES, open_host
-from memqos.adapters.node.boot_history import read_boots
-from memqos.adapters.node.checkpoint_reader import read_node_inputs
-from memqos.adapters.node.memory import read_kernel
-from memqos.errors import HostIOError, InputError, MemqosError
-from memqos.memory_manager.fleet.results import (
-    NodeFailure,
-    NodeOutcome,
-    node_result,
-    parse_validation,
-    select_latest,
-)
+from memqos.adapters.fs.files import host_io_error
+from memqos.adapters.fs.roots import compression_of
+from memqos.errors import HostIOError
 
 
 Result = TypeVar("Result")
 
 _ROOT_DIRECTORIES = ("proc", "sys", "var")
-_DOCUMENTS = (".json", ".jsonl")
-_BRACKETS = {b"{": b"}", b"[": b"]"}  # an array is read as one invalid document
 
 _CHUNK = 16
-_CHUNK_BYTES = 1024 * 1024  # limits the document text per chunk
 _PR_SET_PDEATHSIG = 1  # from linux/prctl.h
 _CHUNKS_IN_FLIGHT = 4  # per worker
-_MAX_SPOOL_BYTES = 4 * 1024 * 1024  # larger spools move to disk
 
 
 class Snapshot(NamedTuple):
@@ -55,28 +34,14 @@ class Snapshot(NamedTuple):
     path: str
 
 
-class ResultDocument(NamedTuple):
-    """An unparsed JSON document, with its file name and first line number."""
+class UnusablePath(NamedTuple):
+    """A path that provides no snapshot, and the error message."""
 
-    source: str
-    line: int
-    text: bytes
-
-
-Input = Union[Snapshot, ResultDocument, NodeFailure]
+    path: str
+    message: str
 
 
-@frozen(kw_only=True)
-class FleetOptions:
-    """Options that apply to the validation of every snapshot.
-
-    Attributes:
-        kubelet_version: The minor version, such as 37 for 1.37. None detects it per node.
-        drift_tolerance: A ``memory-drift-tolerance`` to simulate.
-    """
-
-    kubelet_version: int | None = None
-    drift_tolerance: str | None = None
+Input = Union[Snapshot, UnusablePath]
 
 
 def available_cores() -> int:
@@ -84,238 +49,27 @@ def available_cores() -> int:
     return len(os.sched_getaffinity(0))
 
 
-# Input discovery
+def find_inputs(name: str) -> list[Input]:
+    """Return the snapshots at a path, sorted by name.
 
-
-def find_inputs(name: str) -> Iterator[Input]:
-    """Yield the snapshots and documents at a path, sorted by name.
-
-    `name` is a snapshot, a JSON file, a directory of either, or ``-`` for standard input. A
-    missing, empty or unreadable path yields a `NodeFailure`.
+    `name` is a snapshot or a directory of snapshots. A missing, empty or unreadable path gives one
+    `UnusablePath`.
     """
-    has_inputs = False
-    for item in _inputs(name):
-        has_inputs = True
-        yield item
-    if not has_inputs:
-        yield NodeFailure(name, f"{name}: contains no snapshots or results")
-
-
-def _inputs(name: str) -> Iterator[Input]:
-    if name == "-":
-        try:
-            yield from _documents(standard_input(), "-")
-        except HostIOError as error:
-            yield NodeFailure(name, str(error))
-        return
     try:
-        if not stat.S_ISDIR(os.stat(name).st_mode):
-            yield from _file(name)
-            return
-        if any(os.path.lexists(os.path.join(name, directory)) for directory in _ROOT_DIRECTORIES):
-            yield Snapshot(name)
-            return
+        if not stat.S_ISDIR(os.stat(name).st_mode) or _is_root(name):
+            return [Snapshot(name)]
         entries = sorted(os.listdir(name))
-    except (OSError, ValueError) as error:
-        yield _failure(name, error)
-        return
-    for entry in entries:
-        path = os.path.join(name, entry)
-        if entry.startswith("."):
-            continue
-        if os.path.isdir(path):
-            yield Snapshot(path)
-        elif entry.lower().endswith((*ARCHIVES, *_DOCUMENTS)):
-            yield from _file(path)
-
-
-def _file(path: str) -> Iterator[Input]:
-    if not path.lower().endswith(_DOCUMENTS):
-        yield Snapshot(path)
-        return
-    try:
-        with open_file(path) as file:
-            yield from _documents(file, path)
-    except HostIOError as error:
-        yield NodeFailure(path, str(error))
-
-
-def _documents(file: BinaryIO, source: str) -> Iterator[Input]:
-    """Split a stream of single-line or indented JSON documents."""
-    number = start = 0
-    parts: list[bytes] = []
-    size = 0
-    try:
-        while line := file.readline(MAX_INPUT_BYTES + 1):
-            number += 1
-            stripped = (
-                line.removeprefix(b"\xef\xbb\xbf").rstrip() if number == 1 else line.rstrip()
-            )
-            if not parts and not stripped:
-                continue
-            start = start if parts else number
-            parts.append(stripped)
-            size += len(line)
-            if size > MAX_INPUT_BYTES:
-                yield NodeFailure(
-                    f"{source}:{start}",
-                    (
-                        f"{source}: line {start}: the JSON document is larger than "
-                        f"{MAX_INPUT_BYTES} bytes; skipped the rest of the file"
-                    ),
-                )
-                return
-            if stripped == _BRACKETS.get(parts[0], stripped):
-                yield ResultDocument(source, start, b"\n".join(parts))
-                parts = []
-                size = 0
     except OSError as error:
-        yield _failure(source, error)
-        return
-    if parts:
-        yield ResultDocument(source, start, b"\n".join(parts))
-    elif not start:  # a failed "ssh ... > FILE" leaves an empty file
-        yield NodeFailure(source, f"{source}: the file is empty: nothing was collected")
+        return [UnusablePath(name, str(host_io_error(name, error)))]
+    paths = (os.path.join(name, entry) for entry in entries if not entry.startswith("."))
+    snapshots: list[Input] = [
+        Snapshot(path) for path in paths if os.path.isdir(path) or compression_of(path) is not None
+    ]
+    return snapshots or [UnusablePath(name, f"{name}: contains no snapshots")]
 
 
-def _failure(name: str, error: OSError | ValueError) -> NodeFailure:
-    if isinstance(error, OSError):
-        return NodeFailure(name, str(host_io_error(name, error)))
-    return NodeFailure(name, f"{name}: {error}")
-
-
-# Reading
-
-
-def read_one(item: Input, options: FleetOptions) -> NodeOutcome:
-    """Read and validate one input. Return any error as a `NodeFailure`."""
-    if isinstance(item, NodeFailure):
-        return item
-    name = item.path if isinstance(item, Snapshot) else _document_name(item)
-    try:
-        if isinstance(item, ResultDocument):
-            return _read_document(item, name)
-        host = open_host(item.path)
-        inputs = read_node_inputs(
-            host,
-            kubelet_version=options.kubelet_version,
-            drift_tolerance=options.drift_tolerance,
-        )
-        return node_result(
-            name,
-            inputs.require_validation(),
-            kernel_release=read_kernel(host),
-            boots=read_boots(host).boots,
-        )
-    except Exception as error:  # noqa: BLE001  # one bad snapshot must not stop the others
-        return NodeFailure(name, describe_failure(name, error))
-
-
-def describe_failure(name: str, error: Exception) -> str:
-    """Format the error for one node, labeling unexpected exceptions as internal errors."""
-    if isinstance(error, InputError):
-        return str(error.locate(source=name))
-    if isinstance(error, MemqosError):
-        return str(error)
-    return f"{name}: internal error: {type(error).__name__}: {error}"
-
-
-def _document_name(item: ResultDocument) -> str:
-    whole_file = item.line == 1 and item.source.endswith(".json")
-    return item.source if whole_file else f"{item.source}:{item.line}"
-
-
-def _read_document(item: ResultDocument, name: str) -> NodeOutcome:
-    try:
-        data = json.loads(item.text)
-    except (ValueError, RecursionError) as error:
-        text = f"not JSON: {error}"
-        raise InputError(text, source=item.source, line=item.line) from None
-    try:
-        return parse_validation(data, name)
-    except InputError as error:
-        raise error.locate(source=item.source, line=item.line) from None
-
-
-# Deduplication
-
-
-class HasBootIDs(Protocol):
-    """A result for one node. Its boot IDs identify the node that it came from."""
-
-    @property
-    def boot_ids(self) -> Sequence[str]:
-        """The node's boot IDs, oldest first."""
-
-
-Node = TypeVar("Node", bound=HasBootIDs)
-
-
-@define
-class LatestPerNode(Generic[Node]):
-    """An iterable that keeps only the latest snapshot of each node; see `select_latest`.
-
-    Results are spooled to a temporary file, so that large fleets need little memory.
-
-    Attributes:
-        nodes: The results to filter.
-        skipped_count: The number of outdated snapshots skipped so far.
-    """
-
-    nodes: Iterable[Node]
-    skipped_count: int = 0
-
-    def __iter__(self) -> Iterator[Node]:
-        count = 0
-        last_boots: dict[int, str] = {}
-        with SpooledTemporaryFile(_MAX_SPOOL_BYTES) as spool:
-            for node in self.nodes:
-                if node.boot_ids:
-                    last_boots[count] = node.boot_ids[-1]
-                elif not count:
-                    yield node
-                    continue
-                pickle.dump(node, spool)
-                count += 1
-            histories = (node.boot_ids[:-1] for node in self._read_spool(spool, count))
-            latest = select_latest(last_boots, chain.from_iterable(histories))
-            for position, node in enumerate(self._read_spool(spool, count)):
-                if position in latest or not node.boot_ids:
-                    yield node
-                else:
-                    self.skipped_count += 1
-
-    def _read_spool(self, spool: IO[bytes], count: int) -> Iterator[Node]:
-        spool.seek(0)
-        for _ in range(count):
-            yield pickle.load(spool)  # noqa: S301 - this process wrote the file
-
-    @property
-    def warnings(self) -> tuple[str, ...]:
-        """A warning about skipped snapshots, if there were any."""
-        if not self.skipped_count:
-            return ()
-        return (f"skipped {counted(self.skipped_count, 'snapshot')} superseded by newer ones",)
-
-
-def anonymize(outcomes: Iterable[NodeOutcome]) -> list[NodeOutcome]:
-    """Remove what identifies the nodes, including their order. Names differ in each call."""
-    key = os.urandom(16)
-    return sorted((outcome.anonymize(key) for outcome in outcomes), key=lambda item: item.name)
-
-
-# Parallel reading
-
-
-def read_fleet(
-    inputs: Iterable[Input], options: FleetOptions, *, jobs: int
-) -> Generator[NodeOutcome]:
-    """Validate inputs in up to `jobs` processes, and yield the results in order.
-
-    Raises:
-        HostIOError: A worker was killed, or could not be started.
-    """
-    return read_inputs(partial(read_one, options=options), inputs, jobs=jobs)
+def _is_root(path: str) -> bool:
+    return any(os.path.lexists(os.path.join(path, name)) for name in _ROOT_DIRECTORIES)
 
 
 def read_inputs(
@@ -363,16 +117,8 @@ def read_inputs(
 
 
 def _make_chunks(inputs: Iterable[Input]) -> Iterator[list[Input]]:
-    chunk: list[Input] = []
-    size = 0
-    for item in inputs:
-        chunk.append(item)
-        size += len(item.text) if isinstance(item, ResultDocument) else 0
-        if len(chunk) == _CHUNK or size > _CHUNK_BYTES:
-            yield chunk
-            chunk = []
-            size = 0
-    if chunk:
+    remaining = iter(inputs)
+    while chunk := list(islice(remaining, _CHUNK)):
         yield chunk
 
 

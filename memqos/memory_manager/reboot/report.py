@@ -7,7 +7,7 @@ from typing import Any
 
 from attrs import evolve, field, frozen
 
-from memqos._util import sentence
+from memqos._util import counted, sentence
 from memqos.findings import Finding, Note, Report, group_notes
 from memqos.memory_manager import rules
 from memqos.memory_manager.other_managers import CPU_CHECKPOINT
@@ -85,15 +85,15 @@ class RebootForecast:
         return document("RebootForecast", self.report.to_dict(fail_on), {"nodes": nodes})
 
 
-def report_forecasts(nodes: Sequence[NodeForecast], notes: Sequence[Note] = ()) -> RebootForecast:
-    """Combine forecasts. The report fails if kubelet may not start on any of the nodes.
+def report_forecasts(forecasts: Sequence[NodeForecast]) -> RebootForecast:
+    """Combine the latest forecast of each node. The report fails if kubelet may not start on any.
 
     Otherwise, it is inconclusive if a forecast is missing or there are no nodes.
-
-    Args:
-        nodes: The forecast of each node.
-        notes: Notes about the set of nodes.
     """
+    nodes = _latest_per_node(forecasts)
+    notes = []
+    if outdated := len(forecasts) - len(nodes):
+        notes.append(Note(f"skipped {counted(outdated, 'snapshot')} superseded by newer ones"))
     decisions = [node.forecast.decision for node in nodes if node.forecast]
     unchecked = [node.unchecked for node in nodes] or [Note("there is no node to forecast")]
     report = Report(
@@ -107,6 +107,19 @@ def report_forecasts(nodes: Sequence[NodeForecast], notes: Sequence[Note] = ()) 
         unchecked=filter(None, unchecked),
     )
     return RebootForecast(tuple(nodes), report)
+
+
+def _latest_per_node(forecasts: Sequence[NodeForecast]) -> list[NodeForecast]:
+    """Drop the forecasts for outdated snapshots.
+
+    Each snapshot holds its node's boot history, which ends with the boot in which it was taken. A
+    snapshot is outdated if that boot appears as an earlier boot in another snapshot's history. If
+    several snapshots come from the same boot, the last one in the input is kept.
+    """
+    earlier = {boot_id for node in forecasts for boot_id in node.boot_ids[:-1]}
+    last = {node.boot_ids[-1]: index for index, node in enumerate(forecasts) if node.boot_ids}
+    latest = {index for boot_id, index in last.items() if boot_id not in earlier}
+    return [node for index, node in enumerate(forecasts) if index in latest or not node.boot_ids]
 
 
 def _findings(node: NodeForecast) -> Iterator[Finding]:

@@ -122,7 +122,6 @@ def test_standard_input_has_the_size_limit(monkeypatch: pytest.MonkeyPatch) -> N
         ("list-killable", "-f", "-"),
         ("check-oom-config", "-"),
         ("replay-oom", "-"),
-        ("report-drift", "-"),
     ],
 )
 def test_command_waits_for_non_blocking_standard_input(arguments: tuple[str, ...]) -> None:

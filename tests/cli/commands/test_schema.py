@@ -56,8 +56,6 @@ AUDIT = ("CgroupAudit", "EventDeltas")
         ("CheckpointValidation", "$defs.checkpoint.properties.format", [*Format, "none", None]),
         ("CheckpointValidation", "$defs.checkpoint.properties.checksum", [*ChecksumStatus, None]),
         ("CheckpointValidation", "properties.toleranceSource", [*ToleranceSource, None]),
-        ("DriftReport", "$defs.reason", Reason),
-        ("DriftReport", "$defs.verdict", Verdict),
         ("DriftTolerance", "properties.imageStatus", ImageStatus),
         ("CgroupPlan", "$defs.code", RULES),
         ("CgroupPlan", "$defs.severity", Severity),

@@ -113,16 +113,13 @@ COMMANDS = {
     "validate-flags": ["validate-checkpoint", "--memory-manager-policy", "None"],
     "derive": ["derive-tolerance"],
     "rebaseline": ["rebaseline-checkpoint"],
-    "report": ["report-drift"],
 }
 
 
 def outcome(command: list[str], root: Path) -> tuple[int, Any]:
     """Run a command on a root; return its exit code and JSON, with paths normalized."""
     root_arguments: list[str | Path] = ["--root", root]
-    if command[0] == "report-drift":
-        root_arguments = [root]
-    elif command[0] == "measure-events":
+    if command[0] == "measure-events":
         root_arguments = ["--before", root, "--after", root]
     # Without its time, a snapshot can be compared with itself, as a directory can.
     with patch("memqos.adapters.node.cgroups.read_capture_time", return_value=None):

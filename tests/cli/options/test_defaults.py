@@ -112,7 +112,7 @@ def test_other_users_file_in_world_writable_directory_is_rejected(directory: Pat
 
 
 @pytest.mark.parametrize(
-    "command", ["rebaseline-checkpoint", "validate-checkpoint", "forecast-reboot", "report-drift"]
+    "command", ["rebaseline-checkpoint", "validate-checkpoint", "forecast-reboot"]
 )
 def test_checkpoint_commands_ignore_settings(
     directory: Path, monkeypatch: pytest.MonkeyPatch, command: str
@@ -122,7 +122,7 @@ def test_checkpoint_commands_ignore_settings(
         monkeypatch.setenv(f"MEMQOS_{name}", value)
     node = Path(__file__).parents[3] / "examples" / "kep-6232"
 
-    result = memqos(command, *([] if command == "report-drift" else ["--root"]), node)
+    result = memqos(command, "--root", node)
 
     assert result.code == 0  # a kubelet 1.30 does not know the gate, and refuses to start
     assert ".memqos.yaml" not in result.err

@@ -1,4 +1,4 @@
-"""Tests for the plot file formats and the drift histogram."""
+"""Tests for the plot file formats."""
 
 from __future__ import annotations
 
@@ -12,11 +12,6 @@ from xml.etree import ElementTree as ET
 import click
 import pytest
 
-from memqos.memory_manager.fleet.report import DriftReport, report_drift
-from memqos.memory_manager.fleet.results import NodeFailure, NodeOutcome, NodeResult
-from memqos.memory_manager.reasons import Reason, Verdict
-from memqos.memory_manager.result import NodeDrift
-from memqos_cli.output.memory_manager.drift_plot import draw_drift, drift_title
 from memqos_cli.output.plot import PlotFile, render_plot, save_plot
 from tests.support.program import memqos
 
@@ -26,7 +21,6 @@ if TYPE_CHECKING:
 
 ROOT = Path(__file__).parents[3]
 SVG = "{http://www.w3.org/2000/svg}"
-MIB = 1 << 20
 
 
 def draw(figure: Figure) -> None:
@@ -34,27 +28,6 @@ def draw(figure: Figure) -> None:
     axes = figure.add_subplot()
     axes.bar([1, 2], [3, 4])
     axes.set_title("bars & <brackets> $x$")
-
-
-def results(*drifts_mib: float, bound_mib: int | None = 108) -> list[NodeResult]:
-    """Return one single-NUMA-node result for each drift."""
-    return [
-        NodeResult(
-            name=str(number),
-            verdict=Verdict.TOLERATED,
-            starts=True,
-            reason=Reason.DRIFT_WITHIN_TOLERANCE,
-            message="",
-            drifts=(NodeDrift(0, int(drift * MIB)),),
-            auto_tolerance_bytes=None if bound_mib is None else bound_mib * MIB,
-        )
-        for number, drift in enumerate(drifts_mib)
-    ]
-
-
-def drift_svg(summary: DriftReport) -> str:
-    """Render the drift histogram as SVG."""
-    return render_plot(drift_title(summary), lambda figure: draw_drift(figure, summary))
 
 
 def svg_labels(svg: str) -> list[str]:
@@ -177,84 +150,14 @@ def test_supported_extension_is_accepted(name: str) -> None:
     assert PlotFile().convert(name, None, None) == name
 
 
-# --- the histogram -------------------------------------------------------------------------------
-
-
-def test_drift_plot_labels_verdicts_limits_and_counts() -> None:
-    outcomes: list[NodeOutcome] = [*results(0, 0, 0.5, -36.8, 36.8, 120), NodeFailure("x", "")]
-    labels = svg_labels(drift_svg(report_drift(outcomes, attention=0)))
-
-    for text in (
-        "Memory drift of 6 NUMA nodes in 6 snapshots",
-        "Checkpoint verdicts: 0 exact, 6 tolerated, 0 rejected, 0 error, 1 unreadable",
-        "safety margin 64Mi",
-        "auto tolerance 108.0Mi",
-        "no drift: 2",
-        "within auto tolerance: 3 (2Mi per bar)",
-        "exceeds auto tolerance: 1",
-        "Absolute drift (Mi); signed range -36.8 to +120.0",
-        "NUMA nodes",
-        "none",
-    ):
-        assert text in labels
-    assert not any(text.startswith("≥") for text in labels)
-
-
-def test_drift_title_is_singular_for_one_node() -> None:
-    assert drift_title(report_drift(results(1), attention=0)) == (
-        "Memory drift of 1 NUMA node in 1 snapshot"
-    )
-
-
-def test_drift_above_twice_the_tolerance_goes_to_the_overflow_bar() -> None:
-    # Twice 108Mi is 216, and the axis ends at the next labelled 32Mi.
-    labels = svg_labels(drift_svg(report_drift(results(1, 500, 5000), attention=0)))
-
-    assert "≥ 224" in labels
-    assert "exceeds auto tolerance: 2" in labels
-
-
-def test_different_tolerances_are_labeled_as_a_range() -> None:
-    outcomes = [*results(1), *results(1, bound_mib=116), *results(1, bound_mib=None)]
-    labels = svg_labels(drift_svg(report_drift(outcomes, attention=0)))
-
-    assert "auto tolerance 108.0 to 116.0Mi" in labels
-    assert "within auto tolerance: 3, 1 with unknown tolerance (4Mi per bar)" in labels
-
-
-def test_tolerance_beyond_the_axis_is_labeled_at_the_edge() -> None:
-    labels = svg_labels(drift_svg(report_drift(results(2000, bound_mib=4096), attention=0)))
-
-    assert "auto tolerance 4096.0Mi →" in labels
-    assert "≥ 1024" in labels
-
-
-def test_unknown_tolerance_draws_only_the_safety_margin() -> None:
-    labels = svg_labels(drift_svg(report_drift(results(1, bound_mib=None), attention=0)))
-
-    assert "safety margin 64Mi" in labels
-    assert not any(text.startswith("auto tolerance") for text in labels)
-
-
-def test_rare_outlier_selects_a_logarithmic_scale() -> None:
-    labels = svg_labels(drift_svg(report_drift(results(*[1] * 1000, 120), attention=0)))
-
-    assert "NUMA nodes (logarithmic)" in labels
-    assert "1,000" in labels
-
-
-def test_drift_plot_without_data_says_so() -> None:
-    labels = svg_labels(drift_svg(report_drift((), attention=0)))
-
-    assert "No drift data" in labels
-
-
 def test_broken_matplotlib_exits_3_with_one_line(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setitem(sys.modules, "matplotlib.figure", None)
 
-    result = memqos("report-drift", ROOT / "examples/kep-6232", "--plot", tmp_path / "drift.svg")
+    result = memqos(
+        "replay-oom", ROOT / "examples/recordings/calm.jsonl.gz", "--plot", tmp_path / "calm.svg"
+    )
 
     assert (result.code, list(tmp_path.iterdir())) == (3, [])
     assert result.err.startswith("memqos: matplotlib is installed but cannot be loaded: ")

@@ -98,9 +98,9 @@ def drift_table(result: ValidationResult, *, wide: bool) -> str:
             return "-"
         return str(value) if wide else format_bytes(value)
 
-    def total(value: int | None) -> str:
+    def total(value: int) -> str:
         # Rounding to Gi would hide a typical drift of tens of Mi.
-        return size(value) if wide or value is None else f"{value / 2**20:.1f}Mi"
+        return str(value) if wide else f"{value / 2**20:.1f}Mi"
 
     rows = [
         (

@@ -2,24 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 from memqos.adapters.node.checkpoint_reader import NodeInputs
-from memqos.memory_manager import ValidationResult, Verdict
+from memqos.memory_manager import ValidationInput, ValidationResult, Verdict
 from memqos_cli.output.prometheus import gauge, render
 
 
 if TYPE_CHECKING:
     from prometheus_client import Metric
 
-    from memqos.memory_manager.fleet.results import NodeResult
+    from memqos.adapters.node.scenarios import NodeScenarios
+    from memqos.memory_manager.scenarios import Scenario
 
 
 def validation_metrics(
     inputs: NodeInputs,
     decision: ValidationResult | None,
-    results: Mapping[str, NodeResult],
+    scenarios: NodeScenarios | None,
     *,
     before: ValidationResult | None = None,
 ) -> str:
@@ -28,16 +28,18 @@ def validation_metrics(
     Args:
         inputs: The node's files.
         decision: The validation result, or None if a required input is missing.
-        results: The output of `what_if`; empty for a kubelet log.
+        scenarios: The result of `evaluate_scenarios`, or None for a kubelet log.
         before: The validation result from before a re-baseline. If set,
             memqos_numa_node_memory_drift_bytes is taken from this result instead of `decision`.
     """
     gauges = _verdict_gauges(decision) if decision else []
-    drifts = (before or decision or results["configured"]).drifts
+    configured = scenarios.configured if scenarios else None
+    source = before or decision or configured
+    drifts = source.drifts if source else ()
     size = inputs.image.size_bytes if inputs.image else None
-    node = results.get("configured")
-    move = node.largest_move_bytes if node else None
-    skipped = node.skipped if node else ()
+    results = scenarios.by_tolerance if scenarios else {}
+    move = scenarios.largest_move_bytes if scenarios else None
+    skipped = configured.skipped if configured else ()
     gauges += [
         gauge(
             "memqos_numa_node_memory_drift_bytes",
@@ -62,12 +64,12 @@ def validation_metrics(
         gauge(
             "memqos_node_info",
             "kubelet and kernel versions, and whether a kubelet configuration was found.",
-            ((_info_labels(node, inputs), 1),) if node else (),
+            ((_info_labels(inputs.require_validation(), scenarios), 1),) if scenarios else (),
         ),
         gauge(
             "memqos_recorded_reboots",
             "Number of reboots recorded by memqos record-boot.",
-            (({}, node.reboots),) if node and node.reboots else (),
+            (({}, scenarios.reboots),) if scenarios and scenarios.reboots else (),
         ),
         gauge(
             "memqos_largest_reboot_move_bytes",
@@ -106,20 +108,20 @@ def _verdict_gauges(decision: ValidationResult) -> list[Metric]:
     ]
 
 
-def _decision_labels(option: str, result: NodeResult) -> dict[str, str]:
+def _decision_labels(option: str, scenario: Scenario) -> dict[str, str]:
+    result, unknown_reason = scenario
     return {
         "drift_tolerance": option,
-        "verdict": result.verdict or "unknown",
-        "reason": result.reason,
-        "order_dependent": str(result.order_dependent).lower(),
-        "starts": "unknown" if result.starts is None else str(result.starts).lower(),
+        "verdict": "unknown" if unknown_reason else result.verdict,
+        "reason": unknown_reason or result.reason,
+        "order_dependent": str(result.other_order is not None).lower(),
+        "starts": "unknown" if unknown_reason else str(result.starts).lower(),
     }
 
 
-def _info_labels(result: NodeResult, inputs: NodeInputs) -> dict[str, str]:
-    is_assumed = inputs.validation is None or inputs.validation.version_assumed
+def _info_labels(inputs: ValidationInput, scenarios: NodeScenarios) -> dict[str, str]:
     return {
-        "kubelet": "unknown" if is_assumed else f"1.{result.kubelet_version}",
-        "kernel": result.kernel_release or "",
-        "configuration": "assumed" if result.assumed else "found",
+        "kubelet": "unknown" if inputs.version_assumed else f"1.{inputs.minor_version}",
+        "kernel": scenarios.kernel_release or "",
+        "configuration": "assumed" if inputs.config is None else "found",
     }

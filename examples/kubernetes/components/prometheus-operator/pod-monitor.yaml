@@ -14,6 +14,6 @@ spec:
     - port: metrics
       interval: 1m
       relabelings:
-        # The alerts and report-drift identify a node by the instance label.
+        # The alerts and the dashboard identify a node by the instance label.
         - sourceLabels: [__meta_kubernetes_pod_node_name]
           targetLabel: instance

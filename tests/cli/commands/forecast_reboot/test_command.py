@@ -298,3 +298,37 @@ def test_fleet_reports_damaged_boot_records_once(root: Path, tmp_path: Path) -> 
     notes = memqos("forecast-reboot", tmp_path / "fleet", "-o", "json").json["notes"]
 
     assert sum("damaged" in note["message"] for note in notes) == 1
+
+
+def test_node_with_two_snapshots_counts_once(root: Path, tmp_path: Path) -> None:
+    (tmp_path / "fleet").mkdir()
+    for boot, name in (("first", "b-old.tar"), ("second", "a-new.tar")):
+        (root / "proc/sys/kernel/random/boot_id").write_text(f"{boot}\n")
+        assert memqos("record-boot", "--root", root).code == 0
+        result = memqos("snapshot", tmp_path / "fleet" / name, "--root", root, "--no-cgroups")
+        assert result.code == 0
+    nodes = EXAMPLES / "nodes"
+
+    result = memqos("forecast-reboot", tmp_path / "fleet", nodes, nodes / "drifted", "-o", "json")
+
+    names = [Path(node["name"]).name for node in result.json["nodes"]]
+    assert names == ["a-new.tar", "corrupt", "lost-dimm", "drifted"]
+    assert "skipped 2 snapshots superseded by newer ones\n" in result.err
+
+
+def test_directory_without_snapshots_exits_3(root: Path, tmp_path: Path) -> None:
+    (tmp_path / "empty").mkdir()
+    for others in ([], [root]):
+        result = memqos("forecast-reboot", tmp_path / "empty", *others, "-o", "json")
+
+        assert result.code == 3
+        assert result.json["notes"][0]["message"] == f"{tmp_path}/empty: contains no snapshots"
+
+
+def test_damaged_archive_does_not_hide_the_other_nodes(root: Path, tmp_path: Path) -> None:
+    (tmp_path / "broken.tar").write_bytes(b"broken")
+
+    result = memqos("forecast-reboot", tmp_path / "broken.tar", root, "-o", "json")
+
+    assert result.code == 3
+    assert [node["outcome"] for node in result.json["nodes"]] == [None, "starts"]

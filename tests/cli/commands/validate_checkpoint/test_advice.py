@@ -183,8 +183,6 @@ def test_fix_resolves_a_reservation_above_capacity(tmp_path: Path) -> None:
     assert (result.code, result.json["kubeletStarts"]) == (1, False)
     assert 'starts="false"' in memqos(*command, "-o", "prometheus").out
     assert "What if" not in memqos(*command, "-o", "wide").out
-    (tmp_path / "result.json").write_text(result.out)
-    assert memqos("report-drift", tmp_path / "result.json", "-o", "json").json["refused"] == 1
     step = first_fix(result.json)
     assert step["action"] == "configure"
     follow(step, config, tmp_path / "state")

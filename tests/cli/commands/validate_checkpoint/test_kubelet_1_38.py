@@ -64,7 +64,6 @@ def test_drift_option_alone_is_ignored_by_a_known_version(drifted: Path, version
     [
         ("validate-checkpoint", "--root", EXAMPLES / "kep-6232"),
         ("forecast-reboot", EXAMPLES / "kep-6232"),
-        ("report-drift", EXAMPLES / "kep-6232"),
         ("plan-cgroups", "--kubelet-config", EXAMPLES / "kep-6232" / CONFIG),
     ],
     ids=lambda command: command[0],

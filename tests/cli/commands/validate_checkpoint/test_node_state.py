@@ -283,14 +283,12 @@ def test_swap_fails_only_with_a_swap_device_and_a_known_configuration(
     assert memqos("rebaseline-checkpoint", "--root", root, "--write", "-o", "json").json["written"]
 
 
-def test_skipped_checks_survive_in_saved_results_and_metrics(tmp_path: Path) -> None:
+def test_skipped_checks_are_in_the_metrics(tmp_path: Path) -> None:
     root = copy_node("admission", tmp_path)
     (root / KUBELET / "cpu_manager_state").unlink()
 
-    report = memqos("report-drift", "-", stdin=validate(root).out.encode())
     metrics = memqos("validate-checkpoint", "--root", root, "-o", "prometheus")
 
-    assert "Skipped: cpu-manager-state" in report.out
     assert 'skipped_check{check="cpu-manager-state",needs="cpu-checkpoint"} 1' in metrics.out
 
 
@@ -499,13 +497,6 @@ def test_cpu_state_checksum_matches_real_kubelet_1_34(
     (root / KUBELET / "cpu_manager_state").write_text(json.dumps({**state, "checksum": checksum}))
     (root / "sys/devices/system/cpu/online").write_text("0-1\n")
     assert memqos("validate-checkpoint", "--root", root, "--kubelet-version", "1.34").code == code
-
-
-def test_report_names_a_failed_check_outside_the_memory_manager() -> None:
-    root = CASES / "validate-checkpoint/many-numa-nodes/node"
-    saved = validate(root).out.encode()
-    for result in (memqos("report-drift", root), memqos("report-drift", "-", stdin=saved)):
-        assert re.search(r"fails\s+numa-node-limit", result.out)
 
 
 @pytest.mark.parametrize(

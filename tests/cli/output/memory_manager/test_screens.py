@@ -25,7 +25,6 @@ def _in_repository(monkeypatch: pytest.MonkeyPatch) -> None:
         "forecast-reboot",
         "derive-tolerance",
         "reserve-memory",
-        "report-drift",
     ],
 )
 def test_screen_starts_with_the_verdict_and_fits_80_columns(command: str, node: str) -> None:

@@ -7,8 +7,6 @@ import json
 import math
 import re
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
 from typing import Any
 from urllib.error import HTTPError
 from urllib.parse import urlencode
@@ -18,18 +16,11 @@ from attrs import frozen
 
 from memqos.adapters.fs.files import read_input
 from memqos.errors import HostIOError
-from memqos.memory_manager.fleet.results import (
-    NodeFailure,
-    NodeQuery,
-    NodeResult,
-    Sample,
-    parse_metrics,
-)
 
 
 _DEADLINE_SECONDS = 300  # for the entire response
 _IDLE_SECONDS = 60  # between two reads
-_MAX_BYTES = 256 * 1024 * 1024  # three times the drift metrics of 100,000 nodes
+_MAX_BYTES = 256 * 1024 * 1024
 _READ_BYTES = 1024 * 1024
 _RANGE_POINTS = 600
 _MIN_STEP_SECONDS = 0.1
@@ -44,55 +35,10 @@ class Prometheus:
     Attributes:
         url: The base URL, including any proxy path.
         token_file: A file that contains a bearer token.
-        time: The evaluation time in Unix seconds, or None for the current time.
     """
 
     url: str
     token_file: str | None = None
-    time: float | None = None
-
-    def read_nodes(
-        self,
-        *,
-        matchers: str = "",
-        node_labels: tuple[str, ...] = ("instance",),
-        lookback: str = "7d",
-        drift_tolerance: str | None = None,
-    ) -> Iterator[NodeResult | NodeFailure]:
-        """Read the latest checkpoint metrics of each node.
-
-        The arguments are those of `memqos.memory_manager.fleet.results.NodeQuery`.
-
-        Raises:
-            HostIOError: The request fails or the response is incomplete.
-        """
-        query = NodeQuery(
-            matchers=matchers,
-            node_labels=node_labels,
-            lookback=lookback,
-            drift_tolerance=drift_tolerance,
-        )
-        samples = {name: self.evaluate(text) for name, text in query.expressions().items()}
-        if not samples["decision"] and not samples["silent"]:
-            raise HostIOError(
-                self.url,
-                "no matching node exports checkpoint metrics; "
-                "check the selector and the scrape targets",
-            )
-        return parse_metrics(query, samples)
-
-    def evaluate(self, expression: str) -> list[Sample]:
-        """Run an instant query and return its samples.
-
-        Raises:
-            HostIOError: The request fails or the response is incomplete.
-        """
-        parameters = {"query": expression}
-        if self.time is not None:
-            parameters["time"] = str(self.time)
-        with self._expect_api_format():
-            series = self._query("query", parameters)
-            return [Sample(item["metric"], float(item["value"][1])) for item in series]
 
     def mean(self, expression: str, start: float, end: float) -> float | None:
         """Evaluate an expression from `start` to `end`, and average the samples of all series.
@@ -108,28 +54,23 @@ class Prometheus:
         # A value at the start describes the time before the window.
         times = {"start": min(start + step, end), "end": end, "step": step}
         parameters = {name: f"{seconds:.3f}" for name, seconds in times.items()}
-        with self._expect_api_format():
-            series = self._query("query_range", {"query": expression, **parameters})
+        try:
+            series = self._query_range({"query": expression, **parameters})
             values = [float(value) for item in series for _, value in item["values"]]
+        except (KeyError, TypeError, ValueError, IndexError, AttributeError):
+            raise HostIOError(self.url, "not a Prometheus API response; check the URL") from None
         finite = list(filter(math.isfinite, values))
         return sum(finite) / len(finite) if finite else None
 
-    @contextmanager
-    def _expect_api_format(self) -> Iterator[None]:
-        try:
-            yield
-        except (KeyError, TypeError, ValueError, IndexError, AttributeError):
-            raise HostIOError(self.url, "not a Prometheus API response; check the URL") from None
-
-    def _query(self, endpoint: str, parameters: dict[str, str]) -> Any:
-        response = self._post(endpoint, urlencode(parameters).encode())
+    def _query_range(self, parameters: dict[str, str]) -> Any:
+        response = self._post(urlencode(parameters).encode())
         if response["status"] != "success":
             raise HostIOError(self.url, f"{response['errorType']}: {response['error']}")
         if response.get("warnings"):  # Thanos warns when some of its stores are unavailable.
             raise HostIOError(self.url, f"incomplete response: {response['warnings'][0]}")
         return response["data"]["result"]
 
-    def _post(self, endpoint: str, form: bytes) -> Any:
+    def _post(self, form: bytes) -> Any:
         if not _URL.fullmatch(self.url):
             text = "invalid Prometheus URL; expected a URL such as http://HOST:9090"
             if "@" in self.url:  # a malformed URL can have a password anywhere
@@ -138,7 +79,7 @@ class Prometheus:
                 )
             # A query string can hold a token, and `redact_urls` finds only well-formed URLs.
             raise HostIOError(re.sub(r"(?s)([?#]).*", r"\1***", self.url), text)
-        request = Request(f"{self.url.rstrip('/')}/api/v1/{endpoint}", data=form)  # noqa: S310  # see above
+        request = Request(f"{self.url.rstrip('/')}/api/v1/query_range", data=form)  # noqa: S310  # see above
         if self.token_file is not None:
             token = read_input(self.token_file).decode("utf-8", "replace").strip()
             if not _TOKEN.fullmatch(token):  # http.client would quote it in its error
@@ -171,7 +112,7 @@ class Prometheus:
         while part := response.read1(_READ_BYTES):
             data += part
             if len(data) > _MAX_BYTES:
-                text = f"the response is larger than {_MAX_BYTES} bytes; select fewer nodes"
+                text = f"the response is larger than {_MAX_BYTES} bytes; select fewer series"
                 raise HostIOError(self.url, text)
             if time.monotonic() > deadline:
                 raise HostIOError(

@@ -12,10 +12,9 @@ from urllib.parse import parse_qs
 
 import pytest
 
-from memqos.adapters.fleet import prometheus
-from memqos.adapters.fleet.prometheus import Prometheus
+from memqos.adapters import prometheus
+from memqos.adapters.prometheus import Prometheus
 from memqos.errors import HostIOError
-from memqos.memory_manager.fleet.results import Sample
 from tests.support.network import needs_loopback
 
 
@@ -55,32 +54,37 @@ def serving(reply: Reply) -> Iterator[tuple[str, list[tuple[str, dict[str, str],
             thread.join()
 
 
-def vector_response(**extra: object) -> bytes:
-    """Encode a query response with one sample."""
-    result = [{"metric": {"instance": "n1"}, "value": [1767614400, "1.5"]}]
-    data = {"status": "success", "data": {"resultType": "vector", "result": result}}
+def matrix_response(**extra: object) -> bytes:
+    """Encode a query response with one series."""
+    result = [{"metric": {"instance": "n1"}, "values": [[1, "1"], [2, "NaN"], [3, "2"]]}]
+    data = {"status": "success", "data": {"resultType": "matrix", "result": result}}
     return json.dumps(data | extra).encode()
 
 
 def test_query_sends_expression_time_and_token(tmp_path: Path) -> None:
     (tmp_path / "token").write_text("hunter2\n")
-    with serving((200, {}, vector_response())) as (url, requests):
-        server = Prometheus(url=f"{url}/prefix/", token_file=str(tmp_path / "token"), time=7.5)
+    with serving((200, {}, matrix_response())) as (url, requests):
+        server = Prometheus(url=f"{url}/prefix/", token_file=str(tmp_path / "token"))
 
-        assert server.evaluate('up{a="b"}') == [Sample({"instance": "n1"}, 1.5)]
+        assert server.mean('up{a="b"}', 0, 600) == 1.5
 
     ((path, headers, body),) = requests
-    assert (path, headers["Authorization"]) == ("/prefix/api/v1/query", "Bearer hunter2")
-    assert parse_qs(body.decode()) == {"query": ['up{a="b"}'], "time": ["7.5"]}
+    assert (path, headers["Authorization"]) == ("/prefix/api/v1/query_range", "Bearer hunter2")
+    assert parse_qs(body.decode()) == {
+        "query": ['up{a="b"}'],
+        "start": ["1.000"],
+        "end": ["600.000"],
+        "step": ["1.000"],
+    }
 
 
 def test_redirect_does_not_forward_the_token(tmp_path: Path) -> None:
     (tmp_path / "token").write_text("hunter2")
     with (
-        serving((200, {}, vector_response())) as (other, requests),
+        serving((200, {}, matrix_response())) as (other, requests),
         serving((302, {"Location": f"{other}/x"}, b"")) as (url, _),
     ):
-        Prometheus(url=url, token_file=str(tmp_path / "token")).evaluate("up")
+        Prometheus(url=url, token_file=str(tmp_path / "token")).mean("up", 0, 600)
 
     assert "Authorization" not in requests[0][1]
 
@@ -91,7 +95,7 @@ def test_invalid_token_raises_without_echoing_it(text: str, tmp_path: Path) -> N
     server = Prometheus(url="http://127.0.0.1:1", token_file=str(tmp_path / "token"))
 
     with pytest.raises(HostIOError) as caught:
-        server.evaluate("up")
+        server.mean("up", 0, 600)
 
     assert (
         str(caught.value) == f"{tmp_path}/token: invalid token; expected ASCII text without spaces"
@@ -108,17 +112,17 @@ FAILURE = b'{"status":"error","errorType":"bad_data","error":"1:3: parse error"}
         ((502, {}, b"<html>"), "HTTP status 502 Bad Gateway"),
         ((401, {}, b""), "HTTP status 401 Unauthorized"),
         ((200, {}, b"<html>"), "not a Prometheus API response; check the URL"),
-        ((200, {}, vector_response()[:40]), "not a Prometheus API response; check the URL"),
+        ((200, {}, matrix_response()[:40]), "not a Prometheus API response; check the URL"),
         ((200, {}, b"[]"), "not a Prometheus API response; check the URL"),
         (
-            (200, {}, vector_response(data={"result": 7})),
+            (200, {}, matrix_response(data={"result": 7})),
             "not a Prometheus API response; check the URL",
         ),
         (
-            (200, {}, vector_response(warnings=["store 2 is down"])),
+            (200, {}, matrix_response(warnings=["store 2 is down"])),
             "incomplete response: store 2 is down",
         ),
-        ((200, {}, vector_response() + b" " * 5000), "larger than 4000 bytes"),
+        ((200, {}, matrix_response() + b" " * 5000), "larger than 4000 bytes"),
     ],
 )
 def test_invalid_or_partial_response_raises_with_the_url(
@@ -126,7 +130,7 @@ def test_invalid_or_partial_response_raises_with_the_url(
 ) -> None:
     monkeypatch.setattr(prometheus, "_MAX_BYTES", 4000)
     with serving(reply) as (url, _), pytest.raises(HostIOError) as caught:
-        Prometheus(url=url).evaluate("up")
+        Prometheus(url=url).mean("up", 0, 600)
 
     assert str(caught.value).startswith(f"{url}: ")
     assert words in str(caught.value)
@@ -146,6 +150,6 @@ def test_invalid_or_partial_response_raises_with_the_url(
 )
 def test_invalid_or_unreachable_url_raises(url: str, words: str) -> None:
     with pytest.raises(HostIOError) as caught:
-        Prometheus(url=url).evaluate("up")
+        Prometheus(url=url).mean("up", 0, 600)
 
     assert words in str(caught.value)

@@ -1,1 +1,0 @@
-"""Drift results for many nodes."""

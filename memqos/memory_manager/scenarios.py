@@ -1,0 +1,50 @@
+"""Validate a checkpoint under each drift tolerance that the metrics show."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from attrs import evolve
+
+from memqos.memory_manager.reasons import UnknownReason
+from memqos.memory_manager.result import ValidationResult
+from memqos.memory_manager.validate import (
+    UnknownVerdictError,
+    ValidationInput,
+    evaluate,
+    validate_checkpoint,
+)
+
+
+class Scenario(NamedTuple):
+    """The result of the startup checks under one drift tolerance.
+
+    Attributes:
+        result: The result. If there is an `unknown_reason`, its verdict is not reliable.
+        unknown_reason: The data that the verdict depends on, if it was not collected.
+    """
+
+    result: ValidationResult
+    unknown_reason: UnknownReason | None = None
+
+
+def what_if(inputs: ValidationInput) -> Mapping[str, Scenario]:
+    """Return the scenarios for the drift tolerances ``configured``, ``off`` and ``auto``.
+
+    Raises:
+        InputError: The kubelet configuration is incomplete or cannot be parsed.
+    """
+    options = {"configured": inputs.drift_tolerance, "off": "off", "auto": "auto"}
+    return {
+        name: _scenario(evolve(inputs, drift_tolerance=option)) for name, option in options.items()
+    }
+
+
+def _scenario(inputs: ValidationInput) -> Scenario:
+    try:
+        return Scenario(validate_checkpoint(inputs, first_start=True))
+    except UnknownVerdictError as error:
+        return Scenario(
+            evaluate(inputs), error.reason
+        )  # the drift is known even without a verdict
