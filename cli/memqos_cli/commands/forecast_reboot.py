@@ -75,8 +75,8 @@ def command(
     The kernel can be loaded on a different NUMA node at each boot (KASLR). For each possible
     placement, the forecast shows whether kubelet accepts its Memory Manager checkpoint and which
     pods no longer fit on the NUMA nodes that they are pinned to. SNAPSHOT is a snapshot or a
-    directory of snapshots; the default is --root. This command ignores defaults from .memqos.yaml
-    and the environment.
+    directory of snapshots; the default is --root. Nodes whose kubelet already fails to start are
+    listed first. This command ignores defaults from .memqos.yaml and the environment.
 
     Exits 1 if kubelet may fail to start. Otherwise, exits 3 if a snapshot cannot be read.
 

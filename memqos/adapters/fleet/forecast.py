@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Generator, Iterable, Sequence
+from contextlib import suppress
 from functools import partial
 
 from attrs import evolve, frozen
@@ -26,7 +27,7 @@ from memqos.manifests.pod import Pod
 from memqos.memory_manager.reboot.forecast import forecast_reboot, prepare_reboot
 from memqos.memory_manager.reboot.report import NodeForecast, RebootForecast, report_forecasts
 from memqos.memory_manager.remediation.steps import NodeAccess
-from memqos.memory_manager.validate import NothingCheckedError
+from memqos.memory_manager.validate import NothingCheckedError, validate_checkpoint
 from memqos.memory_qos.hierarchy import name_cgroups
 from memqos.results import MissingInputError
 
@@ -63,11 +64,17 @@ def forecast_fleet(names: Iterable[str], options: ForecastOptions) -> Generator[
 def _forecast_input(item: Input, options: ForecastOptions) -> NodeForecast:
     if isinstance(item, UnusablePath):
         return NodeForecast(name=item.path, error=item.message)
+    starts_now = None
     try:
-        report = forecast_node(item.path, open_host(item.path), options)
+        inputs = _read_node(open_host(item.path), options)
+        # A forecast needs more data, whose absence must not hide a kubelet that is already down.
+        with suppress(InputError):
+            starts_now = validate_checkpoint(inputs.require_validation()).starts
+        report = forecast_inputs(item.path, inputs, options)
     except Exception as error:  # noqa: BLE001  # one bad snapshot must not stop the others
         return NodeForecast(
             name=item.path,
+            starts_now=starts_now,
             error=_describe_failure(item.path, error),
             needs=error.needs if isinstance(error, MissingInputError) else None,
         )
@@ -92,13 +99,16 @@ def forecast_node(name: str, host: Host, options: ForecastOptions) -> NodeForeca
         HostIOError: A file cannot be read.
         InputError: A required input is invalid or missing.
     """
-    inputs = read_node_inputs(
+    return forecast_inputs(name, _read_node(host, options), options)
+
+
+def _read_node(host: Host, options: ForecastOptions) -> NodeInputs:
+    return read_node_inputs(
         host,
         kubelet_config=options.kubelet_config,
         kubelet_version=options.kubelet_version,
         drift_tolerance=options.drift_tolerance,
     )
-    return forecast_inputs(name, inputs, options)
 
 
 def forecast_inputs(name: str, inputs: NodeInputs, options: ForecastOptions) -> NodeForecast:
@@ -125,6 +135,7 @@ def forecast_inputs(name: str, inputs: NodeInputs, options: ForecastOptions) -> 
     return NodeForecast(
         name=name,
         forecast=forecast,
+        starts_now=forecast.decision.starts,
         steps=steps,
         access=NodeAccess(
             name=inputs.node_name,

@@ -31,6 +31,7 @@ class NodeForecast:
     Attributes:
         name: The path of the root directory or snapshot.
         forecast: The forecast, or None if there is an error.
+        starts_now: Whether the startup checks pass without a reboot, or None if that is unknown.
         steps: The remedies to apply before the reboot.
         access: The paths and the systemd unit that those remedies act on.
         checkpoint_path: The checkpoint's path, for display.
@@ -45,6 +46,7 @@ class NodeForecast:
 
     name: str
     forecast: Forecast | None = None
+    starts_now: bool | None = None
     steps: tuple[Remedy, ...] = ()
     access: NodeAccess = field(factory=NodeAccess)
     checkpoint_path: str = ""
@@ -164,6 +166,7 @@ def _node_fields(node: NodeForecast) -> dict[str, Any]:
     return {
         "name": node.name,
         "outcome": forecast.outcome if forecast else None,
+        "startsNow": node.starts_now,
         "message": forecast.message if forecast else node.error,
         "kubeletVersion": node.kubelet_version and f"1.{node.kubelet_version}",
         "rebaselined": node.rebaselined,

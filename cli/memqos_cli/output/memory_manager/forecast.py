@@ -50,11 +50,11 @@ def forecast_screen(reports: Sequence[NodeForecast], *, wide: bool) -> Screen:
 
 
 def _fleet_screen(reports: Sequence[NodeForecast], *, wide: bool) -> Screen:
-    """Lay out a table of nodes with the worst forecast first, followed by the fixes.
+    """Lay out a table of nodes with the most urgent first, followed by the fixes.
 
     `wide` adds each node's message.
     """
-    reports = sorted(reports, key=lambda report: list(_STATUS).index(_outcome(report)))
+    reports = sorted(reports, key=_rank)
     forecasts = [report.forecast for report in reports if report.forecast]
     fixes = Counter(_fix_summary(remedy, report) for report in reports for remedy in report.steps)
     numbers = {text: str(number) for number, (text, _) in enumerate(fixes.most_common(), 1)}
@@ -85,7 +85,7 @@ def _fleet_screen(reports: Sequence[NodeForecast], *, wide: bool) -> Screen:
             ),
         ),
         findings=(),
-        footer=_fleet_summary(forecasts),
+        footer=_failing_now(reports) + _fleet_summary(forecasts),
         scope=counted(len(reports), "node"),
     )
 
@@ -94,7 +94,13 @@ def _outcome(report: NodeForecast) -> RebootOutcome | None:
     return report.forecast.outcome if report.forecast else None
 
 
+def _rank(report: NodeForecast) -> tuple[bool, int]:
+    return report.starts_now is not False, list(_STATUS).index(_outcome(report))
+
+
 def _node_status(report: NodeForecast) -> str:
+    if report.starts_now is False:
+        return "fails now"
     forecast = report.forecast
     if forecast is None or forecast.outcome is RebootOutcome.STARTS:
         return _STATUS[_outcome(report)]
@@ -119,6 +125,17 @@ def _fleet_headline(reports: Sequence[NodeForecast]) -> str:
     if outcomes[None]:
         return f"no forecast for {outcomes[None]:,} of {total}."
     return f"the startup checks pass after a reboot on all {total}."
+
+
+def _failing_now(reports: Sequence[NodeForecast]) -> str:
+    count = sum(report.starts_now is False for report in reports)
+    if not count:
+        return ""
+    return paragraph(
+        f"Even without a reboot, kubelet does not start on {counted(count, 'node')}. For the "
+        "steps, run memqos validate-checkpoint SNAPSHOT.",
+        hanging=2,
+    )
 
 
 def _fleet_summary(forecasts: Sequence[Forecast]) -> str:
@@ -158,6 +175,8 @@ def _node_screen(report: NodeForecast, forecast: Forecast, *, wide: bool) -> Scr
 
 def _node_summary(report: NodeForecast, forecast: Forecast) -> str:
     lines = []
+    if forecast.placements and not report.starts_now:  # without placements, the finding says so
+        lines.append("Even without a reboot, kubelet does not start. Run validate-checkpoint.")
     if report.rebaselined:
         lines.append("The checkpoint is re-baselined before each start of kubelet.")
     if (image := forecast.image_bytes) and forecast.image_source:

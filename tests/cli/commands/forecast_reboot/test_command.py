@@ -191,14 +191,14 @@ def test_internal_error_on_one_node_does_not_stop_the_others(
 ) -> None:
     shutil.copytree(root, tmp_path / "odd")
     monkeypatch.setattr(forecasts, "available_cores", lambda: 1)
-    forecast = forecasts.forecast_node
+    forecast = forecasts.forecast_inputs
 
     def crash(name: str, *rest: Any) -> NodeForecast:
         if name != str(root):
             raise ZeroDivisionError("what")
         return forecast(name, *rest)
 
-    monkeypatch.setattr(forecasts, "forecast_node", crash)
+    monkeypatch.setattr(forecasts, "forecast_inputs", crash)
     result = memqos("forecast-reboot", root, tmp_path / "odd", "-o", "json")
 
     messages = {Path(node["name"]).name: node["message"] for node in result.json["nodes"]}
@@ -332,3 +332,32 @@ def test_damaged_archive_does_not_hide_the_other_nodes(root: Path, tmp_path: Pat
 
     assert result.code == 3
     assert [node["outcome"] for node in result.json["nodes"]] == [None, "starts"]
+
+
+def test_fleet_lists_the_nodes_whose_kubelet_does_not_start_today_first(
+    root: Path, tmp_path: Path
+) -> None:
+    compare_exactly(root)
+    shutil.copytree(EXAMPLES / "nodes/drifted", tmp_path / "with-forecast")
+    shutil.copytree(EXAMPLES / "nodes/drifted", tmp_path / "without-iomem")
+    (tmp_path / "without-iomem/proc/iomem").unlink()
+
+    result = memqos("forecast-reboot", tmp_path)
+    nodes = memqos("forecast-reboot", tmp_path, "-o", "json").json["nodes"]
+
+    lines = result.out.splitlines()
+    rows = [re.split(" {3,}", line) for line in lines if line.startswith(str(tmp_path))]
+    assert [(Path(row[0]).name, row[1]) for row in rows] == [
+        ("with-forecast", "fails now"),
+        ("without-iomem", "fails now"),
+        ("node", "may fail"),
+    ]
+    assert "kubelet does not start on 2 nodes" in result.out
+    assert [node["startsNow"] for node in nodes] == [True, False, False]
+
+
+@pytest.mark.parametrize(("node", "is_down"), [("rebooted", True), ("before.tar.gz", False)])
+def test_single_node_says_if_kubelet_does_not_start_today(node: str, is_down: bool) -> None:
+    result = memqos("forecast-reboot", EXAMPLES / "worker-1" / node)
+
+    assert ("Even without a reboot" in result.out) is is_down
