@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from memqos.kubelet import parse_kubelet
     from memqos.manifests import parse_manifests
     from memqos.memory_manager import (
+        CheckpointValidation,
         DriftResult,
         KernelImage,
         ValidationInput,
@@ -44,6 +45,7 @@ if TYPE_CHECKING:
 __all__ = [
     "Audit",
     "Candidate",
+    "CheckpointValidation",
     "ContainerMemory",
     "DriftResult",
     "Finding",
@@ -81,8 +83,8 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
             "findings": "Finding Report Rule Severity Status",
             "kubelet": "parse_kubelet",
             "manifests": "parse_manifests",
-            "memory_manager": "DriftResult KernelImage ValidationInput ValidationResult "
-            "compare_drift parse_iomem validate_checkpoint",
+            "memory_manager": "CheckpointValidation DriftResult KernelImage ValidationInput "
+            "ValidationResult compare_drift parse_iomem validate_checkpoint",
             "memory_qos": "Audit ContainerMemory Plan audit_cgroups container_memory plan_cgroups",
             "oom": "Candidate OOMConfig ScoredCandidate Selection select_victim",
             "qos": "Policy QOSClass",

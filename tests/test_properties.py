@@ -14,7 +14,8 @@ from memqos.kubelet.config import KubeletConfig, parse_kubelet_config
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.manifests.pod_spec import parse_pod
-from memqos.memory_manager import ValidationInput, Verdict, rebaseline, validate_checkpoint
+from memqos.memory_manager import ValidationInput, Verdict, rebaseline
+from memqos.memory_manager.validate import predict_startup
 from memqos.memory_qos import Driver, Plan, audit_cgroups, plan_cgroups
 from memqos.memory_qos.protection import effective_protection
 from memqos.oom import parse_config
@@ -64,7 +65,7 @@ def test_rebaselined_checkpoint_matches_exactly(rng: Random) -> None:
     inputs = next(inputs for inputs in starts if rebaseline(inputs).checkpoint is not None)
     repaired = rebaseline(inputs)
     after = evolve(inputs, checkpoint=repaired.checkpoint, drift_tolerance=None)
-    assert validate_checkpoint(after).verdict is Verdict.EXACT
+    assert predict_startup(after).verdict is Verdict.EXACT
     assert rebaseline(after).checkpoint is None
 
 
@@ -78,7 +79,7 @@ def test_verdict_does_not_depend_on_key_or_node_order(rng: Random) -> None:
         checkpoint=json.dumps(shuffled(document, rng)).encode(),
         machine=evolve(inputs.machine, nodes=nodes),
     )
-    original, reordered = validate_checkpoint(inputs), validate_checkpoint(other)
+    original, reordered = predict_startup(inputs), predict_startup(other)
     assume(not original.order_dependent)
     assert (original.verdict, original.reason, original.drifts) == (
         reordered.verdict,

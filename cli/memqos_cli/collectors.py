@@ -13,8 +13,7 @@ from memqos.adapters.node.kubelet_config import read_kubelet_config
 from memqos.adapters.node.scenarios import evaluate_scenarios
 from memqos.errors import InputError, MemqosError
 from memqos.manifests.node import parse_node
-from memqos.memory_manager import validate_checkpoint
-from memqos.memory_manager.validate import NothingCheckedError
+from memqos.memory_manager.validate import NothingCheckedError, predict_startup
 from memqos_cli.options.kubelet import read_node
 from memqos_cli.output.memory_manager.metrics import validation_metrics
 from memqos_cli.output.memory_qos.metrics import audit_metrics
@@ -57,7 +56,7 @@ class NodeCollectors:
             return validation_metrics(inputs, None, scenarios)
         first_start = self.options["first_start"]
         try:
-            decision = validate_checkpoint(inputs.validation, first_start=first_start)
+            decision = predict_startup(inputs.validation, first_start=first_start)
         except NothingCheckedError:
             message = "found neither a checkpoint nor a kubelet configuration; check --root"
             raise InputError(message, source=inputs.checkpoint_path) from None

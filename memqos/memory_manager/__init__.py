@@ -11,7 +11,7 @@ Sizes are in bytes. Invalid input raises `memqos.errors.InputError`. Use
 >>> node = NUMANode(0, memory_bytes=8 << 30, hugepages=())
 >>> machine = Machine((node,), capacity_bytes=8 << 30)
 >>> inputs = ValidationInput(machine=machine, checkpoint=None, kernel_image=None, config=None)
->>> validate_checkpoint(inputs, first_start=True).message
+>>> validate_checkpoint(inputs, first_start=True).result.message
 'the startup checks pass: kubelet creates a new machine state'
 """
 
@@ -27,9 +27,9 @@ if TYPE_CHECKING:
     from memqos.memory_manager.reasons import Reason, Verdict
     from memqos.memory_manager.rebaseline_report import CheckpointRebaseline, WriteResult
     from memqos.memory_manager.remediation.rebaseline import RebaselineResult, rebaseline
-    from memqos.memory_manager.report import CheckpointValidation
+    from memqos.memory_manager.report import CheckpointValidation, validate_checkpoint
     from memqos.memory_manager.result import NodeDrift, ValidationResult
-    from memqos.memory_manager.validate import ValidationInput, validate_checkpoint
+    from memqos.memory_manager.validate import ValidationInput
 
 
 __all__ = [
@@ -63,8 +63,8 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
             "reasons": "Reason Verdict",
             "rebaseline_report": "CheckpointRebaseline WriteResult",
             "remediation.rebaseline": "RebaselineResult rebaseline",
-            "report": "CheckpointValidation",
+            "report": "CheckpointValidation validate_checkpoint",
             "result": "NodeDrift ValidationResult",
-            "validate": "ValidationInput validate_checkpoint",
+            "validate": "ValidationInput",
         },
     )

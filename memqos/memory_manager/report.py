@@ -28,6 +28,7 @@ from memqos.memory_manager.validate import (
     OtherMachineError,
     ValidationInput,
     hidden_excess,
+    predict_startup,
 )
 from memqos.results import MissingInput, SkippedCheck
 from memqos.serialize import document, pick
@@ -77,7 +78,7 @@ class NodeContext:
 
 @frozen(kw_only=True)
 class CheckpointValidation:
-    """The result of `report_validation`.
+    """The result of `validate_checkpoint`.
 
     Attributes:
         report: The findings, skipped checks and notes.
@@ -94,6 +95,11 @@ class CheckpointValidation:
     inputs: ValidationInput | None
     image: KernelImage | None
     pod_names: Mapping[str, str]
+
+    @property
+    def starts(self) -> bool:
+        """Whether all startup checks pass."""
+        return self.result.starts
 
     @property
     def allocation(self) -> Allocation:
@@ -148,6 +154,36 @@ class CheckpointContents(NamedTuple):
         return document("CheckpointValidation", self.report.to_dict(fail_on), fields)
 
 
+def validate_checkpoint(
+    inputs: ValidationInput, *, first_start: bool = False
+) -> CheckpointValidation:
+    """Validate a Memory Manager checkpoint as kubelet does at startup.
+
+    Source: ``validateState`` in kubelet's ``policy_static.go``, and KEP-6232 for the tolerance.
+
+    Args:
+        inputs: The checkpoint, NUMA nodes, kubelet configuration and version.
+        first_start: Whether to accept a node with neither a checkpoint nor a configuration.
+
+    Returns:
+        kubelet's verdict, and a finding for each failed check. A rejection is a result, not an
+        error. Locations and advice use kubelet's default paths; for those of a particular node,
+        call `memqos.adapters.validate_node`.
+
+    Raises:
+        MissingInputError: The verdict or the advice depends on unknown configuration fields or
+            node data, or there is nothing to validate.
+
+    >>> node = NUMANode(0, memory_bytes=8 << 30, hugepages=())
+    >>> machine = Machine((node,), capacity_bytes=8 << 30)
+    >>> inputs = ValidationInput(machine=machine, checkpoint=b"{", kernel_image=None, config=None)
+    >>> validation = validate_checkpoint(inputs)
+    >>> validation.starts, validation.report.findings[0].code
+    (False, 'checkpoint-invalid-json')
+    """
+    return report_validation(inputs, predict_startup(inputs, first_start=first_start))
+
+
 def report_validation(
     inputs: ValidationInput, result: ValidationResult, node: NodeContext | None = None
 ) -> CheckpointValidation:
@@ -158,7 +194,7 @@ def report_validation(
 
     Args:
         inputs: The node that was validated.
-        result: The result of `validate_checkpoint` for those inputs.
+        result: The result of `predict_startup` for those inputs.
         node: The paths and names to use. By default, those of a kubeadm node.
 
     Returns:
@@ -166,12 +202,6 @@ def report_validation(
 
     Raises:
         MissingInputError: The advice depends on unknown configuration fields or node data.
-
-    >>> from memqos.memory_manager import Machine, NUMANode, validate_checkpoint
-    >>> machine = Machine((NUMANode(0, memory_bytes=8 << 30, hugepages=()),), 8 << 30)
-    >>> inputs = ValidationInput(machine=machine, checkpoint=b"{", kernel_image=None, config=None)
-    >>> report_validation(inputs, validate_checkpoint(inputs)).report.findings[0].code
-    'checkpoint-invalid-json'
     """
     node = node or NodeContext()
     skipped = result.skipped

@@ -124,7 +124,7 @@ class ValidationResult:
 
     @property
     def memory_failures(self) -> tuple[Finding, ...]:
-        """Why `memory_checks_pass` is false. Use `report_validation` to get advice for a node."""
+        """Why `memory_checks_pass` is false. The report has them with their advice."""
         if self.memory_checks_pass:
             return ()
         if isinstance(self.cause, ConfigRejection) and self.cause.findings:

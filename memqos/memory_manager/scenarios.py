@@ -13,7 +13,7 @@ from memqos.memory_manager.validate import (
     UnknownVerdictError,
     ValidationInput,
     evaluate,
-    validate_checkpoint,
+    predict_startup,
 )
 
 
@@ -43,7 +43,7 @@ def what_if(inputs: ValidationInput) -> Mapping[str, Scenario]:
 
 def _scenario(inputs: ValidationInput) -> Scenario:
     try:
-        return Scenario(validate_checkpoint(inputs, first_start=True))
+        return Scenario(predict_startup(inputs, first_start=True))
     except UnknownVerdictError as error:
         return Scenario(
             evaluate(inputs), error.reason

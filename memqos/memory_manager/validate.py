@@ -1,6 +1,6 @@
 """Validate a Memory Manager checkpoint as kubelet does at startup.
 
-`validate_checkpoint` verifies that the inputs are sufficient for a verdict. `evaluate` combines
+`predict_startup` verifies that the inputs are sufficient for a verdict. `evaluate` combines
 the checks of all resource managers. `check_memory_manager` follows kubelet's
 ``policy_static.go``, and the text of KEP-6232 for the drift tolerance.
 """
@@ -314,27 +314,10 @@ class ValidationInput:
         return evolve(self, checkpoint=encode_v1(content).encode())
 
 
-def validate_checkpoint(inputs: ValidationInput, *, first_start: bool = False) -> ValidationResult:
-    """Validate a Memory Manager checkpoint as kubelet does at startup.
+def predict_startup(inputs: ValidationInput, *, first_start: bool = False) -> ValidationResult:
+    """Return kubelet's verdict, without findings or advice.
 
-    Source: ``validateState`` in kubelet's ``policy_static.go``, and KEP-6232 for the tolerance.
-
-    Args:
-        inputs: The checkpoint, NUMA nodes, kubelet configuration and version.
-        first_start: Whether to accept a node with neither a checkpoint nor a configuration.
-
-    Returns:
-        The verdict, its reason and any skipped checks. A rejection is a result, not an error.
-
-    Raises:
-        MissingInputError: The verdict depends on unknown configuration fields or node data,
-            or there is nothing to validate.
-
-    >>> node = NUMANode(0, memory_bytes=8 << 30, hugepages=())
-    >>> machine = Machine((node,), capacity_bytes=8 << 30)
-    >>> inputs = ValidationInput(machine=machine, checkpoint=b"{", kernel_image=None, config=None)
-    >>> validate_checkpoint(inputs).reason
-    <Reason.CHECKPOINT_INVALID_JSON: 'checkpoint-invalid-json'>
+    The arguments and errors are those of `memqos.validate_checkpoint`.
     """
     require_type(inputs, ValidationInput, "inputs")
     require_booleans(first_start=first_start)
@@ -356,7 +339,7 @@ def evaluate(
     settings: MemoryManagerConfig | None = None,
     machine: Machine | None = None,
 ) -> ValidationResult:
-    """Run the checks of `validate_checkpoint`, assuming that the inputs are complete.
+    """Run the checks of `predict_startup`, assuming that the inputs are complete.
 
     Args:
         inputs: The node to check.
@@ -635,7 +618,7 @@ def _skipped_checks(inputs: ValidationInput, result: ValidationResult) -> Iterat
 
 def require_verdict(inputs: ValidationInput) -> None:
     """Raise MissingInputError if the verdict depends on unknown configuration or node data."""
-    validate_checkpoint(inputs, first_start=True)
+    predict_startup(inputs, first_start=True)
 
 
 def _require_complete_config(inputs: ValidationInput) -> None:

@@ -17,12 +17,12 @@ from memqos.memory_manager import (
     Machine,
     NUMANode,
     ValidationInput,
-    validate_checkpoint,
 )
 from memqos.memory_manager.checkpoint.encoder import machine_state_document
 from memqos.memory_manager.iomem import ImageStatus
 from memqos.memory_manager.reboot.forecast import Forecast, forecast_reboot
 from memqos.memory_manager.reboot.history import Boot, parse_boots
+from memqos.memory_manager.validate import predict_startup
 
 
 RECORDS = Path(__file__).parents[2] / "tests" / "data" / "boot-records"
@@ -72,7 +72,7 @@ def validation_input(boot: Boot, *, drift_tolerance: str | None = None) -> Valid
         config=None,
         drift_tolerance=drift_tolerance,
     )
-    state = machine_state_document(validate_checkpoint(start, first_start=True).state_after)
+    state = machine_state_document(predict_startup(start, first_start=True).state_after)
     checkpoint = {"policyName": "Static", "machineState": state, "checksum": 0}
     return evolve(start, checkpoint=json.dumps(checkpoint).encode())
 

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 from attrs import evolve
 
-from memqos.memory_manager import validate_checkpoint
 from memqos.memory_manager.reboot.forecast import forecast_reboot
+from memqos.memory_manager.validate import predict_startup
 from tests.support.boots import boots as captured
 from tests.support.boots import configs
 
@@ -49,7 +49,7 @@ def test_kubelet_starts_after_every_reboot_with_a_mitigation(
             if tolerance is not None:
                 after = script["validation_input"](boots[number], drift_tolerance=tolerance)
                 next_boot = evolve(start, machine=after.machine)
-                started.add(validate_checkpoint(next_boot).starts)
+                started.add(predict_startup(next_boot).starts)
 
     assert outcomes == {"starts"}
     assert started <= {True}

@@ -142,6 +142,22 @@ def test_checkpoint_result_equals_the_command(
     assert function(root, **settings).to_dict() == expected
 
 
+@pytest.mark.parametrize("root", NODES, ids=lambda root: root.name)
+def test_validation_of_plain_data_equals_the_command_except_for_the_paths(root: Path) -> None:
+    expected = memqos("validate-checkpoint", "--root", root, "-o", "json").json
+
+    validation = memory_manager.validate_checkpoint(adapters.read_validation_input(root))
+
+    document = CommandResult(0, json.dumps(validation.to_dict()), "").json
+    assert validation.starts is expected["kubeletStarts"]
+    assert validation.report.status() == expected["status"]
+    assert [item.code for item in validation.report.findings] == [
+        item["code"] for item in expected["findings"]
+    ]
+    for key in expected.keys() - {"findings", "notes", "allocation"}:
+        assert document[key] == expected[key], key
+
+
 def test_advice_equals_that_of_a_program_that_is_not_on_path(
     drifted: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

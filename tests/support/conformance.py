@@ -14,11 +14,11 @@ from memqos.kubelet.merge import apply_overlay
 from memqos.manifests import NodeFacts
 from memqos.manifests.admission import default_requests
 from memqos.manifests.pod_spec import parse_pod
-from memqos.memory_manager import Machine, NUMANode, ValidationInput, validate_checkpoint
+from memqos.memory_manager import Machine, NUMANode, ValidationInput
 from memqos.memory_manager.checkpoint.encoder import machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure, load
 from memqos.memory_manager.config import MemoryManagerConfig, check_reserved_memory
-from memqos.memory_manager.validate import check_memory_manager
+from memqos.memory_manager.validate import check_memory_manager, predict_startup
 from memqos.memory_qos import Driver, Plan, plan_cgroups
 from memqos.memory_qos.config import resolve_config
 from memqos.quantity import parse_quantity
@@ -169,7 +169,7 @@ def _managers(query: Query, minor: int) -> Response:
         cpu_checkpoint=None if checkpoint is None else checkpoint.encode(),
         online_cpus=frozenset(range(query["cpus"])),
     )
-    return {"starts": validate_checkpoint(inputs).starts}
+    return {"starts": predict_startup(inputs).starts}
 
 
 def plan_query(query: Query, minor: int) -> Plan:

@@ -101,7 +101,7 @@ VALID_ARGUMENTS: dict[str, dict[str, Any]] = {
 }
 RETURNED_RECORDS = {"DriftResult", "KernelImage", "OOMConfig", "ValidationResult"}
 RETURNED_RECORDS |= {"Audit", "ContainerMemory", "Plan", "ScoredCandidate", "Selection"}
-RETURNED_RECORDS |= {"Policy", "QOSClass", *memqos.findings.__all__}
+RETURNED_RECORDS |= {"CheckpointValidation", "Policy", "QOSClass", *memqos.findings.__all__}
 
 
 @pytest.mark.parametrize("name", sorted({*memqos.__all__} - RETURNED_RECORDS - {"__version__"}))

@@ -27,7 +27,7 @@ from memqos.manifests.pod import Pod
 from memqos.memory_manager.reboot.forecast import forecast_reboot, prepare_reboot
 from memqos.memory_manager.reboot.report import NodeForecast, RebootForecast, report_forecasts
 from memqos.memory_manager.remediation.steps import NodeAccess
-from memqos.memory_manager.validate import NothingCheckedError, validate_checkpoint
+from memqos.memory_manager.validate import NothingCheckedError, predict_startup
 from memqos.memory_qos.hierarchy import name_cgroups
 from memqos.results import MissingInputError
 
@@ -69,7 +69,7 @@ def _forecast_input(item: Input, options: ForecastOptions) -> NodeForecast:
         inputs = _read_node(open_host(item.path), options)
         # A forecast needs more data, whose absence must not hide a kubelet that is already down.
         with suppress(InputError):
-            starts_now = validate_checkpoint(inputs.require_validation()).starts
+            starts_now = predict_startup(inputs.require_validation()).starts
         report = forecast_inputs(item.path, inputs, options)
     except Exception as error:  # noqa: BLE001  # one bad snapshot must not stop the others
         return NodeForecast(

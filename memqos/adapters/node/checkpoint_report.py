@@ -16,10 +16,7 @@ from memqos.adapters.node.config_files import ConfigFiles
 from memqos.adapters.program import find_program
 from memqos.errors import InputError, require_optional
 from memqos.kubelet.edits import fields_to_set_as_flags
-from memqos.memory_manager import (
-    ValidationResult,
-    validate_checkpoint,
-)
+from memqos.memory_manager import ValidationResult
 from memqos.memory_manager.remediation.steps import NodeAccess
 from memqos.memory_manager.report import (
     CheckpointValidation,
@@ -27,6 +24,7 @@ from memqos.memory_manager.report import (
     report_log,
     report_validation,
 )
+from memqos.memory_manager.validate import predict_startup
 from memqos.versions import parse_version_argument
 
 
@@ -86,7 +84,7 @@ def report_node(
         notes=inputs.notes,
     )
     if inputs.validation is not None:
-        result = result or validate_checkpoint(inputs.validation, first_start=first_start)
+        result = result or predict_startup(inputs.validation, first_start=first_start)
         validation = report_validation(inputs.validation, result, node)
     else:
         from memqos.memory_manager.kubelet_log import explain_log  # noqa: PLC0415  # startup time

@@ -45,7 +45,7 @@ from memqos.memory_manager.remediation.config_fixes import repair_config
 from memqos.memory_manager.remediation.rebaseline import rebaseline
 from memqos.memory_manager.result import ValidationResult
 from memqos.memory_manager.state import memory_totals
-from memqos.memory_manager.validate import ValidationInput, evaluate, validate_checkpoint
+from memqos.memory_manager.validate import ValidationInput, evaluate, predict_startup
 from memqos.results import AdviceType, MissingInput, SkippedCheck
 
 
@@ -412,7 +412,7 @@ def forecast_reboot(
         )
     boots = boots if _matches_last_boot(inputs.machine, boots) else ()
     inputs = with_recorded_image(inputs, boots)
-    current = validate_checkpoint(inputs)
+    current = predict_startup(inputs)
     if current.starts and not inputs.machine_known and inputs.settings.policy_name == "Static":
         current = evolve(current, skipped=(_SKIPPED_FORECAST, *current.skipped))
     if _is_decided(inputs, current):

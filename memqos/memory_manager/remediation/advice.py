@@ -142,7 +142,7 @@ def advise(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
 
     Args:
         inputs: The node that was validated.
-        decision: The result of `validate_checkpoint` for those inputs.
+        decision: The result of `predict_startup` for those inputs.
 
     Returns:
         The cause and the recommended action. Pass it to `plan_steps` to get commands.
@@ -153,7 +153,7 @@ def advise(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     >>> node = NUMANode(0, memory_bytes=8 << 30, hugepages=())
     >>> machine = Machine((node,), capacity_bytes=8 << 30)
     >>> inputs = ValidationInput(machine=machine, checkpoint=b"{", kernel_image=None, config=None)
-    >>> advise(inputs, validate_checkpoint(inputs)).action
+    >>> advise(inputs, validate_checkpoint(inputs).result).action
     <Action.RESET: 'reset'>
     """
     require_type(inputs, ValidationInput, "inputs")

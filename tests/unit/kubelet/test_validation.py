@@ -20,11 +20,11 @@ from memqos.memory_manager import (
     Reason,
     ValidationInput,
     ValidationResult,
-    validate_checkpoint,
 )
 from memqos.memory_manager.config import placeholder_machine
 from memqos.memory_manager.remediation.advice import advise
 from memqos.memory_manager.report import NodeContext, report_validation
+from memqos.memory_manager.validate import predict_startup
 from memqos.memory_qos import plan_cgroups
 from memqos.results import MissingInput
 from tests.conformance.manager_cases import CAPACITY_BYTES, random_settings
@@ -84,13 +84,13 @@ def failure_reasons(result: ValidationResult) -> set[str]:
 def apply_fixes(inputs: ValidationInput) -> set[str]:
     """Follow the advice until the checks pass, and return the codes that were fixed."""
     fixed: set[str] = set()
-    result = validate_checkpoint(inputs)
+    result = predict_startup(inputs)
     while not result.starts:
         remedy = advise(inputs, result)
         assert inputs.config
         assert remedy.fields, result.message
         inputs = evolve(inputs, config=inputs.config.with_fields(remedy.fields))
-        after = validate_checkpoint(inputs)
+        after = predict_startup(inputs)
         assert after.message != result.message
         assert all(code in " ".join(remedy.side_effects) for code in after.failure_codes)
         assert not failure_reasons(after) & fixed
@@ -107,7 +107,7 @@ def test_plan_and_checkpoint_validation_reject_the_same_configurations_with_the_
     verdicts = []
     for config in configurations():
         inputs = first_start(config, minor_version, machine)
-        result = validate_checkpoint(inputs)
+        result = predict_startup(inputs)
         plan = plan_cgroups(config, node, kubelet_version=minor_version)
         planned = {item.code for item in plan.report.findings if item.prevents_startup}
         validated = {item.code for item in report_validation(inputs, result).report.failures()}
@@ -138,7 +138,7 @@ def test_checkpoint_does_not_hide_the_code_of_a_rejected_configuration() -> None
         planned = {item.code for item in plan.report.findings if item.prevents_startup}
         for checkpoint in files if planned else ():
             inputs = evolve(first_start(config, None, MACHINE), checkpoint=checkpoint)
-            report = report_validation(inputs, validate_checkpoint(inputs)).report
+            report = report_validation(inputs, predict_startup(inputs)).report
             validated = {item.code for item in report.failures()}
             assert planned == validated - checkpoint_codes, config
             if "reservation-exceeds-capacity" in planned:
@@ -153,11 +153,11 @@ def test_advice_for_a_checkpoint_that_hides_an_excess_reservation_starts_kubelet
     config = parse_kubelet_config(settings)
     # The last checkpoint has the reservations that the advice leads to, so it can stay.
     fresh = first_start(config, None, MACHINE)
-    corrected = config.with_fields(advise(fresh, validate_checkpoint(fresh)).fields)
+    corrected = config.with_fields(advise(fresh, predict_startup(fresh)).fields)
     matching = evolve(fresh, config=corrected).with_new_checkpoint().checkpoint
     for checkpoint in (*checkpoints(), matching):
         inputs = evolve(fresh, checkpoint=checkpoint)
-        result = validate_checkpoint(inputs)
+        result = predict_startup(inputs)
         findings = report_validation(inputs, result).report.findings
         first, last = findings[0], findings[-1]
 
@@ -167,8 +167,8 @@ def test_advice_for_a_checkpoint_that_hides_an_excess_reservation_starts_kubelet
         assert first.code == result.failure_codes[0]
         assert last.code == "reservation-exceeds-capacity"
         assert edited_fields(last.advice) == edited_fields(first.advice)
-        assert resets != validate_checkpoint(fixed).starts
-        assert validate_checkpoint(fixed.with_new_checkpoint()).starts
+        assert resets != predict_startup(fixed).starts
+        assert predict_startup(fixed.with_new_checkpoint()).starts
 
 
 def test_excess_is_not_reported_for_a_machine_that_may_not_be_the_node() -> None:
@@ -176,7 +176,7 @@ def test_excess_is_not_reported_for_a_machine_that_may_not_be_the_node() -> None
     inputs = evolve(first_start(config, None, MACHINE), checkpoint=b'{"policyName":')
     node = NodeContext(notes=(Note("a copy", MissingInput.MATCHING_MACHINE),))
 
-    report = report_validation(inputs, validate_checkpoint(inputs), node).report
+    report = report_validation(inputs, predict_startup(inputs), node).report
 
     assert [item.code for item in report.findings] == ["checkpoint-invalid-json"]
     assert "reservation-fits-machine" in {item.check for item in report.skipped}
@@ -184,7 +184,7 @@ def test_excess_is_not_reported_for_a_machine_that_may_not_be_the_node() -> None
 
 def test_excess_is_corrected_even_if_the_order_of_pods_matters() -> None:
     inputs = first_start(parse_kubelet_config(TOO_LARGE[0]), None, MACHINE)
-    result = evolve(validate_checkpoint(inputs), order_dependent=True)
+    result = evolve(predict_startup(inputs), order_dependent=True)
 
     assert "kubeReserved" in advise(inputs, result).fields
 
@@ -239,4 +239,4 @@ def test_numa_limit_option_is_rejected_before_1_31(minor_version: int, starts: b
         topology_manager_policy_options={"max-allowable-numa-nodes": "16"},
     )
 
-    assert validate_checkpoint(first_start(config, minor_version, MACHINE)).starts is starts
+    assert predict_startup(first_start(config, minor_version, MACHINE)).starts is starts

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from attrs import astuple, evolve
 
-from memqos import ValidationInput, validate_checkpoint
+from memqos import ValidationInput
 from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE
 from memqos.memory_manager.checkpoint.encoder import encode_v3, machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure, load
@@ -27,7 +27,7 @@ from memqos.memory_manager.state import (
     MemoryTable,
     NUMANodeState,
 )
-from memqos.memory_manager.validate import check_memory_manager
+from memqos.memory_manager.validate import check_memory_manager, predict_startup
 from tests.support import vectors as of
 from tests.support.vectors import Case, named, vectors
 
@@ -420,7 +420,7 @@ def test_tolerated_start_writes_a_state_that_matches_exactly() -> None:
 )
 def test_configuration_is_accepted_as_mapping_or_text(config: dict[str, str] | str) -> None:
     inputs = ValidationInput(machine=MACHINE, checkpoint=None, kernel_image=None, config=config)
-    assert validate_checkpoint(inputs).reason is Reason.UNKNOWN_POLICY
+    assert predict_startup(inputs).reason is Reason.UNKNOWN_POLICY
 
 
 def test_sampled_pod_orders_mark_the_result_order_dependent() -> None:

@@ -7,8 +7,9 @@ from attrs import evolve
 
 from memqos.errors import InputError
 from memqos.kubelet.config import parse_kubelet_config
-from memqos.memory_manager import ValidationInput, parse_iomem, validate_checkpoint
+from memqos.memory_manager import ValidationInput, parse_iomem
 from memqos.memory_manager.remediation.advice import Action, advise
+from memqos.memory_manager.validate import predict_startup
 from tests.support import vectors as of
 
 
@@ -47,7 +48,7 @@ def test_advised_configuration_needs_no_second_round() -> None:
             config=parse_kubelet_config(document),
             kubelet_version=rng.choice((36, 37, 38)),
         )
-        advice = advise(inputs, validate_checkpoint(inputs))
+        advice = advise(inputs, predict_startup(inputs))
         if not advice.fields:
             continue
         advised += 1
@@ -55,7 +56,7 @@ def test_advised_configuration_needs_no_second_round() -> None:
         if advice.state_files:
             fixed = evolve(fixed, checkpoint=None)
         try:
-            remaining = advise(fixed, validate_checkpoint(fixed))
+            remaining = advise(fixed, predict_startup(fixed))
         except InputError:
             continue  # the next check needs a missing input
         assert not remaining.fields

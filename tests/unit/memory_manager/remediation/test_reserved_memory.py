@@ -12,10 +12,10 @@ from memqos.memory_manager import (
     NUMANode,
     ValidationInput,
     parse_iomem,
-    validate_checkpoint,
 )
 from memqos.memory_manager.machine import parse_machine_info
 from memqos.memory_manager.remediation.reserved_memory import reserve_memory
+from memqos.memory_manager.validate import predict_startup
 
 
 MIB = 1024 * 1024
@@ -101,7 +101,7 @@ def test_proposal_stays_valid_after_the_kernel_moves(
             kernel_image=IMAGE,
             config=parse_kubelet_config(document),
         )
-        assert validate_checkpoint(inputs).starts, validate_checkpoint(inputs).message
+        assert predict_startup(inputs).starts, predict_startup(inputs).message
 
 
 def test_proposal_is_independent_of_kernel_placement() -> None:
