@@ -36,6 +36,7 @@ if TYPE_CHECKING:
         Plan,
         audit_cgroups,
         container_memory,
+        parse_quantity,
         plan_cgroups,
     )
     from memqos.oom import Candidate, OOMConfig, ScoredCandidate, Selection, select_victim
@@ -69,6 +70,7 @@ __all__ = [
     "parse_iomem",
     "parse_kubelet",
     "parse_manifests",
+    "parse_quantity",
     "plan_cgroups",
     "select_victim",
     "validate_checkpoint",
@@ -85,7 +87,8 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
             "manifests": "parse_manifests",
             "memory_manager": "CheckpointValidation DriftResult KernelImage ValidationInput "
             "ValidationResult compare_drift parse_iomem validate_checkpoint",
-            "memory_qos": "Audit ContainerMemory Plan audit_cgroups container_memory plan_cgroups",
+            "memory_qos": "Audit ContainerMemory Plan audit_cgroups container_memory "
+            "parse_quantity plan_cgroups",
             "oom": "Candidate OOMConfig ScoredCandidate Selection select_victim",
             "qos": "Policy QOSClass",
         },

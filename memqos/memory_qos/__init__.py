@@ -1,6 +1,7 @@
 """Plan and audit kubelet's Memory QoS (KEP-2570).
 
 - `container_memory` calculates one container's memory.min, low, high and max.
+- `parse_quantity` converts a request or limit, such as ``256Mi``, to bytes.
 - `plan_cgroups` calculates and checks the cgroup values of a node and its pods.
 - `audit_cgroups` finds wrong, stale and ineffective values on a running node.
 
@@ -16,7 +17,7 @@ from memqos._util import load_on_demand
 if TYPE_CHECKING:
     from memqos.memory_qos.audit.auditor import Audit, AuditedContainer, audit_cgroups
     from memqos.memory_qos.audit.pinning import NUMAAssignments
-    from memqos.memory_qos.calculator import ContainerMemory, container_memory
+    from memqos.memory_qos.calculator import ContainerMemory, container_memory, parse_quantity
     from memqos.memory_qos.hierarchy import CgroupNames
     from memqos.memory_qos.model import Plan, PlannedCgroup
     from memqos.memory_qos.paths import Driver
@@ -34,6 +35,7 @@ __all__ = [
     "PlannedCgroup",
     "audit_cgroups",
     "container_memory",
+    "parse_quantity",
     "plan_cgroups",
 ]
 
@@ -43,7 +45,7 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
         {
             "audit.auditor": "Audit AuditedContainer audit_cgroups",
             "audit.pinning": "NUMAAssignments",
-            "calculator": "ContainerMemory container_memory",
+            "calculator": "ContainerMemory container_memory parse_quantity",
             "hierarchy": "CgroupNames",
             "model": "Plan PlannedCgroup",
             "paths": "Driver",

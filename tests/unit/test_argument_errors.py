@@ -95,6 +95,7 @@ VALID_ARGUMENTS: dict[str, dict[str, Any]] = {
     "parse_iomem": {"text": ""},
     "parse_kubelet": {"config": {}},
     "parse_manifests": {"manifests": []},
+    "parse_quantity": {"text": "1Mi"},
     "plan_cgroups": {"config": {}},
     "select_victim": {"candidates": []},
     "validate_checkpoint": {"inputs": validation_input(checkpoint=b"{")},
