@@ -5,11 +5,12 @@ from __future__ import annotations
 import posixpath
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from importlib import import_module
 from typing import Any, NamedTuple, Protocol
 
 from attrs import Factory, evolve, field, frozen
 
-from memqos._util import StrEnum, nearest
+from memqos._util import StrEnum, did_you_mean, nearest
 from memqos.errors import InputError, MemqosError, NodeRequestError
 from memqos.results import (
     Advice,
@@ -70,6 +71,10 @@ class Status(StrEnum):
     UNKNOWN = "UNKNOWN"
 
 
+#: The codes of the rules in the modules that have been imported.
+_DECLARED_CODES: set[str] = set()
+
+
 @frozen(kw_only=True, repr=False)
 class Rule:
     """One kind of finding, with its documentation. The texts are Markdown.
@@ -99,8 +104,24 @@ class Rule:
     stops_kubelet: bool = False
     precedence: int = 0
 
+    def __attrs_post_init__(self) -> None:
+        _DECLARED_CODES.add(self.code)
+
     def __repr__(self) -> str:
         return f"<Rule {self.code}>"
+
+
+def _require_selector(name: str) -> None:
+    """Raise InputError unless `name` is a severity or the code of a rule."""
+    if name in _LEVELS or name in _DECLARED_CODES:
+        return
+    import_module("memqos.catalog")  # declares the rules of the subsystems that are not in use
+    if name in _DECLARED_CODES:
+        return
+    if level := nearest(name.lower(), Severity, 0.7):
+        raise InputError(f"fail_on: {name!r} is not a severity; did you mean {level}?")
+    hint = did_you_mean(name, sorted(_DECLARED_CODES)) or "'memqos explain' lists the codes"
+    raise InputError(f"fail_on: {name!r} is not a finding code; {hint}")
 
 
 @frozen(eq=False)
@@ -190,6 +211,13 @@ class Finding:
         """Reject a warning or error that needs no action."""
         if self.advice.type is AdviceType.NO_ACTION and self.severity is not Severity.INFO:
             raise ValueError(f"{self.code} needs no action, so its severity must be info")
+
+    def __str__(self) -> str:
+        """One line for a log: the severity, code, subject and message."""
+        subject = self.subject or self.path or self.setting or "node"
+        line = f"{self.severity}[{self.code}] {subject}: {self.message}"
+        # Names and messages can quote hostile input, which must not forge another line.
+        return "".join(character if character.isprintable() else " " for character in line)
 
     @property
     def code(self) -> str:
@@ -348,14 +376,13 @@ class Report:
             fail_on: Finding codes and minimum severities, such as ``["warning"]``.
 
         Raises:
-            InputError: A severity is misspelled, as in ``warnings``.
+            InputError: A code or a severity is misspelled, as in ``warnings``.
             TypeError: `fail_on` is one string instead of a collection.
         """
         if isinstance(fail_on, str):
             raise TypeError(f"fail_on is of type str; expected a list such as ['{fail_on}']")
-        for name in set(fail_on).difference(Severity):
-            if level := nearest(name.lower(), Severity, 0.7):
-                raise InputError(f"fail_on: {name!r} is not a severity; did you mean {level}?")
+        for name in fail_on:
+            _require_selector(name)
         selectors = {Severity.ERROR, *fail_on}
         return tuple(finding for finding in self.findings if finding.matches(selectors))
 

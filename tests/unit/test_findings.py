@@ -1,5 +1,9 @@
 """Tests for the verdict rule, and for combining reports."""
 
+import subprocess
+import sys
+from typing import Any
+
 import pytest
 
 from memqos import Finding, Report, Severity, Status
@@ -47,6 +51,41 @@ def test_status_follows_the_verdict_rule(
 def test_misspelled_severity_is_rejected_instead_of_being_ignored(name: str) -> None:
     with pytest.raises(InputError, match="did you mean"):
         Report(findings=[WARNING]).status([name])
+
+
+@pytest.mark.parametrize(
+    ("name", "hint"), [("min-equal-max", "did you mean min-equals-max"), ("xyz", "memqos explain")]
+)
+def test_misspelled_code_is_rejected_instead_of_being_ignored(name: str, hint: str) -> None:
+    with pytest.raises(InputError, match=hint):
+        Report(findings=[WARNING]).status([name])
+
+
+def test_catalog_is_loaded_only_for_the_code_of_an_unused_subsystem() -> None:
+    program = """
+import sys, memqos
+report = memqos.plan_cgroups({}).report
+report.status(["warning", "min-equals-max"])
+assert "memqos.catalog" not in sys.modules
+assert report.status(["stays-down"]) == "OK"
+"""
+    subprocess.run([sys.executable, "-c", program], check=True)
+
+
+@pytest.mark.parametrize(
+    ("subject", "text"),
+    [
+        ({"pod": "Pod/default/web", "container": "app"}, "Pod/default/web/app"),
+        ({"path": "kubepods"}, "kubepods"),
+        ({"setting": "featureGates"}, "featureGates"),
+        ({}, "node"),
+        ({"pod": "a\nerror\x1b[2J\u2028b"}, "a error [2J b"),
+    ],
+)
+def test_finding_prints_as_one_line(subject: dict[str, Any], text: str) -> None:
+    finding = Finding(rule=MIN_EQUALS_MAX, message="One.\nTwo.", **subject)
+
+    assert str(finding) == f"warning[min-equals-max] {text}: One. Two."
 
 
 def test_no_code_is_taken_for_a_misspelled_severity() -> None:
