@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from attrs import evolve
 
+from memqos.errors import InputError
 from memqos.findings import Report
 from memqos.kubelet.config import KubeletConfig
 from memqos.manifests.pod import Pod, qos_class
@@ -27,15 +28,19 @@ def with_side_effects(
 ) -> Advice:
     """Return the advice with the side effects of its manifest edit added.
 
-    With a `cache`, pods that differ only in their names are planned once.
+    With a `cache`, pods that differ only in their names are planned once. An edit that makes the
+    pod invalid has no side effects to show.
     """
     if not advice.edits or advice.edits[0].target != pod.path:
         return advice
     cache = {} if cache is None else cache
-    edited = apply_edit(pod, advice.edits[0])
-    change = (_anonymous(pod), _anonymous(edited))
-    if change not in cache:
-        cache[change] = tuple(_side_effects(plan, pod, edited))
+    try:
+        edited = apply_edit(pod, advice.edits[0])
+        change = (_anonymous(pod), _anonymous(edited))
+        if change not in cache:
+            cache[change] = tuple(_side_effects(plan, pod, edited))
+    except InputError:  # the fault is in the advice, so the user's input must still be planned
+        return advice
     return evolve(advice, side_effects=(*advice.side_effects, *cache[change]))
 
 
