@@ -26,9 +26,9 @@ from memqos_cli.options.common import (
     validate_option,
     verbosity_options,
 )
-from memqos_cli.options.hidden_pods import hidden_pods
 from memqos_cli.options.node import NodeOptions, node_options
 from memqos_cli.options.report import ReportCommand, report_options
+from memqos_cli.options.source import Source, pass_source
 from memqos_cli.options.suppressions import (
     load_suppressions,
     suppression_options,
@@ -71,6 +71,7 @@ from memqos_cli.output.report import Output, finish
     help="Also save a plot of the effective protection. Requires matplotlib.",
 )
 @verbosity_options
+@pass_source
 def command(
     host: Host,
     cgroup_root: str | None,
@@ -84,6 +85,7 @@ def command(
     no_ignores: bool,
     validate: FieldValidation,
     output: Output,
+    source: Source,
     textfile: MetricsFile | None,
     plot: str | None,
 ) -> None:
@@ -122,7 +124,7 @@ def command(
         reclaim_root=reclaim_root,
         rollback=rollback,
         subtrees=selection.subtrees(host, names),
-        hidden_pods=hidden_pods().uids,
+        hidden_pods=source.hidden_uids,
         shows_protection=output.format == "tree" or plot is not None,
         suppressions=load_suppressions(baseline, no_ignores=no_ignores),
     )

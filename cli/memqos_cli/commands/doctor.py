@@ -21,8 +21,8 @@ from memqos_cli.options.common import (
     snapshot_options,
     verbosity_options,
 )
-from memqos_cli.options.hidden_pods import hidden_pods
 from memqos_cli.options.report import ReportCommand, report_options
+from memqos_cli.options.source import Source, pass_source
 from memqos_cli.output.doctor import DOCTOR_HINTS, diagnosis_screen
 from memqos_cli.output.report import Output, finish
 
@@ -42,6 +42,7 @@ from memqos_cli.output.report import Output, finish
 @kubelet_version_option
 @report_options([AUDIT, PLAN, REJECTED, CHECKPOINT, FORECAST, CAUSES], "wide")
 @verbosity_options
+@pass_source
 def command(
     *,
     host: Host,
@@ -50,6 +51,7 @@ def command(
     kubelet_config: tuple[str, ...],
     kubelet_version: int | None,
     output: Output,
+    source: Source,
 ) -> None:
     """Find out what is wrong with a node's memory.
 
@@ -74,7 +76,7 @@ def command(
         kernel_log=kernel_log,
         kubelet_config=kubelet_config,
         kubelet_version=kubelet_version,
-        hidden_pods=hidden_pods().uids,
+        hidden_pods=source.hidden_uids,
         program=standalone_program(),
     )
     finish(

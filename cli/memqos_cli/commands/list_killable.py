@@ -9,9 +9,9 @@ import click
 from memqos.adapters.oom.killable import check_manifests
 from memqos.oom.rules import KILLABLE, LINT
 from memqos_cli.options.common import file_option, require_one_stdin, verbosity_options
-from memqos_cli.options.hidden_pods import is_plugin
 from memqos_cli.options.oom import Policy, policy_options, talos_label
 from memqos_cli.options.report import ReportCommand, report_options
+from memqos_cli.options.source import Source, pass_source
 from memqos_cli.output.oom.config import config_screen
 from memqos_cli.output.oom.killable import killable_screen
 from memqos_cli.output.report import CI_FORMATS, Output, finish
@@ -36,12 +36,14 @@ from memqos_cli.output.report import CI_FORMATS, Output, finish
 )
 @report_options([KILLABLE, LINT], "wide", *CI_FORMATS)
 @verbosity_options
+@pass_source
 def command(
     paths: tuple[str, ...],
     filenames: tuple[str, ...],
     policy: Policy,
     protect: tuple[str, ...],
     output: Output,
+    source: Source,
 ) -> None:
     """List the pods that the Talos OOM handler can kill.
 
@@ -62,8 +64,9 @@ def command(
             raise click.BadParameter(f"{pattern!r} is not of the form NAMESPACE/NAME")
     check = policy.check()
     talos = talos_label(check.talos)
-    # The kubectl plugin passes a temporary file, whose line numbers would not help anyone.
-    result, sources = check_manifests(filenames, check, protected=protect, locates=not is_plugin())
+    result, sources = check_manifests(
+        filenames, check, protected=protect, locates=source.has_files
+    )
     if check.config is None:
         finish(result, output, partial(config_screen, check, output.fail_on, talos=talos))
     finish(

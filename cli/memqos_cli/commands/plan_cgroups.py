@@ -19,10 +19,10 @@ from memqos_cli.options.common import (
     validate_option,
     verbosity_options,
 )
-from memqos_cli.options.hidden_pods import hidden_pods, is_plugin
 from memqos_cli.options.manifests import ManifestOptions, manifest_options
 from memqos_cli.options.node import NodeOptions, node_options
 from memqos_cli.options.report import ReportCommand, report_options
+from memqos_cli.options.source import Source, pass_source
 from memqos_cli.options.suppressions import (
     load_suppressions,
     suppression_options,
@@ -98,6 +98,7 @@ _DIFF_NOTE = Note("--diff replaces the whole configuration; omitted fields use d
 @validate_option
 @report_options([PLAN, REJECTED], "wide", "tree", "table", *CI_FORMATS)
 @verbosity_options
+@pass_source
 def command(
     manifests: ManifestOptions,
     kubelet_config: tuple[str, ...],
@@ -114,6 +115,7 @@ def command(
     source_dir: str,
     validate: FieldValidation,
     output: Output,
+    source: Source,
 ) -> None:
     """Preview the memory cgroup values that kubelet will set for manifests.
 
@@ -140,8 +142,7 @@ def command(
         raise click.UsageError("--plot needs --root, and the node's running pods with -f")
     require_one_stdin(*manifests.names, *kubelet_config, node.file, diff, baseline, root)
 
-    # The kubectl plugin passes temporary files, whose line numbers would not help anyone.
-    has_locations = output.format in CI_FORMATS or not is_plugin()
+    has_locations = output.format in CI_FORMATS or source.has_files
     scan = manifests.read(replicas=replicas, validate=validate, lines=has_locations)
     start_stage("Planning")
     inputs = read_plan_input(
@@ -160,7 +161,7 @@ def command(
         allow_empty=manifests.allow_empty,
         fail_on=output.fail_on,
         suppressions=load_suppressions(baseline, no_ignores=no_ignores),
-        hidden_pods=hidden_pods().names if is_plugin() else None,
+        hidden_pods=source.hidden_pods,
     )
     sources = inputs.sources(source_dir)
     notes = [_DIFF_NOTE] if diff else []

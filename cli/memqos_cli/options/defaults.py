@@ -18,7 +18,7 @@ from memqos.adapters.fs.files import read_input
 from memqos.adapters.repository.boundary import repository_root, require_inside
 from memqos.errors import InputError
 from memqos.formats import fields
-from memqos_cli.options.hidden_pods import HiddenPods
+from memqos_cli.options.source import find_source
 from memqos_cli.output.terminal import note
 
 
@@ -66,8 +66,7 @@ def apply_settings(
 ) -> None:
     """Apply option defaults from the environment and .memqos.yaml, and print their source."""
     # The plugin reads the real node, which settings meant for CI must not override.
-    is_plugin = context.find_object(HiddenPods) is not None
-    presets = _PLUGIN_PRESETS if is_plugin else PRESETS
+    presets = PRESETS if find_source(context).has_files else _PLUGIN_PRESETS
     probe = click.Context(command, parent=context, resilient_parsing=True)
     _, _, on_command_line = command.make_parser(probe).parse_args(list(arguments))
     is_isolated = any(param.name == "isolated" for param in on_command_line)

@@ -14,12 +14,9 @@ from memqos.errors import MemqosError
 from memqos.findings import Report, RuleGroup, Severity
 from memqos.serialize import document
 from memqos_cli.options.common import VERBOSE, Command, option_group, output_option
+from memqos_cli.options.source import find_source
 from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.report import CI_FORMATS, DOCUMENT_FORMATS, Output, write_report
-
-
-#: The key in click's `Context.meta` of the notes on inputs that the kubectl plugin fetched.
-INPUT_NOTES = f"{__name__}.input_notes"
 
 
 def report_options(groups: Sequence[RuleGroup], *formats: str) -> Callable[[Command], Command]:
@@ -54,7 +51,7 @@ def _output(output: str, fail_on: tuple[str, ...] = ()) -> Output:
         _plain_output(ctx, output),
         fail_on=fail_on,
         verbose=ctx.meta.get(VERBOSE, False),
-        added=Report(notes=ctx.meta.get(INPUT_NOTES, ())),
+        added=Report(notes=find_source(ctx).notes),
     )
 
 

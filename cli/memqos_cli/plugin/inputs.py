@@ -25,7 +25,7 @@ from memqos.kubelet.configz import parse_configz
 from memqos.kubelet.merge import ConfigFragment
 from memqos.manifests import NodeFacts
 from memqos.manifests.node import parse_node
-from memqos_cli.options.hidden_pods import HiddenPods
+from memqos_cli.options.source import Source
 from memqos_cli.output.progress import start_stage
 from memqos_cli.output.terminal import note
 from memqos_cli.plugin.arguments import CONNECTION_OPTIONS, SELECTORS, PluginArguments
@@ -80,14 +80,13 @@ _CONFIGZ_TIMEOUT_SECONDS: Final = 60
 
 def fetch_inputs(
     command: str, arguments: PluginArguments, directory: Path
-) -> tuple[list[str], HiddenPods, list[Note]]:
+) -> tuple[list[str], Source]:
     """Fetch a command's inputs from the cluster, and save them in `directory`.
 
     A node snapshot is provided on standard input instead of as a file.
 
     Returns:
-        The options that name the inputs, the pods to omit from the output, and the assumptions
-        for the command's report.
+        The options that name the inputs, and what else the command must know about them.
 
     Raises:
         HostIOError: A required input cannot be read.
@@ -111,7 +110,7 @@ def fetch_inputs(
             _get_node(kubectl, arguments)["metadata"]["name"] if arguments.value("--node") else ""
         )
         pods = _require_pods(_selected_pods(kubectl, arguments, name))
-        return save(inputs.pods, "pods", _pod_list(pods)), HiddenPods(), []
+        return save(inputs.pods, "pods", _pod_list(pods)), Source.from_cluster()
 
     node = _get_node(kubectl, arguments)
     name = node["metadata"]["name"]
@@ -142,7 +141,7 @@ def fetch_inputs(
     elif arguments.forward(SELECTORS):
         note(f"{command} covers all pods on {name}; selectors are used only to find the node")
     options += save(inputs.pods, "pods", _pod_list(pods))
-    return options, HiddenPods.from_objects(hidden), notes
+    return options, Source.from_cluster(hidden, notes)
 
 
 def _image(command: str, arguments: PluginArguments) -> str | None:

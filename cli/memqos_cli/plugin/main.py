@@ -13,8 +13,7 @@ from memqos.adapters.node.readings import is_snapshot
 from memqos.adapters.process import exit_on_signals
 from memqos_cli.exit_codes import OK
 from memqos_cli.main import COMMANDS, cli
-from memqos_cli.options.hidden_pods import HiddenPods
-from memqos_cli.options.report import INPUT_NOTES
+from memqos_cli.options.source import Source
 from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.progress import disable_progress, start_stage
 from memqos_cli.output.terminal import write
@@ -105,7 +104,7 @@ def _dispatch(words: list[str], name: str) -> int:
 def _run_with_inputs(name: str, arguments: PluginArguments, options: list[str]) -> int:
     """Run a memqos command on inputs from the cluster."""
     # The context is built by hand, because the settings also apply to the report of a failure.
-    parent = click.Context(cli, info_name=_NAME, obj=HiddenPods(), **cli.context_settings)
+    parent = click.Context(cli, info_name=_NAME, obj=Source.from_cluster(), **cli.context_settings)
     command = cast("GroupedCommand", cli.resolve_command(parent, [name, *options])[1])
     context = click.Context(command, parent, name)
     _check_syntax(context, options)
@@ -113,10 +112,9 @@ def _run_with_inputs(name: str, arguments: PluginArguments, options: list[str]) 
         disable_progress()
     with exit_on_signals(), TemporaryDirectory(prefix="memqos-") as directory:
         with command.reporting_errors(context, options):
-            inputs, hidden_pods, notes = fetch_inputs(name, arguments, Path(directory))
-        parent.meta[INPUT_NOTES] = notes
+            inputs, source = fetch_inputs(name, arguments, Path(directory))
         start_stage("Working")
-        return invoke(command, [*inputs, *options], name, hidden_pods, parent)
+        return invoke(command, [*inputs, *options], name, source, parent)
 
 
 def _acts_on_this_machine(command: str, options: list[str]) -> bool:
