@@ -14,6 +14,7 @@ from memqos.errors import InputError
 from memqos.findings import Finding, Note, Report, Severity, expand_findings
 from memqos.formats import fields
 from memqos.manifests.pod import Pod, object_path
+from memqos.manifests.rules import INVALID_IGNORE
 
 
 #: The identity of a finding in a baseline: its severity and its values for `_KEY_FIELDS`.
@@ -140,7 +141,7 @@ def suppress_for_pods(
 
     Args:
         report: A report about the pods.
-        pods: The pods. See `parse_ignore_annotations` for invalid annotations.
+        pods: The pods. An invalid annotation is a finding, or a note if its pod is running.
         codes: The codes that an annotation may name.
         suppressions: The ignore rules and the baseline.
         labels: See `suppress`.
@@ -148,9 +149,9 @@ def suppress_for_pods(
             codes that it can contain. Suppressions that match nothing then get a note.
     """
     if suppressions.reads_annotations and any(pod.ignore for pod in pods):
-        annotations, errors = parse_ignore_annotations(pods, codes)
+        annotations, problems = parse_ignore_annotations(pods, codes)
         suppressions = evolve(suppressions, annotations=annotations)
-        report += Report(notes=[Note(str(error)) for error in errors])
+        report += problems
     if not (suppressions.rules or suppressions.annotations or suppressions.baseline):
         return report
     report = suppress(report, suppressions, labels)
@@ -201,7 +202,7 @@ def _parse_entry(entry: Mapping[str, str], source: str, codes: Collection[str]) 
 
 def parse_ignore_annotations(
     pods: Iterable[Pod], codes: Collection[str]
-) -> tuple[dict[str, tuple[IgnoreRule, ...]], tuple[InputError, ...]]:
+) -> tuple[dict[str, tuple[IgnoreRule, ...]], Report]:
     """Parse the ``CODE: REASON`` lines in the ``memqos/ignore`` annotation of each pod.
 
     Args:
@@ -209,16 +210,13 @@ def parse_ignore_annotations(
         codes: The codes that a rule may name.
 
     Returns:
-        The value for `Suppressions.annotations`, and an error for each invalid annotation. Errors
-        are returned instead of raised, so that one running pod cannot block the audit of a node.
-
-    Raises:
-        InputError: An annotation is invalid, and the pods are manifests instead of running pods.
+        The value for `Suppressions.annotations`, and a report of the invalid annotations. Each is
+        a finding in a manifest, and a note for a running pod, whose author may be someone else.
     """
     pods = list(pods)
     path_counts = Counter(pod.path for pod in pods)
     rules = {}
-    errors = []
+    findings, notes = [], []
     for pod in pods:
         # Generated names can coincide, and then a finding could belong to either object.
         if not pod.ignore or path_counts[pod.path] > 1:
@@ -229,10 +227,15 @@ def parse_ignore_annotations(
                 _rule(code, reason, "annotation", codes) for code, _, reason in entries
             )
         except InputError as error:
-            errors.append(error.locate(source=f"annotation memqos/ignore of {pod.path}"))
-    if errors and not any(pod.uid for pod in pods):
-        raise errors[0]
-    return rules, tuple(errors)
+            if pod.uid is None:
+                message = f"In the annotation memqos/ignore, {error.message}"
+                ending = "" if message.endswith("?") else "."
+                findings.append(
+                    Finding(rule=INVALID_IGNORE, message=message + ending, pod=pod.path)
+                )
+            else:
+                notes.append(Note(f"annotation memqos/ignore of {pod.path}: {error.message}"))
+    return rules, Report(findings=findings, notes=notes)
 
 
 def parse_baseline(documents: Iterable[object]) -> frozenset[FindingKey]:

@@ -1,5 +1,6 @@
 # Copy this file to .github/workflows/. It expects the kubelet configuration in
 # node/kubelet.yaml. The runner's image has Helm and Kustomize.
+# Rendering is not a sandbox: add no secrets to this job, and do not use pull_request_target.
 name: memory-qos
 on:
   pull_request:  # Do not filter by path: a required check that is skipped blocks the merge.

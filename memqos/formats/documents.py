@@ -6,7 +6,7 @@ import json
 import re
 from codecs import getincrementaldecoder
 from collections import deque
-from collections.abc import Callable, Container, Iterator, Mapping
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from functools import cache
 from io import BytesIO
 from typing import Any, Protocol
@@ -44,6 +44,7 @@ class Document:
         locate: Returns the line of a JSON path such as ``$.a[0].b``, or of its nearest ancestor.
         template: The file in Helm's ``# Source:`` comment, or None.
         locate_is_slow: Whether `locate` must parse a large JSON document again.
+        repeated_keys: Each key that appears again, after the mapping that has it.
     """
 
     data: Any
@@ -52,6 +53,7 @@ class Document:
     locate: Callable[[str], int | None]
     template: str | None = None
     locate_is_slow: bool = False
+    repeated_keys: Sequence[tuple[object, object]] = ()
 
 
 class Stream(Protocol):
@@ -79,14 +81,22 @@ def parse_documents(
 
 
 def iterate_documents(
-    stream: Stream, source: str, *, raw_keys: Container[str] = (), hint: str = ""
+    stream: Stream,
+    source: str,
+    *,
+    raw_keys: Container[str] = (),
+    hint: str = "",
+    allow_repeated_keys: bool = False,
 ) -> Iterator[Document]:
-    """Parse a stream like `parse_documents`, keeping one YAML document in memory at a time."""
+    """Parse a stream like `parse_documents`, keeping one YAML document in memory at a time.
+
+    With `allow_repeated_keys`, the last value of a key counts, as it does for kubectl.
+    """
     text = _TextStream(stream, source)
     documents = None
     if text.peek_start().startswith(("{", "[")):
         documents = _parse_json(text.peek_all(), source)
-    yield from documents or _parse_yaml(text, raw_keys, hint)
+    yield from documents or _parse_yaml(text, raw_keys, hint, allow_repeated_keys)
 
 
 def wrap_mapping(mapping: Mapping[str, Any], name: str) -> Document:
@@ -273,14 +283,24 @@ def _json_locator(text: str, first_line: int) -> Callable[[str], int | None]:
     return locate
 
 
-def _parse_yaml(text: _TextStream, raw_keys: Container[str], hint: str) -> Iterator[Document]:
+def _parse_yaml(
+    text: _TextStream, raw_keys: Container[str], hint: str, allow_repeated_keys: bool
+) -> Iterator[Document]:
     from memqos.formats.goyaml import decode_stream  # noqa: PLC0415 - slow to import
 
     try:
-        for number, document in enumerate(decode_stream(text, raw_keys), start=1):
+        documents = decode_stream(text, raw_keys, allow_repeated_keys=allow_repeated_keys)
+        for number, document in enumerate(documents, start=1):
             template = text.helm_sources.pop_before(document.line)
             if document.data is not None:
-                yield Document(document.data, number, document.line, document.locate, template)
+                yield Document(
+                    document.data,
+                    number,
+                    document.line,
+                    document.locate,
+                    template,
+                    repeated_keys=document.repeated_keys,
+                )
     except YAMLSyntaxError as error:
         fix = _SYNTAX_HINTS.get(error.message)
         if text.has_template_syntax:

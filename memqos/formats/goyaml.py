@@ -27,6 +27,7 @@ from memqos.formats.fields import HELM_HINT, MAX_DEPTH, is_field_name
 _MAX_ALIAS_BYTES = 32 * 1024 * 1024
 _VALUE_BYTES = 32
 _MAX_EVENTS = 7_000_000
+_LOADER = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 _TAG_PREFIX = "tag:yaml.org,2002:"
 _RESOLVED_TAGS = tuple(_TAG_PREFIX + name for name in ("bool", "float", "int", "null"))
 #: The value of an anchor while its collection is still being decoded.
@@ -41,12 +42,15 @@ _FLOAT = r"[-+]?(?:\.[0-9]+|[0-9]+(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?"
 _PATH_STEP = r"\.([^.\[\]]+)|\[([0-9]+)\]|\['((?:[^'\\]|\\.)*)'\]"
 
 
-def decode_stream(text: Any, raw_keys: Container[str] = ()) -> Iterator[YAMLDocument]:
+def decode_stream(
+    text: Any, raw_keys: Container[str] = (), *, allow_repeated_keys: bool = False
+) -> Iterator[YAMLDocument]:
     """Yield every document in a string or a text stream, including empty ones.
 
     Args:
         text: The YAML.
         raw_keys: Keys whose values stay strings, even if they look like booleans or numbers.
+        allow_repeated_keys: Whether a key may appear twice. The last value then counts.
 
     Raises:
         YAMLSyntaxError: The text is not YAML.
@@ -55,12 +59,12 @@ def decode_stream(text: Any, raw_keys: Container[str] = ()) -> Iterator[YAMLDocu
     number = 0
     alias_bytes = 0
     try:
-        parser = getattr(yaml, "CSafeLoader", yaml.SafeLoader)(text)
+        parser = _LOADER(text)
         events = iter(parser.get_event, None)
         for event in events:
             if isinstance(event, yaml.DocumentStartEvent):
                 number += 1
-                document = YAMLDocument(events, raw_keys, alias_bytes)
+                document = YAMLDocument(events, raw_keys, alias_bytes, allow_repeated_keys)
                 alias_bytes = document.alias_bytes
                 yield document
     except yaml.YAMLError as error:
@@ -73,6 +77,21 @@ def decode_stream(text: Any, raw_keys: Container[str] = ()) -> Iterator[YAMLDocu
         raise error.locate(document=number or None) from None
 
 
+def is_portable(text: str) -> bool:
+    """Return whether text is YAML without merge keys and tags, on which Go's parsers disagree.
+
+    >>> is_portable("a: cat <<EOF"), is_portable("<<: {a: b}"), is_portable("!!merge a: {}")
+    (True, False, False)
+    """
+    try:
+        return not any(
+            getattr(event, "tag", None) or getattr(event, "value", None) == "<<"
+            for event in yaml.parse(text, _LOADER)
+        )
+    except yaml.YAMLError:
+        return False
+
+
 class YAMLDocument:
     """One document, decoded from parser events in a single pass.
 
@@ -80,10 +99,19 @@ class YAMLDocument:
         data: The content, as plain data.
         line: The 1-based line on which the content starts.
         alias_bytes: The expanded size of the aliases in this and all earlier documents.
+        repeated_keys: Each key that appears again, after the mapping that has it.
     """
 
-    def __init__(self, events: Iterator[Any], raw_keys: Container[str], alias_bytes: int) -> None:
+    def __init__(
+        self,
+        events: Iterator[Any],
+        raw_keys: Container[str],
+        alias_bytes: int,
+        allow_repeated_keys: bool,
+    ) -> None:
         self.alias_bytes = alias_bytes
+        self.repeated_keys: list[tuple[object, object]] = []
+        self._allow_repeated_keys = allow_repeated_keys
         self._events = islice(events, _MAX_EVENTS)
         self._raw_keys = raw_keys
         self._anchors: dict[str, list[Any]] = {}
@@ -143,7 +171,9 @@ class YAMLDocument:
             line = key_event.start_mark.line + 1
             key = self._value(key_event, depth)
             if type(key) is not str or key in lines:
-                _check_key(key, lines, line)
+                _check_key(key, () if self._allow_repeated_keys else lines, line)
+                if key in lines:
+                    self.repeated_keys.append((mapping, key))
             value_event = next(self._events)
             value = self._value(value_event, depth)
             if key == "<<" and _is_merge_key(key_event):
@@ -239,11 +269,16 @@ def _plain_scalar(text: str) -> Any:
         return _KEYWORDS[text]
     if text[0] not in "+-.0123456789":
         return text
+    # After a leading dot, an underscore is valid only between digits.
+    if text[0] == "." and re.search("(?<![0-9])_|_(?![0-9])", text):
+        return text
     digits = text.replace("_", "")
+    if digits.startswith(("0b-", "0b+")):  # go-yaml also accepts the sign after this prefix.
+        digits = re.sub("^0b([-+])(?=[01]+$)", r"\g<1>0b", digits)
     if len(digits) <= 66 and re.fullmatch(_INTEGER, digits):
         is_octal = re.match("[-+]?0[0-7]", digits)
         integer = parse_int(digits, 8 if is_octal else 0)
-        if -(2**63) <= integer < 2**64:
+        if -(2**63) <= integer < (2**63 if text[0] == "+" else 2**64):
             return integer
     if re.fullmatch(_FLOAT, digits) and math.isfinite(float(digits)):
         return float(digits)

@@ -34,9 +34,12 @@ class Use(StrEnum):
 
 
 class Reference(NamedTuple):
-    """A path, URL or inline YAML as it is written, and the ``target`` selector of a patch."""
+    """A path, URL or inline YAML as it is written, and the ``target`` selector of a patch.
 
-    location: str
+    In an invalid kustomization, the location can be any value.
+    """
+
+    location: object
     use: Use
     selector: Mapping[str, Any] = {}
 
@@ -84,7 +87,17 @@ def is_empty(data: object) -> bool:
 
 def is_flux_object(data: object) -> bool:
     """Return whether a document is Flux's Kustomization, which is an ordinary object."""
-    return isinstance(data, dict) and "toolkit.fluxcd.io/" in str(data.get("apiVersion"))
+    # Kustomize rejects a spec, whereas "apiversion" would override the apiVersion.
+    has_spec = isinstance(data, dict) and "spec" in data
+    return has_spec and "toolkit.fluxcd.io/" in str(lookup(data, "apiVersion"))
+
+
+def forward_to(location: str, base: object) -> dict[str, object]:
+    """Return a kustomization that can stand in for the kustomization `base` at `location`."""
+    if is_component(base):
+        version = "kustomize.config.k8s.io/v1alpha1"
+        return {"apiVersion": version, "kind": "Component", "components": [location]}
+    return {"resources": [location]}
 
 
 def is_leftover_patch(data: object) -> bool:
@@ -125,15 +138,15 @@ def references(data: object) -> Iterator[Reference]:
             yield from _patch_files(value)
         elif key in _NESTED_FIELDS:
             yield from references(value)
-        elif not isinstance(value, str) or not value:
+        elif value in (None, ""):
             continue
         elif key in ("bases", "components", "resources"):
             yield Reference(value, Use.RESOURCE)
         elif key in _PLUGIN_FIELDS:
             yield Reference(value, Use.PLUGIN)
-        elif key == "files":  # [KEY=]PATH
+        elif key == "files" and isinstance(value, str):  # [KEY=]PATH
             yield Reference(value.split("=", 1)[-1], Use.DATA)
-        elif key in _FILE_FIELDS:
+        elif key == "files" or key in _FILE_FIELDS:
             yield Reference(value, Use.DATA)
 
 
@@ -155,9 +168,9 @@ def inline_patches(data: object) -> Iterator[tuple[str, str, Mapping[str, Any]]]
 
 
 def _patch_files(entry: object) -> Iterator[Reference]:
-    paths = [entry, *(value for key, value in _entries(entry) if key == "path")]
-    for path in paths:
-        if isinstance(path, str) and path:
+    paths = [value for key, value in _entries(entry) if key == "path"]
+    for path in paths if isinstance(entry, dict) else [entry]:
+        if path not in (None, ""):
             yield Reference(path, Use.PATCH, _selector(entry))
 
 

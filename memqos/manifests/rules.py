@@ -24,3 +24,13 @@ UNKNOWN_RESOURCES_FIELD = Rule(
     correction="`resources: {limits: {memory: 1Gi}}`",
     source="https://kubernetes.io/docs/reference/using-api/api-concepts/#field-validation",
 )
+INVALID_IGNORE = Rule(
+    code="invalid-ignore",
+    severity=Severity.WARNING,
+    summary="A memqos/ignore annotation is invalid, so it ignores nothing.",
+    cause="A line of the annotation has an unknown code, or no reason.",
+    fix="Write each line as `CODE: REASON`.",
+    example='`memqos/ignore: "min-equals-max"`',
+    correction='`memqos/ignore: "min-equals-max: writes no files"`',
+    source="https://kubernetes.io/docs/concepts/overview/working-with-objects/annotations/",
+)

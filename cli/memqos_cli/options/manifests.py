@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from contextlib import closing
 from functools import partial
 
 import click
 from attrs import frozen
 
+from memqos.adapters.process import exit_on_signals
 from memqos.adapters.repository.scan import Scan
 from memqos.formats.api_fields import FieldValidation
 from memqos.manifests.reader import ManifestReader
@@ -30,18 +32,21 @@ class ManifestOptions:
         """The files and directories, whether they were passed as arguments or with -f."""
         return (*self.paths, *self.filenames)
 
-    def read(self, *, replicas: bool, validate: FieldValidation, lines: bool) -> Scan:
+    def read(
+        self, *, replicas: bool, validate: FieldValidation, lines: bool, verbose: bool
+    ) -> Scan:
         """Read and render the manifests, with a progress bar. See `ManifestReader` and `Scan`."""
         new_reader = partial(
             ManifestReader, replicas=replicas, strict=self.strict, validate=validate, lines=lines
         )
         settings = read_settings()
-        scan = Scan(new_reader, (*settings.exclude, *self.exclude), settings.charts)
+        scan = Scan(new_reader, (*settings.exclude, *self.exclude), settings.charts, verbose)
         documents = scan.read(self.names, allow_empty=self.allow_empty)
         for _ in progress(documents, "Reading manifests", waits=False):
             pass
-        for _ in progress(scan.render(), "Rendering", scan.render_count, immediately=True):
-            pass
+        with exit_on_signals(), closing(scan.render()) as targets:
+            for _ in progress(targets, "Rendering", scan.render_count, immediately=True):
+                pass
         return scan
 
 

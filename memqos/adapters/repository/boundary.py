@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from contextlib import suppress
 from pathlib import Path
 
 from memqos.errors import InputError
@@ -20,17 +21,28 @@ def repository_root(directory: str) -> str:
     return str(Path.cwd() if path.is_relative_to(Path.cwd()) else path)
 
 
+def is_inside(path: str, root: str) -> bool:
+    """Return whether a normalized path is in `root` and not in ``.git``, without following links.
+
+    CI systems keep credentials in ``.git``.
+    """
+    prefix = os.path.join(root, "")
+    below = f"{path}/".removeprefix(prefix)
+    # The file system may ignore case.
+    return f"{path}/".startswith(prefix) and ".git" not in below.lower().split("/")
+
+
 def require_inside(path: str, root: str) -> str:
     """Return the real path of a file or directory in the repository at `root`.
 
     Raises:
-        InputError: The path leads out of the repository, or into ``.git``, where CI systems
-            keep credentials.
+        InputError: The path leads to nothing, out of the repository, or into ``.git``.
     """
     if "\0" in path or not path.isprintable():
         raise InputError(f"{path!r} is not a valid path")
-    real = Path(os.path.realpath(path))
-    # The file system may ignore case.
-    if not real.is_relative_to(root) or ".git" in map(str.lower, real.relative_to(root).parts):
-        raise InputError(f"{os.path.normpath(path)} leads outside the repository")
-    return str(real)
+    # Unless it is strict, Python leaves links unresolved after a loop or a very long path.
+    with suppress(OSError, RuntimeError):
+        real = str(Path(path).resolve(strict=True))
+        if is_inside(real, root):
+            return real
+    raise InputError(f"{os.path.normpath(path)} is missing or leads outside the repository")

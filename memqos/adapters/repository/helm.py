@@ -3,24 +3,30 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Iterator
+from contextlib import suppress
+from functools import partial
 from io import BytesIO
-from tempfile import TemporaryDirectory
+from threading import Event
 
 from attrs import evolve, frozen
 
-from memqos.adapters.fs.files import host_io_error, read_file
+from memqos.adapters.fs.files import read_file
 from memqos.adapters.repository.boundary import require_inside
 from memqos.adapters.repository.tools import find_tool, run_tool
-from memqos.errors import InputError
-from memqos.formats.documents import Document, iterate_documents, parse_documents
+from memqos.adapters.repository.workspace import Workspace, open_workspace
+from memqos.errors import InputError, MemqosError
+from memqos.formats.documents import Document, iterate_documents
 from memqos.formats.fields import lookup
+from memqos.manifests.chart import HELMIGNORE, is_ignored, parse_helmignore, require_unique_fields
 
 
 CHART_FILE = "Chart.yaml"
-#: What Helm gives a meaning to in a chart's directory. Other files may be plain manifests.
-CHART_PARTS = (CHART_FILE, "charts", "crds", "templates", "values.yaml")
-_MAX_ENTRIES = 200_000
+#: What belongs to a chart in its directory. Other files may be plain manifests or other charts.
+CHART_PARTS = (CHART_FILE, "crds", "templates", "values.yaml")
+# A template that is added to each subchart, so that the output shows which ones Helm rendered.
+_MARKER = "# Source: chart/{file}\napiVersion: v1\nkind: ConfigMap\n"
 
 
 @frozen
@@ -47,71 +53,78 @@ class Chart:
         """The name of the target."""
         return "+".join((self.directory, *self.values))
 
-    def render(self) -> bytes:
-        """Return the output of ``helm template``. A library chart renders nothing.
+    @property
+    def is_subchart(self) -> bool:
+        """Whether it is in the ``charts`` directory of another chart."""
+        parent, name = os.path.split(os.path.dirname(os.path.abspath(self.directory)))
+        return name == "charts" and os.path.lexists(os.path.join(parent, CHART_FILE))
+
+    def is_library(self) -> bool:
+        """Return whether it is certain that Helm cannot install the chart by itself."""
+        if os.path.lexists(os.path.join(self.directory, "requirements.yaml")):
+            return False  # Helm lets that file override any field.
+        with suppress(MemqosError):  # `render` reports the problem.
+            content = read_file(require_inside(self.file, self.root))
+            first = next(iterate_documents(BytesIO(content), self.file), None)
+            # memqos drops every byte order mark, and Helm only a leading one.
+            if first is not None and "\ufeff".encode() not in content[1:]:
+                return lookup(first.data, "type") == "library"
+        return False
+
+    def render(self, stop: Event) -> bytes:
+        """Return the output of ``helm template`` for a copy of the chart.
 
         Raises:
-            MemqosError: The chart is unsafe or invalid, or Helm is missing.
+            MemqosError: The chart is unsafe or invalid, Helm is missing, or `stop` was set.
         """
-        _check_links(self.directory, self.root)
-        metadata = parse_documents(read_file(self.file), self.file)
-        if any(lookup(document.data, "type") == "library" for document in metadata):
-            return b""
-        values = [require_inside(file, self.root) for file in self.values]
-        for file in values:
-            # Helm would split the name, and fetch a part that is a URL.
-            if "," in file or '"' in file:
-                raise InputError(f"Helm cannot read {file}; remove the commas and quotes")
-        with TemporaryDirectory(prefix="memqos-") as scratch:
+        with open_workspace(self.root, stop) as workspace:
+            arguments = [self._copy_chart(workspace)]
+            for file in self.values:
+                real = require_inside(file, self.root)
+                copy = workspace.locate(real)
+                # Helm would split the name, and fetch a part that is a URL.
+                if "," in copy or '"' in copy:
+                    raise InputError(f"Helm cannot read {file}; remove the commas and quotes")
+                workspace.add_file(real, real)
+                arguments.append(f"--values={copy}")
             # A values schema can refer to a URL, which Helm would fetch.
-            argv = [find_tool("helm"), "template", "--skip-schema-validation"]
-            argv += [self._without_git(scratch), *(f"--values={file}" for file in values)]
-            return run_tool(argv, scratch)
+            argv = [find_tool("helm"), "template", "--skip-schema-validation", "--include-crds"]
+            noise = re.escape(workspace.copy + os.sep)
+            return run_tool([*argv, *arguments], workspace.scratch, stop, noise=noise)
 
     def documents(self, output: bytes) -> Iterator[Document]:
-        """Parse the rendered output. `Document.template` is the path of the source file."""
+        """Parse the rendered output. `Document.template` is the path of the source file.
+
+        For each subchart that Helm rendered, one document has its `file` as the source.
+        """
         template = self.file
-        for document in iterate_documents(BytesIO(output), "the output of helm"):
-            if document.template:
-                # The first part is the chart's name, which need not be that of its directory.
-                relative = document.template.partition("/")[2]
-                path = os.path.normpath(os.path.join(self.directory, relative))
-                is_source = ".." not in relative.split("/") and not os.path.isabs(relative)
-                template = path if is_source and os.path.isfile(path) else self.file
-            yield evolve(document, template=template)
+        stream = BytesIO(output)
+        for parsed in iterate_documents(stream, "the output of helm", allow_repeated_keys=True):
+            if parsed.template:
+                template = self._source(parsed.template)
+            document = evolve(parsed, template=template)
+            require_unique_fields(document)
+            yield document
 
-    def _without_git(self, scratch: str) -> str:
-        """Return a path of the chart at which its templates cannot read ``.git/config``."""
-        directory = os.path.realpath(self.directory)
-        names = os.listdir(directory)
-        if ".git" not in names:
-            return directory
-        view = os.path.join(scratch, "chart")
-        os.mkdir(view)
-        for name in set(names) - {".git"}:
-            os.symlink(os.path.join(directory, name), os.path.join(view, name))
-        return view
+    def _source(self, comment: str) -> str:
+        """Return the file that a ``# Source:`` comment names. A template can forge the comment."""
+        # The first part is the chart's name, which need not be that of its directory.
+        path = os.path.normpath(os.path.join(self.directory, comment.partition("/")[2]))
+        with suppress(InputError):
+            if not {"", ".."} & {*comment.split("/")} and os.path.isfile(path):
+                require_inside(path, self.root)
+                return path
+        return self.file
 
-
-def _check_links(chart: str, root: str) -> None:
-    """Visit every file that Helm would load, and reject links that leave the repository."""
-    pending: list[tuple[str, tuple[str, ...]]] = [(chart, (require_inside(chart, root),))]
-    count = 0
-    while pending:
-        directory, ancestors = pending.pop()
-        try:
-            entries = list(os.scandir(directory))
-        except OSError as error:
-            raise host_io_error(directory, error) from error
-        count += len(entries)
-        if count > _MAX_ENTRIES:
-            raise InputError(f"the chart has more than {_MAX_ENTRIES} files")
-        for entry in entries:
-            if entry.name == ".git" and directory == chart:
-                continue
-            if entry.is_symlink() or entry.is_dir():
-                real = require_inside(entry.path, root)
-                if real in ancestors:
-                    raise InputError(f"{entry.path} is a link to a directory that contains it")
-                if os.path.isdir(real):
-                    pending.append((entry.path, (*ancestors, real)))
+    def _copy_chart(self, workspace: Workspace) -> str:
+        """Copy the files that Helm can load, and return the chart's directory in the copy."""
+        top = require_inside(self.directory, self.root)
+        patterns = []
+        if os.path.lexists(ignore_file := os.path.join(self.directory, HELMIGNORE)):
+            content = read_file(require_inside(ignore_file, self.root))
+            patterns = parse_helmignore(content.decode("utf-8", "replace"))
+        for file in workspace.add_tree(top, partial(is_ignored, patterns)):
+            if re.fullmatch(r"(charts/[^/]+/)+Chart\.yaml", file):
+                marker = os.path.join(top, os.path.dirname(file), "templates/memqos-marker.yaml")
+                workspace.add_text(marker, _MARKER.format(file=file))
+        return workspace.locate(top)

@@ -5,16 +5,17 @@ from __future__ import annotations
 import json
 import os
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from io import BytesIO
-from tempfile import TemporaryDirectory, gettempdir
+from threading import Event
 from typing import Any, NamedTuple
 
 from attrs import Factory, define, evolve
 
 from memqos.adapters.fs.files import read_file
-from memqos.adapters.repository.boundary import require_inside
+from memqos.adapters.repository.boundary import is_inside, require_inside
 from memqos.adapters.repository.tools import find_tool, run_tool
+from memqos.adapters.repository.workspace import COPY, Workspace, open_workspace
 from memqos.errors import InputError, MemqosError
 from memqos.findings import Location
 from memqos.formats.documents import Document, iterate_documents, parse_documents
@@ -22,6 +23,7 @@ from memqos.manifests.kustomization import (
     KUSTOMIZATIONS,
     Reference,
     Use,
+    forward_to,
     inline_patches,
     is_empty,
     is_inline,
@@ -69,6 +71,8 @@ class Kustomization:
         file: The kustomization file.
         data: The content of that file.
         paths: The real paths of the files and directories that it refers to.
+        files: The real path of each file that Kustomize needs, by the path that it opens.
+        linked_bases: The bases that Kustomize reaches through a link, by the path that it opens.
         patches: Its patches and those of its bases, in the order in which they are applied.
         problems: Why it must not be rendered.
         changes_resources: Whether it or a base does more than list resources.
@@ -79,6 +83,8 @@ class Kustomization:
     file: str
     data: object = None
     paths: set[str] = Factory(set)
+    files: dict[str, str] = Factory(dict)
+    linked_bases: dict[str, Kustomization] = Factory(dict)
     patches: dict[Location, Patch] = Factory(dict)
     problems: dict[str, None] = Factory(dict)
     changes_resources: bool = False
@@ -88,36 +94,56 @@ class Kustomization:
         """The name of the target."""
         return self.directory
 
-    def render(self) -> bytes:
-        """Return the output of ``kustomize build``, with the origin of each object.
+    def render(self, stop: Event) -> bytes:
+        """Return the output of ``kustomize build`` for a copy, with the origin of each object.
 
         Raises:
-            MemqosError: The kustomization is unsafe or invalid, or Kustomize is missing.
+            MemqosError: The kustomization is unsafe or invalid, Kustomize is missing, or `stop`
+                was set.
         """
-        if self.problems:
-            directory = f"./{self.directory}" if self.directory[0] == "-" else self.directory
-            build = Command(("kustomize", "build", directory), pipe_to=_PLAN_STDIN)
-            raise InputError(f"{next(iter(self.problems))}; run {build} if you trust it")
+        self._refuse(self.problems)
         if is_empty(self.data):  # Kustomize would report an error.
             return b""
-        program = find_tool("kustomize", "kubectl")
-        verb = "build" if os.path.basename(program) == "kustomize" else "kustomize"
-        with TemporaryDirectory(prefix="memqos-") as scratch:
-            # An overlay outside the repository requests the origins, so that no file changes.
-            base = os.path.relpath(os.path.realpath(self.directory), os.path.realpath(scratch))
+        with open_workspace(self.root, stop) as workspace:
+            directory = self._copy(workspace)
+            # Kustomize can still follow ".." and URLs, so check the files that it will see.
+            problems = KustomizationLoader(workspace.copy).load(directory).problems
+            self._refuse(text.replace(workspace.copy + os.sep, "") for text in problems)
+            # An overlay outside the copy requests the origins, so that no file changes.
+            base = os.path.relpath(directory, workspace.scratch)
             wrapper = {"resources": [base], "buildMetadata": ["originAnnotations"]}
-            with open(os.path.join(scratch, KUSTOMIZATIONS[0]), "w", encoding="utf-8") as file:
+            wrapper_file = os.path.join(workspace.scratch, KUSTOMIZATIONS[0])
+            with open(wrapper_file, "w", encoding="utf-8") as file:
                 json.dump(wrapper, file, ensure_ascii=False)
-            noise = f"{_ACCUMULATING}|{re.escape(self.root + os.sep)}"
-            return run_tool([program, verb, "."], scratch, noise=noise)
+            program = find_tool("kustomize", "kubectl")
+            verb = "build" if os.path.basename(program) == "kustomize" else "kustomize"
+            noise = f"{_ACCUMULATING}|{re.escape(workspace.copy + os.sep)}"
+            return run_tool([program, verb, "."], workspace.scratch, stop, noise=noise)
+
+    def _refuse(self, problems: Iterable[str]) -> None:
+        """Raise InputError for the first problem, if there is one."""
+        if problem := next(iter(problems), None):
+            directory = f"./{self.directory}" if self.directory[0] == "-" else self.directory
+            build = Command(("kustomize", "build", directory), pipe_to=_PLAN_STDIN)
+            raise InputError(f"{problem}; run {build} if you trust it")
+
+    def _copy(self, workspace: Workspace) -> str:
+        """Copy the files that it refers to, and return its directory in the copy."""
+        for path, real in self.files.items():
+            workspace.add_file(path, real)
+        # A base stays in its real directory, because Kustomize resolves its paths from there.
+        for path, base in self.linked_bases.items():
+            location = os.path.relpath(os.path.realpath(base.directory), path)
+            text = json.dumps(forward_to(location, base.data), ensure_ascii=False)
+            workspace.add_text(os.path.join(path, KUSTOMIZATIONS[0]), text)
+        return workspace.locate(os.path.realpath(self.directory))
 
     def documents(self, output: bytes) -> Iterator[Document]:
         """Parse the rendered output. `Document.template` is the path of the source file."""
-        # Origins are relative to the wrapper, and all wrappers are in the same directory.
-        wrapper = os.path.join(os.path.realpath(gettempdir()), "wrapper")
         for document in iterate_documents(BytesIO(output), "the output of kustomize"):
-            origin = pop_origin(document.data)
-            source = self.file if origin is None else self.shown(os.path.join(wrapper, origin))
+            source = self.file
+            if origin := pop_origin(document.data):
+                source = self.shown(os.path.join(self.root, origin.removeprefix(f"{COPY}/")))
             # A kustomization can forge the annotation, and the source is read to find lines.
             if not source.isprintable() or os.path.realpath(source) not in self.paths:
                 source = self.file
@@ -140,9 +166,11 @@ class KustomizationLoader:
         """Follow the references of a directory's kustomization. Errors become its `problems`."""
         real = os.path.realpath(directory)
         if real not in self._loaded:
-            files = [os.path.normpath(os.path.join(directory, name)) for name in KUSTOMIZATIONS]
-            file = next(filter(os.path.lexists, files), files[0])
-            item = Kustomization(directory, self.root, file)
+            paths = [os.path.normpath(os.path.join(directory, name)) for name in KUSTOMIZATIONS]
+            files = [path for path in paths if os.path.lexists(path) and not os.path.isdir(path)]
+            item = Kustomization(directory, self.root, (files or paths)[0])
+            if len(files) > 1:
+                item.problems[f"{directory} has several kustomization files"] = None
             self._loading.append(real)
             try:
                 self._read(item)
@@ -152,8 +180,12 @@ class KustomizationLoader:
         return self._loaded[real]
 
     def _read(self, item: Kustomization) -> None:
-        require_inside(item.file, self.root)
-        for document in _parse(read_file(item.file), item.file):
+        real = require_inside(item.file, self.root)
+        item.files[os.path.join(self._loading[-1], os.path.basename(item.file))] = real
+        documents = _parse(read_file(real), item.file)
+        if len(documents) > 1:
+            item.problems[f"{item.file} has several documents"] = None
+        for document in documents:
             item.data = item.data or document.data
             item.changes_resources |= not only_lists_resources(document.data)
             # Bases are built before patches are applied, wherever the fields are in the file.
@@ -166,33 +198,46 @@ class KustomizationLoader:
     def _follow(self, item: Kustomization, reference: Reference) -> None:
         """Add a reference to `item`. After a problem, the other references are still followed."""
         location, use, selector = reference
-        # Kustomize starts from the real directory, and resolves ".." before links.
-        path = os.path.normpath(os.path.join(os.path.realpath(item.directory), location))
         try:
-            if use is Use.PLUGIN and is_inline(location):
+            if not isinstance(location, str):  # Kustomize converts it, for example y to "true".
+                raise InputError(f"{item.file} has a path that is not a string")
+            # Kustomize starts from the real directory, and resolves ".." before links.
+            path = os.path.normpath(os.path.join(self._loading[-1], location))
+            exists = os.path.lexists(path)
+            if use is Use.PLUGIN:  # Kustomize first tries to parse any entry as YAML.
                 self._add_plugins(item, location.encode("utf-8", "replace"), item.file)
             # A file can have a name that looks like YAML, and Kustomize then reads it.
-            if use is not Use.RESOURCE and is_inline(location) and not os.path.lexists(path):
+            if use is not Use.RESOURCE and is_inline(location) and not exists:
                 return
             if is_remote(location):
                 raise InputError(f"{item.file} refers to {location}, which is remote")
-            path = item.shown(path)
-            real = require_inside(path, self.root)
+            shown = item.shown(path)
+            if not is_inside(path, self.root):
+                raise InputError(f"{shown} leads outside the repository")
+            if not exists:  # Kustomize reports this if it needs the file.
+                return
+            real = require_inside(shown, self.root)
             item.paths.add(real)
-            if os.path.isdir(real) and use in (Use.RESOURCE, Use.PLUGIN):
-                self._add_base(item, item.shown(real), use)
-            elif use is Use.PLUGIN:
-                self._add_plugins(item, read_file(path), path)
-            elif use is Use.PATCH:
-                item.patches[Location(path)] = Patch(Location(path), selector)
+            if not os.path.isdir(real):
+                item.files[path] = real
+                if use is Use.PLUGIN:
+                    self._add_plugins(item, read_file(real), shown)
+                elif use is Use.PATCH:
+                    item.patches[Location(shown)] = Patch(Location(shown), selector)
+            elif use in (Use.RESOURCE, Use.PLUGIN):
+                self._add_base(item, path, real, use)
         except MemqosError as error:
             item.problems[str(error)] = None
 
-    def _add_base(self, item: Kustomization, directory: str, use: Use) -> None:
-        if os.path.realpath(directory) in self._loading or len(self._loading) > _MAX_DEPTH:
+    def _add_base(self, item: Kustomization, path: str, real: str, use: Use) -> None:
+        if real in self._loading or len(self._loading) > _MAX_DEPTH:
             raise InputError(f"the bases of {item.file} form a cycle, or are nested too deeply")
-        base = self.load(directory)
+        base = self.load(item.shown(real))
+        if path != real:
+            item.linked_bases[path] = base
         item.paths |= base.paths
+        item.files |= base.files
+        item.linked_bases |= base.linked_bases
         item.patches |= base.patches
         item.problems |= base.problems
         item.changes_resources |= base.changes_resources
@@ -204,7 +249,15 @@ class KustomizationLoader:
             self._add_plugins(item, read_file(file), file)
 
     def _add_plugins(self, item: Kustomization, content: bytes, source: str) -> None:
-        for document in _parse(content, source):
+        from memqos.formats.goyaml import is_portable  # noqa: PLC0415 - slow to import
+
+        documents = _parse(content, source)
+        # Kustomize splits this text at any "---" that starts a line, and uses another parser.
+        text = content.decode("utf-8-sig")
+        if re.search(r"\n---\S", text) or not is_portable(text):
+            problem = "a plugin's configuration has a merge key, a tag or an unclear '---' line"
+            raise InputError(problem, source=source)
+        for document in documents:
             for reference in plugin_references(document.data):
                 self._follow(item, reference)
 

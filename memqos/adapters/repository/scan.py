@@ -1,11 +1,16 @@
-"""Read the targets to plan: plain manifests, top-level kustomizations and Helm charts."""
+"""Read the targets to plan: plain manifests, top-level kustomizations and Helm charts.
+
+Every manifest, chart and kustomization that is found is planned, is part of a target that is
+planned, or is listed with the reason. The output of a tool decides what is part of its target.
+"""
 
 from __future__ import annotations
 
 import glob
 import os
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
+from threading import Event
 from typing import Union
 
 from attrs import Factory, define
@@ -30,6 +35,8 @@ from memqos.manifests.reader import ManifestReader
 #: Directories with these names, and hidden ones, are read only if they are named as a path.
 SKIPPED_DIRECTORIES = ("node_modules", "testdata", "vendor")
 _MAX_PARALLEL_TOOLS = 8
+# A terminal truncates long messages, so a complete list is split into several notes.
+_NAMES_PER_NOTE = 5
 _Renderable = Union[Chart, Kustomization]
 
 
@@ -45,6 +52,7 @@ class Scan:
         exclude: Glob patterns for files and directories to skip. A pattern with a slash is a path
             from the working directory. Any other pattern matches a name at any depth.
         chart_values: For a chart's directory, the values files of each way to render it.
+        verbose: Whether `report` names all bases and inputs, instead of the first few.
         targets: The reader of each target, by name. The name of the plain manifests is empty.
         patches: The patches of each rendered target.
         has_paths: Whether any file or directory was named.
@@ -54,17 +62,25 @@ class Scan:
     new_reader: Callable[[], ManifestReader]
     exclude: Sequence[str] = ()
     chart_values: Mapping[str, Sequence[tuple[str, ...]]] = Factory(dict)
+    verbose: bool = False
     targets: dict[str, ManifestReader] = Factory(dict)
     patches: dict[str, tuple[Patch, ...]] = Factory(dict)
     has_paths: bool = False
     exclusions: list[str] = Factory(list)
     # Each file that was found, with the real path of its repository.
     _files: dict[str, str] = Factory(dict)
+    _chart_parts: dict[str, str] = Factory(dict)
+    _inputs: dict[str, str] = Factory(dict)  # the `_files` that a kustomization refers to
     _charts: list[Chart] = Factory(list)
+    _subcharts: list[Chart] = Factory(list)
     _kustomizations: dict[str, Kustomization] = Factory(dict)
     _components: list[Kustomization] = Factory(list)
     # The real paths of the files that belong to kustomizations, and of their directories.
     _claimed: set[str] = Factory(set)
+    # The files that rendered objects came from, and those of excluded kustomizations.
+    _accounted: set[str] = Factory(set)
+    # What a target uses or refers to, and is therefore not planned by itself.
+    _unplanned: set[str] = Factory(set)
     _unchecked: list[Note] = Factory(list)
     _skipped: dict[str, list[str]] = Factory(dict)
 
@@ -87,7 +103,9 @@ class Scan:
                 yield from read_named_file(name, reader, allow_empty=allow_empty)
         used = set().union(*(item.paths for item in self._kustomizations.values()))
         for component in self._components:
-            if os.path.realpath(component.directory) not in used:
+            if os.path.realpath(component.directory) in used:
+                self._unplanned.add(component.directory)
+            else:
                 self._skip("unused component", component.directory)
         reader.desired_state = True
         for file, root in self._files.items():
@@ -96,31 +114,18 @@ class Scan:
             except MemqosError as error:
                 self._fail(file, str(error))
 
-    def render(self) -> Iterator[None]:
+    def render(self) -> Generator[None, None, None]:
         """Render the charts and top-level kustomizations in parallel, yielding after each.
 
         If an overlay does not render, its bases take its place, as they do once it is excluded.
+        So does a subchart that no chart has rendered. Closing the generator stops the tools.
         """
-        pending = dict(self._kustomizations)
-        batch: list[_Renderable] = [*self._charts, *_take_top_level(pending)]
-        if not batch:
-            return
-        from concurrent.futures import ThreadPoolExecutor  # noqa: PLC0415 - slow to import
-
-        pool = ThreadPoolExecutor(min(os.cpu_count() or 1, _MAX_PARALLEL_TOOLS))
-        try:
-            while batch:
-                jobs = [(target, pool.submit(target.render)) for target in batch]
-                while jobs:  # Drop each output as soon as it has been read.
-                    target, job = jobs.pop(0)
-                    if self._add_rendered(target, job.result) and isinstance(
-                        target, Kustomization
-                    ):
-                        pending = {key: pending[key] for key in pending if key not in target.paths}
-                    yield
-                batch = [*_take_top_level(pending)]
-        finally:
-            pool.shutdown(cancel_futures=True)
+        if self._charts or self._subcharts or self._kustomizations:
+            yield from self._render_targets()
+        accounted = set(map(os.path.realpath, self._accounted))
+        for file, root in {**self._inputs, **self._chart_parts}.items():
+            if os.path.realpath(file) not in accounted and self._may_define_pods(file, root):
+                self._unplanned.add(file)
 
     def mark_in_use(self, files: Iterable[str]) -> None:
         """Do not report these kubelet configurations as ignored if they were also found."""
@@ -145,14 +150,21 @@ class Scan:
             Note(f"skipped {counted(len(paths), noun)}: {format_names(paths)}")
             for noun, paths in self._skipped.items()
         ]
+        paths = sorted(self._unplanned)
+        size = _NAMES_PER_NOTE if self.verbose else len(paths) or 1
+        for start in range(0, len(paths), size):
+            names = format_names(paths[start : start + size], _NAMES_PER_NOTE)
+            message = f"bases and inputs not planned by themselves: {names}"
+            notes.append(Note(message, is_essential=True))
         return Report(notes=notes, unchecked=self._unchecked)
 
     def _search(self, top: str) -> None:
         root = repository_root(top)
         loader = KustomizationLoader(root)
-        pending = [os.path.normpath(top)]
+        # Each directory, and whether it is one of the parts of a chart or below one.
+        pending = [(os.path.normpath(top), False)]
         while pending:
-            directory = pending.pop()
+            directory, in_chart = pending.pop()
             try:
                 entries = {entry.name: entry for entry in os.scandir(directory)}
             except OSError as error:
@@ -160,13 +172,13 @@ class Scan:
                 continue
             if CHART_FILE in entries:
                 self._add_chart(directory, root)
-                entries = {name: entries[name] for name in entries.keys() - {*CHART_PARTS}}
-            if entries.keys() & KUSTOMIZATIONS:
+            if entries.keys() & KUSTOMIZATIONS and not in_chart:
                 self._add_kustomization(loader.load(directory))
             subdirectories = []
             for name, entry in sorted(entries.items()):
                 path = os.path.normpath(entry.path)
                 is_directory = entry.is_dir(follow_symlinks=False)
+                is_part = in_chart or (CHART_FILE in entries and name in CHART_PARTS)
                 if name == ".git":
                     continue
                 if self._is_excluded(path):
@@ -174,26 +186,30 @@ class Scan:
                 elif is_directory and (name.startswith(".") or name in SKIPPED_DIRECTORIES):
                     self._skip("hidden, vendor or test data folder", path)
                 elif is_directory:
-                    subdirectories.append(path)
+                    subdirectories.append((path, is_part))
                 elif entry.is_symlink() and os.path.isdir(path):
                     self._skip("directory link", path)
-                elif name.endswith(EXTENSIONS):
-                    self._files[path] = root
-                elif name not in KUSTOMIZATIONS:
+                elif name.endswith(EXTENSIONS) or (is_part and name in KUSTOMIZATIONS):
+                    (self._chart_parts if is_part else self._files)[path] = root
+                elif name not in KUSTOMIZATIONS and not is_part:
                     self.plain.skipped_files.append(path)
             pending += reversed(subdirectories)
 
     def _add_chart(self, directory: str, root: str) -> None:
+        chart = Chart(directory, root)
+        if self._is_excluded(chart.file):
+            return
+        if chart.is_library():
+            self._skip("library chart", directory)
+            return
         real = os.path.realpath(directory)
-        listed = (
+        listed = [
             sets for path, sets in self.chart_values.items() if os.path.realpath(path) == real
-        )
-        for values in next(listed, [()]):
-            chart = Chart(directory, root, values)
-            if self._is_excluded(chart.file):
-                self._skip("excluded path", chart.file)
-            elif chart not in self._charts:
-                self._charts.append(chart)
+        ]
+        charts = self._subcharts if chart.is_subchart and not listed else self._charts
+        for values in listed[0] if listed else [()]:
+            if (variant := Chart(directory, root, values)) not in charts:
+                charts.append(variant)
 
     def _add_kustomization(self, item: Kustomization) -> None:
         if is_flux_object(item.data):
@@ -201,8 +217,8 @@ class Scan:
         real = os.path.realpath(item.directory)
         self._claimed |= {real, os.path.realpath(item.file), *item.paths}
         if self._is_excluded(item.file):
-            return
-        if is_component(item.data):
+            self._accounted |= item.paths
+        elif is_component(item.data):
             self._components.append(item)
         else:
             self._kustomizations[real] = item
@@ -221,6 +237,8 @@ class Scan:
     def _read_plain_file(self, file: str, root: str, reader: ManifestReader) -> Iterator[None]:
         real = os.path.realpath(file) if self._claimed else file
         if real in self._claimed:
+            if os.path.basename(file) not in KUSTOMIZATIONS:
+                self._inputs[file] = root
             return
         if os.path.islink(file):
             try:
@@ -238,6 +256,45 @@ class Scan:
                 self._fail(file, str(error))
             yield
 
+    def _may_define_pods(self, file: str, root: str) -> bool:
+        """Return whether a file that no target has output would be a workload by itself."""
+        if os.path.basename(file) in KUSTOMIZATIONS:  # among the parts of a chart
+            return True
+        reader = ManifestReader()
+        try:
+            for document in discovered_documents(require_inside(file, root), reader):
+                if not is_leftover_patch(document.data):
+                    reader.add(document, source=file)
+        except MemqosError:
+            return file not in self._chart_parts  # a template that the values turn off
+        return bool(reader.definitions)
+
+    def _render_targets(self) -> Iterator[None]:
+        from concurrent.futures import ThreadPoolExecutor  # noqa: PLC0415 - slow to import
+
+        pending, subcharts = dict(self._kustomizations), list(self._subcharts)
+        charts = self._charts or _take_outermost(subcharts)
+        stop = Event()
+        pool = ThreadPoolExecutor(min(os.cpu_count() or 1, _MAX_PARALLEL_TOOLS))
+        try:
+            while batch := list[_Renderable]([*charts, *_take_top_level(pending)]):
+                jobs = [(target, pool.submit(target.render, stop)) for target in batch]
+                while jobs:  # Drop each output as soon as it has been read.
+                    target, job = jobs.pop(0)
+                    if self._add_rendered(target, job.result) and isinstance(
+                        target, Kustomization
+                    ):
+                        bases = pending.keys() & target.paths
+                        self._unplanned.update(pending.pop(key).directory for key in bases)
+                    yield
+                rendered = [chart for chart in subcharts if chart.file in self._accounted]
+                self._unplanned.update(chart.directory for chart in rendered)
+                subcharts = [chart for chart in subcharts if chart not in rendered]
+                charts = _take_outermost(subcharts)
+        finally:
+            stop.set()
+            pool.shutdown(cancel_futures=True)
+
     def _add_rendered(self, target: _Renderable, output: Callable[[], bytes]) -> bool:
         """Read the output of a target into a new reader, and return whether it has rendered."""
         reader = self.new_reader()
@@ -247,8 +304,10 @@ class Scan:
         name = target.name
         if name in self.targets:  # a chart and a kustomization in one directory
             name = target.file
+        sources = set()
         try:
             for document in target.documents(output()):
+                sources.add(document.template or target.file)
                 try:
                     reader.add(document, source=name)
                 except InputError as error:
@@ -257,6 +316,7 @@ class Scan:
         except MemqosError as error:
             self._fail(target.file, f"target {name} was not rendered: {error}")
             return False
+        self._accounted |= sources
         self.targets[name] = reader
         self.patches[name] = () if isinstance(target, Chart) else tuple(target.patches.values())
         return True
@@ -277,6 +337,14 @@ def _take_top_level(pending: dict[str, Kustomization]) -> list[Kustomization]:
     bases = set().union(*(item.paths for item in pending.values()))
     keys = [key for key in pending if key not in bases] or list(pending)
     return [pending.pop(key) for key in keys]
+
+
+def _take_outermost(pending: list[Chart]) -> list[Chart]:
+    """Remove and return the charts with the shortest paths, which cannot contain each other."""
+    depth = min((chart.file.count("/") for chart in pending), default=0)
+    taken = [chart for chart in pending if chart.file.count("/") == depth]
+    pending[:] = [chart for chart in pending if chart not in taken]
+    return taken
 
 
 def _parents(path: str) -> Iterator[str]:

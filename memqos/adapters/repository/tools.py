@@ -11,6 +11,7 @@ import subprocess
 import time
 from collections.abc import Sequence
 from contextlib import suppress
+from threading import Event
 
 from memqos.errors import InputError, MissingDependencyError
 
@@ -21,6 +22,7 @@ MAX_OUTPUT_BYTES = 64 * 1024 * 1024
 MAX_MEMORY_BYTES = 6 * 1024 * 1024 * 1024
 # Nothing can listen on port 0.
 _UNREACHABLE_PROXY = "http://127.0.0.1:0"
+_POLL_SECONDS = 0.1
 _MAX_ERROR_LENGTH = 20_000
 _MAX_REASON_LENGTH = 600
 
@@ -39,20 +41,22 @@ def find_tool(*names: str) -> str:
     raise MissingDependencyError(f"{' or '.join(names)} is not on PATH; install it")
 
 
-def run_tool(argv: Sequence[str], scratch: str, *, noise: str = "") -> bytes:
+def run_tool(argv: Sequence[str], scratch: str, stop: Event, *, noise: str = "") -> bytes:
     """Run a program, and return its standard output.
 
     Args:
         argv: The absolute path of the program, and its arguments.
         scratch: A temporary directory, which becomes its home and working directory.
+        stop: Set to kill the program.
         noise: A regular expression for text to remove from its error message.
 
     Raises:
-        InputError: The program failed, or exceeded a limit.
+        InputError: The program failed, exceeded a limit, or was stopped.
     """
     name = os.path.basename(argv[0])
     environment = {
         "GOMAXPROCS": "1",  # Targets already run in parallel, and each thread takes address space.
+        "GOGC": "200",  # Fewer collections at startup, which is most of a typical run.
         "HOME": scratch,
         "TMPDIR": scratch,
         "PATH": os.devnull,
@@ -73,7 +77,7 @@ def run_tool(argv: Sequence[str], scratch: str, *, noise: str = "") -> bytes:
     with process:
         try:
             _limit_memory(process.pid)
-            output, errors = _communicate(process, name)
+            output, errors = _communicate(process, name, stop)
         finally:
             process.kill()
     if process.returncode:
@@ -89,28 +93,29 @@ def _limit_memory(pid: int) -> None:
             resource.prlimit(pid, resource.RLIMIT_AS, (MAX_MEMORY_BYTES, MAX_MEMORY_BYTES))
 
 
-def _communicate(process: subprocess.Popen[bytes], name: str) -> tuple[bytes, bytes]:
+def _communicate(process: subprocess.Popen[bytes], name: str, stop: Event) -> tuple[bytes, bytes]:
     """Wait for a process like `Popen.communicate`, but also limit the size of its output."""
     deadline = time.monotonic() + MAX_SECONDS
-    too_slow = InputError(f"{name} did not finish within {MAX_SECONDS} seconds")
     output, errors = bytearray(), bytearray()
     with selectors.DefaultSelector() as selector:
         for pipe, buffer in ((process.stdout, output), (process.stderr, errors)):
             selector.register(pipe or -1, selectors.EVENT_READ, buffer)
-        while selector.get_map():
-            if (remaining := deadline - time.monotonic()) <= 0:
-                raise too_slow
-            for key, _ in selector.select(remaining):
+        while selector.get_map() or process.poll() is None:
+            if stop.is_set():
+                raise InputError(f"{name} was stopped")
+            if time.monotonic() >= deadline:
+                raise InputError(f"{name} did not finish within {MAX_SECONDS} seconds")
+            if not selector.get_map():
+                with suppress(subprocess.TimeoutExpired):
+                    process.wait(_POLL_SECONDS)
+                continue
+            for key, _ in selector.select(_POLL_SECONDS):
                 if chunk := os.read(key.fd, 1 << 16):
                     key.data.extend(chunk)
                 else:
                     selector.unregister(key.fd)
             if len(output) + len(errors) > MAX_OUTPUT_BYTES:
                 raise InputError(f"{name} printed more than {MAX_OUTPUT_BYTES} bytes")
-    try:
-        process.wait(max(0, deadline - time.monotonic()))
-    except subprocess.TimeoutExpired:
-        raise too_slow from None
     return bytes(output), bytes(errors)
 
 

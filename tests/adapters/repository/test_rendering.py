@@ -247,3 +247,106 @@ def test_hostile_kustomization_runs_and_fetches_nothing(url: str, work_tree: Pat
 
     assert (result.code, len(unchecked(result)), limits(result)) == (3, len(hostile), {})
     assert contents() == before
+
+
+def test_link_through_the_working_directory_reads_no_secret() -> None:
+    template = '{{ fail (.Files.Get "data") }}'
+    write_files({"../secret": "hunter2", "Chart.yaml": CHART, "templates/a.yaml": template})
+    Path("a/b/c").mkdir(parents=True)
+    Path("chart").symlink_to("a/b/c")
+    Path("data").symlink_to("/proc/self/cwd/chart/../../../secret")
+
+    result = plan()
+
+    assert (result.code, "hunter2" in result.out + result.err) == (3, False)
+
+
+def test_links_in_the_repository_render_as_they_do_without_a_copy() -> None:
+    write_files(
+        {
+            "lib/app/kustomization.yaml": "resources: [../base]",
+            **{f"lib/{name}": text for name, text in BASE.items()},
+            "lib/extra/kustomization.yaml": "{kind: Component, resources: [db.yaml]}",
+            "lib/extra/db.yaml": deployment("300Mi", "db"),
+            "production/kustomization.yaml": "{resources: [app], components: [extra]}",
+            "chart/Chart.yaml": CHART,
+            ".shared/job.yaml": deployment("400Mi", "job"),
+        }
+    )
+    Path("production/app").symlink_to("../lib/app")
+    Path("production/extra").symlink_to("../lib/extra")
+    Path("chart/templates").symlink_to("../.shared")
+
+    result = plan()
+
+    assert (result.code, limits(result)) == (0, {"web": 200, "db": 300, "job": 400})
+
+
+DB = deployment("512m", "db")
+DB_CHART = {"charts/db/Chart.yaml": CHART.replace("shop", "db"), "charts/db/templates/a.yaml": DB}
+LIBRARY = CHART.replace("}", ", type: library}")
+
+
+def parent_of_db(options: str) -> str:
+    return CHART.replace("}", f", dependencies: [{{name: db, version: 1.0.0, {options}}}]}}")
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"Chart.yaml": f"{CHART}\n---\ntype: library", "templates/a.yaml": DB},
+        {"Chart.yaml": LIBRARY.replace("type", "ty\ufeffpe"), "templates/a.yaml": DB},
+        {"Chart.yaml": LIBRARY, "requirements.yaml": "type: application", "templates/a.yaml": DB},
+        {"Chart.yaml": CHART, "crds/a.yaml": DB},
+        {"Chart.yaml": CHART, "charts/a.yaml": DB, ".helmignore": "charts"},
+        {"Chart.yaml": LIBRARY, **DB_CHART},
+        {"Chart.yaml": CHART, ".helmignore": "charts/", **DB_CHART},
+        {"Chart.yaml": CHART, ".helmignore": "d[b]", **DB_CHART},
+        {"Chart.yaml": parent_of_db("condition: db.x"), "values.yaml": "db: {x: no}", **DB_CHART},
+        {"Chart.yaml": parent_of_db("alias: other"), **DB_CHART},
+    ],
+)
+def test_chart_cannot_hide_a_workload(files: dict[str, str]) -> None:
+    write_files(files)
+
+    result = plan()
+
+    assert ([code for code, _, _ in errors(result)], unchecked(result)) == (
+        ["limit-below-page"],
+        [],
+    )
+
+
+def beside_db(**fields: object) -> dict[str, str]:
+    kustomization = json.dumps({"resources": ["web.yaml"], **fields})
+    return {"kustomization.yaml": kustomization, "web.yaml": deployment(), "db.yaml": DB}
+
+
+@pytest.mark.parametrize(
+    ("files", "names"),
+    [
+        ({**BASE, "preview/kustomization.yaml": OVERLAY}, "base"),
+        (beside_db(configMapGenerator=[{"name": "a", "files": ["db.yaml"]}]), "db.yaml"),
+        (beside_db(patches=[{"path": "db.yaml", "target": {"kind": "None"}}]), "db.yaml"),
+        (beside_db(kind="Component", resources=["db.yaml"]), "db.yaml"),
+        ({"Chart.yaml": CHART, "templates/a.yaml": DB, ".helmignore": "a.*"}, "templates/a.yaml"),
+        ({"Chart.yaml": LIBRARY, "crds/a.yaml": DB}, "crds/a.yaml"),
+        ({"Chart.yaml": LIBRARY, "crds/Kustomization": OVERLAY}, "crds/Kustomization"),
+        ({"Chart.yaml": CHART, **DB_CHART, "charts/db/templates/a.yaml": ""}, "charts/db"),
+        (
+            beside_db(patches=[{"path": "db.yaml"}])
+            | {"db.yaml": deployment().split("    image")[0]},
+            None,
+        ),
+    ],
+)
+def test_one_line_names_what_was_not_planned_by_itself(
+    files: dict[str, str], names: str | None
+) -> None:
+    write_files(files)
+
+    result = plan("--allow-empty", "--quiet")
+
+    lines = [line for line in result.err.splitlines() if "not planned" in line]
+    assert [line.rpartition(": ")[2] for line in lines] == ([names] if names else [])
+    assert result.code == 0

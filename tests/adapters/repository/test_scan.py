@@ -170,6 +170,14 @@ PLUGIN = {"apiVersion": "builtin", "kind": "PatchTransformer", "metadata": {"nam
         {"generators": ["plugins/a.yaml"]},
         {"validators": ["plugins"]},
         {"transformers": ["computed"]},
+        {"transformers": [f'&a {{"path":"{URL}"}}']},
+        {"transformers": [f"path: {URL}\n<<: {{path: a}}"]},
+        {"transformers": [f"!!merge a: {{path: '{URL}'}}"]},
+        {"transformers": [f'~\n---#\n{{"path":"{URL}"}}']},
+        {"resources": [1]},
+        {"patches": [{"path": True}]},
+        {"patchesStrategicMerge": [1.5]},
+        {"configMapGenerator": [{"files": [["a"]]}]},
     ],
     ids=str,
 )
@@ -200,6 +208,57 @@ def test_invisible_character_cannot_hide_a_link(written: str, name: str) -> None
     (reason,) = unchecked(plan("--allow-empty"))
 
     assert "kustomize build . | memqos plan-cgroups -" in reason
+
+
+def test_path_that_only_resembles_a_number_is_followed() -> None:
+    write_files({"kustomization.yaml": "configMapGenerator: [{files: [._1]}]", ".git/config": ""})
+    Path("._1").symlink_to(".git/config")
+
+    (reason,) = unchecked(plan("--allow-empty"))
+
+    assert "._1 is missing or leads outside the repository" in reason
+
+
+def test_decoy_kustomization_is_refused() -> None:
+    write_files({"notes.txt": "namePrefix: a-", "prod/Kustomization": f"resources: [{URL}]"})
+    Path("prod/kustomization.yaml").symlink_to("../notes.txt")
+
+    (reason,) = unchecked(plan("--allow-empty"))
+
+    assert "several kustomization files" in reason
+
+
+def test_second_document_of_a_kustomization_is_refused() -> None:
+    write_files({"kustomization.yaml": "resources: []\n---\nresources: [a.yaml]"})
+
+    (reason,) = unchecked(plan("--allow-empty"))
+
+    assert "several documents" in reason
+
+
+def test_library_chart_is_listed_and_its_subchart_must_be_rendered() -> None:
+    library = CHART.replace("}", ", type: library}")
+    write_files({"Chart.yaml": library, "charts/db/Chart.yaml": CHART, "web.yaml": deployment()})
+
+    result = plan()
+
+    assert (result.code, "1 library chart: ." in result.err) == (3, True)
+    assert [reason.split()[1] for reason in unchecked(result)] == ["charts/db"]
+    assert plan("--exclude", "charts/db").code == 0
+
+
+def test_invalid_annotation_is_a_finding_and_ignores_nothing() -> None:
+    annotated = "{name: db, annotations: {memqos/ignore: limit-below-page}}"
+    db = deployment("512m", "db").replace("{name: db}", annotated)
+    write_files({"db.yaml": db, "web.yaml": deployment()})
+
+    result = plan()
+
+    assert {(item["code"], item["pod"]) for item in result.json["findings"]} >= {
+        ("invalid-ignore", "Deployment/default/db"),
+        ("limit-below-page", "Deployment/default/db"),
+    }
+    assert (result.code, limits(result)["web"]) == (1, 200)
 
 
 def test_origin_that_a_kustomization_forges_is_not_opened() -> None:

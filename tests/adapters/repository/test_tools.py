@@ -1,6 +1,7 @@
 """Tests for the limits on Helm and Kustomize, with a shell in their place."""
 
 from pathlib import Path
+from threading import Event
 
 import pytest
 
@@ -14,7 +15,7 @@ def test_tool_does_not_inherit_the_environment(
     monkeypatch.setenv("GITHUB_TOKEN", "secret")
     script = 'echo "$GITHUB_TOKEN,$(command -v git),$HTTPS_PROXY,$HOME"'
 
-    output = tools.run_tool(["/bin/sh", "-c", script], str(tmp_path))
+    output = tools.run_tool(["/bin/sh", "-c", script], str(tmp_path), Event())
 
     assert output.decode() == f",,http://127.0.0.1:0,{tmp_path}\n"
 
@@ -33,7 +34,7 @@ def test_endless_tool_is_stopped(
     monkeypatch.setattr(tools, limit, 0)
 
     with pytest.raises(InputError, match=r" 0 (seconds|bytes)"):
-        tools.run_tool(["/bin/sh", "-c", script], str(tmp_path))
+        tools.run_tool(["/bin/sh", "-c", script], str(tmp_path), Event())
 
 
 def test_program_in_the_repository_is_not_found(

@@ -100,7 +100,7 @@ def test_dangling_settings_symlink_exits_3(directory: Path) -> None:
     result = plan()
 
     assert (result.code, result.out) == (3, "")
-    assert result.err == "memqos: .memqos.yaml: No such file or directory\n"
+    assert result.err == "memqos: .memqos.yaml is missing or leads outside the repository\n"
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can change a file's owner")
@@ -148,7 +148,8 @@ def test_annotation_covers_only_its_pod_and_requires_a_reason(directory: Path) -
     (directory / "pod.yaml").write_text(f"{ignored}---\n{POD.format(name='web', ignore='')}")
     assert plan().code == 1
     (directory / "pod.yaml").write_text(POD.format(name="api", ignore="request-below-page"))
-    assert plan().code == 3
+    result = plan()
+    assert (result.code, "warning[invalid-ignore]" in result.out) == (1, True)
 
 
 def test_pod_template_annotation_suppresses_the_finding(directory: Path) -> None:

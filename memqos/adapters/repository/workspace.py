@@ -1,0 +1,134 @@
+"""Copy the files of one target to a temporary directory, so that a tool finds no others."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import stat
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from tempfile import TemporaryDirectory
+from threading import Event
+
+from attrs import define
+
+from memqos.adapters.fs.files import host_io_error
+from memqos.adapters.repository.boundary import is_inside, require_inside
+from memqos.errors import HostIOError, InputError
+
+
+MAX_FILES = 50_000
+MAX_BYTES = 128 * 1024 * 1024
+# Python creates and removes directories recursively.
+_MAX_DEPTH = 200
+#: The directory in a workspace that stands for the repository.
+COPY = "repository"
+
+
+@define
+class Workspace:
+    """A partial copy of a repository that has only regular files and directories.
+
+    The methods take absolute, normalized paths in the repository.
+
+    Attributes:
+        root: The real path of the repository.
+        scratch: The real path of the temporary directory.
+        stop: Set to abandon the copy.
+    """
+
+    root: str
+    scratch: str
+    stop: Event
+    _files: int = 0
+    _bytes: int = 0
+
+    @property
+    def copy(self) -> str:
+        """The directory that stands for the repository."""
+        return os.path.join(self.scratch, COPY)
+
+    def locate(self, path: str) -> str:
+        """Return the place of a file or directory in the copy."""
+        if not is_inside(path, self.root):
+            raise InputError(f"{path} leads outside the repository")
+        return os.path.normpath(f"{self.copy}/{path.removeprefix(self.root)}")
+
+    def add_file(self, path: str, real: str) -> None:
+        """Copy the content of `real`, a result of `require_inside`, to the place of `path`."""
+        status = os.lstat(real)
+        if not stat.S_ISREG(status.st_mode):
+            raise HostIOError(path, "is not a regular file")
+        self._count(status.st_size)
+        shutil.copyfile(real, self._prepare(path))
+
+    def add_tree(self, top: str, is_ignored: Callable[[str, bool], bool]) -> list[str]:
+        """Copy a directory without ``.git``, and replace each link with its content.
+
+        Args:
+            top: The real path of the directory.
+            is_ignored: Whether to omit an entry, given its path below `top` and whether it is a
+                directory.
+
+        Returns:
+            The paths of the copied files below `top`.
+        """
+        files = []
+        pending: list[tuple[str, tuple[str, ...]]] = [("", (top,))]
+        while pending:
+            directory, ancestors = pending.pop()
+            for entry in list(os.scandir(ancestors[-1])):
+                name = os.path.join(directory, entry.name)
+                is_directory = os.path.isdir(entry.path)
+                is_private = entry.name.lower() == ".git" or entry.path == self.scratch
+                if is_private or is_ignored(name, is_directory):
+                    continue
+                path = os.path.join(top, name)
+                real = require_inside(path, self.root) if entry.is_symlink() else entry.path
+                if real in ancestors:
+                    raise InputError(f"{path} is a link to a directory that contains it")
+                if is_directory:
+                    self._count(0)
+                    pending.append((name, (*ancestors, real)))
+                else:
+                    self.add_file(path, real)
+                    files.append(name)
+        return files
+
+    def add_text(self, path: str, text: str) -> None:
+        """Create a file that the repository does not have. It cannot replace a copied one."""
+        with open(self._prepare(path), "xb") as file:
+            file.write(os.fsencode(text))
+
+    def _prepare(self, path: str) -> str:
+        destination = self.locate(path)
+        if destination.count("/") > _MAX_DEPTH:
+            raise InputError(f"its directories are nested more than {_MAX_DEPTH} levels deep")
+        os.makedirs(os.path.dirname(destination), exist_ok=True)
+        return destination
+
+    def _count(self, size: int) -> None:
+        if self.stop.is_set():
+            raise InputError("the copy was stopped")
+        self._files += 1
+        self._bytes += size
+        if self._files > MAX_FILES or self._bytes > MAX_BYTES:
+            raise InputError(
+                f"it has more than {MAX_FILES} files or {MAX_BYTES} bytes; in a chart, list "
+                "unrelated files in .helmignore"
+            )
+
+
+@contextmanager
+def open_workspace(root: str, stop: Event) -> Iterator[Workspace]:
+    """Yield an empty workspace for the repository at `root`, and remove it afterward.
+
+    Raises:
+        HostIOError: A file cannot be copied.
+        InputError: A link leaves the repository, or the copy exceeds a limit.
+    """
+    try:
+        with TemporaryDirectory(prefix="memqos-") as scratch:
+            yield Workspace(root, os.path.realpath(scratch), stop)
+    except OSError as error:
+        raise host_io_error(error.filename or "the temporary copy", error) from error

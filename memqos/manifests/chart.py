@@ -1,0 +1,81 @@
+"""Interpret the files of a Helm chart and the output of ``helm template``."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+from fnmatch import fnmatchcase
+
+from memqos.errors import InputError
+from memqos.formats.documents import Document
+from memqos.formats.fields import lookup
+from memqos.manifests.kinds import creates_no_pods
+
+
+HELMIGNORE = ".helmignore"
+_MAX_PATTERNS = 200
+# The fields that identify a workload or state its amounts, and those on the way to them.
+_PLANNED_FIELDS = {
+    *("apiVersion", "kind", "items", "metadata", "name", "namespace"),
+    *("spec", "jobTemplate", "template", "replicas", "containers", "initContainers"),
+    *("resources", "requests", "limits", "overhead", "default", "defaultRequest", "cpu", "memory"),
+}
+
+
+def parse_helmignore(text: str) -> list[str]:
+    r"""Return the patterns of a ``.helmignore`` file that every version of Helm reads alike.
+
+    Helm still applies the others. Source: ``pkg/ignore`` in helm.sh/helm.
+
+    >>> parse_helmignore("# Not needed!\ndocs/\n[a-c].txt"), parse_helmignore("docs/\n!docs/a")
+    (['docs/'], [])
+    """
+    lines = [line.strip(" \t\r") for line in text.split("\n")]
+    if any("!" in line for line in lines if not line.startswith("#")):
+        return []
+    patterns = [line for line in lines if re.fullmatch(r"[\w.*/-]{1,100}", line, re.ASCII)]
+    return patterns[:_MAX_PATTERNS]
+
+
+def is_ignored(patterns: Iterable[str], path: str, is_directory: bool) -> bool:
+    """Return whether a result of `parse_helmignore` matches a path below the chart.
+
+    >>> is_ignored(["*.md"], "docs/a.md", False), is_ignored(["/*.md"], "docs/a.md", False)
+    (True, False)
+    """
+    for pattern in patterns:
+        if pattern.endswith("/") and not is_directory:
+            continue
+        rule = pattern.removesuffix("/")
+        names = path.split("/") if "/" in rule else path.split("/")[-1:]
+        globs = rule.removeprefix("/").split("/")
+        if len(names) == len(globs) and all(map(fnmatchcase, names, globs)):
+            return path != HELMIGNORE
+    return False
+
+
+def require_unique_fields(document: Document) -> None:
+    """Raise InputError if a document repeats a key that identifies a workload or sets an amount.
+
+    kubectl keeps the last value of any repeated key, and charts often repeat a label.
+    """
+    if not document.repeated_keys:
+        return
+    group = str(lookup(document.data, "apiVersion")).rpartition("/")[0]
+    if creates_no_pods(str(lookup(document.data, "kind")), group):
+        return
+    planned = set(map(id, _planned_mappings(document.data)))
+    for mapping, key in document.repeated_keys:
+        if key in _PLANNED_FIELDS and id(mapping) in planned:
+            message = f"duplicate key {key!r}; a key cannot appear twice"
+            raise InputError(message, source=document.template)
+
+
+def _planned_mappings(data: object) -> Iterator[object]:
+    if isinstance(data, list):
+        for item in data:
+            yield from _planned_mappings(item)
+    elif isinstance(data, dict):
+        yield data
+        for key in data.keys() & _PLANNED_FIELDS:
+            yield from _planned_mappings(data[key])

@@ -1,0 +1,55 @@
+"""Tests for the rules about charts and their output."""
+
+from io import BytesIO
+
+import pytest
+
+from memqos.errors import InputError
+from memqos.formats.documents import Document, iterate_documents
+from memqos.manifests.chart import is_ignored, parse_helmignore, require_unique_fields
+
+
+def parse(text: str) -> Document:
+    return next(iterate_documents(BytesIO(text.encode()), "helm", allow_repeated_keys=True))
+
+
+@pytest.mark.parametrize(
+    ("text", "path", "expected"),
+    [
+        ("a.txt", "files/a.txt", True),
+        ("files/*", "files/a.txt", True),
+        ("files/*", "other/files/a.txt", False),
+        ("/*.txt", "files/a.txt", False),
+        ("a.txt/", "a.txt", False),
+        ("*.txt\n!a.txt", "a.txt", False),
+        ("#\ra.txt", "a.txt", False),
+        ("*", ".helmignore", False),
+    ],
+)
+def test_file_is_omitted_only_if_helm_ignores_it(text: str, path: str, expected: bool) -> None:
+    assert is_ignored(parse_helmignore(text), path, is_directory=False) is expected
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "kind: Pod\nmetadata: {labels: {name: a, name: b}}",
+        "kind: Pod\nspec: {containers: [{image: a, image: b, env: [{name: a, name: b}]}]}",
+        "apiVersion: v1\nkind: Service\nspec: {}\nspec: {}",
+    ],
+)
+def test_repeated_key_without_an_effect_on_the_plan_is_accepted(text: str) -> None:
+    require_unique_fields(parse(text))
+
+
+@pytest.mark.parametrize(
+    "container",
+    ["{resources: {}, resources: {}}", "{resources: {limits: {memory: 1, memory: 2}}}"],
+)
+def test_repeated_amount_raises(container: str) -> None:
+    with pytest.raises(InputError, match="duplicate key"):
+        require_unique_fields(parse(f"kind: Pod\nspec: {{containers: [{container}]}}"))
+
+
+def test_last_value_of_a_repeated_key_counts() -> None:
+    assert parse("a: 1\na: 2").data == {"a": 2}
