@@ -11,7 +11,7 @@ from memqos.oom.config import OOMConfig
 from memqos.oom.config_loader import RANKING_FIELD, TRIGGER_FIELD
 
 
-# Talos never stores the previous sample of these.
+# Up to 1.14.0-rc.1, Talos does not store the previous sample of these.
 _ZERO_ON_TALOS = frozenset({"d_qos_memory_current", "d_qos_memory_peak", "d_qos_memory_max"})
 # Every directory name in a Talos cgroup path, except for the pods' own.
 _DIRECTORY_NAMES = (
@@ -34,11 +34,13 @@ def lint_variables(config: OOMConfig) -> Iterator[Finding]:
     Yields:
         Warnings about derivatives that are always 0, and about pod names compared with ``path``.
     """
-    for name in sorted(config.trigger.names & _ZERO_ON_TALOS):
+    is_verified = config.talos.warning is None
+    for name in sorted(config.trigger.names & _ZERO_ON_TALOS) if is_verified else ():
         yield Finding(
             rule=rules.DERIVATIVE_ALWAYS_ZERO,
             setting=TRIGGER_FIELD,
-            message=f"{name} is always 0 on Talos; only memqos computes the documented value.",
+            message=f"{name} is always 0 up to Talos 1.14.0-rc.1, the newest verified version. "
+            "memqos computes the documented value.",
         )
     for literal in filter(_looks_like_name, config.ranking.path_literals):
         yield Finding(

@@ -225,9 +225,9 @@ PATCH_RESETS = LINT.add(
 DERIVATIVE_ALWAYS_ZERO = LINT.add(
     "derivative-always-zero",
     severity=Severity.WARNING,
-    summary="The trigger reads a derivative that is always 0 on Talos.",
-    cause="Talos does not keep the previous sample of memory.current, memory.peak or memory.max. "
-    "`watch-oom` and `replay-oom` do.",
+    summary="The trigger reads a derivative that is always 0 up to Talos 1.14.0-rc.1.",
+    cause="These versions do not keep the previous sample of memory.current, memory.peak or "
+    "memory.max. `watch-oom`, `replay-oom` and the development branch of Talos do.",
     fix="On Talos, use a pressure derivative such as `d_qos_memory_full_total`.",
     example="`triggerExpression: d_qos_memory_current[Besteffort] > 1e8`",
     correction="`triggerExpression: d_qos_memory_full_total[System] > 0.0 && time_since_trigger > "

@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from memqos.oom.config_check import check_config
 from tests.support.cases import CASES
 from tests.support.oom_configs import check, config, warnings
 from tests.support.program import memqos
@@ -58,6 +59,15 @@ def test_usage_derivative_warns_in_check_and_replay(file: str) -> None:
     replay = memqos("replay-oom", RECORDING, "--trigger", trigger, "-o", "json")
     assert [finding["code"] for finding in replay.json["findings"]] == ["derivative-always-zero"]
     assert replay.json["steps"][1]["outcome"] == ("no-fire" if file == "max" else "fire")
+
+
+@pytest.mark.parametrize(("version", "warns"), [("1.14", True), ("1.15", False)])
+def test_usage_derivative_warns_only_for_verified_versions(version: str, warns: bool) -> None:
+    text = config("d_qos_memory_current[Besteffort] > 1.0")
+
+    codes = [finding.code for finding in check_config(text, talos=version).report.findings]
+
+    assert ("derivative-always-zero" in codes) is warns
 
 
 @pytest.mark.parametrize(
