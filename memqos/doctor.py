@@ -11,11 +11,11 @@ from attrs import evolve, field, frozen
 
 from memqos._util import StrEnum, counted
 from memqos.cgroup.paths import parent_of
-from memqos.findings import Finding, Note, Report, Severity
+from memqos.findings import Finding, Note, Report, Severity, expand_findings
 from memqos.formats.timestamps import parse_timestamp
 from memqos.memory_qos import rules
 from memqos.quantity import format_bytes
-from memqos.results import MissingInput, SkippedCheck
+from memqos.results import Advice, MissingInput, SkippedCheck
 from memqos.serialize import document, pick
 
 
@@ -169,6 +169,13 @@ def cgroups_area(audit: Audit, analysis: OOMAnalysis | None) -> Area:
     if audit.memory.available_bytes is not None:
         parts.append(f"memory.available is {format_bytes(audit.memory.available_bytes)}")
     return Area(AreaName.CGROUPS, ", ".join(parts), report)
+
+
+def min_equals_max(audit: Audit) -> dict[str, Advice | None]:
+    """Return the argument of `explain_oom` that confirms or rules out protected page cache."""
+    findings = expand_findings(audit.report.findings)
+    advice = {item.path: item.advice for item in findings if item.rule == rules.MIN_EQUALS_MAX}
+    return {path: advice.get(path) for path in audit.protected}
 
 
 def oom_area(analysis: OOMAnalysis, *, now: float | None, uptime: float | None) -> Area:

@@ -28,6 +28,7 @@ from memqos.memory_qos.hierarchy import CgroupNames
 
 
 if TYPE_CHECKING:
+    from memqos.memory_qos.audit.auditor import Audit
     from memqos.oom.postmortem.report import OOMAnalysis
 
 
@@ -67,16 +68,17 @@ def diagnose_node(
     host.check()
     startup, reboot = _check_kubelet(host, kubelet_config, kubelet_version, program)
     try:
-        kills, analysis = _check_log(host, kernel_log, pods or ())
-    except MemqosError as error:
-        kills, analysis = _unreadable(AreaName.OOM_KILLS, error), None
-    try:
         inputs = _read_cgroups(host, kubelet_config, kubelet_version, pods)
         require_node(host, inputs)
         audit, names = inputs.audit(hidden_pods=hidden_pods), inputs.names
-        cgroups = doctor.cgroups_area(audit, analysis)
     except MemqosError as error:
         cgroups, audit, names = _unreadable(AreaName.CGROUPS, error), None, None
+    try:
+        kills, analysis = _check_log(host, kernel_log, pods or (), audit)
+    except MemqosError as error:
+        kills, analysis = _unreadable(AreaName.OOM_KILLS, error), None
+    if audit is not None:
+        cgroups = doctor.cgroups_area(audit, analysis)
     if names is not None:
         findings = map(names.add_subject, kills.report.findings)
         kills = evolve(kills, report=evolve(kills.report, findings=findings))
@@ -134,7 +136,7 @@ def _check_kubelet(
 
 
 def _check_log(
-    host: Host, file: str | None, pods: Sequence[Pod]
+    host: Host, file: str | None, pods: Sequence[Pod], audit: Audit | None
 ) -> tuple[Area, OOMAnalysis | None]:
     if file is not None:
         text = decode_log(read_input(file, limit=MAX_LOG_BYTES), file)
@@ -150,7 +152,13 @@ def _check_log(
 
     source = file or host.display(KMSG)
     try:
-        analysis = explain_oom(text, pods, source=source, is_talos=is_talos(host, None))
+        analysis = explain_oom(
+            text,
+            pods,
+            source=source,
+            is_talos=is_talos(host, None),
+            min_equals_max=doctor.min_equals_max(audit) if audit else None,
+        )
     except InputError as error:
         raise error.locate(source=source) from None
     return doctor.oom_area(analysis, now=read_capture_time(host), uptime=uptime), analysis

@@ -9,6 +9,8 @@ import re
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from memqos.qos import QOSClass
+
 
 #: The standard mount point.
 MOUNT = "/sys/fs/cgroup"
@@ -21,7 +23,11 @@ _POD = re.compile(
 )
 # A UUID, or the manifest hash of a static pod.
 _UID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|[0-9a-f]{32}")
+_STRAY = re.compile(r"([^:]+\.slice):[^:]+:([0-9a-f]{12,64})")
 _NAME_MAX = 255
+
+#: The QoS classes that have a cgroup of their own, by its name.
+QOS_CGROUPS = {"burstable": QOSClass.BURSTABLE, "besteffort": QOSClass.BEST_EFFORT}
 
 
 def is_below(path: str, roots: Iterable[str]) -> bool:
@@ -66,17 +72,33 @@ def pod_uid(path: str) -> str | None:
     return uid if uid is not None and _UID.fullmatch(uid) else None
 
 
+def parse_stray_name(name: str) -> tuple[str, str] | None:
+    """Return the pod's slice and the container's ID in the name of a stray container's cgroup.
+
+    If kubelet uses the systemd driver and containerd does not, runc uses systemd's
+    ``slice:prefix:name`` literally as a directory name. Return None for other names.
+    """
+    match = _STRAY.fullmatch(name)
+    return (match[1], match[2]) if match and "kubepods" in match[1] else None
+
+
 class PodPath(NamedTuple):
-    """A pod's UID, and a path relative to the pod's cgroup, which is empty for that cgroup."""
+    """A pod's UID, a path relative to its cgroup (empty for that cgroup), and its QoS class."""
 
     uid: str
     child: str
+    qos: QOSClass
 
 
 def find_pod(path: str) -> PodPath | None:
     """Return the outermost pod that contains a cgroup, or None. A pod can name its own cgroups."""
     names = path.split("/")
-    for depth, name in enumerate(names, start=1):
-        if uid := pod_uid(name):
-            return PodPath(uid, "/".join(names[depth:]))
+    for depth, (parent, name) in enumerate(zip(["", *names], names), start=1):
+        pod, *container = parse_stray_name(name) or (name,)
+        if uid := pod_uid(pod):
+            classes = (
+                qos for key, qos in QOS_CGROUPS.items() if key == parent or f"-{key}-" in pod
+            )
+            child = "/".join([*container, *names[depth:]])
+            return PodPath(uid, child, next(classes, QOSClass.GUARANTEED))
     return None

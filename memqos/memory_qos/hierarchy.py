@@ -10,7 +10,13 @@ from functools import lru_cache
 from attrs import evolve, frozen
 
 from memqos._util import format_names, nearest
-from memqos.cgroup.paths import is_kubepods, parent_of, parse_pod_name
+from memqos.cgroup.paths import (
+    QOS_CGROUPS,
+    is_kubepods,
+    parent_of,
+    parse_pod_name,
+    parse_stray_name,
+)
 from memqos.errors import InputError
 from memqos.findings import Finding
 from memqos.manifests.pod import Pod
@@ -24,9 +30,6 @@ PARTITION = "system:"
 _PARTITION = re.compile(r"(?:(?:.*-)?kubepods-)?system(?:\.slice)?")
 _QOS = re.compile(r"(?:(?:.*-)?kubepods-(?:system-)?)?(burstable|besteffort)(?:\.slice)?")
 _CONTAINER = re.compile(r"(?:cri-containerd-|crio-|docker-)?([0-9a-f]{12,64})(?:\.scope)?")
-# With the cgroupfs driver, runc uses systemd's "slice:prefix:name" literally as a directory name.
-_STRAY = re.compile(r"[^:]+\.slice:[^:]+:([0-9a-f]{12,64})")
-_CLASSES = {"burstable": QOSClass.BURSTABLE, "besteffort": QOSClass.BEST_EFFORT}
 
 
 @frozen
@@ -96,7 +99,7 @@ def _identify(path: str, parent: Identity) -> Identity:
     if base == KUBEPODS and (match := _QOS.fullmatch(name)):
         return Identity(prefix + (BURSTABLE if match[1] == "burstable" else BESTEFFORT))
     if uid := parse_pod_name(name):
-        qos = _CLASSES.get(base.removeprefix("qos:"), QOSClass.GUARANTEED)
+        qos = QOS_CGROUPS.get(base.removeprefix("qos:"), QOSClass.GUARANTEED)
         return Identity(f"pod:{uid}", uid, None, qos)
     if parent.role == KUBEPODS and _PARTITION.fullmatch(name):
         return Identity(PARTITION + KUBEPODS)
@@ -108,8 +111,8 @@ def stray_containers(paths: Iterable[str]) -> Mapping[str, str]:
 
     This happens when kubelet uses the systemd driver and containerd uses cgroupfs.
     """
-    matches = [(path, _STRAY.fullmatch(path.rpartition("/")[2])) for path in paths]
-    return {match[1]: path for path, match in matches if match and "kubepods" in match[0]}
+    strays = ((path, parse_stray_name(path.rpartition("/")[2])) for path in paths)
+    return {stray[1]: path for path, stray in strays if stray}
 
 
 def pods_of_node(

@@ -88,11 +88,13 @@ SLICE = f"kubelet-kubepods-burstable-pod{UID.replace('-', '_')}.slice"
 @pytest.mark.parametrize(
     ("path", "expected"),
     [
-        (f"/kubepods/pod{UID}", (UID, "")),
-        (f"/kubelet.slice/{SLICE}/a.scope/container", (UID, "a.scope/container")),
-        (f"/kubepods/pod{UID}/a/pod{'0' * 32}", (UID, f"a/pod{'0' * 32}")),
+        (f"/kubepods/pod{UID}", (UID, "", "Guaranteed")),
+        (f"/kubepods/besteffort/pod{UID}", (UID, "", "BestEffort")),
+        (f"/containerd.service/{SLICE}:cri-containerd:{'a' * 64}", (UID, "a" * 64, "Burstable")),
+        (f"/kubelet.slice/{SLICE}/a.scope/container", (UID, "a.scope/container", "Burstable")),
+        (f"/kubepods/pod{UID}/a/pod{'0' * 32}", (UID, f"a/pod{'0' * 32}", "Guaranteed")),
         ("/podruntime/kubelet", None),
     ],
 )
-def test_find_pod_returns_the_outermost_pod(path: str, expected: tuple[str, str] | None) -> None:
+def test_find_pod_returns_the_outermost_pod(path: str, expected: tuple[str, ...] | None) -> None:
     assert find_pod(path) == expected

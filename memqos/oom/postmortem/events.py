@@ -90,7 +90,6 @@ class Task:
     oom_score_adj: int
     anon_pages: int | None = None
     swap_pages: int = 0
-    page_table_bytes: int = 0
 
 
 @frozen(kw_only=True)
@@ -164,6 +163,8 @@ class OOMEvent:
         limited_cgroup: The cgroup that reached its limit.
         usage_bytes: That cgroup's usage.
         limit_bytes: That cgroup's limit, or the limit in the pod's spec.
+        combined_limit_bytes: That cgroup's limit of memory plus swap, if it was reached.
+        is_cgroup_v1: Whether the report has counters that only cgroup v1 has.
         swap_bytes: The swap that this cgroup or the node used.
         cgroup_stats: That cgroup's statistics in bytes, keyed by their names in the cgroup v2
             ``memory.stat`` file.
@@ -200,6 +201,8 @@ class OOMEvent:
     limited_cgroup: str | None = None
     usage_bytes: int | None = None
     limit_bytes: int | None = None
+    combined_limit_bytes: int | None = None
+    is_cgroup_v1: bool = False
     swap_bytes: int | None = None
     cgroup_stats: Mapping[str, int] = field(factory=dict)
     node_pages: Mapping[str, int] = field(factory=dict)

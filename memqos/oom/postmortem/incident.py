@@ -2,33 +2,33 @@
 
 from __future__ import annotations
 
-import re
+from collections.abc import Mapping
 
-from attrs import frozen
+from attrs import evolve, field, frozen
 
 from memqos.cgroup.paths import find_pod
 from memqos.findings import Finding, Rule
 from memqos.manifests.pod import Pod
 from memqos.oom.postmortem.accounting import MemoryAccount
 from memqos.oom.postmortem.events import KillCause, OOMEvent
-from memqos.oom.postmortem.rules import UNDETERMINED
+from memqos.oom.postmortem.rules import PROTECTED_PAGE_CACHE, UNDETERMINED
 from memqos.qos import QOSClass
 from memqos.results import Advice
 
 
-_QOS_CGROUP = re.compile(r"[/-](burstable|besteffort)(?:/|\.slice/)")
-
-
-def diagnosis(rule: Rule, message: str, advice: Advice, *, certain: bool = True) -> Finding:
+def diagnosis(
+    rule: Rule, message: str, advice: Advice | None = None, *, certain: bool = True
+) -> Finding:
     """Build the finding for one cause of an OOM event.
 
     Args:
         rule: The cause.
         message: The facts that support it, in complete sentences.
-        advice: The remedy, or what to collect.
+        advice: The remedy, or what to collect. Defaults to the rule's fix.
         certain: True if the log proves the cause, False if it only suggests it.
     """
-    return Finding(rule=rule, message=message, advice=advice, evidence={"certain": certain})
+    finding = Finding(rule=rule, message=message, evidence={"certain": certain})
+    return evolve(finding, advice=advice) if advice else finding
 
 
 def is_certain(finding: Finding) -> bool:
@@ -49,6 +49,7 @@ class Incident:
         container: The victim's container name, or its short ID if the name is unknown.
         manifest: The victim's pod, if the caller supplied it.
         next_kills: The node-level kills that followed within a minute on the same node.
+        min_equals_max: See `explain_oom`.
         names_container: Whether `subject` includes the container's name.
     """
 
@@ -59,6 +60,7 @@ class Incident:
     container: str | None = None
     manifest: Pod | None = None
     next_kills: tuple[OOMEvent, ...] = ()
+    min_equals_max: Mapping[str, Advice | None] = field(factory=dict)
     names_container: bool = True
 
     @property
@@ -77,14 +79,8 @@ class Incident:
     @property
     def qos(self) -> QOSClass | None:
         """The QoS class of the victim's pod, from its cgroup path or its status."""
-        path = self.event.cgroup or self.event.limited_cgroup or ""
-        pod = find_pod(path)
-        if pod is None:
-            return self.event.qos
-        match = _QOS_CGROUP.search(path.removesuffix(pod.child))
-        if match is None:
-            return QOSClass.GUARANTEED
-        return QOSClass.BURSTABLE if match[1] == "burstable" else QOSClass.BEST_EFFORT
+        pod = find_pod(self.event.cgroup or self.event.limited_cgroup or "")
+        return pod.qos if pod else self.event.qos
 
     @property
     def subject(self) -> str:
@@ -104,4 +100,5 @@ def uncertainty_label(finding: Finding, event: OOMEvent) -> str | None:
     """Return how to introduce a cause that the input only suggests, or None for any other."""
     if is_certain(finding) or finding.rule is UNDETERMINED:
         return None
-    return "Likely cause" if event.termination else "Possible cause"
+    is_likely = event.termination or finding.rule is PROTECTED_PAGE_CACHE
+    return "Likely cause" if is_likely else "Possible cause"

@@ -13,6 +13,7 @@ import re
 from collections.abc import Iterator
 from enum import Enum, auto
 from re import Match
+from typing import Any
 
 from attrs import define, evolve, field
 
@@ -38,13 +39,13 @@ _HEADER = re.compile(r"(?:\\x[0-9a-f]{2}|.){0,16} invoked oom-killer:(.*)")
 _OTHER_DUMP = re.compile(r".{0,16}: page allocation (?:failure|stalls)|sysrq: .{0,9}Show Memory")
 _CHARGE_FRAME = re.compile(r"(?:\[<\w+>\] )?mem_cgroup_(?:out_of_memory|oom_synchronize)\+")
 _USAGE = re.compile(rf"memory: usage {_NUMBER}kB, limit {_NUMBER}kB")
-_CGROUP_SWAP = re.compile(rf"(memory\+)?swap: usage {_NUMBER}kB")
+_CGROUP_SWAP = re.compile(rf"(memory\+)?swap: usage {_NUMBER}kB(?:, limit {_NUMBER}kB)?")
 _NODE_SWAP = re.compile(rf"(Free|Total) swap += {_NUMBER}kB")
 _KMEM_USAGE = re.compile(rf"kmem: usage {_NUMBER}kB")
 _STATS_HEADER = re.compile(r"Memory cgroup stats for (?:(/.{0,999}?):(?= |$|anon |cache ))?(.*)")
 _STAT = re.compile(
     r"(anon|file|shmem|kernel|kernel_stack|pagetables|percpu|slab|sock|file_dirty|file_writeback"
-    rf"|total_(?:rss|cache|shmem|dirty|writeback)) {_NUMBER}$"
+    rf"|unevictable|total_(?:rss|cache|shmem|dirty|writeback)) {_NUMBER}$"
 )
 _NODE_COUNTERS = re.compile(
     r"(?:active_anon|active_file|unevictable|slab_reclaimable|mapped|sec_pagetables|free):[0-9]+ "
@@ -120,6 +121,10 @@ class _Report:
     task_columns: list[str] = field(factory=list)
     free_swap_bytes: int | None = None
     has_group_line: bool = False
+
+    def record(self, **facts: Any) -> None:
+        """Set attributes of the event."""
+        self.event = evolve(self.event, **facts)
 
 
 class KernelLogParser:
@@ -205,8 +210,7 @@ class KernelLogParser:
         report = self._start() if self._current.stage is _Stage.UNRELATED else self._open_report()
         report.stage = stage
         if report.event.outcome is KillOutcome.UNKNOWN:
-            report.event = evolve(
-                report.event,
+            report.record(
                 outcome=outcome,
                 node=self._line.node,
                 when=self._line.when,
@@ -217,7 +221,7 @@ class KernelLogParser:
     def _on_header(self, match: Match[str]) -> None:
         self._start()
         report = self._advance(_Stage.COLLECTING, KillOutcome.UNKNOWN)
-        report.event = evolve(report.event, by_sysrq=" order=-1," in match[1])
+        report.record(by_sysrq=" order=-1," in match[1])
 
     def _on_other_dump(self, _match: Match[str]) -> None:
         if self._current.stage is not _Stage.COLLECTING:
@@ -225,20 +229,25 @@ class KernelLogParser:
 
     def _on_charge_frame(self, _match: Match[str]) -> None:
         if self._current.stage is _Stage.COLLECTING:  # Not in the call trace of a hung task.
-            self._current.event = evolve(self._current.event, by_limit=True)
+            self._current.record(by_limit=True)
 
     def _on_usage(self, match: Match[str]) -> None:
-        report = self._open_report()
         usage, limit = map(_kilobytes, match.groups())
-        report.event = evolve(report.event, usage_bytes=usage, limit_bytes=limit, by_limit=True)
+        self._open_report().record(usage_bytes=usage, limit_bytes=limit, by_limit=True)
 
     def _on_cgroup_swap(self, match: Match[str]) -> None:
         report = self._open_report()
+        event, size = report.event, _kilobytes(match[2])
+        if not match[1]:
+            report.record(swap_bytes=size)
+            return
         # cgroup v1 logs the sum of memory and swap, or 0 without swap accounting.
-        resident = report.event.usage_bytes if match[1] else 0
-        size = _kilobytes(match[2])
-        if resident is not None and size >= resident:
-            report.event = evolve(report.event, swap_bytes=size - resident)
+        report.record(is_cgroup_v1=True)
+        if event.usage_bytes is not None and size >= event.usage_bytes:
+            swap, limit = size - event.usage_bytes, _kilobytes(match[3] or "0")
+            # Without swap, this is the memory limit. The two usages are not read at the same time.
+            is_reached = abs(limit - size) <= limit // 100 < swap
+            report.record(swap_bytes=swap, combined_limit_bytes=limit if is_reached else None)
 
     def _on_node_swap(self, match: Match[str]) -> None:
         report = self._open_report()
@@ -246,7 +255,7 @@ class KernelLogParser:
         if match[1] == "Free":
             report.free_swap_bytes = size
         elif report.free_swap_bytes is not None and not report.event.by_limit:
-            report.event = evolve(report.event, swap_bytes=max(size - report.free_swap_bytes, 0))
+            report.record(swap_bytes=max(size - report.free_swap_bytes, 0))
 
     def _on_kmem_usage(self, match: Match[str]) -> None:
         self._open_report().cgroup_stats["kernel"] = _kilobytes(match[1])
@@ -255,8 +264,9 @@ class KernelLogParser:
         report = self._advance(_Stage.COLLECTING, KillOutcome.UNKNOWN)
         # Old kernels print one line per cgroup, starting with the one that reached its limit.
         cgroup = report.event.limited_cgroup or match[1]
-        report.event = evolve(report.event, limited_cgroup=cgroup, by_limit=True)
+        report.record(limited_cgroup=cgroup, by_limit=True)
         for name, size in _parse_v1_stats(match[2]).items():
+            report.record(is_cgroup_v1=True)
             report.cgroup_stats[name] = report.cgroup_stats.get(name, 0) + size
         if first_stat := _STAT.match(match[2].strip()):
             self._on_stat(first_stat)
@@ -269,7 +279,7 @@ class KernelLogParser:
 
     def _on_node_counters(self, match: Match[str]) -> None:
         report = self._open_report()
-        report.event = evolve(report.event, by_limit=bool(report.event.by_limit))
+        report.record(by_limit=bool(report.event.by_limit))
         for name, pages in _COUNTER.findall(match.string):
             report.node_pages[name] = parse_int(pages)
 
@@ -277,14 +287,12 @@ class KernelLogParser:
         self._open_report().node_pages[match[2]] = parse_int(match[1])
 
     def _on_free_list(self, match: Match[str]) -> None:
-        report = self._open_report()
-        report.event = evolve(report.event, page_size=_kilobytes(match[1]))
+        self._open_report().record(page_size=_kilobytes(match[1]))
 
     def _on_hugepages(self, match: Match[str]) -> None:
         report = self._open_report()
         size = _kilobytes(match[3])
-        report.event = evolve(
-            report.event,
+        report.record(
             hugepages_bytes=report.event.hugepages_bytes + parse_int(match[1]) * size,
             free_hugepages_bytes=report.event.free_hugepages_bytes + parse_int(match[2]) * size,
         )
@@ -316,7 +324,6 @@ class KernelLogParser:
                 oom_score_adj=parse_int(cells[-1]),
                 anon_pages=values.get("rss_anon"),
                 swap_pages=max(values.get("swapents", 0), 0),
-                page_table_bytes=values.get("pgtables_bytes", 0),
             )
             report.tasks.append(task)
 
@@ -333,12 +340,7 @@ class KernelLogParser:
         report = self._advance(_Stage.COLLECTING)
         cgroup, limited = match.groups()
         is_intact = is_below(cgroup, [limited])
-        report.event = evolve(
-            report.event,
-            cgroup=cgroup,
-            by_limit=True,
-            limited_cgroup=limited if is_intact else None,
-        )
+        report.record(cgroup=cgroup, by_limit=True, limited_cgroup=limited if is_intact else None)
 
     def _on_legacy_choice(self, match: Match[str]) -> None:
         victim = _parse_process(match)
@@ -346,7 +348,7 @@ class KernelLogParser:
         if report.stage is not _Stage.VICTIM_CHOSEN or victim.pid not in report.processes:
             report = self._advance(_Stage.VICTIM_CHOSEN)
         report.processes = {victim.pid: victim}
-        report.event = evolve(report.event, by_limit=match["scope"] != "Out")
+        report.record(by_limit=match["scope"] != "Out")
 
     def _on_killed(self, match: Match[str]) -> None:
         process = _parse_process(match, match["details"])
@@ -359,10 +361,10 @@ class KernelLogParser:
             return  # The log repeats a line.
         report = self._run[process.pid] = self._add_process(process)
         if match["scope"] and report.event.by_limit is None:
-            report.event = evolve(report.event, by_limit=match["scope"] != "Out")
+            report.record(by_limit=match["scope"] != "Out")
         if report.event.page_size is None and len(report.processes) == 1:
             page_size = _infer_page_size(report.tasks, process.pid, match["details"])
-            report.event = evolve(report.event, page_size=page_size)
+            report.record(page_size=page_size)
 
     def _is_listed_again(self, process: KilledProcess) -> bool:
         report = self._run.get(process.pid)
@@ -391,7 +393,7 @@ class KernelLogParser:
                 later.append(self._reports.pop())
             for other in reversed(later):
                 report.processes.update(other.processes)
-        report.event = evolve(report.event, is_group=True)
+        report.record(is_group=True)
         self._run = {pid: report}
 
     def _on_reaped(self, match: Match[str]) -> None:
@@ -422,7 +424,7 @@ class KernelLogParser:
             report.processes[pid] = victim
         report.stage, report.has_group_line = _Stage.FINISHED, True
         self._run = {pid: report for pid in report.processes if pid in self._killed}
-        report.event = evolve(report.event, is_group=True, cgroup=report.event.cgroup or match[1])
+        report.record(is_group=True, cgroup=report.event.cgroup or match[1])
 
     def _on_no_victim(self, _match: Match[str]) -> None:
         self._run.clear()
@@ -477,9 +479,11 @@ def _parse_process(match: Match[str], details: str = "") -> KilledProcess:
 
 def _infer_page_size(tasks: list[Task], pid: int, details: str) -> int | None:
     """Infer the page size by comparing the victim's virtual size in kB and in pages."""
-    virtual_bytes = _parse_sizes(details).get("total-vm")
+    total_vm = _parse_sizes(details).get("total-vm", 0)
     pages = next((task.virtual_pages for task in tasks if task.pid == pid), 0)
-    return next((size for size in _PAGE_SIZES if pages * size == virtual_bytes), None)
+    # The process can still grow between the two lines.
+    sizes = (size for size in _PAGE_SIZES if abs(pages * size - total_vm) < total_vm / 10)
+    return next(sizes, None)
 
 
 def _parse_sizes(details: str) -> dict[str, int]:

@@ -7,6 +7,7 @@ a cause.
 from __future__ import annotations
 
 import re
+from functools import partial
 
 from attrs import evolve
 
@@ -14,12 +15,12 @@ from memqos._util import counted
 from memqos.findings import Finding, Rule, Severity
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
 from memqos.oom.postmortem import remedies, rules
-from memqos.oom.postmortem.accounting import Consumer, MemoryKind, anon_ceiling
-from memqos.oom.postmortem.events import KillCause, KilledProcess, KillOutcome, Task
+from memqos.oom.postmortem.accounting import Consumer, MemoryKind
+from memqos.oom.postmortem.events import KillCause, KilledProcess, KillOutcome
 from memqos.oom.postmortem.incident import Incident, diagnosis, is_certain
 from memqos.oom.postmortem.status_rules import diagnose_termination
 from memqos.quantity import format_bytes
-from memqos.results import Advice, MissingInput, SkippedCheck
+from memqos.results import Advice, AdviceType, MissingInput, SkippedCheck
 
 
 #: The shares of the memory above which a consumer is the cause, or a possible cause.
@@ -51,12 +52,15 @@ def _diagnose(incident: Incident) -> tuple[Finding, ...]:
         return (finding,)
     if incident.cause is KillCause.SYSRQ:
         evidence = "No allocation failed: order=-1 in the report indicates a manual trigger."
-        return (diagnosis(rules.SYSRQ, evidence, remedies.SYSRQ),)
+        return (diagnosis(rules.SYSRQ, evidence),)
     causes = [finding for check in CAUSE_RULES if (finding := check(incident))]
     causes.sort(key=is_certain, reverse=True)
-    factors = [finding for check in FACTOR_RULES if (finding := check(incident))]
-    main, *others = (*(causes or [_undetermined(incident)]), *factors)
-    findings = (main, *(evolve(finding, severity=Severity.WARNING) for finding in others))
+    main, *others = causes or [_undetermined(incident)]
+    findings = (
+        main,
+        *(evolve(finding, severity=Severity.WARNING) for finding in others),
+        *filter(None, (_jvm_heap(incident), _group_kill(incident, main))),
+    )
     if incident.event.outcome is KillOutcome.UNKNOWN:  # The rest of the report could disagree.
         return tuple(map(_as_possible, findings))
     return findings
@@ -71,8 +75,9 @@ def _by_share(
     rule: Rule,
     size_bytes: int,
     holder: str,
-    advice: Advice,
+    advice: Advice | None = None,
     detail: str = "",
+    amount: str = "",
 ) -> Finding | None:
     """Return a diagnosis if `size_bytes` is a large enough share of total memory to matter."""
     share = incident.memory.share(size_bytes)
@@ -81,34 +86,37 @@ def _by_share(
     has_total = incident.memory.total_bytes is not None
     percent = int(share * 100)  # Rounding up could make several shares exceed 100%.
     suffix = f" ({percent}%)" if has_total else ""
-    finding = diagnosis(
-        rule,
-        f"{holder} used {format_bytes(size_bytes)}{suffix}. {detail}".rstrip(),
-        advice,
-        certain=has_total and share > CERTAIN_SHARE,
-    )
+    message = f"{holder} used {amount or format_bytes(size_bytes)}{suffix}. {detail}".rstrip()
+    finding = diagnosis(rule, message, advice, certain=has_total and share > CERTAIN_SHARE)
     usage = {"bytes": size_bytes, "percent": percent if has_total else None}
     return evolve(finding, evidence={**finding.evidence, **usage})
 
 
-def _by_consumer(
-    incident: Incident, rule: Rule, consumer: Consumer, advice: Advice, detail: str = ""
+def _by_process(
+    incident: Incident, rule: Rule, process: Consumer, advice: Advice, detail: str = ""
 ) -> Finding | None:
-    if consumer.swap_bytes:
-        detail = f"{format_bytes(consumer.swap_bytes)} of that was in swap. {detail}"
-    return _by_share(incident, rule, consumer.size_bytes, _describe(consumer), advice, detail)
+    """Return a diagnosis if one process used a large share of the memory."""
+    holder = f"Process {process.name}"
+    if process.count > 1:
+        holder = f"The largest of {process.count} {process.name} processes"
+    amount = f"{format_bytes(process.rss_bytes)} RSS"
+    if process.swap_bytes:
+        amount += f" and {format_bytes(process.swap_bytes)} of swap"
+    finding = _by_share(incident, rule, process.size_bytes, holder, advice, detail, amount)
+    share = incident.memory.share(_private_bytes(incident, process))
+    if finding is None or share <= POSSIBLE_SHARE:
+        return None
+    return finding if share > CERTAIN_SHARE else _as_possible(finding)
 
 
 def _nothing_killable(incident: Incident) -> Finding | None:
     if incident.event.outcome is not KillOutcome.NO_VICTIM:
         return None
-    memory = incident.memory
-    advice = _undetermined(incident).advice
+    advice, largest = _undetermined(incident).advice, _suspect(incident)
     # Stopping a small process, such as sshd, frees nothing and can lock the operator out.
-    if memory.total_bytes and memory.consumers:
-        largest = memory.consumers[0]
-        if memory.share(largest.size_bytes) > POSSIBLE_SHARE:
-            advice = remedies.stop_unkillable(largest.name)
+    share = incident.memory.share(_private_bytes(incident, largest)) if largest else 0
+    if largest and incident.memory.total_bytes and share > POSSIBLE_SHARE:
+        advice = remedies.stop_unkillable(largest.name)
     return diagnosis(
         rules.NOTHING_KILLABLE,
         "The kernel found no killable process. Every process either had oom_score_adj "
@@ -121,11 +129,8 @@ def _talos_service(incident: Incident) -> Finding | None:
     match = _TALOS_SERVICE.fullmatch(incident.event.limited_cgroup or "")
     if match is None:
         return None
-    return diagnosis(
-        rules.TALOS_SERVICE,
-        f"The limit of the {match[1]} service is built into Talos and cannot be set.",
-        remedies.TALOS_SERVICE,
-    )
+    evidence = f"The limit of the {match[1]} service is built into Talos and cannot be set."
+    return diagnosis(rules.TALOS_SERVICE, evidence)
 
 
 def _numa_exhausted(incident: Incident) -> Finding | None:
@@ -173,20 +178,38 @@ def _dirty_pages(incident: Incident) -> Finding | None:
     return _by_share(incident, rules.DIRTY_PAGES, size, holder, remedies.DIRTY_PAGES, detail)
 
 
+def _protected_page_cache(incident: Incident) -> Finding | None:
+    """Detect page cache that memory.min kept from being reclaimed at a pod's limit.
+
+    memory.min exists only on cgroup v2, and does not apply at a cgroup's own limit.
+    """
+    event, cgroup = incident.event, incident.event.limited_cgroup or ""
+    advice = incident.min_equals_max.get(cgroup, remedies.LOWER_REQUEST)
+    if incident.cause is not KillCause.POD_LIMIT or event.is_cgroup_v1 or advice is None:
+        return None
+    if advice.type is AdviceType.NO_ACTION:  # The audit saw the pod without its killed container.
+        advice = remedies.LOWER_REQUEST
+    is_confirmed = cgroup in incident.min_equals_max
+    reason = "because" if is_confirmed else "probably because"
+    detail = f"The kernel did not reclaim it, {reason} memory.min equals the limit."
+    size = incident.memory.size_of(MemoryKind.CACHE) - event.cgroup_stats.get("unevictable", 0)
+    rule = rules.PROTECTED_PAGE_CACHE
+    finding = _by_share(incident, rule, size, "Clean page cache", advice, detail)
+    return _as_possible(finding) if finding and not is_confirmed else finding
+
+
 def _bystander(incident: Incident) -> Finding | None:
     """Detect a victim that was much smaller than a process in another container."""
-    victim, consumers = incident.event.victim, incident.memory.consumers
-    if victim is None or not consumers or incident.cause is KillCause.CONTAINER_LIMIT:
+    own, largest = incident.memory.victim, _suspect(incident)
+    if own is None or largest is None or incident.cause is KillCause.CONTAINER_LIMIT:
         return None
-    own, largest = _victim_consumer(incident, victim), consumers[0]
     is_same_container = not incident.is_shared and largest.oom_score_adj == own.oom_score_adj
-    if is_same_container or largest.size_bytes < _BYSTANDER_RATIO * own.size_bytes:
+    if is_same_container or _private_bytes(incident, largest) < _BYSTANDER_RATIO * own.size_bytes:
         return None
     advice = remedies.limit_other_process(incident, largest.name, largest.oom_score_adj)
-    rival = _largest_process(incident)
-    is_spared = rival and rival.name == largest.name and _was_spared_by_score(rival, own)
+    is_spared = _was_spared_by_score(largest, own)
     detail = f"Its oom_score_adj was {largest.oom_score_adj}." if is_spared else ""
-    return _by_consumer(incident, rules.BYSTANDER, largest, advice, detail)
+    return _by_process(incident, rules.BYSTANDER, largest, advice, detail)
 
 
 def _bystander_by_next_kill(incident: Incident) -> Finding | None:
@@ -204,7 +227,7 @@ def _bystander_by_next_kill(incident: Incident) -> Finding | None:
     return diagnosis(
         rules.BYSTANDER,
         f"Within a minute the kernel also killed {largest.name}, which used "
-        f"{format_bytes(largest.rss_bytes)}.",
+        f"{format_bytes(largest.rss_bytes)} RSS.",
         remedies.limit_other_process(incident, largest.name, largest.oom_score_adj),
         certain=False,
     )
@@ -216,61 +239,59 @@ def _own_limit(incident: Incident) -> Finding | None:
         return None
     if _talos_service(incident) or _bystander(incident):
         return None
-    size = incident.memory.process_bytes
-    if "anon" not in incident.event.cgroup_stats:
-        killed = (_anon_bytes(incident, process) for process in incident.event.processes)
-        size += max(killed, default=0)
-    advice = remedies.resize(incident)
-    return _by_share(incident, rules.PROCESS_MEMORY, size, "Its processes", advice)
+    rule, advice, largest = rules.PROCESS_MEMORY, remedies.resize(incident), _suspect(incident)
+    finding = _by_share(incident, rule, _process_bytes(incident), "Its processes", advice)
+    return finding or (_by_process(incident, rule, largest, advice) if largest else None)
 
 
 def _victim_filled_node(incident: Incident) -> Finding | None:
-    victim = incident.event.victim
-    if victim is None or not incident.is_shared or _bystander_by_next_kill(incident):
+    own = incident.memory.victim
+    if own is None or not incident.is_shared or _bystander_by_next_kill(incident):
         return None
-    own = _victim_consumer(incident, victim)
-    size = own.size_bytes
     advice = remedies.resize(incident)
-    if incident.memory.share(size):
-        return _by_consumer(incident, rules.PROCESS_MEMORY, own, advice)
-    if size < _LARGE_PROCESS_BYTES:
+    if incident.memory.share(own.size_bytes):
+        return _by_process(incident, rules.PROCESS_MEMORY, own, advice)
+    if _private_bytes(incident, own) < _LARGE_PROCESS_BYTES:
         return None
     return diagnosis(
         rules.PROCESS_MEMORY,
-        f"{_describe(own)} used {format_bytes(size)}. The log does not show what else "
-        "used memory.",
+        f"Process {own.name} used {format_bytes(own.rss_bytes)} RSS. The log does not show what "
+        "else used memory.",
         advice,
         certain=False,
     )
 
 
-def _largest_without_victim(incident: Incident) -> Finding | None:
-    """If the OOM report names no victim, check whether the largest process used up the memory."""
-    if incident.event.victim or not incident.is_shared or not incident.memory.consumers:
+def _other_filled_node(incident: Incident) -> Finding | None:
+    """Detect a process that used up the memory, if the victim is large too, or is not named."""
+    own, largest = incident.memory.victim, _suspect(incident)
+    if largest is None or largest == own or not incident.is_shared or _bystander(incident):
         return None
-    largest = incident.memory.consumers[0]
     advice = remedies.limit_other_process(incident, largest.name, largest.oom_score_adj)
-    return _by_consumer(incident, rules.PROCESS_MEMORY, largest, advice)
+    finding = _by_process(incident, rules.PROCESS_MEMORY, largest, advice)
+    return finding if finding and (own is None or is_certain(finding)) else None
 
 
 def _lacks_tasks(incident: Incident) -> bool:
     """Return whether the task table is missing or appears to be incomplete."""
-    memory = incident.memory
-    listed_bytes = sum(consumer.anon_bytes for consumer in memory.consumers)
-    unlisted_bytes = memory.size_of(MemoryKind.ANON) - listed_bytes
-    return not memory.consumers or memory.share(unlisted_bytes) > POSSIBLE_SHARE
+    event, memory = incident.event, incident.memory
+    listed = sum(task.rss_pages for task in event.tasks) * (event.page_size or DEFAULT_PAGE_SIZE)
+    unlisted = memory.size_of(MemoryKind.ANON) - listed
+    return not memory.consumers or memory.share(unlisted) > POSSIBLE_SHARE
 
 
 def _overcommitted(incident: Incident) -> Finding | None:
     """Detect a node whose memory was exhausted by many processes rather than by one."""
-    memory = incident.memory
-    if not incident.is_shared or _lacks_tasks(incident) or incident.event.victim is None:
+    event = incident.event
+    if not incident.is_shared or event.numa_nodes or _lacks_tasks(incident) or not event.victim:
         return None
-    if _bystander(incident) or _victim_filled_node(incident):
+    if _bystander(incident) or _victim_filled_node(incident) or _other_filled_node(incident):
         return None
-    size = memory.process_bytes
-    holder = "All processes together"
+    size, holder = _process_bytes(incident), "All processes together"
     detail = "No single process dominated."
+    common = max(incident.memory.consumers, key=lambda consumer: consumer.count)
+    if 2 * common.count > len(event.tasks):
+        detail += f" Most of them ({common.count}) are named {common.name}."
     return _by_share(incident, rules.OVERCOMMITTED, size, holder, remedies.OVERCOMMITTED, detail)
 
 
@@ -279,7 +300,7 @@ def _unaccounted(incident: Incident) -> Finding | None:
         return None
     size = incident.memory.size_of(MemoryKind.UNEXPLAINED)
     holder = "Allocations that the kernel's report does not list"
-    finding = _by_share(incident, rules.UNACCOUNTED, size, holder, remedies.UNACCOUNTED)
+    finding = _by_share(incident, rules.UNACCOUNTED, size, holder)
     return _as_possible(finding) if finding else None
 
 
@@ -299,15 +320,16 @@ def _jvm_heap(incident: Incident) -> Finding | None:
     )
 
 
-def _group_kill(incident: Incident) -> Finding | None:
+def _group_kill(incident: Incident, cause: Finding) -> Finding | None:
     event = incident.event
     if not event.is_group or incident.pod is None or len(event.processes) < 2:
         return None
     processes = counted(len(event.processes), "process")
+    may_be_one_process = cause.rule in (rules.PROCESS_MEMORY, rules.UNDETERMINED)
     return diagnosis(
         rules.GROUP_KILL,
         f"memory.oom.group extended the kill to the whole container ({processes}).",
-        remedies.GROUP_KILL,
+        remedies.SINGLE_KILL if may_be_one_process else remedies.KEEP_GROUP_KILL,
     )
 
 
@@ -330,16 +352,15 @@ CAUSE_RULES = (
     _kernel_memory,
     _tmpfs,
     _dirty_pages,
+    _protected_page_cache,
     _bystander,
     _bystander_by_next_kill,
     _own_limit,
     _victim_filled_node,
-    _largest_without_victim,
+    _other_filled_node,
     _unaccounted,
     _overcommitted,
 )
-#: Rules that add to a cause.
-FACTOR_RULES = (_jvm_heap, _group_kill)
 
 
 def missing_statistics(incident: Incident) -> tuple[SkippedCheck, ...]:
@@ -360,18 +381,16 @@ def explain_victim_choice(incident: Incident) -> str | None:
     ``RSS + swap + page tables + total memory * oom_score_adj / 1000`` (oom_badness in
     mm/oom_kill.c).
     """
-    victim, memory = incident.event.victim, incident.memory
-    if victim is None:
+    memory, own = incident.memory, incident.memory.victim
+    if own is None or (_overcommitted(incident) and own == memory.consumers[0]):
         return None
-    own = _victim_consumer(incident, victim)
-    if _overcommitted(incident) and own == memory.consumers[0]:
-        return None
-    is_small = memory.total_bytes is not None and memory.share(own.size_bytes) <= POSSIBLE_SHARE
+    # The victim's group must be small even if its processes share nothing.
+    is_small = memory.total_bytes and memory.share(own.count * own.size_bytes) <= POSSIBLE_SHARE
     is_minor = incident.is_shared and is_small and incident.event.numa_nodes is None
     if not (is_minor or _bystander(incident) or _bystander_by_next_kill(incident)):
         return None
-    rival = _largest_process(incident)
-    if rival is not None and rival.pid == victim.pid:
+    rival = memory.consumers[0] if memory.consumers else _largest_next_victim(incident)
+    if rival == own:
         reason = "it was the largest single process"
     elif rival is None or not _was_spared_by_score(rival, own):
         reason = "it had the highest OOM score"
@@ -383,42 +402,39 @@ def explain_victim_choice(incident: Incident) -> str | None:
     return f"The victim was {qualifier}a bystander, chosen because {reason}."
 
 
-def _largest_process(incident: Incident) -> Task | KilledProcess | None:
-    """Return the process that the kernel would have chosen without oom_score_adj, if known."""
-    page_size = incident.event.page_size or DEFAULT_PAGE_SIZE
-
-    def size_of(task: Task) -> int:
-        return (task.rss_pages + task.swap_pages) * page_size + task.page_table_bytes
-
-    return max(incident.event.tasks, key=size_of, default=None) or _largest_next_victim(incident)
-
-
 def _largest_next_victim(incident: Incident) -> KilledProcess | None:
     victims = [event.victim for event in incident.next_kills if event.victim]
     return max(victims, key=lambda process: process.rss_bytes, default=None)
 
 
-def _was_spared_by_score(rival: Task | KilledProcess, victim: Consumer) -> bool:
+def _was_spared_by_score(rival: Consumer | KilledProcess, victim: Consumer) -> bool:
     if rival.oom_score_adj is None or victim.oom_score_adj is None:
         return False
     return rival.oom_score_adj < victim.oom_score_adj
 
 
-def _victim_consumer(incident: Incident, victim: KilledProcess) -> Consumer:
-    """Return the group of processes that has the victim's name and oom_score_adj."""
-    task = next((task for task in incident.event.tasks if task.pid == victim.pid), victim)
-    for consumer in incident.memory.consumers:
-        if (consumer.name, consumer.oom_score_adj) == (task.name, task.oom_score_adj):
-            return consumer
-    return Consumer(victim.name, 1, _anon_bytes(incident, victim), victim.oom_score_adj)
+def _process_bytes(incident: Incident) -> int:
+    """Return the counter for anonymous memory, plus that for swap unless tmpfs used the swap."""
+    memory = incident.memory
+    swap = memory.size_of(MemoryKind.SWAP)
+    is_listed = 2 * sum(item.count * item.swap_bytes for item in memory.consumers) > swap
+    return memory.size_of(MemoryKind.ANON) + (swap if is_listed else 0)
 
 
-def _anon_bytes(incident: Incident, process: KilledProcess) -> int:
-    size, ceiling = process.anon_bytes or 0, anon_ceiling(incident.event, incident.memory)
-    return size if ceiling is None else min(size, ceiling)
+def _suspect(incident: Incident) -> Consumer | None:
+    """Return the process that can have had the most memory of its own."""
+    memory = incident.memory
+    return max(memory.consumers, key=partial(_private_bytes, incident), default=memory.victim)
 
 
-def _describe(consumer: Consumer) -> str:
-    if consumer.count == 1:
-        return f"Process {consumer.name}"
-    return f"{consumer.count} {consumer.name} processes"
+def _private_bytes(incident: Incident, process: Consumer) -> int:
+    """Return how much of a process's size counts against it. This number is never printed."""
+    event, memory, size = incident.event, incident.memory, process.anon_bytes
+    if size is None:
+        is_shared = process.count > 1 and 2 * memory.size_of(MemoryKind.SHMEM) > process.rss_bytes
+        size = 0 if is_shared else process.rss_bytes
+    if "active_anon" in event.node_pages and not event.by_limit:
+        size = min(size, memory.size_of(MemoryKind.ANON, MemoryKind.UNEVICTABLE))
+    elif MemoryKind.UNEXPLAINED in memory.breakdown:  # Old kernels list each child separately.
+        size = min(size, memory.size_of(MemoryKind.ANON, MemoryKind.UNEXPLAINED))
+    return size + process.swap_bytes

@@ -34,6 +34,7 @@ _YAML_KEY = re.compile(
     r"^(?:(?:- )?(?:apiVersion|insertId|jsonPayload)| {2,4}triggerContext):\s", re.MULTILINE
 )
 _YAML_START = re.compile(r"\s*(?:#|---|- |\w+:\s)")
+_KERNEL_REPORT = re.compile(r"^\S.{0,300}(?:invoked oom-killer|Killed process )", re.MULTILINE)
 _JSON_START = re.compile(r'[\s\x1e]*(?=\{\s*"|\[\s*[\[{])')
 _JOURNAL_FIELD = re.compile(r"(?: {4})?([A-Z0-9_]{1,64})=(.*)")
 _BINARY_FIELD = re.compile(r"[A-Z_][A-Z0-9_]{0,63}")
@@ -53,7 +54,12 @@ def parse_records(text: str) -> tuple[list[Any], str]:
     if _JSON_START.match(text):
         return _parse_json_stream(text)
     if _YAML_START.match(text) and _YAML_KEY.search(text):
-        documents = parse_documents(text.encode(errors="replace"), "")
+        try:
+            documents = parse_documents(text.encode(errors="replace"), "")
+        except InputError:
+            if _KERNEL_REPORT.search(text):  # These are notes that quote a manifest.
+                return [], text
+            raise
         return [document.data for document in documents], ""
     records = _parse_journal_fields(text) if _JOURNAL_START.match(text) else _parse_csv(text)
     return records, "" if records else text

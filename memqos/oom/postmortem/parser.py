@@ -26,6 +26,12 @@ _ORDER_SAMPLE_SIZE = 1000
 _DESCRIBE_OUTPUT = re.compile(
     r"^Name: {2,99}(\S+)\r?\n(Namespace|Roles|Labels): +(\S*)", re.MULTILINE
 )
+# kubectl describe output or a manifest among notes. Pods write much of the text in them.
+_QUOTED_OBJECT = re.compile(
+    r"^Name: {2}.*(?:\n(?:[ \t]|[A-Za-z -]{1,30}:(?: {2}|\r?$)).*)+"
+    r"|^(?:- )?apiVersion: .*(?:[\r\n]+(?:[ \t]|- |[a-zA-Z]+:(?: \S+)?\r?$).*)+",
+    re.MULTILINE,
+)
 _ACTION_TABLE = re.compile(r" runtime +OOMAction +[0-9]")
 _TALOS_MESSAGE = re.compile(r"\[talos\] |(?:CPU: |Linux version ).{0,200}[0-9]-talos ")
 _TALOS_CGROUP = re.compile(r"/(?:podruntime|system)(?:/|$)")
@@ -40,7 +46,12 @@ _KILL_NOTICE = re.compile(
     r"|Container killed due to memory"
 )
 _EXIT_137 = re.compile(r"[Ee]xit[ _]?(?:[Cc]ode|status)\"?[:= ] *137\b")
-_EVICTION_NOTICE = re.compile(r"Evicted\b|The node was low on resource")
+_EVICTION_NOTICE = re.compile(
+    r"Evicted\b|The node was low on resource|pods evicted|failed to evict"
+)
+_PRESSURE_NOTICE = re.compile(
+    r"NodeHasInsufficientMemory|[Aa]ttempting to reclaim\W+(?:resourceName\W+)?memory"
+)
 _RUNTIME_ERROR = re.compile(r"MemoryError\b|heap out of memory|runtime: out of memory")
 # The timestamps of dmesg, dmesg -T and dmesg -H. Any program may write the ISO format.
 _KERNEL_TIME = re.compile(r"[0-9]{1,9}\.[0-9]+|.* [0-9]{4}|[A-Z][a-z]{2} ?[0-9]+ [0-9:]{5}")
@@ -56,6 +67,8 @@ class ParsedLog:
     #: What an input without events could not have shown.
     skipped: tuple[SkippedCheck, ...] = ()
     failures: tuple[HandlerFailure, ...] = ()
+    #: Whether kubelet reported that the node was low on memory.
+    has_pressure: bool = False
 
 
 def parse_log(text: str) -> ParsedLog:
@@ -65,13 +78,9 @@ def parse_log(text: str) -> ParsedLog:
         InputError: The format is unsupported, or the input cannot show whether a kill occurred.
     """
     text = strip_colors(text)
-    if described := _DESCRIBE_OUTPUT.findall(text):
-        raise InputError(
-            "kubectl describe output is not supported; pass the output of "
-            f"'kubectl get {_get_arguments(described)} -o yaml'"
-        )
     documents, remainder = parse_records(text)
     record_lines = text.removesuffix(remainder).count("\n") + 1
+    remainder = _QUOTED_OBJECT.sub(lambda match: "\n" * match[0].count("\n"), remainder)
     lines = [
         *_record_messages(documents, record_lines),
         *parse_text_log(remainder, first_line=record_lines),
@@ -81,8 +90,14 @@ def parse_log(text: str) -> ParsedLog:
     log = _parse_lines(lines)
     objects = list(filter(is_api_object, documents))
     events = (*parse_api_objects(objects), *log.events)
-    if events or log.failures:
-        return evolve(log, events=events)
+    log = evolve(log, events=events, has_pressure=bool(_PRESSURE_NOTICE.search(text)))
+    if log.events or log.failures:
+        return log
+    if described := _DESCRIBE_OUTPUT.findall(text):
+        raise InputError(
+            "kubectl describe output is not supported; pass the output of "
+            f"'kubectl get {_get_arguments(described)} -o yaml'"
+        )
     if log.unparsed_lines:
         raise InputError(f"the input mentions a kill in an unsupported format; {_USE_KERNEL_LOG}")
     _reject_symptoms(text, lines)
@@ -90,6 +105,8 @@ def parse_log(text: str) -> ParsedLog:
         return log
     if any(map(_is_from_userspace_killer, lines)) or has_pod_history(objects):
         return evolve(log, skipped=(SkippedCheck("kernel-kills", MissingInput.KERNEL_LOG),))
+    if log.has_pressure:
+        raise InputError(f"the input reports memory pressure but no eviction; {_USE_KERNEL_LOG}")
     raise _unsupported_input(text)
 
 

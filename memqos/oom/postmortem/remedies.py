@@ -9,7 +9,7 @@ from attrs import evolve
 from memqos.oom.postmortem.events import CONTAINER_ID, KillCause, OOMEvent
 from memqos.oom.postmortem.incident import Incident
 from memqos.qos import QOSClass
-from memqos.results import Advice, AdviceType, Command, Step, fix
+from memqos.results import Advice, AdviceType, Command, Step, fix, no_action
 
 
 _NODE_ADDRESS = re.compile(r"\w[\w.:-]*", re.ASCII)
@@ -35,12 +35,6 @@ _FEWER_PODS = "Fewer pods fit on the node."
 def run(description: str, *argv: str, needs_root: bool = False) -> Step:
     """Build a step that runs a command."""
     return Step(description, Command(argv, needs_root))
-
-
-def kubectl_pod(verb: str, pod: str) -> tuple[str, ...]:
-    """Return the kubectl arguments for a validated ``namespace/name`` or ``name``."""
-    namespace, _, name = pod.rpartition("/")
-    return ("kubectl", verb, "pod", *(("-n", namespace) if namespace else ()), name)
 
 
 def talosctl(node: str, *arguments: str) -> tuple[str, ...]:
@@ -98,9 +92,10 @@ DIRTY_PAGES = fix(
     "writers per cgroup.",
     side_effects=["Writes slow down, and vm.dirty_bytes affects the whole node."],
 )
-UNACCOUNTED = fix(
-    "Check for a hypervisor balloon, the ZFS ARC, and GPU or network drivers. Collect "
-    "/proc/meminfo and /proc/vmallocinfo while usage is high."
+LOWER_REQUEST = fix(
+    "If memqos doctor reports min-equals-max for the pod, Memory QoS protects its page cache. "
+    "Set the pod's memory request below its limit.",
+    side_effects=["The pod becomes Burstable, can be throttled, and loses CPU and NUMA pinning."],
 )
 NUMA = fix(
     "Free memory on those NUMA nodes, or widen the process's cpuset or memory policy.",
@@ -111,7 +106,8 @@ JVM_HEAP = fix(
     "does not detect the limit, update the JDK.",
     run("Check in the container:", "java", "-XshowSettings:system", "-version"),
 )
-GROUP_KILL = Advice(
+KEEP_GROUP_KILL = no_action("Killing fewer processes would not remove the cause.")
+SINGLE_KILL = Advice(
     AdviceType.WORKAROUND,
     "To kill only the largest process, set singleProcessOOMKill: true in the kubelet "
     "configuration (1.32 or later), restart kubelet, and recreate the pod.",
@@ -119,21 +115,10 @@ GROUP_KILL = Advice(
         "Any container on the node can then keep running after one of its processes is killed.",
     ),
 )
-TALOS_SERVICE = fix(
-    "Upgrade Talos; newer releases have higher memory limits for Talos services. If the kills "
-    "continue, reduce the load on the service and report the log to the Talos project."
-)
-SYSRQ = fix(
-    "Find the program that writes 'f' to /proc/sysrq-trigger, such as a watchdog or a test."
-)
 OVERCOMMITTED = fix(
     "Set the memory requests of the node's pods to their real usage, and reserve memory for the "
     "host with systemReserved.",
     side_effects=[_FEWER_PODS],
-)
-RUNTIME_LIMIT = fix(
-    "Raise resources.limits.memory of the pod's containers. Check the unit: 128m means 0.128 "
-    "bytes, not 128Mi."
 )
 COLLECT_STATISTICS = fix(
     "Collect /proc/meminfo and the cgroup's memory.stat while usage is high. "
@@ -151,7 +136,7 @@ def limit_other_process(incident: Incident, name: str, oom_score_adj: int | None
     if is_node_service and incident.cause is KillCause.NODE:
         return _reserve_for(name)
     settings = "resources.limits.memory for a pod"
-    if not incident.event.is_talos:
+    if not incident.event.is_talos and incident.cause is not KillCause.POD_LIMIT:
         settings = f"MemoryMax= for a systemd unit, or {settings}"
     return fix(f"Reduce or limit the memory of {name}. Use {settings}.")
 
@@ -176,7 +161,7 @@ def resize(incident: Incident) -> Advice:
     if incident.is_shared:
         return fit_pod_to_node(incident) if incident.pod else _fit_service_to_node(incident)
     if incident.cause is KillCause.OTHER_LIMIT:
-        return _raise_other_limit(incident.event.limited_cgroup or "")
+        return _raise_other_limit(incident.event)
     if incident.pod is None:
         return fix("Reduce the usage, or raise the limit.")
     if incident.qos is QOSClass.GUARANTEED:
@@ -191,7 +176,14 @@ def resize(incident: Incident) -> Advice:
 def _limit_field(incident: Incident) -> str:
     if incident.is_pod_limit:
         return "spec.resources.limits.memory of the pod"
-    return f"resources.limits.memory of {incident.subject}"
+    victim, consumers = incident.event.victim, incident.memory.consumers
+    subject = incident.subject
+    if incident.cause is KillCause.POD_LIMIT and victim:  # The kernel kills in any container.
+        if consumers and consumers[0] != incident.memory.victim:
+            subject = f"the container that runs {consumers[0].name}"
+        elif victim.name == "pause":
+            subject = "the pod's containers"
+    return f"resources.limits.memory of {subject}"
 
 
 def fit_pod_to_node(incident: Incident) -> Advice:
@@ -228,7 +220,8 @@ def _fit_service_to_node(incident: Incident) -> Advice:
     return fix(f"Reduce the usage of {subject}, or cap it with {_limit_setting(subject)}.")
 
 
-def _raise_other_limit(cgroup: str) -> Advice:
+def _raise_other_limit(event: OOMEvent) -> Advice:
+    cgroup = event.limited_cgroup or ""
     if reservation := _talos_reservation(cgroup):
         return fix(
             f"The limit of {cgroup} comes from {reservation}, which kubelet enforces. Raise "
@@ -242,7 +235,10 @@ def _raise_other_limit(cgroup: str) -> Advice:
             "Reserve its memory with kubeReserved instead.",
             side_effects=[_FEWER_PODS],
         )
-    return fix(f"Reduce the usage, or raise the limit with {_limit_setting(cgroup)}.")
+    setting = _limit_setting(cgroup)
+    if event.combined_limit_bytes:
+        setting = "memory.memsw.limit_in_bytes (--memory-swap of docker or podman)"
+    return fix(f"Reduce the usage, or raise the limit with {setting}.")
 
 
 def _talos_reservation(cgroup: str) -> str | None:

@@ -6,14 +6,14 @@ from collections import defaultdict
 from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
-from attrs import evolve, field, frozen
+from attrs import asdict, evolve, frozen
 
 from memqos.cgroup.paths import find_pod
 from memqos.errors import require_type
 from memqos.findings import Finding, Location, Note, Report
 from memqos.manifests.owners import workload_name
 from memqos.manifests.pod import Pod
-from memqos.oom.postmortem.accounting import MemoryAccount, account_memory
+from memqos.oom.postmortem.accounting import account_memory
 from memqos.oom.postmortem.events import (
     CONTAINER_ID,
     KillCause,
@@ -39,6 +39,10 @@ from memqos.serialize import document, pick
 
 #: How many of the largest processes are reported for an event.
 LISTED_CONSUMERS = 10
+#: The note for a node that was low on memory, if kubelet evicted nothing because of that.
+PRESSURE_WITHOUT_EVICTION = Note(
+    "kubelet reported memory pressure, but the input shows no eviction for it", is_essential=True
+)
 _SHORT_ID_LENGTH = 12
 _SHORT_UID_LENGTH = 8
 _NEXT_KILL_SECONDS = 60
@@ -46,36 +50,24 @@ _MAX_NEXT_KILLS = 100  # Keeps the analysis linear in an OOM storm.
 
 
 @frozen(kw_only=True)
-class KillExplanation:
-    """An OOM event with its diagnosis.
+class KillExplanation(Incident):
+    """An OOM event with its context and its diagnosis.
 
     Attributes:
-        event: What the log states.
-        cause: What triggered the event.
         workload: The ``namespace/name`` of the pod's workload. If that is unknown, the victim's
             process name, the start of the pod's UID, or the cgroup.
-        pod: The pod's ``namespace/name``, or its UID if the name is unknown. None if the victim is
-            not in a pod.
-        container: The container's name, its short ID if the name is unknown, or None.
         message: What happened, in complete sentences.
-        memory: The breakdown of memory usage.
         diagnoses: Why it happened and what to do, starting with the main cause; never empty.
             ``evidence["certain"]`` is False if the log only suggests a cause.
     """
 
-    event: OOMEvent
-    cause: KillCause
     workload: str
-    pod: str | None
-    container: str | None
     message: str
-    memory: MemoryAccount
     diagnoses: tuple[Finding, ...]
-    _incident: Incident = field(repr=False, eq=False)
 
     def general_advice(self) -> tuple[Advice, ...]:
         """Return the advice of each diagnosis, worded so that it applies to several containers."""
-        (report,) = _diagnose_all([evolve(self._incident, names_container=False)])
+        report = _diagnose(evolve(self, names_container=False))
         return tuple(finding.advice for finding in report.findings)
 
 
@@ -137,7 +129,12 @@ class OOMAnalysis:
 
 
 def explain_oom(
-    text: str, pods: Iterable[Pod] = (), *, source: str = "-", is_talos: bool = False
+    text: str,
+    pods: Iterable[Pod] = (),
+    *,
+    source: str = "-",
+    is_talos: bool = False,
+    min_equals_max: Mapping[str, Advice | None] | None = None,
 ) -> OOMAnalysis:
     """Find the OOM kills and evictions in a log, and diagnose their causes.
 
@@ -151,6 +148,8 @@ def explain_oom(
             explain why Talos chose a victim.
         source: The name of the log, for the locations of findings.
         is_talos: Whether the log is known to come from Talos, even if it does not show it.
+        min_equals_max: The node's cgroups by path, if they were read. The value is the advice of
+            ``min-equals-max`` if ``memory.min`` is at the cgroup's limit, and otherwise None.
 
     Returns:
         Every event with its diagnosis, and the events grouped by workload and cause.
@@ -164,17 +163,21 @@ def explain_oom(
         key: pod for pod in pods for key in (pod.uid, f"{pod.namespace}/{pod.name}") if key
     }
     logged = [evolve(event, is_talos=True) for event in log.events] if is_talos else log.events
-    incidents = [_build_incident(logged, index, pod_index) for index in range(len(logged))]
-    reports = list(_diagnose_all(incidents))
+    incidents = [
+        _build_incident(logged, index, pod_index, min_equals_max or {})
+        for index in range(len(logged))
+    ]
+    reports = list(map(_diagnose, incidents))
     explanations = tuple(map(_explain, incidents, reports))
     by_key: dict[Hashable, list[KillExplanation]] = defaultdict(list)
-    for incident, explanation in zip(incidents, explanations):
-        by_key[_group_key(incident, explanation)].append(explanation)
+    for explanation in explanations:
+        by_key[_group_key(explanation)].append(explanation)
     by_count = sorted(by_key.values(), key=len, reverse=True)
     groups = tuple(KillGroup(tuple(events)) for events in by_count)
-    notes = [note for report in reports for note in report.notes]
-    if any(event.page_size is None and (event.tasks or event.node_pages) for event in log.events):
-        notes.append(Note("a page size of 4Ki is assumed"))
+    notes = list(filter(None, map(_page_size_note, incidents)))
+    resources = {event.eviction.resource for event in logged if event.eviction}
+    if log.has_pressure and "memory" not in resources:
+        notes.append(PRESSURE_WITHOUT_EVICTION)
     skipped = [check for incident in incidents for check in _skipped_checks(incident)]
     skipped += [check for report in reports for check in report.skipped]
     unparsed = Note(f"lines that mention a kill in an unsupported format: {log.unparsed_lines}")
@@ -189,6 +192,15 @@ def explain_oom(
     return OOMAnalysis(
         events=explanations, groups=groups, node_findings=node_findings, report=report
     )
+
+
+def _page_size_note(incident: Incident) -> Note | None:
+    event = incident.event
+    if event.page_size or not (event.tasks or event.node_pages):
+        return None
+    if event.tasks and not incident.memory.consumers:
+        return Note("the task table is not shown: it is incomplete, or the page size is not 4Ki")
+    return Note("a page size of 4Ki is assumed")
 
 
 def _group_findings(group: KillGroup, source: str) -> Iterator[Finding]:
@@ -213,7 +225,12 @@ def _group_findings(group: KillGroup, source: str) -> Iterator[Finding]:
         )
 
 
-def _build_incident(events: Sequence[OOMEvent], index: int, pods: Mapping[str, Pod]) -> Incident:
+def _build_incident(
+    events: Sequence[OOMEvent],
+    index: int,
+    pods: Mapping[str, Pod],
+    min_equals_max: Mapping[str, Advice | None],
+) -> Incident:
     event = events[index]
     cause = classify_trigger(event)
     in_pod = find_pod(event.cgroup or event.limited_cgroup or "")
@@ -233,6 +250,7 @@ def _build_incident(events: Sequence[OOMEvent], index: int, pods: Mapping[str, P
         pod=f"{manifest.namespace}/{manifest.name}" if manifest else pod,
         container=container,
         manifest=manifest,
+        min_equals_max=min_equals_max,
         next_kills=tuple(later for later in later_events if _is_same_shortage(event, later)),
     )
 
@@ -255,32 +273,18 @@ def _container_name(child_cgroup: str, pod: Pod | None) -> str:
     return names.get(identifier, identifier[:_SHORT_ID_LENGTH])
 
 
-def _diagnose_all(incidents: Iterable[Incident]) -> Iterator[Report]:
-    # Ranking a pod compiles and evaluates an expression, so repeated kills share the result.
-    userspace: dict[Hashable, Report] = {}
-    for incident in incidents:
-        event = incident.event
-        if event.killer is Killer.KERNEL:
-            yield Report(findings=diagnose_kernel_kill(incident))
-            continue
-        victim = (event.node, event.cgroup, event.pod, event.was_empty)
-        key = (event.killer, event.outcome, victim, event.eviction, event.termination)
-        if key not in userspace:
-            userspace[key] = diagnose_userspace_kill(incident)
-        yield userspace[key]
+def _diagnose(incident: Incident) -> Report:
+    if incident.event.killer is Killer.KERNEL:
+        return Report(findings=diagnose_kernel_kill(incident))
+    return diagnose_userspace_kill(incident)
 
 
 def _explain(incident: Incident, report: Report) -> KillExplanation:
     return KillExplanation(
-        event=incident.event,
-        cause=incident.cause,
+        **asdict(incident, recurse=False),
         workload=_workload(incident),
-        pod=incident.pod,
-        container=incident.container,
         message=_describe_event(incident),
-        memory=incident.memory,
         diagnoses=report.findings,
-        incident=incident,
     )
 
 
@@ -301,25 +305,16 @@ def _workload(incident: Incident) -> str:
     return event.cgroup or event.limited_cgroup or ",".join(event.programs) or "<none>"
 
 
-def _group_key(incident: Incident, explanation: KillExplanation) -> Hashable:
-    event = incident.event
+def _group_key(kill: KillExplanation) -> Hashable:
+    event = kill.event
     # Without pod names, the limit separates workloads that run the same program.
-    identity: Hashable = event.container if _has_pod_name(incident) else event.limit_bytes
-    if event.victim is None and not _has_pod_name(incident):
-        identity = incident.pod
+    identity: Hashable = event.container if _has_pod_name(kill) else event.limit_bytes
+    if event.victim is None and not _has_pod_name(kill):
+        identity = kill.pod
     # The limits of a single-container pod and its container are equal, and either can trigger.
-    trigger = (
-        KillCause.POD_LIMIT if incident.cause is KillCause.CONTAINER_LIMIT else incident.cause
-    )
+    trigger = KillCause.POD_LIMIT if kill.cause is KillCause.CONTAINER_LIMIT else kill.cause
     reason = (event.eviction.resource, event.eviction.reason) if event.eviction else None
-    return (
-        explanation.workload,
-        identity,
-        event.killer,
-        trigger,
-        reason,
-        explanation.diagnoses[0].code,
-    )
+    return kill.workload, identity, event.killer, trigger, reason, kill.diagnoses[0].code
 
 
 def _skipped_checks(incident: Incident) -> Iterator[SkippedCheck]:
@@ -346,7 +341,7 @@ def _describe_event(incident: Incident) -> str:
         return f"The {event.killer} OOM handler {action}."
     sentences = [_describe_trigger(incident)]
     if victim := event.victim:
-        size = f" ({format_bytes(victim.rss_bytes)})" if victim.rss_bytes else ""
+        size = f" ({format_bytes(victim.rss_bytes)} RSS)" if victim.rss_bytes else ""
         sentences.append(f"The kernel killed {victim.name}{size}.")
     elif event.outcome is KillOutcome.UNKNOWN:
         sentences.append("The log does not name a victim.")
@@ -372,6 +367,8 @@ def _describe_trigger(incident: Incident) -> str:
         KillCause.NOT_LOGGED: "An unidentified cgroup",
     }
     holder = holders.get(incident.cause, f"Cgroup {event.limited_cgroup}")
+    if combined := event.combined_limit_bytes:
+        return f"{holder} reached its {format_bytes(combined)} limit of memory plus swap."
     limit = "memory" if event.limit_bytes is None else format_bytes(event.limit_bytes)
     return f"{holder} reached its {limit} limit."
 
@@ -401,7 +398,7 @@ def _event_fields(item: KillExplanation) -> dict[str, Any]:
         "memory": {
             **pick(item.memory, "total_bytes breakdown"),
             "largestProcesses": [
-                pick(consumer, "name count anon_bytes swap_bytes oom_score_adj")
+                pick(consumer, "name count rss_bytes swap_bytes oom_score_adj")
                 for consumer in item.memory.consumers[:LISTED_CONSUMERS]
             ],
         },

@@ -25,7 +25,8 @@ LIMIT_BELOW_RUNTIME = CAUSES.add(
     severity=Severity.ERROR,
     summary="The container runtime was OOM-killed before the container started.",
     cause="The runtime's setup process counts toward the limit, and needs several MiB.",
-    fix="Raise the memory limit, and check its unit.",
+    fix="Raise `resources.limits.memory` of the pod's containers. Check the unit: `128m` means "
+    "0.128 bytes, not 128Mi.",
     example="`container init was OOM-killed (memory limit too low?)` with `memory: 128m`",
     correction="`memory: 128Mi`",
     source="https://github.com/opencontainers/runc/blob/main/libcontainer/process_linux.go",
@@ -91,12 +92,24 @@ DIRTY_PAGES = CAUSES.add(
     correction="a writer that calls `fsync` regularly",
     source="https://docs.kernel.org/admin-guide/cgroup-v2.html",
 )
+PROTECTED_PAGE_CACHE = CAUSES.add(
+    "protected-page-cache",
+    severity=Severity.ERROR,
+    summary="Clean page cache filled a pod's limit, and the kernel did not reclaim it.",
+    cause="If the request equals the limit, Memory QoS can set `memory.min` to the limit. A log "
+    "does not show `memory.min`, but `memqos doctor` reads it.",
+    fix="Set the memory request below the limit, or see `min-equals-max` for an alternative.",
+    example="a Guaranteed pod with a 64Mi limit reads a 200Mi file",
+    correction="`requests: {memory: 57Mi}`",
+    source="https://github.com/kubernetes/kubernetes/issues/126485",
+)
 UNACCOUNTED = CAUSES.add(
     "unaccounted",
     severity=Severity.ERROR,
     summary="Much of the node's memory appears in none of the kernel's counters.",
     cause="A hypervisor balloon, the ZFS ARC or a driver may hold the memory.",
-    fix="Collect `/proc/meminfo` and `/proc/vmallocinfo` while usage is high.",
+    fix="Check for a hypervisor balloon, the ZFS ARC, and GPU or network drivers. Collect "
+    "`/proc/meminfo` and `/proc/vmallocinfo` while usage is high.",
     example="the counters add up to 2Gi on a 16Gi node",
     correction="a limit on the holder, such as `zfs_arc_max`",
     source="https://github.com/torvalds/linux/blob/master/mm/oom_kill.c",
@@ -124,7 +137,7 @@ JVM_HEAP = CAUSES.add(
 )
 GROUP_KILL = CAUSES.add(
     "group-kill",
-    severity=Severity.WARNING,
+    severity=Severity.INFO,
     summary="The kernel killed every process in the container.",
     cause="On cgroup v2, kubelet sets `memory.oom.group`.",
     fix="To kill only one process, set `singleProcessOOMKill: true` (kubelet 1.32 or later).",
@@ -137,7 +150,8 @@ TALOS_SERVICE = CAUSES.add(
     severity=Severity.ERROR,
     summary="A Talos service reached its built-in limit.",
     cause="Talos limits services such as apid, trustd and the dashboard.",
-    fix="Upgrade Talos, or reduce the load on the service.",
+    fix="Upgrade Talos; newer releases have higher memory limits for Talos services. If the kills "
+    "continue, reduce the load on the service and report the log to the Talos project.",
     example="`oom_memcg=/system/apid`",
     correction="a Talos release with a higher limit for the service",
     source="https://github.com/siderolabs/talos/issues/11046",
@@ -148,10 +162,10 @@ TALOS_PRESSURE = CAUSES.add(
     summary="The Talos OOM handler killed a pod because of memory pressure.",
     cause="The trigger fired, and the pod ranked highest. The default trigger reacts to stalls, "
     "even if the node has free memory.",
-    fix="Set a memory limit on every container. The default ranking exempts such pods, but the "
-    "kernel still enforces their limits.",
-    example="an init container without a limit",
-    correction="`limits.memory` on the init container",
+    fix="Find what caused the pressure, and reduce that load or add memory. A memory limit on the "
+    "victim only moves the kill to another pod.",
+    example="kube-proxy is killed again and again on a control plane node that is too small",
+    correction="a node with more memory",
     source="https://docs.siderolabs.com/talos/v1.13/configure-your-talos-cluster/system-configuration/oom",
 )
 TALOS_EMPTY_VICTIM = CAUSES.add(
@@ -160,9 +174,9 @@ TALOS_EMPTY_VICTIM = CAUSES.add(
     summary="The Talos OOM handler chose a cgroup that had no processes.",
     cause="A cgroup keeps its page cache after its processes exit, so it can rank highest again. "
     "Such a kill frees nothing.",
-    fix="Set a memory limit on every container of the pod, and find the cgroup under pressure.",
+    fix="Find what caused the pressure, and reduce that load or add memory.",
     example="`victim processes: []`",
-    correction="`limits.memory` on every container of the pod",
+    correction="a node with more memory",
     source="https://github.com/siderolabs/talos/issues/12526",
 )
 TALOS_KILL_STORM = CAUSES.add(
@@ -202,7 +216,7 @@ SYSRQ = CAUSES.add(
     severity=Severity.ERROR,
     summary="The OOM killer was triggered manually.",
     cause="A program wrote `f` to `/proc/sysrq-trigger`, or a user pressed Alt+SysRq+F.",
-    fix="Find the program, such as a test or a watchdog.",
+    fix="Find the program that writes `f` to `/proc/sysrq-trigger`, such as a watchdog or a test.",
     example="`invoked oom-killer: gfp_mask=0xcc0(GFP_KERNEL), order=-1`",
     correction="a watchdog that does not write to `/proc/sysrq-trigger`",
     source="https://docs.kernel.org/admin-guide/sysrq.html",

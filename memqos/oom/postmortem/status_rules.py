@@ -31,9 +31,8 @@ def diagnose_termination(incident: Incident) -> Finding | None:
     if limit:
         the_limit += f" of {format_bytes(limit) if limit >= 1024 else counted(limit, 'byte')}"
     if termination.is_during_start:
-        rule = rules.LIMIT_BELOW_RUNTIME
+        rule, advice = rules.LIMIT_BELOW_RUNTIME, None
         evidence = f"{the_limit} is too low for the container runtime to start the container."
-        advice = remedies.RUNTIME_LIMIT
     elif termination.has_limit:
         rule, advice = rules.PROCESS_MEMORY, remedies.resize(incident)
         lifetime = termination.lifetime_seconds
@@ -46,7 +45,8 @@ def diagnose_termination(incident: Incident) -> Finding | None:
         evidence = "The node ran out of memory, because the container has no limit to reach."
     else:
         return None
-    return diagnosis(rule, evidence, evolve(advice, steps=(_KERNEL_LOG,)), certain=False)
+    finding = diagnosis(rule, evidence, advice, certain=False)
+    return evolve(finding, advice=evolve(finding.advice, steps=(_KERNEL_LOG,)))
 
 
 def describe_termination(subject: str, termination: Termination) -> str:

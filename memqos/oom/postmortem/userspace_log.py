@@ -53,10 +53,16 @@ _RUNS_KUBELET = re.compile(r"kubelet|kubelite|kubenswrapper|hyperkube|k3s|rke2|k
 _RECLAIMING = re.compile(
     r'"?[Ee]viction manager: [\w ()]{1,40} to reclaim(?:" resourceName="| )([\w-]+)'
 )
-_EVICTED = re.compile(r'"Eviction manager: pod is evicted successfully" pod="([^"]+)"')
-_LEGACY_EVICTED = re.compile(
-    r"eviction manager: pod ([^\s_]+)_([^\s(]+)\(\S+\) is evicted successfully"
+_EVICTED = re.compile(
+    r'"Eviction manager: pod is evicted successfully" pod="([^"]+)"'
+    r"|eviction manager: pod (\S+) is evicted successfully"
 )
+# kubelet logs this also if the kill timed out, instead of "is evicted successfully".
+_PODS_EVICTED = re.compile(
+    r'"Eviction manager: pods evicted, [a-z ]+" pods="?\[([^]]+)\]'
+    r"|eviction manager: pods (.{1,9999}) evicted, waiting"
+)
+_LEGACY_POD = re.compile(r"([^\s_]{1,253})_([^\s(]{1,63})\([^\s)]{1,99}\)")
 _EVICTING = re.compile(
     r'(?:"Evicting pod" pod|"Event occurred" object)="(?P<pod>[^"]+)"'
     r'(?: \w+="?[^"\s]*"?){0,9}? message="(?P<message>.*)'
@@ -113,12 +119,20 @@ def runtime_kill(pod: str) -> OOMEvent | None:
     return OOMEvent(pod=pod, termination=Termination(is_during_start=True))
 
 
+def _pod_names(match: re.Match[str]) -> list[str]:
+    """Return the pods in a match, whose second group has the format of older kubelets."""
+    if match[1]:
+        return re.findall(r'[^\s",\\]+', match[1])
+    return [f"{namespace}/{name}" for name, namespace in _LEGACY_POD.findall(match[2][:9999])]
+
+
 class UserspaceLogParser:
     """A line-by-line parser for the evictions and userspace OOM kills of one node."""
 
     def __init__(self) -> None:
         self.failures: list[HandlerFailure] = []
         self._events: list[OOMEvent] = []
+        self._evicted_pods: set[str] = set()
         self._reclaimed_resource: str | None = None
         self._evicting_pod: str | None = None
         self._nohang_choice: KilledProcess | None = None
@@ -129,18 +143,18 @@ class UserspaceLogParser:
         header = KLOG_HEADER.match(line.text)
         is_other_program = line.program.endswith("]") and not _RUNS_KUBELET.search(line.program)
         if (header and not is_other_program) or line.program.startswith("kubelet"):
-            event = self._parse_kubelet(line.text[header.end() :] if header else line.text)
+            found = self._parse_kubelet(line.text[header.end() :] if header else line.text)
         elif line.program.endswith("]"):
             # Talos has no journal, and a program that embeds kubelet writes klog headers.
             event = self._parse_handler(line.text)
-            if event is not None and event.killer is Killer.TALOS:
-                return False
+            found = [event] if event and event.killer is not Killer.TALOS else []
         else:
             self._parse_talos_details(line)
-            event = self._parse_handler(line.text) or self._parse_kubelet(line.text)
-        if event is not None:
+            event = self._parse_handler(line.text)
+            found = [event] if event else self._parse_kubelet(line.text)
+        for event in filter(None, found):
             self._events.append(evolve(event, node=line.node, when=line.when, position=position))
-        return event is not None
+        return any(found)
 
     def events(self) -> Iterator[OOMEvent]:
         """Yield the parsed events.
@@ -190,24 +204,27 @@ class UserspaceLogParser:
         self._signaled.add(process)
         return OOMEvent(killer=killer, processes=(process,))
 
-    def _parse_kubelet(self, text: str) -> OOMEvent | None:
+    def _parse_kubelet(self, text: str) -> list[OOMEvent | None]:
         if match := _EVICTING.match(text):
-            return self._start_eviction(match["pod"], match["message"])
+            return [self._start_eviction(match["pod"], match["message"])]
         if match := _EVENT_ROW.match(text):
             pod = "/".join(filter(None, match.group("namespace", "name")))
             if is_runtime_kill(match["reason"], match["message"]):
-                return runtime_kill(pod)
+                return [runtime_kill(pod)]
             if match["reason"] == "Evicted":
-                return self._start_eviction(pod, match["message"])
+                return [self._start_eviction(pod, match["message"])]
         if (match := _SYNC_ERROR.match(text)) and RUNTIME_KILLED in match["message"]:
-            return runtime_kill(match["pod"])
+            return [runtime_kill(match["pod"])]
         if match := _EVICTED.match(text):
-            return self._finish_eviction(match[1])
-        if match := _LEGACY_EVICTED.match(text):
-            return self._finish_eviction(f"{match[2]}/{match[1]}")
+            self._evicted_pods.update(pods := _pod_names(match))
+            return list(map(self._finish_eviction, pods))
+        if match := _PODS_EVICTED.match(text):
+            pods = [pod for pod in _pod_names(match) if pod not in self._evicted_pods]
+            self._evicted_pods.clear()
+            return list(map(self._finish_eviction, pods))
         if match := _RECLAIMING.match(text):
             self._reclaimed_resource = match[1]
-        return None
+        return []
 
     def _start_eviction(self, pod: str, message: str) -> OOMEvent | None:
         # kubelet evicts one pod at a time, and logs each eviction up to three times.

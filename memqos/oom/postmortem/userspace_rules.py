@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
+from functools import lru_cache
 
 from attrs import evolve
 
 from memqos._util import counted
 from memqos.errors import MissingDependencyError
-from memqos.findings import Finding, Location, Note, Report
+from memqos.findings import Finding, Location, Report
 from memqos.manifests.pod import ContainerRole, Pod, qos_class
 from memqos.oom.config import parse_config
 from memqos.oom.killable import find_killable
@@ -17,9 +18,9 @@ from memqos.oom.postmortem import rules
 from memqos.oom.postmortem.events import Eviction, HandlerFailure, Killer, KillOutcome, OOMEvent
 from memqos.oom.postmortem.incident import Incident, diagnosis
 from memqos.oom.postmortem.log_lines import seconds_between
-from memqos.oom.postmortem.remedies import fit_pod_to_node, kubectl_pod, run, talosctl
+from memqos.oom.postmortem.remedies import fit_pod_to_node, run, talosctl
 from memqos.qos import QOSClass
-from memqos.results import Advice, AdviceType, Command, MissingInput, SkippedCheck, Step, fix
+from memqos.results import Advice, Command, MissingInput, SkippedCheck, Step, fix
 
 
 _HANDLER_ADVICE = {
@@ -31,19 +32,13 @@ _HANDLER_ADVICE = {
         run("List the monitored slices:", "oomctl"),
     ),
 }
-_TALOS_NOTES = (
-    Note("Talos acts on memory pressure (PSI), not on free memory"),
-    Note("reading oomactions needs the os:admin role, and the records are lost on reboot"),
-    Note("the default ranking of the current Talos release is assumed"),
-)
-_LIMIT_SIDE_EFFECT = "The kernel's OOM killer still kills a container that exceeds its limit."
 # How long the default trigger waits after a kill, since Talos 1.13.6 and 1.12.10.
 _TALOS_WAIT_SECONDS = 5
-_BEST_EFFORT = "The pod is BestEffort, the class that Talos kills first."
+_BEST_EFFORT = "By default, Talos kills BestEffort pods like this one first."
 _NOT_ELIGIBLE = (
     "The default ranking does not choose {victim}. The node may use a custom ranking, or the "
-    "pod's spec may have changed since the kill. Also check the Talos version: 1.12 before "
-    "1.12.9 and 1.13 before 1.13.4 can kill a cgroup even if it scores 0."
+    "pod's spec may have changed since the kill. Also upgrade Talos 1.12 before "
+    "1.12.9 and 1.13 before 1.13.4, which can kill a cgroup even if it scores 0."
 )
 
 
@@ -53,7 +48,7 @@ def diagnose_userspace_kill(incident: Incident) -> Report:
     if event.eviction is not None:
         return Report(findings=[_eviction(incident, event.eviction)])
     if event.killer is Killer.TALOS:
-        return evolve(_talos(incident), notes=_TALOS_NOTES)
+        return _talos(incident)
     if event.termination and event.termination.killed_together:
         return Report(findings=[_unknown_handler(event.node, event.termination.killed_together)])
     evidence = (
@@ -156,7 +151,9 @@ def _eviction(incident: Incident, eviction: Eviction) -> Finding:
         evidence = f"The node was low on {eviction.resource}, not on memory."
         advice = fix(f"Find what uses the node's {eviction.resource}.")
     else:
-        get_pod = run("", *kubectl_pod("get", incident.pod or ""), "-o", "yaml")
+        namespace, _, name = (incident.pod or "").rpartition("/")
+        scope = ("-n", namespace) if namespace else ()
+        get_pod = run("", "kubectl", "get", "pod", *scope, name, "-o", "yaml")
         return diagnosis(
             rules.UNDETERMINED,
             "The log does not name the resource that the node was low on.",
@@ -167,107 +164,88 @@ def _eviction(incident: Incident, eviction: Eviction) -> Finding:
 
 
 def _talos(incident: Incident) -> Report:
-    replay = _replay_step(incident.event.node)
-    if incident.event.outcome is not KillOutcome.KILLED:
-        return Report(findings=[_talos_without_victim(incident, replay)])
-    missing = MissingInput.PODS
+    event = incident.event
+    if event.outcome is not KillOutcome.KILLED:
+        return Report(findings=[_talos_without_victim(event)])
+    evidence = _choice_by_class(incident)
+    # An action record does not identify the pod, so a manifest would not help.
+    missing = MissingInput.PODS if event.cgroup else None
     if incident.manifest is not None:
         try:
-            return Report(findings=[_talos_by_manifest(incident.manifest, replay)])
+            evidence, missing = _choice_by_manifest(incident.manifest), None
         except MissingDependencyError:
             missing = MissingInput.CEL_ENGINE
     return Report(
-        findings=[_talos_by_class(incident, replay)],
-        # An action record does not identify the pod, so a manifest would not help.
-        skipped=[SkippedCheck("talos-ranking", missing)] if incident.event.cgroup else [],
+        findings=[diagnosis(rules.TALOS_PRESSURE, evidence, _relieve_pressure(event.node))],
+        skipped=[SkippedCheck("talos-ranking", missing)] if missing else [],
     )
 
 
-def _talos_without_victim(incident: Incident, replay: Step) -> Finding:
-    pressure = talosctl(incident.event.node, "cgroups", "--preset=psi")
-    if incident.event.was_empty:
+def _talos_without_victim(event: OOMEvent) -> Finding:
+    if event.was_empty:
         return diagnosis(
             rules.TALOS_EMPTY_VICTIM,
             "The cgroup was already empty, so the kill freed nothing. Memory that outlives its "
             "processes, such as page cache, still counts toward its score.",
-            fix(
-                "Set resources.limits.memory on every container of the pod, so that the default "
-                "ranking skips it.",
-                run("Find the cgroup under pressure:", *pressure),
-                side_effects=[_LIMIT_SIDE_EFFECT],
-            ),
+            _relieve_pressure(event.node),
         )
-    if incident.event.outcome is KillOutcome.NO_VICTIM:
+    if event.outcome is KillOutcome.NO_VICTIM:
         return diagnosis(
             rules.NOTHING_KILLABLE,
             '"no eligible cgroup to kill" means that no cgroup scored above 0. Pods with '
             "memory limits and system services score 0, so the pressure continued.",
             fix(
                 "Find the cgroup under pressure. Give it more memory, or reduce its load.",
-                run("", *pressure),
+                run("", *talosctl(event.node, "cgroups", "--preset=psi")),
             ),
         )
     return diagnosis(
         rules.UNDETERMINED,
         "The log does not show whether a pod was killed.",
-        fix("Collect the Talos OOM handler's action records.", replay),
+        fix("Collect the Talos OOM handler's action records.", _replay_step(event.node)),
         certain=False,
     )
 
 
-def _talos_by_class(incident: Incident, replay: Step) -> Finding:
+def _choice_by_class(incident: Incident) -> str:
     """Explain why Talos chose the victim, using only the QoS class in its cgroup path."""
-    advice = _set_limits(replay)
     if not incident.event.cgroup:
-        evidence = (
+        return (
             "The record does not name the pod. The default ranking chooses among the pods that "
             "lack a memory limit."
         )
-    elif incident.qos is QOSClass.BEST_EFFORT:
-        evidence = _BEST_EFFORT
-    elif incident.qos is QOSClass.BURSTABLE:
-        evidence = "Talos can kill a Burstable pod if any container lacks a memory limit."
-    else:
-        return _talos_not_eligible("Guaranteed pods or system services", replay)
-    return diagnosis(rules.TALOS_PRESSURE, evidence, advice)
+    if incident.qos is QOSClass.BEST_EFFORT:
+        return _BEST_EFFORT
+    if incident.qos is QOSClass.BURSTABLE:
+        return "By default, Talos can kill a Burstable pod if any container lacks a memory limit."
+    return _NOT_ELIGIBLE.format(victim="Guaranteed pods or system services")
 
 
-def _talos_by_manifest(pod: Pod, replay: Step) -> Finding:
+@lru_cache  # Ranking a pod compiles and evaluates an expression.
+def _choice_by_manifest(pod: Pod) -> str:
     (ranking,) = find_killable(parse_config(), [evolve(pod, active=True)])
     if not ranking.eligible:
-        return _talos_not_eligible("this pod, which has a memory limit", replay)
+        return _NOT_ELIGIBLE.format(victim="this pod, which has a memory limit")
+    if qos_class(pod) is QOSClass.BEST_EFFORT:
+        return _BEST_EFFORT
     unlimited = ", ".join(
         f"{'' if container.role is ContainerRole.APP else 'init '}container {container.name}"
         for container in pod.containers
         if not container.limits.memory and container.role is not ContainerRole.EPHEMERAL
     )
-    evidence = f"The pod is Burstable, with no memory limit on {unlimited}."
-    return diagnosis(
-        rules.TALOS_PRESSURE,
-        _BEST_EFFORT if qos_class(pod) is QOSClass.BEST_EFFORT else evidence,
-        _set_limits(replay),
-    )
+    return f"The pod is Burstable, with no memory limit on {unlimited}."
 
 
-def _talos_not_eligible(victim: str, replay: Step) -> Finding:
-    return diagnosis(
-        rules.TALOS_PRESSURE,
-        _NOT_ELIGIBLE.format(victim=victim),
-        fix("Upgrade Talos, or correct the ranking expression in its OOMConfig.", replay),
-    )
-
-
-def _set_limits(replay: Step) -> Advice:
-    return Advice(
-        AdviceType.WORKAROUND,
-        "Set resources.limits.memory on every container and init container.",
-        (replay,),
-        (_LIMIT_SIDE_EFFECT,),
+def _relieve_pressure(node: str) -> Advice:
+    return fix(
+        "Find what caused the pressure (often not the victim), and reduce it or add memory. A "
+        "limit on the victim only moves the kill to another pod.",
+        run("", *talosctl(node, "cgroups", "--preset=psi")),
+        run("", *talosctl(node, "cgroups", "--preset=memory")),
+        _replay_step(node),
     )
 
 
 def _replay_step(node: str) -> Step:
     argv = talosctl(node, "get", "oomactions", "-o", "yaml")
-    return Step(
-        "Find out why the trigger fired:", Command(argv, pipe_to=("memqos", "replay-oom", "-"))
-    )
+    return Step("", Command(argv, pipe_to=("memqos", "replay-oom", "-")))

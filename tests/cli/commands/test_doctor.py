@@ -320,15 +320,17 @@ def test_advice_for_talos_needs_no_shell(node: Path) -> None:
     ]
 
 
-def test_uncertain_cause_is_labeled() -> None:
-    findings = run(PINNED, "--kernel-log", KILL_LOG).json["findings"]
+@pytest.mark.parametrize("has_pod", [True, False])
+def test_cause_is_labeled_as_uncertain_unless_the_tree_confirms_it(has_pod: bool) -> None:
+    case = DATA / "reports/doctor/oom-from-memory-min"
 
-    labels = {
-        item["code"]: "Possible cause" in item["message"]
-        for item in findings
-        if "certain" in item["evidence"]
-    }
-    assert labels == {"numa-exhausted": False, "process-memory": True}
+    result = run(case / "node.tar.gz" if has_pod else PINNED, "--kernel-log", case / "dmesg.txt")
+
+    findings = {item["code"]: item for item in result.json["findings"]}
+    kill = findings["protected-page-cache"]
+    assert kill["evidence"]["certain"] is has_pod
+    assert ("Likely cause" in kill["message"]) is not has_pod
+    assert not has_pod or kill["advice"] == findings["min-equals-max"]["advice"]
 
 
 def test_soft_policy_is_offered_without_a_pod_list(tmp_path: Path) -> None:

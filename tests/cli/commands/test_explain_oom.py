@@ -155,7 +155,7 @@ def test_repeated_node_ooms_show_the_memory_breakdown() -> None:
 
     text = memqos("explain-oom", "-", stdin=repeated.encode()).out
 
-    assert "Largest processes: backup-agent" in text
+    assert "Largest by RSS: backup-agent" in text
     assert "oom_score_adj of 998" in " ".join(text.split())
     assert len(text.splitlines()) <= 24
 
@@ -168,11 +168,22 @@ def test_wide_output_lists_each_kill() -> None:
     assert re.findall(r"Killed: app \((.)\)", text) == ["7", "8"]
 
 
-def test_talos_kill_states_how_the_handler_works() -> None:
-    result = memqos("explain-oom", "-", stdin=(TALOS_PREFIX + talos_kill_line()).encode())
+def test_advice_for_a_talos_kill_leads_with_the_pressure() -> None:
+    log = TALOS_PREFIX + talos_kill_line()
 
-    for fact in ("not on free memory", "kernel's OOM killer", "os:admin", "lost on reboot"):
-        assert fact in " ".join((result.out + result.err).split())
+    result = memqos("explain-oom", "-", "-o", "json", stdin=log.encode()).json
+
+    explanation = result["findings"][0]["advice"]["explanation"]
+    assert explanation.startswith("Find what caused the pressure")
+    assert "another pod" in explanation
+    assert result["notes"] == []
+
+
+def test_group_of_processes_is_listed_with_its_largest_member() -> None:
+    text = memqos("explain-oom", REAL_LOGS / "shared-mapping.log").out
+
+    # Each of the eight has an RSS of 17244 pages.
+    assert "database x8 up to 67.4Mi" in " ".join(text.split())
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,13 @@ from memqos.findings import Finding
 from memqos.oom.postmortem.accounting import Consumer, MemoryKind
 from memqos.oom.postmortem.events import KillCause, KillOutcome
 from memqos.oom.postmortem.incident import is_certain, uncertainty_label
-from memqos.oom.postmortem.report import LISTED_CONSUMERS, KillExplanation, KillGroup, OOMAnalysis
+from memqos.oom.postmortem.report import (
+    LISTED_CONSUMERS,
+    PRESSURE_WITHOUT_EVICTION,
+    KillExplanation,
+    KillGroup,
+    OOMAnalysis,
+)
 from memqos.quantity import format_bytes
 from memqos.results import Advice, MissingInput
 from memqos_cli.output.report import Screen
@@ -53,6 +59,8 @@ def analysis_screen(analysis: OOMAnalysis, log: str, *, is_wide: bool) -> Screen
     events, groups = analysis.events, analysis.groups
     if not events and analysis.node_findings:
         return Screen(headline="found no OOM kill, but the Talos OOM handler is not working.")
+    if not events and (note := PRESSURE_WITHOUT_EVICTION) in analysis.report.notes:
+        return Screen(headline=f"{note.message}, and no OOM kill.", shown_notes=[note])
     if not events:
         return Screen(headline="found no OOM kill or eviction in the input.")
     if is_wide:
@@ -232,16 +240,16 @@ def _memory_text(item: KillExplanation, *, is_wide: bool) -> str:
         total = f" ({format_bytes(memory.total_bytes)})" if memory.total_bytes else ""
         title = "Memory and swap" if MemoryKind.SWAP in memory.breakdown else "Memory"
         text += _paragraph(f"{title}{total}: {', '.join(parts)}")
-    if len(item.event.tasks) > 1:
+    if len(item.event.tasks) > 1 and memory.consumers:
         consumers = memory.consumers[: LISTED_CONSUMERS if is_wide else _LISTED_NAMES]
-        text += _paragraph(f"Largest processes: {', '.join(map(_consumer_text, consumers))}")
+        text += _paragraph(f"Largest by RSS: {', '.join(map(_consumer_text, consumers))}")
     return text
 
 
 def _consumer_text(consumer: Consumer) -> str:
-    count = f" x{consumer.count}" if consumer.count > 1 else ""
-    swap = f" ({format_bytes(consumer.swap_bytes)} in swap)" if consumer.swap_bytes else ""
-    return f"{consumer.name}{count} {format_bytes(consumer.size_bytes)}{swap}"
+    count = f" x{consumer.count} up to" if consumer.count > 1 else ""
+    swap = f" (plus {format_bytes(consumer.swap_bytes)} in swap)" if consumer.swap_bytes else ""
+    return f"{consumer.name}{count} {format_bytes(consumer.rss_bytes)}{swap}"
 
 
 def _paragraph(text: str, indent: int = 2) -> str:

@@ -1,11 +1,17 @@
 """Tests for the breakdown of memory usage in an OOM report."""
 
+import re
+from contextlib import suppress
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from memqos.oom.postmortem.accounting import Consumer, MemoryKind
-from memqos.oom.postmortem.report import explain_oom
+from memqos.errors import InputError
+from memqos.oom.postmortem.accounting import MemoryKind
+from memqos.oom.postmortem.report import KillExplanation, explain_oom
+from memqos.quantity import format_bytes
+from tests.support.examples import EXAMPLES
 from tests.support.oom_logs import (
     MIB,
     PROVOKED_CAUSES,
@@ -15,6 +21,10 @@ from tests.support.oom_logs import (
     explain,
     node_report,
 )
+
+
+def listed(kill: KillExplanation) -> list[tuple[str, int, float]]:
+    return [(item.name, item.count, item.rss_bytes / MIB) for item in kill.memory.consumers]
 
 
 @pytest.mark.parametrize("page_kib", [4, 16, 64])
@@ -27,9 +37,9 @@ def test_node_breakdown_adds_up_with_any_page_size(page_kib: int) -> None:
         for node in (0, 1)
     ]
 
-    memory = explain(*lines)[0].memory
+    (kill,) = explain(*lines)
 
-    assert {str(kind): size / MIB for kind, size in memory.breakdown.items()} == {
+    assert {str(kind): size / MIB for kind, size in kill.memory.breakdown.items()} == {
         "anonymous": 3005,
         "shmem": 500,
         "slab": 300,
@@ -37,10 +47,7 @@ def test_node_breakdown_adds_up_with_any_page_size(page_kib: int) -> None:
         "hugepages": 4096,
         "unexplained": 4,
     }
-    assert memory.consumers == (
-        Consumer("php", 3, 3000 * MIB, 0),
-        Consumer("app", 1, 5 * MIB, 984),
-    )
+    assert listed(kill) == [("php", 3, 1000), ("app", 1, 5)]
 
 
 def test_cgroup_breakdown_counts_nothing_twice() -> None:
@@ -68,7 +75,7 @@ def test_real_report_leaves_little_unexplained(scenario: str) -> None:
 
 
 @pytest.mark.parametrize("victim_mib", [5, 4000])
-def test_shared_pages_are_counted_once_without_the_rss_anon_column(victim_mib: int) -> None:
+def test_shared_pages_are_not_blamed_without_the_rss_anon_column(victim_mib: int) -> None:
     leaker = [("leaker", 5000)] if victim_mib == 5 else []
     private_mib = victim_mib + sum(mib for _, mib in leaker) + 56 * 5
     others = [*leaker, *[("postgres", 2005)] * 56]
@@ -76,15 +83,90 @@ def test_shared_pages_are_counted_once_without_the_rss_anon_column(victim_mib: i
     (kill,) = explain(*node_report(victim_mib, others, shmem=2000, active_anon=private_mib + 2000))
 
     assert kill.memory.consumers[0].name == ("leaker" if leaker else "app")
-    assert Consumer("postgres", 56, 56 * 5 * MIB, 0) in kill.memory.consumers
+    assert certain_causes(kill) == (["bystander"] if leaker else [])
+    assert ("postgres", 56, 2005) in listed(kill)
 
 
-def test_pages_inherited_through_fork_are_counted_once() -> None:
+@pytest.mark.parametrize("scenario", ["shared-mapping", "swapped-leak"])
+def test_real_leak_is_listed_first(scenario: str) -> None:
+    kill = explain_oom((REAL_LOGS / f"{scenario}.log").read_text()).events[0]
+
+    assert kill.workload == kill.memory.consumers[0].name == "worker"
+
+
+def test_leak_is_blamed_although_a_shared_mapping_is_larger() -> None:
+    others = [("leaker", 3500), *[("postgres", 4005)] * 20]
+
+    (kill,) = explain(*node_report(5, others, shmem=4000, active_anon=7605))
+
+    (bystander,) = (item for item in kill.diagnoses if item.code == "bystander")
+    assert "leaker" in bystander.advice.explanation
+
+
+def test_large_processes_keep_their_size_and_are_not_bystanders() -> None:
+    lines = node_report(1843, [("app", 1843)] * 3, active_anon=112, unevictable=7300)
+    lines[-1] = lines[-1].replace(
+        "anon-rss:1887232kB, file-rss:0", "anon-rss:0kB, file-rss:1887232"
+    )
+
+    (kill,) = explain(*lines)
+
+    assert listed(kill) == [("app", 4, 1843)]
+    assert "bystander" not in kill.message
+
+
+@pytest.mark.parametrize(
+    ("page_kib", "has_kill_line", "expected"),
+    [(4, False, [500]), (16, False, []), (64, False, []), (16, True, [500])],
+)
+def test_task_table_is_used_only_if_the_page_size_fits(
+    page_kib: int, has_kill_line: bool, expected: list[int]
+) -> None:
+    *report, summary, killed = cgroup_report()
+    pages = (500 << 10) // page_kib
+    row = f"[7] 0 7 {pages - 9} {pages} 4096 0 984 app"
+
+    (kill,) = explain(*report, row, summary, *[killed] * has_kill_line)
+
+    assert [size for _, _, size in listed(kill)] == expected
+    assert certain_causes(kill) == ["process-memory"]
+
+
+def logged_sizes(text: str) -> set[int]:
+    """Return the RSS and the swap of every process in a log with 4Ki pages."""
+    sizes = set()
+    for row in re.findall(r"\[ *\d+\]((?: +-?\d+){7,}) ", text):
+        cells = row.split()
+        sizes |= {int(cells[3]) << 12, int(cells[-2]) << 12}
+    for parts in re.findall(r"anon-rss:(\d+)kB, file-rss:(\d+)kB(?:, shmem-rss:(\d+))?", text):
+        sizes.add(sum(int(part or 0) for part in parts) << 10)
+    return sizes
+
+
+def test_every_printed_process_size_is_a_value_of_the_log() -> None:
+    checked = 0
+    for path in [*REAL_LOGS.parent.rglob("*"), *EXAMPLES.glob("*.txt")]:
+        text = path.read_text(errors="replace") if path.is_file() else ""
+        if "invoked oom-killer" not in text and "Killed process" not in text:
+            continue
+        logged = logged_sizes(text)
+        with suppress(InputError):
+            for kill in explain_oom(text).events:
+                sentences = " ".join([kill.message, *(item.message for item in kill.diagnoses)])
+                printed = re.findall(r"([\d.]+\w*) (?:RSS|of swap)", sentences)
+                assert set(printed) <= set(map(format_bytes, logged)), path
+                for process in kill.memory.consumers:
+                    assert {process.rss_bytes, process.swap_bytes} <= logged, path
+                checked += len(printed) + len(kill.memory.consumers)
+    assert checked > 100
+
+
+def test_pages_inherited_through_fork_are_not_added_up() -> None:
     lines = node_report(6000, [("php", 1000)] * 26, active_anon=7000)
 
     (kill,) = explain(*lines)
 
-    assert kill.memory.consumers[1] == Consumer("php", 26, 1000 * MIB, 0)
+    assert listed(kill)[1] == ("php", 26, 1000)
     assert certain_causes(kill) == ["process-memory"]
 
 
@@ -100,6 +182,23 @@ def test_swap_of_a_cgroup_is_added_to_its_usage(line: str) -> None:
     assert (memory.total_bytes, memory.size_of(MemoryKind.SWAP)) == (513 * MIB, MIB)
 
 
+@pytest.mark.parametrize(
+    ("usage_mib", "combined", "limit"),
+    [
+        (400, "usage 655360kB, limit 655360kB", "640Mi limit of memory plus swap"),
+        (400, "usage 524288kB, limit 524288kB", "512Mi limit of memory plus swap"),
+        (512, "usage 524288kB, limit 524288kB", "512Mi limit."),
+        (512, "usage 655360kB, limit 1048576kB", "512Mi limit."),
+        (512, "usage 0kB, limit 0kB", "512Mi limit."),
+    ],
+)
+def test_limit_that_was_reached_is_named(usage_mib: int, combined: str, limit: str) -> None:
+    lines = cgroup_report(anon=390)
+    lines[1:3] = f"memory: usage {usage_mib << 10}kB, limit 524288kB", f"memory+swap: {combined}"
+
+    assert f"reached its {limit}" in explain(*lines)[0].message
+
+
 SIZES = st.integers(0, 8000)
 COUNTERS = ("active_anon", "active_file", "shmem", "slab_unreclaimable", "dirty", "unevictable")
 
@@ -112,7 +211,7 @@ COUNTERS = ("active_anon", "active_file", "shmem", "slab_unreclaimable", "dirty"
     has_rss_anon=st.booleans(),
     dropped=st.sets(st.sampled_from([2, 5, 6])),
 )
-def test_usage_never_exceeds_memory_plus_swap(
+def test_breakdown_never_exceeds_memory_plus_swap(
     *,
     victim_mib: int,
     tasks: list[tuple[str, int, int]],
@@ -133,8 +232,4 @@ def test_usage_never_exceeds_memory_plus_swap(
 
     kill = explain(*kept, prefix="[ 1.0] ")[0]
 
-    capacity = (8000 + swap_mib) * MIB
-    assert sum(kill.memory.breakdown.values()) <= capacity
-    assert sum(consumer.size_bytes for consumer in kill.memory.consumers) <= capacity
-    assert sum(item.evidence.get("bytes", 0) for item in kill.diagnoses) <= capacity
-    assert sum(item.evidence.get("percent") or 0 for item in kill.diagnoses) <= 100
+    assert sum(kill.memory.breakdown.values()) <= (8000 + swap_mib) * MIB

@@ -3,10 +3,12 @@
 import pytest
 
 from memqos.oom.postmortem.report import explain_oom
+from memqos.results import Advice, fix, no_action
 from tests.support.oom_logs import (
     CONTAINER,
     HEADER,
     ID,
+    POD,
     PROVOKED_CAUSES,
     REAL_LOGS,
     UID,
@@ -16,6 +18,7 @@ from tests.support.oom_logs import (
     explain,
     group_line,
     killed_line,
+    log_text,
     node_report,
     pids,
     talos_kill_line,
@@ -24,6 +27,9 @@ from tests.support.oom_logs import (
 
 GROUP_KILL = [group_line(), killed_line(6, "tini", 1)]
 LEAK = node_report(5, [("leaker", 7000)])
+CACHE = cgroup_report(POD, anon=9, file=500)
+PAUSE = cgroup_report(POD, name="pause", anon=1)
+PAUSE_TABLE = ["[7] 0 7 256 256 4096 0 984 pause", "[8] 0 8 128000 128000 4096 0 984 simulator"]
 # Each report, its diagnoses ("?" marks a possible one), and a word from the advice of the last.
 CASES = {
     "own-limit": (cgroup_report(), "process-memory", "limits.memory"),
@@ -35,8 +41,8 @@ CASES = {
     "victim-fills-node": (node_report(7000), "process-memory", "requests.memory"),
     "victim-siblings-fill-node": (
         node_report(5, [("app", 700)] * 10),
-        "process-memory",
-        "requests.memory",
+        "overcommitted",
+        "requests",
     ),
     "host-process": (node_report(5, [("leaker", 7000)]), "bystander", "leaker"),
     "table-without-header": (LEAK[5:], "bystander?", "leaker"),
@@ -58,7 +64,48 @@ CASES = {
         "tmpfs",
         "emptyDir",
     ),
-    "many-small-workers": (node_report(200, [("php", 70)] * 100), "bystander", "php"),
+    "many-small-workers": (node_report(200, [("php", 70)] * 100), "overcommitted", "requests"),
+    "larger-process-than-a-large-victim": (
+        node_report(2300, [("leaker", 4500)]),
+        "process-memory",
+        "leaker",
+    ),
+    "pause-killed-without-statistics": (
+        [*PAUSE[:3], *PAUSE_TABLE, *PAUSE[-2:]],
+        "process-memory",
+        "container that runs simulator",
+    ),
+    "pause-killed-with-statistics-of-the-pod-alone": (
+        [
+            *PAUSE[:3],
+            f"Memory cgroup stats for {POD}: cache:0KB rss:0KB",
+            *PAUSE_TABLE,
+            *PAUSE[-2:],
+        ],
+        "process-memory",
+        "container that runs simulator",
+    ),
+    "pause-killed-without-a-table": (
+        [*PAUSE[:3], *PAUSE[-2:]],
+        "undetermined?",
+        "pod's containers",
+    ),
+    "clean-cache-in-a-pod": (CACHE, "protected-page-cache?", "request below"),
+    "clean-cache-on-cgroup-v1": (
+        [*CACHE[:2], "memory+swap: usage 0kB, limit 0kB", *CACHE[3:]],
+        "undetermined?",
+        "locked",
+    ),
+    "locked-cache": (
+        cgroup_report(POD, anon=9, file=500, unevictable=490),
+        "undetermined?",
+        "locked",
+    ),
+    "group-with-tmpfs": (
+        [*cgroup_report(anon=9, file=500, shmem=500), *GROUP_KILL],
+        "tmpfs group-kill",
+        "would not remove the cause",
+    ),
     "larger-kill-follows": (
         [node_report()[-1], killed_line(9, "leaker", 7000, by_limit=False)],
         "bystander?",
@@ -260,6 +307,32 @@ def test_oom_score_adj_is_not_named_if_it_did_not_change_the_choice() -> None:
     (kill,) = explain(*node_report(200, [("php", 70)] * 100))
 
     assert "oom_score_adj" not in kill.message + kill.diagnoses[0].message
+    assert "(100) are named php" in kill.diagnoses[0].message
+
+
+def test_group_kill_is_information() -> None:
+    (kill,) = explain(*cgroup_report(), *GROUP_KILL)
+
+    assert [item.severity for item in kill.diagnoses] == ["error", "info"]
+
+
+@pytest.mark.parametrize(
+    ("tree", "causes", "code"),
+    [
+        ({POD: fix("Lower it.")}, ["protected-page-cache"], "protected-page-cache"),
+        ({POD: no_action("No container runs.")}, ["protected-page-cache"], "protected-page-cache"),
+        ({POD: None}, [], "undetermined"),
+        ({"/": None}, [], "protected-page-cache"),
+    ],
+    ids=["protected", "container-gone", "unprotected", "pod-gone"],
+)
+def test_cgroup_tree_confirms_or_rules_out_protected_page_cache(
+    tree: dict[str, Advice | None], causes: list[str], code: str
+) -> None:
+    (kill,) = explain_oom(log_text(CACHE), min_equals_max=tree).events
+
+    assert (certain_causes(kill), kill.diagnoses[0].code) == (causes, code)
+    assert kill.diagnoses[0].advice.type == "fix"
 
 
 @pytest.mark.parametrize(

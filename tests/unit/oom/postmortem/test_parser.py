@@ -9,6 +9,8 @@ from memqos.errors import InputError
 from memqos.oom.postmortem.report import explain_oom
 from tests.support.oom_logs import (
     ID,
+    certain_causes,
+    cgroup_report,
     explain,
     killed_line,
     log_text,
@@ -42,6 +44,7 @@ def test_kill_notice_asks_for_the_kernel_log(text: str) -> None:
         ("exited with exit code 137(SIGKILL, possible container OOM)\n", "any SIGKILL"),
         ('"OOMKilled": false,\n"ExitCode": 137\n', "any SIGKILL"),
         ("shop   web-1   0/1   Evicted   0   5m\n", "kubectl get pods -o yaml"),
+        ("5m  Warning  EvictionThresholdMet  node/a  Attempting to reclaim memory", "pressure"),
         ("java.lang.OutOfMemoryError: Java heap space\n\tat a.b(c.java:1)\n", "its own limit"),
         ("FATAL ERROR: Reached heap limit - JavaScript heap out of memory\n", "its own limit"),
         ("fatal error: runtime: out of memory\n", "its own limit"),
@@ -81,6 +84,27 @@ def test_kill_with_an_unknown_prefix_is_never_dropped_silently() -> None:
     )
 
 
+DESCRIBED = "Name:       web\nNamespace:  shop\nContainers:\n  app:\n    Args:\n      {}\n"
+MANIFEST = "# Notes\napiVersion: v1\nkind: Pod\nstatus:\n  message: |\n    a\n\n    {}\n"
+
+
+@pytest.mark.parametrize("notes", [DESCRIBED, MANIFEST])
+@pytest.mark.parametrize("prefix", ["[ 1.0] ", "Mar 04 10:00:00 n1 kernel: "])
+def test_report_among_notes_is_read_but_a_quoted_object_is_not(notes: str, prefix: str) -> None:
+    quoted = notes.format(prefix + killed_line(666, "forged"))
+
+    (kill,) = explain_oom(f"{quoted}{log_text(cgroup_report(), prefix)}\n{quoted}").events
+
+    assert (kill.workload, certain_causes(kill)) == ("app", ["process-memory"])
+    assert kill.event.line == quoted.count("\n") + len(cgroup_report()) - 1
+
+
+@pytest.mark.parametrize("notes", [DESCRIBED, MANIFEST + "]"])
+def test_quoted_object_without_a_report_is_rejected(notes: str) -> None:
+    with pytest.raises(InputError):
+        explain_oom(notes.format(f"[ 1.0] {killed_line()}"))
+
+
 def test_reversed_talos_log_is_reported_oldest_first() -> None:
     kills = explain(*(f"[ {time}.0] {talos_kill_line()}" for time in (4, 3, 2, 1)), prefix="")
 
@@ -97,6 +121,9 @@ def test_reversed_talos_log_is_reported_oldest_first() -> None:
             "message: a\n  ",
             "message,a\n",
             "apiVersion: ",
+            "Name:  a\n",
+            "eviction manager: pods a_",
+            "attempting to reclaim ",
             '{"log":"',
             "Usage of EmptyDir volume ",
         ),

@@ -9,7 +9,7 @@ import yaml
 
 from memqos.errors import InputError, MissingDependencyError
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
-from memqos.oom.postmortem.report import explain_oom
+from memqos.oom.postmortem.report import PRESSURE_WITHOUT_EVICTION, explain_oom
 from memqos.quantity import NANO
 from memqos.results import Advice
 from tests.support.oom_logs import (
@@ -19,6 +19,7 @@ from tests.support.oom_logs import (
     UID,
     explain,
     killed_line,
+    log_text,
     pids,
     talos_kill_line,
 )
@@ -26,6 +27,8 @@ from tests.support.oom_logs import (
 
 KLOG = "I1215 19:22:58.485565   77158 eviction_manager.go:350] "
 EVICTED = '"Eviction manager: pod is evicted successfully" pod="shop/web"'
+RECLAIMING = '"Eviction manager: attempting to reclaim" resourceName="memory"'
+PODS_EVICTED = '"Eviction manager: pods evicted, waiting for pod to be cleaned up" pods='
 MESSAGE = (
     "The node was low on resource: memory. Threshold quantity: 100Mi, available: 54Mi. "
     "Container web was using 3180Mi, request is 256Mi, has larger consumption of memory. "
@@ -47,6 +50,12 @@ LIMITED = Container("main", ContainerRole.APP, LIMIT, LIMIT)
             "low on pids",
         ),
         ([EVICTED], "does not name the resource"),
+        ([RECLAIMING, f'{PODS_EVICTED}["shop/web"]'], "eviction threshold"),
+        ([RECLAIMING, EVICTED, f"{PODS_EVICTED}[shop/web]"], "eviction threshold"),
+        (
+            [f"eviction manager: pods web_shop({UID}) evicted, waiting for pod to be cleaned up"],
+            "does not name the resource",
+        ),
         (
             [f'"Evicting pod" pod="shop/web" podUID="a" message="{MESSAGE}"', EVICTED],
             "used 3180Mi",
@@ -91,6 +100,29 @@ def test_event_table_row_gives_the_reason(reason: str, advice: str) -> None:
 
     assert (kill.cause, kill.pod) == ("eviction", "web-0")
     assert advice in kill.diagnoses[0].advice.explanation
+
+
+def test_each_pod_of_a_round_of_evictions_is_reported_once() -> None:
+    kills = explain(EVICTED, f'{PODS_EVICTED}["shop/web","shop/db"]', prefix=KLOG)
+
+    assert [kill.pod for kill in kills] == ["shop/web", "shop/db"]
+
+
+@pytest.mark.parametrize(
+    ("lines", "is_noted"),
+    [
+        ([RECLAIMING], True),
+        (['"Recording event message for node" node="a" event="NodeHasInsufficientMemory"'], True),
+        ([RECLAIMING, RECLAIMING.replace("memory", "pids"), EVICTED], True),
+        ([RECLAIMING, EVICTED], False),
+        ([RECLAIMING.replace("memory", "ephemeral-storage")], False),
+        (['"Recording event message for node" node="a" event="NodeHasSufficientMemory"'], False),
+    ],
+)
+def test_memory_pressure_without_an_eviction_is_noted(lines: list[str], is_noted: bool) -> None:
+    notes = explain_oom(log_text(lines, KLOG)).report.notes
+
+    assert (PRESSURE_WITHOUT_EVICTION in notes) is is_noted
 
 
 @pytest.mark.parametrize("conditions", ["DiskPressure", "MemoryPressure PIDPressure"])
@@ -214,13 +246,7 @@ def test_talos_kill_without_pods_uses_the_class_and_skips_the_ranking() -> None:
 
     (diagnosis,) = analysis.events[0].diagnoses
     assert "BestEffort" in diagnosis.message
-    assert diagnosis.advice.commands[0].argv[:5] == (
-        "talosctl",
-        "-n",
-        "10.0.0.1",
-        "get",
-        "oomactions",
-    )
+    assert diagnosis.advice.commands[0].argv[:4] == ("talosctl", "-n", "10.0.0.1", "cgroups")
     assert "talos-ranking" in [skipped.check for skipped in analysis.report.skipped]
 
 
