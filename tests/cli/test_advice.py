@@ -71,11 +71,20 @@ def node_commands(directory: Path) -> Iterator[tuple[tuple[str, ...], bytes]]:
         yield ("measure-events", "before.tar.gz", "after.tar.gz"), b""
 
 
+def advice_holders(value: Any) -> Iterator[Any]:
+    """Yield every object in a JSON value that has advice, at any depth."""
+    if isinstance(value, dict):
+        if value.get("advice"):
+            yield value
+        value = list(value.values())
+    for item in value if isinstance(value, list) else ():
+        yield from advice_holders(item)
+
+
 def findings_of(*arguments: str | Path, stdin: bytes = b"") -> list[Any]:
-    """Return a command's findings. There are none if it does not accept the input."""
+    """Return a command's findings and other advice. There are none if it rejects the input."""
     output = memqos(*arguments, "-o", "json", stdin=stdin).out
-    findings: list[Any] = json.loads(output).get("findings", []) if output[:1] == "{" else []
-    return findings
+    return list(advice_holders(json.loads(output))) if output else []
 
 
 def check_steps(finding: Any, *, is_rollback: bool) -> set[str]:

@@ -305,7 +305,9 @@ def audit_cgroups(
         audit = audit_with(reading, settings)
         if not rollback:
             audit = _match_version(audit, partial(audit_with, reading))
-        elif (settings.protects or settings.throttles) and not _has_stale_values(audit):
+        elif (settings.protects or settings.throttles) and not _may_have_stale_values(
+            audit.report
+        ):
             audit = audit_with(reading, settings, is_preview=True)
         return evolve(audit, effective=effective_protection(reading, node.page_size, reclaim_root))
 
@@ -368,8 +370,11 @@ def _match_version(assumed: Audit, audit_with: Callable[[MemoryQOSConfig], Audit
     return evolve(audit, report=report + audit.report)
 
 
-def _has_stale_values(audit: Audit) -> bool:
-    return any(item.rule in rules.STALE for item in expand_findings(audit.report.findings))
+def _may_have_stale_values(report: Report) -> bool:
+    return _VERSION_DEPENDENT in report.skipped or any(
+        item.rule in rules.STALE or item.prevents_startup
+        for item in expand_findings(report.findings)
+    )
 
 
 def _ineffective(audit: Audit) -> set[tuple[str | None, str | None]]:

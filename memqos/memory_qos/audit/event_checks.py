@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from attrs import frozen
 
 from memqos._util import counted
-from memqos.cgroup.paths import is_below, parent_of
+from memqos.cgroup.paths import find_pod, is_below, parent_of
 from memqos.cgroup.values import MAX
 from memqos.findings import Finding, Rule, Severity, merge_findings
 from memqos.memory_qos import rules
@@ -377,19 +377,29 @@ def _check_pressure(cgroup: _Cgroup) -> Iterator[Finding]:
 
 
 def _stop_throttling(cgroup: _Cgroup) -> Advice:
-    return stop_throttling(cgroup.path, in_pod=cgroup.in_pod)
+    return stop_throttling(cgroup.path, in_kubepods=cgroup.in_pod)
 
 
-def stop_throttling(path: str, *, in_pod: bool) -> Advice:
-    """Advise raising or removing the memory.high of a cgroup that was seen throttled."""
-    if not in_pod:
+def stop_throttling(path: str, *, in_kubepods: bool) -> Advice:
+    """Advise raising or removing the memory.high of a cgroup that was seen throttled.
+
+    If the tree starts below the node's root, a pod is not `in_kubepods`. Its path on the node is
+    then unknown, so there is no command.
+    """
+    pod = find_pod(path)
+    # crun runs a container in a child cgroup. Any other child belongs to the workload itself.
+    is_nested = pod is not None and pod.child.partition("/")[2] not in ("", "container")
+    if is_nested or not (pod or in_kubepods):
         return fix("Reduce memory usage, or raise memory.high (MemoryHigh= for a systemd unit).")
+    setting = "Raise the memory limit or memoryThrottlingFactor."
+    if not in_kubepods:
+        return fix(setting)
     effect = (
         "The container can then reach its limit and be OOM-killed. The command's effect ends when "
         "the container restarts."
     )
     return workaround(
-        "Raise the memory limit or memoryThrottlingFactor. To stop the throttling now:",
+        f"{setting} To stop the throttling now:",
         reset_file(path, "memory.high"),
         side_effects=[effect],
     )

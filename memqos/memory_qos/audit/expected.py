@@ -12,6 +12,8 @@ from memqos.cgroup import CgroupFiles, CgroupTree
 from memqos.cgroup.paths import parent_of
 from memqos.cgroup.values import MAX, parse_size
 from memqos.manifests.pod import Container, ContainerRole, Pod
+from memqos.memory_qos.calculator import request_protection
+from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.hierarchy import PARTITION, Identity, stray_containers
 from memqos.memory_qos.model import (
     BESTEFFORT,
@@ -26,7 +28,7 @@ from memqos.memory_qos.model import (
 from memqos.memory_qos.paths import reserved_path
 from memqos.memory_qos.plan.values import plan_files
 from memqos.memory_qos.protection import CgroupMemory, EffectiveProtection, protect
-from memqos.qos import GATED_POLICIES, Policy
+from memqos.qos import QOSClass
 
 
 PROTECTION = ("memory.min", "memory.low")
@@ -48,6 +50,7 @@ class AuditedCgroup:
         unchecked: The files whose expected value is unknown.
         pod: ``Kind/namespace/name``, if the cgroup belongs to a planned pod.
         container: The container's name, if the cgroup is a planned container.
+        qos: The QoS class that the path shows, or None outside a pod.
     """
 
     path: str
@@ -59,6 +62,7 @@ class AuditedCgroup:
     unchecked: Collection[str] = ()
     pod: str | None = None
     container: str | None = None
+    qos: QOSClass | None = None
 
     @property
     def parent(self) -> str:
@@ -66,12 +70,29 @@ class AuditedCgroup:
         return parent_of(self.path)
 
     def is_stale(self, file: str) -> bool:
-        """Return whether a file has a leftover value instead of the kernel's default."""
+        """Return whether a file has a value, although the kernel's default is expected."""
         if self.desired is None or file in self.unchecked:
             return False
         default = KERNEL_DEFAULTS[file]
         expects_default = self.desired.get(file, default) == default
         return expects_default and self.sizes[file] != parse_size(default)
+
+    def is_leftover(self, file: str, config: MemoryQOSConfig) -> bool:
+        """Return whether the configuration alone shows that a value is stale."""
+        return self.is_stale(file) and file in self.unused_files(config)
+
+    def unused_files(self, config: MemoryQOSConfig) -> set[str]:
+        """Return the Memory QoS files that get no value here, whatever the pods request."""
+        if self.role in (SYSTEM_RESERVED, KUBE_RESERVED):
+            return {"memory.min"}  # unless the reservation is enforced
+        unused = set(PROTECTION) if self.role else set()
+        if config.protects:
+            only = QOSClass.BURSTABLE if self.role == BURSTABLE else self.qos
+            for qos in [only] if only else QOSClass:
+                unused -= request_protection(1, config.policy, qos, config.minor_version).keys()
+        if self.kind in ("pod", "container") and not config.throttles:
+            unused.add("memory.high")
+        return unused
 
     @property
     def kind(self) -> str:
@@ -238,9 +259,11 @@ def expect_plan(
         if identity.container_id is not None:
             role = containers.get(identity.container_id, "") if identity.role else ""
         if identity.uid and identity.uid not in listed:
-            audited.append(_expect_disabled(item, identity.role, resets, plan))
+            audited.append(_expect_disabled(item, identity, resets, plan))
         elif item.path != "/":
-            audited.append(_parse_cgroup(item, role, planned.get(role), plan))
+            audited.append(
+                _parse_cgroup(item, evolve(identity, role=role), planned.get(role), plan)
+            )
     if plan.config.kubelet.cgroups_per_qos:
         # A pod without running containers may not have a cgroup yet.
         present = {cgroup.role for cgroup in audited}
@@ -282,7 +305,7 @@ def expect_config(
     kubelet = plan.config.kubelet
     ends_protection = rollback and not plan.config.protects
     reserved = {
-        f"/{reserved_path(cgroup, plan.driver)}": role
+        f"/{reserved_path(cgroup, plan.driver)}": Identity(role)
         for role, cgroup in (
             (SYSTEM_RESERVED, kubelet.system_reserved_cgroup),
             (KUBE_RESERVED, kubelet.kube_reserved_cgroup),
@@ -291,7 +314,7 @@ def expect_config(
     }
     resets = _files_by_kind(plan)
     cgroups = [
-        _expect_disabled(item, reserved.get(item.path, identities[item.path].role), resets, plan)
+        _expect_disabled(item, reserved.get(item.path, identities[item.path]), resets, plan)
         for item in tree.cgroups
         if item.path != "/"
     ]
@@ -307,27 +330,23 @@ def _files_by_kind(plan: Plan) -> Mapping[str, Mapping[str, str]]:
 
 
 def _expect_disabled(
-    item: CgroupFiles, role: str, files_by_kind: Mapping[str, Mapping[str, str]], plan: Plan
+    item: CgroupFiles,
+    identity: Identity,
+    files_by_kind: Mapping[str, Mapping[str, str]],
+    plan: Plan,
 ) -> AuditedCgroup:
     """Set the expected value of unused Memory QoS files to the kernel's default.
 
-    A protection or throttling file is unused if kubelet does not use it under this configuration.
     All other files are left unchecked.
     """
-    cgroup = _parse_cgroup(item, role, None, plan)
+    cgroup = _parse_cgroup(item, identity, None, plan)
     written = files_by_kind.get(cgroup.kind, {})
-    disabled: set[str] = set()
-    if role in (SYSTEM_RESERVED, KUBE_RESERVED):
-        disabled = {"memory.min"} - written.keys()
-    elif role and not plan.config.protects:
-        disabled = set(PROTECTION)
-    elif role and plan.config.policy in GATED_POLICIES:
-        disabled = {"memory.low" if plan.config.policy is Policy.HARD else "memory.min"}
-        if cgroup.kind == "container":
-            written = {}  # kubelet does not zero the other file of a container with a request.
-    if cgroup.kind in ("pod", "container") and not plan.config.throttles:
-        disabled.add("memory.high")
-    disabled &= item.files.keys()
+    disabled = cgroup.unused_files(plan.config) & item.files.keys()
+    if cgroup.role in (SYSTEM_RESERVED, KUBE_RESERVED):
+        disabled -= written.keys()
+    elif cgroup.kind == "container" and plan.config.protects:
+        # kubelet does not zero the other file of a container with a request.
+        written = {file: value for file, value in written.items() if file not in PROTECTION}
     if not disabled:
         return cgroup
     desired = {file: value for file, value in written.items() if file in disabled}
@@ -361,18 +380,18 @@ def expect_nothing(
     This is used when the kubelet configuration is unknown.
     """
     return [
-        _parse_cgroup(item, identities[item.path].role, None, plan)
+        _parse_cgroup(item, identities[item.path], None, plan)
         for item in tree.cgroups
         if item.path != "/"
     ]
 
 
 def _parse_cgroup(
-    item: CgroupFiles, role: str, planned: PlannedCgroup | None, plan: Plan
+    item: CgroupFiles, identity: Identity, planned: PlannedCgroup | None, plan: Plan
 ) -> AuditedCgroup:
     return AuditedCgroup(
         path=item.path,
-        role=role,
+        role=identity.role,
         desired=None if planned is None else planned.files,
         actual={name: text.strip() for name, text in item.files.items()},
         sizes={
@@ -380,9 +399,10 @@ def _parse_cgroup(
             for file, default in _DEFAULT_SIZES.items()
         },
         usage=item.value("memory.current", parse_size),
-        unchecked=() if planned is None else _unchecked_files(role, planned.files, plan),
+        unchecked=() if planned is None else _unchecked_files(identity.role, planned.files, plan),
         pod=None if planned is None else planned.pod,
         container=None if planned is None else planned.container,
+        qos=identity.qos,
     )
 
 

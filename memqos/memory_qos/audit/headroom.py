@@ -157,13 +157,9 @@ def _check_eviction(
 
 def _free_memory(used: int, node: AuditedNode) -> Advice:
     """Advise moving pods only if they hold most of the `used` bytes."""
-    kubepods = {item.path: item.usage for item in node.cgroups if item.role == KUBEPODS}
-    sizes = [
-        kubepods[item.path] if (size := _working_set(item)) is None else size
-        for item in node.tree.cgroups
-        if item.path in kubepods
-    ]
-    if None in sizes:
+    kubepods = {item.path for item in node.cgroups if item.role == KUBEPODS}
+    sizes = [_working_set(item) for item in node.tree.cgroups if item.path in kubepods]
+    if not sizes or None in sizes:
         return fix("Find out whether pods or the node's daemons use the memory.")
     pods = sum(filter(None, sizes))
     if pods > used / 2:
@@ -171,10 +167,13 @@ def _free_memory(used: int, node: AuditedNode) -> Advice:
             "Move pods to other nodes, or give the largest pods requests and limits that match "
             "their usage."
         )
-    return fix(
+    explanation = (
         f"Find what uses the memory outside kubepods. The pods use only {format_bytes(pods)} of "
         f"the {format_bytes(used)} in use."
     )
+    if daemons := _daemons(node):
+        explanation += f" Largest daemons: {_list_largest(daemons, node.tree)}."
+    return fix(explanation)
 
 
 class _Candidate(NamedTuple):
@@ -229,15 +228,16 @@ def _daemons(node: AuditedNode) -> dict[str, int] | None:
     return sizes or None
 
 
-def _services(daemons: dict[str, int], tree: CgroupTree) -> dict[str, int]:
-    """Replace each systemd slice with the units in it, if their working sets are known."""
+def _list_largest(daemons: dict[str, int], tree: CgroupTree) -> str:
+    """List the largest daemons. The units in a systemd slice replace it, if they were measured."""
     sizes, slices = dict(daemons), set()
     for cgroup in tree.cgroups:
         parent = parent_of(cgroup.path)
         if parent in sizes and parent.endswith(".slice") and (size := _working_set(cgroup)):
             sizes[cgroup.path] = size
             slices.add(parent)
-    return {path: size for path, size in sizes.items() if path not in slices}
+    largest = sorted((path for path in sizes if path not in slices), key=lambda path: -sizes[path])
+    return ", ".join(f"{path} ({format_bytes(sizes[path])})" for path in largest[:_LISTED])
 
 
 def _check_daemons(
@@ -246,9 +246,7 @@ def _check_daemons(
     used, reserved = memory.daemons_bytes, memory.reserved_bytes
     if daemons is None or used is None or reserved is None or used <= reserved:
         return
-    services = _services(daemons, node.tree)
-    largest = sorted(services, key=services.__getitem__, reverse=True)[:_LISTED]
-    listed = ", ".join(f"{path} ({format_bytes(services[path])})" for path in largest)
+    listed = _list_largest(daemons, node.tree)
     side_effects = ["Allocatable memory shrinks, so kubelet may evict or reject running pods."]
     if node.plan.config.kubelet.memory_manager_policy == "Static":
         side_effects.append(

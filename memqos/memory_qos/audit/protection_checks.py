@@ -153,7 +153,9 @@ def _check_min_equals_max(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[
     ):
         return  # Already reported for the pod.
     children = node.children.get(cgroup.path, ())
-    is_stale = any(item.is_stale("memory.min") for item in (cgroup, *children))
+    is_stale = any(
+        item.is_leftover("memory.min", node.plan.config) for item in (cgroup, *children)
+    )
     severity = Severity.INFO
     message = f"memory.min equals the {format_bytes(limit)} limit."
     advice = no_action("Page cache can still be reclaimed at this limit.")

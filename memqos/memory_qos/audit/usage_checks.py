@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from attrs import evolve
 
 from memqos._util import counted
-from memqos.cgroup.paths import find_pod, parent_of
+from memqos.cgroup.paths import parent_of
 from memqos.cgroup.pressure import parse_pressure
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import parse_flat
@@ -78,7 +78,6 @@ def _check_throttling(cgroup: CgroupFiles, node: AuditedNode) -> Iterator[Findin
     if cache is not None:
         amount = format_bytes(cache) if cache >= usage / 100 else "Almost none"
         message += f" {amount} of its usage is page cache."
-    in_pod = find_pod(cgroup.path) is not None
     finding = Finding(
         rule=rules.THROTTLED,
         path=cgroup.path,
@@ -86,7 +85,7 @@ def _check_throttling(cgroup: CgroupFiles, node: AuditedNode) -> Iterator[Findin
         container=audited.container,
         message=message,
         evidence={"actual": str(level)},
-        advice=stop_throttling(cgroup.path, in_pod=in_pod),
+        advice=stop_throttling(cgroup.path, in_kubepods=audited.qos is not None),
         cause=(cgroup.path, "throttling"),
     )
     is_mostly_cache = cache is not None and cache > usage / 2 and not is_stuck

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from attrs import evolve
+
 from memqos.cgroup.tree import CgroupFiles
 from memqos.cgroup.values import parse_size
 from memqos.findings import Finding, Rule, Severity
@@ -179,13 +181,22 @@ def _stale_value(cgroup: AuditedCgroup, file: str, actual: str, node: AuditedNod
     event = update_event(
         cgroup.kind, file, is_written=is_written, minor_version=node.plan.config.minor_version
     )
-    return Finding(
+    finding = Finding(
         rule=rule,
         path=cgroup.path,
         severity=severity,
         message=f"{file} ({size}) {effect}, but the configuration does not set it.",
         evidence={**evidence, "cleared_by": event},
         cause=LEFTOVERS,
+    )
+    if cgroup.is_leftover(file, node.plan.config):
+        return finding
+    # A rollback audit does not read the pods, so it would not list this value.
+    return evolve(
+        finding,
+        message=f"{file} ({size}) {effect}, but the inputs imply no value here.",
+        advice=_check_inputs(_remedy(cgroup, file, KERNEL_DEFAULTS[file], node)),
+        cause=(cgroup.path, file),
     )
 
 

@@ -104,14 +104,14 @@ def may_throttle_by_default(config: MemoryQOSConfig, findings: Iterable[Finding]
 
 
 def set_by_other_versions(config: MemoryQOSConfig) -> set[str]:
-    """Return the files that the assumed kubelet version leaves alone, but another one sets."""
+    """Return the files that another kubelet version may set where the assumed one does not."""
     files: set[str] = set()
     for minor_version in VERIFIED_KUBELETS if config.version_assumed else ():
         other = resolve_config(config.kubelet, minor_version=minor_version)
         if other.throttles and not (config.throttles or other.errors):
             files.add("memory.high")
-        if other.protects and not (config.protects or other.errors):
-            files.add("memory.min")  # memory.low needs a policy in every version.
+        if other.protects and not (other.has_policy or other.errors):
+            files.add("memory.min")  # in every pod, whatever the policy
     return files
 
 

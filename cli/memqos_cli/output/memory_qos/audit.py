@@ -81,15 +81,18 @@ def _rollback_screen(
 
 
 def _rollback_headline(audit: Audit, output: Output, active: int) -> str | None:
-    outcome = "a rollback would leave" if audit.is_preview else "the rollback left"
     if audit.report.status(output.fail_on) is Status.UNKNOWN:
         return "the rollback could not be verified."
+    values = counted(active, "stale value")
+    if active and audit.is_preview:
+        # A finished rollback of only one feature also looks like this.
+        return f"a rollback would leave {values} in effect. None is stale now."
     if active:
-        return f"{outcome} {counted(active, 'stale value')} in effect."
+        return f"the rollback left {values} in effect."
     if audit.report.failures([Severity.WARNING, *output.fail_on]):
         return None
     if audit.is_preview:
-        return f"{outcome} no stale throttling or protection in effect."
+        return "a rollback would leave no stale throttling or protection in effect."
     return "no stale value still throttles or protects a cgroup."
 
 
@@ -124,7 +127,7 @@ def _container_table(audit: Audit, names: Mapping[str, DisplayName], *, wide: bo
         rows.append([*row, container.path] if wide else row)
     header = ["POD", "CONTAINER", "USAGE", "MIN", "LOW", "HIGH", "MAX", "STATUS"]
     text = table([*header, "PATH"] if wide else header, sorted(rows), align_right=range(2, 7))
-    return text + ("* The configuration does not set this value." if stale else "")
+    return text + ("* The inputs imply no value here." if stale else "")
 
 
 def plotted_cgroups(

@@ -303,19 +303,11 @@ def test_rollback_resets_only_what_the_configuration_no_longer_sets(
     assert resets(root, config | {"systemReservedCgroup": "/system.slice"}) == expected
 
 
-@pytest.mark.parametrize(
-    ("settings", "expected"),
-    [
-        ({}, {"MemoryLow=0"}),  # 1.34 then sets memory.min and memory.high.
-        ({"memoryReservationPolicy": "TieredReservation"}, set()),  # 1.36 sets memory.high.
-    ],
-)
-def test_rollback_resets_nothing_that_an_unknown_version_may_set(
-    settings: Any, expected: set[str], tmp_path: Path
-) -> None:
+def test_rollback_resets_nothing_that_an_unknown_version_may_set(tmp_path: Path) -> None:
+    """With only the gate, 1.34 sets memory.min and memory.high."""
     root = write_tree(tmp_path / "now", captured("idle-systemd", "t0"))
 
-    assert resets(root, {"featureGates": {"MemoryQoS": True}, **settings}) == expected
+    assert resets(root, {"featureGates": {"MemoryQoS": True}}) == {"MemoryLow=0"}
 
 
 def test_leftovers_are_one_problem_that_points_to_rollback(tmp_path: Path) -> None:

@@ -396,3 +396,59 @@ def test_rollback_is_not_verified_if_the_version_decides_what_is_stale() -> None
 
     assert (audit.report.status(), audit.report.findings) == ("UNKNOWN", ())
     assert [item.needs for item in audit.report.skipped] == ["kubelet-version"]
+
+
+def test_rollback_is_not_previewed_if_the_version_decides_what_is_stale() -> None:
+    """With this configuration, 1.36 sets memory.high and 1.37 does not."""
+    cgroups = {"/kubepods": {}, "/kubepods/podg": {}, f"/kubepods/podg/{ID}": {"high": MIB}}
+    config = evolve(TIERED, feature_gates={"MemoryQoS": True})
+
+    audit = audit_cgroups(tree(cgroups), config, rollback=True)
+
+    assert not audit.is_preview
+    assert "kubelet-version" in [item.needs for item in audit.report.skipped]
+
+
+def test_rollback_is_not_previewed_with_a_configuration_that_kubelet_rejects() -> None:
+    config = evolve(TIERED, memory_throttling_factor=2.0)
+
+    audit = audit_cgroups(burstable_tree("low"), config, kubelet_version=37, rollback=True)
+
+    assert not audit.is_preview
+    assert any(item.prevents_startup for item in audit.report.findings)
+
+
+@pytest.mark.parametrize(
+    ("file", "is_leftover"),
+    [
+        ("min", True),  # A Burstable pod has it before 1.36, but not under TieredReservation.
+        ("low", False),  # Only the pod list says that the pod has no memory request.
+    ],
+)
+def test_audit_points_to_rollback_only_for_values_that_it_resets(
+    file: str, is_leftover: bool
+) -> None:
+    path = "/kubepods/burstable/poda"
+    parents: dict[str, Any] = {"/kubepods": {}, "/kubepods/burstable": {}}
+    cgroups = tree({**parents, path: {"current": MIB, file: MIB}})
+    container = Container("c", ContainerRole.APP, Resources(cpu=NANO))
+    listed = evolve(pod("a", 0), containers=(container,), container_ids=())
+
+    audit = audit_cgroups(cgroups, TIERED, pods=[listed], kubelet_version=37)
+    rollback = audit_cgroups(cgroups, TIERED, kubelet_version=37, rollback=True)
+
+    (stale,) = (item for item in audit.report.findings if item.code.startswith("stale-"))
+    assert ("--rollback" in stale.advice.explanation) is is_leftover
+    resets = [
+        step.output_file for item in rollback.report.findings for step in item.advice.commands
+    ]
+    assert resets == [f"/sys/fs/cgroup{path}/memory.{file}"] * is_leftover
+
+
+def test_rollback_keeps_memory_min_of_a_burstable_pod_if_the_version_is_unknown() -> None:
+    """Before 1.36, kubelet ignores the policy and sets this value."""
+    config = evolve(TIERED, feature_gates={"MemoryQoS": True})
+
+    audit = audit_cgroups(burstable_tree("min"), config, rollback=True)
+
+    assert (audit.report.status(), audit.report.findings) == ("UNKNOWN", ())

@@ -93,6 +93,24 @@ def test_throttling_needs_usage_above_high_and_pressure(files: Any, expected: An
     assert [(item.code, item.severity) for item in findings if item.path] == expected
 
 
+@pytest.mark.parametrize(
+    ("path", "has_command"),
+    [
+        (CONTAINER, True),
+        (f"{CONTAINER}/container", True),  # crun
+        (f"{CONTAINER}/system.slice", False),  # The workload set this value.
+        (CONTAINER.removeprefix("/kubepods"), False),  # a copy of one QoS class
+    ],
+)
+def test_write_needs_a_container_whose_path_on_the_node_is_known(
+    path: str, has_command: bool
+) -> None:
+    (finding,) = found(audit({path: throttled(101, 0, 7, 7)}), "throttled")
+
+    files = [command.output_file for command in finding.advice.commands]
+    assert files == [f"/sys/fs/cgroup{path}/memory.high"] * has_command
+
+
 def test_stall_below_a_throttled_pod_is_one_problem() -> None:
     files = throttled(110, 0, 50, 50)
     result = audit({POD: files, CONTAINER: {"memory.pressure": files["memory.pressure"]}})
@@ -234,6 +252,25 @@ def test_moving_pods_is_advised_only_if_they_use_the_memory(pods: Any, moves: bo
     (finding,) = found(audit({"/": root(9900), "/kubepods": pods}, {}), "eviction-headroom")
 
     assert ("Move pods" in finding.advice.explanation) is moves
+
+
+def test_eviction_advice_names_the_daemon_without_a_configuration() -> None:
+    cgroups = {"/": root(9900), "/kubepods": usage(100), "/system.slice": usage(9800)}
+    result = audit({**cgroups, "/system.slice/agent.service": usage(9700)})
+
+    (finding,) = found(result, "eviction-headroom")
+    assert "/system.slice/agent.service (9.5Gi)" in finding.advice.explanation
+
+
+def test_usage_of_pods_is_unknown_without_their_cgroups() -> None:
+    tree = CgroupTree(
+        cgroups=(CgroupFiles("/", 0, {"memory.stat": str(root(9900)["memory.stat"])}),)
+    )
+
+    result = audit_cgroups(tree, {}, NodeFacts(capacity_bytes=10000 * MIB))
+
+    (finding,) = found(result, "eviction-headroom")
+    assert finding.advice.explanation.startswith("Find out whether pods")
 
 
 def test_pods_below_a_cgroup_root_are_not_daemons() -> None:
