@@ -10,9 +10,10 @@ from typing import Any
 
 import click
 import pytest
+from attrs import evolve
 
-from memqos import plan_cgroups
-from memqos.adapters.node.audit import read_audit_input
+from memqos import validate_checkpoint
+from memqos.adapters.node.checkpoint_reader import read_validation_input
 from memqos.cgroup.paths import find_pod
 from memqos.kubelet.config import FIELDS, parse_kubelet_config
 from memqos.results import KUBELET_CONFIGURATION
@@ -117,12 +118,14 @@ def check_settings(node: Path, findings: list[Any]) -> int:
         assert steps or not re.search(r"Reserved to [^.]*\d[MG]i", advice["explanation"])
         edits += [step["fields"] for step in steps]
     if edits:
-        inputs = read_audit_input(node)
+        inputs = read_validation_input(node)
         config = inputs.config or parse_kubelet_config({})
         for fields in edits:
             config = config.with_fields(fields)
-        failures = plan_cgroups(config, inputs.node).report.findings
-        assert [item.code for item in failures if item.prevents_startup] == []
+        # Other steps deal with the state files.
+        edited = evolve(inputs, config=config, checkpoint=None, cpu_checkpoint=None)
+        validation = validate_checkpoint(edited)
+        assert validation.starts, [item.code for item in validation.report.findings]
     return len(edits)
 
 
