@@ -607,10 +607,15 @@ def _config_advice(cause: ConfigRejection, node: str) -> Remedy:
             "systemReserved and kubeReserved. Before kubelet "
             f"1.{first_kubelet(Feature.RESERVED_HUGEPAGES)}, remove {resource} instead",
         )
+    caution = (
+        "kubelet refuses a checkpoint written with a different policy or reservedMemory, and the "
+        f"log does not show it. Run memqos validate-checkpoint on {node} for all steps."
+    )
     return Remedy(
         action=Action.CONFIGURE,
         explanation=f"reservedMemory must add up to {required}, the sum of systemReserved, "
         "kubeReserved and the hard eviction threshold. The threshold is 100Mi by default. "
         "The total can be split across NUMA nodes",
         fields={"reservedMemory": [{"numaNode": 0, "limits": {MEMORY: required}}]},
+        side_effects=(caution,),
     )

@@ -47,11 +47,12 @@ def node_access(inputs: NodeInputs, program: Sequence[str] = ()) -> NodeAccess:
         return access
     is_hidden = inputs.image is not None and inputs.image.status == "hidden"
     needs_root = is_hidden or not os.access(os.path.dirname(path) or ".", os.W_OK)
+    is_local = inputs.host.root == "/" and not inputs.is_copy
     return evolve(
         access,
-        checkpoint=inputs.node_checkpoint if inputs.is_copy else path,
+        checkpoint=path if is_local else inputs.node_checkpoint,
         local_copy=path if inputs.is_copy else None,
-        is_local=inputs.host.root == "/" and not inputs.is_copy,
+        is_local=is_local,
         needs_root=needs_root,
         recheck_helps=is_hidden and os.geteuid() != 0,
         program=tuple(program) or (find_program(needs_root=needs_root),),

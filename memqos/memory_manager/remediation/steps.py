@@ -160,7 +160,7 @@ def _move_state_file(name: str, node: NodeAccess) -> Step:
         path = posixpath.join(posixpath.dirname(path), name)
     if path.startswith("-"):
         path = f"./{path}"
-    command = Command(("mv", path, f"{path}.old"), node.needs_root or bool(node.local_copy))
+    command = Command(("mv", path, f"{path}.old"), node.needs_root or not node.is_local)
     return Step("Move the state file aside.", command)
 
 

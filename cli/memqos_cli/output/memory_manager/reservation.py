@@ -19,8 +19,6 @@ from memqos_cli.output.terminal import escape, table
 
 RESERVATION_HINTS = HINTS | {
     MissingInput.CHECKPOINT: "Needs the node's memory_manager_state file.",
-    MissingInput.RESERVATIONS: "Pass the amount with --kube-reserved, --system-reserved or "
-    "--eviction-hard, or pass the node's configz with --kubelet-config.",
 }
 
 

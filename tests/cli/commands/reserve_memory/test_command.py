@@ -192,3 +192,18 @@ def test_fix_for_an_archive_names_the_file_on_the_node(tmp_path: Path) -> None:
     result = memqos("reserve-memory", "--root", tmp_path / "sysinfo.tgz")
 
     assert "Set in /var/lib/kubelet/config.yaml:\n" in result.out
+
+
+EKS = "kind: NodeConfig\nspec: {kubelet: {config: {memoryManagerPolicy: Static}}}\n"
+
+
+def test_reservation_that_eks_adds_can_be_passed_as_an_option() -> None:
+    command = ("reserve-memory", "--kubelet-config", "-", "--numa-node", "0", "-o", "json")
+
+    unknown = memqos(*command, stdin=EKS.encode())
+    known = memqos(*command, "--kube-reserved", "memory=8362Mi", stdin=EKS.encode())
+
+    assert (unknown.code, unknown.json["notes"][0]["needs"]) == (3, "reservations")
+    assert known.json["kubeletConfiguration"]["reservedMemory"] == [
+        {"numaNode": 0, "limits": {"memory": "8462Mi"}}
+    ]

@@ -210,6 +210,13 @@ def test_reset_of_a_copied_checkpoint_names_the_file_on_the_node(tmp_path: Path)
     assert ["mv", path, f"{path}.old"] in commands
 
 
+def test_reset_in_a_full_copy_of_a_node_names_the_file_on_the_node(tmp_path: Path) -> None:
+    root = copy_node("admission", tmp_path, memoryManagerPolicy="None")
+    (root / KUBELET / "pods").mkdir()
+    commands = [step["argv"] for step in first_fix(validate(root).json)["steps"] if step["argv"]]
+    assert commands[1][:2] == ["mv", "/var/lib/kubelet/memory_manager_state"]
+
+
 def test_fix_on_k3s_names_the_setting_that_holds_the_flags(tmp_path: Path) -> None:
     root = copy_node("admission", tmp_path)
     (root / KUBELET / "config.yaml").unlink()
