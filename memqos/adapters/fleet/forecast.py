@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Generator, Iterable, Sequence
-from contextlib import suppress
 from functools import partial
 
 from attrs import evolve, frozen
@@ -64,23 +63,18 @@ def forecast_fleet(names: Iterable[str], options: ForecastOptions) -> Generator[
 def _forecast_input(item: Input, options: ForecastOptions) -> NodeForecast:
     if isinstance(item, UnusablePath):
         return NodeForecast(name=item.path, error=item.message)
-    starts_now = None
     try:
-        inputs = _read_node(open_host(item.path), options)
-        # A forecast needs more data, whose absence must not hide a kubelet that is already down.
-        with suppress(InputError):
-            starts_now = predict_startup(inputs.require_validation()).starts
-        report = forecast_inputs(item.path, inputs, options)
+        report = forecast_node(item.path, open_host(item.path), options)
     except Exception as error:  # noqa: BLE001  # one bad snapshot must not stop the others
-        return NodeForecast(
-            name=item.path,
-            starts_now=starts_now,
-            error=_describe_failure(item.path, error),
-            needs=error.needs if isinstance(error, MissingInputError) else None,
-        )
+        return _without_forecast(item.path, error)
     if report.forecast is not None and report.forecast.is_config_only:
         return NodeForecast(name=item.path, error=f"{item.path}: the snapshot has no NUMA nodes")
     return report
+
+
+def _without_forecast(name: str, error: Exception) -> NodeForecast:
+    needs = error.needs if isinstance(error, MissingInputError) else None
+    return NodeForecast(name=name, error=_describe_failure(name, error), needs=needs)
 
 
 def _describe_failure(name: str, error: Exception) -> str:
@@ -97,18 +91,33 @@ def forecast_node(name: str, host: Host, options: ForecastOptions) -> NodeForeca
 
     Raises:
         HostIOError: A file cannot be read.
-        InputError: A required input is invalid or missing.
+        InputError: A required input is invalid or missing, and kubelet is not known to fail now.
     """
-    return forecast_inputs(name, _read_node(host, options), options)
-
-
-def _read_node(host: Host, options: ForecastOptions) -> NodeInputs:
-    return read_node_inputs(
+    inputs = read_node_inputs(
         host,
         kubelet_config=options.kubelet_config,
         kubelet_version=options.kubelet_version,
         drift_tolerance=options.drift_tolerance,
     )
+    try:
+        return forecast_inputs(name, inputs, options)
+    except InputError as error:
+        # A forecast needs more data, whose absence must not hide a kubelet that is already down.
+        if not _fails_now(inputs):
+            raise
+        return evolve(
+            _without_forecast(name, error),
+            starts_now=False,
+            checkpoint_path=inputs.checkpoint_path,
+            boot_ids=tuple(boot.boot_id for boot in read_boots(host).boots) or (name,),
+        )
+
+
+def _fails_now(inputs: NodeInputs) -> bool:
+    try:
+        return not predict_startup(inputs.require_validation()).starts
+    except InputError:
+        return False
 
 
 def forecast_inputs(name: str, inputs: NodeInputs, options: ForecastOptions) -> NodeForecast:
@@ -170,7 +179,7 @@ def report_fleet(
         pods: The running pods, whose names replace those that were found on the nodes.
 
     Raises:
-        InputError: There is only one node, and it has no forecast.
+        InputError: There is only one node, and nothing is known about it.
     """
     nodes = list(forecasts)
     if pods is not None:
@@ -180,7 +189,7 @@ def report_fleet(
     if len(result.nodes) != 1:
         return result
     (node,) = result.nodes
-    if error := node.unchecked:
+    if node.starts_now is None and (error := node.unchecked):
         if error.needs:
             raise MissingInputError(error.needs, error.message)
         raise InputError(error.message)

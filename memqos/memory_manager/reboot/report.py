@@ -15,7 +15,7 @@ from memqos.memory_manager.reboot.forecast import Forecast, Placement, RebootOut
 from memqos.memory_manager.remediation.advice import Remedy
 from memqos.memory_manager.remediation.steps import NodeAccess
 from memqos.memory_manager.report import NodeContext
-from memqos.results import MissingInput
+from memqos.results import MissingInput, fix
 from memqos.serialize import document, pick
 
 
@@ -90,7 +90,8 @@ class RebootForecast:
 def report_forecasts(forecasts: Sequence[NodeForecast]) -> RebootForecast:
     """Combine the latest forecast of each node. The report fails if kubelet may not start on any.
 
-    Otherwise, it is inconclusive if a forecast is missing or there are no nodes.
+    That includes a node that has no forecast and whose kubelet does not start now. Otherwise, the
+    report is inconclusive if a forecast is missing or there are no nodes.
     """
     nodes = _latest_per_node(forecasts)
     notes = []
@@ -126,9 +127,17 @@ def _latest_per_node(forecasts: Sequence[NodeForecast]) -> list[NodeForecast]:
 
 def _findings(node: NodeForecast) -> Iterator[Finding]:
     forecast = node.forecast
+    context = NodeContext(access=node.access, source=node.checkpoint_path)
+    if forecast is None and node.starts_now is False:
+        yield Finding(
+            rule=rules.UNCERTAIN,
+            message="kubelet does not start now, and the reboot cannot be forecast.",
+            advice=fix("Run memqos validate-checkpoint for the node, and follow its steps."),
+            location=context.state_location(None),
+            evidence={"node": node.name},
+        )
     if forecast is None or forecast.outcome is RebootOutcome.STARTS:
         return
-    context = NodeContext(access=node.access, source=node.checkpoint_path)
     finding = Finding(
         rule=_RULES[forecast.outcome],
         message=sentence(forecast.detail),

@@ -118,13 +118,18 @@ def _fix_summary(remedy: Remedy, report: NodeForecast) -> str:
 
 
 def _fleet_headline(reports: Sequence[NodeForecast]) -> str:
-    outcomes = Counter(map(_outcome, reports))
     total = counted(len(reports), "node")
-    if at_risk := outcomes[RebootOutcome.FAILS] + outcomes[RebootOutcome.UNCERTAIN]:
+    if at_risk := sum(map(_is_at_risk, reports)):
         return f"kubelet may not start after a reboot on {at_risk:,} of {total}."
-    if outcomes[None]:
-        return f"no forecast for {outcomes[None]:,} of {total}."
+    if unknown := sum(report.forecast is None for report in reports):
+        return f"no forecast for {unknown:,} of {total}."
     return f"the startup checks pass after a reboot on all {total}."
+
+
+def _is_at_risk(report: NodeForecast) -> bool:
+    if report.forecast is None:
+        return report.starts_now is False
+    return report.forecast.outcome is not RebootOutcome.STARTS
 
 
 def _failing_now(reports: Sequence[NodeForecast]) -> str:

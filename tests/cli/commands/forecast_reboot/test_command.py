@@ -356,6 +356,44 @@ def test_fleet_lists_the_nodes_whose_kubelet_does_not_start_today_first(
     assert [node["startsNow"] for node in nodes] == [True, False, False]
 
 
+@pytest.fixture
+def down(tmp_path: Path) -> Path:
+    """Create a snapshot whose kubelet does not start, and that lacks the data for a forecast."""
+    path = tmp_path / "down"
+    shutil.copytree(EXAMPLES / "nodes/drifted", path)
+    (path / "proc/iomem").unlink()
+    return path
+
+
+@pytest.mark.parametrize("form", ["root", "alone", "with a healthy node"])
+def test_node_that_does_not_start_today_fails_without_a_forecast(
+    root: Path, down: Path, form: str
+) -> None:
+    arguments = {"root": ("--root", down), "alone": (down,)}.get(form, (root, down))
+
+    result = memqos("forecast-reboot", *arguments)
+    document = memqos("forecast-reboot", *arguments, "-o", "json").json
+
+    assert result.code == 1
+    assert result.out.startswith("FAIL: kubelet may not start after a reboot on 1 of ")
+    assert re.search(f"^{re.escape(str(down))} +fails now ", result.out, re.MULTILINE)
+    (finding,) = document["findings"]
+    assert finding["code"] == "uncertain"
+    assert finding["location"]["file"] == f"{down}/var/lib/kubelet/memory_manager_state"
+
+
+def test_superseded_snapshot_without_a_forecast_does_not_fail(root: Path, down: Path) -> None:
+    assert memqos("record-boot", "--root", root).code == 0
+    (down / BOOTS).parent.mkdir(parents=True)
+    shutil.copy(root / BOOTS, down / BOOTS)
+    (root / "proc/sys/kernel/random/boot_id").write_text("later\n")
+
+    result = memqos("forecast-reboot", root, down, "-o", "json")
+
+    assert result.code == 0
+    assert [node["name"] for node in result.json["nodes"]] == [str(root)]
+
+
 @pytest.mark.parametrize(("node", "is_down"), [("rebooted", True), ("before.tar.gz", False)])
 def test_single_node_says_if_kubelet_does_not_start_today(node: str, is_down: bool) -> None:
     result = memqos("forecast-reboot", EXAMPLES / "worker-1" / node)
