@@ -11,7 +11,7 @@ from typing import Any, NamedTuple, Protocol
 from attrs import Factory, evolve, field, frozen
 
 from memqos._util import StrEnum, did_you_mean, nearest
-from memqos.errors import InputError, MemqosError, NodeRequestError
+from memqos.errors import InputError, MemqosError, NodeRequestError, require_type
 from memqos.results import (
     Advice,
     AdviceType,
@@ -113,6 +113,7 @@ class Rule:
 
 def _require_selector(name: str) -> None:
     """Raise InputError unless `name` is a severity or the code of a rule."""
+    require_type(name, str, "an item of fail_on")
     if name in _LEVELS or name in _DECLARED_CODES:
         return
     import_module("memqos.catalog")  # declares the rules of the subsystems that are not in use
@@ -377,7 +378,7 @@ class Report:
 
         Raises:
             InputError: A code or a severity is misspelled, as in ``warnings``.
-            TypeError: `fail_on` is one string instead of a collection.
+            TypeError: `fail_on` is not a collection of strings.
         """
         if isinstance(fail_on, str):
             raise TypeError(f"fail_on is of type str; expected a list such as ['{fail_on}']")

@@ -92,6 +92,12 @@ def test_no_code_is_taken_for_a_misspelled_severity() -> None:
     assert Report().status(RULES) is Status.OK
 
 
+def test_rule_in_place_of_its_code_is_a_type_error() -> None:
+    fail_on: list[Any] = [WARNING.rule]
+    with pytest.raises(TypeError, match="fail_on"):
+        Report(findings=[WARNING]).status(fail_on)
+
+
 def test_one_string_for_fail_on_is_rejected_instead_of_being_split() -> None:
     with pytest.raises(TypeError, match="fail_on"):
         Report(findings=[WARNING]).status("warning")
