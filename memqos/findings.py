@@ -181,8 +181,9 @@ class Finding:
         severity: Defaults to the rule's. A finding that needs no action must be informational.
         message: The problem, in complete sentences.
         advice: The fix or workaround. Defaults to the rule's fix.
-        pod: The pod or workload, as ``Kind/namespace/name``.
-        container: The container's name.
+        pod: The pod or workload, as ``Kind/namespace/name``. For an amount outside of a workload,
+            its object or else its file.
+        container: The container's name, or the field that has such an amount.
         path: The cgroup's path.
         setting: The configuration field, such as ``memoryThrottlingFactor`` or
             ``featureGates.MemoryQoS``.

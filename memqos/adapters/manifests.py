@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from io import BufferedReader, BytesIO
 from typing import cast
@@ -19,6 +19,7 @@ from memqos.adapters.fs.files import (
 )
 from memqos.errors import HostIOError, InputError
 from memqos.formats.documents import Document, Stream, iterate_documents
+from memqos.manifests.amounts import MEMORY_KEY
 from memqos.manifests.clients import FORMAT_HINT
 from memqos.manifests.kinds import resembles_manifest
 from memqos.manifests.kustomization import KUSTOMIZATIONS
@@ -115,10 +116,31 @@ def discovered_documents(path: str, reader: ManifestReader) -> Iterator[Document
                 yield document
             else:
                 reader.skipped_documents.append(path)
+                reader.add_amounts(document, source=path)
     except InputError:
         if reader.strict or has_manifests or resembles_manifest(content):
             raise
         reader.skipped_files.append(path)
+        if path not in reader.skipped_documents[-1:]:  # Helm accepts a repeated key in values.
+            for document in _parse_if_memory(content, path):
+                reader.add_amounts(document, source=path)
+
+
+def documents_with_memory(path: str) -> list[Document]:
+    """Return the documents of a file that may state memory. Return none if it is not YAML.
+
+    Raises:
+        HostIOError: The file cannot be read.
+    """
+    with _open_stream(path) as stream:
+        return _parse_if_memory(_read_all(stream), path)
+
+
+def _parse_if_memory(content: bytes, path: str) -> list[Document]:
+    if MEMORY_KEY.search(content.decode("utf-8", "replace")):
+        with suppress(InputError):
+            return list(iterate_documents(BytesIO(content), path, allow_repeated_keys=True))
+    return []
 
 
 def _read_all(stream: Stream) -> bytes:

@@ -74,20 +74,23 @@ class PlanInput:
         plan = evolve(plan, report=self.report + plan.report)
         return suppress_plan(plan, suppressions, fail_on=fail_on, hidden_pods=hidden_pods)
 
-    def sources(self, directory: str = ".") -> SourceMap:
-        """Return the lookup of source lines. Call this after `plan`, which names the workloads.
+    def sources(self, plan: Plan, directory: str = ".") -> SourceMap:
+        """Return the lookup of source lines.
 
         Args:
+            plan: The result of `plan`.
             directory: The chart or kustomization that piped manifests were rendered from.
         """
         current = read_config_texts(self.config_files)
         readers = self.scan.targets.values()
         return SourceMap(
             workloads={path: item for each in readers for path, item in each.definitions.items()},
+            amounts={item.subject: item for item in plan.amounts},
             config=read_config_texts([self.proposed_file]) if self.proposed_file else current,
             current_config=current,
             patches=self.scan.patches,
             root=directory,
+            documents={file: items for file, items in self.scan.documents.items() if items},
         )
 
 

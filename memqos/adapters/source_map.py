@@ -17,9 +17,8 @@ from memqos.errors import HostIOError, InputError
 from memqos.findings import Finding, Location, Note, Report, expand_findings
 from memqos.formats.documents import Document, parse_documents
 from memqos.formats.fields import lookup
-from memqos.manifests.custom_resources import find_resources
+from memqos.manifests.amounts import StatedResources
 from memqos.manifests.kustomization import iterate_containers
-from memqos.manifests.objects import APIObject
 from memqos.manifests.pod import Pod
 from memqos.manifests.workload import Workload
 from memqos.results import MissingInput
@@ -34,19 +33,21 @@ class SourceMap:
 
     Attributes:
         workloads: The workloads by ``Kind/namespace/name``, parsed with line numbers.
+        amounts: A mapping of each other object that states amounts, by `Finding.pod`.
         config: The text of each kubelet configuration file, in merge order.
         current_config: The same for the current configuration, if `config` is a proposed one.
         patches: The patches of each target that memqos rendered, by `Workload.source`.
         root: The directory that the paths in other Helm and kustomize output are relative to.
+        documents: The content of each source file that has been parsed.
     """
 
     workloads: Mapping[str, Workload] = field(factory=dict)
+    amounts: Mapping[str, StatedResources] = field(factory=dict)
     config: Mapping[str, str] = field(factory=dict)
     current_config: Mapping[str, str] = field(factory=dict)
     patches: Mapping[str, Sequence[Patch]] = field(factory=dict)
     root: str = "."
-    # The documents of each source file that has been parsed.
-    _cache: dict[str, list[Document]] = field(factory=dict, init=False, repr=False, eq=False)
+    documents: dict[str, list[Document]] = field(factory=dict, repr=False, eq=False)
 
     def add_locations(self, report: Report) -> Report:
         """Return the report with the location of each finding filled in."""
@@ -58,7 +59,13 @@ class SourceMap:
     def locate(self, finding: Finding) -> Location | None:
         """Return the line to change for a finding, or None if it is unknown."""
         workload = self.workloads.get(finding.pod or "")
-        if finding.location and (workload is None or workload.origin is None):
+        if workload is None and (stated := self.amounts.get(finding.pod or "")):
+            return (
+                self._locate_field(stated, finding) or finding.location or Location(stated.source)
+            )
+        if finding.location and (
+            workload is None or workload.origin is None or finding.location.file != workload.source
+        ):
             return finding.location
         fields = [name for edit in finding.advice.edits for name in edit.fields]
         is_current = finding.evidence.get("config") == "current"
@@ -92,20 +99,30 @@ class SourceMap:
         """Return where the node's configuration and each pod are defined, by name."""
         return {pod or "node": self.locate_pod(pod) for pod in dict.fromkeys([None, *pods])}
 
+    def _locate_field(self, stated: StatedResources, finding: Finding) -> Location | None:
+        """Find the field of a finding in the file that its custom resource was rendered from."""
+        origin = self._resolve(stated)
+        if not (stated.origin and stated.owner) or not os.path.isfile(origin):
+            return None
+        original = _nearest_name(self._read(origin), stated.owner)
+        if original is None:
+            return _locate_in_template(origin, stated.owner.kind.partition(".")[0], None)
+        return Location(origin, original.locate(f"$.{finding.evidence.get('field', '')}"))
+
     def _locate_in_sources(
         self, workload: Workload, origin: str, container: str | None
     ) -> Location:
         """Find the last patch that sets a container's memory, or else its definition."""
         pod = workload.pod
         original = _nearest_name(self._read(origin), pod)
-        names = {pod.name.partition(":")[0], _name(original) if original else pod.name}
-        for patch in reversed(self._patches(workload) if container or pod.assumed_from else ()):
+        names = {pod.name, _name(original) if original else pod.name}
+        for patch in reversed(self._patches(workload) if container else ()):
             for document in self._patch_documents(patch):
                 if line := _patched_line(document, patch, pod, names, container):
                     return Location(patch.location.file, patch.location.line or line)
         if original is None:
             return _locate_in_template(origin, pod.kind.partition(".")[0], container)
-        return Location(origin, _container_line(original, pod, container) or original.line)
+        return Location(origin, _container_line(original, container) or original.line)
 
     def _patches(self, workload: Workload) -> Sequence[Patch]:
         if workload.source in self.patches:
@@ -123,9 +140,9 @@ class SourceMap:
         return _parse(patch.text)
 
     def _read(self, name: str) -> Sequence[Document]:
-        if name not in self._cache:
-            self._cache[name] = _parse(_read_or_empty(name))
-        return self._cache[name]
+        if name not in self.documents:
+            self.documents[name] = _parse(_read_or_empty(name))
+        return self.documents[name]
 
     def notes(self) -> Iterator[Note]:
         """Explain why findings cannot point to their source files."""
@@ -140,7 +157,7 @@ class SourceMap:
                 "with kustomize, set buildMetadata: [originAnnotations]"
             )
 
-    def _resolve(self, workload: Workload) -> str:
+    def _resolve(self, workload: Workload | StatedResources) -> str:
         """Return the path of the file that a workload was rendered from.
 
         In output that memqos did not render, the origin is relative to `root`. If that file does
@@ -191,7 +208,7 @@ def _patched_line(
     if subject.get("kind", kind) != kind or not any(fnmatchcase(name, pattern) for name in names):
         return None
     if not isinstance(document.data, list):
-        return _container_line(document, pod, container, with_memory=True)
+        return _container_line(document, container, with_memory=True)
     for index, operation in enumerate(document.data):  # a JSON patch
         if isinstance(operation, dict) and _MEMORY_PATH.search(str(operation.get("path"))):
             return document.locate(f"$[{index}]")
@@ -199,17 +216,9 @@ def _patched_line(
 
 
 def _container_line(
-    document: Document, pod: Pod, container: str | None, *, with_memory: bool = False
+    document: Document, container: str | None, *, with_memory: bool = False
 ) -> int | None:
     """Return the line of a container's resources in a workload or a patch for one."""
-    if pod.assumed_from and isinstance(document.data, dict):
-        found = find_resources(APIObject(pod.kind, None, document.data, "$"))
-        path = f"$.{pod.assumed_from}"
-        return (
-            document.locate(path)
-            if any(f"{item.path}.resources" == path for item in found)
-            else None
-        )
     for path, item in iterate_containers(document.data):
         if item.get("name") == container and (not with_memory or _sets_memory(item)):
             return document.locate(f"{path}.resources")

@@ -45,6 +45,7 @@ class Document:
         template: The file in Helm's ``# Source:`` comment, or None.
         locate_is_slow: Whether `locate` must parse a large JSON document again.
         repeated_keys: Each key that appears again, after the mapping that has it.
+        strings: The strings in `data` that can contain YAML, or None if they were not recorded.
     """
 
     data: Any
@@ -54,6 +55,7 @@ class Document:
     template: str | None = None
     locate_is_slow: bool = False
     repeated_keys: Sequence[tuple[object, object]] = ()
+    strings: Sequence[str] | None = None
 
 
 class Stream(Protocol):
@@ -300,6 +302,7 @@ def _parse_yaml(
                     document.locate,
                     template,
                     repeated_keys=document.repeated_keys,
+                    strings=document.strings,
                 )
     except YAMLSyntaxError as error:
         fix = _SYNTAX_HINTS.get(error.message)

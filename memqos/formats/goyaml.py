@@ -98,6 +98,7 @@ class YAMLDocument:
     Attributes:
         data: The content, as plain data.
         line: The 1-based line on which the content starts.
+        strings: The quoted and block scalars. No other scalar can contain a YAML mapping.
         alias_bytes: The expanded size of the aliases in this and all earlier documents.
         repeated_keys: Each key that appears again, after the mapping that has it.
     """
@@ -112,11 +113,14 @@ class YAMLDocument:
         self.alias_bytes = alias_bytes
         self.repeated_keys: list[tuple[object, object]] = []
         self._allow_repeated_keys = allow_repeated_keys
+        self.strings: list[str] = []
         self._events = islice(events, _MAX_EVENTS)
         self._raw_keys = raw_keys
         self._anchors: dict[str, list[Any]] = {}
         # The line of each key or index, by the id() of its collection.
         self._lines: dict[int, dict[Any, int]] = {}
+        # The line of the | that starts each literal block, by the id() of its text.
+        self._blocks: dict[int, int] = {}
         first_event = next(self._events)
         self.line = _line(first_event)
         try:
@@ -127,15 +131,19 @@ class YAMLDocument:
     def locate(self, path: str) -> int:
         """Return the line number of a JSON path.
 
-        If the path is not in the YAML text, return the line number of its nearest ancestor.
+        If the path is not in the YAML text, return the line number of its nearest ancestor. The
+        index of a literal block (``|``) is a 1-based line of its text.
         """
         value = self.data
         line = self.line
         for key in _split_path(path):
             lines = self._lines.get(id(value), {})
-            if type(value) not in (dict, list) or key not in lines:
+            if type(value) in (dict, list) and key in lines:
+                line = lines[key]
+            elif type(value) is str and type(key) is int and id(value) in self._blocks:
+                return self._blocks[id(value)] + key
+            elif type(value) is not dict or key not in value:  # A merged key has no line here.
                 break
-            line = lines[key]
             value = value[key]
         return line
 
@@ -148,7 +156,12 @@ class YAMLDocument:
         if type(event) is ScalarEvent:
             if event.tag:
                 return _tagged_scalar(event)
-            return event.value if event.style else _plain_scalar(event.value)
+            if not event.style:
+                return _plain_scalar(event.value)
+            self.strings.append(event.value)
+            if event.style == "|":
+                self._blocks[id(event.value)] = _line(event)
+            return event.value
         if depth > MAX_DEPTH:
             raise InputError(f"nested more than {MAX_DEPTH} levels deep", line=_line(event))
         if type(event) is MappingStartEvent:

@@ -96,11 +96,6 @@ def creates_no_pods(kind: str, group: str | None) -> bool:
     return group in _GROUPS_WITHOUT_PODS or kind in _KINDS_WITHOUT_PODS.get(group, ())
 
 
-def is_custom(kind: str, group: str | None) -> bool:
-    """Return whether an unsupported kind can be a custom resource."""
-    return bool(group) and group not in _BUILTIN_GROUPS and not creates_no_pods(kind, group)
-
-
 def nearest_kind(kind: str, group: str | None) -> str | None:
     """Suggest a correction for a misspelled built-in kind or a wrong group, or return None."""
     if group is not None and group not in _BUILTIN_GROUPS:

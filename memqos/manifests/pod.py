@@ -133,8 +133,6 @@ class Pod:
         hugepage_limits: Pod-level hugepage limits.
         has_empty_resources: ``spec.resources`` is present, but has no requests or limits.
         has_null_amount: A request or limit has no value, and was read as 0.
-        assumed_from: The field of a custom resource that this pod is assumed to be created from,
-            such as ``spec.resources``. Its missing requests and limits are unknown, not unset.
     """
 
     kind: str
@@ -167,7 +165,6 @@ class Pod:
     hugepage_limits: Hugepages = ()
     has_empty_resources: bool = False
     has_null_amount: bool = False
-    assumed_from: str | None = None
 
     @property
     def path(self) -> str:

@@ -342,13 +342,6 @@ def _parse_container(value: object, role: ContainerRole, path: str) -> Container
     )
 
 
-def parse_stated_container(name: str, resources: object, path: str) -> Container:
-    """Parse the ``resources`` at a JSON path as an app container, without applying defaults."""
-    stated = _parse_requirements(resources, path, ())
-    requests, limits = _cpu_and_memory(stated.requests), _cpu_and_memory(stated.limits)
-    return Container(name, ContainerRole.APP, requests, limits)
-
-
 def _cpu_and_memory(amounts: ResourceList) -> Resources:
     return Resources(amounts.get("cpu"), amounts.get("memory"))
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from contextlib import suppress
 from itertools import takewhile
 from operator import eq
 from typing import TypeVar
@@ -24,21 +25,24 @@ from memqos.manifests.admission import (
     parse_limit_range,
     parse_overhead,
 )
+from memqos.manifests.amounts import MEMORY_KEY, StatedResources, find_resources
 from memqos.manifests.clients import ManifestInput, as_documents
-from memqos.manifests.custom_resources import find_resources, split_templates
-from memqos.manifests.kinds import creates_no_pods, is_custom, is_supported, nearest_kind
+from memqos.manifests.custom_resources import split_templates
+from memqos.manifests.kinds import creates_no_pods, is_supported, nearest_kind
 from memqos.manifests.kustomization import iterate_containers
 from memqos.manifests.node import NodeFacts, parse_node
-from memqos.manifests.objects import APIObject, iterate_objects
-from memqos.manifests.pod import NO_RESOURCES, Pod, Resources
+from memqos.manifests.objects import APIObject, is_manifest, iterate_objects
+from memqos.manifests.pod import NO_RESOURCES, Container, Pod, Resources
 from memqos.manifests.pod_spec import NULL_AMOUNT_HINT, namespace_of
 from memqos.manifests.rules import INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD
 from memqos.manifests.workload import (
     Workload,
     accepting_annotation,
-    assume_workload,
+    identify,
+    origin_of,
     parse_workload,
 )
+from memqos.quantity import NANO
 from memqos.results import MissingInput, SkippedCheck
 from memqos.versions import DEFAULT_KUBELET
 
@@ -47,6 +51,7 @@ from memqos.versions import DEFAULT_KUBELET
 ANY_NODE = NodeFacts()
 _T = TypeVar("_T")
 _MAX_LISTED = 5
+_LARGEST_PAGE_NANOS = (1 << 20) * NANO
 # A terminal truncates long messages, so a long list is split into several notes.
 _KINDS_PER_NOTE = 20
 _OTHER_KINDS = ("LimitRange", "Node", "RuntimeClass")
@@ -108,7 +113,8 @@ class ManifestReader:
         lines: Record the line of each container's resources.
         desired_state: Treat the next documents as files of a repository instead of a cluster's
             objects: ignore their status, UID and owner references, and all Node objects.
-        assume_pods: Assume a pod for each ``resources`` mapping in an object of an unknown kind.
+        source_files: If memqos rendered the documents, the files that they were rendered from.
+        amounts: The requests and limits outside of the workloads; see `Workload.amounts`.
         objects: The number of objects of any kind, not counting lists.
         nodes: The Node objects.
         unknown_kinds: The number of skipped objects, by qualified kind.
@@ -124,7 +130,8 @@ class ManifestReader:
     validate: FieldValidation = FieldValidation.WARN
     lines: bool = False
     desired_state: bool = False
-    assume_pods: bool = True
+    source_files: set[str] = Factory(set)
+    amounts: list[StatedResources] = Factory(list)
     objects: int = 0
     nodes: list[NodeFacts] = Factory(list)
     unknown_kinds: Counter[str] = Factory(Counter)
@@ -143,7 +150,6 @@ class ManifestReader:
     _name_counts: Counter[tuple[str, str | None]] = Factory(Counter)
     # The rest is kept for `notes`.
     _custom_kinds: Counter[str] = Factory(Counter)
-    _assumed_kinds: Counter[str] = Factory(Counter)
     _rejections: dict[str, InputError] = Factory(dict)
     _unknown_field_count: int = 0
     _unknown_field_notes: list[str] = Factory(list)
@@ -166,6 +172,18 @@ class ManifestReader:
         except InputError as error:
             line = document.locate(error.path or "$") or document.line
             raise error.locate(source=source, document=document.number, line=line) from None
+
+    def add_amounts(self, document: Document, *, source: str) -> None:
+        """Add only the requests and limits of a document, such as Helm values or a patch."""
+        try:
+            items = list(iterate_objects(document.data)) if is_manifest(document.data) else []
+        except InputError:
+            items = []
+        if not items:
+            self.amounts += find_resources(document.data, document.locate, source)
+        for item in items:
+            with suppress(InputError):  # The tool that uses the file judges its metadata.
+                self._add_amounts(self._find_amounts(item, source, document), item, document)
 
     def add_all(self, manifests: object, name: str) -> None:
         """Add the `ManifestInput` argument called `name`."""
@@ -210,9 +228,10 @@ class ManifestReader:
         return self._workloads
 
     @property
-    def has_invalid(self) -> bool:
-        """Whether `workloads` left out a workload because it is invalid."""
-        return bool(self._rejections) or any(item.error for item in self._workloads.values())
+    def has_content(self) -> bool:
+        """Whether something is checked even without pods: an invalid workload or amounts."""
+        has_invalid = self._rejections or any(item.error for item in self._workloads.values())
+        return bool(has_invalid) or any(not item.is_workload for item in self.amounts)
 
     def label_definitions(self, paths: Collection[str], target: str) -> None:
         """Add the name of a target to the given paths, which other targets define too."""
@@ -230,7 +249,7 @@ class ManifestReader:
         """Raise InputError if a workload is invalid, or if `workloads` left out a rejected one."""
         for path, item in self._workloads.items():
             error = item.error or self._rejections.get(path)
-            if error is not None and item.pod.assumed_from is None:
+            if error is not None:
                 raise error.locate(source=item.source, document=item.document, line=item.line)
 
     def running(self) -> tuple[Pod, ...]:
@@ -281,7 +300,7 @@ class ManifestReader:
             findings=self._findings(),
             skipped=self.skipped_checks(),
             notes=self._input_notes(has_totals=True, may_be_empty=may_be_empty),
-            unchecked=() if has_pods or self.has_invalid else (no_pods,),
+            unchecked=() if has_pods or self.has_content else (no_pods,),
         )
 
     def notes(self, *, has_totals: bool = True) -> Iterator[str]:
@@ -331,12 +350,11 @@ class ManifestReader:
             item = item.desired_state()
         if templates := split_templates(item):
             self._custom_kinds[item.qualified_kind] += 1
-            for template in templates:
-                self._add_workload(parse_workload(template, source, document, lines=self.lines))
+            self._add_templates(item, templates, source, document)
             return
         if not is_supported(item.kind, item.group) or _is_rollout_reference(item):
-            if not self._assume_workloads(item, source, document):
-                self._skip_object(item, source)
+            self._skip_object(item, source)
+            self._add_amounts(self._find_amounts(item, source, document), item, document)
             return
         unknown = self._check_fields(item, source, document)
         if item.kind == "LimitRange":
@@ -357,19 +375,58 @@ class ManifestReader:
                     for path, body in iterate_containers(item.body)
                 }
                 workload = evolve(workload, unknown_fields=unknown, container_names=names)
+            if self._needs_search(item, workload, document):
+                workload = evolve(workload, amounts=self._find_amounts(item, source, document))
             self._add_workload(workload)
 
-    def _assume_workloads(self, item: APIObject, source: str, document: Document) -> bool:
-        """Add a pod for each ``resources`` mapping of a custom resource. Return whether any is."""
-        if not self.assume_pods or not is_custom(item.kind, item.group):
+    def _add_templates(
+        self, item: APIObject, templates: Iterable[APIObject], source: str, document: Document
+    ) -> None:
+        stated = self._find_amounts(item, source, document)
+        for template in templates:
+            prefix = f"{template.path.removeprefix(f'{item.path}.')}.template."
+            own = tuple(entry for entry in stated if entry.field.startswith(prefix))
+            stated = tuple(entry for entry in stated if entry not in own)
+            workload = parse_workload(template, source, document, lines=self.lines)
+            self._add_workload(evolve(workload, amounts=own))
+        self._add_amounts(stated, item, document)
+
+    def _needs_search(self, item: APIObject, workload: Workload, document: Document) -> bool:
+        """Return whether a workload can have a wrong amount. Searching every one is slow."""
+        if "uid" in item.metadata:  # It is in a cluster, and no file states its amounts.
             return False
-        found = list(find_resources(item))
-        for stated in found:
-            is_only = len(found) == 1
-            self._add_workload(assume_workload(item, stated, source, document, is_only=is_only))
-        if found:
-            self._assumed_kinds[item.qualified_kind] += 1
-        return bool(found)
+        if self.source_files or workload.error or workload.unknown_fields:
+            return True
+        return (
+            not has_type(item.kind)
+            or document.strings is None
+            or any(map(MEMORY_KEY.search, document.strings))
+            or _has_tiny_amount(workload.pod)
+        )
+
+    def _find_amounts(
+        self, item: APIObject, source: str, document: Document
+    ) -> tuple[StatedResources, ...]:
+        if self.source_files and item.kind in ("ConfigMap", "Secret"):
+            return ()  # It repeats the files that it was generated from.
+        body = {**item.body, "metadata": None, "status": None}  # These repeat the spec.
+        return tuple(
+            find_resources(body, lambda path: document.locate(item.path + path[1:]), source)
+        )
+
+    def _add_amounts(
+        self, stated: Iterable[StatedResources], item: APIObject, document: Document
+    ) -> None:
+        self.amounts += (
+            evolve(
+                entry,
+                owner=identify(item),
+                origin=origin_of(item, document),
+                is_workload=is_supported(item.kind, item.group),
+                is_rendered=bool(self.source_files),
+            )
+            for entry in stated
+        )
 
     def _add_workload(self, workload: Workload) -> None:
         pod = workload.pod
@@ -479,8 +536,6 @@ class ManifestReader:
 
     def _admit(self, workload: Workload, minor_version: int) -> Pod:
         pod = workload.pod
-        if pod.assumed_from is not None:  # The chart or operator may supply missing values.
-            return pod
         if _is_stored(pod):
             return default_requests(pod, minor_version=minor_version)
         if pod.runtime_class is not None and pod.runtime_class not in self._overheads:
@@ -515,11 +570,6 @@ class ManifestReader:
         return not self._repeated_in.get(one, set()).isdisjoint(self._repeated_in.get(other, ()))
 
     def _object_notes(self) -> Iterator[str]:
-        for kinds in _format_counts(self._assumed_kinds):
-            yield (
-                f"assuming a pod with one container for each resources field in {kinds}; values "
-                "that depend on a missing request or limit are left out"
-            )
         for kinds in _format_counts(self._custom_kinds):
             yield f"used the pod templates of {kinds}; their operators may change the pods"
         for kinds in _format_counts(self.unknown_kinds):
@@ -581,6 +631,12 @@ class ManifestReader:
                 f"assuming no overhead for RuntimeClass {names}; add the RuntimeClass object to "
                 "the manifests"
             )
+
+
+def _has_tiny_amount(pod: Pod) -> bool:
+    owners: tuple[Pod | Container, ...] = (pod, *pod.containers)
+    sides = (side for owner in owners for side in (owner.requests, owner.limits) if side)
+    return any(side.memory and side.memory < _LARGEST_PAGE_NANOS for side in sides)
 
 
 def _is_stored(pod: Pod) -> bool:

@@ -6,17 +6,17 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from attrs import Factory, evolve, frozen
+from attrs import Factory, evolve, field, frozen
 
 from memqos.errors import InputError, UnrenderedError
 from memqos.formats import fields
 from memqos.formats.documents import Document
-from memqos.manifests.custom_resources import StatedResources
-from memqos.manifests.kinds import GROUPS_WITH_TEMPLATES
+from memqos.manifests.amounts import StatedResources
+from memqos.manifests.kinds import GROUPS_WITH_TEMPLATES, is_supported
 from memqos.manifests.names import is_object_name
 from memqos.manifests.objects import APIObject
 from memqos.manifests.pod import Pod
-from memqos.manifests.pod_spec import name_of, namespace_of, parse_pod, parse_stated_container
+from memqos.manifests.pod_spec import name_of, namespace_of, parse_pod
 
 
 #: Set by kustomize with ``buildMetadata: [originAnnotations]``.
@@ -45,6 +45,7 @@ class Workload:
         unknown_fields: The unknown fields that were probably meant to set requests or limits.
         container_names: The name of each container by JSON path, if any field is invalid or
             unknown.
+        amounts: The requests and limits as they are written.
     """
 
     pod: Pod
@@ -59,6 +60,7 @@ class Workload:
     error: InputError | None = None
     unknown_fields: tuple[InputError, ...] = ()
     container_names: Mapping[str, str] = Factory(dict)
+    amounts: tuple[StatedResources, ...] = field(default=(), eq=False)
 
     def container_at(self, path: str | None) -> str | None:
         """Return the name of the container that an error with this JSON path is about, if any."""
@@ -121,54 +123,28 @@ def parse_workload(item: APIObject, source: str, document: Document, *, lines: b
             namespace=namespace_of(item.metadata, path),
             name=name_of(item.metadata, path),
         )
-        return _at_field(pod, item, source, document, error.path or path, error)
+        return Workload(
+            pod=pod,
+            replicas=1,
+            source=source,
+            document=document.number,
+            line=document.locate(error.path or path) or document.line,
+            origin=origin_of(item, document),
+            error=error,
+        )
 
 
-def assume_workload(
-    item: APIObject, stated: StatedResources, source: str, document: Document, *, is_only: bool
-) -> Workload:
-    """Build a pod with one container from a ``resources`` mapping in a custom resource.
-
-    Unless the mapping is the only one in the object, the pod's name ends in ``:LABEL``.
-    """
-    name = _usable_name(item.metadata.get("name"), "unnamed")
-    path = f"{stated.path}.resources"
-    pod = Pod(
-        kind=item.qualified_kind,
-        namespace=_usable_name(item.metadata.get("namespace"), "default"),
-        name=name if is_only else f"{name}:{stated.label}",
-        ignore=_annotation(item.body, item.path, _IGNORE_ANNOTATION),
-        assumed_from=path.removeprefix(item.path).removeprefix("."),
-    )
+def identify(item: APIObject) -> Pod | None:
+    """Return the name and the ignore annotation of any object. None if it has no valid name."""
     try:
-        container = parse_stated_container(stated.label.rpartition(".")[2], stated.amounts, path)
-    except InputError as error:
-        return _at_field(pod, item, source, document, error.path or path, error)
-    return _at_field(evolve(pod, containers=(container,)), item, source, document, path)
-
-
-def _usable_name(name: object, default: str) -> str:
-    return name if isinstance(name, str) and is_object_name(name) else default
-
-
-def _at_field(
-    pod: Pod,
-    item: APIObject,
-    source: str,
-    document: Document,
-    path: str,
-    error: InputError | None = None,
-) -> Workload:
-    """Build a workload whose line is that of the field at `path`."""
-    return Workload(
-        pod=pod,
-        replicas=1,
-        source=source,
-        document=document.number,
-        line=document.locate(path) or document.line,
-        origin=_origin_of(item, document),
-        error=error,
-    )
+        return Pod(
+            kind=item.kind if is_supported(item.kind, item.group) else item.qualified_kind,
+            namespace=namespace_of(item.metadata, item.path),
+            name=name_of(item.metadata, item.path),
+            ignore=_annotation(item.body, item.path, _IGNORE_ANNOTATION),
+        )
+    except InputError:
+        return None
 
 
 def _parse_valid(item: APIObject, source: str, document: Document, *, lines: bool) -> Workload:
@@ -202,7 +178,7 @@ def _parse_valid(item: APIObject, source: str, document: Document, *, lines: boo
         owner=owner,
         indirect_owner=owner and _indirect_owner(owner, body.get("metadata"), f"{path}.metadata"),
         lines=_lines(template.get("spec"), f"{template_path}.spec", document) if lines else {},
-        origin=_origin_of(item, document),
+        origin=origin_of(item, document),
     )
 
 
@@ -243,9 +219,9 @@ def _annotation(body: Mapping[str, object], path: str, name: str) -> str | None:
 def _lines(spec: Any, path: str, document: Document) -> dict[str, int]:
     """Return the line of each container's resources in a validated PodSpec."""
     lines = {}
-    for field in ("initContainers", "containers", "ephemeralContainers"):
-        for index, container in enumerate(spec.get(field) or ()):
-            line = document.locate(f"{path}.{field}[{index}].resources")
+    for key in ("initContainers", "containers", "ephemeralContainers"):
+        for index, container in enumerate(spec.get(key) or ()):
+            line = document.locate(f"{path}.{key}[{index}].resources")
             lines[container["name"]] = line or document.line
     return lines
 
@@ -258,7 +234,8 @@ def pop_origin(data: object) -> str | None:
     return _origin(str(annotations.pop(_ORIGIN_ANNOTATION, "")))
 
 
-def _origin_of(item: APIObject, document: Document) -> str | None:
+def origin_of(item: APIObject, document: Document) -> str | None:
+    """Return the file that Helm or kustomize rendered an object from, or None."""
     return _origin(_annotation(item.body, item.path, _ORIGIN_ANNOTATION)) or document.template
 
 

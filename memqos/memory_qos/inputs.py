@@ -40,6 +40,7 @@ class PlanInputs(NamedTuple):
     pods: tuple[Pod, ...]
     node: NodeFacts
     report: Report = Report()
+    readers: tuple[ManifestReader, ...] = ()
 
 
 def pods_to_plan(
@@ -67,7 +68,7 @@ def pods_to_plan(
     active = tuple(replicate(list(parsed.workloads(with_stated_version(node, config)))))
     node = evolve(node, name=node.name or parsed.pod_node)
     report = parsed.report(has_pods=allow_empty or bool(active))
-    return PlanInputs(active, node, Report(notes=notes) + report)
+    return PlanInputs(active, node, Report(notes=notes) + report, (parsed,))
 
 
 def with_stated_version(node: NodeFacts, config: KubeletConfig | None) -> NodeFacts:

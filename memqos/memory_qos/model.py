@@ -9,6 +9,7 @@ from attrs import evolve, field, frozen
 
 from memqos.findings import Report, Severity
 from memqos.kubelet import rules as kubelet_rules
+from memqos.manifests.amounts import StatedResources
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.config import MemoryQOSConfig
@@ -217,6 +218,7 @@ class Plan:
         guaranteed_bytes: The total memory request of Guaranteed pods.
         burstable_bytes: The total memory request of Burstable pods.
         pods: The planned pods, with the API server's defaults applied.
+        amounts: The requests and limits that are stated outside of `pods`, such as Helm values.
         report: The findings of the node, then those of each pod, and what was not checked.
         changes: The differences from an earlier plan. Only `compare_plans` sets them.
         behavior: The change of throttling and protection. Only `compare_plans` sets it.
@@ -232,6 +234,7 @@ class Plan:
     guaranteed_bytes: int
     burstable_bytes: int
     pods: tuple[Pod, ...] = ()
+    amounts: tuple[StatedResources, ...] = ()
     report: Report = field(factory=Report)
     changes: tuple[PlanChange, ...] | None = None
     behavior: BehaviorChange | None = None
@@ -240,7 +243,7 @@ class Plan:
 
     def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
         """Return the CgroupPlan document. `fail_on` selects the findings that set its status."""
-        config, assumed = self.config, self.assumed_pods
+        config = self.config
         fields: dict[str, Any] = {
             "kubeletVersion": f"1.{config.minor_version}",
             "kubeletVersionAssumed": self.version_assumed,
@@ -260,7 +263,6 @@ class Plan:
                     "qosClass": cgroup.qos,
                     "files": cgroup.files,
                     **({"target": cgroup.target} if cgroup.target else {}),
-                    **({"assumedFrom": assumed[cgroup.pod]} if cgroup.pod in assumed else {}),
                 }
                 for cgroup in self.cgroups
             ],
@@ -314,9 +316,17 @@ class Plan:
         )
 
     @property
-    def assumed_pods(self) -> Mapping[str | None, str]:
-        """The field of a custom resource that each assumed pod comes from, by `Pod.path`."""
-        return {pod.path: pod.assumed_from for pod in self.pods if pod.assumed_from}
+    def mapping_count(self) -> int:
+        """The number of mappings with requests or limits that were checked besides the pods."""
+        return sum(not (item.is_workload or item.is_rendered) for item in self.amounts)
+
+    @property
+    def objects(self) -> tuple[Pod, ...]:
+        """The pods, and the other objects with amounts whose annotation can accept a finding."""
+        owners = {item.subject: item.owner for item in self.amounts if item.owner}
+        for pod in self.pods:
+            owners.pop(pod.path, None)
+        return (*self.pods, *owners.values())
 
     @property
     def kubelet_starts(self) -> bool:

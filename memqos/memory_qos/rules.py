@@ -49,11 +49,14 @@ PROTECTION_EXCEEDS_ALLOCATABLE = PLAN.add(
 MIN_EQUALS_MAX = PLAN.add(
     "min-equals-max",
     severity=Severity.WARNING,
-    summary="Page cache cannot be reclaimed at the limit, so it can cause an OOM kill.",
-    cause="The request equals the limit, so `memory.min` equals `memory.max`.",
+    summary="A container can be OOM-killed once the files that it reads or writes fill its limit.",
+    cause="The request equals the limit, so `memory.min` equals `memory.max`, and the kernel "
+    "cannot reclaim page cache at the limit.",
     fix="From kubelet 1.38, set `memoryReservationPolicy: Soft` and enable the alpha gate "
     "NodeMemoryReservationPolicy. Otherwise, set the request below the limit. The pod then "
-    "becomes Burstable, can be throttled, and loses any CPU and NUMA pinning.",
+    "becomes Burstable, can be throttled, and loses any CPU and NUMA pinning. To give up the "
+    "protection of all requests instead, set the policy `None`, or before 1.36 turn off the "
+    "MemoryQoS gate.",
     example="a Guaranteed pod that writes files",
     correction="`requests: {memory: 900Mi}`, `limits: {memory: 1Gi}`",
     source="https://github.com/kubernetes/kubernetes/issues/126485",
@@ -298,6 +301,7 @@ LIMIT_BELOW_PAGE = PLAN.add(
     example="`limits: {memory: 512m}`, which is one byte",
     correction="`limits: {memory: 512Mi}`",
     source="https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/",
+    precedence=1,  # It explains why a request is above the limit.
 )
 REQUEST_NEAR_LIMIT = PLAN.add(
     "request-near-limit",

@@ -165,7 +165,7 @@ def command(
         suppressions=load_suppressions(baseline, no_ignores=no_ignores),
         hidden_pods=source.hidden_pods,
     )
-    sources = inputs.sources(source_dir)
+    sources = inputs.sources(plan, source_dir)
     notes = [_DIFF_NOTE] if diff else []
     notes += exclusion_notes(scan.exclusions)
     notes += sources.notes() if output.format in CI_FORMATS else ()

@@ -41,6 +41,8 @@ from memqos_cli.output.terminal import note, printable, write
 CI_FORMATS = ("junit", "sarif", "github")
 DOCUMENT_FORMATS = ("json", "yaml")
 _MAX_PER_CODE = 5
+# In a group, each finding after the first takes one line.
+_MAX_PER_GROUP = 25
 _MAX_CODES_IN_VERDICT = 2
 
 
@@ -184,13 +186,15 @@ def write_report(
         return
     from memqos_cli.output import ci  # noqa: PLC0415 - slow to import
 
+    report = result.report
+    shown = evolve(report, findings=_visible(report.findings, output))
     if output.format == "github":
-        write(ci.github(result.report, hints), is_annotations=True)
+        write(ci.github(shown, hints), is_annotations=True)
     elif output.format == "sarif":
-        write(ci.sarif(result.report, hints, output.fail_on))
+        write(ci.sarif(shown, hints, output.fail_on))
     else:
         junit = ci.junit(
-            result.report,
+            report,
             hints,
             command=output.command,
             fail_on=output.fail_on,
@@ -220,8 +224,7 @@ def report_text(
 ) -> str:
     """Format the verdict, the command's own sections, the findings and the summary."""
     findings = report.findings if screen.findings is None else screen.findings
-    selectors = {Severity.WARNING, *screen.always_shown, *output.fail_on}
-    visible = [finding for finding in findings if output.verbose or finding.matches(selectors)]
+    visible = _visible(findings, output, screen.always_shown)
     headline = screen.headline or _headline(report, output.fail_on)
     unchecked = "".join(
         paragraph(f"Not checked: {sentence(note_text(item, hints))}", hanging=2)
@@ -242,6 +245,14 @@ def report_text(
         + screen.footer
         + (summary if screen.has_summary else ""),
     )
+
+
+def _visible(
+    findings: Iterable[Finding], output: Output, always_shown: Collection[str] = ()
+) -> list[Finding]:
+    """Leave out information, unless -v or --fail-on selects it."""
+    selectors = {Severity.WARNING, *always_shown, *output.fail_on}
+    return [finding for finding in findings if output.verbose or finding.matches(selectors)]
 
 
 def _headline(report: Report, fail_on: Collection[str]) -> str:
@@ -270,8 +281,9 @@ def _findings_text(findings: Sequence[Finding], screen: Screen, *, verbose: bool
         groups.setdefault((finding.code, reason), []).append(finding)
     blocks: list[str] = []
     for (code, _), group in groups.items():
-        shown = group if verbose else group[:_MAX_PER_CODE]
-        if screen.groups_findings and not verbose and all(finding.pod for finding in shown):
+        is_grouped = screen.groups_findings and not verbose and all(item.pod for item in group)
+        shown = group if verbose else group[: _MAX_PER_GROUP if is_grouped else _MAX_PER_CODE]
+        if is_grouped:
             blocks.append(_group_text(shown, screen))
         else:
             blocks += (_finding_text(finding, screen, verbose=verbose) for finding in shown)

@@ -36,7 +36,7 @@ def check_manifests(
     """
     if check.config is None:
         return KillablePods(pods=(), report=check.report), SourceMap()
-    reader = ManifestReader(lines=True, assume_pods=False)
+    reader = ManifestReader(lines=True)
     read_manifests(names, reader)
     workloads = list(reader.workloads())
     reader.require_valid()

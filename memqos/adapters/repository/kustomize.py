@@ -70,6 +70,7 @@ class Kustomization:
         root: The real path of its repository.
         file: The kustomization file.
         data: The content of that file.
+        document: That content with its lines, or None if the file cannot be parsed.
         paths: The real paths of the files and directories that it refers to.
         files: The real path of each file that Kustomize needs, by the path that it opens.
         linked_bases: The bases that Kustomize reaches through a link, by the path that it opens.
@@ -82,6 +83,7 @@ class Kustomization:
     root: str
     file: str
     data: object = None
+    document: Document | None = None
     paths: set[str] = Factory(set)
     files: dict[str, str] = Factory(dict)
     linked_bases: dict[str, Kustomization] = Factory(dict)
@@ -187,6 +189,7 @@ class KustomizationLoader:
             item.problems[f"{item.file} has several documents"] = None
         for document in documents:
             item.data = item.data or document.data
+            item.document = item.document or document
             item.changes_resources |= not only_lists_resources(document.data)
             # Bases are built before patches are applied, wherever the fields are in the file.
             for entry in sorted(references(document.data), key=lambda ref: ref.use is Use.PATCH):

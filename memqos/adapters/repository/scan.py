@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import glob
 import os
-from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Generator, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from fnmatch import fnmatchcase
 from threading import Event
 from typing import Union
@@ -17,18 +18,25 @@ from attrs import Factory, define
 
 from memqos._util import counted, format_names
 from memqos.adapters.fs.files import host_io_error
-from memqos.adapters.manifests import EXTENSIONS, discovered_documents, read_named_file
+from memqos.adapters.manifests import (
+    EXTENSIONS,
+    discovered_documents,
+    documents_with_memory,
+    read_named_file,
+)
 from memqos.adapters.repository.boundary import repository_root, require_inside
 from memqos.adapters.repository.helm import CHART_FILE, CHART_PARTS, Chart
 from memqos.adapters.repository.kustomize import Kustomization, KustomizationLoader, Patch
 from memqos.errors import InputError, MemqosError, redact_urls
 from memqos.findings import Note, Report
+from memqos.formats.documents import Document
 from memqos.manifests.kustomization import (
     KUSTOMIZATIONS,
     is_component,
     is_flux_object,
     is_leftover_patch,
 )
+from memqos.manifests.objects import is_manifest
 from memqos.manifests.reader import ManifestReader
 
 
@@ -55,6 +63,7 @@ class Scan:
         verbose: Whether `report` names all bases and inputs, instead of the first few.
         targets: The reader of each target, by name. The name of the plain manifests is empty.
         patches: The patches of each rendered target.
+        documents: The content of each input of a target that may state memory, by file.
         has_paths: Whether any file or directory was named.
         exclusions: The patterns that would exclude everything that could not be checked.
     """
@@ -65,6 +74,7 @@ class Scan:
     verbose: bool = False
     targets: dict[str, ManifestReader] = Factory(dict)
     patches: dict[str, tuple[Patch, ...]] = Factory(dict)
+    documents: dict[str, list[Document]] = Factory(dict)
     has_paths: bool = False
     exclusions: list[str] = Factory(list)
     # Each file that was found, with the real path of its repository.
@@ -81,6 +91,7 @@ class Scan:
     _accounted: set[str] = Factory(set)
     # What a target uses or refers to, and is therefore not planned by itself.
     _unplanned: set[str] = Factory(set)
+    _excluded: set[str] = Factory(set)  # absolute paths, with the directories of excluded charts
     _unchecked: list[Note] = Factory(list)
     _skipped: dict[str, list[str]] = Factory(dict)
 
@@ -123,6 +134,7 @@ class Scan:
         if self._charts or self._subcharts or self._kustomizations:
             yield from self._render_targets()
         accounted = set(map(os.path.realpath, self._accounted))
+        self._read_amounts(accounted)
         for file, root in {**self._inputs, **self._chart_parts}.items():
             if os.path.realpath(file) not in accounted and self._may_define_pods(file, root):
                 self._unplanned.add(file)
@@ -183,6 +195,7 @@ class Scan:
                     continue
                 if self._is_excluded(path):
                     self._skip("excluded path", path)
+                    self._excluded.add(os.path.abspath(path))
                 elif is_directory and (name.startswith(".") or name in SKIPPED_DIRECTORIES):
                     self._skip("hidden, vendor or test data folder", path)
                 elif is_directory:
@@ -198,6 +211,7 @@ class Scan:
     def _add_chart(self, directory: str, root: str) -> None:
         chart = Chart(directory, root)
         if self._is_excluded(chart.file):
+            self._excluded.add(os.path.abspath(directory))
             return
         if chart.is_library():
             self._skip("library chart", directory)
@@ -218,7 +232,10 @@ class Scan:
         self._claimed |= {real, os.path.realpath(item.file), *item.paths}
         if self._is_excluded(item.file):
             self._accounted |= item.paths
-        elif is_component(item.data):
+            return
+        if item.document:  # for its inline patches and Helm values
+            self.plain.add_amounts(item.document, source=item.file)
+        if is_component(item.data):
             self._components.append(item)
         else:
             self._kustomizations[real] = item
@@ -250,11 +267,49 @@ class Scan:
             try:
                 if may_be_patch and is_leftover_patch(document.data):
                     self._skip("unused patch document", file)
+                    reader.add_amounts(document, source=file)
                 else:
                     reader.add(document, source=file)
             except InputError as error:
                 self._fail(file, str(error))
             yield
+
+    def _read_amounts(self, accounted: Container[str]) -> None:
+        """Add the requests and limits in values files, bases, patches and generator inputs."""
+        inputs = {
+            file: root
+            for file, root in self._chart_parts.items()
+            if os.path.basename(file) == "values.yaml" or os.path.realpath(file) in accounted
+        }
+        targets: list[_Renderable] = [
+            *self._charts,
+            *self._kustomizations.values(),
+            *self._components,
+        ]
+        for target in targets:
+            inputs |= dict.fromkeys(self._inputs_of(target), target.root)
+        for file, root in sorted(inputs.items()):
+            is_plain = file in self._files and file not in self._inputs
+            is_read = is_plain or os.path.basename(file) in KUSTOMIZATIONS
+            if file.endswith(EXTENSIONS) and not is_read and not self._is_left_out(file):
+                with suppress(MemqosError):  # The target that needs the file reports this.
+                    require_inside(file, root)
+                    self.documents[file] = documents_with_memory(file)
+        for file, documents in self.documents.items():
+            for document in documents:
+                self.plain.add_amounts(document, source=file)
+
+    def _inputs_of(self, target: _Renderable) -> set[str]:
+        """Return the files that a target refers to, named as the search names them."""
+        if isinstance(target, Kustomization):
+            return set(map(target.shown, target.files.values()))
+        shown = os.path.abspath if os.path.isabs(target.directory) else os.path.relpath
+        return set(map(shown, target.values))
+
+    def _is_left_out(self, file: str) -> bool:
+        """Return whether a file is excluded, or is in a directory that the search excluded."""
+        parents = _parents(os.path.abspath(file))
+        return self._is_excluded(file) or not self._excluded.isdisjoint(parents)
 
     def _may_define_pods(self, file: str, root: str) -> bool:
         """Return whether a file that no target has output would be a workload by itself."""
@@ -262,8 +317,9 @@ class Scan:
             return True
         reader = ManifestReader()
         try:
-            for document in discovered_documents(require_inside(file, root), reader):
-                if not is_leftover_patch(document.data):
+            real = require_inside(file, root)
+            for document in self.documents.get(file) or discovered_documents(real, reader):
+                if is_manifest(document.data) and not is_leftover_patch(document.data):
                     reader.add(document, source=file)
         except MemqosError:
             return file not in self._chart_parts  # a template that the values turn off
@@ -301,6 +357,10 @@ class Scan:
         reader.desired_state = True
         # One note then lists the unknown kinds of all targets.
         reader.unknown_kinds = self.plain.unknown_kinds
+        reader.source_files = {target.file, *self._inputs_of(target)}
+        if isinstance(target, Chart):
+            top = os.path.join(target.directory, "").removeprefix("./")
+            reader.source_files |= {file for file in self._chart_parts if file.startswith(top)}
         name = target.name
         if name in self.targets:  # a chart and a kustomization in one directory
             name = target.file
@@ -317,6 +377,9 @@ class Scan:
             self._fail(target.file, f"target {name} was not rendered: {error}")
             return False
         self._accounted |= sources
+        reader.amounts = [
+            item for item in reader.amounts if not self._is_left_out(item.origin or name)
+        ]
         self.targets[name] = reader
         self.patches[name] = () if isinstance(target, Chart) else tuple(target.patches.values())
         return True

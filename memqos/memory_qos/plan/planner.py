@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Literal
 
-from attrs import astuple, evolve
+from attrs import evolve
 
 from memqos.errors import InputError, require_booleans
 from memqos.findings import Finding, Note, Report
@@ -29,10 +29,10 @@ from memqos.memory_qos.config import (
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_plan
 from memqos.memory_qos.model import Plan, PlannedCgroup
 from memqos.memory_qos.paths import Driver
+from memqos.memory_qos.plan.amount_checks import check_amounts
 from memqos.memory_qos.plan.diff import behavior_change, change_findings, changes_between
 from memqos.memory_qos.plan.node_checks import node_findings, startup_errors, swap_rejection
 from memqos.memory_qos.plan.pod_checks import pod_findings
-from memqos.memory_qos.plan.pod_edits import redirect_to_custom_resource
 from memqos.memory_qos.plan.side_effects import SideEffectCache, with_side_effects
 from memqos.memory_qos.plan.values import plan_files
 from memqos.results import KUBELET_CONFIGURATION, Advice, AdviceType, MissingInput, SkippedCheck
@@ -90,7 +90,7 @@ def plan_cgroups(
     if driver not in (None, *Driver):
         raise InputError(f"driver must be one of {', '.join(Driver)}, not {driver!r}")
     requested_version = known_minor_version(kubelet_version)
-    active, node, input_report = pods_to_plan(
+    active, node, input_report, readers = pods_to_plan(
         pods, node, requested_version, kubelet, replicas=colocated, allow_empty=allow_empty
     )
     if node.system == "windows":
@@ -126,9 +126,11 @@ def plan_cgroups(
     if requested_version is None and node.kubelet_version is not None:
         notes += (_version_note(node),)
     report = evolve(plan.report, findings=findings, notes=notes) + input_report
-    if use_ignores:
-        report = suppress_for_pods(report, active, rules.CODES)
-    return evolve(plan, pods=active, version_assumed=settings.version_assumed, report=report)
+    plan = evolve(plan, pods=active, version_assumed=settings.version_assumed, report=report)
+    plan = check_amounts(plan, readers)
+    if not use_ignores:
+        return plan
+    return evolve(plan, report=suppress_for_pods(plan.report, plan.objects, rules.CODES))
 
 
 def _version_note(node: NodeFacts) -> Note:
@@ -231,19 +233,10 @@ def _check_pods(plan: Plan, pods: Sequence[Pod]) -> Iterator[Finding]:
 
 def _complete_advice(finding: Finding, plan: Plan, pod: Pod, cache: SideEffectCache) -> Advice:
     """Add the side effects of the fix, and the annotation that accepts the finding instead."""
-    advice = finding.advice
-    if pod.assumed_from is None or _states_everything(pod):
-        advice = with_side_effects(advice, plan, pod, cache)
-    if pod.assumed_from is not None:
-        advice = redirect_to_custom_resource(advice, pod.assumed_from)
+    advice = with_side_effects(finding.advice, plan, pod, cache)
     if advice.type is AdviceType.NO_ACTION:
         return advice
     return evolve(advice, annotation=accepting_annotation(finding.code))
-
-
-def _states_everything(pod: Pod) -> bool:
-    (container,) = pod.containers
-    return None not in (*astuple(container.requests), *astuple(container.limits))
 
 
 def _skipped_checks(plan: Plan, pods: Sequence[Pod], *, colocated: bool) -> Iterator[SkippedCheck]:

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 
 from memqos._util import counted, parse_int
-from memqos.findings import Finding, Severity
+from memqos.findings import Finding, Rule, Severity
 from memqos.kubelet.validation.features import POLICY_GATE
 from memqos.manifests.pod import (
     Container,
@@ -18,6 +18,7 @@ from memqos.manifests.pod import (
 )
 from memqos.memory_qos import rules
 from memqos.memory_qos.advice import configure
+from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.model import Plan, PlannedCgroup
 from memqos.memory_qos.plan.pod_edits import edit_memory, memory_field, scale_requests
 from memqos.memory_qos.plan.resize_checks import resize_findings
@@ -28,6 +29,11 @@ from memqos.results import Advice, Edit, Step, fix, no_action
 from memqos.versions import Feature, kubelet_has
 
 
+#: What happens if memory.min equals the limit. Measured on kubelet 1.34.3.
+FILE_CACHE_KILL = (
+    "the container can be OOM-killed once the files that it reads or writes fill its limit"
+)
+USE_MEBIBYTES = "Use Mi. A plain number means bytes, and m means millibytes."
 # Ratios of request to limit: one that leaves almost no range for throttling, and the advised one.
 _NEAR_LIMIT = 0.95
 _ADVISED_RATIO = 0.9
@@ -54,8 +60,24 @@ def pod_findings(plan: Plan, pod: Pod, cgroups: Sequence[PlannedCgroup]) -> Iter
 
 def lower_min(plan: Plan, pod: Pod) -> Advice:
     """Build the least disruptive fix for a pod whose memory.min reaches its limit."""
-    explanation = "Set the memory request below the limit."
-    return use_soft_policy(plan) or scale_requests(pod, explanation, _ADVISED_RATIO)
+    explanation = f"Set the memory request below the limit. {node_wide_fix(plan.config)}"
+    return use_soft_policy(plan) or scale_requests(pod, explanation.rstrip(), _ADVISED_RATIO)
+
+
+def node_wide_fix(config: MemoryQOSConfig) -> str:
+    """Describe how this kubelet version can stop setting memory.min, and what is lost."""
+    if not config.protects:
+        return ""
+    if kubelet_has(config.minor_version, Feature.HARD_AND_SOFT):
+        change = f"set memoryReservationPolicy: Soft and the alpha gate {POLICY_GATE}"
+        loss = "The kernel can then reclaim any pod's request as a last resort."
+    elif config.has_policy:
+        change = "set memoryReservationPolicy: None"
+        loss = "No pod's request is then protected from reclaim."
+    else:
+        change = "turn off the MemoryQoS feature gate"
+        loss = "No pod's request is then protected from reclaim, and throttling ends."
+    return f"Or, for the whole node, {change}, and recreate the pods. {loss}"
 
 
 def use_soft_policy(plan: Plan) -> Advice | None:
@@ -143,8 +165,7 @@ def _check_pod_cgroup(plan: Plan, pod: Pod, cgroup: PlannedCgroup) -> Iterator[F
         yield Finding(
             rule=rules.MIN_EQUALS_MAX,
             severity=Severity.WARNING,
-            message=f"memory.min equals the {format_bytes(limit)} limit, so page cache cannot be "
-            "reclaimed and can cause an OOM kill.",
+            message=f"memory.min equals the limit, so {FILE_CACHE_KILL}.",
             pod=pod.path,
             advice=lower_min(plan, pod),
         )
@@ -198,24 +219,14 @@ def _check_units(
 ) -> Iterator[Finding]:
     limit = to_bytes(container.limits.memory)
     protected = _size(cgroup, "memory.min") or _size(cgroup, "memory.low")
-    if cgroup.qos is None and plan.config.protects:  # Which file protects the request is unknown.
-        protected = to_bytes(container.requests.memory)
     if 0 < limit < plan.node.page_size:
-        rule, severity = rules.LIMIT_BELOW_PAGE, Severity.ERROR
-        message = (
-            f"A memory limit of {counted(limit, 'byte')} is less than a page, so the container "
-            "cannot start."
-        )
+        rule, message = below_page("limits", limit)
     elif 0 < protected < plan.node.page_size:
-        rule, severity = rules.REQUEST_BELOW_PAGE, Severity.WARNING
-        message = (
-            f"A request of {counted(protected, 'byte')} is less than a page, too small to protect."
-        )
+        rule, message = below_page("requests", protected)
     else:
         return
     yield Finding(
         rule=rule,
-        severity=severity,
         message=message,
         pod=pod.path,
         container=container.name,
@@ -223,21 +234,28 @@ def _check_units(
     )
 
 
+def below_page(side: str, size: int) -> tuple[Rule, str]:
+    """Return the rule and the message for ``requests`` or ``limits`` of less than a page."""
+    problem = f"{counted(size, 'byte')} is less than a page"
+    if side == "requests":
+        return rules.REQUEST_BELOW_PAGE, f"A request of {problem}, too small to protect."
+    return rules.LIMIT_BELOW_PAGE, f"A memory limit of {problem}, so the container cannot start."
+
+
 def _use_mebibytes(pod: Pod, container: Container) -> Advice:
-    explanation = "Use Mi. A plain number means bytes, and m means millibytes."
     if any(resources and resources.memory for resources in (pod.requests, pod.limits)):
-        return fix(explanation)  # The API server rejects a size above the pod-level values.
+        return fix(USE_MEBIBYTES)  # The API server rejects a size above the pod-level values.
     request, limit = container.requests.memory, container.limits.memory
     sizes = {}
     if request:
-        size = min(_intended_bytes(request), _intended_bytes(limit or request))
+        size = min(intended_bytes(request), intended_bytes(limit or request))
         sizes[memory_field(container.name)] = size
     if limit and to_bytes(limit) < _PLAUSIBLE_MIB.stop:
-        sizes[memory_field(container.name, "limits")] = _intended_bytes(limit)
-    return edit_memory(pod, explanation, sizes)
+        sizes[memory_field(container.name, "limits")] = intended_bytes(limit)
+    return edit_memory(pod, USE_MEBIBYTES, sizes)
 
 
-def _intended_bytes(nanos: int) -> int:
+def intended_bytes(nanos: int) -> int:
     """Guess the intended size of a mistyped quantity: ``128`` and ``128m`` both mean 128Mi."""
     size = to_bytes(nanos)
     if size >= _PLAUSIBLE_MIB.stop:

@@ -35,20 +35,6 @@ def edit_memory(pod: Pod, explanation: str, sizes: Mapping[str, int]) -> Advice:
     return fix(explanation, Step(edit=Edit(pod.path, fields)))
 
 
-def redirect_to_custom_resource(advice: Advice, resources_field: str) -> Advice:
-    """Make the edits of an assumed pod's container name the field that it is assumed from."""
-
-    def redirected(edit: Edit) -> Edit:
-        fields = {
-            f"{resources_field}.{path.rpartition('resources.')[2]}": value
-            for path, value in edit.fields.items()
-        }
-        return evolve(edit, fields=fields)
-
-    steps = (evolve(step, edit=step.edit and redirected(step.edit)) for step in advice.steps)
-    return evolve(advice, steps=tuple(steps))
-
-
 def scale_requests(pod: Pod, explanation: str, factor: float) -> Advice:
     """Build a fix that multiplies all memory requests of a pod by a factor."""
     requests = {

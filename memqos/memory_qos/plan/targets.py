@@ -19,6 +19,7 @@ from memqos.manifests.workload import Workload, replicate
 from memqos.memory_qos.inputs import with_stated_version
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.paths import Driver
+from memqos.memory_qos.plan.amount_checks import check_amounts
 from memqos.memory_qos.plan.planner import compare_plans, plan_cgroups
 from memqos.memory_qos.plan.usage import NodeUsage
 from memqos.memory_qos.plan.usage_checks import preview_usage
@@ -97,7 +98,7 @@ def plan_targets(
     else:
         plan = _combined(plans, plan_target(()))
     report = _input_report(targets, has_pods=allow_empty or bool(plan.pods))
-    return evolve(plan, report=plan.report + report)
+    return check_amounts(evolve(plan, report=plan.report + report), targets.values())
 
 
 def suppress_plan(
@@ -117,10 +118,15 @@ def suppress_plan(
     """
     plan = plan.without_pods(hidden_pods or ()).escalate(fail_on)
     is_complete = (
-        hidden_pods is None and plan.pods and plan.has_values and plan.report.is_conclusive
+        hidden_pods is None
+        and (plan.pods or plan.amounts)
+        and plan.has_values
+        and plan.report.is_conclusive
     )
     checked = {rule.code for rule in PLAN} if is_complete else ()
-    report = suppress_for_pods(plan.report, plan.pods, CODES, suppressions, checked_codes=checked)
+    report = suppress_for_pods(
+        plan.report, plan.objects, CODES, suppressions, checked_codes=checked
+    )
     return evolve(plan, report=report)
 
 
@@ -200,7 +206,7 @@ def _input_report(targets: Mapping[str, ManifestReader], *, has_pods: bool) -> R
         targets: The readers, after `_workloads`.
         has_pods: False if no target has pods to check, which makes the report inconclusive.
     """
-    has_pods = has_pods or any(reader.has_invalid for reader in targets.values())
+    has_pods = has_pods or any(reader.has_content for reader in targets.values())
     report = Report()
     for name, reader in targets.items():
         # Among several targets, one that renders no pods is normal.

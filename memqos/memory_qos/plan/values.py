@@ -6,10 +6,8 @@ kubelet's cm package.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from functools import lru_cache
-
-from attrs import evolve
 
 from memqos._util import parse_int
 from memqos.kubelet import rules as kubelet_rules
@@ -19,7 +17,6 @@ from memqos.manifests.pod import (
     NO_DRA_MEMORY,
     Container,
     Pod,
-    Resources,
     limits_declared,
     pod_limit,
     pod_request,
@@ -46,7 +43,7 @@ from memqos.memory_qos.model import (
 from memqos.memory_qos.paths import Driver, kubepods_path, pod_path, qos_path, reserved_path
 from memqos.memory_qos.swap import container_swap_max, pod_swap_max
 from memqos.qos import Policy, QOSClass
-from memqos.quantity import MAX_INT64, NANO
+from memqos.quantity import MAX_INT64
 from memqos.versions import Feature, kubelet_has
 
 
@@ -85,10 +82,7 @@ def plan_files(
         qos = qos_class(pod, pod_level=config.pod_level_resources)
         # kubelet counts pod-level requests here even with PodLevelResources off.
         requests[qos] += to_bytes(pod_request(pod, dra=config.dra_memory))
-        if pod.assumed_from is None:
-            pod_cgroups += _pod_cgroups(config, node, pod, qos, allocatable, driver)
-        else:
-            pod_cgroups += _assumed_cgroups(config, node, pod, allocatable, driver)
+        pod_cgroups += _pod_cgroups(config, node, pod, qos, allocatable, driver)
     guaranteed, burstable = requests[QOSClass.GUARANTEED], requests[QOSClass.BURSTABLE]
     node_cgroups = _node_cgroups(config, node, allocatable, guaranteed, burstable, driver)
     return Plan(
@@ -167,44 +161,6 @@ def _qos_protection(
 def _files(values: Mapping[str, int | str | None]) -> dict[str, str]:
     """Convert values to file contents, and omit those that are not set."""
     return {file: str(value) for file, value in values.items() if value is not None}
-
-
-def _assumed_cgroups(
-    config: MemoryQOSConfig, node: NodeFacts, pod: Pod, allocatable: Allocatable, driver: Driver
-) -> Iterator[PlannedCgroup]:
-    """Yield only what holds regardless of the requests and limits that an operator may add."""
-    one, other = (
-        _pod_cgroups(config, node, variant, qos_class(variant), allocatable, driver)
-        for variant in _completions(pod)
-    )
-    for first, second in zip(one, other):
-        files = {
-            file: value for file, value in first.files.items() if second.files.get(file) == value
-        }
-        if first.qos is second.qos:
-            yield evolve(first, files=files)
-        else:
-            yield evolve(first, files=files, qos=None, path=_UNKNOWN)
-
-
-def _completions(pod: Pod) -> Iterator[Pod]:
-    """Yield a one-container pod with its missing amounts equal to the stated ones, then apart."""
-    (container,) = pod.containers
-    requests, limits = container.requests, container.limits
-
-    def filled(own: Resources, other: Resources) -> Resources:
-        return Resources(
-            cpu=(other.cpu or NANO) if own.cpu is None else own.cpu,
-            memory=(other.memory or NANO) if own.memory is None else own.memory,
-        )
-
-    half = (limits.memory or 0) // 2
-    lower = evolve(requests, memory=half) if requests.memory is None else requests
-    for variant in (
-        evolve(container, requests=filled(requests, limits), limits=filled(limits, requests)),
-        evolve(container, requests=lower),
-    ):
-        yield evolve(pod, containers=(variant,))
 
 
 def _pod_cgroups(

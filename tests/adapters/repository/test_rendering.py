@@ -70,7 +70,7 @@ def test_each_overlay_has_its_own_limit_ranges(
             "staging/limits.yaml": limit_range("64Mi"),
             "empty/kustomization.yaml": "resources: []",
             "component/kustomization.yaml": "{kind: Component, resources: [db.yaml]}",
-            "component/db.yaml": deployment("512m", "db"),
+            "component/db.yaml": deployment(name="db"),
         }
     )
     before = contents()
@@ -102,6 +102,8 @@ def test_finding_points_to_the_patch_of_its_overlay(
             "staging/kustomization.yaml": overlay,
         }
     )
+    if "production/patch.yaml" not in location:  # Its amount would be reported as well.
+        Path("production/patch.yaml").unlink()
 
     assert errors(plan()) == [("limit-below-page", *location)]
 
@@ -319,7 +321,8 @@ def test_chart_cannot_hide_a_workload(files: dict[str, str]) -> None:
 
 def beside_db(**fields: object) -> dict[str, str]:
     kustomization = json.dumps({"resources": ["web.yaml"], **fields})
-    return {"kustomization.yaml": kustomization, "web.yaml": deployment(), "db.yaml": DB}
+    db = deployment(name="db")
+    return {"kustomization.yaml": kustomization, "web.yaml": deployment(), "db.yaml": db}
 
 
 @pytest.mark.parametrize(

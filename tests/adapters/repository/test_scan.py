@@ -68,7 +68,7 @@ def test_one_run_lists_every_problem_and_the_exclusions_accept_them() -> None:
             "chart/Chart.yaml": CHART,
             "chart/templates/web.yaml": deployment("512m", "template"),
             "kustomization.yaml": "resources: [base.yaml]",
-            "base.yaml": deployment("512m", "base"),
+            "base.yaml": deployment(name="base"),
             "z/web.yaml": deployment(),
         }
     )

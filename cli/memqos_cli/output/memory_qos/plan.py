@@ -98,7 +98,10 @@ def _usage(plan: Plan, *, wide: bool) -> str:
 def _scope(plan: Plan) -> str:
     containers = sum(cgroup.container is not None for cgroup in plan.cgroups)
     pods = sum(cgroup.pod is not None for cgroup in plan.cgroups) - containers
-    return f"{counted(pods, 'pod')}, {counted(containers, 'container')}"
+    scope = f"{counted(pods, 'pod')}, {counted(containers, 'container')}"
+    if mappings := plan.mapping_count:
+        scope += f", {counted(mappings, 'other resources mapping')}"
+    return scope
 
 
 def _workload_names(plan: Plan) -> dict[str, str]:
@@ -128,12 +131,11 @@ def _workload_table(plan: Plan, *, verbose: bool) -> str:
         listed += (item for item in cgroups if item.container or not _is_sum(item, containers))
     shown = listed if verbose else _most_relevant(listed, plan)
     names = _workload_names(plan)
-    names |= {pod: f"{names[pod]} (assumed)" for pod in names.keys() & plan.assumed_pods}
     rows = [
         (
             names[item.pod or ""],
             item.container or "(pod)",
-            item.qos or "?",
+            str(item.qos),
             *_cells(item.files, files),
         )
         for item in shown
@@ -239,8 +241,6 @@ def _tree(plan: Plan) -> str:
         lines.append(_tree_line(cgroup, depth))
         children = by_qos.get(cgroup.child_qos, ()) if cgroup.child_qos else ()
         lines += [_tree_line(child, depth + (2 if child.container else 1)) for child in children]
-    # The parent of an assumed pod without a QoS class is unknown.
-    lines += [_tree_line(child, 1 if child.container else 0) for child in by_qos.get(None, ())]
     return "\n".join(lines)
 
 

@@ -253,7 +253,7 @@ def test_stdin_without_origins_suggests_origin_annotations() -> None:
 
 @pytest.mark.usefixtures("workspace")
 def test_sarif_has_the_fields_for_code_scanning() -> None:
-    log = json.loads(run("sarif").out)
+    log = json.loads(run("sarif", "-v").out)
 
     assert log["version"] == "2.1.0"
     assert log["$schema"].endswith("/sarif-schema-2.1.0.json")
@@ -292,8 +292,19 @@ def test_sarif_has_the_fields_for_code_scanning() -> None:
 
 
 @pytest.mark.usefixtures("workspace")
+@pytest.mark.parametrize("output", ["github", "sarif"])
+def test_information_is_omitted_unless_it_is_selected(output: str) -> None:
+    default, selected = run(output).out, run(output, "--fail-on=request-near-limit").out
+
+    assert "min-equals-max" in default
+    assert "request-near-limit" not in default
+    assert "request-near-limit" in selected
+    assert "protection-node-wide" not in selected
+
+
+@pytest.mark.usefixtures("workspace")
 def test_sarif_locates_findings_in_stdin() -> None:
-    log = json.loads(run("sarif", manifests="-").out)
+    log = json.loads(run("sarif", "-v", manifests="-").out)
 
     locations = {
         result["ruleId"]: result["locations"][0]["physicalLocation"]
@@ -317,7 +328,7 @@ def test_sarif_uses_a_file_uri_for_an_absolute_path(workspace: Path) -> None:
 
 @pytest.mark.usefixtures("workspace")
 def test_github_annotations_escape_their_properties() -> None:
-    result = run("github")
+    result = run("github", "-v")
 
     *lines, skipped = result.out.splitlines()
     assert len(lines) == 5
@@ -359,6 +370,7 @@ def test_hostile_file_names_are_escaped(output: str, tmp_path: Path) -> None:
 
     result = memqos(
         *("plan-cgroups", "-f", path, "--kubelet-config", tmp_path / "k.yaml", "-o", output),
+        "-v",
     )
 
     assert result.code == 0

@@ -366,13 +366,13 @@ def test_text_output_has_verdict_findings_and_summary(write: Any) -> None:
     )
 
 
-def test_repeated_findings_are_grouped_and_limited_to_five(write: Any) -> None:
+def test_repeated_findings_are_grouped_and_limited(write: Any) -> None:
     config = write("k.json", {"memoryThrottlingFactor": 0.9})
     options = ("--kubelet-config", config, "--capacity", "4Gi", "--fail-on", "info")
 
-    out = plan(stream(*(pod(f"p{number}") for number in range(9))), *options, output="text").out
+    out = plan(stream(*(pod(f"p{number}") for number in range(29))), *options, output="text").out
 
-    assert re.findall(r"Pod/default/(p\d)", out) == ["p0", "p1", "p2", "p3", "p4"]
+    assert re.findall(r"Pod/default/p(\d+)", out) == [str(number) for number in range(25)]
     assert out.count("No action needed.") == 1
     assert "... and 4 more with besteffort-throttled (show with -v)\n" in out
 

@@ -15,7 +15,6 @@ from memqos.memory_qos.plan.planner import compare_plans, plan_cgroups
 FACTOR = {"memoryThrottlingFactor": 0.9}
 TIERED = {**FACTOR, "memoryReservationPolicy": "TieredReservation"}
 NODE = NodeFacts(capacity_bytes=16 << 30)
-MIB = 1 << 20
 
 
 def pod(kind: str = "Pod", **resources: Any) -> dict[str, Any]:
@@ -69,38 +68,43 @@ def test_definitions_of_one_daemon_set_are_not_added_up() -> None:
 
 
 @pytest.mark.parametrize(
-    ("resources", "qos", "sizes"),
+    ("version", "config", "setting"),
     [
-        ({"limits": {"memory": "200Mi", "cpu": 1}}, None, {"max": 200}),
-        ({"requests": {"memory": "100Mi"}}, None, {}),
-        ({"requests": {"memory": "200Mi"}, "limits": {"memory": "200Mi"}}, None, {"max": 200}),
-        (
-            {"requests": {"memory": "100Mi"}, "limits": {"memory": "200Mi"}},
-            "Burstable",
-            {"low": 100, "high": 190, "max": 200},
-        ),
-        (
-            {side: {"memory": "200Mi", "cpu": 1} for side in ("requests", "limits")},
-            "Guaranteed",
-            {"min": 200, "max": 200},
-        ),
+        (34, {"featureGates": {"MemoryQoS": True}}, "MemoryQoS feature gate"),
+        (37, TIERED, "memoryReservationPolicy: None"),
+        (38, TIERED, "Soft"),
     ],
 )
-def test_custom_resource_has_only_the_values_that_follow(
-    resources: Any, qos: str | None, sizes: dict[str, int]
+def test_equal_amounts_get_the_node_wide_fix_of_the_version(
+    version: int, config: Any, setting: str
 ) -> None:
-    plan = plan_cgroups(TIERED, NODE, custom(resources=resources))
+    resources: Any = {side: {"memory": "200Mi", "cpu": 1} for side in ("requests", "limits")}
+    objects = [pod(**resources), custom(resources=resources)]
 
-    cgroup = plan.cgroups[-1]
-    values = {
-        name: cgroup.files.get(f"memory.{name}", "0") for name in ("min", "low", "high", "max")
-    }
-    assert {
-        name: int(text) / MIB for name, text in values.items() if text not in ("0", "max")
-    } == sizes
-    assert cgroup.qos == qos
-    assert ("min-equals-max" in severities(plan)) is (qos == "Guaranteed")
-    assert plan.to_dict()["cgroups"][-1]["assumedFrom"] == "spec.resources"
+    plan = plan_cgroups(config, NODE, objects, kubelet_version=version)
+
+    planned, stated = (item for item in plan.report.findings if item.code == "min-equals-max")
+    assert (planned.severity, stated.severity, len(plan.pods)) == ("warning", "info", 1)
+    assert stated.message.startswith("If the pod is Guaranteed")
+    assert stated.advice.edits == ()
+    assert setting in planned.advice.explanation
+    assert setting in stated.advice.explanation
+
+
+@pytest.mark.parametrize(
+    "config",
+    [
+        FACTOR,
+        {"memoryReservationPolicy": "Soft", "featureGates": {"NodeMemoryReservationPolicy": True}},
+    ],
+)
+def test_equal_amounts_are_harmless_without_memory_min(config: Any) -> None:
+    resources = {side: {"memory": "200Mi"} for side in ("requests", "limits")}
+
+    plan = plan_cgroups(config, NODE, custom(resources=resources), kubelet_version=38)
+
+    assert "min-equals-max" not in severities(plan)
+    assert plan.report.status() == "OK"
 
 
 def test_custom_resource_advice_names_its_field_and_skips_status_and_patterns() -> None:
@@ -111,7 +115,7 @@ def test_custom_resource_advice_names_its_field_and_skips_status_and_patterns() 
     plan = plan_cgroups({}, NODE, {**custom(pools=pools), "status": limit("1m")})
 
     (finding,) = plan.report.findings
-    assert [item.name for item in plan.pods] == ["db:pools.0", "db:pools.1"]
+    assert (plan.pods, plan.mapping_count) == ((), 2)
     assert finding.advice.edits[0].fields == {"spec.pools[0].resources.limits.memory": "512Mi"}
     assert finding.advice.annotation == 'memqos/ignore: "limit-below-page: REASON"'
 

@@ -1,0 +1,274 @@
+"""Check what requests and limits prove by themselves, wherever they are stated."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from functools import lru_cache
+from typing import Any, NamedTuple
+
+from attrs import evolve
+
+from memqos._util import sentence
+from memqos.errors import QuantityError
+from memqos.findings import Finding, Location, Rule, Severity, expand_findings
+from memqos.formats.api_fields import FieldValidation
+from memqos.manifests.amounts import SIDES, StatedResources, intended_side
+from memqos.manifests.pod import to_bytes
+from memqos.manifests.reader import ManifestReader
+from memqos.manifests.rules import INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD
+from memqos.manifests.workload import accepting_annotation
+from memqos.memory_qos.calculator import request_protection
+from memqos.memory_qos.model import Plan
+from memqos.memory_qos.plan.pod_checks import (
+    FILE_CACHE_KILL,
+    USE_MEBIBYTES,
+    below_page,
+    intended_bytes,
+    node_wide_fix,
+)
+from memqos.memory_qos.rules import MIN_EQUALS_MAX
+from memqos.qos import QOSClass
+from memqos.quantity import bytes_quantity, parse_quantity
+from memqos.results import Edit, Step, fix
+
+
+_REQUEST, _LIMIT = ((side, "memory") for side in SIDES)
+
+
+class _Problem(NamedTuple):
+    stated: StatedResources
+    finding: Finding
+
+    @property
+    def key(self) -> object:
+        """What stays the same when the amount is rendered into another object."""
+        return self.finding.code, self.finding.message, self.finding.evidence.get("actual")
+
+    @property
+    def needs_plan(self) -> bool:
+        """Whether it depends on the QoS class of a workload, which only the plan can tell."""
+        return self.stated.is_workload and self.finding.rule is MIN_EQUALS_MAX
+
+
+def check_amounts(plan: Plan, readers: Collection[ManifestReader]) -> Plan:
+    """Return the plan with the findings about the amounts in `readers`, and with `Plan.amounts`.
+
+    A problem that a planned pod has too is reported once: for the pod, at the line that states
+    the amount.
+    """
+    if not readers:
+        return plan
+    amounts = _label_owners([item for reader in readers for item in reader.amounts])
+    ignores_fields = any(reader.validate is FieldValidation.IGNORE for reader in readers)
+
+    def problems(items: Iterable[StatedResources]) -> Iterator[_Problem]:
+        for item in items:
+            findings = _check(item, plan)
+            if not ignores_fields:
+                findings += _check_spelling(item)
+            yield from (_Problem(item, finding) for finding in findings)
+
+    merger = _Merger(plan, problems(item for item in amounts if not item.is_rendered))
+    for reader in readers:
+        for workload in reader.definitions.values():
+            for item in workload.amounts:
+                in_pod = evolve(item, owner=workload.pod, is_workload=True)
+                for problem in problems([in_pod]):
+                    merger.add(problem, reader.source_files)
+        if reader.source_files:
+            for problem in problems(_label_owners(reader.amounts)):
+                merger.add(problem, reader.source_files)
+    return evolve(plan, amounts=amounts, report=evolve(plan.report, findings=merger.findings()))
+
+
+class _Merger:
+    """Combines the findings about source files, rendered objects and planned pods."""
+
+    def __init__(self, plan: Plan, sources: Iterable[_Problem]) -> None:
+        self._planned = list(expand_findings(plan.report.findings))
+        self._indexes = {
+            (item.pod, item.code, item.evidence.get("field", item.container)): index
+            for index, item in enumerate(self._planned)
+        }
+        self._sources: dict[object, list[_Problem]] = defaultdict(list)
+        self._stated: dict[int, Finding] = {}  # by id(), because a finding is not hashable
+        self._duplicates: dict[int, Finding] = {}  # by index
+        for problem in sources:
+            if not problem.needs_plan:
+                self._sources[problem.key].append(problem)
+                self._stated[id(problem.finding)] = problem.finding
+
+    def add(self, problem: _Problem, files: Collection[str]) -> None:
+        """Add a problem of a workload, or of an object that was rendered from `files`."""
+        candidates = [item for item in self._sources[problem.key] if item.stated.source in files]
+        sources = [item.finding for item in _likeliest(problem.stated, candidates)]
+        index = self._planned_index(problem.finding)
+        if index is None:
+            if not sources and not problem.needs_plan:
+                self._stated[id(problem.finding)] = problem.finding
+        elif len(sources) == 1:
+            self._stated.pop(id(sources[0]), None)
+            self._move(index, sources[0])
+        elif problem.needs_plan:
+            return
+        elif sources:  # One of them is the pod's, but nothing shows which.
+            self._duplicates[index] = evolve(self._planned[index], cause=sources[0].cause)
+        else:
+            self._move(index, problem.finding)
+
+    def findings(self) -> Iterator[Finding]:
+        """Yield all findings. Of those with the same cause, the first describes the problem."""
+        for index, finding in enumerate(self._planned):
+            if index not in self._duplicates:
+                yield finding
+        yield from self._stated.values()
+        yield from self._duplicates.values()
+
+    def _move(self, index: int, stated: Finding) -> None:
+        planned = self._planned[index]
+        if planned.cause is None:  # A finding about a whole pod stays with its first container.
+            self._planned[index] = evolve(planned, location=stated.location, cause=stated.cause)
+
+    def _planned_index(self, finding: Finding) -> int | None:
+        is_about_pod = finding.rule is MIN_EQUALS_MAX
+        parts = [None] if is_about_pod else [finding.evidence["field"], finding.container]
+        keys = ((finding.pod, finding.code, part) for part in parts)
+        return next((self._indexes[key] for key in keys if key in self._indexes), None)
+
+
+def _likeliest(rendered: StatedResources, candidates: Sequence[_Problem]) -> list[_Problem]:
+    """Of the mappings with the same problem, return those that a rendered one can come from."""
+
+    def likeness(source: StatedResources) -> tuple[object, ...]:
+        own, other = rendered.owner, source.owner
+        # Kustomize can add a prefix or suffix. prod-webhook contains web too, so length counts.
+        is_named = own and other and own.kind == other.kind and other.name in own.name
+        return (
+            len(other.name) if other and is_named else 0,
+            source.field == rendered.field,
+            _texts(source) == _texts(rendered),
+            rendered.container in (source.container, *re.findall(r"[\w-]+", source.field)),
+        )
+
+    possible = [
+        (likeness(item.stated), item)
+        for item in candidates
+        if not item.stated.is_workload or item.stated.container == rendered.container
+    ]
+    best = max((score for score, _ in possible), default=None)
+    return [item for score, item in possible if score == best]
+
+
+def _texts(stated: StatedResources) -> dict[tuple[str, str], str]:
+    return {key: amount.text for key, amount in stated.amounts.items()}
+
+
+def _label_owners(amounts: Sequence[StatedResources]) -> tuple[StatedResources, ...]:
+    """Add the file or target to the name of an object that is rendered or defined repeatedly."""
+    definitions = {(item.subject, item.source) for item in amounts if not item.is_rendered}
+    counts = Counter(subject for subject, _ in definitions)
+    return tuple(
+        evolve(item, owner=evolve(item.owner, definition=item.source))
+        if item.owner and (item.is_rendered or counts[item.subject] > 1)
+        else item
+        for item in amounts
+    )
+
+
+def _check(stated: StatedResources, plan: Plan) -> list[Finding]:
+    findings = []
+    nanos = {}
+    for key, amount in stated.amounts.items():
+        try:
+            nanos[key] = _nanos(amount.text)
+        except QuantityError as error:
+            findings.append(_about_amount(stated, key, INVALID_WORKLOAD, sentence(error.message)))
+    page = plan.node.page_size
+    tiny = [key for key in (_REQUEST, _LIMIT) if 0 < to_bytes(nanos.get(key)) < page]
+    findings += (_below_page(stated, key, nanos) for key in tiny)
+    for name in ("memory", "cpu"):
+        request, limit = ("requests", name), ("limits", name)
+        if 0 < nanos.get(limit, 0) < nanos.get(request, 0):
+            texts = _texts(stated)
+            message = f"{texts[request]} is more than the {name} limit of {texts[limit]}."
+            finding = _about_amount(stated, request, INVALID_WORKLOAD, message)
+            if limit in tiny:  # The limit, which was reported last, is the mistake.
+                finding = evolve(finding, cause=findings[-1].cause)
+            findings.append(finding)
+    if not tiny and 0 < nanos.get(_LIMIT, 0) == nanos.get(_REQUEST) and _sets_min(plan):
+        message = f"If the pod is Guaranteed, memory.min equals the limit, so {FILE_CACHE_KILL}."
+        advice = fix(
+            "If the chart or operator allows it, set the memory request below the limit. "
+            + node_wide_fix(plan.config)
+        )
+        finding = _about_amount(stated, _REQUEST, MIN_EQUALS_MAX, message, advice=advice)
+        findings.append(evolve(finding, severity=Severity.INFO))
+    return findings
+
+
+@lru_cache(maxsize=4096)
+def _nanos(text: str) -> int:
+    return parse_quantity(text.strip(" ")).nanos
+
+
+def _sets_min(plan: Plan) -> bool:
+    """Return whether kubelet protects the request of a Guaranteed pod with memory.min."""
+    config = plan.config
+    if not (config.enabled and plan.cgroups and plan.node.cgroup_version == 2):
+        return False
+    files = request_protection(1, config.policy, QOSClass.GUARANTEED, config.minor_version)
+    return "memory.min" in files
+
+
+def _below_page(
+    stated: StatedResources, key: tuple[str, str], nanos: Mapping[tuple[str, str], int]
+) -> Finding:
+    size = min(intended_bytes(nanos[key]), intended_bytes(nanos.get(_LIMIT) or nanos[key]))
+    edit = Edit(stated.subject, {_field(stated, *key): str(bytes_quantity(size))})
+    rule, message = below_page(key[0], to_bytes(nanos[key]))
+    return _about_amount(stated, key, rule, message, advice=fix(USE_MEBIBYTES, Step(edit=edit)))
+
+
+def _check_spelling(stated: StatedResources) -> Iterator[Finding]:
+    for key, line in stated.misspelled.items():
+        message = f"Unknown field {key}; did you mean {intended_side(key)}?"
+        yield _finding(stated, _field(stated, key), line, UNKNOWN_RESOURCES_FIELD, message)
+
+
+def _about_amount(
+    stated: StatedResources, key: tuple[str, str], rule: Rule, message: str, **attributes: Any
+) -> Finding:
+    text, line, anchor = stated.amounts[key]
+    finding = _finding(stated, _field(stated, *key), line, rule, message, **attributes)
+    evidence = {**finding.evidence, "actual": text}
+    return evolve(finding, evidence=evidence, cause=(stated.subject, f"{anchor}:{line}"))
+
+
+def _finding(
+    stated: StatedResources,
+    field: str,
+    line: int | None,
+    rule: Rule,
+    message: str,
+    **attributes: Any,
+) -> Finding:
+    finding = Finding(
+        rule=rule,
+        message=message,
+        pod=stated.subject,
+        container=(stated.is_workload and stated.container) or stated.field or None,
+        location=Location(stated.source, line),
+        evidence={"field": field},
+        cause=(stated.subject, f"{field}:{line}"),  # A file can have several documents.
+        **attributes,
+    )
+    if stated.owner is None or rule is INVALID_WORKLOAD:
+        return finding
+    annotation = accepting_annotation(rule.code)
+    return evolve(finding, advice=evolve(finding.advice, annotation=annotation))
+
+
+def _field(stated: StatedResources, *keys: str) -> str:
+    return ".".join([stated.field, *keys]).removeprefix(".")

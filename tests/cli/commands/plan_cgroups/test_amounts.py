@@ -1,0 +1,275 @@
+"""Tests for the requests and limits that a repository states outside of its pods."""
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from memqos.formats import goyaml
+from tests.support.program import CommandResult, memqos
+from tests.support.repositories import CHART, deployment, errors, plan, write_files
+
+
+pytestmark = pytest.mark.usefixtures("work_tree")
+
+TYPO = "resources:\n  limits:\n    memory: 512m\n"
+RELEASE = """\
+apiVersion: helm.toolkit.fluxcd.io/v2
+kind: HelmRelease
+metadata: {name: wiki}
+spec:
+  values:
+    resources:
+      limits:
+        memory: 512m
+"""
+APPLICATION = """\
+apiVersion: argoproj.io/v1alpha1
+kind: Application
+metadata: {name: wiki}
+spec:
+  source:
+    helm:
+      values: %s
+"""
+TEMPLATE = deployment(None).replace("{}", "{{ toJson .Values.resources }}")
+
+
+def problems(result: CommandResult) -> list[tuple[str, int]]:
+    """Return the code and the line of each error or warning that is not a symptom of another."""
+    return sorted(
+        (item["code"], item["location"]["line"])
+        for item in result.json["findings"]
+        if item["severity"] != "info" and item["duplicateOf"] is None
+    )
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("appResources:\n  limits:\n    memory: 1GB", [("invalid-workload", 3)]),
+        ("requests:\n  memory: 2Gi\nlimits:\n  memory: 1Gi", [("invalid-workload", 2)]),
+        ("requests: {cpu: 2}\nlimits: {cpu: 1, memory: 1Gi}", [("invalid-workload", 1)]),
+        (
+            "resources:\n  osd:\n    requests: {memory: 512}\n    limits: {memory: 4095}",
+            [("limit-below-page", 4), ("request-below-page", 3)],
+        ),
+        ("requests: {memory: 1Gi}\nlimits: {memory: 2000m}", [("limit-below-page", 2)]),
+        ("- a:\n    limit: {memory: 1Gi}", [("unknown-resources-field", 2)]),
+        ("limits: {memory: 1Gi}\nrequest: {cpu: 1}", [("unknown-resources-field", 2)]),
+        ("a: &a\n  limits: {memory: 1m}\nb: *a\nc: {<<: *a}", [("limit-below-page", 2)]),
+        (f"{TYPO}---\n{TYPO}", [("limit-below-page", 3), ("limit-below-page", 7)]),
+        (f"a: 1\na: 2\n{TYPO}", [("limit-below-page", 5)]),
+        (RELEASE, [("limit-below-page", 8)]),
+        (
+            APPLICATION % "|\n\n        db:\n          limits:\n            memory: 512m",
+            [("limit-below-page", 11)],
+        ),
+        (APPLICATION % r'"db:\n  limits:\n    memory: 512m"', [("limit-below-page", 7)]),
+        (
+            deployment(None).replace(
+                "{}", "\n          requests: {memory: 1m}\n          limits: {memory: 1m}"
+            ),
+            [("limit-below-page", 13), ("request-below-page", 12)],
+        ),
+        (
+            deployment() + "        env: [{name: A, value: '{limits: {memory: 1m}}'}]",
+            [("limit-below-page", 13)],
+        ),
+    ],
+)
+def test_wrong_amount_is_reported_once_at_its_line(text: str, expected: Any) -> None:
+    write_files({"a.yaml": text})
+
+    assert problems(plan()) == expected
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "requests: {memory: 1Gi}\nlimits: {memory: 0}",
+        "limits: {memory: 4096}",
+        "limits: {memory: '${MEMORY}'}\nrequests: {memory: '?*'}",
+        "limits: {memory: 1Gi}\nrequested: {memory: 1Gi}\njvmLimits: {memory: 512m}",
+        "limit: {cpu: 1}",
+        "services:\n  db:\n    deploy: {resources: {limits: {memory: 512m}}}",
+        "type: object\nproperties:\n  resources: {default: {limits: {memory: 1m}}}",
+        "openAPIV3Schema: {default: {limits: {memory: 1m}}}",
+        "{{ if .Values.a }}\n" + TYPO + "{{ end }}",
+        "script: 'echo limits: memory: 1m'",
+    ],
+)
+def test_what_proves_no_mistake_is_skipped(text: str) -> None:
+    write_files({"a.yaml": text, "web.yaml": deployment()})
+
+    result = plan("--fail-on=warning")
+
+    assert (result.code, problems(result)) == (0, [])
+
+
+def test_mappings_are_counted_separately_and_make_a_repository_not_empty() -> None:
+    write_files({"kubelet.yaml": "reservedMemory: [{numaNode: 0, limits: {memory: 1Gi}}]"})
+    assert plan().code == 3
+
+    write_files({"values.yaml": "a: {limits: {memory: 1Gi}}\nb: {requests: {memory: 1Gi}}"})
+    assert plan().code == 0
+
+    write_files({"web.yaml": deployment()})
+    assert "1 pod, 1 container, 2 other resources mappings" in memqos("plan-cgroups", ".").out
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {".memqos.yaml": "exclude: [apps]"},
+        {".memqos.yaml": "ignore: [{code: limit-below-page, object: '*wiki*', reason: test}]"},
+        {
+            ".memqos.yaml": "exclude: [values.yaml]",
+            "apps/wiki/release.yaml": RELEASE.replace(
+                "wiki}", "wiki, annotations: {memqos/ignore: 'limit-below-page: test'}}"
+            ),
+        },
+    ],
+)
+def test_findings_can_be_excluded_and_ignored(files: dict[str, str]) -> None:
+    write_files({"apps/wiki/values.yaml": TYPO, "apps/wiki/release.yaml": RELEASE})
+    assert len(errors(plan())) == 2
+
+    write_files(files)
+
+    assert plan("--allow-empty").code == 0
+
+
+def test_baseline_accepts_only_the_mappings_that_it_lists() -> None:
+    write_files({"values.yaml": TYPO})
+    Path("../baseline.json").write_text(plan().out)
+    write_files({"values.yaml": f"db: {{limits: {{memory: 1m}}}}\n{TYPO}", "prod.yaml": TYPO})
+
+    assert errors(plan("--baseline=../baseline.json")) == [
+        ("limit-below-page", "prod.yaml", 3),
+        ("limit-below-page", "values.yaml", 1),
+    ]
+
+
+def test_unused_patch_is_checked() -> None:
+    patch = deployment("512m").partition("        image")[0]
+    write_files({"kustomization.yaml": "", "patch.yaml": patch})
+
+    assert errors(plan()) == [("limit-below-page", "patch.yaml", 11)]
+
+
+def test_piped_custom_resource_points_to_its_source() -> None:
+    write_files({"deploy/release.yaml": f"# The wiki\n{RELEASE}"})
+    origin = "wiki, annotations: {config.kubernetes.io/origin: 'path: release.yaml'}}"
+    rendered = RELEASE.replace("wiki}", origin).encode()
+
+    result = memqos("plan-cgroups", "-", "--source-dir=deploy", "-o", "json", stdin=rendered)
+
+    assert errors(result) == [("limit-below-page", "deploy/release.yaml", 9)]
+
+
+@pytest.mark.tools
+@pytest.mark.usefixtures("renderers")
+def test_chart_points_to_its_values() -> None:
+    write_files({"a/Chart.yaml": CHART, "a/templates/a.yaml": TEMPLATE, "a/values.yaml": TYPO})
+
+    result = plan()
+
+    assert errors(result) == [("limit-below-page", "a/values.yaml", 3)]
+    assert result.json["findings"][0]["pod"] == "Deployment/default/web"
+
+
+@pytest.mark.tools
+@pytest.mark.usefixtures("renderers")
+def test_guaranteed_pod_of_a_chart_is_one_warning_at_its_values() -> None:
+    values = "resources:\n  limits: {cpu: 1, memory: 1Gi}\n  requests: {cpu: 1, memory: 1Gi}"
+    write_files({"a/Chart.yaml": CHART, "a/templates/a.yaml": TEMPLATE, "a/values.yaml": values})
+    Path("../kubelet.yaml").write_text(
+        "{kind: KubeletConfiguration, memoryReservationPolicy: TieredReservation}"
+    )
+
+    findings = plan("--kubelet-config=../kubelet.yaml").json["findings"]
+
+    (finding,) = (item for item in findings if item["code"] == "min-equals-max")
+    assert finding["severity"] == "warning"
+    assert finding["location"] == {"file": "a/values.yaml", "line": 3}
+
+
+@pytest.mark.tools
+@pytest.mark.usefixtures("renderers")
+def test_values_of_another_chart_are_not_blamed() -> None:
+    template = deployment('{{ print 512 "m" }} ')
+    write_files({"a/Chart.yaml": CHART, "a/templates/a.yaml": template, "values.yaml": TYPO})
+
+    assert [file for _, file, _ in errors(plan())] == ["a/templates/a.yaml", "values.yaml"]
+
+
+@pytest.mark.tools
+@pytest.mark.usefixtures("renderers")
+def test_base_of_two_overlays_is_reported_once() -> None:
+    write_files(
+        {
+            "base/kustomization.yaml": "resources: [web.yaml, release.yaml]",
+            "base/web.yaml": deployment("512m"),
+            "base/release.yaml": RELEASE,
+            "a/kustomization.yaml": "resources: [../base]\nnamePrefix: a-",
+            "b/kustomization.yaml": "resources: [../base]\nnamespace: b",
+        }
+    )
+
+    assert problems(plan()) == [("limit-below-page", 8), ("limit-below-page", 11)]
+
+
+@pytest.mark.tools
+@pytest.mark.usefixtures("renderers")
+def test_excluded_inputs_stay_excluded_in_the_output() -> None:
+    generator = "configMapGenerator: [{name: a, files: [wiki/values.yaml]}]"
+    write_files(
+        {
+            "kustomization.yaml": f"resources: [wiki/release.yaml]\n{generator}",
+            "wiki/release.yaml": RELEASE,
+            "wiki/values.yaml": TYPO,
+        }
+    )
+
+    assert len(errors(plan())) == 2
+    assert errors(plan("--exclude=wiki")) == []
+
+
+@pytest.mark.tools
+@pytest.mark.usefixtures("renderers")
+def test_link_out_of_the_repository_is_not_read() -> None:
+    write_files({"a/Chart.yaml": CHART, "../secret.yaml": TYPO})
+    Path("a/values.yaml").symlink_to("../../secret.yaml")
+
+    result = plan()
+
+    assert (result.code, errors(result)) == (3, [])
+
+
+@pytest.mark.tools
+@pytest.mark.usefixtures("renderers")
+def test_inputs_are_parsed_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    write_files(
+        {
+            "kustomization.yaml": "resources: [web.yaml]\npatches: [{path: patch.yaml}]",
+            "web.yaml": deployment(),
+            "patch.yaml": deployment("512m"),
+            "values.yaml": TYPO,
+        }
+    )
+    sources = []
+    decode = goyaml.decode_stream
+
+    def record(text: Any, *arguments: Any, **options: Any) -> Any:
+        sources.append(text.source)
+        return decode(text, *arguments, **options)
+
+    monkeypatch.setattr(goyaml, "decode_stream", record)
+
+    assert [file for _, file, _ in errors(plan())] == ["patch.yaml", "values.yaml"]
+    assert sorted(name for name in sources if "kustomiz" not in name) == [
+        "patch.yaml",
+        "values.yaml",
+        "web.yaml",
+    ]
