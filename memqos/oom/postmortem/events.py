@@ -164,7 +164,7 @@ class OOMEvent:
         usage_bytes: That cgroup's usage.
         limit_bytes: That cgroup's limit, or the limit in the pod's spec.
         combined_limit_bytes: That cgroup's limit of memory plus swap, if it was reached.
-        is_cgroup_v1: Whether the report has counters that only cgroup v1 has.
+        is_cgroup_v2: Whether the report has the swap counter that only cgroup v2 has.
         swap_bytes: The swap that this cgroup or the node used.
         cgroup_stats: That cgroup's statistics in bytes, keyed by their names in the cgroup v2
             ``memory.stat`` file.
@@ -202,7 +202,7 @@ class OOMEvent:
     usage_bytes: int | None = None
     limit_bytes: int | None = None
     combined_limit_bytes: int | None = None
-    is_cgroup_v1: bool = False
+    is_cgroup_v2: bool = False
     swap_bytes: int | None = None
     cgroup_stats: Mapping[str, int] = field(factory=dict)
     node_pages: Mapping[str, int] = field(factory=dict)

@@ -50,6 +50,7 @@ _STAT = re.compile(
 _NODE_COUNTERS = re.compile(
     r"(?:active_anon|active_file|unevictable|slab_reclaimable|mapped|sec_pagetables|free):[0-9]+ "
 )
+_NUMA_NODE_ANON = re.compile(rf"Node [0-9]+ active_anon:{_NUMBER}kB")
 _NODE_TOTAL = re.compile(rf"{_NUMBER} pages (RAM|reserved)")
 _FREE_LIST = re.compile(r"(?:Node [0-9]+ )?\w{1,9}: [0-9]+\*(4|16|64)kB ")
 _HUGEPAGES = re.compile(
@@ -120,6 +121,7 @@ class _Report:
     tasks: list[Task] = field(factory=list)
     task_columns: list[str] = field(factory=list)
     free_swap_bytes: int | None = None
+    active_anon_bytes: int = 0
     has_group_line: bool = False
 
     def record(self, **facts: Any) -> None:
@@ -149,6 +151,7 @@ class KernelLogParser:
             (_KMEM_USAGE, self._on_kmem_usage),
             (_STATS_HEADER, self._on_stats_header),
             (_NODE_COUNTERS, self._on_node_counters),
+            (_NUMA_NODE_ANON, self._on_numa_node_anon),
             (_NODE_TOTAL, self._on_node_total),
             (_FREE_LIST, self._on_free_list),
             (_HUGEPAGES, self._on_hugepages),
@@ -239,10 +242,9 @@ class KernelLogParser:
         report = self._open_report()
         event, size = report.event, _kilobytes(match[2])
         if not match[1]:
-            report.record(swap_bytes=size)
+            report.record(swap_bytes=size, is_cgroup_v2=True)
             return
         # cgroup v1 logs the sum of memory and swap, or 0 without swap accounting.
-        report.record(is_cgroup_v1=True)
         if event.usage_bytes is not None and size >= event.usage_bytes:
             swap, limit = size - event.usage_bytes, _kilobytes(match[3] or "0")
             # Without swap, this is the memory limit. The two usages are not read at the same time.
@@ -266,7 +268,6 @@ class KernelLogParser:
         cgroup = report.event.limited_cgroup or match[1]
         report.record(limited_cgroup=cgroup, by_limit=True)
         for name, size in _parse_v1_stats(match[2]).items():
-            report.record(is_cgroup_v1=True)
             report.cgroup_stats[name] = report.cgroup_stats.get(name, 0) + size
         if first_stat := _STAT.match(match[2].strip()):
             self._on_stat(first_stat)
@@ -282,6 +283,12 @@ class KernelLogParser:
         report.record(by_limit=bool(report.event.by_limit))
         for name, pages in _COUNTER.findall(match.string):
             report.node_pages[name] = parse_int(pages)
+
+    def _on_numa_node_anon(self, match: Match[str]) -> None:
+        report = self._open_report()
+        report.active_anon_bytes += _kilobytes(match[1])
+        pages = report.node_pages.get("active_anon", 0)
+        report.record(page_size=_infer_page_size(pages, report.active_anon_bytes))
 
     def _on_node_total(self, match: Match[str]) -> None:
         self._open_report().node_pages[match[2]] = parse_int(match[1])
@@ -363,8 +370,9 @@ class KernelLogParser:
         if match["scope"] and report.event.by_limit is None:
             report.record(by_limit=match["scope"] != "Out")
         if report.event.page_size is None and len(report.processes) == 1:
-            page_size = _infer_page_size(report.tasks, process.pid, match["details"])
-            report.record(page_size=page_size)
+            pages = next((row.virtual_pages for row in report.tasks if row.pid == process.pid), 0)
+            total_vm = _parse_sizes(match["details"]).get("total-vm", 0)
+            report.record(page_size=_infer_page_size(pages, total_vm))
 
     def _is_listed_again(self, process: KilledProcess) -> bool:
         report = self._run.get(process.pid)
@@ -477,12 +485,9 @@ def _parse_process(match: Match[str], details: str = "") -> KilledProcess:
     )
 
 
-def _infer_page_size(tasks: list[Task], pid: int, details: str) -> int | None:
-    """Infer the page size by comparing the victim's virtual size in kB and in pages."""
-    total_vm = _parse_sizes(details).get("total-vm", 0)
-    pages = next((task.virtual_pages for task in tasks if task.pid == pid), 0)
-    # The process can still grow between the two lines.
-    sizes = (size for size in _PAGE_SIZES if abs(pages * size - total_vm) < total_vm / 10)
+def _infer_page_size(pages: int, size_bytes: int) -> int | None:
+    """Infer the page size from a value that is logged in both units, at different moments."""
+    sizes = (size for size in _PAGE_SIZES if abs(pages * size - size_bytes) < size_bytes / 10)
     return next(sizes, None)
 
 

@@ -14,6 +14,7 @@ from attrs import evolve
 from memqos._util import counted
 from memqos.findings import Finding, Rule, Severity
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
+from memqos.manifests.pod import Pod
 from memqos.oom.postmortem import remedies, rules
 from memqos.oom.postmortem.accounting import Consumer, MemoryKind
 from memqos.oom.postmortem.events import KillCause, KilledProcess, KillOutcome
@@ -185,17 +186,31 @@ def _protected_page_cache(incident: Incident) -> Finding | None:
     """
     event, cgroup = incident.event, incident.event.limited_cgroup or ""
     advice = incident.min_equals_max.get(cgroup, remedies.LOWER_REQUEST)
-    if incident.cause is not KillCause.POD_LIMIT or event.is_cgroup_v1 or advice is None:
+    if incident.cause is not KillCause.POD_LIMIT or not event.is_cgroup_v2 or advice is None:
+        return None
+    if not event.cgroup_stats.keys() >= {"shmem", "file_dirty"}:  # The cache may not be clean.
         return None
     if advice.type is AdviceType.NO_ACTION:  # The audit saw the pod without its killed container.
         advice = remedies.LOWER_REQUEST
     is_confirmed = cgroup in incident.min_equals_max
+    if not is_confirmed and _requests_less_than_limit(incident.manifest):
+        return None
     reason = "because" if is_confirmed else "probably because"
     detail = f"The kernel did not reclaim it, {reason} memory.min equals the limit."
     size = incident.memory.size_of(MemoryKind.CACHE) - event.cgroup_stats.get("unevictable", 0)
     rule = rules.PROTECTED_PAGE_CACHE
     finding = _by_share(incident, rule, size, "Clean page cache", advice, detail)
     return _as_possible(finding) if finding and not is_confirmed else finding
+
+
+def _requests_less_than_limit(pod: Pod | None) -> bool:
+    if pod is None or pod.limits:
+        return False
+    return all(
+        (container.requests.memory or 0) < container.limits.memory
+        for container in pod.containers
+        if container.limits.memory
+    )
 
 
 def _bystander(incident: Incident) -> Finding | None:
@@ -289,9 +304,9 @@ def _overcommitted(incident: Incident) -> Finding | None:
         return None
     size, holder = _process_bytes(incident), "All processes together"
     detail = "No single process dominated."
-    common = max(incident.memory.consumers, key=lambda consumer: consumer.count)
-    if 2 * common.count > len(event.tasks):
-        detail += f" Most of them ({common.count}) are named {common.name}."
+    pool = max(incident.memory.consumers, key=lambda it: it.count * _private_bytes(incident, it))
+    if pool.count > 1:
+        detail += f" {pool.count} of them are named {pool.name}."
     return _by_share(incident, rules.OVERCOMMITTED, size, holder, remedies.OVERCOMMITTED, detail)
 
 
@@ -429,12 +444,11 @@ def _suspect(incident: Incident) -> Consumer | None:
 
 def _private_bytes(incident: Incident, process: Consumer) -> int:
     """Return how much of a process's size counts against it. This number is never printed."""
-    event, memory, size = incident.event, incident.memory, process.anon_bytes
+    memory, size = incident.memory, process.anon_bytes
     if size is None:
-        is_shared = process.count > 1 and 2 * memory.size_of(MemoryKind.SHMEM) > process.rss_bytes
-        size = 0 if is_shared else process.rss_bytes
-    if "active_anon" in event.node_pages and not event.by_limit:
-        size = min(size, memory.size_of(MemoryKind.ANON, MemoryKind.UNEVICTABLE))
-    elif MemoryKind.UNEXPLAINED in memory.breakdown:  # Old kernels list each child separately.
-        size = min(size, memory.size_of(MemoryKind.ANON, MemoryKind.UNEXPLAINED))
+        may_share = process.count > 1 and 2 * memory.size_of(MemoryKind.SHMEM) > process.rss_bytes
+        size = 0 if may_share else process.rss_bytes
+    if MemoryKind.UNEXPLAINED in memory.breakdown:
+        kinds = MemoryKind.ANON, MemoryKind.UNEVICTABLE, MemoryKind.UNEXPLAINED
+        size = min(size, memory.size_of(*kinds))
     return size + process.swap_bytes

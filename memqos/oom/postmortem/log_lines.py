@@ -69,7 +69,7 @@ _TALOS_PREFIX = re.compile(rf"(?:{_HOST}:)? *[a-z]{{3,8}}: +[a-z]{{3,7}}: \[{_IS
 _KMSG_PREFIX = re.compile(r"([0-9]{1,9}),[0-9]{1,20},([0-9]{1,14})([0-9]{6}),[^;]{1,99};")
 _FIRST_USERSPACE_PRIORITY = 8
 _PROGRAM = re.compile(
-    r"(?:(?P<node>[\w.-]{1,253}) )?(?:kern\.[a-z]{3,7} )?"  # BusyBox adds the priority.
+    r"(?:(?P<node>[\w.*<>-]{1,253}) )?(?:kern\.[a-z]{3,7} )?"  # BusyBox adds the priority.
     r"(?P<program>kernel|kubelet|earlyoom|nohang|[^\s:[\]]{1,64}\[[0-9]+\]): ?"
 )
 # The only multi-line messages in an OOM report. rsyslog and /dev/kmsg escape their newlines.

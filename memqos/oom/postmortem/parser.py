@@ -50,7 +50,8 @@ _EVICTION_NOTICE = re.compile(
     r"Evicted\b|The node was low on resource|pods evicted|failed to evict"
 )
 _PRESSURE_NOTICE = re.compile(
-    r"NodeHasInsufficientMemory|[Aa]ttempting to reclaim\W+(?:resourceName\W+)?memory"
+    r"HasInsufficientMemory|Failed to admit pod.{0,400}MemoryPressure"
+    r"|(?:[Aa]ttempting|pod\(s\)) to reclaim\W+(?:resourceName\W+)?memory"
 )
 _RUNTIME_ERROR = re.compile(r"MemoryError\b|heap out of memory|runtime: out of memory")
 # The timestamps of dmesg, dmesg -T and dmesg -H. Any program may write the ISO format.

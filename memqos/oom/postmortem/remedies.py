@@ -75,14 +75,15 @@ HUGEPAGES = fix(
     side_effects=["With the Static memory manager policy, kubelet rejects its old checkpoint."],
 )
 POD_TMPFS = fix(
-    "Keep the total size of memory-backed emptyDir volumes and /dev/shm below the limit.",
+    "For a database, shrink its shared buffers or raise the limit. Otherwise, keep the total size "
+    "of memory-backed emptyDir volumes and /dev/shm below the limit.",
     Step("Set sizeLimit on the emptyDir well below the memory limit, or move it to disk."),
     Step("Delete the pod to free the existing files."),
     side_effects=["The files are lost, and writes beyond sizeLimit fail."],
 )
 HOST_TMPFS = fix(
-    "Delete the files in tmpfs. Then limit its size with the size= mount option, or with "
-    "sizeLimit for an emptyDir.",
+    "For a database, shrink its shared buffers. Otherwise, delete the files in tmpfs, and limit "
+    "its size with the size= mount option, or with sizeLimit for an emptyDir.",
     run("Find the full tmpfs:", "df", "-h", "-t", "tmpfs", needs_root=True),
     run("Check System V shared memory:", "ipcs", "-m", needs_root=True),
 )
@@ -95,7 +96,7 @@ DIRTY_PAGES = fix(
 LOWER_REQUEST = fix(
     "If memqos doctor reports min-equals-max for the pod, Memory QoS protects its page cache. "
     "Set the pod's memory request below its limit.",
-    side_effects=["The pod becomes Burstable, can be throttled, and loses CPU and NUMA pinning."],
+    side_effects=["The pod can be throttled. A Guaranteed pod loses CPU and NUMA pinning."],
 )
 NUMA = fix(
     "Free memory on those NUMA nodes, or widen the process's cpuset or memory policy.",
@@ -117,7 +118,7 @@ SINGLE_KILL = Advice(
 )
 OVERCOMMITTED = fix(
     "Set the memory requests of the node's pods to their real usage, and reserve memory for the "
-    "host with systemReserved.",
+    "host with systemReserved. Outside pods, run fewer or smaller processes, or add memory.",
     side_effects=[_FEWER_PODS],
 )
 COLLECT_STATISTICS = fix(

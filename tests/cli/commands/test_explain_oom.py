@@ -168,6 +168,15 @@ def test_wide_output_lists_each_kill() -> None:
     assert re.findall(r"Killed: app \((.)\)", text) == ["7", "8"]
 
 
+def test_time_in_another_locale_is_shown() -> None:
+    log = log_text(cgroup_report(), "[mer. déc. 17 11:32:14 2025] ")
+
+    header, row = memqos("explain-oom", "-", stdin=log.encode()).out.splitlines()[2:4]
+
+    assert "FIRST (déc. 17)" in header
+    assert row.endswith("11:32:14")
+
+
 def test_advice_for_a_talos_kill_leads_with_the_pressure() -> None:
     log = TALOS_PREFIX + talos_kill_line()
 

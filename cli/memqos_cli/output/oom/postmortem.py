@@ -51,7 +51,7 @@ _NODE_KINDS = (
     MemoryKind.PAGE_TABLES,
     MemoryKind.UNEXPLAINED,
 )
-_DAY_AND_TIME = re.compile(r"([0-9]{2}-[0-9]{2}|[A-Z][a-z]{2} +[0-9]+|[0-9]{4})[T ]([0-9:]{8})")
+_DAY_AND_TIME = re.compile(r"([0-9]{2}-[0-9]{2}|[\w.]{3,5} +[0-9]{1,2}|[0-9]{4})[T ]([0-9:]{8})")
 
 
 def analysis_screen(analysis: OOMAnalysis, log: str, *, is_wide: bool) -> Screen:

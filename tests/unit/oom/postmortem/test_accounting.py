@@ -132,6 +132,14 @@ def test_task_table_is_used_only_if_the_page_size_fits(
     assert certain_causes(kill) == ["process-memory"]
 
 
+@pytest.mark.parametrize("page_kib", [4, 16, 64])
+def test_sizes_of_the_numa_nodes_reveal_the_page_size(page_kib: int) -> None:
+    lines = node_report(4000, page_kib=page_kib)[:-1]
+    lines[3:3] = [f"Node {node} active_anon:1024000kB inactive_anon:0kB" for node in range(4)]
+
+    assert listed(explain(*lines)[0]) == [("app", 1, 4000)]
+
+
 def logged_sizes(text: str) -> set[int]:
     """Return the RSS and the swap of every process in a log with 4Ki pages."""
     sizes = set()

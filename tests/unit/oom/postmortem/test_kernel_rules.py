@@ -2,6 +2,7 @@
 
 import pytest
 
+from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
 from memqos.oom.postmortem.report import explain_oom
 from memqos.results import Advice, fix, no_action
 from tests.support.oom_logs import (
@@ -27,7 +28,7 @@ from tests.support.oom_logs import (
 
 GROUP_KILL = [group_line(), killed_line(6, "tini", 1)]
 LEAK = node_report(5, [("leaker", 7000)])
-CACHE = cgroup_report(POD, anon=9, file=500)
+CACHE = cgroup_report(POD, anon=9, file=500, file_dirty=0)
 PAUSE = cgroup_report(POD, name="pause", anon=1)
 PAUSE_TABLE = ["[7] 0 7 256 256 4096 0 984 pause", "[8] 0 8 128000 128000 4096 0 984 simulator"]
 # Each report, its diagnoses ("?" marks a possible one), and a word from the advice of the last.
@@ -96,8 +97,15 @@ CASES = {
         "undetermined?",
         "locked",
     ),
+    "cache-without-the-cgroup-version": ([*CACHE[:2], *CACHE[3:]], "undetermined?", "locked"),
+    "cache-with-truncated-statistics": ([*CACHE[:6], *CACHE[-2:]], "undetermined?", "locked"),
+    "shared-buffers": (
+        cgroup_report(name="postgres", anon=50, file=450, shmem=450),
+        "tmpfs",
+        "shared buffers",
+    ),
     "locked-cache": (
-        cgroup_report(POD, anon=9, file=500, unevictable=490),
+        cgroup_report(POD, anon=9, file=500, file_dirty=0, unevictable=490),
         "undetermined?",
         "locked",
     ),
@@ -224,6 +232,8 @@ def test_unkillable_process_is_stopped_only_if_it_is_large(mebibytes: int, stops
         "123-[ 1.2] ",
         "/var/log/kern.log-Mar  4 10:00:00 n1 kernel: ",
         "2026/03/04 10:00:00 ",
+        "Feb 03 19:57:08 ** kernel: ",
+        "Feb 03 19:57:08 <host> kernel: ",
     ],
 )
 def test_line_prefix_does_not_change_the_cause(prefix: str) -> None:
@@ -307,7 +317,24 @@ def test_oom_score_adj_is_not_named_if_it_did_not_change_the_choice() -> None:
     (kill,) = explain(*node_report(200, [("php", 70)] * 100))
 
     assert "oom_score_adj" not in kill.message + kill.diagnoses[0].message
-    assert "(100) are named php" in kill.diagnoses[0].message
+
+
+def test_pool_of_workers_is_named_among_many_small_processes() -> None:
+    (kill,) = explain(*node_report(5, [("php", 180)] * 40 + [("pause", 1)] * 110))
+
+    assert "40 of them are named php" in kill.diagnoses[0].message
+
+
+@pytest.mark.parametrize(
+    ("requested", "code"), [(512, "protected-page-cache"), (256, "undetermined")]
+)
+def test_request_below_the_limit_rules_out_protected_page_cache(requested: int, code: str) -> None:
+    app = Container("app", ContainerRole.APP, Resources(memory=requested), Resources(memory=512))
+    pod = Pod(kind="Pod", namespace="shop", name="web", uid=UID, containers=(app,))
+
+    (kill,) = explain_oom(log_text(CACHE), [pod]).events
+
+    assert kill.diagnoses[0].code == code
 
 
 def test_group_kill_is_information() -> None:

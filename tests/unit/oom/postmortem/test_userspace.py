@@ -114,6 +114,8 @@ def test_each_pod_of_a_round_of_evictions_is_reported_once() -> None:
         ([RECLAIMING], True),
         (['"Recording event message for node" node="a" event="NodeHasInsufficientMemory"'], True),
         ([RECLAIMING, RECLAIMING.replace("memory", "pids"), EVICTED], True),
+        (['"Eviction manager: must evict pod(s) to reclaim" resourceName="memory"'], True),
+        (['"Failed to admit pod to node" pod="a/b" nodeCondition=["MemoryPressure"]'], True),
         ([RECLAIMING, EVICTED], False),
         ([RECLAIMING.replace("memory", "ephemeral-storage")], False),
         (['"Recording event message for node" node="a" event="NodeHasSufficientMemory"'], False),
