@@ -61,7 +61,8 @@ def parse_records(text: str) -> tuple[list[Any], str]:
                 return [], text
             raise
         return [document.data for document in documents], ""
-    records = _parse_journal_fields(text) if _JOURNAL_START.match(text) else _parse_csv(text)
+    is_journal = _JOURNAL_START.match(text) and "MESSAGE" in text  # Not /etc/os-release.
+    records = _parse_journal_fields(text) if is_journal else _parse_csv(text)
     return records, "" if records else text
 
 

@@ -39,9 +39,9 @@ from memqos.serialize import document, pick
 
 #: How many of the largest processes are reported for an event.
 LISTED_CONSUMERS = 10
-#: The note for a node that was low on memory, if kubelet evicted nothing because of that.
+#: What remains unchecked if a node was low on memory, and kubelet evicted nothing because of that.
 PRESSURE_WITHOUT_EVICTION = Note(
-    "kubelet reported memory pressure, but the input shows no eviction for it", is_essential=True
+    "the outcome of the memory pressure that kubelet reported; the input has no eviction for it"
 )
 _SHORT_ID_LENGTH = 12
 _SHORT_UID_LENGTH = 8
@@ -175,19 +175,20 @@ def explain_oom(
     by_count = sorted(by_key.values(), key=len, reverse=True)
     groups = tuple(KillGroup(tuple(events)) for events in by_count)
     notes = list(filter(None, map(_page_size_note, incidents)))
+    unparsed = Note(f"lines that mention a kill in an unsupported format: {log.unparsed_lines}")
+    unchecked = [unparsed] if log.unparsed_lines else []
     resources = {event.eviction.resource for event in logged if event.eviction}
     if log.has_pressure and "memory" not in resources:
-        notes.append(PRESSURE_WITHOUT_EVICTION)
+        unchecked.append(PRESSURE_WITHOUT_EVICTION)
     skipped = [check for incident in incidents for check in _skipped_checks(incident)]
     skipped += [check for report in reports for check in report.skipped]
-    unparsed = Note(f"lines that mention a kill in an unsupported format: {log.unparsed_lines}")
     causes = [finding for group in groups for finding in _group_findings(group, source)]
     node_findings = tuple(diagnose_talos_nodes(log.events, log.failures, source))
     report = Report(
         findings=[*causes, *node_findings],
         skipped=[*log.skipped, *skipped],
         notes=notes,
-        unchecked=[unparsed] if log.unparsed_lines else [],
+        unchecked=unchecked,
     )
     return OOMAnalysis(
         events=explanations, groups=groups, node_findings=node_findings, report=report

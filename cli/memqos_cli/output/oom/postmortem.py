@@ -59,8 +59,8 @@ def analysis_screen(analysis: OOMAnalysis, log: str, *, is_wide: bool) -> Screen
     events, groups = analysis.events, analysis.groups
     if not events and analysis.node_findings:
         return Screen(headline="found no OOM kill, but the Talos OOM handler is not working.")
-    if not events and (note := PRESSURE_WITHOUT_EVICTION) in analysis.report.notes:
-        return Screen(headline=f"{note.message}, and no OOM kill.", shown_notes=[note])
+    if not events and PRESSURE_WITHOUT_EVICTION in analysis.report.unchecked:
+        return Screen(headline="found memory pressure, but no OOM kill or eviction in the input.")
     if not events:
         return Screen(headline="found no OOM kill or eviction in the input.")
     if is_wide:

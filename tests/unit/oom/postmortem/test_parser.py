@@ -99,6 +99,12 @@ def test_report_among_notes_is_read_but_a_quoted_object_is_not(notes: str, prefi
     assert kill.event.line == quoted.count("\n") + len(cgroup_report()) - 1
 
 
+def test_report_after_os_release_is_read() -> None:
+    (kill,) = explain_oom(f'NAME="Ubuntu"\nID=ubuntu\n\n{log_text(cgroup_report())}').events
+
+    assert certain_causes(kill) == ["process-memory"]
+
+
 @pytest.mark.parametrize("notes", [DESCRIBED, MANIFEST + "]"])
 def test_quoted_object_without_a_report_is_rejected(notes: str) -> None:
     with pytest.raises(InputError):

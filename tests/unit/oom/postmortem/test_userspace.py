@@ -122,9 +122,10 @@ def test_each_pod_of_a_round_of_evictions_is_reported_once() -> None:
     ],
 )
 def test_memory_pressure_without_an_eviction_is_noted(lines: list[str], is_noted: bool) -> None:
-    notes = explain_oom(log_text(lines, KLOG)).report.notes
+    report = explain_oom(log_text(lines, KLOG)).report
 
-    assert (PRESSURE_WITHOUT_EVICTION in notes) is is_noted
+    assert (PRESSURE_WITHOUT_EVICTION in report.unchecked) is is_noted
+    assert report.status() != "OK" or not is_noted
 
 
 @pytest.mark.parametrize("conditions", ["DiskPressure", "MemoryPressure PIDPressure"])
