@@ -11,7 +11,7 @@ from attrs import evolve, field, frozen
 
 from memqos._util import StrEnum, counted
 from memqos.cgroup.paths import parent_of
-from memqos.findings import Finding, Note, Report, Severity, expand_findings
+from memqos.findings import Finding, Note, Report, Severity, Status, expand_findings
 from memqos.formats.timestamps import parse_timestamp
 from memqos.memory_qos import rules
 from memqos.quantity import format_bytes
@@ -131,6 +131,8 @@ def unreadable_area(name: AreaName, reason: Note) -> Area:
 def startup_area(validation: CheckpointValidation) -> Area:
     """Summarize kubelet's startup checks."""
     summary = "the startup checks pass" if validation.result.starts else "kubelet refuses to start"
+    if validation.report.status() is Status.UNKNOWN:
+        summary = "the check is incomplete"
     return Area(AreaName.STARTUP, summary, validation.report)
 
 
@@ -142,6 +144,8 @@ def reboot_area(forecast: RebootForecast) -> Area:
         summary = "kubelet may not start after a reboot"
     elif any(node.forecast and node.forecast.is_config_only for node in forecast.nodes):
         return Area(AreaName.REBOOT, "the NUMA nodes are unknown", report, Omission.SKIPPED)
+    elif not report.is_conclusive:
+        summary = "the check is incomplete"
     else:
         summary = "the startup checks pass after a reboot"
     return Area(AreaName.REBOOT, summary, evolve(report, findings=findings))

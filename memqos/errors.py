@@ -6,6 +6,7 @@ A negative verdict, such as "kubelet will not start", is a return value and neve
 from __future__ import annotations
 
 import re
+from enum import Enum
 
 
 __all__ = ["HostIOError", "InputError", "MemqosError"]
@@ -92,6 +93,29 @@ class JSONSyntaxError(InputError):
 
 class YAMLSyntaxError(InputError):
     """The text is not valid YAML."""
+
+
+class FileKind(Enum):
+    """A kind of input that memqos recognizes where it does not belong."""
+
+    KUBELET_CONFIG = "a kubelet configuration"
+    OOM_CONFIG = "an OOMConfig"
+    POD_LIST = "a pod list"
+    KERNEL_LOG = "a kernel log"
+    SNAPSHOT = "a snapshot"
+    CHECKPOINT = "a Memory Manager checkpoint"
+
+
+class WrongFileError(InputError):
+    """A file was passed where a different kind of input is expected.
+
+    Attributes:
+        kind: What the file is.
+    """
+
+    def __init__(self, kind: FileKind, *, source: str | None = None) -> None:
+        super().__init__(f"is {kind.value}", source=source)
+        self.kind = kind
 
 
 def require_type(value: object, expected: type[object], name: str) -> None:

@@ -198,6 +198,7 @@ class MissingInput(StrEnum):
     CONTAINER_USAGE = "container-usage"
     CURRENT_PODS = "current-pods"
     DAEMON_CGROUPS = "daemon-cgroups"
+    DROP_INS = "drop-ins"
     EXISTING_CHECKPOINT = "existing-checkpoint"
     HIGHER_SAMPLE_LIMIT = "higher-sample-limit"
     HIGHER_SIZE_LIMIT = "higher-size-limit"

@@ -93,6 +93,11 @@ NEWEST_KUBELET = max(_KUBELET_VERSIONS)
 VERIFIED_KUBELETS = {
     minor: row.verified_release for minor, row in _KUBELET_VERSIONS.items() if row.verified_release
 }
+#: The other verified versions, in the order to try them: older ones first, from the newest.
+OTHER_KUBELETS = sorted(
+    VERIFIED_KUBELETS.keys() - {DEFAULT_KUBELET},
+    key=lambda minor: (minor > DEFAULT_KUBELET, abs(minor - DEFAULT_KUBELET)),
+)
 _INTRODUCED_IN = {
     feature: minor for minor, row in _KUBELET_VERSIONS.items() for feature in row.introduces
 }

@@ -9,7 +9,7 @@ from attrs import define, evolve, field, frozen
 
 from memqos.adapters.cluster.api import in_cluster_client
 from memqos.adapters.node.audit import read_audit_input
-from memqos.adapters.node.kubelet_config import read_kubelet_config
+from memqos.adapters.node.kubelet_config import KubeletReader
 from memqos.adapters.node.scenarios import evaluate_scenarios
 from memqos.errors import InputError, MemqosError
 from memqos.manifests.node import parse_node
@@ -64,11 +64,13 @@ class NodeCollectors:
 
     def audit(self) -> str:
         """Audit the cgroup tree."""
+        host, version = self.options["host"], self.options["kubelet_version"]
+        kubelet = KubeletReader(host, self.options["kubelet_config"], version=version)
         inputs = read_audit_input(
-            self.options["host"],
-            config=read_kubelet_config(self.options["kubelet_config"]),
+            host,
+            config=kubelet.config,
             feature_gates=self.options["feature_gates"].get("featureGates"),
-            kubelet_version=self.options["kubelet_version"],
+            kubelet_version=kubelet.version,
             events=True,
         )
         return audit_metrics(inputs.audit_for_metrics(), inputs.tree)

@@ -19,7 +19,7 @@ from memqos.adapters.node.checkpoint_reader import is_talos, read_node_inputs
 from memqos.adapters.node.checkpoint_report import node_access, report_node
 from memqos.adapters.node.config_files import ConfigFiles
 from memqos.adapters.node.kernel_log import KMSG, has_kernel_log, read_kernel_log
-from memqos.adapters.node.kubelet_config import read_kubelet_config
+from memqos.adapters.node.kubelet_config import KubeletReader
 from memqos.doctor import Area, AreaName, NodeDiagnosis
 from memqos.errors import InputError, MemqosError
 from memqos.findings import Status
@@ -54,7 +54,7 @@ def diagnose_node(
         host: The node.
         pods: The running pods, if known.
         kernel_log: A file to read instead of the node's kernel log. ``-`` is standard input.
-        kubelet_config: Files to read instead of the node's configuration.
+        kubelet_config: Files to read instead of the node's configuration file.
         kubelet_version: The minor version, such as 37 for 1.37. None detects it.
         hidden_pods: The UIDs of pods to leave out.
         program: See `node_access`.
@@ -66,9 +66,10 @@ def diagnose_node(
         HostIOError: The root does not exist.
     """
     host.check()
-    startup, reboot = _check_kubelet(host, kubelet_config, kubelet_version, program)
+    kubelet = KubeletReader(host, kubelet_config, version=kubelet_version)
+    startup, reboot = _check_kubelet(host, kubelet, program)
     try:
-        inputs = _read_cgroups(host, kubelet_config, kubelet_version, pods)
+        inputs = _read_cgroups(host, kubelet, pods)
         require_node(host, inputs)
         audit, names = inputs.audit(hidden_pods=hidden_pods), inputs.names
     except MemqosError as error:
@@ -89,32 +90,25 @@ def _unreadable(name: AreaName, error: MemqosError) -> Area:
     return doctor.unreadable_area(name, describe_error(error))
 
 
-def _read_cgroups(
-    host: Host, files: Sequence[str], version: int | None, pods: tuple[Pod, ...] | None
-) -> AuditInput:
+def _read_cgroups(host: Host, kubelet: KubeletReader, pods: tuple[Pod, ...] | None) -> AuditInput:
     """Read the input of the audit. An unusable configuration must not hide a stall."""
     config, unchecked = None, []
     try:
-        config = read_kubelet_config(files, host=host)
+        config = kubelet.config
     except MemqosError as error:
         unchecked.append(describe_error(error))
     inputs = read_audit_input(
-        host,
-        config=config,
-        config_names=files,
-        pods=pods,
-        kubelet_version=version,
-        find_config=False,
+        host, config=config, config_names=kubelet.files, pods=pods, kubelet_version=kubelet.version
     )
     return evolve(inputs, unchecked=(*inputs.unchecked, *unchecked))
 
 
 def _check_kubelet(
-    host: Host, config: Sequence[str], version: int | None, program: Sequence[str]
+    host: Host, kubelet: KubeletReader, program: Sequence[str]
 ) -> tuple[Area, Area]:
     """Return the areas for kubelet's startup now and after the next reboot."""
     try:
-        inputs = read_node_inputs(host, kubelet_config=config, kubelet_version=version)
+        inputs = read_node_inputs(host, kubelet)
         startup = doctor.startup_area(report_node(inputs, program=program))
     except MemqosError as error:
         return _unreadable(AreaName.STARTUP, error), _unreadable(AreaName.REBOOT, error)
@@ -129,7 +123,9 @@ def _check_kubelet(
     try:
         node = forecast_inputs(host.root, inputs, ForecastOptions())
         forecast = report_forecasts([evolve(node, access=node_access(inputs, program))])
-        report = ConfigFiles(host, config, node.access.flag_fields).add_locations(forecast.report)
+        report = ConfigFiles(host, kubelet.files, node.access.flag_fields).add_locations(
+            forecast.report
+        )
     except MemqosError as error:
         return startup, _unreadable(AreaName.REBOOT, error)
     return startup, doctor.reboot_area(evolve(forecast, report=report))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
 from io import BufferedReader, BytesIO
@@ -17,7 +17,7 @@ from memqos.adapters.fs.files import (
     open_file,
     standard_input,
 )
-from memqos.errors import HostIOError, InputError
+from memqos.errors import HostIOError, InputError, WrongFileError
 from memqos.formats.documents import Document, Stream, iterate_documents
 from memqos.manifests.amounts import MEMORY_KEY
 from memqos.manifests.clients import FORMAT_HINT
@@ -33,7 +33,11 @@ EXTENSIONS = (".yaml", ".yml", ".json")
 
 
 def read_manifests(
-    names: Iterable[str], reader: ManifestReader, *, directories: bool = True
+    names: Iterable[str],
+    reader: ManifestReader,
+    *,
+    directories: bool = True,
+    in_use: Sequence[str] = (),
 ) -> None:
     """Read the given files and directories, and add each manifest to `reader`.
 
@@ -44,10 +48,11 @@ def read_manifests(
         names: The paths, or ``-`` for standard input.
         reader: Receives the documents.
         directories: Whether a path may be a directory.
+        in_use: See `require_used`.
 
     Raises:
         HostIOError: A file cannot be read, or a directory has no manifests.
-        InputError: A document is invalid.
+        InputError: A document is invalid, or a named file is a configuration.
     """
     for name in names:
         if directories and name != "-" and os.path.isdir(name):
@@ -55,6 +60,27 @@ def read_manifests(
         else:
             for _ in read_named_file(name, reader):
                 pass
+            require_used([name], reader, in_use)
+
+
+def require_used(names: Iterable[str], reader: ManifestReader, in_use: Iterable[str]) -> None:
+    """Refuse a named file from which `reader` skipped a configuration, and took no workload.
+
+    Args:
+        names: The files that the user named.
+        reader: The reader of those files.
+        in_use: The files and directories that are also read as a configuration.
+
+    Raises:
+        WrongFileError: A file would be ignored.
+    """
+    used = tuple(os.path.join(os.path.realpath(name), "") for name in in_use)
+    for name in names:
+        kind = reader.config_files.get(name)
+        if kind is None or os.path.join(os.path.realpath(name), "").startswith(used):
+            continue
+        if not any(workload.source == name for workload in reader.definitions.values()):
+            raise WrongFileError(kind, source=name)
 
 
 def read_named_file(

@@ -8,7 +8,11 @@ from attrs import evolve, frozen
 
 from memqos._util import format_names
 from memqos.adapters.fs.roots import Root, open_host
-from memqos.adapters.node.kubelet_config import read_config_texts, read_kubelet_config
+from memqos.adapters.node.kubelet_config import (
+    KubeletReader,
+    read_config_texts,
+    read_kubelet_config,
+)
 from memqos.adapters.node.usage import read_usage
 from memqos.adapters.repository.scan import Scan
 from memqos.adapters.source_map import SourceMap
@@ -18,6 +22,7 @@ from memqos.kubelet.config import KubeletConfig
 from memqos.manifests.node import NodeChoice, NodeFacts
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.paths import Driver
+from memqos.memory_qos.plan.planner import doubt_refusal
 from memqos.memory_qos.plan.targets import ProposedChange, plan_targets, suppress_plan
 from memqos.memory_qos.plan.usage import NodeUsage
 from memqos.results import MissingInput, MissingInputError
@@ -71,6 +76,8 @@ class PlanInput:
             colocated=colocated,
             allow_empty=allow_empty,
         )
+        if self.usage is not None:  # a node, whose version is a fact and not the user's choice
+            plan = doubt_refusal(plan)
         plan = evolve(plan, report=self.report + plan.report)
         return suppress_plan(plan, suppressions, fail_on=fail_on, hidden_pods=hidden_pods)
 
@@ -109,7 +116,7 @@ def read_plan_input(
     Args:
         scan: The manifests, after they have been read and rendered.
         node: Selects a Node object, and overrides its facts.
-        config_files: The current configuration. Defaults to the one in `root`.
+        config_files: The current configuration file. Defaults to the one in `root`.
         proposed_file: A configuration to preview in place of the current one.
         proposed_version: A minor version of kubelet to preview.
         root: A node's root directory or snapshot, to read the usage and capacity from.
@@ -122,16 +129,21 @@ def read_plan_input(
     scan.mark_in_use([*config_files, *filter(None, [proposed_file])])
     host = None if root is None else open_host(root)
     detected, usage = (None, None) if host is None else read_usage(host, scan.plain.running())
+    kubelet = KubeletReader(host, config_files, validate=validate)
+    if detected is not None and kubelet.version is not None:
+        detected = evolve(detected, kubelet_version=f"v1.{kubelet.version}")
     facts, notes = node.resolve(scan.plain.nodes, detected=detected, pod_node=scan.plain.pod_node)
-    config = read_kubelet_config(config_files, validate=validate, host=host)
+    config = kubelet.config
     if host is not None and config is None:
         raise MissingInputError(
             MissingInput.KUBELET_CONFIG, "the node has no kubelet configuration"
         )
     change = None
     if proposed_file is not None or proposed_version is not None:
-        files = () if proposed_file is None else [proposed_file]
-        change = ProposedChange(read_kubelet_config(files, validate=validate), proposed_version)
+        proposed = None
+        if proposed_file is not None:
+            proposed = read_kubelet_config(proposed_file, validate=validate, host=host)
+        change = ProposedChange(proposed, proposed_version)
     unchecked = []
     if host is not None and scan.plain.running_pod_files:
         names = format_names(scan.plain.running_pod_files)

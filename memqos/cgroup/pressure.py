@@ -30,13 +30,10 @@ class PressureLine:
 
 @frozen
 class Pressure:
-    """The content of ``memory.pressure``.
+    """The content of ``memory.pressure``."""
 
-    `some` or `full` is None if the file does not have that line.
-    """
-
-    some: PressureLine | None
-    full: PressureLine | None
+    some: PressureLine
+    full: PressureLine
 
 
 def pressure_fields(line: str) -> tuple[str, dict[str, str]]:
@@ -68,7 +65,7 @@ def parse_pressure(text: str) -> Pressure:
     """Parse a PSI file.
 
     Raises:
-        InputError: A line is malformed or incomplete, or has a negative value.
+        InputError: A line is missing, malformed or incomplete, or has a negative value.
     """
     lines: dict[str, PressureLine] = {}
     for line in text.splitlines():
@@ -84,7 +81,10 @@ def parse_pressure(text: str) -> Pressure:
             )
         except (KeyError, ValueError):
             raise _malformed(line) from None
-    return Pressure(lines.get("some"), lines.get("full"))
+    for kind in ("some", "full"):  # for memory, the kernel always writes both
+        if kind not in lines:
+            raise InputError(f"the file is damaged: it has no {kind!r} line; copy it again")
+    return Pressure(lines["some"], lines["full"])
 
 
 def _malformed(line: str) -> InputError:

@@ -41,3 +41,8 @@ def decompress_gzip(data: bytes, limit: int) -> bytes:
     if member is not None:
         raise InputError("the gzip file is truncated")
     return bytes(output)
+
+
+def is_tar(data: bytes) -> bool:
+    """Return whether uncompressed data has the magic number of a tar archive."""
+    return data[257:262] == b"ustar"

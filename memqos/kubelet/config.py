@@ -121,6 +121,9 @@ class KubeletConfig:
         is_talos: Whether the source is a Talos machine configuration or resource.
         shows_defaults: Whether the source lists kubelet's defaults as if they were set, as
             ``/configz`` does.
+        shows_flags: Whether kubelet's flags were seen: in its process, in its unit or in the
+            input itself.
+        missing_config_dir: The path in ``--config-dir``, if that directory does not exist.
         unspecified_fields: The Memory Manager fields that a partial input does not specify.
         added_reservations: The fields among ``systemReserved``, ``kubeReserved`` and
             ``evictionHard`` that come from a provisioning tool or a missing file, unless stated.
@@ -166,6 +169,8 @@ class KubeletConfig:
     is_partial: bool = False
     is_talos: bool = field(default=False, eq=False)
     shows_defaults: bool = field(default=False, eq=False)
+    shows_flags: bool = field(default=False, eq=False)
+    missing_config_dir: str | None = None
 
     @property
     def memory_available(self) -> str | None:

@@ -61,6 +61,8 @@ class ConfigFragment:
         is_partial: Whether kubelet may have settings that the source does not show.
         is_talos: Whether the source is a Talos machine configuration or resource.
         shows_defaults: Whether the source lists kubelet's defaults as if they were set.
+        shows_flags: See `KubeletConfig`.
+        missing_config_dir: See `KubeletConfig`.
     """
 
     fields: Mapping[str, Any] | None = None
@@ -79,6 +81,8 @@ class ConfigFragment:
     is_partial: bool = False
     is_talos: bool = False
     shows_defaults: bool = False
+    shows_flags: bool = False
+    missing_config_dir: str | None = None
 
     def document(self) -> dict[str, Any]:
         """Return the effective KubeletConfiguration as plain data."""
@@ -136,6 +140,8 @@ class ConfigFragment:
                 is_partial=self.is_partial,
                 is_talos=self.is_talos,
                 shows_defaults=self.shows_defaults,
+                shows_flags=self.shows_flags,
+                missing_config_dir=self.missing_config_dir,
             )
         except InputError as error:
             line = self.locate(error.path) if self.locate and error.path else None

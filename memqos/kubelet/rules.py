@@ -46,6 +46,17 @@ RESERVED_SERVICE = REJECTED.add(
     source="https://kubernetes.io/docs/tasks/administer-cluster/reserve-compute-resources/",
     stops_kubelet=True,
 )
+CONFIG_DIR_MISSING = REJECTED.add(
+    "config-dir-missing",
+    severity=Severity.ERROR,
+    summary="kubelet exits because the directory in `--config-dir` does not exist.",
+    cause="kubelet accepts an empty drop-in directory, but not a missing one.",
+    fix="Create the directory, or remove the flag.",
+    example="a unit that passes a drop-in directory that was never created",
+    correction="the same unit, with an empty directory at that path",
+    source="https://kubernetes.io/docs/tasks/administer-cluster/kubelet-config-file/",
+    stops_kubelet=True,
+)
 GATE_INVALID = REJECTED.add(
     "gate-invalid",
     severity=Severity.ERROR,

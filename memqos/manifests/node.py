@@ -8,12 +8,12 @@ from typing import NamedTuple
 
 from attrs import asdict, evolve, frozen
 
-from memqos._util import parse_int
+from memqos._util import format_names, parse_int
 from memqos.errors import InputError, require_optional, require_page_size, require_unsigned
 from memqos.findings import Note
 from memqos.formats import fields
-from memqos.manifests.names import parse_name
-from memqos.quantity import is_hugepages
+from memqos.manifests.names import node_argument, parse_name
+from memqos.quantity import format_bytes, is_hugepages
 from memqos.results import MissingInput
 
 
@@ -156,6 +156,39 @@ class NodeChoice(NamedTuple):
         facts, notes = resolve_node(
             self.nodes or nodes, self.overrides, detected=detected, pod_node=pod_node
         )
+        return evolve(facts, page_size=self.page_size or facts.page_size), notes
+
+    def complete(
+        self, detected: NodeFacts, *, pod_node: str | None = None
+    ) -> tuple[NodeFacts, tuple[Note, ...]]:
+        """Like `resolve`, but the Node object and a stated capacity only fill gaps in `detected`.
+
+        Raises:
+            InputError: They describe a different machine.
+        """
+        name = detected.name or pod_node
+        nodes = select_nodes(self.nodes, name=self.overrides.name, pod_node=name)
+        names = {node.name for node in nodes}
+        if name is not None and names and names.isdisjoint((name, None)):
+            raise InputError(
+                f"the Node object is that of {format_names(list(map(str, names)))}, but this "
+                f"node is {name}; pass the output of "
+                f"'kubectl get node {node_argument(name)} -o yaml'"
+            )
+        total = detected.capacity_bytes
+        for stated in (self.overrides, *(nodes if len(nodes) == 1 else ())):
+            capacity = stated.capacity_bytes
+            if total and capacity is not None and abs(capacity - total) > total / 100:
+                subject = "the stated capacity" if stated is self.overrides else "the Node object"
+                raise InputError(
+                    f"{subject} ({format_bytes(capacity)}) differs from this node's MemTotal "
+                    f"({format_bytes(total)}) by more than 1%; omit it, or pass a current one"
+                )
+        facts, notes = self._replace(nodes=nodes).resolve(pod_node=name)
+        explicit = evolve(
+            self.overrides, capacity_bytes=None, swap_bytes=None, hugepage_bytes=None
+        )
+        facts = merge_node_facts(facts, detected, explicit)
         return evolve(facts, page_size=self.page_size or facts.page_size), notes
 
 

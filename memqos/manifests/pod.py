@@ -6,9 +6,10 @@ Source: the packages component-helpers/resource and kubectl/pkg/util/qos.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Sequence
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from memqos._util import StrEnum
 from memqos.manifests.affinity import ANY_NODE, NodeTerms
@@ -111,6 +112,7 @@ class Pod:
         node_affinity: The required node affinity. It is read only for DaemonSets.
         uid: The UID in the pod's cgroup name; None before the pod is created. For a static pod,
             this is kubelet's hash and not the UID of the mirror pod.
+        mirror_uid: If `uid` is such a hash, the UID of the mirror pod, which may be empty.
         containers: App, init, sidecar and ephemeral containers, in the order of the manifest.
         requests: Pod-level requests, None without pod-level resources.
         limits: Pod-level limits, None without pod-level resources.
@@ -144,6 +146,7 @@ class Pod:
     node_selector: tuple[tuple[str, str], ...] = ()
     node_affinity: NodeTerms = ANY_NODE
     uid: str | None = None
+    mirror_uid: str | None = None
     containers: tuple[Container, ...] = ()
     requests: Resources | None = None
     limits: Resources | None = None
@@ -171,6 +174,38 @@ class Pod:
         """The identifier ``Kind/namespace/name``, followed by ``@definition`` if that is set."""
         path = f"{self.kind}/{self.namespace}/{self.name}"
         return path if self.definition is None else f"{path}@{self.definition}"
+
+
+def ignore_false_mirrors(pods: Sequence[Pod], node: str | None = None) -> tuple[Pod, ...]:
+    """Give each pod its own UID back if its ``kubernetes.io/config.mirror`` cannot be true.
+
+    Anyone who can create a pod can set that annotation, and so claim the cgroup of another pod.
+
+    Args:
+        pods: The pods of one or more nodes.
+        node: The name of the node whose cgroups they are matched with, if known.
+    """
+    mirrors = [pod for pod in pods if pod.mirror_uid is not None]
+    if not mirrors:
+        return tuple(pods)
+    owners: dict[str | None, set[str]] = defaultdict(set)
+    for pod in pods:
+        owners[pod.uid if pod.mirror_uid is None else pod.mirror_uid].add(pod.path)
+    # The node decides between claims from different nodes.
+    claims = Counter((pod.uid, pod.node) for pod in mirrors)
+    bound = {pod.uid for pod in mirrors if pod.node}
+
+    def is_false(pod: Pod) -> bool:
+        is_repeated = bool(owners[pod.uid] - {pod.path}) or claims[pod.uid, pod.node] > 1
+        is_unbound = pod.node is None and pod.uid in bound
+        return is_repeated or is_unbound or (node is not None and pod.node not in (None, node))
+
+    return tuple(
+        evolve(pod, uid=pod.mirror_uid or None, mirror_uid=None)
+        if pod.mirror_uid is not None and is_false(pod)
+        else pod
+        for pod in pods
+    )
 
 
 def object_path(path: str) -> str:

@@ -85,6 +85,8 @@ def parse_pod(
     # Hugepages alone count as pod-level resources, but swap and pids do not.
     has_pod_level = bool(resources.requests or resources.limits.keys() - _POD_LIMITS_ONLY)
     is_empty = not resources.requests and not resources.limits
+    own_uid = _optional_name(metadata.get("uid"), f"{path}.metadata.uid")
+    static_uid = _static_uid(annotations)
     pod = Pod(
         kind=kind,
         containers=_parse_containers(spec, f"{path}.spec"),
@@ -93,7 +95,8 @@ def parse_pod(
         owner=owner_name(metadata),
         node=_optional_name(spec.get("nodeName"), f"{path}.spec.nodeName"),
         node_selector=_node_selector(spec.get("nodeSelector")),
-        uid=_uid(metadata, annotations, path),
+        uid=static_uid or own_uid,
+        mirror_uid=None if static_uid is None else own_uid or "",
         requests=_cpu_and_memory(resources.requests) if has_pod_level else None,
         limits=_cpu_and_memory(resources.limits) if has_pod_level else None,
         swap_limit_bytes=_swap_bytes(resources.limits),
@@ -247,12 +250,12 @@ def _optional_name(value: object, path: str) -> str | None:
     return None if value in (None, "") else parse_name(value, path)
 
 
-def _uid(metadata: Mapping[str, object], annotations: object, path: str) -> str | None:
+def _static_uid(annotations: object) -> str | None:
     mirror = annotations.get(_MIRROR_ANNOTATION) if isinstance(annotations, dict) else None
     # Anyone who can create a pod can set this annotation, and it becomes part of a path.
     if isinstance(mirror, str) and re.fullmatch("[0-9A-Za-z-]{1,64}", mirror):
         return mirror
-    return _optional_name(metadata.get("uid"), f"{path}.metadata.uid")
+    return None
 
 
 def _resize_states(status: Mapping[str, object], path: str) -> tuple[tuple[ResizeState, str], ...]:

@@ -13,7 +13,7 @@ from typing import TypeVar
 from attrs import Factory, define, evolve, frozen
 
 from memqos._util import counted, format_names, nearest
-from memqos.errors import InputError, require_optional
+from memqos.errors import FileKind, InputError, require_optional
 from memqos.findings import Finding, Location, Note, Report, Rule
 from memqos.formats import fields
 from memqos.formats.api_fields import FieldValidation, has_known_field, has_type, unknown_fields
@@ -32,7 +32,7 @@ from memqos.manifests.kinds import creates_no_pods, is_supported, nearest_kind
 from memqos.manifests.kustomization import iterate_containers
 from memqos.manifests.node import NodeFacts, parse_node
 from memqos.manifests.objects import APIObject, is_manifest, iterate_objects
-from memqos.manifests.pod import NO_RESOURCES, Container, Pod, Resources
+from memqos.manifests.pod import NO_RESOURCES, Container, Pod, Resources, ignore_false_mirrors
 from memqos.manifests.pod_spec import NULL_AMOUNT_HINT, namespace_of
 from memqos.manifests.rules import INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD
 from memqos.manifests.workload import (
@@ -55,6 +55,14 @@ _LARGEST_PAGE_NANOS = (1 << 20) * NANO
 # A terminal truncates long messages, so a long list is split into several notes.
 _KINDS_PER_NOTE = 20
 _OTHER_KINDS = ("LimitRange", "Node", "RuntimeClass")
+_CONFIG_KINDS = {
+    "InitConfiguration": FileKind.KUBELET_CONFIG,
+    "JoinConfiguration": FileKind.KUBELET_CONFIG,
+    "KubeletConfig": FileKind.KUBELET_CONFIG,
+    "KubeletConfiguration": FileKind.KUBELET_CONFIG,
+    "NodeConfig": FileKind.KUBELET_CONFIG,
+    "OOMConfig": FileKind.OOM_CONFIG,
+}
 _RESOURCE_FIELDS = ("resources", "requests", "limits")
 # A workload can stand for objects of a lower rank. Every other kind has the highest rank.
 _OWNER_RANKS = {"Pod": 0, "Job": 1, "ReplicaSet": 1, "ReplicationController": 1}
@@ -118,7 +126,7 @@ class ManifestReader:
         objects: The number of objects of any kind, not counting lists.
         nodes: The Node objects.
         unknown_kinds: The number of skipped objects, by qualified kind.
-        kubelet_config_files: The files in which a kubelet configuration was skipped.
+        config_files: The files in which a kubelet configuration or an OOMConfig was skipped.
         running_pod_files: The files in which `desired_state` ignored the UID of a pod.
         skipped_documents: The file of each skipped document that is not a Kubernetes object.
         skipped_files: The files in directories that are not manifests.
@@ -135,7 +143,7 @@ class ManifestReader:
     objects: int = 0
     nodes: list[NodeFacts] = Factory(list)
     unknown_kinds: Counter[str] = Factory(Counter)
-    kubelet_config_files: set[str] = Factory(set)
+    config_files: dict[str, FileKind] = Factory(dict)
     running_pod_files: set[str] = Factory(set)
     skipped_documents: list[str] = Factory(list)
     skipped_files: list[str] = Factory(list)
@@ -201,6 +209,7 @@ class ManifestReader:
                 on this node. Workloads that it rejects are left out; `report` lists them.
         """
         self._node = node
+        self._check_mirrors()
         self._left_out.clear()
         self._rejections.clear()
         minor_version = node.minor_version or DEFAULT_KUBELET
@@ -255,6 +264,7 @@ class ManifestReader:
     def running(self) -> tuple[Pod, ...]:
         """Return the pods that have a UID, which shows that they were created in a cluster."""
         self.require_valid()
+        self._check_mirrors()
         pods = (workload.pod for workload in self._workloads.values())
         return tuple(default_requests(pod) for pod in pods if _is_stored(pod))
 
@@ -340,6 +350,12 @@ class ManifestReader:
             yield SkippedCheck("running-pods", MissingInput.NODE_NAME)
         if self.unknown_kinds:
             yield SkippedCheck("unknown-kinds", MissingInput.GENERATED_PODS)
+
+    def _check_mirrors(self) -> None:
+        pods = ignore_false_mirrors([workload.pod for workload in self._workloads.values()])
+        for (path, workload), pod in zip(self._workloads.items(), pods):
+            if pod is not workload.pod:
+                self._workloads[path] = evolve(workload, pod=pod)
 
     def _add_object(self, item: APIObject, source: str, document: Document) -> None:
         if self.desired_state:
@@ -487,8 +503,10 @@ class ManifestReader:
         Raise InputError if the kind looks misspelled, or if the object is an API server error.
         With `strict`, any unknown kind is an error.
         """
-        if item.kind in ("KubeletConfiguration", "KubeletConfig"):
-            self.kubelet_config_files.add(source)
+        if item.kind in _CONFIG_KINDS and (
+            item.kind != "NodeConfig" or item.group == "node.eks.aws"
+        ):
+            self.config_files[source] = _CONFIG_KINDS[item.kind]
         if creates_no_pods(item.kind, item.group):
             return
         if item.kind == "Status" and "message" in item.body:
@@ -588,8 +606,10 @@ class ManifestReader:
                 yield f"skipped {counted(len(paths), 'object')}: {reason} ({format_names(paths)})"
 
     def _file_notes(self) -> Iterator[str]:
-        if self.kubelet_config_files:
-            files = format_names(self.kubelet_config_files)
+        if names := [
+            name for name, kind in self.config_files.items() if kind is FileKind.KUBELET_CONFIG
+        ]:
+            files = format_names(names)
             yield f"ignored the kubelet configuration in {files}, which was passed as a manifest"
         if self.skipped_documents:
             documents = counted(len(self.skipped_documents), "document")

@@ -38,16 +38,6 @@ FIRST_FORMAT: Final = (
     "is in the first format, which kubelet "
     f"1.{first_kubelet(Feature.NO_CPU_CHECKPOINT_V1)} and later reject as corrupted"
 )
-#: The KubeletConfiguration fields that decide these checks, and do not affect the Memory Manager.
-CHECKED_FIELDS: Final = (
-    "cpuManagerPolicy",
-    "cpuManagerPolicyOptions",
-    "reservedSystemCPUs",
-    "topologyManagerPolicy",
-    "topologyManagerPolicyOptions",
-    "failSwapOn",
-    "failCgroupV1",
-)
 
 
 def check_numa_limit(

@@ -88,6 +88,7 @@ class UnknownReason(StrEnum):
 
     KERNEL_IMAGE = "kernel-image-not-collected"
     HUGEPAGES = "hugepages-not-collected"
+    KUBELET_VERSION = "kubelet-version-unknown"
 
 
 @frozen

@@ -55,6 +55,8 @@ class CheckpointRebaseline:
         Otherwise, problems that a re-baseline does not repair are warnings.
         """
         report = self.validation.report + Report(notes=self.outcome.notes)
+        # The repair rests on the drift alone, not on the verdict about kubelet's start.
+        report = evolve(report, notes=(*report.notes, *report.unchecked), unchecked=())
         if self.outcome.refusal is None:
             warnings = (evolve(item, severity=Severity.WARNING) for item in report.findings)
             return evolve(report, findings=warnings)

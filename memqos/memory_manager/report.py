@@ -29,6 +29,7 @@ from memqos.memory_manager.validate import (
     ValidationInput,
     hidden_excess,
     predict_startup,
+    version_doubt,
 )
 from memqos.results import MissingInput, SkippedCheck
 from memqos.serialize import document, pick
@@ -198,7 +199,8 @@ def report_validation(
         node: The paths and names to use. By default, those of a kubeadm node.
 
     Returns:
-        The report, whose status is FAIL unless `ValidationResult.starts` is true.
+        The report, whose status is FAIL unless `ValidationResult.starts` is true. It is UNKNOWN
+        instead of OK if that depends on a node's unknown configuration or version.
 
     Raises:
         MissingInputError: The advice depends on unknown configuration fields or node data.
@@ -222,13 +224,26 @@ def report_validation(
     if result.assumption:
         notes.append(result.assumption.note)
     return CheckpointValidation(
-        report=Report(findings=findings, skipped=skipped, notes=notes),
+        report=Report(
+            findings=findings, skipped=skipped, notes=notes, unchecked=_unchecked(inputs)
+        ),
         result=result,
         remedy=remedy,
         inputs=inputs,
         image=inputs.kernel_image,
         pod_names=node.pod_names,
     )
+
+
+def _unchecked(inputs: ValidationInput) -> Iterator[Note]:
+    if inputs.is_node and inputs.config is None:
+        yield Note(
+            "the node's kubelet configuration was not found, so a changed policy or reservation "
+            "would go unnoticed",
+            MissingInput.KUBELET_CONFIG,
+        )
+    if doubt := version_doubt(inputs):
+        yield doubt
 
 
 def report_log(

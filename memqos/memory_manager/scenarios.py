@@ -14,6 +14,7 @@ from memqos.memory_manager.validate import (
     ValidationInput,
     evaluate,
     predict_startup,
+    version_doubt,
 )
 
 
@@ -43,8 +44,10 @@ def what_if(inputs: ValidationInput) -> Mapping[str, Scenario]:
 
 def _scenario(inputs: ValidationInput) -> Scenario:
     try:
-        return Scenario(predict_startup(inputs, first_start=True))
+        result = predict_startup(inputs, first_start=True)
     except UnknownVerdictError as error:
         return Scenario(
             evaluate(inputs), error.reason
         )  # the drift is known even without a verdict
+    is_doubtful = result.starts and version_doubt(inputs) is not None
+    return Scenario(result, UnknownReason.KUBELET_VERSION if is_doubtful else None)

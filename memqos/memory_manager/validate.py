@@ -25,6 +25,7 @@ from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
 from memqos.kubelet.loader import parse_kubelet
 from memqos.kubelet.reservations import unknown_total
 from memqos.kubelet.rules import NUMA_NODE_LIMIT
+from memqos.kubelet.validation.error import doubtful_refusal
 from memqos.kubelet.validation.memory_manager import policy_error
 from memqos.kubelet.validation.policy_options import option_error
 from memqos.memory_manager.assignments import (
@@ -70,6 +71,7 @@ from memqos.quantity import is_hugepages
 from memqos.results import MissingInput, MissingInputError, SkippedCheck
 from memqos.versions import (
     DEFAULT_KUBELET,
+    OTHER_KUBELETS,
     Feature,
     kubelet_has,
     kubelet_warning,
@@ -144,6 +146,9 @@ class ValidationInput:
         machine_known: False if `machine` is a placeholder for checking a configuration alone.
         missing_inputs: The inputs that were assumed because the snapshot or copied directory lacks
             them. If there are any, `advise` never recommends removing the checkpoint.
+        is_node: Whether the data describes an existing node, rather than files to check. Its
+            report is never OK without `config`.
+        assumed_version: The minor version whose rules apply if `kubelet_version` is None.
     """
 
     machine: Machine
@@ -160,6 +165,8 @@ class ValidationInput:
     may_run_guaranteed_pods: bool = True
     machine_known: bool = True
     missing_inputs: tuple[MissingInput, ...] = ()
+    is_node: bool = False
+    assumed_version: int = DEFAULT_KUBELET
 
     def __attrs_post_init__(self) -> None:
         require_type(self.machine, Machine, "machine")
@@ -171,8 +178,11 @@ class ValidationInput:
         require_optional(self.has_swap, bool, "has_swap")
         require_optional(self.cgroup_version, int, "cgroup_version")
         require_booleans(
-            machine_known=self.machine_known, may_run_guaranteed_pods=self.may_run_guaranteed_pods
+            machine_known=self.machine_known,
+            may_run_guaranteed_pods=self.may_run_guaranteed_pods,
+            is_node=self.is_node,
         )
+        require_type(self.assumed_version, int, "assumed_version")
         require_items(self.missing_inputs, MissingInput, "missing_inputs")
         require_type(self.feature_gates, Mapping, "feature_gates")
         for name, enabled in self.feature_gates.items():
@@ -182,7 +192,7 @@ class ValidationInput:
     @property
     def minor_version(self) -> int:
         """The minor version whose rules apply."""
-        return DEFAULT_KUBELET if self.kubelet_version is None else self.kubelet_version
+        return self.assumed_version if self.kubelet_version is None else self.kubelet_version
 
     @property
     def version_assumed(self) -> bool:
@@ -384,6 +394,44 @@ def evaluate(
     if inputs.config is None or result.verdict not in STARTING:
         return result
     return evolve(result, excess=excess_reservation(inputs.config, machine))
+
+
+def choose_version(inputs: ValidationInput) -> ValidationInput:
+    """For a node of unknown version, assume the supported version that objects the least.
+
+    A refusal that remains is one that every version makes. See `version_doubt` for the others.
+    """
+    if not (inputs.is_node and inputs.version_assumed) or evaluate(inputs).starts:
+        return inputs
+    candidates = [inputs, *(evolve(inputs, assumed_version=minor) for minor in OTHER_KUBELETS)]
+    return min(candidates, key=_objections)
+
+
+def _objections(inputs: ValidationInput) -> tuple[bool, bool, bool, int]:
+    result = evaluate(inputs)
+    return (
+        not result.starts,
+        isinstance(inputs.loaded, LoadFailure),  # such a version did not write the checkpoint
+        result.reason is Reason.CONFIG_INVALID,
+        len(result.memory_failures) + len(result.other_failures),
+    )
+
+
+def version_doubt(inputs: ValidationInput) -> Note | None:
+    """Describe the refusal that `choose_version` has set aside, if there is one."""
+    if not inputs.version_assumed or inputs.assumed_version == DEFAULT_KUBELET:
+        return None
+    refusal = evaluate(evolve(inputs, assumed_version=DEFAULT_KUBELET))
+    failures = (*refusal.memory_failures, *refusal.other_failures)
+    return doubtful_refusal(failures, inputs.assumed_version)
+
+
+def depends_on_version(inputs: ValidationInput, result: ValidationResult) -> bool:
+    """Return whether the version is assumed, and a supported one has the opposite outcome."""
+    others = (evolve(inputs, assumed_version=minor) for minor in OTHER_KUBELETS)
+    return inputs.version_assumed and any(
+        evaluate(other).starts is not result.starts for other in others
+    )
 
 
 def hidden_excess(inputs: ValidationInput, result: ValidationResult) -> ValidationResult | None:

@@ -19,7 +19,7 @@ from memqos.cgroup.paths import (
 )
 from memqos.errors import InputError
 from memqos.findings import Finding
-from memqos.manifests.pod import Pod
+from memqos.manifests.pod import Pod, ignore_false_mirrors
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS
 from memqos.qos import QOSClass
 
@@ -131,6 +131,7 @@ def pods_of_node(
     if not any(pod.node for pod in pods):
         return tuple(pods)
     node = node or node_of(pods, identities)
+    pods = ignore_false_mirrors(pods, node)
     return tuple(pod for pod in pods if pod.uid in present or (node and pod.node == node))
 
 
@@ -143,6 +144,7 @@ def node_of(pods: Iterable[Pod], identities: Mapping[str, Identity]) -> str | No
     present = {item.uid for item in identities.values()}
     bound = [pod for pod in pods if pod.node]
     in_tree = [pod for pod in bound if pod.uid in present]
+    in_tree = [pod for pod in in_tree if pod.mirror_uid is None] or in_tree  # it can be forged
     names = Counter(pod.node for pod in in_tree or bound)
     return names.most_common(1)[0][0] if in_tree or len(names) == 1 else None
 
@@ -275,12 +277,13 @@ def name_cgroups(
             pods=_parse_pod_logs(logs[0]),
             containers=_parse_container_logs(logs[1]),
         )
-    running = [pod for pod in pods if pod.uid is not None]
+    node = node_of(pods, identities)
+    running = [pod for pod in ignore_false_mirrors(pods, node) if pod.uid is not None]
     return CgroupNames(
         identities=identities,
         pods={pod.uid or "": f"{pod.namespace}/{pod.name}" for pod in running},
         containers={identifier: name for pod in running for name, identifier in pod.container_ids},
-        node=node_of(pods, identities),
+        node=node,
     )
 
 

@@ -7,11 +7,13 @@ from typing import Any
 
 from attrs import evolve, field, frozen
 
+from memqos.errors import InputError
 from memqos.findings import Finding, Location, Report
 from memqos.oom.config import ConfigError, OOMConfig, UnsupportedExpressionError, parse_config
 from memqos.oom.config_loader import field_lines
 from memqos.oom.lint import lint_config
 from memqos.serialize import document
+from memqos.versions import OLDEST_TALOS
 
 
 @frozen(kw_only=True)
@@ -22,12 +24,14 @@ class ConfigCheck:
         report: The errors, or the warnings about a valid configuration.
         config: The effective configuration, or None if it is invalid or unsupported.
         talos: The Talos version that was checked against, or None if the newest was assumed.
+        depends_on_version: Whether that assumption decides `is_valid`.
         locations: Where each field is set. The key None has the file as a whole.
     """
 
     report: Report
     config: OOMConfig | None = None
     talos: str | None = None
+    depends_on_version: bool = False
     locations: Mapping[str | None, Location] = field(factory=dict)
 
     @property
@@ -81,7 +85,7 @@ def check_config(
         MissingDependencyError: celpy is not installed, as in the zipapp.
     """
     locations = _field_locations(names, (source, *patches))
-    config = None
+    config, depends_on_version = None, False
     try:
         config = parse_config(source, patches=patches, **options)
     except (ConfigError, UnsupportedExpressionError) as error:
@@ -91,8 +95,25 @@ def check_config(
         talos = config.talos.version
         for name in config.default_fields:
             locations.pop(name, None)
-    check = ConfigCheck(report=report, config=config, talos=talos, locations=locations)
+        if talos is None and isinstance(source, (str, bytes)):  # other input is read only once
+            depends_on_version = _is_too_new(source, patches=patches, **options)
+    check = ConfigCheck(
+        report=report,
+        config=config,
+        talos=talos,
+        depends_on_version=depends_on_version,
+        locations=locations,
+    )
     return evolve(check, report=evolve(report, findings=map(check.locate, report.findings)))
+
+
+def _is_too_new(source: str | bytes, **options: Any) -> bool:
+    """Return whether the first Talos release with an OOM handler rejects a valid configuration."""
+    try:
+        parse_config(source, **{**options, "talos": f"1.{OLDEST_TALOS}.0"})
+    except InputError:
+        return True
+    return False
 
 
 def _field_locations(names: Sequence[str], texts: Iterable[object]) -> dict[str | None, Location]:

@@ -93,6 +93,14 @@ class KillablePods:
     pods: tuple[KillablePod, ...]
     report: Report
 
+    @property
+    def depends_on_version(self) -> bool:
+        """Whether Talos versions differ here: older ones may kill a pod that scores 0.
+
+        They also never kill a Guaranteed pod.
+        """
+        return any(not pod.eligible or pod.oom_class is OOMClass.GUARANTEED for pod in self.pods)
+
     def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
         """Return the KillablePods document. See `Report.failures` for `fail_on`."""
         pods = [pod.to_dict() for pod in self.pods]

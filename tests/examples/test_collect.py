@@ -263,7 +263,8 @@ def test_unpacked_archive_can_be_rebaselined_without_options(node: Path, tmp_pat
     assert result.code == 1
     assert "to /data/memory_manager_state on the node" in " ".join(result.out.split())
     assert memqos("rebaseline-checkpoint", "--root", copy, "--write").code == 0
-    assert memqos("validate-checkpoint", "--root", copy).code == 0
+    after = memqos("validate-checkpoint", "--root", copy, "-o", "json").json
+    assert (after["verdict"], after["status"]) == ("exact", "UNKNOWN")  # it has no configuration
 
 
 def test_hostile_cgroup_names_are_copied_literally(node: Path) -> None:

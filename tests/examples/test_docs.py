@@ -29,7 +29,7 @@ from tests.support.snippets import snippet, verdicts
 
 #: Options that the pages mention, but that belong to other programs or to the plugin.
 OTHER_OPTIONS = {
-    *("--root-dir", "--no-pager", "--collector", "--version"),
+    *("--root-dir", "--config-dir", "--no-pager", "--collector", "--version"),
     *("--as", "--context", "--field-selector", "--image", "--concurrency", "--timeout"),
 }
 #: Blocks that this module, test_library.py and test_expressions.py find by their language.

@@ -183,8 +183,8 @@ def test_rules_use_metrics_that_memqos_writes(tmp_path: Path) -> None:
     host = make_cgroup_host(tmp_path / "host")
     for usage in host.glob("sys/fs/cgroup/**/memory.current"):
         usage.with_name("memory.events").write_text("high 1\n")
-        pressure = "some avg10=0.00 avg60=0.00 avg300=0.00 total=1\n"
-        usage.with_name("memory.pressure").write_text(pressure)
+        fields = "avg10=0.00 avg60=0.00 avg300=0.00 total=1\n"
+        usage.with_name("memory.pressure").write_text(f"some {fields}full {fields}")
     outputs = [
         memqos(name, "--root", host, "-o", "prometheus").out
         for name in ("validate-checkpoint", "audit-cgroups")

@@ -28,6 +28,7 @@ from memqos.formats.cpu_list import parse_cpu_list
 from memqos.formats.journal import indent_binary_fields
 from memqos.kubelet import flags as kubelet_flags
 from memqos.kubelet import loader as kubelet
+from memqos.kubelet.overrides import decode_overrides
 from memqos.manifests.clients import as_documents, as_node
 from memqos.manifests.kustomization import is_leftover_patch, iterate_containers
 from memqos.manifests.node import parse_node
@@ -262,7 +263,10 @@ TARGETS = (
     Target(
         "pressure",
         text(parse_pressure),
-        words("some avg10=0.00 avg60=1.50 avg300=0.00 total=7\nfull avg10=0.00 total=1\n"),
+        words(
+            "some avg10=0.00 avg60=1.50 avg300=0.00 total=7\n"
+            "full avg10=0.00 avg60=1.50 avg300=0.00 total=1\n"
+        ),
     ),
     Target("summary", plain(parse_summary), files("tests/data/usage/summary.json")),
     Target("iomem", text(manager.parse_iomem), files(f"{NODES}proc/iomem")),
@@ -309,6 +313,14 @@ TARGETS = (
         "machine-info",
         plain(parse_machine_info),
         files("tests/data/inputs/memory-manager/*machine.json"),
+    ),
+    Target(
+        "overrides",
+        lambda data: decode_overrides(data, "record").merge(None).parse("record"),
+        words(
+            '{"flags": {"featureGates": {"MemoryQoS": true}}, "showsFlags": true, '
+            '"dropIns": [{"evictionHard": {"memory.available": "1Gi"}}]}'
+        ),
     ),
     Target("boots", text(parse_boots), boots),
     Target(

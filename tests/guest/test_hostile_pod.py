@@ -14,7 +14,7 @@ from tests.support.program import memqos
 
 SCRIPT = Path(__file__).parent / "scripts" / "hostile_pod.py"
 
-pytestmark = pytest.mark.parametrize("user", ["root", "nobody"])
+each_user = pytest.mark.parametrize("user", ["root", "nobody"])
 
 
 @pytest.fixture(scope="module")
@@ -26,6 +26,7 @@ def result(guest: Guest) -> GuestResult:
     return result
 
 
+@each_user
 def test_nothing_of_the_pod_is_executed_or_read(result: GuestResult, user: str) -> None:
     results = json.loads(result.files["answer"])[user]
 
@@ -33,18 +34,21 @@ def test_nothing_of_the_pod_is_executed_or_read(result: GuestResult, user: str) 
     assert results["accessed"] == []
 
 
+@each_user
 def test_only_the_checkpoint_and_its_backup_change(result: GuestResult, user: str) -> None:
     backup = json.loads(result.files[f"{user}.rebaseline"])["backup"]
 
     assert json.loads(result.files["answer"])[user]["changed"] == [str(CHECKPOINT), backup]
 
 
+@each_user
 def test_no_output_contains_the_secret(result: GuestResult, user: str) -> None:
     for command in COMMANDS:
         assert SECRET.encode() not in result.files[f"{user}.{command}"]
         assert SECRET.encode() not in result.files[f"{user}.{command}.err"]
 
 
+@each_user
 def test_verdicts_equal_those_without_the_pod(result: GuestResult, user: str) -> None:
     exit_codes = json.loads(result.files["answer"])[user]["exit_codes"]
 
@@ -54,6 +58,7 @@ def test_verdicts_equal_those_without_the_pod(result: GuestResult, user: str) ->
 
 
 @pytest.mark.parametrize("archive", ["collect", "snapshot"])
+@each_user
 def test_archive_gives_the_verdict_without_the_pod(
     result: GuestResult, user: str, archive: str
 ) -> None:
@@ -62,3 +67,13 @@ def test_archive_gives_the_verdict_without_the_pod(
 
     assert alone["reason"] == "total-differs"
     assert memqos(*command, stdin=result.files[f"{user}.{archive}"]).json == alone
+
+
+def test_unit_program_is_run_only_if_no_pod_can_choose_it(result: GuestResult) -> None:
+    results = json.loads(result.files["answer"])["unit"]
+
+    assert results["versions"] == {
+        "trusted": "1.38",
+        **dict.fromkeys(("pod-owned", "shared-directory", "script", "process"), "1.37"),
+    }
+    assert results["accessed"] == []

@@ -55,14 +55,14 @@ def test_parse_pressure_accepts_any_field_order_and_new_fields() -> None:
         "full total=9 avg300=1.00 avg60=4.00 avg10=5.01\n"
     )
 
-    assert pressure.some is not None
-    assert pressure.full is not None
     assert (pressure.some.avg10, pressure.some.total_us) == (12.5, 1234567)
     assert (pressure.full.avg10, pressure.full.avg300, pressure.full.total_us) == (5.01, 1.0, 9)
 
 
-def test_missing_pressure_line_is_none() -> None:
-    assert parse_pressure("some avg10=0.00 avg60=0.00 avg300=0.00 total=0\n").full is None
+@pytest.mark.parametrize("kind", ["some", "full"])
+def test_pressure_with_only_one_line_is_damaged(kind: str) -> None:
+    with pytest.raises(InputError, match="damaged"):
+        parse_pressure(f"{kind} avg10=0.00 avg60=0.00 avg300=0.00 total=0\n")
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ import click
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.metrics_file import MetricsFile
 from memqos.adapters.node.audit import read_audit_input
-from memqos.adapters.node.kubelet_config import read_kubelet_config
+from memqos.adapters.node.kubelet_config import KubeletReader
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.rules import REJECTED
 from memqos.memory_qos.rules import AUDIT, PLAN
@@ -109,10 +109,17 @@ def command(
       memqos audit-cgroups -o tree --pod default/web --plot web.svg
     """
     require_one_stdin(*selection.filenames, *kubelet_config, node.file, baseline)
+    kubelet = KubeletReader(
+        host if cgroup_root is None else None,
+        kubelet_config,
+        version=node.kubelet_version,
+        validate=validate,
+    )
     inputs = read_audit_input(
         host,
-        config=read_kubelet_config(kubelet_config, validate=validate),
-        config_names=kubelet_config,
+        config=kubelet.config,
+        config_names=kubelet.files,
+        kubelet_version=kubelet.version,
         node=node.read(),
         pods=selection.read_pods(),
         cgroup_root=cgroup_root,

@@ -21,6 +21,7 @@ from memqos_cli.options.common import (
     snapshot_options,
     verbosity_options,
 )
+from memqos_cli.options.named_files import refuse_wrong_files
 from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.options.source import Source, pass_source
 from memqos_cli.output.doctor import DOCTOR_HINTS, diagnosis_screen
@@ -79,6 +80,9 @@ def command(
         hidden_pods=source.hidden_uids,
         program=standalone_program(),
     )
+    if not diagnosis.report.is_conclusive:  # An area keeps its error to itself.
+        ctx = click.get_current_context()
+        refuse_wrong_files(ctx, ctx.meta["arguments"], {kernel_log, *kubelet_config}.__contains__)
     finish(
         diagnosis, output, lambda: diagnosis_screen(diagnosis, names, output), hints=DOCTOR_HINTS
     )

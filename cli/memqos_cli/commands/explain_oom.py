@@ -6,10 +6,8 @@ import click
 
 from memqos.adapters.fs.files import MAX_LOG_BYTES, decode_log, read_input
 from memqos.adapters.fs.host import Host
-from memqos.adapters.manifests import read_manifests
 from memqos.adapters.node.kernel_log import KMSG, read_kernel_log
 from memqos.errors import InputError
-from memqos.manifests.reader import ManifestReader
 from memqos.oom.postmortem.report import explain_oom
 from memqos.oom.postmortem.rules import CAUSES
 from memqos_cli.options.common import (
@@ -17,6 +15,7 @@ from memqos_cli.options.common import (
     require_one_stdin,
     verbosity_options,
 )
+from memqos_cli.options.pod_names import load_pods
 from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.output.oom.postmortem import LOG_HINTS, analysis_screen
 from memqos_cli.output.report import Output, finish
@@ -57,10 +56,7 @@ def command(log: str | None, filenames: tuple[str, ...], output: Output) -> None
         log, text = f"/{KMSG}", read_kernel_log(Host())
     else:
         text = decode_log(read_input(log, limit=MAX_LOG_BYTES), log)
-    reader = ManifestReader()
-    if filenames:
-        read_manifests(filenames, reader)
-    pods = reader.running()
+    pods = load_pods(filenames)
     try:
         analysis = explain_oom(text, pods, source=log)
     except InputError as error:

@@ -9,11 +9,13 @@ import click
 from memqos.adapters.oom.killable import check_manifests
 from memqos.oom.rules import KILLABLE, LINT
 from memqos_cli.options.common import file_option, require_one_stdin, verbosity_options
+from memqos_cli.options.named_files import config_files
 from memqos_cli.options.oom import Policy, policy_options, talos_label
 from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.options.source import Source, pass_source
 from memqos_cli.output.oom.config import config_screen
 from memqos_cli.output.oom.killable import killable_screen
+from memqos_cli.output.oom.labels import assumed_talos
 from memqos_cli.output.report import CI_FORMATS, Output, finish
 
 
@@ -65,13 +67,14 @@ def command(
     check = policy.check()
     talos = talos_label(check.talos)
     result, sources = check_manifests(
-        filenames, check, protected=protect, locates=source.has_files
+        filenames, check, protected=protect, in_use=config_files(), locates=source.has_files
     )
     if check.config is None:
         finish(result, output, partial(config_screen, check, output.fail_on, talos=talos))
+    assumed = assumed_talos(check.talos) if result.depends_on_version else ""
     finish(
         result,
         output,
-        partial(killable_screen, result, talos=talos, is_wide=output.is_wide),
+        partial(killable_screen, result, talos=talos, assumed=assumed, is_wide=output.is_wide),
         subjects=lambda: {pod.pod: sources.locate_pod(pod.pod) for pod in result.pods},
     )

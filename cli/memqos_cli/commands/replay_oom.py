@@ -11,6 +11,7 @@ from attrs import evolve
 
 from memqos.adapters.oom.reader import RecordingLimits
 from memqos.adapters.oom.replay import replay_file
+from memqos.oom.config_loader import TRIGGER_FIELD
 from memqos.oom.recording import replay
 from memqos.oom.replay_results import ActionsResult
 from memqos_cli.options.common import (
@@ -31,6 +32,7 @@ from memqos_cli.options.oom import (
 )
 from memqos_cli.options.pod_names import load_pod_names, pod_names_option
 from memqos_cli.options.report import ReportCommand, answer_options
+from memqos_cli.output.oom.labels import assumed_talos
 from memqos_cli.output.oom.replay import actions_screen, replay_screen
 from memqos_cli.output.oom.replay_plot import draw
 from memqos_cli.output.plot import PlotFile
@@ -146,5 +148,10 @@ def command(
         steps = [item.steps for item in result.replays]
         output = output.after_saving(partial(draw, steps, pod_names, plot))
     talos = talos_label(configs[0].talos.version)
-    screen = partial(replay_screen, result, pod_names, talos=talos, is_wide=output.is_wide)
+    # Each version has its own default trigger.
+    is_decisive = any(TRIGGER_FIELD in config.default_fields for config in configs)
+    assumed = assumed_talos(configs[0].talos.version) if is_decisive else ""
+    screen = partial(
+        replay_screen, result, pod_names, talos=talos, assumed=assumed, is_wide=output.is_wide
+    )
     finish(result, output, screen)

@@ -10,6 +10,7 @@ import click
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.checkpoint_reader import read_pod_names
+from memqos.adapters.node.node_name import read_node_name
 from memqos.adapters.oom.reader import select_host_victim
 from memqos_cli.options.common import (
     cgroup_root_option,
@@ -70,7 +71,9 @@ def command(
     if xattrs and cgroup_root is None and host.is_archive:
         raise click.UsageError("--xattrs does not work with a snapshot; run it on the node")
     guards = guard_args.read()
-    pod_names = {**read_pod_names(host), **load_pod_names(filenames)}
+    pod_names = {**read_pod_names(host)}
+    if filenames:
+        pod_names |= load_pod_names(filenames, read_node_name(host))
     selection = select_host_victim(
         host, config, root=cgroup_root, layout=detect, guards=guards, xattrs=xattrs
     )

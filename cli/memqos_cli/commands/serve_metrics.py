@@ -15,7 +15,7 @@ from memqos_cli.collectors import MetricsCache, NodeCollectors
 from memqos_cli.options.common import duration_option, require_rereadable
 from memqos_cli.options.kubelet import checkpoint_options
 from memqos_cli.options.listen import listen_option
-from memqos_cli.output.help import GroupedCommand
+from memqos_cli.options.named_files import FileCommand
 from memqos_cli.output.progress import disable_progress
 from memqos_cli.output.terminal import note
 
@@ -23,7 +23,7 @@ from memqos_cli.output.terminal import note
 _MAX_COLLECTION_NS: Final = 120 * 10**9
 
 
-@click.command(cls=GroupedCommand)
+@click.command(cls=FileCommand)
 @listen_option(default=":9811", show_default=True)
 @duration_option(
     "--interval",

@@ -63,7 +63,7 @@ def command(output: Output, textfile: MetricsFile | None, **options: Any) -> Non
 
         scenarios = evaluate_scenarios(inputs.host, inputs.validation, on_warning=note)
     if textfile is not None and scenarios and not scenarios.has_verdict:
-        # Publish "unknown" now, because validation is about to raise the reason.
+        # Publish "unknown" now, because validation may raise the reason.
         output = output.after_saving(
             partial(textfile.write, validation_metrics(inputs, None, scenarios))
         )

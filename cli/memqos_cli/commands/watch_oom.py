@@ -25,6 +25,7 @@ from memqos_cli.options.common import (
     require_one_stdin,
     verbosity_options,
 )
+from memqos_cli.options.named_files import FileCommand
 from memqos_cli.options.oom import (
     GuardOptions,
     Policy,
@@ -34,7 +35,6 @@ from memqos_cli.options.oom import (
     xattrs_option,
 )
 from memqos_cli.options.watch import Destinations, Hooks, destination_options, hook_options
-from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.oom.watch import Console
 from memqos_cli.output.progress import disable_progress
 from memqos_cli.output.results import note_text
@@ -44,7 +44,7 @@ from memqos_cli.output.terminal import note
 _ONCE_CYCLES = 2  # a rate needs two samples
 
 
-@click.command(cls=GroupedCommand)
+@click.command(cls=FileCommand)
 @live_root_option()
 @cgroup_root_option
 @layout_options

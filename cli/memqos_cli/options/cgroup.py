@@ -14,6 +14,7 @@ from memqos.manifests.pod import Pod
 from memqos.manifests.reader import ManifestReader
 from memqos.memory_qos.hierarchy import CgroupNames
 from memqos_cli.options.common import file_option, option_group
+from memqos_cli.options.named_files import config_files
 
 
 @frozen(kw_only=True)
@@ -98,5 +99,5 @@ def read_pods(*paths: str) -> tuple[Pod, ...]:
         InputError: A file is invalid, or none of the objects is a running pod.
     """
     reader = ManifestReader(validate=FieldValidation.IGNORE)  # The API server validated them.
-    read_manifests(paths, reader, directories=False)
+    read_manifests(paths, reader, directories=False, in_use=config_files())
     return reader.require_running(", ".join(paths))

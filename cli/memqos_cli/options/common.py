@@ -15,8 +15,8 @@ import click
 from memqos._util import did_you_mean
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.metrics_file import MetricsFile
-from memqos.adapters.fs.roots import compression_of, open_host
-from memqos.errors import HostIOError, InputError
+from memqos.adapters.fs.roots import open_host
+from memqos.errors import InputError
 from memqos.formats.api_fields import FieldValidation
 from memqos.formats.duration import parse_duration
 from memqos.quantity import parse_quantity
@@ -58,17 +58,6 @@ class _HostType(click.ParamType):  # type: ignore[type-arg]  # not generic in cl
 
     def convert(self, value: Any, _param: Any, _ctx: Any) -> Host:
         return value if isinstance(value, Host) else open_host(str(value))
-
-
-class _SnapshotType(_HostType):
-    def convert(self, value: Any, param: Any, ctx: Any) -> Host:
-        try:
-            return super().convert(value, param, ctx)
-        except HostIOError as error:
-            takes_pods = any("-f" in option.opts for option in ctx.command.params)
-            if takes_pods and error.errno is None and compression_of(value) is None:
-                raise InputError(f"{error}; if it is a pod list, pass it with -f") from error
-            raise
 
 
 class _LiveHostType(_HostType):
@@ -143,7 +132,7 @@ root_option = click.option(
 def snapshot_options(command: Callable[..., None]) -> Callable[..., None]:
     """Add --root and an equivalent SNAPSHOT argument. The command receives either as ``host``."""
 
-    @click.argument("snapshot", type=_SnapshotType(), required=False, metavar="[SNAPSHOT]")
+    @click.argument("snapshot", type=_HostType(), required=False, metavar="[SNAPSHOT]")
     @root_option
     @wraps(command)
     def wrapper(*, snapshot: Host | None, host: Host, **options: Any) -> None:
@@ -176,7 +165,8 @@ kubelet_config_option = file_option(
     multiple=True,
     metavar="FILE|DIR",
     help="A KubeletConfiguration, configz output, kubelet flags, or a kubeadm, OpenShift, "
-    "Talos, EKS or k3s configuration. Repeat to add drop-in files or directories.",
+    "Talos, EKS or k3s configuration. Repeat to add drop-in files or directories. On a node, "
+    "it replaces only the file; the node's flags and drop-ins still apply.",
 )
 
 

@@ -66,7 +66,9 @@ def apply_settings(
 ) -> None:
     """Apply option defaults from the environment and .memqos.yaml, and print their source."""
     # The plugin reads the real node, which settings meant for CI must not override.
-    presets = PRESETS if find_source(context).has_files else _PLUGIN_PRESETS
+    presets: Sequence[str] = PRESETS if find_source(context).has_files else _PLUGIN_PRESETS
+    if name == "audit-cgroups":  # A capacity in the settings is for plans, not for a real node.
+        presets = tuple(option for option in presets if option != "capacity")
     probe = click.Context(command, parent=context, resilient_parsing=True)
     _, _, on_command_line = command.make_parser(probe).parse_args(list(arguments))
     is_isolated = any(param.name == "isolated" for param in on_command_line)

@@ -10,6 +10,7 @@ import click
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import ARCHIVES, open_host
 from memqos.adapters.node.checkpoint_reader import NodeInputs, is_checkpoint_file, read_node_inputs
+from memqos.adapters.node.kubelet_config import KubeletReader
 from memqos.adapters.node.memory import IOMEM
 from memqos.errors import InputError
 from memqos.kubelet.flags import parse_flag
@@ -175,14 +176,17 @@ def read_node(
 ) -> NodeInputs:
     """Read the node's checkpoint, configuration and topology, as the options specify."""
     require_one_stdin(checkpoint, *kubelet_config, machine_info, iomem)
+    fields = {name: value for values in flags.values() for name, value in values.items()}
+    gates = fields.get("featureGates")
+    if not kubelet_config and fields.keys() == {"featureGates"}:
+        fields = {}  # gates alone do not describe a kubelet
     return read_node_inputs(
         host,
-        kubelet_version=kubelet_version,
+        KubeletReader(host, kubelet_config, flags=fields, version=kubelet_version),
         drift_tolerance=drift_tolerance,
+        feature_gates=gates,
         checkpoint=checkpoint,
         first_start=first_start,
-        kubelet_config=kubelet_config,
         machine_info=machine_info,
         iomem=iomem,
-        flags={name: value for fields in flags.values() for name, value in fields.items()},
     )

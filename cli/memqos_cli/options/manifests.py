@@ -8,12 +8,14 @@ from functools import partial
 import click
 from attrs import frozen
 
+from memqos.adapters.manifests import require_used
 from memqos.adapters.process import exit_on_signals
 from memqos.adapters.repository.scan import Scan
 from memqos.formats.api_fields import FieldValidation
 from memqos.manifests.reader import ManifestReader
 from memqos_cli.options.common import file_option, option_group
 from memqos_cli.options.defaults import SETTINGS_FILE, read_settings
+from memqos_cli.options.named_files import config_files
 from memqos_cli.output.progress import progress
 
 
@@ -44,6 +46,7 @@ class ManifestOptions:
         documents = scan.read(self.names, allow_empty=self.allow_empty)
         for _ in progress(documents, "Reading manifests", waits=False):
             pass
+        require_used(self.names, scan.plain, config_files())
         with exit_on_signals(), closing(scan.render()) as targets:
             for _ in progress(targets, "Rendering", scan.render_count, immediately=True):
                 pass

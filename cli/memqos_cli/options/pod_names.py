@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from pathlib import Path
 
 from memqos.adapters.manifests import read_manifests
+from memqos.manifests.pod import Pod, ignore_false_mirrors
 from memqos.manifests.reader import ManifestReader
 from memqos_cli.options.common import file_option
+from memqos_cli.options.named_files import config_files
 
 
 pod_names_option = file_option(
@@ -17,8 +20,20 @@ pod_names_option = file_option(
 )
 
 
-def load_pod_names(filenames: Sequence[str]) -> dict[str, str]:
-    """Read PodList files and return each running pod's ``namespace/name``, keyed by UID."""
-    reader = ManifestReader()
-    read_manifests(filenames, reader)
-    return {pod.uid: f"{pod.namespace}/{pod.name}" for pod in reader.running() if pod.uid}
+def load_pods(filenames: Sequence[str]) -> tuple[Pod, ...]:
+    """Read the running pods from PodList files and directories.
+
+    Raises:
+        HostIOError: A file cannot be read.
+        InputError: A file is invalid, or the named files have objects but no running pod.
+    """
+    reader, in_use = ManifestReader(), config_files()
+    read_manifests(filenames, reader, in_use=in_use)
+    files = [name for name in filenames if name not in in_use and not Path(name).is_dir()]
+    return reader.require_running(", ".join(files)) if files else reader.running()
+
+
+def load_pod_names(filenames: Sequence[str], node: str | None = None) -> dict[str, str]:
+    """Return the ``namespace/name`` of each of `load_pods` by UID, for the cgroups of `node`."""
+    pods = ignore_false_mirrors(load_pods(filenames), node)
+    return {pod.uid: f"{pod.namespace}/{pod.name}" for pod in pods if pod.uid}

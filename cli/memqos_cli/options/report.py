@@ -14,8 +14,8 @@ from memqos.errors import MemqosError
 from memqos.findings import Report, RuleGroup, Severity
 from memqos.serialize import document
 from memqos_cli.options.common import VERBOSE, Command, option_group, output_option
+from memqos_cli.options.named_files import FileCommand
 from memqos_cli.options.source import find_source
-from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.report import CI_FORMATS, DOCUMENT_FORMATS, Output, write_report
 
 
@@ -70,7 +70,7 @@ class _Unchecked(NamedTuple):
         return document(self.kind, self.report.to_dict(fail_on))
 
 
-class ReportCommand(GroupedCommand):
+class ReportCommand(FileCommand):
     """A checking command. It prints the requested report even if its input is unusable.
 
     Attributes:
@@ -81,22 +81,12 @@ class ReportCommand(GroupedCommand):
         super().__init__(*arguments, **options)
         self.kind = kind
 
-    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Parse the options. Some of them, such as --root, read their input at once."""
-        ctx.meta["arguments"] = tuple(args)
-        with self.reporting_errors(ctx, ctx.meta["arguments"]):
-            return super().parse_args(ctx, args)
-
-    def invoke(self, ctx: click.Context) -> Any:
-        """Run the command."""
-        with self.reporting_errors(ctx, ctx.meta["arguments"]):
-            return super().invoke(ctx)
-
     @contextmanager
     def reporting_errors(self, ctx: click.Context, arguments: Sequence[str]) -> Iterator[None]:
         """If unusable input ends the block, print an UNKNOWN report and raise the error again."""
         try:
-            yield
+            with super().reporting_errors(ctx, arguments):
+                yield
         except MemqosError as error:
             if textfile := ctx.params.get("textfile"):
                 textfile.discard_outdated()

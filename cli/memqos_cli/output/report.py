@@ -98,6 +98,7 @@ class Screen:
 
     Attributes:
         headline: The text after the verdict. By default, it counts the problems.
+        assumed: An assumed version that decides the verdict, such as ``kubelet 1.37``.
         header: Lines directly below the verdict.
         body: Tables and other sections, above the findings.
         findings: The findings to list, if `body` shows the others. By default, all.
@@ -112,6 +113,7 @@ class Screen:
     """
 
     headline: str | None = None
+    assumed: str = ""
     header: str = ""
     body: str = ""
     findings: Sequence[Finding] | None = None
@@ -226,6 +228,8 @@ def report_text(
     findings = report.findings if screen.findings is None else screen.findings
     visible = _visible(findings, output, screen.always_shown)
     headline = screen.headline or _headline(report, output.fail_on)
+    if screen.assumed:
+        headline += f" Assumed: {screen.assumed}."
     unchecked = "".join(
         paragraph(f"Not checked: {sentence(note_text(item, hints))}", hanging=2)
         for item in report.unchecked

@@ -37,6 +37,8 @@ HINTS: Final = {
     MissingInput.CHECKPOINT: "Pass the node's memory_manager_state file.",
     MissingInput.COMPLETE_KUBELET_CONFIG: "Pass kubelet's configuration file with "
     "--kubelet-config, or add the missing flags, such as --memory-manager-policy.",
+    MissingInput.DROP_INS: "Run memqos on the node, or pass the node's configz with "
+    "--kubelet-config.",
     MissingInput.EXISTING_CHECKPOINT: "Use --first-start to validate without a checkpoint.",
     MissingInput.MATCHING_MACHINE: "Use --root or --machine-info to specify the node that "
     "wrote the checkpoint.",

@@ -123,7 +123,8 @@ def fetch_inputs(
     if inputs.config:
         config = _get_configz(kubectl, facts)
         notes += map(Note, config.notes)
-        options += save(inputs.config, "configz", config.document())
+        # As configz, so that the flags and drop-ins in a snapshot are not applied again.
+        options += save(inputs.config, "configz", {"kubeletconfig": config.document()})
     if inputs.version and facts.kubelet_version:
         options += [inputs.version, facts.kubelet_version]
     if image and inputs.snapshot:

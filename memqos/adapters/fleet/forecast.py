@@ -19,6 +19,7 @@ from memqos.adapters.fs.roots import open_host
 from memqos.adapters.node.boot_history import is_rebaselined, read_boots
 from memqos.adapters.node.checkpoint_reader import NodeInputs, read_node_inputs
 from memqos.adapters.node.config_files import ConfigFiles
+from memqos.adapters.node.kubelet_config import KubeletReader
 from memqos.errors import InputError, MemqosError
 from memqos.findings import Note
 from memqos.kubelet.edits import fields_to_set_as_flags
@@ -26,7 +27,7 @@ from memqos.manifests.pod import Pod
 from memqos.memory_manager.reboot.forecast import forecast_reboot, prepare_reboot
 from memqos.memory_manager.reboot.report import NodeForecast, RebootForecast, report_forecasts
 from memqos.memory_manager.remediation.steps import NodeAccess
-from memqos.memory_manager.validate import NothingCheckedError, predict_startup
+from memqos.memory_manager.validate import NothingCheckedError, predict_startup, version_doubt
 from memqos.memory_qos.hierarchy import name_cgroups
 from memqos.results import MissingInputError
 
@@ -93,12 +94,8 @@ def forecast_node(name: str, host: Host, options: ForecastOptions) -> NodeForeca
         HostIOError: A file cannot be read.
         InputError: A required input is invalid or missing, and kubelet is not known to fail now.
     """
-    inputs = read_node_inputs(
-        host,
-        kubelet_config=options.kubelet_config,
-        kubelet_version=options.kubelet_version,
-        drift_tolerance=options.drift_tolerance,
-    )
+    kubelet = KubeletReader(host, options.kubelet_config, version=options.kubelet_version)
+    inputs = read_node_inputs(host, kubelet, drift_tolerance=options.drift_tolerance)
     try:
         return forecast_inputs(name, inputs, options)
     except InputError as error:
@@ -153,12 +150,14 @@ def forecast_inputs(name: str, inputs: NodeInputs, options: ForecastOptions) -> 
             is_talos=inputs.is_talos,
             is_local=host.root == "/",
             flag_fields=fields_to_set_as_flags(validation.config),
+            shows_flags=inputs.shows_flags,
         ),
         kubelet_version=validation.minor_version,
         rebaselined=rebaselined,
         checkpoint_path=inputs.checkpoint_path,
         pods=inputs.pod_names,
         notes=tuple(notes),
+        version_doubt=version_doubt(validation),
         boot_ids=tuple(boot.boot_id for boot in boots) or (name,),
     )
 

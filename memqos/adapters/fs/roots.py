@@ -8,7 +8,7 @@ from typing import Union
 
 from memqos.adapters.fs.files import decode_log, open_file, read_input
 from memqos.adapters.fs.host import Host
-from memqos.errors import HostIOError, require_type
+from memqos.errors import HostIOError, WrongFileError, require_type
 
 
 #: The path of ``/``, a mounted host or a snapshot, or a `Host` that is already open.
@@ -75,9 +75,14 @@ def _read_stdin() -> Host:
     with TemporaryFile() as file:
         file.write(read_input("-", limit=_MAX_STREAM_BYTES))
         file.flush()
+        name = f"/proc/self/fd/{file.fileno()}"
         try:
-            archive = _open_file_root(f"/proc/self/fd/{file.fileno()}")
+            archive = _open_file_root(name)
         except HostIOError as error:
+            from memqos.adapters.fs.file_kinds import recognize_file  # noqa: PLC0415  # rarely needed
+
+            if kinds := recognize_file(name):
+                raise WrongFileError(kinds[0], source="standard input") from None
             raise HostIOError("standard input", error.message) from None
     archive.root = "-"
     return archive

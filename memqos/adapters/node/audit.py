@@ -17,7 +17,7 @@ from memqos.adapters.node.cgroups import (
     read_log_names,
 )
 from memqos.adapters.node.config_files import ConfigFiles
-from memqos.adapters.node.kubelet_config import read_kubelet_config
+from memqos.adapters.node.kubelet_config import KubeletReader
 from memqos.adapters.node.kubelet_flags import find_root_dir
 from memqos.adapters.node.memory import locate_checkpoint, read_checkpoint
 from memqos.cgroup.tree import CgroupTree
@@ -27,7 +27,7 @@ from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.edits import edited_fields, fields_to_set_as_flags, redirect_to_flags
 from memqos.manifests.clients import NodeInput, as_node
 from memqos.manifests.node import NodeChoice, NodeFacts
-from memqos.manifests.pod import Pod
+from memqos.manifests.pod import Pod, ignore_false_mirrors
 from memqos.memory_manager.checkpoint.loader import LoadFailure, load
 from memqos.memory_qos.audit.auditor import Audit, audit_cgroups
 from memqos.memory_qos.audit.pinning import NUMAAssignments
@@ -158,9 +158,8 @@ def _startup_fix(code: str, files: ConfigFiles, minor_version: int | None) -> Ad
     from memqos.adapters.node.checkpoint_report import report_node  # noqa: PLC0415
 
     try:
-        inputs = read_node_inputs(
-            files.host, kubelet_config=files.names, kubelet_version=minor_version
-        )
+        kubelet = KubeletReader(files.host, files.names, version=minor_version)
+        inputs = read_node_inputs(files.host, kubelet)
         findings = report_node(inputs).report.findings
     except MemqosError:  # the audit's own fix has a caution about the state files
         return None
@@ -171,34 +170,33 @@ def read_audit_input(
     root: Root = "/",
     *,
     config: KubeletConfig | None = None,
-    config_names: Sequence[str] = (),
+    config_names: Sequence[str] | None = None,
     feature_gates: Mapping[str, bool] | None = None,
     node: NodeChoice | None = None,
     pods: tuple[Pod, ...] | None = None,
-    kubelet_version: str | int | None = None,
+    kubelet_version: int | None = None,
     cgroup_root: str | None = None,
     recursive: bool | None = None,
     events: bool = False,
-    find_config: bool = True,
 ) -> AuditInput:
-    """Read a node's cgroups, kubelet configuration, kubelet version, capacity and pod names.
+    """Read a node's cgroups, capacity and pod names.
 
     Args:
         root: The node's root directory or snapshot.
-        config: Replaces the configuration on the node.
-        config_names: The files that `config` was read from, which fixes name.
+        config: The kubelet configuration, if known; see `KubeletReader`.
+        config_names: The files that `config` was read from, which fixes name. Empty for the node's
+            own, and None if they are unknown.
         feature_gates: Overrides for the configuration's feature gates.
-        node: Selects a Node object, and overrides the detected facts.
+        node: Selects a Node object. Its facts and a stated capacity only fill gaps.
         pods: The running pods. Without them, the names come from kubelet's log directories.
-        kubelet_version: Replaces the detected version.
+        kubelet_version: The minor version, if known.
         cgroup_root: A directory with a cgroup tree. If it is given, nothing is read from `root`.
         recursive: Replaces the detected memory_recursiveprot mount option.
         events: Whether to also read the event counters, which the metrics need.
-        find_config: Whether to read the node's configuration if `config` is None.
 
     Raises:
-        HostIOError: The tree or the configuration cannot be read.
-        InputError: The configuration is malformed.
+        HostIOError: The tree cannot be read.
+        InputError: `node` describes a different machine.
     """
     host = open_host(root)
     has_node = cgroup_root is None
@@ -212,15 +210,14 @@ def read_audit_input(
 
     tree = read_tree()
     logs = read_log_names(host) if pods is None and has_node else ([], [])
-    names = name_cgroups((cgroup.path for cgroup in tree.cgroups), pods, logs)
     node = node or NodeChoice()
-    detected = read_facts(host) if has_node else None
-    facts, notes = node.resolve(detected=detected, pod_node=names.node)
-    if (minor_version := known_minor_version(kubelet_version)) is not None:
-        facts = evolve(facts, kubelet_version=f"v1.{minor_version}")
-    has_sources = has_node and bool(config is None or config_names or not find_config)
-    if config is None and has_node and find_config:
-        config = read_kubelet_config(host=host)
+    detected = read_facts(host) if has_node else NodeFacts()
+    if pods is not None:
+        pods = ignore_false_mirrors(pods, detected.name)
+    names = name_cgroups((cgroup.path for cgroup in tree.cgroups), pods, logs)
+    facts, notes = node.complete(detected, pod_node=names.node)
+    if kubelet_version is not None:
+        facts = evolve(facts, kubelet_version=f"v1.{kubelet_version}")
     if config is not None and feature_gates:
         config = config.with_fields({"featureGates": {**config.feature_gates, **feature_gates}})
     assignments, unchecked = None, []
@@ -242,7 +239,7 @@ def read_audit_input(
         page_size_assumed=tree.page_size is None and node.page_size is None,
         is_copy=not has_node or host.root != "/",
         config_files=ConfigFiles(host, config_names, fields_to_set_as_flags(config))
-        if has_sources
+        if has_node and config_names is not None
         else None,
     )
     if tree.version != 2:  # The only finding would advise draining and rebooting this machine.
@@ -305,8 +302,8 @@ def audit_node(
 
     Args:
         root: The node's root directory or snapshot; this machine by default.
-        config: Replaces the kubelet configuration on the node.
-        node: The Node object, or facts about the node. They override the detected ones.
+        config: Replaces the node's whole kubelet configuration, including its flags.
+        node: The Node object, or facts about the node. They fill gaps in the detected ones.
         pods: The running pods, from the API server. With them, every value is checked.
         kubelet_version: Such as ``"1.38"``. Replaces the detected version.
         rollback: Report only the values that remain after Memory QoS is turned off.
@@ -316,14 +313,19 @@ def audit_node(
 
     Raises:
         HostIOError: The cgroups or the configuration cannot be read.
-        InputError: An input is malformed, or the kubelet version is not supported.
+        InputError: An input is malformed, `node` describes a different machine, or the kubelet
+            version is not supported.
         TypeError: An argument has the wrong type.
     """
+    host = open_host(root)
+    host.check()
+    kubelet = KubeletReader(host, version=known_minor_version(kubelet_version))
     inputs = read_audit_input(
-        root,
-        config=None if config is None else as_config(config),
+        host,
+        config=kubelet.config if config is None else as_config(config),
+        config_names=() if config is None else None,
         pods=None if pods is None else pods_to_audit(pods),
-        node=None if node is None else NodeChoice(as_node(node)),
-        kubelet_version=kubelet_version,
+        node=None if node is None else NodeChoice(nodes=[as_node(node)]),
+        kubelet_version=kubelet.version,
     )
     return inputs.audit(rollback=rollback)

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import os
 import re
-import stat
 from collections.abc import Iterable, Iterator, Sequence
 from importlib.resources import files
 from pathlib import Path
@@ -12,6 +10,7 @@ from typing import NamedTuple
 
 from memqos.adapters.fs.files import host_io_error
 from memqos.adapters.fs.host import Host
+from memqos.adapters.fs.ownership import is_replaceable, traverse
 from memqos.adapters.node.checkpoint_reader import is_talos, read_node_access
 from memqos.adapters.node.kubelet_flags import DEFAULT_ROOT_DIR, DISTRIBUTION_UNITS
 from memqos.errors import InputError
@@ -128,7 +127,7 @@ def check_installation(paths: Iterable[str], root_dir: str) -> str | None:
             for entry in _dependencies(path):
                 if directory := _find_parent(entry, hidden):
                     return f"the unit's sandbox hides {directory}, so it cannot run {path}"
-                if _is_replaceable(entry.lstat()):
+                if is_replaceable(entry.lstat()):
                     return f"the unit runs as root, but another user can change {entry}"
         except OSError as error:
             raise host_io_error(str(path), error) from error
@@ -138,24 +137,9 @@ def check_installation(paths: Iterable[str], root_dir: str) -> str | None:
 def _dependencies(path: Path) -> Iterator[Path]:
     """Yield each directory and link that leads to `path`, then `path` and its contents."""
     path.stat()  # fails on a loop of links
-    yield from _traverse(path)
+    yield from traverse(path)
     for entry in path.rglob("*"):
-        yield from _traverse(entry) if entry.is_symlink() else (entry,)
-
-
-def _traverse(path: Path) -> Iterator[Path]:
-    for step in (*reversed(path.parents), path):
-        entry = Path(os.path.normpath(step.parent.resolve() / step.name))
-        yield entry
-        if entry.is_symlink():
-            yield from _traverse(entry.parent / os.readlink(entry))
-
-
-def _is_replaceable(status: os.stat_result) -> bool:
-    if stat.S_ISLNK(status.st_mode):  # only its directory's permissions count
-        return False
-    # The group bits also show the write permission of an access control list.
-    return status.st_uid != 0 or bool(status.st_mode & (stat.S_IWGRP | stat.S_IWOTH))
+        yield from traverse(entry) if entry.is_symlink() else (entry,)
 
 
 def _find_parent(path: Path, directories: Iterable[str]) -> str | None:

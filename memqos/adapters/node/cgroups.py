@@ -15,7 +15,6 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import Root, open_host
 from memqos.adapters.node.capture_time import read_capture_time
 from memqos.adapters.node.cgroup_mount import CGROUP_MOUNT, MOUNT_TABLES, read_mount
-from memqos.adapters.node.kubelet_version import read_kubelet_version
 from memqos.adapters.node.node_name import read_node_name
 from memqos.adapters.node.page_size import read_page_size
 from memqos.cgroup import CgroupFiles, CgroupTree
@@ -389,10 +388,9 @@ def _list_or_empty(host: Host, directory: str) -> list[str]:
 
 
 def read_facts(host: Host) -> NodeFacts:
-    """Read a node's memory capacity, page size and versions. Unknown fields are None."""
+    """Read a node's memory capacity, page size and kernel. Unknown fields are None."""
     from memqos.manifests import NodeFacts  # noqa: PLC0415  # slow to import
 
-    kubelet = read_kubelet_version(host)
     return NodeFacts(
         name=read_node_name(host),
         capacity_bytes=read_meminfo(host, "MemTotal"),
@@ -400,7 +398,6 @@ def read_facts(host: Host) -> NodeFacts:
         page_size=read_page_size(host) or DEFAULT_PAGE_SIZE,
         hugepage_bytes=read_meminfo(host, "Hugetlb"),
         kernel=host.find_text("proc/sys/kernel/osrelease").strip() or None,
-        kubelet_version=None if kubelet is None else f"v1.{kubelet[0]}",
     )
 
 

@@ -21,18 +21,13 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import Root, open_host
 from memqos.adapters.node.cgroup_mount import may_run_guaranteed_pods, read_cgroup_version
 from memqos.adapters.node.cpus import read_cpu_checkpoint, read_online_cpus
-from memqos.adapters.node.kubelet_config import (
-    apply_node_flags,
-    find_node_config,
-    read_kubelet_config,
-)
+from memqos.adapters.node.kubelet_config import KubeletReader
 from memqos.adapters.node.kubelet_flags import (
     DEFAULT_ROOT_DIR,
     DISTRIBUTION_UNITS,
     find_root_dir,
     read_recorded_root_dir,
 )
-from memqos.adapters.node.kubelet_version import read_kubelet_version
 from memqos.adapters.node.memory import (
     CHECKPOINT,
     IOMEM,
@@ -56,9 +51,8 @@ from memqos.memory_manager import KernelImage, Machine, ValidationInput
 from memqos.memory_manager.checkpoint.detect import extract_checkpoint
 from memqos.memory_manager.config import placeholder_machine, recorded_machine
 from memqos.memory_manager.machine import find_logged_machine, parse_machine_info
-from memqos.memory_manager.other_managers import CHECKED_FIELDS
 from memqos.memory_manager.remediation.steps import NodeAccess
-from memqos.memory_manager.validate import require_matching_machine
+from memqos.memory_manager.validate import choose_version, require_matching_machine
 from memqos.results import MissingInput, MissingInputError
 
 
@@ -70,6 +64,47 @@ _LOCAL_MACHINE = Note(
 _NO_IOMEM = Note(
     "the kernel image size is unknown without the node's /proc/iomem", MissingInput.REMOTE_IOMEM
 )
+
+
+class Origin(NamedTuple):
+    """How the files that a command was given relate to the machine at its root.
+
+    Attributes:
+        is_live: Whether the checkpoint is in kubelet's root directory on a running node.
+        is_copy: Whether the checkpoint is a copy, rather than the file on the live node.
+        is_remote: Whether a log or a MachineInfo file stands for a different machine.
+        has_kubelet: Whether there is a checkpoint, or kubelet's root directory to hold one.
+        describes_node: Whether the machine at the root is the node, rather than a laptop or a CI
+            runner. Only then do its flags, CPUs, swap and cgroups apply.
+    """
+
+    is_live: bool
+    is_copy: bool
+    is_remote: bool
+    has_kubelet: bool
+    describes_node: bool
+
+
+def find_origin(
+    host: Host,
+    checkpoint: str | None,
+    machine_info: str | None,
+    *,
+    root_dir: str = DEFAULT_ROOT_DIR,
+    is_log: bool = False,
+) -> Origin:
+    """Decide whether `host` is the node that the named files, if any, belong to."""
+    is_local = host.root == "/"
+    is_live = _is_live(host, checkpoint, root_dir)
+    is_remote = is_local and (is_log or machine_info is not None)
+    has_kubelet = checkpoint is not None or host.exists(root_dir.lstrip("/"))
+    return Origin(
+        is_live=is_live,
+        is_copy=not is_live and os.path.abspath(checkpoint or "") != f"/{CHECKPOINT}",
+        is_remote=is_remote,
+        has_kubelet=has_kubelet,
+        describes_node=not is_local or (is_live and has_kubelet and not is_remote),
+    )
 
 
 class NodeInputs(NamedTuple):
@@ -115,6 +150,13 @@ class NodeInputs(NamedTuple):
     machine_source: str = ""
     is_talos: bool = False
 
+    @property
+    def shows_flags(self) -> bool:
+        """Whether the verdict accounts for kubelet's flags. That of a log always does."""
+        if self.validation is None:
+            return True
+        return self.validation.config is not None and self.validation.config.shows_flags
+
     def require_validation(self) -> ValidationInput:
         """Return the data to validate. Raise `InputError` if a kubelet log was passed instead."""
         if self.validation is None:
@@ -141,15 +183,14 @@ def read_validation_input(root: Root = "/") -> ValidationInput:
 
 def read_node_inputs(
     host: Host,
+    kubelet: KubeletReader | None = None,
     *,
-    kubelet_version: int | None = None,
     drift_tolerance: str | None = None,
+    feature_gates: Mapping[str, bool] | None = None,
     checkpoint: str | None = None,
     first_start: bool = False,
-    kubelet_config: Sequence[str] = (),
     machine_info: str | None = None,
     iomem: str | None = None,
-    flags: Mapping[str, Any] | None = None,
 ) -> NodeInputs:
     """Read the inputs of checkpoint validation from a node.
 
@@ -159,44 +200,34 @@ def read_node_inputs(
 
     Args:
         host: The node's root filesystem.
-        kubelet_version: The minor version, such as 37 for 1.37. None detects it.
+        kubelet: Reads the configuration and version of `host`. By default, both are detected.
         drift_tolerance: A ``memory-drift-tolerance`` to simulate.
+        feature_gates: Overrides for the feature gates, which apply even without a configuration.
         checkpoint: A checkpoint file or a kubelet log.
         first_start: Whether `checkpoint` may be missing.
-        kubelet_config: Configuration files; see `read_kubelet_config`.
         machine_info: A cAdvisor MachineInfo file to read instead of ``/sys``.
         iomem: A file to read instead of ``/proc/iomem``.
-        flags: The fields that kubelet flags set; see `memqos.kubelet.flags.parse_flags`.
 
     Raises:
         HostIOError: A file cannot be read.
         InputError: A file is invalid.
     """
     host.check()
-    flags = flags or {}
-    files = {"kubelet-config": kubelet_config, "machine-info": [machine_info], "iomem": [iomem]}
-    arguments = tuple(_arguments(host, checkpoint, files, flags, kubelet_version))
-    gates = flags.get("featureGates", {})
-    if not kubelet_config and flags.keys() == {"featureGates"}:
-        flags = {}  # gates alone do not describe a kubelet
-    has_config = bool(kubelet_config or flags)
-    config = read_kubelet_config(kubelet_config, flags) if kubelet_config else None
-    configured_dir = config.root_dir if config else None
+    kubelet = kubelet or KubeletReader(host)
+    configured_dir = kubelet.given_root_dir
     root_dir = find_root_dir(host, configured_dir) if checkpoint is None else DEFAULT_ROOT_DIR
     data, path, file = _read_checkpoint(
-        host, checkpoint, root_dir, directory_required=not has_config
+        host, checkpoint, root_dir, directory_required=not (kubelet.files or kubelet.flags)
     )
     is_log = data is not None and checkpoint is not None and _is_log(data)
-    # A log or a MachineInfo file usually comes from a different machine.
-    is_remote = host.root == "/" and (is_log or machine_info is not None)
-    image, image_note = _read_image(host, iomem, is_remote=is_remote)
-    is_live = _is_live(host, checkpoint, root_dir)
-    # A copied checkpoint may belong to a different node than this machine.
-    is_own = host.root != "/" or is_live
+    origin = find_origin(host, checkpoint, machine_info, root_dir=root_dir, is_log=is_log)
+    image, image_note = _read_image(host, iomem, is_remote=origin.is_remote)
+    files = {"kubelet-config": kubelet.files, "machine-info": [machine_info], "iomem": [iomem]}
+    flags = {**kubelet.flags, **({"featureGates": feature_gates} if feature_gates else {})}
     inputs = NodeInputs(
         host=host,
-        config_files=kubelet_config,
-        arguments=arguments,
+        config_files=kubelet.files,
+        arguments=tuple(_arguments(host, checkpoint, files, flags, kubelet.requested_version)),
         is_stdin=checkpoint == "-",
         validation=None,
         log=decode_log(data or b"", path) if is_log else None,
@@ -204,15 +235,15 @@ def read_node_inputs(
         checkpoint_path=path,
         checkpoint_file=file,
         node_checkpoint="/" + locate_checkpoint(read_recorded_root_dir(host) or root_dir),
-        is_copy=not is_live and os.path.abspath(path) != f"/{CHECKPOINT}",
-        node_name=read_node_name(host) if is_own and not is_remote else None,
-        unit=None if is_remote else find_unit(host),
+        is_copy=origin.is_copy,
+        node_name=read_node_name(host) if origin.describes_node else None,
+        unit=None if origin.is_remote else find_unit(host),
         pod_names=read_pod_names(host),
         version_source="",
         notes=(image_note,) if image_note and (iomem or not is_log) else (),
     )
     if is_log:
-        return inputs._replace(is_talos=is_talos(host, config))
+        return inputs._replace(is_talos=is_talos(host, kubelet.given_config))
     if len(data or b"") > MAX_INPUT_BYTES:
         raise HostIOError(path, f"larger than {MAX_INPUT_BYTES} bytes")
     content, notes = _check_checkpoint(
@@ -220,46 +251,49 @@ def read_node_inputs(
         path,
         is_explicit=checkpoint is not None,
         missing_ok=first_start,
-        is_live=is_live,
+        is_live=origin.is_live,
     )
     if content != data:  # rewriting would discard the surrounding text
         inputs = inputs._replace(checkpoint_file=None)
-    config = config or read_kubelet_config(flags=flags, host=host)
-    if config is not None and flags and not kubelet_config and find_node_config(host) is None:
-        config = evolve(config, is_partial=True)  # the options cover only the Memory Manager
-    is_node = checkpoint is not None or host.exists(root_dir.lstrip("/"))
-    machine, machine_warnings = _find_machine(host, machine_info, config, is_node=is_node)
-    minor_version, source = _resolve_version(host, kubelet_version)
+    config = _select_config(kubelet, origin)
+    machine, machine_warnings = _find_machine(
+        host, machine_info, config, has_kubelet=origin.has_kubelet
+    )
     validation = ValidationInput(
         machine=machine or placeholder_machine(config),
         checkpoint=content,
         kernel_image=image,
         config=config,
-        feature_gates=gates,
-        kubelet_version=minor_version,
+        feature_gates=feature_gates or {},
+        kubelet_version=kubelet.version,
         drift_tolerance=drift_tolerance,
-        missing_inputs=_missing_inputs(host, config, minor_version),
+        missing_inputs=_missing_inputs(host, config, kubelet.version),
         cpu_checkpoint=_read_cpu_checkpoint(host, root_dir, checkpoint),
         machine_known=machine is not None,
     )
-    if is_node and is_own and not is_remote:  # not for a laptop or a CI runner
-        validation = _add_node_state(validation, host, has_user_config=bool(kubelet_config))
+    if origin.describes_node and origin.has_kubelet:
+        validation = choose_version(_add_node_state(validation, host))
     if machine is None:
         notes, inputs = (), inputs._replace(notes=())
     notes += (
         *map(Note, machine_warnings),
-        *map(Note, check_memory_loss(None if is_remote else host, file, validation)),
+        *map(Note, check_memory_loss(None if origin.is_remote else host, file, validation)),
         *_check_local_machine(host, checkpoint, machine_info, validation),
     )
     if validation.settings.policy_name == "Static":  # other policies ignore the kernel image
         notes += inputs.notes
     return inputs._replace(
         validation=validation,
-        version_source=source,
+        version_source=kubelet.version_source,
         notes=notes,
         machine_source=_machine_source(host, machine_info) if machine else "",
         is_talos=is_talos(host, config),
     )
+
+
+def _select_config(kubelet: KubeletReader, origin: Origin) -> KubeletConfig | None:
+    """Return the configuration. This machine's flags do not apply to the files of another one."""
+    return kubelet.given_config if kubelet.files and not origin.describes_node else kubelet.config
 
 
 def _arguments(
@@ -305,7 +339,7 @@ def _is_live(host: Host, checkpoint: str | None, root_dir: str) -> bool:
 
 
 def _find_machine(
-    host: Host, machine_info: str | None, config: KubeletConfig | None, *, is_node: bool
+    host: Host, machine_info: str | None, config: KubeletConfig | None, *, has_kubelet: bool
 ) -> tuple[Machine | None, tuple[str, ...]]:
     """Return the machine's NUMA topology and any warnings.
 
@@ -313,12 +347,12 @@ def _find_machine(
     """
     if config is None or machine_info is not None:
         return _read_machine(host, machine_info)
-    if host.root == "/" and not is_node:  # the NUMA nodes of a CI runner are irrelevant
+    if host.root == "/" and not has_kubelet:  # the NUMA nodes of a CI runner are irrelevant
         return None, ()
     try:
         return read_machine(host)
     except HostIOError:
-        if is_node and config.memory_manager_policy != "None":
+        if has_kubelet and config.memory_manager_policy != "None":
             raise
         return None, ()
 
@@ -346,24 +380,18 @@ def _read_cpu_checkpoint(host: Host, root_dir: str, checkpoint: str | None) -> b
     return None
 
 
-def _add_node_state(
-    validation: ValidationInput, host: Host, *, has_user_config: bool
-) -> ValidationInput:
+def _add_node_state(validation: ValidationInput, host: Host) -> ValidationInput:
     """Add the node's online CPUs, swap state and cgroup facts to `validation`.
 
-    kubelet's startup checks outside the Memory Manager need these values. If the user supplied the
-    configuration, also apply the node's kubelet flags that affect those checks.
+    kubelet's startup checks outside the Memory Manager need these values.
     """
-    config = validation.config
-    if config is not None and has_user_config:
-        config = apply_node_flags(config, host, CHECKED_FIELDS)
     return evolve(
         validation,
-        config=config,
+        is_node=True,
         online_cpus=read_online_cpus(host, (node.id for node in validation.machine.nodes)),
         has_swap=has_swap(host),
         cgroup_version=read_cgroup_version(host),
-        may_run_guaranteed_pods=_may_run_guaranteed_pods(host, config),
+        may_run_guaranteed_pods=_may_run_guaranteed_pods(host, validation.config),
     )
 
 
@@ -471,12 +499,13 @@ def read_reservation_input(
     and the errors are the same as for `read_node_inputs`.
     """
     host.check()
-    is_copy = host.root == "/" and checkpoint is not None and not _is_live(host, checkpoint, "")
-    config = read_kubelet_config(kubelet_config, host=None if is_copy else host)
-    root_dir = find_root_dir(host, config.root_dir if config and kubelet_config else None)
-    is_node = host.root != "/" or (
-        machine_info is None and not is_copy and host.exists(root_dir.lstrip("/"))
-    )
+    kubelet = KubeletReader(host, kubelet_config, version=kubelet_version)
+    root_dir = find_root_dir(host, kubelet.given_root_dir)
+    origin = find_origin(host, checkpoint, machine_info, root_dir=root_dir)
+    is_node = origin.describes_node
+    # A copied checkpoint stands for its own node, whose memory it records.
+    is_own = is_node or origin.is_live
+    config = _select_config(kubelet, origin) if is_own else kubelet.given_config
     content = None
     if checkpoint is not None:
         data, path, _ = _read_checkpoint(host, checkpoint, root_dir, directory_required=False)
@@ -496,10 +525,12 @@ def read_reservation_input(
         checkpoint=content,
         kernel_image=_read_image(host, None, is_remote=not is_node)[0],
         config=config,
-        kubelet_version=_resolve_version(host, kubelet_version)[0],
+        kubelet_version=kubelet.version,
         may_run_guaranteed_pods=not is_node or _may_run_guaranteed_pods(host, config),
         machine_known=machine is not None,
+        is_node=is_node,
     )
+    inputs = choose_version(inputs)
     if machine is not None:
         return inputs, _machine_source(host, machine_info)
     if checkpoint is not None and inputs.stored_state:
@@ -522,13 +553,6 @@ def find_unit(host: Host) -> str | None:
         if host.is_link(f"etc/systemd/system/multi-user.target.wants/{unit}.service"):
             return unit
     return "kubelet"
-
-
-def _resolve_version(host: Host, requested: int | None) -> tuple[int | None, str]:
-    """Return kubelet's minor version (None if unknown) and how it was determined."""
-    if requested is not None:
-        return requested, "specified"
-    return read_kubelet_version(host) or (None, "assumed")
 
 
 def _read_checkpoint(

@@ -13,6 +13,7 @@ from memqos.adapters.node.checkpoint_reader import (
     read_node_inputs,
 )
 from memqos.adapters.node.config_files import ConfigFiles
+from memqos.adapters.node.kubelet_config import KubeletReader
 from memqos.adapters.program import find_program
 from memqos.errors import InputError, require_optional
 from memqos.kubelet.edits import fields_to_set_as_flags
@@ -39,6 +40,7 @@ def node_access(inputs: NodeInputs, program: Sequence[str] = ()) -> NodeAccess:
         checkpoint=inputs.node_checkpoint,
         unit=inputs.unit,
         is_talos=inputs.is_talos,
+        shows_flags=inputs.shows_flags,
         flag_fields=fields_to_set_as_flags(
             inputs.validation.config if inputs.validation else None
         ),
@@ -134,4 +136,6 @@ def read_root(
     require_optional(drift_tolerance, str, "drift_tolerance")
     version = None if kubelet_version is None else parse_version_argument(kubelet_version)
     host = open_host(root)
-    return read_node_inputs(host, kubelet_version=version, drift_tolerance=drift_tolerance)
+    return read_node_inputs(
+        host, KubeletReader(host, version=version), drift_tolerance=drift_tolerance
+    )

@@ -8,7 +8,8 @@ from typing import NamedTuple
 from attrs import evolve
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.kubelet_config import find_edit_target, find_node_config, locate_setting
+from memqos.adapters.node.kubelet_config import find_edit_target, locate_setting
+from memqos.adapters.node.kubelet_sources import find_node_config
 from memqos.adapters.node.memory import KUBELET_CONFIG
 from memqos.errors import MemqosError
 from memqos.findings import Finding, Location, Report
@@ -82,7 +83,7 @@ class ConfigFiles(NamedTuple):
                 return "the node's kubelet configuration", evolve(config, fields_by_file={})
             return source, config
         try:
-            source, config = find_edit_target(self.names)
+            source, config = find_edit_target(self.names, host)
         except MemqosError:  # standard input or a pipe was already read
             source, config = "kubelet's configuration file", ConfigFragment(fields={})
         return source, evolve(config, flags=dict.fromkeys(self.flag_fields))

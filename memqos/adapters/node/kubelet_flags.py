@@ -31,10 +31,10 @@ UNIT_DIRECTORIES = (
     "run/systemd/system",
     "etc/systemd/system",
 )
-_RANCHER_UNITS = ("k3s", "k3s-agent", "rke2-server", "rke2-agent")
+RANCHER_UNITS = ("k3s", "k3s-agent", "rke2-server", "rke2-agent")
 _K0S_UNITS = ("k0sworker", "k0scontroller")
 #: Units of distributions that embed or supervise kubelet.
-DISTRIBUTION_UNITS = (*_RANCHER_UNITS, *_K0S_UNITS, "microshift", "snap.microk8s.daemon-kubelite")
+DISTRIBUTION_UNITS = (*RANCHER_UNITS, *_K0S_UNITS, "microshift", "snap.microk8s.daemon-kubelite")
 #: Files with kubelet's flags, in order of increasing precedence.
 _KUBEADM_FLAG_FILES = (
     "var/lib/kubelet/kubeadm-flags.env",
@@ -43,7 +43,7 @@ _KUBEADM_FLAG_FILES = (
 )
 #: The variables in the ExecStart of kubeadm's unit, in order.
 _KUBEADM_VARIABLES = ("KUBELET_CONFIG_ARGS", "KUBELET_KUBEADM_ARGS", "KUBELET_EXTRA_ARGS")
-_MICROK8S_FLAG_FILE = "var/snap/microk8s/current/args/kubelet"
+MICROK8S_FLAG_FILE = "var/snap/microk8s/current/args/kubelet"
 _CONFIG_FLAGS = frozenset({"config", "config-dir", "kubelet-arg", *FLAGS})
 
 
@@ -75,6 +75,11 @@ def read_unit_flags(host: Host, name: str) -> Flags:
     """
     unit = _read_unit(host, name)
     return split_flags(unit.text) if unit else {}
+
+
+def read_unit_programs(host: Host, names: Iterable[str]) -> Iterator[str]:
+    """Yield the program in ``ExecStart`` of each installed unit; see `read_unit_flags`."""
+    return (unit.arguments[0] for _, unit in _read_units(host, names) if unit.arguments)
 
 
 def _read_units(host: Host, names: Iterable[str]) -> Iterator[tuple[str, Unit]]:
@@ -121,7 +126,7 @@ def find_rancher_config(host: Host, distribution: str) -> str:
 
     A path that is set in the systemd unit takes precedence over the default path.
     """
-    names = [name for name in _RANCHER_UNITS if name.startswith(distribution)]
+    names = [name for name in RANCHER_UNITS if name.startswith(distribution)]
     for _, unit in _read_units(host, names):
         flags = split_flags(unit.text)
         if paths := flags.get("config") or flags.get("c"):
@@ -133,7 +138,7 @@ def find_rancher_config(host: Host, distribution: str) -> str:
 
 def read_rancher_unit_arguments(host: Host) -> tuple[str, list[str]]:
     """Find ``--kubelet-arg`` in a k3s or RKE2 unit. Return the unit's path and the values."""
-    for name, unit in _read_units(host, _RANCHER_UNITS):
+    for name, unit in _read_units(host, RANCHER_UNITS):
         if arguments := split_flags(unit.text).get("kubelet-arg"):
             return _display_unit(host, name), arguments
     return "", []
@@ -215,7 +220,7 @@ def _read_start_flags(host: Host) -> Flags:
         data_dir = flags.get("data-dir", ["/var/lib/k0s"])[-1]
         return {"root-dir": flags.get("kubelet-root-dir", [f"{data_dir}/kubelet"]), **flags}
     file_flags: dict[str, list[str]] = {}
-    for path in (_MICROK8S_FLAG_FILE, *_KUBEADM_FLAG_FILES):
+    for path in (MICROK8S_FLAG_FILE, *_KUBEADM_FLAG_FILES):
         file_flags |= split_flag_file(host.find_text(path))
     return file_flags
 

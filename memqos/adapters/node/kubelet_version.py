@@ -6,6 +6,8 @@ import re
 
 from memqos._util import parse_int
 from memqos.adapters.fs.host import Host
+from memqos.adapters.node.kubelet_flags import RANCHER_UNITS, read_unit_programs
+from memqos.errors import MemqosError
 
 
 #: The file in which a snapshot records the version.
@@ -18,21 +20,56 @@ _PROGRAMS = (
     "/usr/local/bin/k3s",
     "/usr/local/bin/rke2",
 )
+_NAMES = ("kubelet", "k3s", "rke2")
+_ELF_MAGIC = b"\x7fELF"
 
 
 def read_kubelet_version(host: Host) -> tuple[int, str] | None:
     """Return kubelet's minor version and a description of its source, or None if unknown.
 
+    Runs the program of kubelet's unit, or one at a standard path, but never that of a process.
     Programs under a root other than ``/`` are untrusted, and are never executed.
     """
     if host.root != "/":
         minor_version = _parse(host.find_text(VERSION_RECORD))
         return None if minor_version is None else (minor_version, "from the snapshot")
-    for program in _PROGRAMS:
+    for program in dict.fromkeys((*_unit_programs(host), *_PROGRAMS)):
         minor_version = query_version(program)
         if minor_version is not None:
             return minor_version, f"from {program}"
     return None
+
+
+def _unit_programs(host: Host) -> list[str]:
+    """List the programs that systemd starts as kubelet, if they are safe to run."""
+    try:
+        return list(filter(_is_trusted, read_unit_programs(host, ("kubelet", *RANCHER_UNITS))))
+    except MemqosError:  # reading the configuration reports this
+        return []
+
+
+def _is_trusted(program: str) -> bool:
+    """Return whether a program is kubelet itself, and only root can change it.
+
+    A wrapper script might ignore ``--version``, and start a second kubelet.
+    """
+    from pathlib import Path  # noqa: PLC0415  # not needed for a snapshot
+
+    from memqos.adapters.fs.ownership import is_replaceable, traverse  # noqa: PLC0415  # likewise
+
+    path = Path(program)
+    if not path.is_absolute() or path.name not in _NAMES:
+        return False
+    try:
+        # Below /proc, a link such as exe or root leads to files that a pod chooses.
+        if not path.is_file() or any(
+            entry == Path("/proc") or is_replaceable(entry.lstat()) for entry in traverse(path)
+        ):
+            return False
+        with path.open("rb") as file:
+            return file.read(len(_ELF_MAGIC)) == _ELF_MAGIC
+    except OSError:
+        return False
 
 
 def query_version(program: str) -> int | None:

@@ -10,7 +10,8 @@ from contextlib import suppress
 from memqos._util import parse_int
 from memqos.adapters.fs.files import read_file, read_input
 from memqos.adapters.fs.host import Host
-from memqos.errors import HostIOError, InputError
+from memqos.errors import FileKind, HostIOError, InputError, WrongFileError
+from memqos.formats.compression import is_tar
 from memqos.memory_manager import (
     KernelImage,
     Machine,
@@ -123,7 +124,10 @@ def read_image_file(name: str) -> KernelImage:
         HostIOError: The file cannot be read.
         InputError: The file is not in ``/proc/iomem`` format.
     """
-    text = strip_line_prefixes(read_input(name).decode("utf-8", "replace"))
+    data = read_input(name)
+    if is_tar(data):  # it contains the lines of /proc/iomem, among others
+        raise WrongFileError(FileKind.SNAPSHOT, source=name)
+    text = strip_line_prefixes(data.decode("utf-8", "replace"))
     image = parse_iomem(text)
     if image.is_incomplete and not image.segments and text.strip("\0 \t\r\n"):
         raise InputError(

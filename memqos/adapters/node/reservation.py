@@ -63,7 +63,11 @@ def _place_advice(
         return plan
     if plan.rollout:
         root_dir = config.root_dir if config and names else None
-        access = evolve(read_node_access(host, root_dir), is_talos=is_talos(host, config))
+        access = evolve(
+            read_node_access(host, root_dir),
+            is_talos=is_talos(host, config),
+            shows_flags=config is not None and config.shows_flags,
+        )
         advice = plan_steps(plan.rollout, access)
     files = ConfigFiles(host, names, fields_to_set_as_flags(config))
     return evolve(plan, advice=files.place_edits(advice))

@@ -39,13 +39,13 @@ from memqos.adapters.node.cgroup_mount import (
 )
 from memqos.adapters.node.cgroups import LOG_DIRECTORIES, TREE_FILES, read_mglru, read_tree
 from memqos.adapters.node.cpus import ONLINE_CPUS, read_cpu_checkpoint
-from memqos.adapters.node.kubelet_config import find_node_config
 from memqos.adapters.node.kubelet_flags import (
     DEFAULT_ROOT_DIR,
     ROOT_DIR_RECORD,
     find_root_dir,
     read_recorded_root_dir,
 )
+from memqos.adapters.node.kubelet_sources import OVERRIDES_RECORD, find_node_config, find_overrides
 from memqos.adapters.node.kubelet_version import VERSION_RECORD, read_kubelet_version
 from memqos.adapters.node.memory import (
     CHECKPOINT,
@@ -63,7 +63,7 @@ from memqos.adapters.node.page_size import SMAPS, read_page_size
 from memqos.adapters.node.swap import SWAPS
 from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.findings import Note, Report
-from memqos.kubelet.config import FIELDS
+from memqos.kubelet.overrides import encode_overrides, used_fields
 from memqos.memory_manager import parse_iomem
 from memqos.memory_manager.other_managers import CPU_CHECKPOINT
 from memqos.memory_manager.reboot.history import encode_boots
@@ -230,6 +230,9 @@ def _add_checkpoint(host: Host, snapshot: Snapshot) -> None:
 def _add_kubelet(host: Host, snapshot: Snapshot) -> None:
     """Add kubelet's configuration and version, and the boot history."""
     try:
+        overrides = find_overrides(host)
+        if overrides is not None:
+            snapshot.files[OVERRIDES_RECORD] = encode_overrides(overrides)
         config = _reduced_config(host)
         if config is None:
             snapshot.missing.append(
@@ -310,9 +313,7 @@ def _reduced_config(host: Host) -> bytes | None:
     node_config = find_node_config(host)
     if node_config is None:
         return None
-    document = node_config[1].document()
-    reduced = {name: document[name] for name in FIELDS if name in document}
-    return json.dumps(reduced, indent=2).encode() + b"\n"
+    return json.dumps(used_fields(node_config[1].document()), indent=2).encode() + b"\n"
 
 
 def save_snapshot(snapshot: Snapshot, target: str) -> None:

@@ -20,6 +20,7 @@ def check_manifests(
     check: ConfigCheck,
     *,
     protected: Collection[str] = (),
+    in_use: Sequence[str] = (),
     locates: bool = True,
 ) -> tuple[KillablePods, SourceMap]:
     """Return the result of `check_killable` for manifest files, and the locations of their pods.
@@ -28,6 +29,7 @@ def check_manifests(
         names: The files and directories; see `read_manifests`.
         check: The OOM configuration. If it is invalid, the result has only its report.
         protected: Glob patterns for the ``namespace/name`` of pods that must not be killed.
+        in_use: The files of the OOM configuration, which may also be among `names`.
         locates: Whether findings point to the lines that define their pods.
 
     Raises:
@@ -37,7 +39,7 @@ def check_manifests(
     if check.config is None:
         return KillablePods(pods=(), report=check.report), SourceMap()
     reader = ManifestReader(lines=True)
-    read_manifests(names, reader)
+    read_manifests(names, reader, in_use=in_use)
     workloads = list(reader.workloads())
     reader.require_valid()
     try:

@@ -142,8 +142,9 @@ class Scan:
     def mark_in_use(self, files: Iterable[str]) -> None:
         """Do not report these kubelet configurations as ignored if they were also found."""
         in_use = set(map(os.path.realpath, files))
-        found = self.plain.kubelet_config_files
-        found -= {file for file in found if os.path.realpath(file) in in_use}
+        found = self.plain.config_files
+        for file in [file for file in found if os.path.realpath(file) in in_use]:
+            del found[file]
 
     @property
     def plain(self) -> ManifestReader:

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from memqos.findings import Finding
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
+from memqos.kubelet.rules import CONFIG_DIR_MISSING
 from memqos.kubelet.validation.allocatable import (
     enforce_errors,
     qos_reserved_errors,
@@ -41,6 +42,7 @@ def validate_config(
     else:
         feature_errors = gated_field_errors(config, minor_version)
     return (
+        *_config_dir_errors(config),
         *feature_errors,
         *enforce_errors(config),
         *reserved_memory_errors(config),
@@ -50,6 +52,12 @@ def validate_config(
         *topology_errors(config, gates.on, minor_version),
         *qos_reserved_errors(config),
     )
+
+
+def _config_dir_errors(config: KubeletConfig) -> Iterator[Finding]:
+    if (directory := config.missing_config_dir) is not None:
+        message = f"the directory {directory} in kubelet's --config-dir does not exist"
+        yield Finding(rule=CONFIG_DIR_MISSING, message=message)
 
 
 def manager_errors(

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
-from memqos.findings import Finding, Rule
-from memqos.results import KUBELET_CONFIGURATION, Edit, Step, fix
+from memqos.findings import Finding, Note, Rule
+from memqos.results import KUBELET_CONFIGURATION, Edit, MissingInput, Step, fix
+from memqos.versions import DEFAULT_KUBELET
 
 
 #: The prefix of kubelet's validation messages.
@@ -59,6 +60,16 @@ def reject(
         message=message,
         advice=fix(explanation, step, side_effects=(*describe_changes(fields), *side_effects)),
         setting=setting or next(iter(fields), None),
+    )
+
+
+def doubtful_refusal(failures: Iterable[Finding], other_version: int) -> Note:
+    """Describe errors of the default version that the minor version `other_version` lacks."""
+    messages = "; ".join(failure.message.removesuffix(".") for failure in failures)
+    return Note(
+        f"the node's kubelet version is unknown, and 1.{DEFAULT_KUBELET} refuses to start for a "
+        f"reason that 1.{other_version} does not have ({messages})",
+        MissingInput.KUBELET_VERSION,
     )
 
 

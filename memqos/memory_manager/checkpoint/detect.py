@@ -6,11 +6,11 @@ import json
 import re
 from itertools import islice
 
-from memqos.errors import InputError, JSONSyntaxError
+from memqos.errors import FileKind, InputError, JSONSyntaxError, WrongFileError
+from memqos.formats.compression import is_tar
 from memqos.formats.gojson import Object, fold, parse
 from memqos.formats.terminal import strip_colors
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, load
-from memqos.results import MissingInput, MissingInputError
 from memqos.versions import NEWEST_KUBELET
 
 
@@ -49,8 +49,8 @@ def extract_checkpoint(
     Raises:
         InputError: The file is not a checkpoint.
     """
-    if has_other_name and data[257:262] == b"ustar":  # the tar magic number
-        raise MissingInputError(MissingInput.MATCHING_MACHINE, "is a snapshot, not a checkpoint")
+    if has_other_name and is_tar(data):
+        raise WrongFileError(FileKind.SNAPSHOT)
     if has_other_name and (problem := describe_other_file(data)):
         checkpoint = restore_checkpoint(data)
         if checkpoint is None:

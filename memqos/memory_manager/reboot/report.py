@@ -41,6 +41,7 @@ class NodeForecast:
         rebaselined: Whether the checkpoint is re-baselined at boot.
         pods: The known ``namespace/name`` of each pod, by UID.
         notes: Assumptions, and problems found while reading.
+        version_doubt: A refusal that the forecast sets aside, because the version is unknown.
         boot_ids: The boot IDs that identify the node, oldest first.
     """
 
@@ -56,6 +57,7 @@ class NodeForecast:
     rebaselined: bool = False
     pods: Mapping[str, str] = field(factory=dict)
     notes: tuple[Note, ...] = ()
+    version_doubt: Note | None = None
     boot_ids: tuple[str, ...] = ()
 
     @property
@@ -99,6 +101,11 @@ def report_forecasts(forecasts: Sequence[NodeForecast]) -> RebootForecast:
         notes.append(Note(f"skipped {counted(outdated, 'snapshot')} superseded by newer ones"))
     decisions = [node.forecast.decision for node in nodes if node.forecast]
     unchecked = [node.unchecked for node in nodes] or [Note("there is no node to forecast")]
+    unchecked += (
+        evolve(doubt, message=f"{node.name}: {doubt.message}") if len(nodes) > 1 else doubt
+        for node in nodes
+        if (doubt := node.version_doubt)
+    )
     report = Report(
         findings=[finding for node in nodes for finding in _findings(node)],
         skipped=[check for decision in decisions for check in decision.skipped],

@@ -18,6 +18,10 @@ _TALOS_FILES = (
     "Talos has no shell, and talosctl cannot write files. To change the state file, you need a "
     "privileged container that mounts kubelet's root directory."
 )
+_CHECK_FLAGS = (
+    "Check kubelet's flags in its unit or process, which memqos could not see. If one sets a "
+    "policy or a reservation, stop here, and check again with the flags."
+)
 _REBASELINE = "rebaseline-checkpoint"
 _DRAIN_EFFECTS = (
     "The drain evicts the node's pods. Recreated pods get new assignments.",
@@ -42,6 +46,7 @@ class NodeAccess:
         needs_root: Whether changing the checkpoint requires root.
         recheck_helps: Whether running again as root on the node could provide more data.
         flag_fields: The KubeletConfiguration fields that must be changed with flags.
+        shows_flags: Whether memqos saw kubelet's flags, which override its configuration file.
         is_talos: Whether the node runs Talos, which has no shell and no systemd.
         program: The command that starts memqos.
         arguments: The arguments with which memqos reads the same inputs again.
@@ -55,6 +60,7 @@ class NodeAccess:
     needs_root: bool = True
     recheck_helps: bool = True
     flag_fields: frozenset[str] = frozenset()
+    shows_flags: bool = True
     is_talos: bool = False
     program: tuple[str, ...] = ("memqos",)
     arguments: tuple[str, ...] = ()
@@ -168,6 +174,8 @@ def _state_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
     """Yield the steps that change the settings and state files while kubelet is stopped."""
     name = node_argument(node.name)
     is_rebaseline = remedy.action is Action.REBASELINE
+    if remedy.state_files and not node.shows_flags:
+        yield Step(_CHECK_FLAGS)
     if is_rebaseline:
         yield from _save_piped_input(node)
     if _drains(remedy):

@@ -15,7 +15,6 @@ from memqos.cgroup.values import MAX
 from memqos.errors import InputError, require_booleans, require_optional, require_type
 from memqos.findings import Finding, Note, Report, Severity, expand_findings
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
-from memqos.kubelet import rules as kubelet_rules
 from memqos.kubelet.config import KubeletConfig
 from memqos.manifests import NodeFacts
 from memqos.manifests.clients import NodeInput, as_node
@@ -64,9 +63,13 @@ from memqos.memory_qos.hierarchy import (
     starts_at_kubepods,
 )
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_audit
-from memqos.memory_qos.model import KUBEPODS, Plan
+from memqos.memory_qos.model import KUBEPODS
 from memqos.memory_qos.paths import Driver
-from memqos.memory_qos.plan.planner import skipped_for_allocatable, validate_and_calculate
+from memqos.memory_qos.plan.planner import (
+    doubt_refusal,
+    skipped_for_allocatable,
+    validate_and_calculate,
+)
 from memqos.memory_qos.plan.resize_checks import resize_findings
 from memqos.memory_qos.protection import EffectiveProtection, effective_protection
 from memqos.results import MissingInput, MissingInputError, SkippedCheck, fix
@@ -438,12 +441,8 @@ def _audit(
         notes += _pod_notes(pods, node_pods, sandboxed, identities, node)
     audited = audited_node(tree, plan, cgroups, node_pods, has_config=is_comparable)
     findings = list(_run_checks(audited))
-    if not rollback and _needs_version(plan):
-        notes += [
-            f"assuming 1.{config.minor_version}, {item.message}" for item in plan.report.findings
-        ]
-        needs_version = SkippedCheck("cgroup-values", MissingInput.KUBELET_VERSION)
-        plan = evolve(plan, report=Report(skipped=[needs_version]))
+    if not rollback:
+        plan = doubt_refusal(plan, is_running=True)
     skipped = list(plan.report.skipped)
     # The tree may have been read again since it was named.
     names = evolve(names or name_cgroups(identities, node_pods), identities=identities)
@@ -467,7 +466,7 @@ def _audit(
         skipped.append(SkippedCheck("pod-cgroups", MissingInput.POD_CGROUPS))
     has_results = bool(has_kubepods or findings or plan.report.findings)
     checked_other_cgroups = bool(cgroups) and not rollback
-    unchecked = []
+    unchecked = list(plan.report.unchecked)
     if not (has_results or checked_other_cgroups):
         unchecked.append(Note("found no cgroups to audit", MissingInput.NODE_ROOT))
     elif rollback and skipped:
@@ -485,12 +484,6 @@ def _audit(
         memory=memory,
         is_preview=is_preview,
     )
-
-
-def _needs_version(plan: Plan) -> bool:
-    """Return whether kubelet's predicted startup errors could come from a wrong version guess."""
-    codes = {finding.code for finding in plan.report.findings}
-    return plan.config.version_assumed and codes == {kubelet_rules.GATE_INVALID.code}
 
 
 def _containers(node: AuditedNode) -> Iterator[AuditedContainer]:

@@ -191,7 +191,7 @@ def _without_children(
 
 
 def _final_avg10(delta: EventDelta) -> float:
-    return delta.pressure.full.avg10 if delta.pressure and delta.pressure.full else 0.0
+    return delta.pressure.full.avg10 if delta.pressure else 0.0
 
 
 def _stall_level(delta: EventDelta) -> float:

@@ -161,7 +161,7 @@ class EventDelta:
 
 def _averages(pressure: Pressure) -> dict[str, Any]:
     lines = {"some": pressure.some, "full": pressure.full}
-    return {kind: line and pick(line, "avg10 avg60 avg300") for kind, line in lines.items()}
+    return {kind: pick(line, "avg10 avg60 avg300") for kind, line in lines.items()}
 
 
 def event_deltas(before: CgroupTree, after: CgroupTree) -> Mapping[str, EventDelta]:

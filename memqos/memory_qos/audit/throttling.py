@@ -54,6 +54,6 @@ def throttled_pods(tree: CgroupTree) -> tuple[ThrottledPod, ...]:
             counters = cgroup.value("memory.events", parse_flat) or {}
             events[identity.uid] += counters.get("high", 0)
         pressure = cgroup.value("memory.pressure", parse_pressure) if is_pod else None
-        if pressure and pressure.some:
+        if pressure:
             stalls[identity.uid] = pressure.some.total_us
     return tuple(ThrottledPod(uid, high, stalls.get(uid)) for uid, high in events.items() if high)

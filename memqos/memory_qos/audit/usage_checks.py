@@ -50,7 +50,7 @@ def has_unexplained_stall(node: AuditedNode) -> bool:
     for cgroup in node.tree.cgroups:
         if cgroup.path in containers and {"memory.current", "memory.high"} - cgroup.files.keys():
             pressure = cgroup.value("memory.pressure", parse_pressure)
-            if pressure and pressure.some and pressure.some.avg10:
+            if pressure and pressure.some.avg10:
                 return True
     return False
 
@@ -62,7 +62,7 @@ def _check_throttling(cgroup: CgroupFiles, node: AuditedNode) -> Iterator[Findin
         return
     usage, high = audited.usage, audited.sizes["memory.high"]
     pressure = cgroup.value("memory.pressure", parse_pressure)
-    if pressure is None or pressure.some is None or pressure.full is None:
+    if pressure is None:
         return
     stat = cgroup.value("memory.stat", parse_flat) or {}
     cache = stat["file"] - stat.get("shmem", 0) if "file" in stat else None
@@ -102,7 +102,7 @@ def _pressure_findings(tree: CgroupTree) -> Iterator[Finding]:
     deltas = {
         path: event_delta(CounterSample(), CounterSample(pressure=pressure))
         for path, pressure in pressures.items()
-        if path != "/" and pressure is not None and pressure.full and pressure.full.avg10
+        if path != "/" and pressure is not None and pressure.full.avg10
     }
     return event_findings(deltas)
 

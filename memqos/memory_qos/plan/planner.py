@@ -14,6 +14,7 @@ from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.edits import redirect_to_flags
 from memqos.kubelet.reservations import unknown_total
 from memqos.kubelet.rules import SWAP_REFUSED
+from memqos.kubelet.validation.error import doubtful_refusal
 from memqos.manifests import NodeFacts
 from memqos.manifests.clients import NodeInput
 from memqos.manifests.pod import Pod
@@ -37,6 +38,7 @@ from memqos.memory_qos.plan.side_effects import SideEffectCache, with_side_effec
 from memqos.memory_qos.plan.values import plan_files
 from memqos.results import KUBELET_CONFIGURATION, Advice, AdviceType, MissingInput, SkippedCheck
 from memqos.suppressions import suppress_for_pods
+from memqos.versions import OTHER_KUBELETS
 
 
 def plan_cgroups(
@@ -171,6 +173,8 @@ def _preview_fix(finding: Finding, plan: Plan, pods: Sequence[Pod], *, colocated
     """Simulate a node-level fix, and list any new findings as its side effects."""
     if not finding.prevents_startup and finding.rule != rules.CGROUP_V1:
         return finding
+    if not finding.advice.edits:
+        return finding
     (edit,) = finding.advice.edits
     kubelet, node = plan.config.kubelet, plan.node
     if edit.target == KUBELET_CONFIGURATION:
@@ -212,6 +216,41 @@ def validate_and_calculate(
         skipped = SkippedCheck("cgroup-values", MissingInput.VALID_KUBELET_CONFIG)
         return evolve(empty, cgroups=(), report=Report(findings=reasons, skipped=[skipped]))
     return plan_files(config, node, pods, driver)
+
+
+def doubt_refusal(plan: Plan, *, is_running: bool = False) -> Plan:
+    """Make the startup errors of a node UNKNOWN if they hold only for its assumed version."""
+    if plan.kubelet_starts or not plan.config.version_assumed:
+        return plan
+    others = _other_versions(plan, is_running=is_running)
+    other = next((item for item in others if item.kubelet_starts), None)
+    if other is None:
+        return plan
+    refusals = [finding for finding in plan.report.findings if finding.prevents_startup]
+    report = evolve(
+        plan.report.select(lambda finding: not finding.prevents_startup),
+        skipped=[SkippedCheck("cgroup-values", MissingInput.KUBELET_VERSION)],
+    )
+    doubt = doubtful_refusal(refusals, other.config.minor_version)
+    return evolve(plan, report=report + Report(unchecked=[doubt]))
+
+
+def depends_on_version(plan: Plan) -> bool:
+    """Return whether the version is assumed, and another one starts or treats pods differently."""
+
+    def outcome(item: Plan) -> tuple[bool, ...]:
+        return (item.config.throttles, item.config.protects) if item.kubelet_starts else ()
+
+    return plan.version_assumed and any(
+        outcome(other) != outcome(plan) for other in _other_versions(plan)
+    )
+
+
+def _other_versions(plan: Plan, *, is_running: bool = False) -> Iterator[Plan]:
+    """Plan the node without pods, for each of the other supported kubelet versions."""
+    for minor_version in OTHER_KUBELETS:
+        config = resolve_config(plan.config.kubelet, minor_version=minor_version)
+        yield validate_and_calculate(config, plan.node, (), plan.driver, is_running=is_running)
 
 
 def _check_pods(plan: Plan, pods: Sequence[Pod]) -> Iterator[Finding]:

@@ -2,6 +2,7 @@
 
 import shutil
 from pathlib import Path
+from typing import Any
 
 import pytest
 from attrs import evolve
@@ -10,6 +11,7 @@ from pyfakefs.fake_filesystem import FakeFilesystem
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.checkpoint_reader import (
     _check_local_machine,
+    find_origin,
     find_unit,
     read_node_inputs,
     read_validation_input,
@@ -90,3 +92,32 @@ def test_snapshot_passed_as_a_checkpoint_raises(tmp_path: Path) -> None:
         archive = shutil.make_archive(str(tmp_path / "node"), kind, "examples/kep-6232")
         with pytest.raises(InputError, match="is a snapshot"):
             read_node_inputs(Host("/"), checkpoint=archive)
+
+
+@pytest.mark.parametrize(
+    ("root", "checkpoint", "options", "origin"),
+    [
+        ("/", None, {}, "is_live has_kubelet describes_node"),
+        ("/", "/var/lib/kubelet/memory_manager_state", {}, "is_live has_kubelet describes_node"),
+        ("/host", None, {}, "is_live has_kubelet describes_node"),
+        ("/snapshot", None, {}, "is_copy has_kubelet describes_node"),
+        ("/", "/copy", {}, "is_copy has_kubelet"),
+        ("/", "/copy", {"machine_info": "machine.json"}, "is_copy is_remote has_kubelet"),
+        ("/", "/kubelet.log", {"is_log": True}, "is_copy is_remote has_kubelet"),
+        ("/", None, {"root_dir": "/absent"}, "is_live"),
+    ],
+    ids=["live", "live file", "mounted", "snapshot", "copy", "machine", "log", "configuration"],
+)
+def test_origin_says_whether_the_machine_is_the_node(
+    root: str, checkpoint: str | None, options: dict[str, Any], origin: str, fs: FakeFilesystem
+) -> None:
+    for path in (
+        "/var/lib/kubelet/pods",
+        "/host/var/lib/kubelet/pods",
+        "/snapshot/var/lib/kubelet",
+    ):
+        fs.create_dir(path)
+
+    found = find_origin(Host(root), checkpoint, **{"machine_info": None, **options})
+
+    assert [name for name, value in found._asdict().items() if value] == origin.split()

@@ -1,11 +1,14 @@
 """Tests for detecting kubelet's version."""
 
+import os
 from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
+from pyfakefs.fake_filesystem import FakeFilesystem
 
 from memqos.adapters.fs.host import Host
+from memqos.adapters.node import kubelet_version
 from memqos.adapters.node.kubelet_version import (
     VERSION_RECORD,
     query_version,
@@ -56,3 +59,34 @@ def test_only_fixed_paths_of_the_live_node_are_executed(
     read_kubelet_version(Host("/"))
     directories = {str(Path(call.args[0][0]).parent) for call in run.call_args_list}
     assert directories == {"/usr/bin", "/usr/local/bin", "/opt/bin"}
+
+
+@pytest.mark.parametrize(
+    ("program", "content", "mode", "is_run"),
+    [
+        ("/home/kubernetes/bin/kubelet", b"\x7fELF", 0o755, True),
+        ("/var/lib/minikube/binaries/v1.34.0/kubelet", b"\x7fELF", 0o755, True),
+        ("/srv/kubelet", b"#!/bin/sh", 0o755, False),
+        ("/srv/kubelet-wrapper", b"\x7fELF", 0o755, False),
+        ("/srv/kubelet", b"\x7fELF", 0o775, False),
+        ("/proc/7/root/kubelet", b"\x7fELF", 0o755, False),
+    ],
+)
+def test_program_of_the_unit_is_run_only_if_it_is_kubelet_and_only_root_can_change_it(
+    program: str,
+    content: bytes,
+    mode: int,
+    fs: FakeFilesystem,
+    monkeypatch: pytest.MonkeyPatch,
+    *,
+    is_run: bool,
+) -> None:
+    monkeypatch.setattr(kubelet_version, "query_version", {program: 34}.get)
+    fs.create_file(program, contents=content)
+    unit = f"[Service]\nExecStart={program} --v=2\n"
+    fs.create_file("/etc/systemd/system/kubelet.service", contents=unit)
+    for path in (Path(program), *Path(program).parents):
+        path.chmod(mode)
+        os.chown(path, 0, 0)
+
+    assert read_kubelet_version(Host("/")) == ((34, f"from {program}") if is_run else None)

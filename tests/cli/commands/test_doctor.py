@@ -235,7 +235,7 @@ def test_other_file_is_not_mistaken_for_the_kernel_log(tmp_path: Path) -> None:
 
 
 def test_log_without_kernel_messages_does_not_rule_out_kills() -> None:
-    result = run(PINNED, "--kernel-log", PINNED.with_name("pods.json"))
+    result = run(PINNED, "--kernel-log", EXAMPLES / "worker-1/kubelet.log")
 
     assert (result.code, statuses(result)[-1]) == (3, "UNKNOWN")
 

@@ -19,6 +19,8 @@ from tests.guest.scripts.kubelet import CHECKPOINT, CONFIG, DATABASE, KUBELET, M
 
 POD = Path("/sys/fs/cgroup/kubepods/besteffort/pod5f0c9a1e-0004-4b6d-9c3a-0d2e6f7a0004")
 PLANTED = Path("/run/planted")
+UNIT = Path("/run/systemd/system/kubelet.service")
+NOBODY = 65534
 SECRET = "planted-s3cr3t"
 ATTACKS = (
     f"--config=/../..{PLANTED}/*",
@@ -89,8 +91,39 @@ def run_commands(scenario: str) -> dict[str, Any]:
     }
 
 
+def plant_program(directory: Path) -> Path:
+    """Create an ELF file named kubelet that only root can change, and that reports 1.38."""
+    directory.mkdir(0o755)
+    program = directory / "kubelet"
+    true = Path("/usr/bin/true").read_bytes()
+    program.write_bytes(true.replace(b"GNU coreutils", b"v1.38.0".ljust(len("GNU coreutils"))))
+    program.chmod(0o755)
+    return program
+
+
+def detect_versions() -> dict[str, Any]:
+    """Name each kind of program in kubelet's unit, and return the version that memqos uses."""
+    Path("/run").chmod(0o755)
+    names = ("trusted", "pod-owned", "shared-directory", "script", "process")
+    programs = {name: plant_program(Path("/run") / name) for name in names}
+    shutil.chown(programs["pod-owned"], NOBODY)
+    programs["shared-directory"].parent.chmod(0o1777)
+    programs["script"].write_text("#!/bin/sh\necho Kubernetes v1.38.0\n")
+    programs["process"].unlink()
+    pid = (POD / "cgroup.procs").read_text().split()[0]
+    programs["process"].symlink_to(f"/proc/{pid}/exe")
+    UNIT.parent.mkdir(parents=True, exist_ok=True)
+    accessed_files()
+    versions = {}
+    for name, program in programs.items():
+        UNIT.write_text(f"[Service]\nExecStart={program} --config={KUBELET}/config.yaml\n")
+        result = subprocess.run(COMMANDS["validate"], capture_output=True, check=False)
+        versions[name] = json.loads(result.stdout)["kubeletVersion"]
+    return {"versions": versions, "accessed": accessed_files()}
+
+
 def main() -> None:
-    """Plant the files and run the three scenarios."""
+    """Plant the files and run the scenarios."""
     (KUBELET / "config.yaml").write_text(CONFIG)
     (KUBELET / "pods").mkdir()
     (POD / "$(kubelet)").mkdir(parents=True)
@@ -101,9 +134,11 @@ def main() -> None:
     for name in ("token", CHECKPOINT.name):
         (PLANTED / name).write_text(f"kind: KubeletConfiguration\ncgroupRoot: {SECRET}\n")
     answer = {"alone": run_commands("alone")}
-    for user, uid in (("root", 0), ("nobody", 65534)):
+    for user, uid in (("root", 0), ("nobody", NOBODY)):
         with hostile_pod(uid):
             answer[user] = run_commands(user)
+    with hostile_pod(0):
+        answer["unit"] = detect_versions()
     Path("answer").write_text(json.dumps(answer))
 
 

@@ -313,6 +313,8 @@ def follow_advice(policy: str, **changes: Any) -> dict[str, Any]:
     advice = memqos("validate-checkpoint")["findings"][0]["advice"]
     for step in advice["steps"]:
         verb = step["description"].split()[0]
+        if verb == "Check":  # this kubelet has no unit, and no flag that matters
+            continue
         if verb == "Drain":
             for name in GUARANTEED:
                 (WORK / "pods" / f"{name}.json").unlink()

@@ -14,8 +14,9 @@ from memqos.memory_manager import (
 from memqos.memory_manager.remediation.advice import Remedy
 from memqos.memory_manager.report import CheckpointContents
 from memqos.memory_manager.state import memory_map
+from memqos.memory_manager.validate import depends_on_version
 from memqos.quantity import format_bytes, format_change
-from memqos.results import no_action
+from memqos.results import MissingInput, no_action
 from memqos_cli.output.memory_manager.allocation import allocation_text
 from memqos_cli.output.memory_manager.formatting import assumption_text, describe_finding
 from memqos_cli.output.memory_manager.tolerance import tolerance_text
@@ -50,15 +51,17 @@ def validation_screen(
     """
     result, wide = validation.result, output.is_wide
     allocation = validation.allocation if wide else None
+    is_settled = validation.report.is_conclusive and not validation.report.findings
     return Screen(
-        headline=_headline(result),
+        headline=_headline(validation),
+        assumed=_decisive_version(validation),
         header=assumption_text(result.assumption),
         body=sections(
             drift_table(result, wide=wide),
             tolerance_text(result, validation.image) if validation.inputs else "",
             allocation_text(allocation) if allocation and allocation.nodes else "",
             _details(inputs, result, validation.remedy) if wide or output.verbose else "",
-            "" if validation.report.findings else _no_action_text(result, validation.remedy),
+            _no_action_text(result, validation.remedy) if is_settled else "",
         ),
         describe=describe_finding,
         footer=_summary(inputs, result),
@@ -123,7 +126,21 @@ def _no_action_text(result: ValidationResult, remedy: Remedy) -> str:
     return text + advice_text(no_action(remedy.explanation))
 
 
-def _headline(result: ValidationResult) -> str:
+def _decisive_version(validation: CheckpointValidation) -> str:
+    inputs, result = validation.inputs, validation.result
+    if inputs is None or inputs.is_node or result.assumption:
+        return ""
+    return f"kubelet 1.{inputs.minor_version}" if depends_on_version(inputs, result) else ""
+
+
+def _headline(validation: CheckpointValidation) -> str:
+    result, inputs = validation.result, validation.inputs
+    if result.starts and (unchecked := validation.report.unchecked):
+        if unchecked[0].needs is MissingInput.KUBELET_CONFIG:
+            return "kubelet's configuration was not found."
+        return "whether kubelet starts depends on its version."
+    if result.starts and inputs is not None and inputs.config is None:
+        return _comparison(result)
     if result.order_dependent:
         return "kubelet may start or fail, depending on the order of its pods."
     if result.starts and result.state_after is None:
@@ -135,6 +152,15 @@ def _headline(result: ValidationResult) -> str:
     if result.reason in _DRIFT_REASONS:
         return f"{_REFUSES}. NUMA memory differs from the checkpoint."
     return f"{_REFUSES}."
+
+
+def _comparison(result: ValidationResult) -> str:
+    """State what was compared, if kubelet's configuration is unknown."""
+    if result.reason is Reason.EQUAL:
+        return "the checkpoint matches the NUMA memory."
+    if result.verdict is Verdict.TOLERATED:
+        return "the checkpoint's drift is within the tolerance of KEP-6232."
+    return "there is no machine state to compare."
 
 
 def _summary(inputs: NodeInputs, result: ValidationResult) -> str:

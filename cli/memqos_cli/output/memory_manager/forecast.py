@@ -43,6 +43,8 @@ def forecast_screen(reports: Sequence[NodeForecast], *, wide: bool) -> Screen:
     forecasts = [report.forecast for report in reports if report.forecast]
     if len(reports) == len(forecasts) == 1:
         screen = _node_screen(reports[0], forecasts[0], wide=wide)
+        if reports[0].version_doubt and forecasts[0].outcome is RebootOutcome.STARTS:
+            screen = evolve(screen, headline="whether kubelet starts depends on its version.")
     else:
         screen = _fleet_screen(reports, wide=wide)
     assumptions = (forecast.decision.assumption for forecast in forecasts)

@@ -32,6 +32,8 @@ def validation_metrics(
         before: The validation result from before a re-baseline. If set,
             memqos_numa_node_memory_drift_bytes is taken from this result instead of `decision`.
     """
+    if scenarios and not scenarios.has_verdict:
+        decision = None
     gauges = _verdict_gauges(decision) if decision else []
     configured = scenarios.configured if scenarios else None
     source = before or decision or configured

@@ -14,6 +14,7 @@ from memqos._util import counted, parse_int
 from memqos.findings import Severity
 from memqos.memory_qos import Plan, PlannedCgroup
 from memqos.memory_qos.model import PlanChange
+from memqos.memory_qos.plan.planner import depends_on_version
 from memqos.memory_qos.rules import THROTTLED_WITHOUT_SWAP
 from memqos.memory_qos.updates import When, describe_event
 from memqos.qos import QOSClass
@@ -48,7 +49,9 @@ _ALL_FILES = (*_MAIN_FILES, _SWAP_FILE, "memory.oom.group")
 
 def plan_screen(plan: Plan, output: Output) -> Screen | str:
     """Format a plan as ``text``, ``wide``, ``tree`` or ``table``."""
+    is_decisive = plan.report.is_conclusive and depends_on_version(plan)
     screen = Screen(
+        assumed=f"kubelet 1.{plan.config.minor_version}" if is_decisive else "",
         always_shown=ALWAYS_SHOWN | ({THROTTLED_WITHOUT_SWAP.code} if output.is_wide else set()),
         describe=partial(describe_finding, names={}, wide=False),
         scope="Nothing planned",

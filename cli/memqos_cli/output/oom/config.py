@@ -8,6 +8,7 @@ from memqos.findings import Finding
 from memqos.oom.config import problem_position
 from memqos.oom.config_check import ConfigCheck
 from memqos.oom.rules import TRIGGER_CONSTANT
+from memqos_cli.output.oom.labels import assumed_talos
 from memqos_cli.output.report import Screen
 
 
@@ -22,7 +23,11 @@ def config_screen(check: ConfigCheck, fail_on: Collection[str], *, talos: str) -
     else:
         headline = "the OOMConfig is valid."
     return Screen(
-        headline=headline, always_shown=[TRIGGER_CONSTANT.code], describe=_describe, scope=talos
+        headline=headline,
+        assumed=assumed_talos(check.talos) if check.depends_on_version else "",
+        always_shown=[TRIGGER_CONSTANT.code],
+        describe=_describe,
+        scope=talos,
     )
 
 

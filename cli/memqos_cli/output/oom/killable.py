@@ -13,10 +13,11 @@ from memqos_cli.output.report import Screen
 from memqos_cli.output.terminal import table
 
 
-def killable_screen(result: KillablePods, *, talos: str, is_wide: bool) -> Screen:
+def killable_screen(result: KillablePods, *, talos: str, assumed: str, is_wide: bool) -> Screen:
     """List the pods in the order in which they would be killed."""
     return Screen(
         headline=_headline(result),
+        assumed=assumed,
         body=_table(sorted(result.pods, key=kill_order), is_wide=is_wide),
         describe=_describe,
         scope=talos,

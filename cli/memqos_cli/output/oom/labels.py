@@ -8,6 +8,7 @@ from memqos.cgroup.paths import MOUNT, pod_uid
 from memqos.findings import Note
 from memqos.oom import OOMClass
 from memqos.quantity import format_bytes
+from memqos.versions import DEFAULT_TALOS
 from memqos_cli.output.results import note_text
 from memqos_cli.output.screen import paragraph
 
@@ -61,3 +62,8 @@ def score_label(score: float | None, *, exact: bool = False) -> str:
     if exact:
         return f"{score:.16g}"
     return format_bytes(round(score)) if 1 << 19 <= abs(score) < 1 << 60 else f"{score:g}"
+
+
+def assumed_talos(version: str | None) -> str:
+    """Return the value of `Screen.assumed` for a result that the Talos version decides."""
+    return "" if version else f"Talos {DEFAULT_TALOS}"

@@ -27,7 +27,12 @@ from memqos_cli.output.terminal import table, utc
 
 
 def replay_screen(
-    result: RecordingResult, pod_names: Mapping[str, str], *, talos: str, is_wide: bool
+    result: RecordingResult,
+    pod_names: Mapping[str, str],
+    *,
+    talos: str,
+    assumed: str,
+    is_wide: bool,
 ) -> Screen:
     """Lay out one replay, or a comparison of the current and proposed configurations."""
     replays = result.replays
@@ -56,6 +61,7 @@ def replay_screen(
     scope = paragraph(f"{talos}. Cgroups: {'; '.join(cgroups)}", hanging=2)
     return Screen(
         headline=f"{verdict}.",
+        assumed=assumed,
         body=sections(*bodies),
         footer=notes_text(note for note in notes if note == result.truncation) + scope,
         has_summary=False,

@@ -562,18 +562,11 @@ def test_hugepages_reduce_allocatable_memory(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("capacity", "options", "expected"),
-    [
-        ({}, [], True),
-        ({"memory": "64Gi"}, [], False),
-        ({"hugepages-2Mi": "0"}, [], False),
-        ({"hugepages-2Mi": "1Gi"}, ["--capacity", "hugepages-2Mi=0"], False),
-        ({"hugepages-2Mi": "0"}, ["--capacity", "hugepages-2Mi=1780Mi"], True),
-        ({"memory": "64Gi"}, ["--capacity", "memory=2Gi"], True),
-    ],
+    ("capacity", "options"),
+    [({}, []), ({"hugepages-2Mi": "0"}, []), ({}, ["--capacity", "hugepages-2Mi=0"])],
 )
-def test_options_override_detected_capacity_field_by_field(
-    capacity: Any, options: list[str], expected: bool, tmp_path: Path
+def test_options_do_not_override_the_detected_capacity(
+    capacity: Any, options: list[str], tmp_path: Path
 ) -> None:
     """With 1740Mi of hugepages, a 2Gi node has less memory than kubepods protects."""
     root = host(tmp_path)
@@ -583,7 +576,7 @@ def test_options_override_detected_capacity_field_by_field(
     result = memqos("audit-cgroups", "--root", root, "--node-file", inputs, *options, "-o", "json")
 
     codes = {item["code"] for item in result.json["findings"]}
-    assert ("protection-exceeds-allocatable" in codes) is expected
+    assert "protection-exceeds-allocatable" in codes
 
 
 @pytest.mark.parametrize("option", ["--node-file", "-f"])
@@ -640,7 +633,8 @@ def test_rollback_states_a_preview_or_an_assumed_gate(tmp_path: Path) -> None:
 
 
 def test_long_stall_without_events_or_capture_times_is_reported(tmp_path: Path) -> None:
-    line = "full avg10=0.00 avg60=0.00 avg300=0.00 total={}\n"
+    fields = "avg10=0.00 avg60=0.00 avg300=0.00 total={0}\n"
+    line = f"some {fields}full {fields}"
     before, after = (
         write_tree(tmp_path / str(total), {"/kubepods": {"memory.pressure": line.format(total)}})
         for total in (0, 600_000_000)

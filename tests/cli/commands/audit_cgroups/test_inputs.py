@@ -166,7 +166,7 @@ def test_audit_does_not_blame_a_gate_on_an_assumed_version(tmp_path: Path) -> No
 
     result = audit(tree, config=config)
 
-    assert result.code == 0
+    assert result.code == 3
     assert "Skipped: cgroup-values. Pass --kubelet-version." in result.out
     assert audit(tree, "--kubelet-version=1.37", config=config).code == 1
 

@@ -141,5 +141,4 @@ def test_recorded_hugepages_are_not_removed_for_an_assumed_version(tmp_path: Pat
 
     result = validate(root)
 
-    assert "before kubelet 1.38" in result["message"]
-    assert first_fix(result)["fields"] is None
+    assert (result["status"], result["findings"]) == ("UNKNOWN", [])

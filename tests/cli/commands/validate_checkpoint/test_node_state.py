@@ -265,7 +265,7 @@ def test_drain_step_names_the_node_of_a_snapshot(name: str, drained: str, tmp_pa
     [
         (ACTIVE_SWAP, {}, 1, None),
         (ACTIVE_SWAP, {"failSwapOn": False}, 0, None),
-        (ACTIVE_SWAP, None, 0, "kubelet-config"),
+        (ACTIVE_SWAP, None, 3, "kubelet-config"),
         (SWAPS_HEADER, {}, 0, None),
         (None, {}, 0, "swap-devices"),
     ],

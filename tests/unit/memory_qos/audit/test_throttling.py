@@ -8,7 +8,8 @@ from memqos.memory_qos.audit.throttling import ThrottledPod, throttled_pods
 
 @pytest.mark.parametrize(("local_events", "in_pod"), [(False, 7), (True, 0)])
 def test_container_events_count_once_for_their_pod(local_events: bool, in_pod: int) -> None:
-    pressure = "some avg10=0.00 avg60=0.00 avg300=0.00 total=2500"
+    averages = "avg10=0.00 avg60=0.00 avg300=0.00"
+    pressure = f"some {averages} total=2500\nfull {averages} total=0"
     files = {
         "/kubepods": {"memory.events": f"high {in_pod}"},
         "/kubepods/poda": {"memory.events": f"high {in_pod}", "memory.pressure": pressure},

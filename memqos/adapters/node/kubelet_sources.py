@@ -1,0 +1,326 @@
+"""Discover the configuration file, drop-ins and flags of a node's kubelet."""
+
+from __future__ import annotations
+
+import errno
+import json
+import os
+from collections.abc import Iterable, Mapping
+from typing import NamedTuple
+
+from attrs import evolve
+
+from memqos.adapters.fs.host import Host
+from memqos.adapters.node.kubelet_flags import (
+    MICROK8S_FLAG_FILE,
+    RANCHER_UNITS,
+    Flags,
+    find_rancher_config,
+    read_k0s_flags,
+    read_kubeadm_flags,
+    read_process_flags,
+    read_rancher_file_arguments,
+    read_rancher_unit_arguments,
+    read_unit_flags,
+    read_unit_programs,
+)
+from memqos.errors import HostIOError
+from memqos.kubelet.flags import has_flag, parse_flags, split_flags
+from memqos.kubelet.loader import parse_fragment
+from memqos.kubelet.merge import ConfigFragment
+from memqos.kubelet.overrides import Overrides, decode_overrides
+
+
+#: The default configuration file and drop-in directory of each distribution.
+KUBELET_CONFIGS = (
+    ("var/lib/kubelet/config.yaml", ""),  # kubeadm
+    ("etc/kubernetes/kubelet/config.json", "etc/kubernetes/kubelet/config.json.d"),  # EKS
+    ("etc/kubernetes/kubelet/kubelet-config.json", ""),  # EKS with Amazon Linux 2
+    ("etc/kubernetes/kubelet.conf", ""),  # OpenShift
+    ("etc/kubernetes/kubelet.yaml", ""),  # Talos
+    ("etc/rancher/rke2/config.yaml", "etc/rancher/rke2/config.yaml.d"),
+    ("etc/rancher/k3s/config.yaml", "etc/rancher/k3s/config.yaml.d"),
+    (MICROK8S_FLAG_FILE, ""),
+    ("run/k0s/kubelet/config.yaml", ""),
+    ("var/lib/k0s/kubelet-config.yaml", ""),  # older k0s
+)
+DROP_IN_SUFFIX = ".conf"
+#: Since 1.32, k3s and RKE2 create this directory for kubelet's drop-ins in their data directory.
+_RANCHER_DIRECTORY = "agent/etc/kubelet.conf.d"
+_RANCHER_DROP_INS = "var/lib/rancher/{}/" + _RANCHER_DIRECTORY
+#: At each start, k3s and RKE2 copy the paths in these flags to their drop-in directory.
+_RANCHER_COPIES = {"config": "10-cli-config.conf", "config-dir": "20-cli-config-dir"}
+#: The file in which a snapshot records the `Overrides` that its configuration includes.
+OVERRIDES_RECORD = "memqos/kubelet-overrides.json"
+
+
+class _Sources(NamedTuple):
+    """Where the kubelet of a node takes its configuration from.
+
+    Attributes:
+        name: The source to show in messages.
+        file: The path of the configuration file, or None if kubelet runs without one.
+        overrides: What kubelet merges with that file.
+        notes: How the file was found.
+        lacks_file: Whether kubelet has a configuration file that was not found.
+        is_merged: Whether the file already includes the drop-ins, as in a snapshot.
+        is_rancher: Whether k3s or RKE2 generates the flags and drop-ins.
+    """
+
+    name: str
+    file: str | None
+    overrides: Overrides
+    notes: tuple[str, ...] = ()
+    lacks_file: bool = False
+    is_merged: bool = False
+    is_rancher: bool = False
+
+
+def find_node_config(host: Host) -> tuple[str, ConfigFragment] | None:
+    """Find kubelet's configuration on a node.
+
+    The search order is the running process, the systemd unit, and the default paths.
+
+    Returns:
+        The name of the source to show in messages, and the configuration. None if no
+        configuration is found.
+
+    Raises:
+        HostIOError: A file cannot be read.
+        InputError: A file is malformed, or running kubelets disagree.
+    """
+    sources = _find_sources(host)
+    if sources is None or sources.lacks_file:
+        return None
+    command = sources.overrides.command
+    overrides = Overrides(command) if sources.is_merged else sources.overrides
+    config = overrides.merge(None if sources.file is None else _read_file(host, sources.file))
+    if config.fields is None and not config.referenced_files and not config.defaults:
+        config = evolve(config, defaults={"evictionHard": {}})  # the default without --config
+    if sources.is_rancher and config.fields is not None:
+        # Advice must edit the arguments, because they override the files.
+        document = config.document()
+        config = evolve(
+            command,
+            node_files=config.node_files,
+            flags={name: document[name] for name in command.flags},
+            defaults=document,
+            notes=config.notes,
+        )
+    # The node has no other source.
+    return sources.name, evolve(config, notes=(*sources.notes, *config.notes), is_partial=False)
+
+
+def find_overrides(host: Host) -> Overrides | None:
+    """Find the flags, drop-ins and defaults of a node's kubelet, without reading its file.
+
+    The errors are those of `find_node_config`.
+    """
+    sources = _find_sources(host)
+    return None if sources is None else sources.overrides
+
+
+def _find_sources(host: Host) -> _Sources | None:
+    kubeadm_file = KUBELET_CONFIGS[0][0]
+    if host.root != "/" and host.exists(OVERRIDES_RECORD):
+        return _Sources(
+            host.display(kubeadm_file),
+            kubeadm_file,
+            decode_overrides(host.read(OVERRIDES_RECORD), host.display(OVERRIDES_RECORD)),
+            lacks_file=not host.has_file(kubeadm_file),
+            is_merged=True,
+        )
+    if flags := read_process_flags(host):
+        return _process_sources(host, flags)
+    unit, arguments = read_rancher_unit_arguments(host)
+    if arguments:  # they replace the arguments in the configuration file
+        distribution = "rke2" if os.path.basename(unit).startswith("rke2") else "k3s"
+        return _rancher_sources(host, distribution, arguments, unit)
+    flags = read_unit_flags(host, "kubelet")
+    if "config" in flags and host.exists(flags["config"][-1].lstrip("/")):
+        return _command_sources(host, flags)
+    if "config" not in flags and "memory-manager-policy" in flags:
+        return _command_sources(host, flags)
+    return _guess_sources(host, flags)
+
+
+def _process_sources(host: Host, flags: Flags) -> _Sources:
+    if "kubelet-arg" in flags:
+        return _rancher_sources(host, "k3s", flags["kubelet-arg"], "k3s")
+    if flags.get("config-dir") == [f"/{_RANCHER_DROP_INS.format('rke2')}"]:
+        # RKE2 regenerates these flags and files, so advice must point to its own configuration.
+        name = host.display(find_rancher_config(host, "rke2"))
+        return _rancher_sources(host, "rke2", _as_arguments(flags), name)
+    return _command_sources(host, flags)
+
+
+def _guess_sources(host: Host, unit_flags: Flags) -> _Sources | None:
+    """Search the default paths. A container or a partial copy does not show the whole unit."""
+    kubeadm_file = KUBELET_CONFIGS[0][0]
+    has_unit = has_flag(unit_flags)
+    flags = unit_flags if has_unit else read_kubeadm_flags(host)
+    if has_flag(flags) and host.has_file(kubeadm_file):
+        flags = {"config": [kubeadm_file], **flags}
+        if has_unit and not host.exists(flags["config"][-1].lstrip("/")):
+            flags["config"] = [kubeadm_file]
+        return _command_sources(host, flags, shows_flags=has_unit)
+    if sources := _default_sources(host):
+        return sources
+    if not has_flag(flags):
+        return None
+    sources = _command_sources(host, flags, shows_flags=has_unit)
+    return sources._replace(lacks_file="config" in flags or not has_unit)
+
+
+def _default_sources(host: Host) -> _Sources | None:
+    """Return the first configuration that exists in a distribution's default location."""
+    for file, directory in KUBELET_CONFIGS:
+        if file.startswith("etc/rancher/"):
+            distribution = file.split("/")[2]
+            path = find_rancher_config(host, distribution)
+            sources = _installed_rancher_sources(host, distribution, path)
+        else:
+            path = file
+            sources = _file_sources(host, file, directory) if host.has_file(file) else None
+        if sources is not None:
+            note = f"kubelet's configuration was read from /{path}"
+            return sources._replace(notes=() if path == KUBELET_CONFIGS[0][0] else (note,))
+    return None
+
+
+def _file_sources(host: Host, file: str, directory: str) -> _Sources:
+    if file == MICROK8S_FLAG_FILE:
+        command = evolve(_read_file(host, file), shows_flags=True)
+        return _Sources(host.display(file), None, Overrides(command))
+    command = _k0s_arguments(host) if "k0s" in file else ConfigFragment()
+    drop_ins = [_read_file(host, path) for path in _list_drop_ins(host, directory)]
+    return _Sources(host.display(file), file, Overrides(command, drop_ins or None))
+
+
+def _command_sources(host: Host, flags: Flags, *, shows_flags: bool = True) -> _Sources:
+    """Return the sources that a kubelet command line specifies."""
+    file = flags["config"][-1].lstrip("/") if "config" in flags else None
+    directory = flags.get("config-dir", [""])[-1]
+    paths = _list_drop_ins(host, directory.lstrip("/"))
+    command = ConfigFragment(
+        flags=parse_flags(flags),
+        shows_flags=shows_flags,
+        missing_config_dir=_missing_directory(host, directory),
+    )
+    drop_ins = [_read_file(host, path) for path in paths] if directory else None
+    last = paths[-1] if paths else file  # the last file wins
+    name = "kubelet's command line" if last is None else host.display(last)
+    return _Sources(name, file, Overrides(command, drop_ins))
+
+
+def _missing_directory(host: Host, directory: str) -> str | None:
+    """Return the value of ``--config-dir`` if kubelet cannot find it, and so exits.
+
+    Source: ``mergeKubeletConfigurations`` returns the error of ``filepath.WalkDir``.
+    """
+    if not directory or directory.rstrip("/").endswith(_RANCHER_DIRECTORY):
+        return None
+    return None if host.has_file(directory.lstrip("/")) else directory
+
+
+def _k0s_arguments(host: Host) -> ConfigFragment:
+    """Return the extra flags that k0s passes to kubelet."""
+    flags = read_k0s_flags(host)
+    has_extra_flags = "kubelet-extra-args" in flags and has_flag(flags)
+    return ConfigFragment(
+        flags=parse_flags(flags) if has_extra_flags else {}, shows_flags=bool(flags)
+    )
+
+
+def _rancher_sources(
+    host: Host,
+    distribution: str,
+    arguments: Iterable[object],
+    name: str,
+    *,
+    shows_flags: bool = True,
+) -> _Sources:
+    """Return the file, drop-ins and arguments that k3s or RKE2 passes to kubelet."""
+    flags = split_flags("".join(f"--{str(text).removeprefix('--')}\0" for text in arguments))
+    other_flags = {flag: flags[flag] for flag in flags if flag not in _RANCHER_COPIES}
+    document = {"kubelet-arg": _as_arguments(other_flags)}
+    command = evolve(
+        parse_fragment(json.dumps(document).encode(), name),
+        shows_flags=shows_flags,
+        missing_config_dir=_missing_directory(host, flags.get("config-dir", [""])[-1]),
+    )
+    paths = _rancher_files(host, distribution, flags)
+    position = _RANCHER_COPIES["config"]
+    file = paths.pop(position, None)
+    earlier = [_read_file(host, path) for entry, path in paths.items() if entry < position]
+    later = [_read_file(host, path) for entry, path in paths.items() if entry > position]
+    return _Sources(name, file, Overrides(command, later or None, earlier), is_rancher=True)
+
+
+def _as_arguments(flags: Mapping[str, list[str]]) -> list[str]:
+    return [f"{name}={value}" for name, values in flags.items() for value in values]
+
+
+def _rancher_files(host: Host, distribution: str, flags: Flags) -> dict[str, str]:
+    """List the drop-ins that kubelet will read when k3s or RKE2 next starts, in merge order.
+
+    At each start, k3s and RKE2 copy the files from ``--config`` and ``--config-dir`` into their
+    own drop-in directory. Those copies may be outdated, so each name in that directory is mapped
+    to the path of the original file.
+
+    Source: extractConfigArgs in pkg/daemons/agent/agent.go of k3s.
+    """
+    directory = _RANCHER_DROP_INS.format(distribution)
+    paths = {path.removeprefix(f"{directory}/"): path for path in _list_drop_ins(host, directory)}
+    for flag, copy_name in _RANCHER_COPIES.items():
+        source = flags.get(flag, [""])[-1].strip("/")
+        if not source or source.startswith(directory):
+            continue
+        for path in [source] if flag == "config" else _list_drop_ins(host, source):
+            paths[f"{copy_name}{path.removeprefix(source)}"] = path
+    return {name: paths[name] for name in sorted(paths, key=lambda name: name.split("/"))}
+
+
+def _installed_rancher_sources(host: Host, distribution: str, file: str) -> _Sources | None:
+    """Return the sources in the files of k3s or RKE2, or None if it is not installed."""
+    arguments = read_rancher_file_arguments(host, file)
+    drop_ins = _RANCHER_DROP_INS.format(distribution)
+    if not (arguments or host.has_file(file) or host.exists(drop_ins)):
+        return None
+    has_unit = any(read_unit_programs(host, RANCHER_UNITS))
+    name = host.display(file)
+    return _rancher_sources(host, distribution, arguments, name, shows_flags=has_unit)
+
+
+def _list_drop_ins(host: Host, directory: str) -> list[str]:
+    """Return the drop-ins in a directory, in kubelet's order."""
+    paths = []
+    pending = [directory] if directory else []
+    while pending:  # depth-first and by name, as Go's filepath.WalkDir
+        path = pending.pop()
+        is_link = path != directory and host.is_link(path)
+        names = None if is_link else _list_if_directory(host, path)
+        if names is not None:
+            pending += [f"{path}/{name}" for name in reversed(names)]
+        elif path.endswith(DROP_IN_SUFFIX):
+            paths.append(path)
+    return paths
+
+
+def _list_if_directory(host: Host, path: str) -> list[str] | None:
+    try:
+        return host.list(path)
+    except HostIOError as error:
+        if error.errno not in (errno.ENOENT, errno.ENOTDIR):
+            raise
+        return None
+
+
+def _read_file(host: Host, path: str) -> ConfigFragment:
+    return evolve(parse_file(host.read(path), host.display(path)), node_files=(path,))
+
+
+def parse_file(data: bytes, name: str) -> ConfigFragment:
+    """Parse a file, and record which fields it sets."""
+    config = parse_fragment(data, name)
+    return evolve(config, fields_by_file={name: frozenset(config.fields)} if config.fields else {})

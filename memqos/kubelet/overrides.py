@@ -1,0 +1,149 @@
+"""The flags, drop-ins and distribution defaults that kubelet merges with its configuration file.
+
+Source: ``mergeKubeletConfigurations`` in ``cmd/kubelet/app/server.go``.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from functools import reduce
+from typing import Any, Final, NamedTuple
+
+from attrs import evolve
+
+from memqos.errors import InputError
+from memqos.formats import fields
+from memqos.formats.documents import parse_documents
+from memqos.kubelet.config import FIELDS, parse_kubelet_config
+from memqos.kubelet.merge import ConfigFragment, apply_overlay, reserialize
+
+
+_MAX_DROP_INS: Final = 1000
+#: The base for a kubelet without --config, which has no default eviction thresholds.
+_NO_CONFIG_FILE: Final = ConfigFragment(fields={"evictionHard": {}}, is_merged=True)
+
+
+class Overrides(NamedTuple):
+    """What the kubelet of a node merges with its configuration file.
+
+    Attributes:
+        command: The flags, and the distribution's defaults.
+        drop_ins: The drop-ins in merge order, or None without ``--config-dir``.
+        earlier: The drop-ins that k3s and RKE2 merge before the file.
+    """
+
+    command: ConfigFragment = ConfigFragment()
+    drop_ins: Sequence[ConfigFragment] | None = None
+    earlier: Sequence[ConfigFragment] = ()
+
+    def merge(self, file: ConfigFragment | None) -> ConfigFragment:
+        """Return the configuration that results from `file`, or from running without one."""
+        parts = [*self.earlier, *filter(None, [file]), *(self.drop_ins or ())]
+        if not parts:
+            return self.command
+        merged = reduce(apply_overlay, parts if parts[0] is file else [_NO_CONFIG_FILE, *parts])
+        if self.drop_ins is not None:  # kubelet merges even an empty directory
+            merged = reserialize(merged)
+        return evolve(
+            apply_overlay(merged, self.command),
+            node_files=tuple(path for part in parts for path in part.node_files),
+            # k3s and RKE2 regenerate the earlier drop-ins, so advice must not edit them.
+            fields_by_file=dict(
+                item for part in parts[len(self.earlier) :] for item in part.fields_by_file.items()
+            ),
+            shows_flags=self.command.shows_flags,
+            missing_config_dir=self.command.missing_config_dir,
+        )
+
+    def replace_file(self, given: ConfigFragment) -> ConfigFragment:
+        """Return the configuration that results if `given` replaces the node's file.
+
+        If `given` has its own flags, drop-ins or defaults, they replace those of the node.
+        """
+        node = self
+        if given.is_merged or given.referenced_files:
+            node = Overrides(evolve(node.command, missing_config_dir=None))
+        if given.shows_flags:
+            node = node._replace(command=evolve(node.command, flags={}, shows_flags=True))
+        if given.defaults:
+            node = node._replace(command=evolve(node.command, defaults={}, notes=()))
+        merged = node.merge(given)
+        before, after = given.document(), merged.document()
+        changed = [name for name in FIELDS if before.get(name) != after.get(name)]
+        by_flags = [name for name in changed if name in node.command.flags]
+        in_drop_ins = {name for part in node.drop_ins or () for name in part.fields or ()}
+        by_drop_ins = [name for name in changed if name in in_drop_ins and name not in by_flags]
+        notes = (
+            f"using {', '.join(names)} from the node's kubelet {source}, "
+            "which override the configuration file"
+            for source, names in (("flags", by_flags), ("drop-ins", by_drop_ins))
+            if names
+        )
+        return evolve(merged, notes=(*merged.notes, *notes))
+
+
+def used_fields(config: Mapping[str, Any] | None) -> dict[str, Any]:
+    """Return the KubeletConfiguration fields that memqos uses. The others can hold secrets."""
+    return {name: config[name] for name in FIELDS if config and name in config}
+
+
+def encode_overrides(overrides: Overrides) -> bytes:
+    """Return the `used_fields` of the overrides as JSON, for a snapshot."""
+    command, drop_ins, earlier = overrides
+    record = {
+        "flags": used_fields(command.flags),
+        "defaults": used_fields(command.defaults),
+        "dropIns": None if drop_ins is None else [used_fields(part.fields) for part in drop_ins],
+        "earlierDropIns": [used_fields(part.fields) for part in earlier],
+        "showsFlags": command.shows_flags,
+        "missingConfigDir": command.missing_config_dir,
+    }
+    return json.dumps(record, indent=2).encode() + b"\n"
+
+
+def decode_overrides(data: bytes, source: str) -> Overrides:
+    """Parse the result of `encode_overrides`, which was read from the file `source`.
+
+    Raises:
+        InputError: The record is damaged.
+    """
+    try:
+        documents = parse_documents(data, source)
+        record = fields.mapping(documents[0].data if documents else None, "$")
+        directory, drop_ins = record.get("missingConfigDir"), record.get("dropIns")
+        command = ConfigFragment(
+            flags=_settings(record.get("flags"), "$.flags"),
+            defaults=_settings(record.get("defaults"), "$.defaults"),
+            shows_flags=fields.boolean(record.get("showsFlags"), "$.showsFlags"),
+            missing_config_dir=(
+                None if directory is None else fields.string(directory, "$.missingConfigDir")
+            ),
+        )
+        return Overrides(
+            command,
+            None if drop_ins is None else _drop_ins(drop_ins, "$.dropIns"),
+            _drop_ins(record.get("earlierDropIns"), "$.earlierDropIns"),
+        )
+    except InputError as error:
+        error.message += "; take a new snapshot"
+        raise error.locate(source=source) from None
+
+
+def _settings(value: object, path: str) -> Mapping[str, Any]:
+    settings = used_fields(fields.mapping(value, path))
+    if None in settings.values():
+        raise InputError("a field has no value", path=path)
+    if settings:
+        parse_kubelet_config(settings)  # checks the types
+    return settings
+
+
+def _drop_ins(value: object, path: str) -> list[ConfigFragment]:
+    items = fields.items(value, path)
+    if len(items) > _MAX_DROP_INS:  # merging takes quadratic time
+        raise InputError(f"more than {_MAX_DROP_INS} drop-ins", path=path)
+    parts = [used_fields(fields.mapping(item, path)) for item in items]
+    # A snapshot does not record the names of the files.
+    by_file = {"the node's kubelet drop-ins": frozenset(name for part in parts for name in part)}
+    return [ConfigFragment(fields=part, fields_by_file=by_file) for part in parts]

@@ -1,0 +1,145 @@
+"""Tests that a file that the user names is used or refused."""
+
+import json
+import tarfile
+from pathlib import Path
+
+import pytest
+
+from tests.support.examples import EXAMPLES
+from tests.support.program import memqos
+
+
+FILES = {
+    "pods": "worker-1/pods.json",
+    "kubelet": "worker-1/kubelet.yaml",
+    "policy": "recordings/node-pressure.yaml",
+    "dmesg": "dmesg.txt",
+    "snapshot": "worker-1/before.tar.gz",
+    "recording": "recordings/calm.jsonl.gz",
+    "checkpoint": "worker-1/rebooted/var/lib/kubelet/memory_manager_state",
+    "iomem": "worker-1/rebooted/proc/iomem",
+}
+# A command that works, and for each further argument, the kind that it accepts. "" is positional.
+COMMANDS = {
+    "doctor {snapshot}": {"-f": "pods", "--kernel-log": "dmesg", "--kubelet-config": "kubelet"},
+    "audit-cgroups {snapshot}": {
+        "-f": "pods",
+        "--kubelet-config": "kubelet",
+        "--node-file": "",
+        "--baseline": "",
+    },
+    "plan-cgroups ci/pods.yaml --capacity 64Gi": {
+        "": "pods",
+        "-f": "pods",
+        "--kubelet-config": "kubelet",
+        "--diff": "kubelet",
+        "--node-file": "",
+        "--baseline": "",
+    },
+    "validate-checkpoint --root {snapshot}": {
+        "--kubelet-config": "kubelet",
+        "--iomem": "iomem",
+        "--machine-info": "",
+    },
+    "forecast-reboot {snapshot}": {"-f": "pods", "--kubelet-config": "kubelet"},
+    "reserve-memory --root {snapshot}": {"--kubelet-config": "kubelet", "--machine-info": ""},
+    "derive-tolerance": {"--iomem": "iomem"},
+    "explain-oom {dmesg}": {"-f": "pods"},
+    "list-killable ci/pods.yaml": {"": "pods", "-f": "pods", "--config": "policy"},
+    "select-victim {snapshot}": {"-f": "pods", "--config": "policy", "--preferences": ""},
+    "replay-oom {recording}": {
+        "-f": "pods",
+        "--config": "policy",
+        "--diff": "policy",
+        "--preferences": "",
+    },
+}
+RECOGNIZED = {
+    "pods": "a pod list",
+    "kubelet": "a kubelet configuration",
+    "policy": "an OOMConfig",
+    "dmesg": "a kernel log",
+    "snapshot": "a snapshot",
+    "checkpoint": "a Memory Manager checkpoint",
+}
+SERVICE = "{apiVersion: v1, kind: Service, metadata: {name: web}}"
+
+
+@pytest.fixture(autouse=True)
+def in_examples(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(EXAMPLES)
+
+
+@pytest.mark.parametrize(
+    ("command", "option"),
+    [(command, option) for command in COMMANDS for option in COMMANDS[command]],
+)
+def test_file_of_the_wrong_kind_is_refused(command: str, option: str) -> None:
+    for kind in FILES.keys() - {COMMANDS[command][option]}:
+        result = memqos(*command.format(**FILES).split(), *option.split(), FILES[kind], "-q")
+
+        assert result.code == 3, kind
+        if kind in RECOGNIZED:
+            assert f"is {RECOGNIZED[kind]}; pass it " in " ".join(result.err.split()), kind
+
+
+@pytest.mark.parametrize(
+    ("command", "place"),
+    [
+        ("doctor {dmesg}", "with --kernel-log"),
+        ("doctor {pods}", "with -f"),
+        ("doctor {checkpoint}", "to 'memqos validate-checkpoint'"),
+        ("audit-cgroups {dmesg}", "to 'memqos explain-oom'"),
+        ("plan-cgroups {pods} {kubelet}", "with --kubelet-config"),
+        ("plan-cgroups {snapshot}", "with --root"),
+        ("plan-cgroups {pods} {policy}", "to 'memqos check-oom-config'"),
+        ("replay-oom {recording} -f {policy}", "with --config"),
+        ("watch-oom --config {kubelet}", "to 'memqos plan-cgroups --kubelet-config'"),
+    ],
+)
+def test_error_names_the_place_of_the_file(command: str, place: str) -> None:
+    assert " ".join(memqos(*command.format(**FILES).split()).err.split()).endswith(place)
+
+
+@pytest.mark.parametrize(
+    ("command", "kind", "place"),
+    [("doctor -", "dmesg", "--kernel-log"), ("plan-cgroups -", "kubelet", "--kubelet-config")],
+)
+def test_standard_input_of_the_wrong_kind_is_refused(command: str, kind: str, place: str) -> None:
+    result = memqos(*command.split(), stdin=Path(FILES[kind]).read_bytes())
+
+    assert result.code == 3
+    assert place in result.err
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "plan-cgroups ci/pods.yaml {kubelet} --kubelet-config {kubelet}",
+        "plan-cgroups ci/pods.yaml {tmp}/service.yaml",
+        "plan-cgroups {tmp}/mixed.yaml",
+        "plan-cgroups {tmp}",
+        "list-killable ci/pods.yaml {policy} --config {policy}",
+        "replay-oom {recording} -f {policy} --config {policy}",
+        "replay-oom {recording} -f {tmp}/empty.json",
+    ],
+)
+def test_harmless_extra_input_is_accepted(command: str, tmp_path: Path) -> None:
+    pods, kubelet = Path("ci/pods.yaml").read_text(), Path(FILES["kubelet"]).read_text()
+    (tmp_path / "service.yaml").write_text(SERVICE)
+    (tmp_path / "kubelet.yaml").write_text(kubelet)
+    (tmp_path / "mixed.yaml").write_text(f"{pods}\n---\n{kubelet}")
+    (tmp_path / "empty.json").write_text(json.dumps({"kind": "List", "items": []}))
+
+    assert memqos(*command.format(**FILES, tmp=tmp_path).split()).code in (0, 1)
+
+
+def test_other_archive_is_not_taken_for_a_snapshot(tmp_path: Path) -> None:
+    with tarfile.open(tmp_path / "chart.tgz", "w:gz") as archive:
+        archive.add("ci/pods.yaml")
+
+    result = memqos("plan-cgroups", tmp_path / "chart.tgz")
+
+    assert result.code == 3
+    assert "snapshot" not in result.err.replace(str(tmp_path), "")
