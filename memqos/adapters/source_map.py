@@ -12,6 +12,7 @@ from attrs import evolve, field, frozen
 
 from memqos.adapters.fs.files import read_file
 from memqos.adapters.node.kubelet_config import find_last_flag, find_last_key
+from memqos.adapters.repository.boundary import is_file_inside, repository_root
 from memqos.adapters.repository.kustomize import KustomizationLoader, Patch
 from memqos.errors import HostIOError, InputError
 from memqos.findings import Finding, Location, Note, Report, expand_findings
@@ -91,9 +92,11 @@ class SourceMap:
         if workload.origin is None:
             return Location(workload.source, _line(workload, container))
         origin = self._resolve(workload)
-        if workload.source != "-" and not os.path.isfile(origin):
-            return Location(workload.source, _line(workload, container))
-        return self._locate_in_sources(workload, origin, container)
+        if self._may_read(origin, workload.source):
+            return self._locate_in_sources(workload, origin, container)
+        if workload.source == "-":
+            return Location(origin, 1)
+        return Location(workload.source, _line(workload, container))
 
     def locate_subjects(self, pods: Iterable[str | None]) -> dict[str, Location | None]:
         """Return where the node's configuration and each pod are defined, by name."""
@@ -102,7 +105,7 @@ class SourceMap:
     def _locate_field(self, stated: StatedResources, finding: Finding) -> Location | None:
         """Find the field of a finding in the file that its custom resource was rendered from."""
         origin = self._resolve(stated)
-        if not (stated.origin and stated.owner) or not os.path.isfile(origin):
+        if not (stated.origin and stated.owner) or not self._may_read(origin, stated.source):
             return None
         original = _nearest_name(self._read(origin), stated.owner)
         if original is None:
@@ -131,8 +134,11 @@ class SourceMap:
 
     @cached_property
     def _piped_patches(self) -> Sequence[Patch]:
-        # The user has rendered this kustomization, so it is not confined to a repository.
-        return tuple(KustomizationLoader("/").load(self.root).patches.values())
+        return tuple(KustomizationLoader(self._repository).load(self.root).patches.values())
+
+    @cached_property
+    def _repository(self) -> str:
+        return repository_root(self.root)
 
     def _patch_documents(self, patch: Patch) -> Sequence[Document]:
         if patch.text is None:
@@ -147,7 +153,7 @@ class SourceMap:
     def notes(self) -> Iterator[Note]:
         """Explain why findings cannot point to their source files."""
         piped = (item for item in self.workloads.values() if item.source == "-" and item.origin)
-        missing = (item.origin for item in piped if not os.path.isfile(self._resolve(item)))
+        missing = (item.origin for item in piped if not self._may_read(self._resolve(item), "-"))
         if name := next(missing, None):
             message = f"{name} is not in {self.root}, so findings have no line numbers"
             yield Note(message, MissingInput.SOURCE_DIRECTORY)
@@ -168,7 +174,13 @@ class SourceMap:
             return name
         candidates = [os.path.normpath(os.path.join(self.root, name))]
         candidates.append(os.path.normpath(os.path.join(self.root, name.partition("/")[2])))
-        return next((path for path in candidates if os.path.isfile(path)), candidates[0])
+        found = (path for path in candidates if self._may_read(path, workload.source))
+        return next(found, candidates[0])
+
+    def _may_read(self, origin: str, source: str) -> bool:
+        """Return whether an origin is a file in the repository. A manifest can name any file."""
+        # The renderers have checked the origins in their output.
+        return source in self.patches or is_file_inside(origin, self._repository)
 
 
 def _line(workload: Workload, container: str | None) -> int:

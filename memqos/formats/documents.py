@@ -23,6 +23,14 @@ _LARGE_JSON_BYTES = 1 << 20
 _CHUNK_BYTES = 1 << 16
 _MAX_LEADING_WHITESPACE = 256 * _CHUNK_BYTES
 _MAX_PATH_LENGTH = 4096
+_TAIL_LENGTH = 1024
+# kubectl drops a byte order mark where it has split the stream. Inside a line, one is content.
+_MARKED_DOCUMENT = r"(?:(?<=\n)|(?<=\n\ufeff))((?!---).*\n---\r?\n)\ufeff"
+# Lines that kubectl can take for the start of a document, although they are text in YAML.
+_UNCLEAR_LINES = {
+    r"\n---(?:#|[^\S \t\r\n])": "expected a space or a line break after '---'",
+    r"\n\ufeff": "the line starts with a byte order mark; remove it",
+}
 _SYNTAX_HINTS = {
     "mapping values are not allowed in this context": "quote any value that contains ': '",
     "found character that cannot start any token": (
@@ -132,9 +140,10 @@ class _TextStream:
         self.has_template_syntax = False
         self.helm_sources = _HelmSources()
         self._stream = stream
-        self._decoder = getincrementaldecoder("utf-8")()
+        self._decoder = getincrementaldecoder("utf-8-sig")()
         self._line = 1
         self._lookahead = ""
+        self._tail = "\n"
 
     def read(self, _size: int) -> str:
         """Return the next chunk of text. PyYAML allows it to exceed the requested size."""
@@ -172,12 +181,24 @@ class _TextStream:
             except UnicodeDecodeError as error:
                 line = self._line + error.object.count(b"\n", 0, error.start)
                 raise InputError("not UTF-8 text", source=self.source, line=line) from None
-            # Concatenated files can each start with a byte order mark.
-            text = text.replace("\ufeff", "")
+            text = self._check_separators(text)
             self._line += chunk.count(b"\n")
             self.has_template_syntax |= "{{" in text
             if text or not chunk:
                 return text
+
+    def _check_separators(self, chunk: str) -> str:
+        """Return the next chunk, so that it has the same documents as it does for kubectl."""
+        text = self._tail + chunk
+        start = len(self._tail)
+        if "\ufeff" in chunk:
+            text = re.sub(_MARKED_DOCUMENT, r"\1", text)
+        for pattern, message in _UNCLEAR_LINES.items():
+            if match := re.search(pattern, text):
+                line = self._line + text.count("\n", start, match.end())
+                raise InputError(message, source=self.source, line=line)
+        self._tail = text[-_TAIL_LENGTH:]
+        return text[start:]
 
 
 class _HelmSources:

@@ -110,6 +110,6 @@ def nearest_kind(kind: str, group: str | None) -> str | None:
 def resembles_manifest(content: bytes) -> bool:
     """Return whether an unparsable file looks like a Kubernetes manifest."""
     return (
-        re.search(rb"""(?m)^[^#\n]*?\b(?:apiVersion|kind|containers)["']?[ \t]*:""", content)
+        re.search(rb"""(?m)^(?![ \t]*#).*?\b(?:apiVersion|kind|containers)["']?[ \t]*:""", content)
         is not None
     )

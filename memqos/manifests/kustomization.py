@@ -74,7 +74,7 @@ def is_remote(location: str) -> bool:
 
 
 def is_component(data: object) -> bool:
-    """Return whether a kustomization is a component, which cannot be rendered by itself."""
+    """Return whether a kustomization is a component, which is not meant to be built by itself."""
     return ("kind", "Component") in _entries(data)
 
 
@@ -106,7 +106,7 @@ def is_leftover_patch(data: object) -> bool:
     The API server would reject it, so below a kustomization it is a patch that is not in use.
     """
     kind = lookup(data, "kind")
-    if not isinstance(kind, str) or kind not in _POD_SPECS:
+    if not isinstance(kind, str) or kind not in _POD_SPECS or lookup(data, "items"):
         return False
     if kind in _NEED_SELECTOR and lookup(data, "spec", "selector") is None:
         return True

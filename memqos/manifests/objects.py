@@ -103,7 +103,11 @@ def _children(data: object, path: str) -> dict[str, object] | None:
         return None
     kind = _parse_object(data, path).kind
     # kubectl applies the items of any kind, so a ConfigMap could hide a pod from a CI gate.
-    if not kind.endswith("List") and not is_manifest(data["items"]):
+    items = data["items"] if isinstance(data["items"], list) else [data["items"]]
+    has_objects = is_manifest(data["items"]) or any(
+        isinstance(fields.lookup(item, "metadata"), dict) for item in items
+    )
+    if not kind.endswith("List") and not has_objects:
         return None
     # The items of a typed list, such as kubelet's /pods, have no kind of their own.
     item_type = {"apiVersion": data.get("apiVersion"), "kind": kind.removesuffix("List")}

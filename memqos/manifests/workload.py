@@ -236,7 +236,8 @@ def pop_origin(data: object) -> str | None:
 
 def origin_of(item: APIObject, document: Document) -> str | None:
     """Return the file that Helm or kustomize rendered an object from, or None."""
-    return _origin(_annotation(item.body, item.path, _ORIGIN_ANNOTATION)) or document.template
+    # The renderers have checked `template`, so an annotation must not replace it.
+    return document.template or _origin(_annotation(item.body, item.path, _ORIGIN_ANNOTATION))
 
 
 def _origin(annotation: str | None) -> str | None:

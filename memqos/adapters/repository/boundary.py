@@ -46,3 +46,10 @@ def require_inside(path: str, root: str) -> str:
         if is_inside(real, root):
             return real
     raise InputError(f"{os.path.normpath(path)} is missing or leads outside the repository")
+
+
+def is_file_inside(path: str, root: str) -> bool:
+    """Return whether a path leads to a regular file that `require_inside` accepts."""
+    with suppress(InputError):
+        return os.path.isfile(require_inside(path, root))
+    return False

@@ -13,7 +13,7 @@ from threading import Event
 from attrs import evolve, frozen
 
 from memqos.adapters.fs.files import read_file
-from memqos.adapters.repository.boundary import require_inside
+from memqos.adapters.repository.boundary import is_file_inside, require_inside
 from memqos.adapters.repository.tools import find_tool, run_tool
 from memqos.adapters.repository.workspace import Workspace, open_workspace
 from memqos.errors import InputError, MemqosError
@@ -54,22 +54,29 @@ class Chart:
         return "+".join((self.directory, *self.values))
 
     @property
-    def is_subchart(self) -> bool:
-        """Whether it is in the ``charts`` directory of another chart."""
-        parent, name = os.path.split(os.path.dirname(os.path.abspath(self.directory)))
-        return name == "charts" and os.path.lexists(os.path.join(parent, CHART_FILE))
+    def parent(self) -> Chart | None:
+        """The chart that would have it as a subchart, or None if it is not in ``charts``."""
+        directory, name = os.path.split(os.path.dirname(self.directory))
+        return Chart(directory or ".", self.root) if name == "charts" else None
 
     def is_library(self) -> bool:
         """Return whether it is certain that Helm cannot install the chart by itself."""
         if os.path.lexists(os.path.join(self.directory, "requirements.yaml")):
             return False  # Helm lets that file override any field.
-        with suppress(MemqosError):  # `render` reports the problem.
-            content = read_file(require_inside(self.file, self.root))
-            first = next(iterate_documents(BytesIO(content), self.file), None)
-            # memqos drops every byte order mark, and Helm only a leading one.
-            if first is not None and "\ufeff".encode() not in content[1:]:
-                return lookup(first.data, "type") == "library"
-        return False
+        return lookup(self._read_metadata(self.file), "type") == "library"
+
+    def is_optional(self) -> bool:
+        """Return whether it is a dependency that the values of an enclosing chart can disable."""
+        if (parent := self.parent) is None:
+            return False
+        name = lookup(self._read_metadata(self.file), "name")
+        for file in (parent.file, os.path.join(parent.directory, "requirements.yaml")):
+            entries = lookup(self._read_metadata(file), "dependencies")
+            for entry in entries if isinstance(entries, list) else ():
+                has_switch = lookup(entry, "condition") or lookup(entry, "tags")
+                if has_switch and lookup(entry, "name") == name:
+                    return True
+        return parent.is_optional()
 
     def render(self, stop: Event) -> bytes:
         """Return the output of ``helm template`` for a copy of the chart.
@@ -106,15 +113,22 @@ class Chart:
             require_unique_fields(document)
             yield document
 
+    def _read_metadata(self, file: str) -> object:
+        """Return the first document of a file, as Helm reads it, or None if that is uncertain."""
+        with suppress(MemqosError):  # `render` reports the problem.
+            content = read_file(require_inside(file, self.root))
+            first = next(iterate_documents(BytesIO(content), file), None)
+            # memqos drops a byte order mark after "---", and Helm only a leading one.
+            if first is not None and "\ufeff".encode() not in content[1:]:
+                return first.data
+        return None
+
     def _source(self, comment: str) -> str:
         """Return the file that a ``# Source:`` comment names. A template can forge the comment."""
         # The first part is the chart's name, which need not be that of its directory.
         path = os.path.normpath(os.path.join(self.directory, comment.partition("/")[2]))
-        with suppress(InputError):
-            if not {"", ".."} & {*comment.split("/")} and os.path.isfile(path):
-                require_inside(path, self.root)
-                return path
-        return self.file
+        is_below = not {"", ".."} & {*comment.split("/")}
+        return path if is_below and is_file_inside(path, self.root) else self.file
 
     def _copy_chart(self, workspace: Workspace) -> str:
         """Copy the files that Helm can load, and return the chart's directory in the copy."""

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from attrs import Factory, define, evolve
 
 from memqos.adapters.fs.files import read_file
-from memqos.adapters.repository.boundary import is_inside, require_inside
+from memqos.adapters.repository.boundary import is_file_inside, is_inside, require_inside
 from memqos.adapters.repository.tools import find_tool, run_tool
 from memqos.adapters.repository.workspace import COPY, Workspace, open_workspace
 from memqos.errors import InputError, MemqosError
@@ -38,7 +38,7 @@ from memqos.results import Command
 
 _MAX_DEPTH = 50
 _PLAN_STDIN = ("memqos", "plan-cgroups", "-")
-# memqos drops every byte order mark, and Kustomize takes the others for line breaks even in JSON.
+# memqos can drop a byte order mark, and Kustomize takes the others for line breaks even in JSON.
 _AMBIGUOUS_CHARACTER = "[\ufeff\x85\u2028\u2029]"
 # An error of Kustomize repeats this for each base on the way to its cause.
 _ACCUMULATING = (
@@ -147,7 +147,7 @@ class Kustomization:
             if origin := pop_origin(document.data):
                 source = self.shown(os.path.join(self.root, origin.removeprefix(f"{COPY}/")))
             # A kustomization can forge the annotation, and the source is read to find lines.
-            if not source.isprintable() or os.path.realpath(source) not in self.paths:
+            if not is_file_inside(source, self.root) or os.path.realpath(source) not in self.paths:
                 source = self.file
             yield evolve(document, template=source)
 

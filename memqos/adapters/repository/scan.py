@@ -17,7 +17,7 @@ from typing import Union
 from attrs import Factory, define
 
 from memqos._util import counted, format_names
-from memqos.adapters.fs.files import host_io_error
+from memqos.adapters.fs.files import host_io_error, read_file
 from memqos.adapters.manifests import (
     EXTENSIONS,
     discovered_documents,
@@ -27,9 +27,10 @@ from memqos.adapters.manifests import (
 from memqos.adapters.repository.boundary import repository_root, require_inside
 from memqos.adapters.repository.helm import CHART_FILE, CHART_PARTS, Chart
 from memqos.adapters.repository.kustomize import Kustomization, KustomizationLoader, Patch
-from memqos.errors import InputError, MemqosError, redact_urls
+from memqos.errors import InputError, MemqosError, YAMLSyntaxError, redact_urls
 from memqos.findings import Note, Report
 from memqos.formats.documents import Document
+from memqos.formats.fields import HELM_HINT
 from memqos.manifests.kustomization import (
     KUSTOMIZATIONS,
     is_component,
@@ -114,9 +115,8 @@ class Scan:
                 yield from read_named_file(name, reader, allow_empty=allow_empty)
         used = set().union(*(item.paths for item in self._kustomizations.values()))
         for component in self._components:
-            if os.path.realpath(component.directory) in used:
-                self._unplanned.add(component.directory)
-            else:
+            self._unplanned.add(component.directory)  # Kustomize can also build it by itself.
+            if os.path.realpath(component.directory) not in used:
                 self._skip("unused component", component.directory)
         reader.desired_state = True
         for file, root in self._files.items():
@@ -221,7 +221,8 @@ class Scan:
         listed = [
             sets for path, sets in self.chart_values.items() if os.path.realpath(path) == real
         ]
-        charts = self._subcharts if chart.is_subchart and not listed else self._charts
+        is_subchart = chart.parent is not None and chart.parent.file in self._chart_parts
+        charts = self._subcharts if is_subchart and not listed else self._charts
         for values in listed[0] if listed else [()]:
             if (variant := Chart(directory, root, values)) not in charts:
                 charts.append(variant)
@@ -263,6 +264,11 @@ class Scan:
                 require_inside(file, root)
             except InputError as error:
                 raise InputError(f"the link {error.message}") from None
+        # A subchart is often someone else's, and can load a template from any of its files.
+        in_subchart = any(file.startswith(f"{chart.directory}/") for chart in self._subcharts)
+        if in_subchart and b"{{" in read_file(file):
+            self._chart_parts[file] = root
+            return
         may_be_patch = bool(self._claimed) and not self._claimed.isdisjoint(_parents(real))
         for document in discovered_documents(file, reader):
             try:
@@ -322,8 +328,11 @@ class Scan:
             for document in self.documents.get(file) or discovered_documents(real, reader):
                 if is_manifest(document.data) and not is_leftover_patch(document.data):
                     reader.add(document, source=file)
-        except MemqosError:
-            return file not in self._chart_parts  # a template that the values turn off
+        except MemqosError as error:
+            # The values can turn off a template. kubectl accepts what else memqos rejects.
+            is_template = isinstance(error, YAMLSyntaxError) or HELM_HINT in str(error)
+            if not is_template or file not in self._chart_parts:
+                return True
         return bool(reader.definitions)
 
     def _render_targets(self) -> Iterator[None]:
@@ -375,7 +384,10 @@ class Scan:
                     where = f"{document.template}, rendered for {name}: {error.path or '$'}"
                     self._fail(target.file, f"{where}: {error.message}")
         except MemqosError as error:
-            self._fail(target.file, f"target {name} was not rendered: {error}")
+            if isinstance(target, Chart) and target in self._subcharts and target.is_optional():
+                self._unplanned.add(target.directory)  # It may need the values of its parent.
+            else:
+                self._fail(target.file, f"target {name} was not rendered: {error}")
             return False
         self._accounted |= sources
         reader.amounts = [

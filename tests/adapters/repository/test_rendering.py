@@ -10,6 +10,7 @@ import pytest
 
 from memqos.adapters.repository import tools
 from tests.support.control_plane import VERSION
+from tests.support.program import memqos
 from tests.support.repositories import (
     CHART,
     accept_exclusions,
@@ -331,7 +332,8 @@ def beside_db(**fields: object) -> dict[str, str]:
         ({**BASE, "preview/kustomization.yaml": OVERLAY}, "base"),
         (beside_db(configMapGenerator=[{"name": "a", "files": ["db.yaml"]}]), "db.yaml"),
         (beside_db(patches=[{"path": "db.yaml", "target": {"kind": "None"}}]), "db.yaml"),
-        (beside_db(kind="Component", resources=["db.yaml"]), "db.yaml"),
+        (beside_db(kind="Component", resources=["db.yaml"]), "., db.yaml"),
+        ({"Chart.yaml": LIBRARY, "templates/a.yaml": f"{DB}kind: Deployment"}, "templates/a.yaml"),
         ({"Chart.yaml": CHART, "templates/a.yaml": DB, ".helmignore": "a.*"}, "templates/a.yaml"),
         ({"Chart.yaml": LIBRARY, "crds/a.yaml": DB}, "crds/a.yaml"),
         ({"Chart.yaml": LIBRARY, "crds/Kustomization": OVERLAY}, "crds/Kustomization"),
@@ -353,3 +355,52 @@ def test_one_line_names_what_was_not_planned_by_itself(
     lines = [line for line in result.err.splitlines() if "not planned" in line]
     assert [line.rpartition(": ")[2] for line in lines] == ([names] if names else [])
     assert result.code == 0
+
+
+@pytest.mark.parametrize(
+    ("options", "path", "code"),
+    [("condition: db.x", ".", 0), ("condition: db.x", "charts", 3), ("alias: db", ".", 3)],
+)
+def test_only_a_disabled_subchart_may_need_its_parent(options: str, path: str, code: int) -> None:
+    write_files(
+        {
+            **DB_CHART,
+            "Chart.yaml": parent_of_db(options),
+            "values.yaml": "db: {x: false}",
+            "charts/db/templates/a.yaml": "# {{ .Values.global.image.registry }}",
+        }
+    )
+
+    result = memqos("plan-cgroups", path, "--allow-empty")
+
+    assert (result.code, "charts/db" in result.out + result.err) == (code, True)
+
+
+def test_subchart_can_load_a_template_from_its_files() -> None:
+    write_files(
+        {
+            **DB_CHART,
+            "Chart.yaml": CHART,
+            "values.yaml": "db: {limit: 300Mi}",
+            "charts/db/templates/a.yaml": '{{ tpl (.Files.Get "files/web.yaml") . }}',
+            "charts/db/files/web.yaml": TEMPLATE,
+        }
+    )
+
+    result = plan()
+
+    assert (result.code, limits(result)) == (0, {"web": 300})
+
+
+@pytest.mark.parametrize("origin", ["../secret.yaml", ".git/secret.yaml", "link"])
+@pytest.mark.parametrize("file", ["db.yaml", "templates/db.yaml"])
+@pytest.mark.parametrize("is_comment", [True, False])
+def test_forged_origin_is_not_opened(origin: str, file: str, is_comment: bool) -> None:
+    metadata = f"{{name: db, annotations: {{config.kubernetes.io/origin: 'path: {origin}'}}}}"
+    text = f"# Source: shop/{origin}\n{DB}" if is_comment else DB.replace("{name: db}", metadata)
+    write_files({"../secret.yaml": DB, ".git/secret.yaml": DB, file: text})
+    Path("link").symlink_to("../secret.yaml")
+    if file != "db.yaml":
+        write_files({"Chart.yaml": CHART, ".helmignore": "link"})
+
+    assert [name in (file, "Chart.yaml") for _, name, _ in errors(plan())] == [True]

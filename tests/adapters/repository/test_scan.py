@@ -2,6 +2,7 @@
 
 import json
 import os
+import textwrap
 from pathlib import Path
 
 import pytest
@@ -354,3 +355,31 @@ def test_count_of_one_target_is_not_reported_as_the_total() -> None:
     assert list(finding.evidence["targets"]) == ["production", "staging"]
     (general,) = (item for item in findings if item.code == "cgroup-root-slice")
     assert "targets" not in general.evidence
+
+
+FAILING = deployment("512m", "db")
+CONFIG_MAP = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n"
+OPEN_QUOTE = f"{CONFIG_MAP}data:\n  a: \ufeff'\n"
+WITHOUT_TYPE = FAILING.split("\n", 2)[2]
+
+
+def as_item(text: str) -> str:
+    return "- " + textwrap.indent(text, "  ").lstrip()
+
+
+@pytest.mark.parametrize(
+    ("text", "code"),
+    [
+        (f"{CONFIG_MAP}---#:\n{textwrap.indent(FAILING, '  ')}", 3),
+        (f"{CONFIG_MAP}---\u00a0#:\n{textwrap.indent(FAILING, '  ')}", 3),
+        (f"kind: List\nitems:\n{as_item(OPEN_QUOTE)}{as_item(FAILING)}#'", 1),
+        (f"{CONFIG_MAP}--- # a\n\ufeff{FAILING}", 3),
+        ('{"a": "#", "a": "", "apiVersion": "v1", "kind": "Pod"}', 3),
+        (f"apiVersion: apps/v1\nkind: Deployment\nitems:\n{as_item(FAILING)}", 1),
+        (f"{deployment()}items:\n{as_item(WITHOUT_TYPE)}", 1),
+    ],
+)
+def test_file_cannot_hide_a_workload_that_kubectl_reads(text: str, code: int) -> None:
+    write_files({"kustomization.yaml": "", "a.yaml": text, "web.yaml": deployment(name="ok")})
+
+    assert plan().code == code

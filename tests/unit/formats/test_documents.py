@@ -249,6 +249,7 @@ def test_chunk_boundaries_do_not_change_the_documents(text: str) -> None:
 
 def test_byte_order_mark_is_accepted_in_every_document() -> None:
     assert data("\ufeffa: 1\n---\n\ufeffb: 1\nc: 2\n") == [{"a": 1}, {"b": 1, "c": 2}]
+    assert data("a: 1\n---\n\ufeffb: 1\n---\n\ufeffc: 1\n") == [{"a": 1}, {"b": 1}, {"c": 1}]
 
 
 def test_text_above_the_first_key_raises() -> None:
