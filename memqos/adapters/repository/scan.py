@@ -372,7 +372,8 @@ class Scan:
             top = os.path.join(target.directory, "").removeprefix("./")
             reader.source_files |= {file for file in self._chart_parts if file.startswith(top)}
         name = target.name
-        if name in self.targets:  # a chart and a kustomization in one directory
+        # A chart and a kustomization can share a directory. A file must not pass for a target.
+        if name in self.targets or os.path.isfile(name):
             name = target.file
         sources = set()
         try:

@@ -404,3 +404,17 @@ def test_forged_origin_is_not_opened(origin: str, file: str, is_comment: bool) -
         write_files({"Chart.yaml": CHART, ".helmignore": "link"})
 
     assert [name in (file, "Chart.yaml") for _, name, _ in errors(plan())] == [True]
+
+
+def test_manifest_with_the_name_of_a_target_cannot_forge_its_origin() -> None:
+    write_files(
+        {
+            "../secret.yaml": DB,
+            ".memqos.yaml": "charts: [{path: chart, values: [a.yaml]}]",
+            "a.yaml": "{}",
+            "chart/Chart.yaml": CHART,
+            "chart+a.yaml": f"# Source: ../secret.yaml\n{DB}",
+        }
+    )
+
+    assert [file for _, file, _ in errors(plan())] == ["chart+a.yaml"]
