@@ -10,6 +10,7 @@ from attrs import evolve, field, frozen
 
 from memqos._util import sentence
 from memqos.findings import Finding, Location, Note, Report
+from memqos.kubelet.rules import CONFIG_DIR_MISSING
 from memqos.memory_manager import rules
 from memqos.memory_manager.checkpoint.encoder import machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
@@ -288,6 +289,9 @@ def _memory_findings(
             location=None if result.rejects_config else node.state_location(),
             evidence={"reason": result.reason},
         )
+        if finding.rule is CONFIG_DIR_MISSING:  # no setting or state file corrects it
+            yield located
+            continue
         # For an excess reservation, the message and the explanation are the same.
         yield node.with_remedy(located, remedy, explains=result.excess is None)
 

@@ -12,6 +12,7 @@ from memqos.adapters import plan
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node import audit, checkpoint_reader, kubelet_config
 from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.rules import CONFIG_DIR_MISSING
 from tests.support.cases import CASES
 from tests.support.examples import EXAMPLES
 from tests.support.nodes import HEAD, configure, resize, write_files
@@ -178,6 +179,7 @@ def test_missing_drop_in_directory_is_a_verdict_only_on_the_node_itself(
     document = memqos(command, "--root", "/", "--kubelet-version", "1.35", "-o", "json").json
     assert document["status"] == "FAIL"
     assert document["findings"][0]["code"] == "config-dir-missing"
+    assert document["findings"][0]["advice"]["explanation"] == CONFIG_DIR_MISSING.fix
 
 
 def test_k3s_creates_its_own_drop_in_directory(tmp_path: Path) -> None:
@@ -196,6 +198,20 @@ def test_node_without_a_configuration_is_repaired_but_never_ok(tmp_path: Path) -
     assert memqos("doctor", root, "-o", "json").json["areas"][0]["status"] == "UNKNOWN"
     metrics = memqos("validate-checkpoint", "--root", root, "-o", "prometheus").out
     assert "\nmemqos_kubelet_starts 1" in metrics
+
+
+@pytest.mark.usefixtures("workstation")
+def test_checkpoint_and_machine_alone_claim_only_their_comparison(tmp_path: Path) -> None:
+    node = CASES / "validate-checkpoint/default-decides-verdict/node"
+    hugepages = [{"page_size": 2048, "num_pages": 0}]
+    topology = [{"node_id": 0, "memory": 16 << 30, "hugepages": hugepages}]
+    machine = {"memory_capacity": 16 << 30, "topology": topology}
+    (tmp_path / "machine.json").write_text(json.dumps(machine))
+    checkpoint = node / "var/lib/kubelet/memory_manager_state"
+
+    result = memqos("validate-checkpoint", checkpoint, "--machine-info", tmp_path / "machine.json")
+
+    assert result.out.startswith("OK: the checkpoint matches the NUMA memory.")
 
 
 @pytest.mark.parametrize("has_unit", [False, True])
