@@ -7,18 +7,22 @@ from collections.abc import Collection, Sequence
 from attrs import evolve, frozen
 
 from memqos._util import format_names
+from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import Root, open_host
+from memqos.adapters.node.config_files import ConfigFiles
 from memqos.adapters.node.kubelet_config import (
     KubeletReader,
     read_config_texts,
     read_kubelet_config,
 )
+from memqos.adapters.node.startup_fixes import complete_fixes
 from memqos.adapters.node.usage import read_usage
 from memqos.adapters.repository.scan import Scan
 from memqos.adapters.source_map import SourceMap
 from memqos.findings import Note, Report
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.edits import fields_to_set_as_flags
 from memqos.manifests.node import NodeChoice, NodeFacts
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.paths import Driver
@@ -42,6 +46,7 @@ class PlanInput:
         report: What could not be read, and what was assumed.
         config_files: The files of `config`.
         proposed_file: The file of the proposed configuration, if any.
+        host: The node that was read, if any.
     """
 
     scan: Scan
@@ -52,6 +57,7 @@ class PlanInput:
     report: Report
     config_files: Sequence[str]
     proposed_file: str | None
+    host: Host | None
 
     def plan(
         self,
@@ -78,7 +84,12 @@ class PlanInput:
         )
         if self.usage is not None:  # a node, whose version is a fact and not the user's choice
             plan = doubt_refusal(plan)
-        plan = evolve(plan, report=self.report + plan.report)
+        report = plan.report
+        if self.host is not None and self.change is None and not plan.kubelet_starts:
+            files = ConfigFiles(self.host, self.config_files, fields_to_set_as_flags(self.config))
+            version = None if plan.version_assumed else plan.config.minor_version
+            report = evolve(report, findings=complete_fixes(report.findings, files, version))
+        plan = evolve(plan, report=self.report + report)
         return suppress_plan(plan, suppressions, fail_on=fail_on, hidden_pods=hidden_pods)
 
     def sources(self, plan: Plan, directory: str = ".") -> SourceMap:
@@ -158,4 +169,5 @@ def read_plan_input(
         report=scan.report + Report(notes=notes, unchecked=unchecked),
         config_files=config_files,
         proposed_file=proposed_file,
+        host=host,
     )

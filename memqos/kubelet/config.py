@@ -192,7 +192,7 @@ class KubeletConfig:
         amounts = {
             "systemReserved": self.system_reserved.get("memory"),
             "kubeReserved": self.kube_reserved.get("memory"),
-            "evictionHard": self.memory_available,
+            "evictionHard": None if self.eviction_hard is None else self.memory_available,
         }
         return tuple(
             name

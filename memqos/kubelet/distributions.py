@@ -38,6 +38,7 @@ _BOTTLEROCKET_NOTE: Final = (
     "on Bottlerocket, set reservedMemory in the table memory-manager-reserved-memory.NODE, "
     "and add enabled = true to that table"
 )
+_OPENSHIFT_CA: Final = "/etc/kubernetes/kubelet-ca.crt"
 _MINIKUBE_FIELDS: Final = {
     "evictionHard": {
         "imagefs.available": "0%",
@@ -269,7 +270,9 @@ def _kubelet_configuration(document: Field) -> ConfigFragment:
     version = document.get("apiVersion")
     if version.value not in (None, API_VERSION):
         raise InputError(f"expected {API_VERSION}", path=version.path)
-    return _config(document)
+    # OpenShift's kubelet.conf omits systemReserved, which comes from a flag or a drop-in.
+    is_openshift = _OPENSHIFT_CA in str(document.get("authentication").value)
+    return _config(document, added_reservations=("systemReserved",) if is_openshift else ())
 
 
 def _configz(document: Field) -> ConfigFragment | None:
@@ -285,6 +288,12 @@ def _kubeadm(document: Field) -> ConfigFragment | None:
     _reject_user_data(document, "patches")
     arguments = document.get("nodeRegistration", "kubeletExtraArgs")
     return None if arguments.value is None else _flags(arguments)
+
+
+def _kubeadm_join(document: Field) -> ConfigFragment | None:
+    # A joining node downloads the cluster's KubeletConfiguration.
+    config = _kubeadm(document)
+    return config and evolve(config, extends_file=True)
 
 
 def _openshift(document: Field) -> ConfigFragment | None:
@@ -440,7 +449,12 @@ def _rke(document: Field) -> ConfigFragment | None:
     if not isinstance(document.get("services").value, dict):
         return None
     arguments = document.get("services", "kubelet", "extra_args")
-    return _node_pool("file", _flags(arguments)) if arguments.value else None
+    if not arguments.value:
+        return None
+    # RKE passes no --config, and kubelet's default thresholds apply only to that file.
+    notes = (_NO_THRESHOLD_NOTE.format("RKE"),)
+    config = evolve(_flags(arguments), defaults={"evictionHard": {}}, notes=notes)
+    return _node_pool("file", config)
 
 
 def _cluster(document: Field) -> ConfigFragment | None:
@@ -543,7 +557,7 @@ _CLUSTER_API: Final[Mapping[str, Extractor]] = {
 _BY_KIND: Final[Mapping[str, Extractor]] = {
     KIND: _kubelet_configuration,
     "InitConfiguration": _kubeadm,
-    "JoinConfiguration": _kubeadm,
+    "JoinConfiguration": _kubeadm_join,
     "KubeletConfig": _openshift,
     "MachineConfig": _openshift_machine_config,
     "NodeConfig": _eks_node_config,

@@ -59,6 +59,7 @@ class ConfigFragment:
         locate: Returns the line of a JSON path such as ``$.evictionHard``.
         is_merged: Whether drop-ins have been applied.
         is_partial: Whether kubelet may have settings that the source does not show.
+        extends_file: Whether these flags go with a configuration file that they do not name.
         is_talos: Whether the source is a Talos machine configuration or resource.
         shows_defaults: Whether the source lists kubelet's defaults as if they were set.
         shows_flags: See `KubeletConfig`.
@@ -79,6 +80,7 @@ class ConfigFragment:
     locate: Callable[[str], int | None] | None = None
     is_merged: bool = False
     is_partial: bool = False
+    extends_file: bool = False
     is_talos: bool = False
     shows_defaults: bool = False
     shows_flags: bool = False
@@ -121,9 +123,6 @@ class ConfigFragment:
             for file in self.referenced_files
         )
         notes = dict.fromkeys([*self.notes, *missing])
-        added = self.added_reservations
-        if self.referenced_files and self.fields is None:  # the missing file can reserve memory
-            added += ("systemReserved", "kubeReserved")
         try:
             for name in FIELDS:
                 if name in document:
@@ -132,7 +131,7 @@ class ConfigFragment:
             return evolve(
                 config,
                 unspecified_fields=tuple(unspecified_fields),
-                added_reservations=tuple(dict.fromkeys(added)),
+                added_reservations=self._outside_reservations(document),
                 root_dir=self.root_dir,
                 minor_version=self.minor_version,
                 flag_fields=frozenset(self.flags),
@@ -146,6 +145,14 @@ class ConfigFragment:
         except InputError as error:
             line = self.locate(error.path) if self.locate and error.path else None
             raise error.locate(source=source, line=line) from None
+
+    def _outside_reservations(self, document: Mapping[str, Any]) -> tuple[str, ...]:
+        """Return the fields to which a provisioning tool or a missing file can add memory."""
+        if not self.fields and (self.referenced_files or self.extends_file):
+            return ("systemReserved", "kubeReserved", "evictionHard")
+        # Without evictionHard, the tools have the same threshold as kubelet.
+        names = dict.fromkeys(self.added_reservations)
+        return tuple(name for name in names if name != "evictionHard" or name in document)
 
 
 def apply_overlay(base: ConfigFragment, overlay: ConfigFragment) -> ConfigFragment:

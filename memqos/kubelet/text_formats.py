@@ -182,7 +182,9 @@ def _parse_variables(variables: Mapping[str, str]) -> ConfigFragment:
             f"{', '.join(sorted(memory_variables))}"
         )
     config = _parse_kubelet_flags(flags)
-    return evolve(config, notes=(*config.notes, *notes))
+    # The Static policy needs the exact total, so a note about assumed defaults is not enough.
+    is_static = config.flags.get("memoryManagerPolicy") == "Static"
+    return evolve(config, notes=(*config.notes, *notes), extends_file=is_static)
 
 
 def _parse_process_list(text: str) -> ConfigFragment:

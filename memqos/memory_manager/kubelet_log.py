@@ -559,8 +559,9 @@ def _config_advice(cause: ConfigRejection, node: str) -> Remedy:
         ]
         if names:
             return Remedy(
-                action=Action.CONFIGURE,
-                explanation=f"the policy name is case-sensitive; use {names[0]}",
+                action=Action.INVESTIGATE,
+                explanation=f"the policy name is case-sensitive; use {names[0]}. The checkpoint "
+                f"may have another policy, so then run memqos validate-checkpoint on {node}",
                 fields={"memoryManagerPolicy": names[0]},
             )
     excess = re.match(_EXCESS_RESERVATION, cause.message)
@@ -598,24 +599,18 @@ def _config_advice(cause: ConfigRejection, node: str) -> Remedy:
     sums = re.search(r'of type "([^"]*)" is not equal to the value "([^"]*)"', cause.message)
     if sums is None:
         return Remedy(action=Action.INVESTIGATE, explanation=check_node)
-    resource = sums[1]
-    required = sums[2]
-    if resource != MEMORY:
-        return Remedy(
-            action=Action.INVESTIGATE,
-            explanation=f"{resource} in reservedMemory must add up to {required}, the amount in "
-            "systemReserved and kubeReserved. Before kubelet "
-            f"1.{first_kubelet(Feature.RESERVED_HUGEPAGES)}, remove {resource} instead",
+    resource, required = sums.groups()
+    if resource == MEMORY:
+        # The log shows neither the NUMA nodes nor the checkpoint, and both decide the fix.
+        text = (
+            f"reservedMemory must add up to {required}, the sum of systemReserved, kubeReserved "
+            "and the hard eviction threshold. The threshold is 100Mi by default. For the fix, "
+            f"run memqos validate-checkpoint on {node}"
         )
-    caution = (
-        "kubelet refuses a checkpoint written with a different policy or reservedMemory, and the "
-        f"log does not show it. Run memqos validate-checkpoint on {node} for all steps."
-    )
-    return Remedy(
-        action=Action.CONFIGURE,
-        explanation=f"reservedMemory must add up to {required}, the sum of systemReserved, "
-        "kubeReserved and the hard eviction threshold. The threshold is 100Mi by default. "
-        "The total can be split across NUMA nodes",
-        fields={"reservedMemory": [{"numaNode": 0, "limits": {MEMORY: required}}]},
-        side_effects=(caution,),
-    )
+    else:
+        text = (
+            f"{resource} in reservedMemory must add up to {required}, the amount in "
+            "systemReserved and kubeReserved. Before kubelet "
+            f"1.{first_kubelet(Feature.RESERVED_HUGEPAGES)}, remove {resource} instead"
+        )
+    return Remedy(action=Action.INVESTIGATE, explanation=text)

@@ -152,6 +152,7 @@ def test_change_to_static_policy_leaves_no_pod_rejected_or_unpinned(first: dict[
 
     assert reset["refused"] != 0
     assert any("reservedMemory" in (step["fields"] or {}) for step in reset["advice"]["steps"])
+    assert [step["argv"][0] for step in reset["advice"]["steps"] if step["argv"]].count("mv") == 2
     assert [pod["status"]["phase"] for pod in pods] == ["Running"] * 4
     assert len(guaranteed) == 2
     for pod in guaranteed:

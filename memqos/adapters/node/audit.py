@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
 from attrs import evolve, frozen
 
@@ -20,11 +20,12 @@ from memqos.adapters.node.config_files import ConfigFiles
 from memqos.adapters.node.kubelet_config import KubeletReader
 from memqos.adapters.node.kubelet_flags import find_root_dir
 from memqos.adapters.node.memory import locate_checkpoint, read_checkpoint
+from memqos.adapters.node.startup_fixes import complete_fixes
 from memqos.cgroup.tree import CgroupTree
 from memqos.errors import InputError, MemqosError
 from memqos.findings import Finding, Note, Report, expand_findings
 from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.edits import edited_fields, fields_to_set_as_flags, redirect_to_flags
+from memqos.kubelet.edits import fields_to_set_as_flags, redirect_to_flags
 from memqos.manifests.clients import NodeInput, as_node
 from memqos.manifests.node import NodeChoice, NodeFacts
 from memqos.manifests.pod import Pod, ignore_false_mirrors
@@ -36,7 +37,7 @@ from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_audit
 from memqos.memory_qos.model import KUBEPODS
 from memqos.memory_qos.rules import CODES
-from memqos.results import Advice, MissingInput, MissingInputError
+from memqos.results import MissingInput, MissingInputError
 from memqos.suppressions import ANNOTATIONS, Suppressions, suppress_for_pods
 from memqos.versions import NEWEST_KUBELET
 
@@ -114,7 +115,7 @@ class AuditInput:
         labels = self.names.labels
         pods = self.pods or ()
         report = suppress_for_pods(audit.report, pods, CODES, suppressions, labels=labels)
-        report = evolve(report, findings=map(self._place_fix, expand_findings(report.findings)))
+        report = evolve(report, findings=self._place_fixes(expand_findings(report.findings)))
         notes = [*self.notes]
         if self.page_size_assumed and (self.pods is not None or shows_protection):
             notes.append(_PAGE_SIZE_ASSUMED)
@@ -123,16 +124,12 @@ class AuditInput:
         report += Report(notes=notes, unchecked=() if rollback else self.unchecked)
         return evolve(audit, report=report, labels=labels)
 
-    def _place_fix(self, finding: Finding) -> Finding:
-        """Aim a fix at the flag or file that decides the value."""
-        files = self.config_files
-        if files is None:
-            flag_fields = fields_to_set_as_flags(self.config)
-            return evolve(finding, advice=redirect_to_flags(finding.advice, flag_fields))
-        advice = None
-        if finding.prevents_startup and edited_fields(finding.advice):
-            advice = _startup_fix(finding.code, files, self.node.minor_version)
-        return evolve(finding, advice=advice or files.place_edits(finding.advice))
+    def _place_fixes(self, findings: Iterable[Finding]) -> Iterable[Finding]:
+        """Aim each fix at the flag or file that decides the value."""
+        if self.config_files is not None:
+            return complete_fixes(findings, self.config_files, self.node.minor_version)
+        flags = fields_to_set_as_flags(self.config)
+        return (evolve(item, advice=redirect_to_flags(item.advice, flags)) for item in findings)
 
     def audit_for_metrics(self) -> Audit:
         """Run `audit` for metrics, in which an absent finding must mean that there is no problem.
@@ -149,21 +146,6 @@ class AuditInput:
         if reason.needs is not None:
             raise MissingInputError(reason.needs, reason.message)
         raise InputError(reason.message)
-
-
-def _startup_fix(code: str, files: ConfigFiles, minor_version: int | None) -> Advice | None:
-    """Return the fix of the startup checks, which also read the NUMA nodes and the state files."""
-    # Most nodes do not need these modules.
-    from memqos.adapters.node.checkpoint_reader import read_node_inputs  # noqa: PLC0415
-    from memqos.adapters.node.checkpoint_report import report_node  # noqa: PLC0415
-
-    try:
-        kubelet = KubeletReader(files.host, files.names, version=minor_version)
-        inputs = read_node_inputs(files.host, kubelet)
-        findings = report_node(inputs).report.findings
-    except MemqosError:  # the audit's own fix has a caution about the state files
-        return None
-    return next((item.advice for item in findings if item.code == code), None)
 
 
 def read_audit_input(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from typing import Any, NamedTuple
 
 from attrs import evolve
@@ -385,18 +386,17 @@ def _add_node_state(validation: ValidationInput, host: Host) -> ValidationInput:
 
     kubelet's startup checks outside the Memory Manager need these values.
     """
+    config = validation.config
     return evolve(
         validation,
         is_node=True,
         online_cpus=read_online_cpus(host, (node.id for node in validation.machine.nodes)),
         has_swap=has_swap(host),
         cgroup_version=read_cgroup_version(host),
-        may_run_guaranteed_pods=_may_run_guaranteed_pods(host, validation.config),
+        may_run_guaranteed_pods=(
+            config is None or may_run_guaranteed_pods(host, config.cgroup_root)
+        ),
     )
-
-
-def _may_run_guaranteed_pods(host: Host, config: KubeletConfig | None) -> bool:
-    return config is None or may_run_guaranteed_pods(host, config.cgroup_root)
 
 
 def read_node_access(host: Host, configured_dir: str | None = None) -> NodeAccess:
@@ -526,10 +526,13 @@ def read_reservation_input(
         kernel_image=_read_image(host, None, is_remote=not is_node)[0],
         config=config,
         kubelet_version=kubelet.version,
-        may_run_guaranteed_pods=not is_node or _may_run_guaranteed_pods(host, config),
         machine_known=machine is not None,
-        is_node=is_node,
     )
+    if is_node:
+        inputs = _add_node_state(inputs, host)
+        with suppress(HostIOError):  # only root can read it
+            cpu_checkpoint = _read_cpu_checkpoint(host, root_dir, checkpoint)
+            inputs = evolve(inputs, cpu_checkpoint=cpu_checkpoint)
     inputs = choose_version(inputs)
     if machine is not None:
         return inputs, _machine_source(host, machine_info)

@@ -18,6 +18,7 @@ from memqos.kubelet.merge import ConfigFragment
 from memqos.results import KUBELET_CONFIGURATION, Advice, Step
 
 
+_NODE_CONFIG = "the node's kubelet configuration"
 #: The setting to point to if a field that it requires is absent.
 _REQUIRED_BY = {
     "reservedMemory": "memoryManagerPolicy",
@@ -63,7 +64,15 @@ class ConfigFiles(NamedTuple):
             else:
                 source, config = self._read()
                 edits = locate_edits(step.edit.fields, config, source)
-                yield from (Step(f"Set in {edit.target}:", edit=edit) for edit in edits)
+                yield from (Step(self._describe(edit.target), edit=edit) for edit in edits)
+
+    def _describe(self, target: str) -> str:
+        """Name the node's own file as well, because kubelet does not read a copy."""
+        root = self.host.display("")
+        _, is_below, path = f" {target}".partition(f" {root}")
+        if root == "/" or not is_below:
+            return f"Set in {target}:"
+        return f"Set in {target} (on the node, /{path}):"
 
     def _locate(self, finding: Finding) -> Location | None:
         path = finding.setting.split(".") if finding.setting else []
@@ -80,10 +89,12 @@ class ConfigFiles(NamedTuple):
             on_node = f"/{KUBELET_CONFIG}" if host.is_archive else host.display(KUBELET_CONFIG)
             source, config = find_node_config(host) or (on_node, None)
             if host.is_archive and config is not None:  # a snapshot merges the files and flags
-                return "the node's kubelet configuration", evolve(config, fields_by_file={})
+                return _NODE_CONFIG, evolve(config, fields_by_file={})
             return source, config
         try:
             source, config = find_edit_target(self.names, host)
         except MemqosError:  # standard input or a pipe was already read
             source, config = "kubelet's configuration file", ConfigFragment(fields={})
+        if config.shows_defaults:  # kubelet does not read configz
+            source, config = _NODE_CONFIG, evolve(config, fields_by_file={})
         return source, evolve(config, flags=dict.fromkeys(self.flag_fields))

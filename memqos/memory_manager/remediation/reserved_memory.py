@@ -20,7 +20,13 @@ from memqos.memory_manager.config import (
 )
 from memqos.memory_manager.machine import Machine, SystemReserved, default_state
 from memqos.memory_manager.reasons import ConfigRejection, Reason
-from memqos.memory_manager.remediation.advice import Action, Remedy, reset_needs_drain
+from memqos.memory_manager.remediation.advice import (
+    MEMORY_CHECKPOINT,
+    Action,
+    Remedy,
+    complete_remedy,
+    reset_needs_drain,
+)
 from memqos.memory_manager.remediation.config_fixes import explain_reservation
 from memqos.memory_manager.remediation.numa_split import (
     DEFAULT_IMAGE_BYTES,
@@ -92,12 +98,19 @@ class Reservation:
             is_changed = configured_reservations(current) not in ({}, proposed)
         if not is_changed:
             return None
-        return Remedy(
+        explanation = (
+            "kubelet refuses a checkpoint written with a different policy or reservedMemory"
+        )
+        change = Remedy(action=Action.CONFIGURE, explanation=explanation, fields=self.fields)
+        # The steps stop kubelet, so they must also fix whatever else keeps it from starting.
+        remedy = complete_remedy(evolve(inputs, checkpoint=None), change)
+        if remedy.action is Action.INVESTIGATE:
+            return remedy
+        return evolve(
+            remedy,
             action=Action.RESET,
-            explanation="kubelet refuses a checkpoint written with a different policy or "
-            "reservedMemory",
-            fields=self.fields,
-            needs_drain=reset_needs_drain(inputs),
+            state_files=(MEMORY_CHECKPOINT, *remedy.state_files),
+            needs_drain=remedy.needs_drain or reset_needs_drain(inputs),
         )
 
 

@@ -345,7 +345,8 @@ def follow_advice(policy: str, **changes: Any) -> dict[str, Any]:
 def reset_state_files() -> dict[str, Any]:
     """Damage each state file under the default policies, then change to the Static policy.
 
-    That change lacks reservedMemory, so the first answer must cover it and the state file.
+    That change lacks reservedMemory, and cpu_manager_state is damaged again, so the first answer
+    must cover the setting and both state files.
     """
     CHECKPOINT.unlink()
     PODS["unpinned"] = PODS["sure"]
@@ -357,6 +358,7 @@ def reset_state_files() -> dict[str, Any]:
     for name in ("cpu_manager_state", "memory_manager_state"):
         (KUBELET / name).write_text("")
         answer[name] = follow_advice("None")
+    (KUBELET / "cpu_manager_state").write_text("")
     answer["static"] = follow_advice("Static", reservedMemory=None)
     return answer
 

@@ -369,6 +369,12 @@ def test_file_after_flags_is_not_treated_as_a_drop_in() -> None:
 
 
 NODE_CONFIG = "kind: NodeConfig\nspec: {kubelet: %s}"
+ALL_RESERVATIONS = ["systemReserved", "kubeReserved", "evictionHard"]
+REGISTRATION = "nodeRegistration: {kubeletExtraArgs: {cpu-manager-policy: static}}"
+OPENSHIFT_FILE = """\
+kind: KubeletConfiguration
+authentication: {x509: {clientCAFile: /etc/kubernetes/kubelet-ca.crt}}
+"""
 UNKNOWN_RESERVATIONS = [
     (NODE_CONFIG % "{config: {maxPods: 9}}", ["kubeReserved"]),
     (NODE_CONFIG % "{config: {kubeReserved: {cpu: '1'}}}", ["kubeReserved"]),
@@ -389,7 +395,16 @@ UNKNOWN_RESERVATIONS = [
     ("kind: KubeletConfig\nspec: {kubeletConfig: {systemReserved: {memory: 1Gi}}}", []),
     ("machine: {kubelet: {extraConfig: {maxPods: 9}}}", ["systemReserved"]),
     ("machine: {type: worker, kubelet: {extraConfig: {maxPods: 9}}}", []),
-    ("kubelet --config=/etc/k.yaml --kube-reserved=memory=1Gi", ["systemReserved"]),
+    ("kubelet --config=k.yaml --kube-reserved=memory=1Gi", ["systemReserved", "evictionHard"]),
+    ("KUBELET_EXTRA_ARGS=--memory-manager-policy=Static", ALL_RESERVATIONS),
+    (f"kind: JoinConfiguration\n{REGISTRATION}", ALL_RESERVATIONS),
+    (f"kind: InitConfiguration\n{REGISTRATION}", []),
+    (
+        "kind: Cluster\nspec: {rkeConfig: {machineGlobalConfig: {kubelet-arg: [config=k.yaml]}}}",
+        ALL_RESERVATIONS,
+    ),
+    (OPENSHIFT_FILE, ["systemReserved"]),
+    (f"{OPENSHIFT_FILE}systemReserved: {{memory: 1Gi}}", []),
     ("kubelet-arg: [cpu-manager-policy=static]", []),
     ("kind: KubeletConfiguration\nmaxPods: 9", []),
 ]
@@ -400,6 +415,12 @@ def test_reservation_that_a_tool_adds_is_unknown_unless_stated(
     text: str, names: list[str]
 ) -> None:
     assert list(parse_fragment(text.encode(), "f").parse("f").unknown_reservations) == names
+
+
+def test_rke_has_no_eviction_threshold() -> None:
+    text = b"services: {kubelet: {extra_args: {kube-reserved: memory=1Gi}}}"
+
+    assert parse_fragment(text, "f").parse("f").memory_available is None
 
 
 VARIABLE = "[Service]\nEnvironment=A=" + "a" * 60_000 + "\nExecStart=kubelet "

@@ -363,9 +363,9 @@ def test_reservation_mismatch_advises_the_logged_sum() -> None:
         'determined by Node Allocatable feature"'
     )
     assert is_kubelet_log(text.encode())
-    assert explain_log(text, None).advice.fields == {
-        "reservedMemory": [{"numaNode": 0, "limits": {"memory": "993Mi"}}]
-    }
+    advice = explain_log(text, None).advice
+    assert "must add up to 993Mi" in advice.explanation
+    assert (advice.action, advice.fields) == ("look", {})  # the split depends on the node
     hugepages = text.replace('"memory', '"hugepages-2Mi')
     assert "remove hugepages-2Mi" in explain_log(hugepages, None).advice.explanation
 

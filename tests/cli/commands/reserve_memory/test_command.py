@@ -39,7 +39,8 @@ def test_text_names_the_file_and_prints_valid_yaml() -> None:
 def test_kubelet_configured_by_flags_gets_a_flag(tmp_path: Path) -> None:
     flags = tmp_path / "kubeadm-flags.env"
     flags.write_text(
-        'KUBELET_KUBEADM_ARGS="--memory-manager-policy=Static --kube-reserved=memory=1Gi"'
+        'KUBELET_KUBEADM_ARGS="--memory-manager-policy=Static --kube-reserved=memory=1Gi '
+        '--system-reserved=cpu=1 --eviction-hard=memory.available<100Mi"'
     )
 
     result = memqos("reserve-memory", "--machine-info", MACHINE, "--kubelet-config", flags)

@@ -1,5 +1,7 @@
 """Tests for ``memqos reserve-memory`` on nodes with a checkpoint."""
 
+import json
+import tarfile
 from pathlib import Path
 from typing import Any
 
@@ -55,3 +57,42 @@ def test_valid_uneven_reservation_is_kept_without_a_drain() -> None:
     ).json
     assert [node["reservedBytes"] for node in result["numaNodes"]] == [1124 << 20, 0]
     assert result["advice"]["command"] is None
+
+
+@pytest.fixture
+def misconfigured(tmp_path: Path) -> Path:
+    """Return a node that lacks reservedMemory, and has another error and a damaged CPU state."""
+    with tarfile.open(next(CASES.glob("*/none-to-static-first-step/node.tar.gz"))) as tar:
+        for member in filter(tarfile.TarInfo.isfile, tar):
+            (tmp_path / member.name).parent.mkdir(parents=True, exist_ok=True)
+            (tmp_path / member.name).write_bytes(tar.extractfile(member).read())  # type: ignore[union-attr]
+    config = tmp_path / "var/lib/kubelet/config.yaml"
+    config.write_text(json.dumps(json.loads(config.read_text()) | {"memoryThrottlingFactor": 90}))
+    config.with_name("cpu_manager_state").write_text("")
+    return tmp_path
+
+
+@pytest.mark.parametrize("command", ["validate-checkpoint", "plan-cgroups", "reserve-memory"])
+def test_commands_give_the_same_complete_steps(command: str, misconfigured: Path) -> None:
+    document = memqos(command, "--root", misconfigured, "--kubelet-version=1.34", "-ojson").json
+    steps = (document.get("advice") or document["findings"][0]["advice"])["steps"]
+
+    assert [step["fields"] for step in steps if step["fields"]] == [
+        {
+            "memoryThrottlingFactor": 0.9,
+            "reservedMemory": [{"numaNode": n, "limits": {"memory": "300Mi"}} for n in (0, 1)],
+        }
+    ]
+    assert [step["argv"][1] for step in steps if "mv" in (step["argv"] or ())] == [
+        "/var/lib/kubelet/memory_manager_state",
+        "/var/lib/kubelet/cpu_manager_state",
+    ]
+
+
+def test_edit_names_a_file_that_kubelet_reads(misconfigured: Path) -> None:
+    config, configz = misconfigured / "var/lib/kubelet/config.yaml", misconfigured / "configz"
+    configz.write_text(f'{{"kubeletconfig": {config.read_text()}}}')
+    command = ("reserve-memory", "--root", misconfigured, "-ojson")
+
+    assert "(on the node, /var/lib/kubelet/config.yaml)" in memqos(*command).out
+    assert str(configz) not in str(memqos(*command, "--kubelet-config", configz).json["advice"])

@@ -257,13 +257,11 @@ def test_fix_for_a_misspelled_unit_keeps_the_amount(tmp_path: Path) -> None:
 def test_fix_for_a_log_names_the_config_file_of_the_distribution(
     prefix: str, target: str, tmp_path: Path
 ) -> None:
-    error = (
-        'the total amount \\"1Gi\\" of type \\"memory\\" is not equal to the value \\"1124Mi\\" '
-        "determined by Node Allocatable feature"
-    )
+    error = '"Failed to initialize memory manager" err="unknown policy: \\"static\\""'
     (tmp_path / "log").write_text(f"{prefix}{error}\n")
     step = memqos("validate-checkpoint", tmp_path / "log").out
-    assert f"1. Set in {target}\n" in step
+    assert f"Set in {target}\n" in step
+    assert "Restart" not in step  # the checkpoint may have another policy
 
 
 @pytest.mark.parametrize("is_root", [True, False])

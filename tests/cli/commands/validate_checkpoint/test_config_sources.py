@@ -101,7 +101,8 @@ def test_fix_for_a_running_rke2_avoids_its_generated_files(tmp_path: Path) -> No
     write_files(root, rancher_files("rke2", "v=2") | process)
     result = memqos("validate-checkpoint", "--root", root)
     assert re.search(
-        r"Set in kubelet-arg of\s+\S+/etc/rancher/rke2/config.yaml:\s+reserved-memory=", result.out
+        r"Set in kubelet-arg of\s+\S+/etc/rancher/rke2/config.yaml\s[^:]+:\s+reserved-memory=",
+        result.out,
     )
 
 
@@ -132,7 +133,7 @@ def test_fix_edits_the_drop_in_that_overrides_the_main_file(tmp_path: Path) -> N
     options = [f"--kubelet-config={tmp_path / name}" for name in ("main.yaml", "conf.d")]
     result = memqos("validate-checkpoint", "--root", tmp_path, *options)
     assert "conf.d/10.conf:4:" in result.out
-    assert re.search(r"Set in\s+\S+/conf.d/10.conf:", result.out)
+    assert re.search(r"Set in\s+\S+/conf.d/10.conf\s", result.out)
 
 
 def test_fix_removes_a_gate_from_the_file_that_sets_it(tmp_path: Path) -> None:
@@ -140,7 +141,7 @@ def test_fix_removes_a_gate_from_the_file_that_sets_it(tmp_path: Path) -> None:
     unit = f"{UNIT} --config=/{KUBELET}/config.yaml --config-dir=/etc/own\n"
     write_files(root, {UNIT_PATH: unit, "etc/own/a.conf": f"{HEAD}maxPods: 9\n"})
     result = memqos("validate-checkpoint", "--root", root)
-    assert re.search(r"Set in\s+\S+/config.yaml:\s+featureGates: \{\}", result.out)
+    assert re.search(r"Set in\s+\S+/config.yaml\s[^:]+:\s+featureGates: \{\}", result.out)
 
 
 def test_variable_that_kubeadm_does_not_pass_is_ignored(tmp_path: Path) -> None:
