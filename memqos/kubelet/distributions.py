@@ -31,6 +31,8 @@ from memqos.kubelet.merge import API_VERSION, KIND, ConfigFragment, merge_fragme
 
 #: EKS calculates kubeReserved from the instance type, and merges evictionHard with its own.
 EKS_RESERVATIONS: Final = ("kubeReserved", "evictionHard")
+#: The ``clientCAFile`` that identifies the kubelet.conf of OpenShift.
+OPENSHIFT_CA: Final = "/etc/kubernetes/kubelet-ca.crt"
 _NO_THRESHOLD_NOTE: Final = (
     "assuming no eviction threshold for memory, because {} sets none by default"
 )
@@ -38,7 +40,6 @@ _BOTTLEROCKET_NOTE: Final = (
     "on Bottlerocket, set reservedMemory in the table memory-manager-reserved-memory.NODE, "
     "and add enabled = true to that table"
 )
-_OPENSHIFT_CA: Final = "/etc/kubernetes/kubelet-ca.crt"
 _MINIKUBE_FIELDS: Final = {
     "evictionHard": {
         "imagefs.available": "0%",
@@ -271,7 +272,7 @@ def _kubelet_configuration(document: Field) -> ConfigFragment:
     if version.value not in (None, API_VERSION):
         raise InputError(f"expected {API_VERSION}", path=version.path)
     # OpenShift's kubelet.conf omits systemReserved, which comes from a flag or a drop-in.
-    is_openshift = _OPENSHIFT_CA in str(document.get("authentication").value)
+    is_openshift = OPENSHIFT_CA in str(document.get("authentication").value)
     return _config(document, added_reservations=("systemReserved",) if is_openshift else ())
 
 

@@ -63,6 +63,7 @@ from memqos.adapters.node.page_size import SMAPS, read_page_size
 from memqos.adapters.node.swap import SWAPS
 from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.findings import Note, Report
+from memqos.kubelet.distributions import OPENSHIFT_CA
 from memqos.kubelet.overrides import encode_overrides, used_fields
 from memqos.memory_manager import parse_iomem
 from memqos.memory_manager.other_managers import CPU_CHECKPOINT
@@ -313,7 +314,11 @@ def _reduced_config(host: Host) -> bytes | None:
     node_config = find_node_config(host)
     if node_config is None:
         return None
-    return json.dumps(used_fields(node_config[1].document()), indent=2).encode() + b"\n"
+    document = node_config[1].document()
+    fields = used_fields(document)
+    if OPENSHIFT_CA in str(document.get("authentication")):  # a missing reservation is not zero
+        fields["authentication"] = {"x509": {"clientCAFile": OPENSHIFT_CA}}
+    return json.dumps(fields, indent=2).encode() + b"\n"
 
 
 def save_snapshot(snapshot: Snapshot, target: str) -> None:

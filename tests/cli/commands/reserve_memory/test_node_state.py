@@ -96,3 +96,17 @@ def test_edit_names_a_file_that_kubelet_reads(misconfigured: Path) -> None:
 
     assert "(on the node, /var/lib/kubelet/config.yaml)" in memqos(*command).out
     assert str(configz) not in str(memqos(*command, "--kubelet-config", configz).json["advice"])
+
+
+def test_reservation_that_openshift_adds_stays_unknown_in_a_snapshot(misconfigured: Path) -> None:
+    (misconfigured / "var/lib/kubelet/config.yaml").unlink()
+    (misconfigured / "etc/kubernetes").mkdir(parents=True)
+    (misconfigured / "etc/kubernetes/kubelet.conf").write_text(
+        "kind: KubeletConfiguration\n"
+        "authentication: {x509: {clientCAFile: /etc/kubernetes/kubelet-ca.crt}}\n"
+    )
+    memqos("snapshot", "--root", misconfigured, misconfigured / "node.tar")
+
+    for root in (misconfigured, misconfigured / "node.tar"):
+        result = memqos("reserve-memory", "--root", root, "-ojson")
+        assert (result.code, result.json["notes"][0]["needs"]) == (3, "reservations")
