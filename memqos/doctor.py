@@ -1,21 +1,24 @@
-"""Combine the reports about one node into one verdict. This module adds no checks."""
+"""Combine the reports about one node into one verdict, and connect their evidence."""
 
 from __future__ import annotations
 
+import math
 import re
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Collection, Iterable, Iterator
 from typing import TYPE_CHECKING, Any
 
 from attrs import evolve, field, frozen
 
 from memqos._util import StrEnum, counted
 from memqos.cgroup.paths import parent_of
-from memqos.findings import Finding, Note, Report, Severity, Status, expand_findings
+from memqos.findings import Finding, Note, Report, Rule, Severity, Status, expand_findings
 from memqos.formats.timestamps import parse_timestamp
+from memqos.kubelet.rules import NOT_RUNNING
+from memqos.memory_manager.rules import FORECAST
 from memqos.memory_qos import rules
 from memqos.quantity import format_bytes
-from memqos.results import Advice, MissingInput, SkippedCheck
+from memqos.results import Advice, Command, MissingInput, SkippedCheck, Step
 from memqos.serialize import document, pick
 
 
@@ -23,14 +26,18 @@ if TYPE_CHECKING:  # A healthy node without the Static policy needs few of these
     from memqos.memory_manager.reboot.report import RebootForecast
     from memqos.memory_manager.report import CheckpointValidation
     from memqos.memory_qos.audit.auditor import Audit
-    from memqos.oom.postmortem.report import OOMAnalysis
+    from memqos.oom.postmortem.report import KillExplanation, KillGroup, OOMAnalysis
 
 
 #: An OOM kill counts as a current problem for this long.
 RECENT_SECONDS = 3600
 _SECONDS = re.compile(r"[0-9]{1,12}\.[0-9]+")
 _FIRST_EPOCH_SECONDS = 1e9  # No uptime is this long.
-_NO_KERNEL_MESSAGES = SkippedCheck("kernel-kills", MissingInput.KERNEL_LOG)
+_SHORTAGES = (rules.THROTTLED, rules.PRESSURE, rules.EVICTION_HEADROOM)
+_RISKS = (rules.MIN_EQUALS_MAX, rules.RESERVATION_EXCEEDED, *FORECAST)
+NO_KERNEL_LOG = SkippedCheck("kernel-kills", MissingInput.KERNEL_LOG)
+NO_PODS = SkippedCheck("evictions", MissingInput.PODS)
+NO_PODS_OF_NODE = SkippedCheck("evictions", MissingInput.NODE_NAME)
 
 
 class AreaName(StrEnum):
@@ -74,13 +81,6 @@ NO_STATIC_POLICY = Area(
     AreaName.REBOOT, "the Memory Manager policy is not Static", omission=Omission.NOT_APPLICABLE
 )
 STARTUP_FAILS = Area(AreaName.REBOOT, "fix kubelet's startup first", omission=Omission.SKIPPED)
-NO_KILLS = Area(AreaName.OOM_KILLS, "none in the kernel log")
-NO_KERNEL_LOG = Area(
-    AreaName.OOM_KILLS,
-    "a snapshot has no kernel log",
-    Report(skipped=[_NO_KERNEL_MESSAGES]),
-    Omission.SKIPPED,
-)
 
 
 @frozen(kw_only=True)
@@ -90,16 +90,20 @@ class NodeDiagnosis:
     Attributes:
         areas: One entry for each `AreaName`.
         audit: The cgroup audit, or None if the cgroups could not be read.
+        is_running: Whether kubelet runs, or None if that is unknown.
     """
 
     areas: tuple[Area, ...]
     audit: Audit | None
+    is_running: bool | None = None
 
     @property
     def report(self) -> Report:
         """The findings of all areas, each once, most urgent first."""
         # Running workloads come before the next start of kubelet, and that before a reboot.
-        order = (AreaName.CGROUPS, AreaName.OOM_KILLS, AreaName.STARTUP, AreaName.REBOOT)
+        order = [AreaName.CGROUPS, AreaName.OOM_KILLS, AreaName.STARTUP, AreaName.REBOOT]
+        if not self.is_running:  # Then its startup may be what is failing now.
+            order.sort(key=lambda name: name is not AreaName.STARTUP)
         reports = {area.name: area.report for area in self.areas}
         # The audit also finds rejected settings, but only the startup checks know the whole fix.
         rejected = {item.code for item in reports[AreaName.STARTUP].findings}
@@ -107,8 +111,7 @@ class NodeDiagnosis:
             lambda item: item.code not in rejected
         )
         report = sum((reports[name] for name in order), Report())
-        findings = sorted(report.findings, key=lambda item: item.severity, reverse=True)
-        return evolve(report, findings=findings)
+        return evolve(report, findings=sorted(report.findings, key=_urgency, reverse=True))
 
     def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
         """Return the ``NodeDiagnosis`` document. See `Report.failures` for `fail_on`."""
@@ -122,96 +125,214 @@ class NodeDiagnosis:
         return document("NodeDiagnosis", self.report.to_dict(fail_on), fields)
 
 
+def _urgency(finding: Finding) -> tuple[Severity, bool, bool]:
+    """Rank by severity. Of the warnings, a shortage is first, and a mere risk is last."""
+    is_warning = finding.severity is Severity.WARNING
+    return (
+        finding.severity,
+        is_warning and finding.rule in _SHORTAGES,
+        not (is_warning and finding.rule in _RISKS),
+    )
+
+
 def unreadable_area(name: AreaName, reason: Note) -> Area:
     """Return an area whose status is UNKNOWN, because its input cannot be used."""
     needs_root = reason.needs is MissingInput.ROOT_ACCESS
     return Area(name, "needs root" if needs_root else "not checked", Report(unchecked=[reason]))
 
 
-def startup_area(validation: CheckpointValidation) -> Area:
-    """Summarize kubelet's startup checks."""
-    summary = "the startup checks pass" if validation.result.starts else "kubelet refuses to start"
-    if validation.report.status() is Status.UNKNOWN:
-        summary = "the check is incomplete"
-    return Area(AreaName.STARTUP, summary, validation.report)
+def startup_area(validation: CheckpointValidation, *, is_running: bool | None) -> Area:
+    """Summarize kubelet's startup checks. `is_running` is None if it is unknown."""
+    report = validation.report
+    if report.status() is Status.UNKNOWN:
+        return Area(AreaName.STARTUP, "the check is incomplete", report)
+    if validation.result.starts:
+        summary = "kubelet runs, and the startup checks pass"
+        if not is_running:
+            summary = "passes; other causes of failure not checked"
+        return Area(AreaName.STARTUP, summary, report)
+    summary = "kubelet will fail at its next start" if is_running else "kubelet refuses to start"
+    prefix = "kubelet runs, but will fail at its next start. " if is_running else ""
+    findings = [
+        evolve(item, summary=f"{summary} ({item.summary})", message=prefix + item.message)
+        if item.prevents_startup
+        else item
+        for item in report.findings
+    ]
+    return Area(AreaName.STARTUP, summary, evolve(report, findings=findings))
+
+
+def stopped_area(startup: Area, *, unit: str | None, is_talos: bool) -> Area:
+    """Report that kubelet is not running, unless the startup checks already show why.
+
+    Args:
+        startup: The result of the startup checks.
+        unit: kubelet's systemd unit, or None if it is unknown.
+        is_talos: Whether the node runs Talos.
+    """
+    if any(finding.prevents_startup for finding in startup.report.findings):
+        return startup
+    finding = Finding(
+        rule=NOT_RUNNING,
+        message="The node has kubelet's root directory, but no kubelet process. memqos did not "
+        "find the cause.",
+    )
+    if is_talos:
+        step = Step(command=Command(("talosctl", "logs", "kubelet")))
+    else:
+        command = Command(("journalctl", "-u", unit or "kubelet", "-n", "50"), needs_root=True)
+        step = Step("" if unit else "Run this on the node, with the name of its unit:", command)
+    finding = evolve(finding, advice=evolve(finding.advice, steps=(step,)))
+    return Area(AreaName.STARTUP, finding.summary, Report(findings=[finding]) + startup.report)
 
 
 def reboot_area(forecast: RebootForecast) -> Area:
     """Summarize a reboot forecast. Nothing is wrong yet, so a risk is a warning."""
     report = forecast.report
-    findings = [_as_warning(item) for item in report.findings]
+    summary = "kubelet may not start after a reboot"
+    findings = [evolve(_as_warning(item), summary=summary) for item in report.findings]
     if findings:
-        summary = "kubelet may not start after a reboot"
-    elif any(node.forecast and node.forecast.is_config_only for node in forecast.nodes):
+        return Area(AreaName.REBOOT, summary, evolve(report, findings=findings))
+    if any(node.forecast and node.forecast.is_config_only for node in forecast.nodes):
         return Area(AreaName.REBOOT, "the NUMA nodes are unknown", report, Omission.SKIPPED)
-    elif not report.is_conclusive:
-        summary = "the check is incomplete"
-    else:
-        summary = "the startup checks pass after a reboot"
-    return Area(AreaName.REBOOT, summary, evolve(report, findings=findings))
+    if not report.is_conclusive:
+        return Area(AreaName.REBOOT, "the check is incomplete", report)
+    return Area(AreaName.REBOOT, "the startup checks pass after a reboot", report)
 
 
 def cgroups_area(audit: Audit, analysis: OOMAnalysis | None) -> Area:
-    """Summarize an audit, without the OOM kill counters that the kernel log accounts for."""
-    counters = {
-        item.path: item.evidence["count"]
-        for item in audit.report.findings
-        if item.rule == rules.OOM_KILL
-    }
+    """Summarize an audit, without the OOM kill counters that `analysis` accounts for."""
+    kills = analysis.events if analysis else ()
+    counters = {item.path: item.evidence["count"] for item in _findings(audit, rules.OOM_KILL)}
     logged: Counter[str] = Counter()
-    for kill in analysis.events if analysis else ():
+    for kill in kills:
         # Only the ancestors of a removed cgroup still count its kills.
         path = kill.event.cgroup
         while path and path not in counters:
             path = parent_of(path)
         # A group kill can count its first victim twice.
         logged[path] += len(kill.event.processes) + kill.event.is_group
+    # A status does not say how many processes the kill of an earlier container ended.
+    restarted = {f"Pod/{kill.pod}" for kill in kills if kill.event.termination}
+
+    def is_accounted_for(counter: Finding) -> bool:
+        in_status = counter.pod in restarted and counter.container is None
+        return in_status or logged[counter.path or ""] >= counters[counter.path]
+
     report = audit.report.select(
-        lambda item: item.rule != rules.OOM_KILL or logged[item.path or ""] < counters[item.path]
+        lambda item: item.rule != rules.OOM_KILL or not is_accounted_for(item)
     )
-    parts = [counted(len(audit.protected), "cgroup")]
-    if audit.memory.available_bytes is not None:
-        parts.append(f"memory.available is {format_bytes(audit.memory.available_bytes)}")
-    return Area(AreaName.CGROUPS, ", ".join(parts), report)
+    # The area for kubelet's startup describes a rejected configuration.
+    problems = [item for item in report.failures([Severity.WARNING]) if not item.prevents_startup]
+    summary = counted(len(audit.protected), "cgroup")
+    if problems:
+        summary = max(problems, key=_urgency).summary
+    elif report.failures():
+        summary = "kubelet rejects the configuration"
+    elif audit.memory.available_bytes is not None:
+        summary += f", memory.available is {format_bytes(audit.memory.available_bytes)}"
+    return Area(AreaName.CGROUPS, summary, report)
 
 
 def min_equals_max(audit: Audit) -> dict[str, Advice | None]:
-    """Return the argument of `explain_oom` that confirms or rules out protected page cache."""
-    findings = expand_findings(audit.report.findings)
-    advice = {item.path: item.advice for item in findings if item.rule == rules.MIN_EQUALS_MAX}
+    """Return the argument of `explain_log` that confirms or rules out protected page cache."""
+    advice = {item.path: item.advice for item in _findings(audit, rules.MIN_EQUALS_MAX)}
     return {path: advice.get(path) for path in audit.protected}
 
 
-def oom_area(analysis: OOMAnalysis, *, now: float | None, uptime: float | None) -> Area:
-    """Summarize the OOM kills. Those older than an hour, or of unknown time, are warnings.
+def _findings(audit: Audit | None, rule: Rule) -> list[Finding]:
+    findings = expand_findings(audit.report.findings) if audit else ()
+    return [finding for finding in findings if finding.rule == rule]
+
+
+def oom_area(
+    analysis: OOMAnalysis | None,
+    gaps: Report,
+    audit: Audit | None,
+    *,
+    now: float | None,
+    uptime: float | None,
+) -> Area:
+    """Summarize the kills and evictions. Those older than an hour, or undated, are warnings.
 
     Args:
-        analysis: The analysis of the node's kernel log.
+        analysis: The analysis of the node's kernel log and pod statuses; None without any event.
+        gaps: Why the kernel log or the pod statuses were not read.
+        audit: The node's cgroups, which can show the cause of a kill.
         now: When the node was read, in seconds since the epoch; None if unknown.
         uptime: The same time in seconds since boot; None if unknown.
     """
-    if not analysis.events and _NO_KERNEL_MESSAGES in analysis.report.skipped:
-        reason = Note("the log has no kernel messages", MissingInput.KERNEL_LOG)
-        return unreadable_area(AreaName.OOM_KILLS, reason)
-    ages: dict[object, list[float | None]] = {}
-    for group in analysis.groups:
-        key = group.example.workload, group.example.event.line
-        ages.setdefault(key, []).extend(
-            _age(item.event.when, now, uptime) for item in group.events
+    report = gaps
+    if analysis is not None:
+        findings = _kill_findings(analysis, audit, now, uptime)
+        report += evolve(analysis.report, findings=findings)
+    sources = {
+        "kernel log": gaps.is_conclusive and NO_KERNEL_LOG not in gaps.skipped,
+        "pod list": {NO_PODS, NO_PODS_OF_NODE}.isdisjoint(gaps.skipped),
+    }
+    parts = []
+    if analysis and report.findings:
+        parts.append(_count_events(analysis) or report.findings[0].summary)
+    elif read := [name for name, is_read in sources.items() if is_read]:
+        parts.append(f"none in the {' or the '.join(read)}")
+    if any(note.needs is MissingInput.ROOT_ACCESS for note in gaps.unchecked):
+        parts.append("the log needs root")
+    elif not sources["kernel log"]:
+        parts.append("kernel log not checked")
+    if not sources["pod list"]:
+        parts.append("evictions not checked")
+    is_skipped = NO_KERNEL_LOG in gaps.skipped and not report.findings
+    omission = Omission.SKIPPED if is_skipped else None
+    return Area(AreaName.OOM_KILLS, "; ".join(parts), report, omission)
+
+
+def _count_events(analysis: OOMAnalysis) -> str:
+    counts = Counter("eviction" if item.event.eviction else "OOM kill" for item in analysis.events)
+    return ", ".join(counted(count, noun) for noun, count in counts.items())
+
+
+def _kill_findings(
+    analysis: OOMAnalysis, audit: Audit | None, now: float | None, uptime: float | None
+) -> Iterator[Finding]:
+    """Yield the causes of the kills, latest first. Those with the same pod and cause merge."""
+
+    def age_of(kill: KillExplanation) -> float | None:
+        ages = (_age(when, now, uptime) for when in (kill.event.when, kill.event.status_time))
+        return next((age for age in ages if age is not None), None)
+
+    ages = [(_latest(map(age_of, group.events)), group) for group in analysis.groups]
+    for age, group in sorted(ages, key=lambda pair: math.inf if pair[0] is None else pair[0]):
+        kill = group.example
+        main, *others = (
+            evolve(item, cause=(kill.pod, item.code) if kill.pod else None)
+            for item in group.findings
         )
-    all_ages = [age for group in ages.values() for age in group]
-    recent = sum(age is not None and age <= RECENT_SECONDS for age in all_ages)
-    findings = []
-    for item in analysis.report.findings:
-        if item in analysis.node_findings:  # These have no time of their own.
-            findings.append(item if recent else _as_warning(item))
-        else:
-            line = item.location and item.location.line
-            findings.append(_with_age(item, ages[item.evidence["workload"], line]))
-    summary = f"{len(all_ages) or 'none'} in the kernel log"
-    if all_ages and None not in all_ages:
-        summary += f", {recent} in the last hour"
-    return Area(AreaName.OOM_KILLS, summary, evolve(analysis.report, findings=findings))
+        for finding in (_with_cause_from_cgroups(main, kill, audit), *others):
+            yield _with_age(finding, age, group)
+    has_recent = any(_is_recent(age) for age, _ in ages)
+    for finding in analysis.node_findings:  # These have no time of their own.
+        yield finding if has_recent else _as_warning(finding)
+
+
+def _with_cause_from_cgroups(
+    finding: Finding, kill: KillExplanation, audit: Audit | None
+) -> Finding:
+    """Complete the cause of a kill with what the audit knows about the limit that was reached."""
+    limited = kill.event.limited_cgroup
+    for counter in _findings(audit, rules.OOM_KILL) if limited else ():
+        if counter.evidence.get("ancestor") == limited:
+            return evolve(
+                finding, summary=counter.summary, advice=counter.advice, cause=counter.cause
+            )
+    return finding
+
+
+def _latest(ages: Iterable[float | None]) -> float | None:
+    return min((age for age in ages if age is not None), default=None)
+
+
+def _is_recent(age: float | None) -> bool:
+    return age is not None and age <= RECENT_SECONDS
 
 
 def _as_warning(finding: Finding) -> Finding:
@@ -230,9 +351,9 @@ def _age(when: str, now: float | None, uptime: float | None) -> float | None:
     return max(0.0, reference - moment)
 
 
-def _with_age(finding: Finding, ages: Collection[float | None]) -> Finding:
-    age = min((age for age in ages if age is not None), default=None)
-    subject = "This happened" if len(ages) == 1 else f"The last of {len(ages)} events happened"
+def _with_age(finding: Finding, age: float | None, group: KillGroup) -> Finding:
+    count = len(group.events)
+    subject = "This happened" if count == 1 else f"The last of {count} events happened"
     if age is None:
         when = "at an unknown time"
     elif age <= RECENT_SECONDS:
@@ -241,9 +362,8 @@ def _with_age(finding: Finding, ages: Collection[float | None]) -> Finding:
         )
     else:
         when = f"{counted(int(age // 3600), 'hour')} ago"
-    is_recent = age is not None and age <= RECENT_SECONDS
     return evolve(
-        finding if is_recent else _as_warning(finding),
+        finding if _is_recent(age) else _as_warning(finding),
         message=f"{finding.message} {subject} {when}.",
         evidence={**finding.evidence, "age_seconds": age and round(age)},
     )

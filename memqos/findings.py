@@ -166,6 +166,11 @@ def _usual_severity(finding: Finding) -> Severity:
     return finding.rule.severity
 
 
+def _usual_summary(finding: Finding) -> str:
+    text = finding.rule.summary.replace("`", "").partition(". ")[0].removesuffix(".")
+    return text if text.startswith(("Memory QoS", "Talos")) else text[:1].lower() + text[1:]
+
+
 def _usual_advice(finding: Finding) -> Advice:
     return fix(finding.rule.fix.replace("`", ""))
 
@@ -180,6 +185,8 @@ class Finding:
         rule: The kind of finding.
         severity: Defaults to the rule's. A finding that needs no action must be informational.
         message: The problem, in complete sentences.
+        summary: The problem as a short lowercase clause, for a line that also names the subject.
+            Defaults to the rule's summary.
         advice: The fix or workaround. Defaults to the rule's fix.
         pod: The pod or workload, as ``Kind/namespace/name``. For an amount outside of a workload,
             its object or else its file.
@@ -199,6 +206,7 @@ class Finding:
     rule: Rule
     severity: Severity = Factory(_usual_severity, takes_self=True)
     message: str
+    summary: str = field(default=Factory(_usual_summary, takes_self=True), eq=False)
     advice: Advice = Factory(_usual_advice, takes_self=True)
     pod: str | None = None
     container: str | None = None

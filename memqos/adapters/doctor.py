@@ -15,20 +15,25 @@ from memqos.adapters.fs.files import MAX_LOG_BYTES, decode_log, read_input
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.audit import AuditInput, read_audit_input, require_node
 from memqos.adapters.node.capture_time import read_capture_time, read_uptime
-from memqos.adapters.node.checkpoint_reader import is_talos, read_node_inputs
+from memqos.adapters.node.checkpoint_reader import find_unit, is_talos, read_node_inputs
 from memqos.adapters.node.checkpoint_report import node_access, report_node
 from memqos.adapters.node.config_files import ConfigFiles
 from memqos.adapters.node.kernel_log import KMSG, has_kernel_log, read_kernel_log
 from memqos.adapters.node.kubelet_config import KubeletReader
+from memqos.adapters.node.kubelet_state import is_kubelet_running
+from memqos.adapters.node.node_name import read_node_name
 from memqos.doctor import Area, AreaName, NodeDiagnosis
 from memqos.errors import InputError, MemqosError
-from memqos.findings import Status
+from memqos.findings import Report, Status
 from memqos.manifests.pod import Pod
-from memqos.memory_qos.hierarchy import CgroupNames
+from memqos.memory_qos.hierarchy import CgroupNames, node_of
+from memqos.results import MissingInput, MissingInputError
 
 
 if TYPE_CHECKING:
     from memqos.memory_qos.audit.auditor import Audit
+    from memqos.oom.postmortem.parser import ParsedLog
+    from memqos.oom.postmortem.pod_statuses import PodObjects
     from memqos.oom.postmortem.report import OOMAnalysis
 
 
@@ -40,19 +45,21 @@ def diagnose_node(
     host: Host,
     *,
     pods: tuple[Pod, ...] | None = None,
+    pod_objects: PodObjects | None = None,
     kernel_log: str | None = None,
     kubelet_config: Sequence[str] = (),
     kubelet_version: int | None = None,
     hidden_pods: Collection[str] = (),
     program: Sequence[str] = (),
 ) -> tuple[NodeDiagnosis, CgroupNames | None]:
-    """Check kubelet's startup, the next reboot, the cgroups and the kernel log of a node.
+    """Check kubelet's startup, the next reboot, the cgroups and the kills of a node.
 
     An area whose input cannot be used is UNKNOWN, and does not stop the others.
 
     Args:
         host: The node.
         pods: The running pods, if known.
+        pod_objects: The same pods as Pod objects, for the kills and evictions in their statuses.
         kernel_log: A file to read instead of the node's kernel log. ``-`` is standard input.
         kubelet_config: Files to read instead of the node's configuration file.
         kubelet_version: The minor version, such as 37 for 1.37. None detects it.
@@ -67,23 +74,29 @@ def diagnose_node(
     """
     host.check()
     kubelet = KubeletReader(host, kubelet_config, version=kubelet_version)
-    startup, reboot = _check_kubelet(host, kubelet, program)
+    is_running = is_kubelet_running(host)
+    startup, reboot = _check_kubelet(host, kubelet, program, is_running=is_running)
+    if is_running is False:
+        startup = doctor.stopped_area(startup, unit=find_unit(host), is_talos=is_talos(host, None))
+    audit = names = None
     try:
         inputs = _read_cgroups(host, kubelet, pods)
         require_node(host, inputs)
         audit, names = inputs.audit(hidden_pods=hidden_pods), inputs.names
     except MemqosError as error:
-        cgroups, audit, names = _unreadable(AreaName.CGROUPS, error), None, None
-    try:
-        kills, analysis = _check_log(host, kernel_log, pods or (), audit)
-    except MemqosError as error:
-        kills, analysis = _unreadable(AreaName.OOM_KILLS, error), None
+        cgroups = _unreadable(AreaName.CGROUPS, error)
+    analysis, gaps = _read_kills(host, kernel_log, pods, pod_objects or {}, names, audit)
     if audit is not None:
         cgroups = doctor.cgroups_area(audit, analysis)
+    # Like the log's clock, the monotonic one stops during a suspend.
+    uptime = time.monotonic() if kernel_log is None else read_uptime(host)
+    now = read_capture_time(host) if analysis else None
+    kills = doctor.oom_area(analysis, gaps, audit, now=now, uptime=uptime)
     if names is not None:
         findings = map(names.add_subject, kills.report.findings)
         kills = evolve(kills, report=evolve(kills.report, findings=findings))
-    return NodeDiagnosis(areas=(startup, reboot, cgroups, kills), audit=audit), names
+    areas = (startup, reboot, cgroups, kills)
+    return NodeDiagnosis(areas=areas, audit=audit, is_running=is_running), names
 
 
 def _unreadable(name: AreaName, error: MemqosError) -> Area:
@@ -104,12 +117,12 @@ def _read_cgroups(host: Host, kubelet: KubeletReader, pods: tuple[Pod, ...] | No
 
 
 def _check_kubelet(
-    host: Host, kubelet: KubeletReader, program: Sequence[str]
+    host: Host, kubelet: KubeletReader, program: Sequence[str], *, is_running: bool | None
 ) -> tuple[Area, Area]:
     """Return the areas for kubelet's startup now and after the next reboot."""
     try:
         inputs = read_node_inputs(host, kubelet)
-        startup = doctor.startup_area(report_node(inputs, program=program))
+        startup = doctor.startup_area(report_node(inputs, program=program), is_running=is_running)
     except MemqosError as error:
         return _unreadable(AreaName.STARTUP, error), _unreadable(AreaName.REBOOT, error)
     if inputs.validation is None or inputs.validation.settings.policy_name != "Static":
@@ -131,30 +144,67 @@ def _check_kubelet(
     return startup, doctor.reboot_area(evolve(forecast, report=report))
 
 
-def _check_log(
-    host: Host, file: str | None, pods: Sequence[Pod], audit: Audit | None
-) -> tuple[Area, OOMAnalysis | None]:
+def _read_kills(
+    host: Host,
+    file: str | None,
+    pods: Sequence[Pod] | None,
+    objects: PodObjects,
+    names: CgroupNames | None,
+    audit: Audit | None,
+) -> tuple[OOMAnalysis | None, Report]:
+    """Analyze the kernel log and the pod statuses, and report which of them was not read."""
+    log, source = None, file or host.display(KMSG)
+    skipped, unchecked = [], []
+    if file is None and host.root != "/" and not has_kernel_log(host):
+        skipped.append(doctor.NO_KERNEL_LOG)
+    else:
+        try:
+            log = _read_log(host, file, source)
+        except MemqosError as error:
+            unchecked.append(describe_error(error))
+    node, own = None, []
+    if pods is None:
+        skipped.append(doctor.NO_PODS)
+    else:
+        node = read_node_name(host) or node_of(pods, names.identities if names else {})
+        own = [pod for pod in pods if pod.node == node]
+        if not own:
+            skipped.append(doctor.NO_PODS_OF_NODE)
+    gaps = Report(skipped=skipped, unchecked=unchecked)
+    if log is None and not own:
+        return None, gaps
+    # These modules are slow to import.
+    from memqos.oom.postmortem.parser import ParsedLog  # noqa: PLC0415
+    from memqos.oom.postmortem.pod_statuses import add_statuses  # noqa: PLC0415
+    from memqos.oom.postmortem.report import explain_log  # noqa: PLC0415
+
+    log = log or ParsedLog((), 0)
+    if own:
+        log = add_statuses(log, own, objects, [node] if node else [])
+    analysis = explain_log(
+        log,
+        pods or (),
+        source=source,
+        is_talos=is_talos(host, None),
+        min_equals_max=doctor.min_equals_max(audit) if audit else None,
+    )
+    return analysis, gaps
+
+
+def _read_log(host: Host, file: str | None, source: str) -> ParsedLog | None:
+    """Parse a log file or the node's kernel log. Return None if the latter has no kill."""
     if file is not None:
         text = decode_log(read_input(file, limit=MAX_LOG_BYTES), file)
-        uptime = read_uptime(host)
-    elif host.root == "/" or has_kernel_log(host):
-        text = read_kernel_log(host)
-        uptime = time.monotonic()  # Like the log's clock, it stops during a suspend.
-        if not _MENTIONS_KILL.search(text.lower()):
-            return doctor.NO_KILLS, None
     else:
-        return doctor.NO_KERNEL_LOG, None
-    from memqos.oom.postmortem.report import explain_oom  # noqa: PLC0415 - slow to import
+        text = read_kernel_log(host)
+        if not _MENTIONS_KILL.search(text.lower()):
+            return None
+    from memqos.oom.postmortem.parser import parse_log  # noqa: PLC0415 - slow to import
 
-    source = file or host.display(KMSG)
     try:
-        analysis = explain_oom(
-            text,
-            pods,
-            source=source,
-            is_talos=is_talos(host, None),
-            min_equals_max=doctor.min_equals_max(audit) if audit else None,
-        )
+        log = parse_log(text)
     except InputError as error:
         raise error.locate(source=source) from None
-    return doctor.oom_area(analysis, now=read_capture_time(host), uptime=uptime), analysis
+    if doctor.NO_KERNEL_LOG in log.skipped:
+        raise MissingInputError(MissingInput.KERNEL_LOG, "the log has no kernel messages")
+    return log

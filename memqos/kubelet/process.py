@@ -60,11 +60,20 @@ class KubeletProcesses(NamedTuple):
             checkpoint while any of them is running.
         verified: The candidates that passed every check. Only their arguments can be trusted.
         is_complete: Whether all of the node's processes were visible.
+        has_unprivileged: Whether a rootless or nested kubelet may run outside the pods.
     """
 
     candidates: tuple[Process, ...]
     verified: tuple[Process, ...]
     is_complete: bool
+    has_unprivileged: bool = False
+
+    @property
+    def is_running(self) -> bool | None:
+        """Whether kubelet runs, or None if the processes do not show it."""
+        if self.candidates:
+            return True
+        return False if self.is_complete and not self.has_unprivileged else None
 
 
 def identify_kubelet(processes: Sequence[Process]) -> KubeletProcesses:
@@ -82,6 +91,7 @@ def identify_kubelet(processes: Sequence[Process]) -> KubeletProcesses:
         candidates=candidates,
         verified=tuple(filter(_has_known_identity, candidates)),
         is_complete=shows_host and all(process.is_readable for process in system),
+        has_unprivileged=any(map(_may_be_unprivileged_kubelet, processes)),
     )
 
 
@@ -91,6 +101,15 @@ def is_untrusted(process: Process) -> bool:
         any(uid != "0" for uid in _status_field(process, "Uid"))
         or len(_status_field(process, "NSpid")) > 1
         or _POD_CGROUP.search(process.cgroup) is not None
+    )
+
+
+def _may_be_unprivileged_kubelet(process: Process) -> bool:
+    # Only the name is available, because the arguments of such a process are not read.
+    return (
+        not {*_PROGRAMS, *_SUBCOMMANDS}.isdisjoint(_status_field(process, "Name"))
+        and is_untrusted(process)
+        and _POD_CGROUP.search(process.cgroup) is None
     )
 
 

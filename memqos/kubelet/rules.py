@@ -291,3 +291,21 @@ CGROUP_V1_REFUSED = REJECTED.add(
     source="https://kubernetes.io/docs/concepts/architecture/cgroups/",
     stops_kubelet=True,
 )
+
+PROCESS = RuleGroup(
+    page="kubelet-process",
+    title="Kubelet: process findings",
+    introduction="`memqos doctor` reports this finding and exits 1.",
+)
+NOT_RUNNING = PROCESS.add(
+    "kubelet-not-running",
+    severity=Severity.ERROR,
+    summary="kubelet is not running.",
+    cause="kubelet was stopped, or it exits for a reason that memqos does not check. Its root "
+    "directory exists and all processes are visible, but none of them is kubelet.",
+    fix="Find the cause in kubelet's log. If it was stopped on purpose, start it when you are "
+    "done.",
+    example="a `clientCAFile` that does not exist",
+    correction="the file restored, and kubelet started",
+    source="memqos",
+)

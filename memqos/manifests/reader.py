@@ -123,6 +123,8 @@ class ManifestReader:
             objects: ignore their status, UID and owner references, and all Node objects.
         source_files: If memqos rendered the documents, the files that they were rendered from.
         amounts: The requests and limits outside of the workloads; see `Workload.amounts`.
+        keep_pods: Fill `pod_objects`.
+        pod_objects: The Pod objects that have a UID, with their complete status, by file.
         objects: The number of objects of any kind, not counting lists.
         nodes: The Node objects.
         unknown_kinds: The number of skipped objects, by qualified kind.
@@ -140,6 +142,8 @@ class ManifestReader:
     desired_state: bool = False
     source_files: set[str] = Factory(set)
     amounts: list[StatedResources] = Factory(list)
+    keep_pods: bool = False
+    pod_objects: dict[str, list[Mapping[str, object]]] = Factory(dict)
     objects: int = 0
     nodes: list[NodeFacts] = Factory(list)
     unknown_kinds: Counter[str] = Factory(Counter)
@@ -393,6 +397,8 @@ class ManifestReader:
                 workload = evolve(workload, unknown_fields=unknown, container_names=names)
             if self._needs_search(item, workload, document):
                 workload = evolve(workload, amounts=self._find_amounts(item, source, document))
+            if self.keep_pods and _is_stored(workload.pod):
+                self.pod_objects.setdefault(source, []).append(item.body)
             self._add_workload(workload)
 
     def _add_templates(

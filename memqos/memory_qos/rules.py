@@ -472,7 +472,9 @@ VALUE_MISSING = AUDIT.add(
     severity=Severity.ERROR,
     summary="A file has the kernel's default instead of the value that kubelet sets.",
     cause="Either the pod list or the configuration is not the node's, or the node is wrong: the "
-    "pod started before the configuration changed, or the container runtime ignores the value.",
+    "pod started before the configuration changed, or the container runtime ignores the value. "
+    "With the systemd driver and some versions of runc, `systemctl daemon-reload` resets "
+    "`memory.oom.group` in every container. That is one warning for the node.",
     fix="Check that the pod list is current and that kubelet runs this configuration. If both are "
     "true, recreate the pod.",
     example="`memory.min is 0 (the kernel's default), but the inputs imply 128Mi`",
@@ -692,10 +694,12 @@ LIVELOCK_SUSPECTED = AUDIT.add(
 EVICTION_HEADROOM = AUDIT.add(
     "eviction-headroom",
     severity=Severity.WARNING,
-    summary="`memory.available` is close to kubelet's eviction threshold.",
+    summary="`memory.available` or `MemAvailable` is close to kubelet's eviction threshold.",
     cause="The node's working set leaves less than 5% of its capacity above the hard or soft "
     "threshold. Below the hard threshold, this is an error. kubelet first evicts the pods that "
-    "exceed their requests, by priority and then by their excess.",
+    "exceed their requests, by priority and then by their excess. It counts active page cache as "
+    "used. If only `MemAvailable` is that low, for example because of hugepages or the kernel's "
+    "watermarks, the kernel can kill before kubelet evicts.",
     fix="Find what uses the memory. If the pods do, move some to other nodes, or give the largest "
     "ones requests and limits that match their usage.",
     example="`memory.available is 110Mi of 16Gi, and kubelet evicts pods below 100Mi`",
@@ -719,7 +723,9 @@ NUMA_PINNING = AUDIT.add(
     severity=Severity.ERROR,
     summary="A container's `cpuset.mems` differs from its assignment in the checkpoint.",
     cause="The checkpoint was deleted, or the Static policy was enabled, without a drain. kubelet "
-    "assigns the running containers again, but pins a container only when it creates it.",
+    "assigns the running containers again, but pins a container only when it creates it. A "
+    "Guaranteed pod without any assignment is a warning, unless it has pod-level resources. Such "
+    "a pod must be recreated.",
     fix="Restart the container, so that it is pinned to its assigned NUMA nodes.",
     example="`cpuset.mems is 1, but the checkpoint assigns the container to NUMA node 0`",
     correction="`cpuset.mems` is 0 in the restarted container",

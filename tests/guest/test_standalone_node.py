@@ -14,6 +14,7 @@ from attrs import evolve
 
 from memqos.memory_manager.checkpoint.encoder import encode_v1
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, load
+from tests.support.control_plane import run_control_plane
 from tests.support.guest import Guest
 from tests.support.standalone_node import (
     CHECKPOINT,
@@ -22,6 +23,7 @@ from tests.support.standalone_node import (
     boot_standalone,
     container,
     kubelet_config,
+    pod_object,
     wait,
 )
 from tests.support.zipapp import build_here
@@ -253,7 +255,40 @@ def test_only_the_container_that_the_preview_names_stalls(node: StandaloneNode) 
     assert stalled_with(plan["usage"]["suggestedFactor"]) == set()
 
 
-# This test is last, because the kill stays in the kernel log.
+def test_doctor_names_a_stopped_kubelet(node: StandaloneNode) -> None:
+    node.shell("systemctl stop kubelet")
+    try:
+        live = node.memqos("doctor")
+        node.memqos("snapshot /run/stopped.tar")
+    finally:
+        node.start_kubelet()
+
+    assert codes(live, "error") == {"kubelet-not-running"}
+    assert codes(node.memqos("doctor /run/stopped.tar"), "error") == {"kubelet-not-running"}
+    assert codes(node.memqos("doctor"), "error") == set()
+
+
+def test_doctor_names_an_evicted_pod(node: StandaloneNode) -> None:
+    pods = "/api/v1/namespaces/default/pods"
+    hog = container("hog", "32Mi", "1Gi", allocate("hog", 600))
+    threshold = node.get("/stats/summary")["node"]["memory"]["availableBytes"] - 400 * MIB
+    eviction = {
+        "evictionSoft": {"memory.available": str(threshold)},
+        "evictionSoftGracePeriod": {"memory.available": "1s"},
+    }
+    # kubelet never evicts a static pod, so this one comes from an API server.
+    with run_control_plane() as plane, node.joined(plane, **eviction):
+        plane.call("POST", pods, pod_object({"name": "hog"}, hog))
+        wait("the eviction", lambda: plane.call("GET", f"{pods}/hog")["status"].get("reason"))
+        node.write("/run/pods.json", json.dumps(plane.call("GET", pods)))
+
+    report = node.memqos("doctor -f /run/pods.json")
+
+    assert codes(report, "error") == {"eviction"}
+    assert named(report, "eviction", "pod") == ["Pod/default/hog"]
+
+
+# The remaining tests are last, because their kills stay in the kernel log.
 def test_doctor_names_an_oom_kill(node: StandaloneNode) -> None:
     once = f"[ -e /scratch/leak.done ] || {{ {finish('leak')} && {allocate('leak', 64)}; }}"
     node.start_pod("leak", container("leak", "32Mi", "32Mi", once))
@@ -263,3 +298,32 @@ def test_doctor_names_an_oom_kill(node: StandaloneNode) -> None:
 
     assert codes(report, "error") == {"process-memory"}
     assert [area["name"] for area in report["areas"] if area["status"] == "FAIL"] == ["oom-kills"]
+
+
+def test_doctor_names_protected_page_cache_and_its_advice_saves_the_pod(
+    node: StandaloneNode,
+) -> None:
+    read = f"/busybox dd if=/scratch/data of=/dev/null bs=1M && {finish('read')}"
+    # After the kill, the restarted container only sleeps.
+    script = f"[ -e /scratch/start.done ] || {{ {finish('start')} && {read}; }}"
+
+    def start_reader(request: str) -> None:
+        node.shell("rm -f /scratch/*.done && memtool drop /scratch/data")
+        node.start_pod("reader", container("reader", request, "64Mi", script))
+
+    start_reader("64Mi")
+    wait_for_restart(node, "reader", 1)
+    node.write("/run/pods.json", json.dumps(node.get("/pods")))
+
+    report = node.memqos("doctor -f /run/pods.json")
+
+    (kill,) = [
+        finding
+        for finding in report["findings"]
+        if (finding["pod"], finding["severity"]) == ("Pod/default/reader-node", "error")
+    ]
+    assert (kill["code"], kill["evidence"]["certain"]) == ("protected-page-cache", True)
+    node.remove_pods("reader")
+    start_reader(kill["advice"]["fields"]["containers[reader].resources.requests.memory"])
+    wait("the end of the file", lambda: node.shell("find /scratch -name read.done"))
+    assert node.status("reader", "reader")["restartCount"] == 0

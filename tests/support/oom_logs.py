@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 from memqos.errors import InputError
 from memqos.oom.postmortem.report import KillExplanation, explain_oom
@@ -132,3 +133,23 @@ def pids(kill: KillExplanation) -> list[int]:
 def certain_causes(kill: KillExplanation) -> list[str]:
     """List the codes of the diagnoses that are stated as certain."""
     return [diagnosis.code for diagnosis in kill.diagnoses if diagnosis.evidence["certain"]]
+
+
+def killed_pod(
+    name: str = "app", *, uid: str = UID, node: str = "node", container_id: str = ID
+) -> dict[str, Any]:
+    """Build a Pod whose container was OOM-killed at 2026-01-01T00:00:00Z."""
+    ended = {
+        "reason": "OOMKilled",
+        "exitCode": 137,
+        "finishedAt": "2026-01-01T00:00:00Z",
+        "containerID": f"containerd://{container_id}",
+    }
+    container = {"name": "app", "resources": {"limits": {"memory": "512Mi"}}}
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": name, "uid": uid},
+        "spec": {"nodeName": node, "containers": [container]},
+        "status": {"containerStatuses": [{"name": "app", "lastState": {"terminated": ended}}]},
+    }

@@ -12,7 +12,7 @@ from urllib.request import urlopen
 
 from attrs import frozen
 
-from tests.support.control_plane import VERSION, free_port, wait_for
+from tests.support.control_plane import HOST_FROM_GUEST, VERSION, ControlPlane, free_port, wait_for
 from tests.support.guest import Guest
 from tests.support.guest_node import KERNEL_PARAMETERS, NODE_TIMEOUT_SECONDS, GuestNode
 from tests.support.tools import conda_program
@@ -25,6 +25,7 @@ CHECKPOINT = "/var/lib/kubelet/memory_manager_state"
 _SCRIPT = Path(__file__).parents[1] / "guest" / "scripts" / "standalone.py"
 _CONFIG_FILE = "/var/lib/kubelet/config.yaml"
 _MANIFESTS = "/run/manifests"
+_JOIN_FILE = "/run/systemd/system/kubelet.service.d/join.conf"
 _IMAGE = "memqos.example/busybox:1"
 _CONFIG = {
     "apiVersion": "kubelet.config.k8s.io/v1beta1",
@@ -61,6 +62,18 @@ def container(name: str, request: str, limit: str, script: str = "true") -> dict
         },
         "volumeMounts": [{"name": "scratch", "mountPath": "/scratch"}],
     }
+
+
+def pod_object(metadata: dict[str, Any], *containers: dict[str, Any]) -> dict[str, Any]:
+    """Describe a pod for the node."""
+    spec = {
+        "nodeName": "node",
+        "hostNetwork": True,
+        "terminationGracePeriodSeconds": 0,
+        "containers": containers,
+        "volumes": [{"name": "scratch", "hostPath": {"path": "/scratch"}}],
+    }
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
 
 
 def wait(description: str, probe: Callable[[], T | None]) -> T:
@@ -113,6 +126,22 @@ class StandaloneNode(GuestNode):
         self.shell(f"mkdir -p {_MANIFESTS} && systemctl start kubelet")
         self.wait_for_pods()
 
+    @contextmanager
+    def joined(self, plane: ControlPlane, **changes: Any) -> Iterator[None]:
+        """Run kubelet with an API server, and with changes to the usual configuration."""
+        self.write("/run/server.crt", (plane.directory / "server.crt").read_text())
+        self.write("/run/kubeconfig", plane.kubeconfig(HOST_FROM_GUEST))
+        self.shell(f"systemctl stop kubelet && mkdir -p $(dirname {_JOIN_FILE})")
+        command = self.shell("systemctl cat kubelet | grep ^ExecStart=")
+        self.write(_JOIN_FILE, f"[Service]\nExecStart=\n{command} --kubeconfig=/run/kubeconfig\n")
+        try:
+            self.shell("systemctl daemon-reload")
+            self.start_kubelet(**changes)
+            yield
+        finally:
+            self.shell(f"systemctl stop kubelet && rm {_JOIN_FILE} && systemctl daemon-reload")
+            self.start_kubelet()
+
     def pods(self) -> dict[str, Any]:
         """Return kubelet's pods by the names of their manifests."""
         items = self.get("/pods")["items"] or ()
@@ -134,17 +163,10 @@ class StandaloneNode(GuestNode):
 
     def start_pod(self, name: str, *containers: dict[str, Any]) -> None:
         """Add a static pod, and wait until it has started."""
-        spec = {
-            "hostNetwork": True,
-            "terminationGracePeriodSeconds": 0,
-            "containers": containers,
-            "volumes": [{"name": "scratch", "hostPath": {"path": "/scratch"}}],
-        }
         # A static pod's UID is a hash of its manifest, and kubelet does not admit it again
         # while it still remembers it.
         metadata = {"name": name, "annotations": {"instance": uuid.uuid4().hex}}
-        pod = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
-        self.write(f"{_MANIFESTS}/{name}", json.dumps(pod))
+        self.write(f"{_MANIFESTS}/{name}", json.dumps(pod_object(metadata, *containers)))
         self.wait_for_pods()
 
     def remove_pods(self, *names: str) -> None:

@@ -6,7 +6,8 @@ import click
 
 from memqos.adapters.doctor import diagnose_node
 from memqos.adapters.fs.host import Host
-from memqos.kubelet.rules import REJECTED
+from memqos.kubelet.rules import PROCESS, REJECTED
+from memqos.manifests.reader import ManifestReader
 from memqos.memory_manager.rules import CHECKPOINT, FORECAST
 from memqos.memory_qos.rules import AUDIT, PLAN
 from memqos.oom.postmortem.rules import CAUSES
@@ -33,7 +34,8 @@ from memqos_cli.output.report import Output, finish
 @file_option(
     *("-f", "--filename", "filenames"),
     multiple=True,
-    help="The running pods, from 'kubectl get pods -A -o json'. Repeatable.",
+    help="The pods, from 'kubectl get pods -A -o json'. Evictions are found only here. "
+    "Repeatable.",
 )
 @file_option(
     "--kernel-log",
@@ -41,7 +43,7 @@ from memqos_cli.output.report import Output, finish
 )
 @kubelet_config_option
 @kubelet_version_option
-@report_options([AUDIT, PLAN, REJECTED, CHECKPOINT, FORECAST, CAUSES], "wide")
+@report_options([AUDIT, PLAN, REJECTED, PROCESS, CHECKPOINT, FORECAST, CAUSES], "wide")
 @verbosity_options
 @pass_source
 def command(
@@ -60,8 +62,8 @@ def command(
     Run it as root on the node, or pass a snapshot. It changes nothing.
 
     Exits 1 if something is wrong now. A risk at the next reboot is a warning, and so is an OOM
-    kill that is older than an hour or whose time is unknown. Otherwise, exits 3 if an area cannot
-    be read.
+    kill or eviction that is older than an hour or whose time is unknown. Otherwise, exits 3 if an
+    area cannot be read.
 
     \b
     Examples:
@@ -71,9 +73,11 @@ def command(
     """
     require_rereadable(*kubelet_config)
     require_one_stdin(*filenames, kernel_log)
+    reader = ManifestReader(keep_pods=True)
     diagnosis, names = diagnose_node(
         host,
-        pods=read_pods(*filenames) if filenames else None,
+        pods=read_pods(*filenames, reader=reader) if filenames else None,
+        pod_objects=reader.pod_objects,
         kernel_log=kernel_log,
         kubelet_config=kubelet_config,
         kubelet_version=kubelet_version,

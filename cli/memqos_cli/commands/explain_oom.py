@@ -8,6 +8,7 @@ from memqos.adapters.fs.files import MAX_LOG_BYTES, decode_log, read_input
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kernel_log import KMSG, read_kernel_log
 from memqos.errors import InputError
+from memqos.manifests.reader import ManifestReader
 from memqos.oom.postmortem.report import explain_oom
 from memqos.oom.postmortem.rules import CAUSES
 from memqos_cli.options.common import (
@@ -28,8 +29,8 @@ from memqos_cli.output.terminal import note
     *("-f", "--filename", "filenames"),
     multiple=True,
     metavar="FILE|DIR|-",
-    help="A PodList, used to show pod names and to explain kills by the Talos OOM handler. "
-    "Repeatable.",
+    help="A PodList, for pod names, for the kills and evictions in the pods' statuses, and to "
+    "explain kills by the Talos OOM handler. Repeatable.",
 )
 @report_options([CAUSES], "wide")
 @verbosity_options
@@ -56,9 +57,10 @@ def command(log: str | None, filenames: tuple[str, ...], output: Output) -> None
         log, text = f"/{KMSG}", read_kernel_log(Host())
     else:
         text = decode_log(read_input(log, limit=MAX_LOG_BYTES), log)
-    pods = load_pods(filenames)
+    reader = ManifestReader(keep_pods=True)
+    pods = load_pods(filenames, reader)
     try:
-        analysis = explain_oom(text, pods, source=log)
+        analysis = explain_oom(text, pods, source=log, pod_objects=reader.pod_objects)
     except InputError as error:
         raise error.locate(source=log) from None
     finish(

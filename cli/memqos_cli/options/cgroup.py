@@ -91,13 +91,14 @@ recursiveprot_option = click.option(
 )
 
 
-def read_pods(*paths: str) -> tuple[Pod, ...]:
-    """Read the running pods from PodList files, skipping other objects.
+def read_pods(*paths: str, reader: ManifestReader | None = None) -> tuple[Pod, ...]:
+    """Read the running pods from PodList files into `reader`, skipping other objects.
 
     Raises:
         HostIOError: A file cannot be read.
         InputError: A file is invalid, or none of the objects is a running pod.
     """
-    reader = ManifestReader(validate=FieldValidation.IGNORE)  # The API server validated them.
+    reader = reader or ManifestReader()
+    reader.validate = FieldValidation.IGNORE  # The API server validated them.
     read_manifests(paths, reader, directories=False, in_use=config_files())
     return reader.require_running(", ".join(paths))

@@ -20,14 +20,14 @@ pod_names_option = file_option(
 )
 
 
-def load_pods(filenames: Sequence[str]) -> tuple[Pod, ...]:
-    """Read the running pods from PodList files and directories.
+def load_pods(filenames: Sequence[str], reader: ManifestReader | None = None) -> tuple[Pod, ...]:
+    """Read the running pods from PodList files and directories into `reader`.
 
     Raises:
         HostIOError: A file cannot be read.
         InputError: A file is invalid, or the named files have objects but no running pod.
     """
-    reader, in_use = ManifestReader(), config_files()
+    reader, in_use = reader or ManifestReader(), config_files()
     read_manifests(filenames, reader, in_use=in_use)
     files = [name for name in filenames if name not in in_use and not Path(name).is_dir()]
     return reader.require_running(", ".join(files)) if files else reader.running()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from functools import partial
+from textwrap import shorten
 
 from attrs import evolve
 
@@ -14,18 +15,20 @@ from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.results import MissingInput
 from memqos_cli.output.memory_qos.findings import describe_finding
 from memqos_cli.output.memory_qos.labels import DisplayName, display_names
-from memqos_cli.output.report import Output, Screen, describe
+from memqos_cli.output.report import Output, Screen, problem_headline
 from memqos_cli.output.results import HINTS
 from memqos_cli.output.terminal import table
 
 
+_SUMMARY_WIDTH = 47  # What the other columns leave of a line.
 DOCTOR_HINTS = HINTS | {
     MissingInput.CHECKPOINT: "Needs the node's memory_manager_state file.",
     MissingInput.COMPLETE_KUBELET_CONFIG: "Pass kubelet's configuration with --kubelet-config.",
     MissingInput.IOMEM: "Run as root, or take the snapshot as root.",
-    MissingInput.KERNEL_LOG: "Pass the output of dmesg with --kernel-log.",
+    MissingInput.KERNEL_LOG: "Pass dmesg output with --kernel-log.",
     MissingInput.KERNEL_VERSION: "Needs the node's /proc/sys/kernel/osrelease.",
     MissingInput.NODE_CAPACITY: "Needs the node's /proc/meminfo.",
+    MissingInput.NODE_NAME: "Pass only the pods of this node with -f.",
     MissingInput.PAGE_SIZE: "Take a new snapshot to record it.",
     MissingInput.CGROUP_ROOT: "Pass a snapshot, or use audit-cgroups --cgroup-root.",
 }
@@ -35,12 +38,20 @@ def diagnosis_screen(
     diagnosis: NodeDiagnosis, names: CgroupNames | None, output: Output
 ) -> Screen:
     """Lay out one line for each area."""
-    rows = [(area.name, _status(area, output), area.summary) for area in diagnosis.areas]
-    is_down = any(finding.prevents_startup for finding in diagnosis.report.findings)
+    rows = [(area.name, _status(area, output), _summary(area, output)) for area in diagnosis.areas]
+    report = diagnosis.report
+    describe = partial(_describe, names=display_names(names) if names else {}, output=output)
+    status, headline = report.status(output.fail_on), None
+    problems = report.failures([Severity.WARNING, *output.fail_on])
+    if status is Status.FAIL:
+        headline = problem_headline(problems, describe, output.fail_on)
+    elif status is Status.OK and problems:
+        headline = f"warning: {problem_headline(problems, describe)}"
     return Screen(
-        headline="kubelet refuses to start." if is_down else None,
+        headline=headline,
         body=table(("AREA", "STATUS", "SUMMARY"), rows),
-        describe=partial(_describe, names=display_names(names) if names else {}, output=output),
+        describe=describe,
+        has_brief_warnings=True,
     )
 
 
@@ -51,11 +62,19 @@ def _status(area: Area, output: Output) -> str:
     return status.replace("_", " ")
 
 
+def _summary(area: Area, output: Output) -> str:
+    if output.verbose or output.is_wide:
+        return area.summary
+    return shorten(area.summary, _SUMMARY_WIDTH, placeholder="...")
+
+
 def _describe(
     finding: Finding, *, names: Mapping[str, DisplayName], output: Output
 ) -> tuple[str, str]:
     if finding.path is None:
-        return describe(finding)
+        pod = finding.pod and finding.pod.removeprefix("Pod/")
+        subject = DisplayName(pod, finding.container) if pod else finding.setting or "node"
+        return str(subject), finding.message
     # The cgroup of an OOM-killed container is gone, but that of its pod usually remains.
     parent = parent_of(finding.path)
     if finding.path not in names and parent in names and not output.is_wide:

@@ -25,8 +25,15 @@ from memqos.findings import (
 from memqos.results import MissingInput
 from memqos_cli.exit_codes import BY_STATUS
 from memqos_cli.output import document
-from memqos_cli.output.results import HINTS, advice_text, note_text, skipped_text
+from memqos_cli.output.results import (
+    HINTS,
+    advice_text,
+    brief_skipped_text,
+    note_text,
+    skipped_text,
+)
 from memqos_cli.output.screen import (
+    brief_line,
     file_location,
     finding_block,
     paragraph,
@@ -43,7 +50,6 @@ DOCUMENT_FORMATS = ("json", "yaml")
 _MAX_PER_CODE = 5
 # In a group, each finding after the first takes one line.
 _MAX_PER_GROUP = 25
-_MAX_CODES_IN_VERDICT = 2
 
 
 @frozen(kw_only=True, eq=False, repr=False)  # fewer methods to compile at each start
@@ -86,6 +92,10 @@ class Output:
         return self
 
 
+#: Returns the subject and the message of a finding.
+Describe = Callable[[Finding], tuple[str, str]]
+
+
 def describe(finding: Finding) -> tuple[str, str]:
     """Return the subject and the message that a screen shows by default."""
     pod = " ".join(part for part in (finding.pod, finding.container) if part)
@@ -97,7 +107,7 @@ class Screen:
     """A command's own parts of the text output.
 
     Attributes:
-        headline: The text after the verdict. By default, it counts the problems.
+        headline: The text after the verdict. By default, it names the most severe problem.
         assumed: An assumed version that decides the verdict, such as ``kubelet 1.37``.
         header: Lines directly below the verdict.
         body: Tables and other sections, above the findings.
@@ -106,6 +116,8 @@ class Screen:
         describe: Returns the subject and the message of a finding.
         groups_findings: Whether to show the advice only for the first workload with each code,
             unless -v is given.
+        has_brief_warnings: Whether each warning takes one line if another finding fails the
+            command, unless -v is given.
         footer: Lines above the summary line.
         scope: What was checked, such as ``3 pods``. It starts the summary line.
         has_summary: Whether to print the summary line. The answer to a question has none.
@@ -118,8 +130,9 @@ class Screen:
     body: str = ""
     findings: Sequence[Finding] | None = None
     always_shown: Collection[str] = ()
-    describe: Callable[[Finding], tuple[str, str]] = describe
+    describe: Describe = describe
     groups_findings: bool = False
+    has_brief_warnings: bool = False
     footer: str = ""
     scope: str = ""
     has_summary: bool = True
@@ -227,9 +240,16 @@ def report_text(
     """Format the verdict, the command's own sections, the findings and the summary."""
     findings = report.findings if screen.findings is None else screen.findings
     visible = _visible(findings, output, screen.always_shown)
-    headline = screen.headline or _headline(report, output.fail_on)
+    headline = screen.headline or _headline(report, output.fail_on, screen.describe)
     if screen.assumed:
         headline += f" Assumed: {screen.assumed}."
+    status = report.status(output.fail_on)
+    in_full, brief = visible, []
+    if screen.has_brief_warnings and status is Status.FAIL and not output.verbose:
+        failing = {Severity.ERROR, *output.fail_on}
+        in_full = [finding for finding in visible if finding.matches(failing)]
+        brief = [finding for finding in visible if not finding.matches(failing)]
+    skipped = (skipped_text if output.verbose else brief_skipped_text)(report.skipped, hints)
     unchecked = "".join(
         paragraph(f"Not checked: {sentence(note_text(item, hints))}", hanging=2)
         for item in report.unchecked
@@ -241,11 +261,12 @@ def report_text(
         suppressed=len(report.suppressed),
     )
     return sections(
-        status_line(report.status(output.fail_on), headline) + screen.header,
+        status_line(status, headline) + screen.header,
         screen.body,
-        _findings_text(visible, screen, verbose=output.verbose),
-        unchecked
-        + skipped_text(report.skipped, hints)
+        _findings_text(in_full, screen, verbose=output.verbose),
+        _brief_text(brief, screen)
+        + unchecked
+        + skipped
         + screen.footer
         + (summary if screen.has_summary else ""),
     )
@@ -259,16 +280,26 @@ def _visible(
     return [finding for finding in findings if output.verbose or finding.matches(selectors)]
 
 
-def _headline(report: Report, fail_on: Collection[str]) -> str:
-    failures = _by_severity(report.failures(fail_on))
+def problem_headline(
+    problems: Iterable[Finding], describe: Describe = describe, fail_on: Collection[str] = ()
+) -> str:
+    """Name the subject and the cause of the most severe problem, and count the others.
+
+    Problems that fail the command come first. See `Report.failures` for `fail_on`.
+    """
+    failing = {Severity.ERROR, *fail_on}
+    first, *others = sorted(_by_severity(problems), key=lambda item: not item.matches(failing))
+    subject, _ = describe(first)
+    text = first.summary if subject == "node" else f"{subject}: {first.summary}"
+    return f"{text}; {counted(len(others), 'more problem')}." if others else f"{text}."
+
+
+def _headline(report: Report, fail_on: Collection[str], describe: Describe) -> str:
+    failures = report.failures(fail_on)
     if any(finding.prevents_startup for finding in failures):
         return "kubelet does not start with this configuration."
     if failures:
-        codes = list(dict.fromkeys(finding.code for finding in failures))
-        listed = ", ".join(codes[:_MAX_CODES_IN_VERDICT])
-        if len(codes) > _MAX_CODES_IN_VERDICT:
-            listed += ", ..."
-        return f"found {counted(len(failures), 'problem')} ({listed})."
+        return problem_headline(failures, describe)
     if report.status(fail_on) is Status.UNKNOWN:
         return "the check is incomplete."
     if warnings := sum(finding.severity is Severity.WARNING for finding in report.findings):
@@ -292,8 +323,27 @@ def _findings_text(findings: Sequence[Finding], screen: Screen, *, verbose: bool
         else:
             blocks += (_finding_text(finding, screen, verbose=verbose) for finding in shown)
         if omitted := len(group) - len(shown):
-            blocks.append(f"... and {omitted} more with {code} (show with -v)")
+            blocks.append(_omitted_line(omitted, code))
     return sections(*blocks)
+
+
+def _brief_text(findings: Iterable[Finding], screen: Screen) -> str:
+    """Format each finding as one line, and limit them per code."""
+    groups: dict[str, list[Finding]] = {}
+    for finding in findings:
+        groups.setdefault(finding.code, []).append(finding)
+    text = ""
+    for code, group in groups.items():
+        for finding in group[:_MAX_PER_CODE]:
+            subject, _ = screen.describe(finding)
+            text += brief_line(finding.severity, code, subject, finding.summary)
+        if omitted := len(group[_MAX_PER_CODE:]):
+            text += _omitted_line(omitted, code)
+    return text
+
+
+def _omitted_line(count: int, code: str) -> str:
+    return f"... and {count} more with {code} (show with -v)\n"
 
 
 def _group_text(findings: Sequence[Finding], screen: Screen) -> str:

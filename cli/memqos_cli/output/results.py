@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import os
 import shlex
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from memqos.adapters.errors import describe_error
@@ -36,7 +36,7 @@ HINTS: Final = {
     MissingInput.CGROUP_VERSION: "Needs the node's /proc/mounts.",
     MissingInput.CHECKPOINT: "Pass the node's memory_manager_state file.",
     MissingInput.COMPLETE_KUBELET_CONFIG: "Pass kubelet's configuration file with "
-    "--kubelet-config, or add the missing flags, such as --memory-manager-policy.",
+    "--kubelet-config. Or add the missing flags, such as --memory-manager-policy.",
     MissingInput.DROP_INS: "Run memqos on the node, or pass the node's configz with "
     "--kubelet-config.",
     MissingInput.EXISTING_CHECKPOINT: "Use --first-start to validate without a checkpoint.",
@@ -97,13 +97,23 @@ HINTS: Final = {
     MissingInput.RUNTIME_CGROUP: "Pass --runtime-cgroup.",
     MissingInput.SIMULATED_KILLS: "Pass --follow-kills to see the next victim.",
     MissingInput.TRIGGER_VALUES: "Show the values with --metrics -o json.",
-    MissingInput.RESERVATIONS: "State the amount in the configuration, or pass the output of "
-    "'kubectl get --raw /api/v1/nodes/NODE/proxy/configz' with --kubelet-config.",
+    MissingInput.RESERVATIONS: "State the amount in the configuration, or pass the node's "
+    "configz with --kubelet-config. Get it with 'kubectl get --raw "
+    "/api/v1/nodes/NODE/proxy/configz'.",
     MissingInput.RESERVED_CPUS: "Needs reservedSystemCPUs in the kubelet configuration.",
     MissingInput.USAGE: "Needs both the node (--root) and its running pods (-f).",
     MissingInput.VALID_KUBELET_CONFIG: "Correct the kubelet configuration, and run again.",
     MissingInput.VALID_WORKLOADS: "The manifests have no valid workload.",
 }
+# The inputs that an option supplies and that unlock the most, best first.
+_MOST_USEFUL: Final = (
+    MissingInput.KUBELET_CONFIG,
+    MissingInput.KERNEL_LOG,
+    MissingInput.PODS,
+    MissingInput.NODE_CAPACITY,
+    MissingInput.KUBELET_VERSION,
+)
+_MAX_SKIPPED_LINES: Final = 2
 _LABELS: Final = {
     AdviceType.FIX: "Fix:",
     AdviceType.WORKAROUND: "Workaround:",
@@ -162,6 +172,21 @@ def skipped_text(
         _paragraph(f"Skipped: {', '.join(names)}. {hints[needs]}", 0) + "\n"
         for needs, names in checks.items()
     )
+
+
+def brief_skipped_text(
+    skipped: Sequence[SkippedCheck], hints: Mapping[MissingInput, str] = HINTS
+) -> str:
+    """Format skipped checks in two lines. If not all fit, name the most useful missing input."""
+    text = skipped_text(skipped, hints)
+    if text.count("\n") <= _MAX_SKIPPED_LINES:
+        return text
+    useful = (item for needs in _MOST_USEFUL for item in skipped if item.needs is needs)
+    first = next(useful, skipped[0])
+    others = {item.check for item in skipped} - {first.check}
+    names = f"{first.check} and {len(others)} more" if others else first.check
+    hint = hints[first.needs].partition(". ")[0].removesuffix(".")
+    return _paragraph(f"Skipped: {names} (see -v). {hint}.", 0) + "\n"
 
 
 def note_text(note: Note, hints: Mapping[MissingInput, str] = HINTS) -> str:

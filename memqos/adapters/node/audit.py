@@ -264,7 +264,8 @@ def _read_assignments(
         }
         for uid, in_pod in (loaded.content.entries or {}).items()
     }
-    return NUMAAssignments(frozenset(loaded.content.machine_state or ()), containers)
+    nodes = frozenset(loaded.content.machine_state or ())
+    return NUMAAssignments(nodes, containers, is_static=loaded.policy_name == "Static")
 
 
 def audit_node(

@@ -44,6 +44,7 @@ AUDIT_FILES = (
     "memory.oom.group",
     "memory.pressure",
     "memory.events",
+    "memory.events.local",
     "memory.stat",
     "cpuset.mems",
 )

@@ -46,6 +46,7 @@ from memqos.adapters.node.kubelet_flags import (
     read_recorded_root_dir,
 )
 from memqos.adapters.node.kubelet_sources import OVERRIDES_RECORD, find_node_config, find_overrides
+from memqos.adapters.node.kubelet_state import RUNNING_RECORD, is_kubelet_running
 from memqos.adapters.node.kubelet_version import VERSION_RECORD, read_kubelet_version
 from memqos.adapters.node.memory import (
     CHECKPOINT,
@@ -169,6 +170,8 @@ def take_snapshot(host: Host, *, cgroups: bool = True, iomem: bytes | None = Non
     recorder.find_text(SWAPS)
     if node_name := read_node_name(host):
         snapshot.files[NODE_NAME_RECORD] = f"{node_name}\n".encode()
+    if (is_running := is_kubelet_running(host)) is not None:
+        snapshot.files[RUNNING_RECORD] = f"{json.dumps(is_running)}\n".encode()
     if page_size := read_page_size(host):
         snapshot.files[SMAPS] = f"KernelPageSize: {page_size // 1024} kB\n".encode()
     if cgroups:

@@ -33,12 +33,17 @@ from memqos.memory_qos.audit.expected import (
     is_sandboxed,
 )
 from memqos.memory_qos.audit.gaps import skipped_for_gaps
-from memqos.memory_qos.audit.headroom import NodeMemory, check_headroom
+from memqos.memory_qos.audit.headroom import NodeMemory, check_headroom, explain_stalls
 from memqos.memory_qos.audit.node_checks import cgroup_v1, environment_findings
 from memqos.memory_qos.audit.pinning import NUMAAssignments, check_pinning
 from memqos.memory_qos.audit.protection_checks import protection_findings
 from memqos.memory_qos.audit.usage_checks import has_unexplained_stall, usage_findings
-from memqos.memory_qos.audit.value_checks import LEFTOVERS, reset_advice, value_findings
+from memqos.memory_qos.audit.value_checks import (
+    LEFTOVERS,
+    oom_group_findings,
+    reset_advice,
+    value_findings,
+)
 from memqos.memory_qos.audit.version_match import (
     count_mismatches,
     matches_better,
@@ -456,7 +461,7 @@ def _audit(
     else:
         memory, report = check_headroom(audited, names)
         report += check_pinning(audited, names, assignments)
-        findings += report.findings
+        findings = [*explain_stalls(findings, memory, audited, names), *report.findings]
         skipped += _skipped_checks(audited, has_config=has_config, has_pods=pods is not None)
         skipped += report.skipped
     skipped += skipped_for_gaps(_ROLLBACK_NEEDS if rollback else _AUDIT_NEEDS, tree)
@@ -541,6 +546,7 @@ def _run_checks(node: AuditedNode) -> Iterator[Finding]:
         if cgroup.kind == "pod" and cgroup.pod is not None:
             resizes = resize_findings(node.pods[cgroup.pod])
             findings += (evolve(item, path=cgroup.path) for item in resizes)
+    findings += oom_group_findings(node)
     findings += usage_findings(node)
     yield from environment_findings(node, findings)
     yield from findings

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from attrs import evolve, frozen
 
@@ -34,6 +34,8 @@ from memqos.qos import QOSClass
 PROTECTION = ("memory.min", "memory.low")
 #: Every size that kubelet or the runtime writes.
 SIZES = (*PROTECTION, "memory.high", "memory.max", "memory.swap.max")
+# Reclaim keeps the usage of a cgroup that runs into a limit somewhat below it.
+_AT_LIMIT_PERCENT = 90
 
 
 @frozen(kw_only=True)
@@ -68,6 +70,12 @@ class AuditedCgroup:
     def parent(self) -> str:
         """The path of the parent cgroup."""
         return parent_of(self.path)
+
+    @property
+    def is_at_limit(self) -> bool:
+        """Whether the usage is close to memory.high or memory.max, or above."""
+        limit = min(self.sizes["memory.high"], self.sizes["memory.max"])
+        return self.usage is not None and self.usage * 100 >= limit * _AT_LIMIT_PERCENT
 
     def is_stale(self, file: str) -> bool:
         """Return whether a file has a value, although the kernel's default is expected."""
@@ -133,6 +141,12 @@ class AuditedNode:
     pods: Mapping[str, Pod]
     has_config: bool
     is_resizing: bool
+
+    def lineage(self, path: str) -> Iterator[AuditedCgroup]:
+        """Yield a cgroup and then its ancestors, without the root."""
+        while path in self.by_path:
+            yield self.by_path[path]
+            path = parent_of(path)
 
     def runtime(self, cgroup: AuditedCgroup) -> str | None:
         """Return the name of a cgroup's container runtime, or None if it is unknown."""

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from memqos.cgroup.paths import is_below, parent_of
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
@@ -27,6 +27,8 @@ from memqos.serialize import pick
 # memory.available is close to the threshold within this share of the node's capacity.
 _CLOSE_PERCENT = 5
 _LISTED = 3
+# A part of the memory explains a difference from this share on.
+_EXPLAINS_PERCENT = 10
 
 
 @frozen(kw_only=True)
@@ -75,8 +77,69 @@ def check_headroom(node: AuditedNode, names: CgroupNames) -> tuple[NodeMemory, R
         daemons_bytes=None if daemons is None else sum(daemons.values()),
         reserved_bytes=reserved if is_known else None,
     )
-    findings = [*_check_eviction(memory, node, names), *_check_daemons(memory, daemons, node)]
+    findings = [
+        *_check_eviction(memory, node, names),
+        *_check_kernel(memory, node),
+        *_check_daemons(memory, daemons, node),
+    ]
     return memory, Report(findings=findings, skipped=_skipped_checks(memory))
+
+
+def explain_stalls(
+    findings: Iterable[Finding], memory: NodeMemory, node: AuditedNode, names: CgroupNames
+) -> Iterator[Finding]:
+    """Name the largest pods in each stall of a pod below its limits, if the node is short."""
+    largest = None
+    is_short = _is_short(memory, node)
+    for finding in findings:
+        if is_short and finding.rule == rules.PRESSURE and _is_below_limits(finding, node, names):
+            largest = largest or _largest_pods(node, names)
+            yield _shortage_stall(finding, largest, _free_memory(memory, node))
+        else:
+            yield finding
+
+
+def _is_short(memory: NodeMemory, node: AuditedNode) -> bool:
+    """Return whether the node, or the part of it that pods may use, is almost full."""
+    figures = (memory.available_bytes, meminfo_bytes(node.tree.meminfo, "MemAvailable"))
+    return any(size is not None and size < _margin(memory) for size in figures) or any(
+        item.role == KUBEPODS and item.is_at_limit for item in node.cgroups
+    )
+
+
+def _is_below_limits(stall: Finding, node: AuditedNode, names: CgroupNames) -> bool:
+    """Return whether a stall is in a pod, and no limit of that pod explains it."""
+    in_pod = [item for item in node.lineage(stall.path or "") if names.identities[item.path].uid]
+    return bool(in_pod) and all(item.usage is not None and not item.is_at_limit for item in in_pod)
+
+
+def _largest_pods(node: AuditedNode, names: CgroupNames) -> list[_PodUsage]:
+    def excess(pod: _PodUsage) -> int:
+        return pod.working_set - (pod.request if pod.is_listed else 0)
+
+    return sorted(_pod_usages(node, names), key=excess, reverse=True)[:_LISTED]
+
+
+def _shortage_stall(stall: Finding, largest: list[_PodUsage], advice: Advice) -> Finding:
+    listed = ", ".join(
+        f"{pod.name} ({format_bytes(pod.working_set)}"
+        + (f", requests {format_bytes(pod.request)})" if pod.is_listed else ")")
+        for pod in largest
+    )
+    return evolve(
+        stall,
+        message=f"{stall.message} It is below its limit, but the node is short of memory. The "
+        f"pods that hold the most: {listed}.",
+        summary="stalled, because the node is short of memory",
+        evidence={**stall.evidence, "pods": [pod.name for pod in largest]},
+        advice=advice,
+    )
+
+
+def _margin(memory: NodeMemory) -> int:
+    """Return the available bytes below which the node is close to its eviction threshold."""
+    spare = (memory.capacity_bytes or 0) * _CLOSE_PERCENT // 100
+    return (memory.eviction_threshold_bytes or 0) + spare
 
 
 def _skipped_checks(memory: NodeMemory) -> Iterator[SkippedCheck]:
@@ -98,9 +161,13 @@ def _available(node: AuditedNode) -> int | None:
     facts, working_set = node.plan.node, _node_working_set(node.tree)
     if facts.capacity_bytes is None or working_set is None:
         return None
-    if "HugepageAwareEviction" in node.plan.config.gates.on:
+    if _counts_hugepages(node):
         working_set += facts.hugepage_bytes or 0
     return max(0, facts.capacity_bytes - working_set)
+
+
+def _counts_hugepages(node: AuditedNode) -> bool:
+    return "HugepageAwareEviction" in node.plan.config.gates.on
 
 
 def _node_working_set(tree: CgroupTree) -> int | None:
@@ -126,9 +193,7 @@ def _check_eviction(
 ) -> Iterator[Finding]:
     available, capacity = memory.available_bytes, memory.capacity_bytes
     threshold = memory.eviction_threshold_bytes
-    if available is None or capacity is None:
-        return
-    if available >= (threshold or 0) + capacity * _CLOSE_PERCENT // 100:
+    if available is None or capacity is None or available >= _margin(memory):
         return
     message = f"memory.available is {format_bytes(available)} of {format_bytes(capacity)}"
     severity = Severity.WARNING
@@ -140,7 +205,19 @@ def _check_eviction(
         message += f", and kubelet evicts pods below {format_bytes(threshold)}."
         hard = eviction_threshold_bytes(node.plan.config.kubelet.memory_available, capacity)
         severity = Severity.ERROR if available < hard else severity
-    first = sorted(_candidates(node, names), key=_eviction_rank)[:_LISTED]
+    summary, advice = f"memory.available is only {format_bytes(available)}", None
+    if cache := _active_cache(memory, node):
+        message += (
+            f" {format_bytes(cache)} of the usage is active page cache, which kubelet counts as "
+            "used although the kernel can reclaim it."
+        )
+        summary = f"page cache lowers memory.available to {format_bytes(available)}"
+        advice = fix(
+            "Give the pods that hold the cache a memory limit below their current usage, but "
+            "above what they need without it. The kernel then reclaims the cache at that limit."
+        )
+    candidates = (pod for pod in _pod_usages(node, names) if pod.is_evictable)
+    first = sorted(candidates, key=_eviction_rank)[:_LISTED]
     if first and threshold != 0:
         listed = ", ".join(f"{pod.name} ({format_bytes(pod.working_set)})" for pod in first)
         message += f" First to be evicted: {listed}."
@@ -150,17 +227,58 @@ def _check_eviction(
         rule=rules.EVICTION_HEADROOM,
         severity=severity,
         message=message,
+        summary=summary,
         evidence={"actual": str(available), "pods": [pod.name for pod in first]},
-        advice=_free_memory(capacity - available, node),
+        advice=advice or _free_memory(memory, node),
     )
 
 
-def _free_memory(used: int, node: AuditedNode) -> Advice:
-    """Advise moving pods only if they hold most of the `used` bytes."""
+def _active_cache(memory: NodeMemory, node: AuditedNode) -> int | None:
+    """Return the active page cache in bytes, if the node would have enough memory without it."""
+    sizes = [meminfo_bytes(node.tree.meminfo, name) for name in ("Active(file)", "MemAvailable")]
+    return sizes[0] if all(size and size >= _margin(memory) for size in sizes) else None
+
+
+def _check_kernel(memory: NodeMemory, node: AuditedNode) -> Iterator[Finding]:
+    """Report that the kernel is running out of memory, although kubelet sees enough."""
+    available, real = memory.available_bytes, meminfo_bytes(node.tree.meminfo, "MemAvailable")
+    if available is None or real is None or not real < _margin(memory) <= available:
+        return
+    # MemAvailable excludes the free memory below the watermarks (si_mem_available).
+    watermarks = (meminfo_bytes(node.tree.meminfo, "MemFree") or 0) - real
+    hugepages = 0 if _counts_hugepages(node) else node.plan.node.hugepage_bytes or 0
+    significant = (available - real) * _EXPLAINS_PERCENT / 100
+    message = (
+        f"MemAvailable is {format_bytes(real)}, but kubelet's memory.available is "
+        f"{format_bytes(available)}, so the kernel can kill before kubelet evicts."
+    )
+    remedies = []
+    if hugepages >= significant:
+        message += f" kubelet counts {format_bytes(hugepages)} of hugepages as available."
+        remedies.append(
+            "Shrink the hugepage pool, or use kubelet 1.37 or later with HugepageAwareEviction."
+        )
+    if watermarks >= significant:
+        message += f" The kernel's watermarks hold back at least {format_bytes(watermarks)}."
+        remedies.append("Check vm.min_free_kbytes and vm.watermark_scale_factor.")
+    remedy = " ".join(remedies) or "Look for kernel memory, such as slab, in /proc/meminfo."
+    yield Finding(
+        rule=rules.EVICTION_HEADROOM,
+        message=message,
+        summary=f"the kernel has only {format_bytes(real)} available",
+        evidence={"actual": str(available), "mem_available_bytes": real},
+        advice=fix(remedy),
+    )
+
+
+def _free_memory(memory: NodeMemory, node: AuditedNode) -> Advice:
+    """Advise moving pods only if they hold most of the memory in use."""
     kubepods = {item.path for item in node.cgroups if item.role == KUBEPODS}
     sizes = [_working_set(item) for item in node.tree.cgroups if item.path in kubepods]
-    if not sizes or None in sizes:
+    capacity, available = memory.capacity_bytes, memory.available_bytes
+    if not sizes or None in sizes or capacity is None or available is None:
         return fix("Find out whether pods or the node's daemons use the memory.")
+    used = capacity - available
     pods = sum(filter(None, sizes))
     if pods > used / 2:
         return fix(
@@ -176,21 +294,22 @@ def _free_memory(used: int, node: AuditedNode) -> Advice:
     return fix(explanation)
 
 
-class _Candidate(NamedTuple):
+class _PodUsage(NamedTuple):
     name: str
     working_set: int
     request: int
     priority: int
     is_listed: bool
+    is_evictable: bool
 
 
-def _eviction_rank(pod: _Candidate) -> tuple[bool, int, int]:
+def _eviction_rank(pod: _PodUsage) -> tuple[bool, int, int]:
     """Sort as ``rankMemoryPressure`` in kubelet's eviction manager does."""
     return pod.working_set <= pod.request, pod.priority, pod.request - pod.working_set
 
 
-def _candidates(node: AuditedNode, names: CgroupNames) -> Iterator[_Candidate]:
-    """Yield the pods that kubelet can evict. It never evicts static or critical pods."""
+def _pod_usages(node: AuditedNode, names: CgroupNames) -> Iterator[_PodUsage]:
+    """Yield the usage of each pod. kubelet never evicts static or critical pods."""
     pods = {pod.uid: pod for pod in node.pods.values()}
     for cgroup in node.tree.cgroups:
         identity = names.identities[cgroup.path]
@@ -200,13 +319,14 @@ def _candidates(node: AuditedNode, names: CgroupNames) -> Iterator[_Candidate]:
         working_set = _working_set(cgroup)
         working_set = (audited.usage or 0) if working_set is None else working_set
         name = names.pods.get(identity.uid, f"pod{identity.uid}")
-        if pod is not None and not pod.critical:
-            request = pod_request(pod, pod_level=node.plan.config.pod_level_resources)
-            yield _Candidate(name, working_set, to_bytes(request), pod.priority, is_listed=True)
-        elif pod is None and "-" in identity.uid:  # The UID of a static pod is a plain hash.
+        if pod is not None:
+            request = to_bytes(pod_request(pod, pod_level=node.plan.config.pod_level_resources))
+            priority, is_evictable = pod.priority, not pod.critical
+        else:
             files = ("memory.max",) if identity.qos is QOSClass.GUARANTEED else PROTECTION
             request = max(audited.sizes[file] for file in files)
-            yield _Candidate(name, working_set, request, 0, is_listed=False)
+            priority, is_evictable = 0, "-" in identity.uid  # A static pod's UID is a plain hash.
+        yield _PodUsage(name, working_set, request, priority, pod is not None, is_evictable)
 
 
 def _daemons(node: AuditedNode) -> dict[str, int] | None:
@@ -247,21 +367,26 @@ def _check_daemons(
     if daemons is None or used is None or reserved is None or used <= reserved:
         return
     listed = _list_largest(daemons, node.tree)
-    side_effects = ["Allocatable memory shrinks, so kubelet may evict or reject running pods."]
-    if node.plan.config.kubelet.memory_manager_policy == "Static":
-        side_effects.append(
-            "With the Static policy, kubelet does not start unless reservedMemory and the "
-            "checkpoint change too. 'memqos reserve-memory' shows the steps."
-        )
     total = f"only {format_bytes(reserved)}" if reserved else "no memory"
     yield Finding(
         rule=rules.RESERVATION_EXCEEDED,
         message=f"The daemons outside kubepods have a working set of {format_bytes(used)}, but "
         f"kubeReserved and systemReserved reserve {total}. Largest: {listed}.",
+        summary="the daemons use more than is reserved",
         evidence={"expected": str(reserved), "actual": str(used)},
         advice=fix(
             "Check the largest daemons for a leak. Only if their usage is normal, raise "
             "kubeReserved or systemReserved.",
-            side_effects=side_effects,
+            side_effects=reservation_effects(node),
         ),
     )
+
+
+def reservation_effects(node: AuditedNode) -> Iterator[str]:
+    """Yield the side effects of a higher reservation."""
+    yield "Allocatable memory shrinks, so kubelet may evict or reject running pods."
+    if node.plan.config.kubelet.memory_manager_policy == "Static":
+        yield (
+            "With the Static policy, kubelet does not start unless reservedMemory and the "
+            "checkpoint change too. 'memqos reserve-memory' shows the steps."
+        )

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 
 from attrs import frozen
 
-from memqos.findings import Finding, Report
+from memqos.cgroup.values import MAX
+from memqos.findings import Finding, Report, Severity
 from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
 from memqos.memory_qos import rules
 from memqos.memory_qos.audit.expected import AuditedNode
 from memqos.memory_qos.hierarchy import CgroupNames
-from memqos.results import MissingInput, SkippedCheck
+from memqos.qos import QOSClass
+from memqos.results import MissingInput, SkippedCheck, fix
 
 
 @frozen
@@ -21,16 +23,19 @@ class NUMAAssignments:
     Attributes:
         nodes: All NUMA nodes of the machine.
         containers: The nodes assigned to each container, by pod UID and container name.
+        is_static: Whether the checkpoint's own policy is Static, so that it should have every
+            Guaranteed pod.
     """
 
     nodes: frozenset[int]
     containers: Mapping[str, Mapping[str, frozenset[int]]]
+    is_static: bool = False
 
 
 def check_pinning(
     node: AuditedNode, names: CgroupNames, assignments: NUMAAssignments | None
 ) -> Report:
-    """Report each container whose cpuset.mems differs from its assignment.
+    """Report each container whose cpuset.mems differs from its assignment, or that has none.
 
     Source: ``PreCreateContainer`` in kubelet's cm package, which sets cpuset.mems only once.
     """
@@ -63,7 +68,45 @@ def check_pinning(
     if running - identified:
         needs = MissingInput.CURRENT_PODS if node.pods else MissingInput.PODS
         skipped.append(SkippedCheck(rules.NUMA_PINNING.code, needs))
+    if assignments.is_static:
+        findings += _unassigned(node, names, assignments)
     return Report(findings=findings, skipped=skipped)
+
+
+def _unassigned(
+    node: AuditedNode, names: CgroupNames, assignments: NUMAAssignments
+) -> Iterator[Finding]:
+    """Report the running Guaranteed pods that the checkpoint lacks."""
+    pods = {pod.uid: pod for pod in node.pods.values()}
+    for path, identity in names.identities.items():
+        is_guaranteed = identity.role.startswith("pod:") and identity.qos is QOSClass.GUARANTEED
+        if not is_guaranteed or identity.uid in assignments.containers:
+            continue
+        pod = pods.get(identity.uid)
+        if pod is not None and (pod.requests is not None or pod.limits is not None):
+            continue  # The Static policy skips a pod with pod-level resources.
+        # Of the containers of a Guaranteed pod, only the sandbox has no limit.
+        children = node.children.get(path, ())
+        if not any(item.sizes["memory.max"] < MAX and item.usage != 0 for item in children):
+            continue
+        message = (
+            "The pod is Guaranteed, but the checkpoint has no assignment for it. kubelet does not "
+            "pin it to a NUMA node, and counts its memory as free."
+        )
+        if pod is None:
+            message += " This is expected only if the pod has pod-level resources."
+        yield Finding(
+            rule=rules.NUMA_PINNING,
+            severity=Severity.WARNING,
+            path=path,
+            message=message,
+            summary="Guaranteed, but without a NUMA assignment",
+            advice=fix(
+                "Recreate the pod. A restart of its containers is not enough, because kubelet "
+                "assigns memory when it admits a pod.",
+                side_effects=["kubelet rejects the new pod if its memory no longer fits."],
+            ),
+        )
 
 
 def _mismatch(path: str, actual: str, assigned: set[frozenset[int]]) -> Finding:
@@ -74,5 +117,6 @@ def _mismatch(path: str, actual: str, assigned: set[frozenset[int]]) -> Finding:
         message=f"cpuset.mems is {actual or 'empty'}, but the checkpoint assigns the container to "
         f"NUMA node {expected}. kubelet may give the memory that it really uses to another pod, "
         "which can cause an OOM kill while other NUMA nodes have free memory.",
+        summary=f"not pinned to its NUMA node {expected}",
         evidence={"file": "cpuset.mems", "expected": expected, "actual": actual},
     )

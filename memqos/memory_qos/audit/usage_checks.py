@@ -22,11 +22,12 @@ from memqos.memory_qos.audit.event_checks import (
     stop_throttling,
 )
 from memqos.memory_qos.audit.events import CounterSample, event_delta
-from memqos.memory_qos.audit.expected import AuditedNode
+from memqos.memory_qos.audit.expected import AuditedCgroup, AuditedNode
+from memqos.memory_qos.audit.headroom import reservation_effects
 from memqos.memory_qos.hierarchy import identify
-from memqos.memory_qos.model import KUBEPODS
+from memqos.memory_qos.model import KUBE_RESERVED, KUBEPODS, SYSTEM_RESERVED
 from memqos.quantity import format_bytes
-from memqos.results import no_action
+from memqos.results import fix, no_action
 
 
 def usage_findings(node: AuditedNode) -> Iterator[Finding]:
@@ -40,8 +41,12 @@ def usage_findings(node: AuditedNode) -> Iterator[Finding]:
         while path and path not in causes:
             path = parent_of(path)
         cause = causes.get(path)
-        yield evolve(stall, cause=cause.cause, advice=cause.advice) if cause else stall
-    yield from _check_kills(node.tree)
+        if cause:
+            yield evolve(stall, cause=cause.cause, advice=cause.advice)
+        else:
+            yield _with_enforced_limit(evolve(stall, summary="stalled, waiting for memory"), node)
+    for kill in _check_kills(node.tree):
+        yield _with_enforced_limit(kill, node)
 
 
 def has_unexplained_stall(node: AuditedNode) -> bool:
@@ -84,6 +89,7 @@ def _check_throttling(cgroup: CgroupFiles, node: AuditedNode) -> Iterator[Findin
         pod=audited.pod,
         container=audited.container,
         message=message,
+        summary="throttled at memory.high",
         evidence={"actual": str(level)},
         advice=stop_throttling(cgroup.path, in_kubepods=audited.qos is not None),
         cause=(cgroup.path, "throttling"),
@@ -93,7 +99,12 @@ def _check_throttling(cgroup: CgroupFiles, node: AuditedNode) -> Iterator[Findin
         advice = no_action("The stalls are short.")
         finding = evolve(finding, severity=Severity.INFO, advice=advice)
     elif level > PRESSURE_LIVELOCK and not is_mostly_cache:
-        yield evolve(finding, rule=rules.LIVELOCK_SUSPECTED, severity=Severity.ERROR)
+        yield evolve(
+            finding,
+            rule=rules.LIVELOCK_SUSPECTED,
+            severity=Severity.ERROR,
+            summary="stalled at memory.high",
+        )
     yield finding
 
 
@@ -124,15 +135,65 @@ def _check_kills(tree: CgroupTree) -> Iterator[Finding]:
             kills[parent] -= count
     for path, count in (+kills).items():
         role = identities[path].role
-        place = " in pods that no longer exist" if role == KUBEPODS else ""
-        if role.startswith("pod:"):
-            place = " in earlier containers of this pod"
+        if role == KUBEPODS:  # These pods are gone, so there is nothing left to fix.
+            continue
+        place = " in earlier containers of this pod" if role.startswith("pod:") else ""
         yield Finding(
             rule=rules.OOM_KILL,
             severity=Severity.WARNING,
             path=path,
             message=f"The OOM killer killed {counted(count, 'process')}{place}. The counter is "
             "cumulative, so the time is unknown.",
+            summary="OOM-killed at an unknown time",
             evidence={"actual": str(count), "count": count},
             advice=read_kernel_log(),
         )
+
+
+def _with_enforced_limit(finding: Finding, node: AuditedNode) -> Finding:
+    """Name the cause of a daemon's kill or stall, if it is a limit from enforceNodeAllocatable."""
+    is_kill = finding.rule == rules.OOM_KILL
+    lineage = node.lineage(finding.path or "")
+    limited = next(
+        (item for item in lineage if (_own_ooms(item, node) if is_kill else item.is_at_limit)),
+        None,
+    )
+    if limited is None or limited.role not in (SYSTEM_RESERVED, KUBE_RESERVED):
+        return finding
+    config, limit = node.plan.config, limited.sizes["memory.max"]
+    setting, reserved = (
+        ("systemReserved", config.system_reserved_bytes)
+        if limited.role == SYSTEM_RESERVED
+        else ("kubeReserved", config.kube_reserved_bytes)
+    )
+    if not 0 <= reserved - limit < node.plan.node.page_size:  # kubelet did not set this limit.
+        return finding
+    effect = "OOM-killed" if is_kill else "stalled"
+    return evolve(
+        finding,
+        message=f"{finding.message} {limited.path} reached its {format_bytes(limit)} limit, which "
+        f"kubelet sets because enforceNodeAllocatable includes {limited.role}.",
+        summary=f"{effect} at the {setting} limit",
+        evidence={**finding.evidence, "ancestor": limited.path},
+        advice=fix(
+            f"Check the daemons for a leak. If their usage is normal, raise {setting}.memory. Or "
+            f"remove {limited.role} from enforceNodeAllocatable; the limit then stays until the "
+            "node reboots.",
+            side_effects=reservation_effects(node),
+        ),
+        cause=(limited.path, "limit"),
+    )
+
+
+def _own_ooms(cgroup: AuditedCgroup, node: AuditedNode) -> int:
+    """Return how often the cgroup's own memory.max invoked the OOM killer."""
+
+    def count(item: AuditedCgroup, file: str) -> int:
+        files = CgroupFiles(item.path, 0, item.actual or {})
+        return (files.value(file, parse_flat) or {}).get("oom", 0)
+
+    if "memory.events.local" in (cgroup.actual or {}):
+        return count(cgroup, "memory.events.local")
+    children = () if node.tree.local_events else node.children.get(cgroup.path, ())
+    inherited = sum(count(child, "memory.events") for child in children)
+    return max(0, count(cgroup, "memory.events") - inherited)

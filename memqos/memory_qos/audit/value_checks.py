@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from attrs import evolve
 
+from memqos._util import counted
 from memqos.cgroup.tree import CgroupFiles
 from memqos.cgroup.values import parse_size
 from memqos.findings import Finding, Rule, Severity
@@ -13,11 +14,12 @@ from memqos.memory_qos import rules
 from memqos.memory_qos.advice import reset_file
 from memqos.memory_qos.audit.expected import PROTECTION, SIZES, AuditedCgroup, AuditedNode
 from memqos.memory_qos.model import BESTEFFORT, KERNEL_DEFAULTS, KUBE_RESERVED, SYSTEM_RESERVED
+from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.usage import cgroup_usage
 from memqos.memory_qos.plan.values import page_floor
 from memqos.memory_qos.updates import When, describe_event, update_event
 from memqos.quantity import format_bytes
-from memqos.results import Advice, Command, Step, fix
+from memqos.results import Advice, Command, Step, fix, workaround
 
 
 #: The `Finding.cause` of all values that the configuration does not set. They are one problem.
@@ -50,8 +52,41 @@ def value_findings(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding
         elif actual != rounded:
             yield _wrong_value(cgroup, file, expected, actual, node)
     expected_group, actual_group = cgroup.desired.get(_OOM_GROUP), cgroup.actual.get(_OOM_GROUP)
-    if expected_group and actual_group and actual_group != expected_group:
+    is_wrong = actual_group != expected_group and not _is_reset_by_systemd(cgroup, node)
+    if expected_group and actual_group and is_wrong:
         yield _wrong_value(cgroup, _OOM_GROUP, expected_group, actual_group, node)
+
+
+def oom_group_findings(node: AuditedNode) -> Iterator[Finding]:
+    """Report the containers whose memory.oom.group systemd has probably reset, as one problem.
+
+    Source: observed with kubelet 1.34.3, and the systemd and runc of Debian 12.
+    """
+    if paths := [cgroup.path for cgroup in node.cgroups if _is_reset_by_systemd(cgroup, node)]:
+        yield Finding(
+            rule=rules.VALUE_MISSING,
+            severity=Severity.WARNING,
+            message=f"memory.oom.group is 0 in {counted(len(paths), 'container')}, but the inputs "
+            "imply 1. The probable cause is 'systemctl daemon-reload', which resets it with some "
+            "versions of runc. An OOM kill now ends only one process of the container.",
+            summary="systemd probably reset memory.oom.group",
+            evidence={"file": _OOM_GROUP, "expected": "1", "actual": "0", "paths": paths},
+            advice=workaround(
+                "Either the input or the node is wrong. Unless kubelet runs with "
+                "singleProcessOOMKill, recreate the pods that cannot survive the loss of one "
+                "process.",
+                side_effects=["The next reload resets the value again."],
+            ),
+        )
+
+
+def _is_reset_by_systemd(cgroup: AuditedCgroup, node: AuditedNode) -> bool:
+    values = [(files or {}).get(_OOM_GROUP) for files in (cgroup.desired, cgroup.actual)]
+    return (
+        values == ["1", "0"]
+        and node.plan.driver is Driver.SYSTEMD
+        and node.runtime(cgroup) != "docker"  # cri-dockerd never sets it.
+    )
 
 
 def _missing_cgroup(cgroup: AuditedCgroup) -> Finding:
@@ -112,6 +147,7 @@ def _wrong_value(
         path=cgroup.path,
         evidence={"file": file, "expected": expected, "actual": actual},
         message=f"{file} is {actual_text}, but {source} {expected_text}.",
+        summary=f"{file} is not the expected {expected_text}",
         advice=_check_inputs(remedy),
     )
 
@@ -186,6 +222,7 @@ def _stale_value(cgroup: AuditedCgroup, file: str, actual: str, node: AuditedNod
         path=cgroup.path,
         severity=severity,
         message=f"{file} ({size}) {effect}, but the configuration does not set it.",
+        summary=f"{file} is set, but not configured",
         evidence={**evidence, "cleared_by": event},
         cause=LEFTOVERS,
     )

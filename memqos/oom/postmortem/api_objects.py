@@ -105,7 +105,7 @@ def _parse_pod(pod: Mapping[str, Any]) -> Iterator[OOMEvent]:
         qos=_QOS_CLASSES.get(_text(status, "qosClass")),
     )
     if eviction := parse_eviction_message(_text(status, "message")):
-        yield evolve(event, killer=Killer.KUBELET, eviction=eviction)
+        yield evolve(event, killer=Killer.KUBELET, eviction=eviction, when=_eviction_time(status))
     # kubelet itself sends SIGKILL to a pod that it stops, when the grace period ends.
     is_stopping = bool(eviction or metadata.get("deletionTimestamp") or status.get("reason"))
     for status_key, spec_key in _STATUS_LISTS.items():
@@ -123,6 +123,14 @@ def _parse_pod(pod: Mapping[str, Any]) -> Iterator[OOMEvent]:
             for kill in _parse_states(named, container, limits):
                 if not (is_stopping and kill.killer is Killer.UNKNOWN):
                     yield kill
+
+
+def _eviction_time(status: Mapping[str, Any]) -> str:
+    """Return when kubelet evicted a pod, or "" if the status does not say."""
+    for condition in _mappings(status, "conditions"):
+        if _text(condition, "reason") == "TerminationByKubelet":
+            return _text(condition, "lastTransitionTime")
+    return ""
 
 
 def _memory_limit(*holders: Mapping[str, Any] | None) -> int | None:
@@ -148,6 +156,7 @@ def _parse_states(
         start, end = parse_timestamp(_text(state, "startedAt")), parse_timestamp(when)
         termination = evolve(
             limits,
+            container_id=_text(state, "containerID").rpartition("/")[2] or None,
             restarts=restarts if isinstance(restarts, int) else None,
             # The start is the epoch if the container never ran.
             lifetime_seconds=int(end - start) if start and end and 0 < start <= end else None,

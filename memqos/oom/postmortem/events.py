@@ -99,6 +99,7 @@ class Termination:
     Attributes:
         has_limit: Whether the container or its pod has a memory limit.
         is_pod_limit: Whether only its pod has one, in ``spec.resources``.
+        container_id: The container's ID, without the runtime prefix.
         restarts: The container's restart count.
         lifetime_seconds: How long the container ran.
         is_during_start: Whether the runtime was killed while it created the container or sandbox.
@@ -107,6 +108,7 @@ class Termination:
 
     has_limit: bool | None = None
     is_pod_limit: bool = False
+    container_id: str | None = None
     restarts: int | None = None
     lifetime_seconds: int | None = None
     is_during_start: bool = False
@@ -149,6 +151,8 @@ class OOMEvent:
         when: The timestamp, in the log's own format.
         position: The sort key that restores the order of the log.
         line: The line of the log that reports the event, if known.
+        source: The pod list that reports the event, if the log does not.
+        status_time: When the event happened according to the pod's status, if the log has it too.
         cgroup: The victim's cgroup.
         pod: The victim's validated ``namespace/name``.
         container: The victim's validated container name.
@@ -187,6 +191,8 @@ class OOMEvent:
     when: str = ""
     position: int = 0
     line: int | None = field(default=None, eq=False)
+    source: str | None = None
+    status_time: str = ""
     cgroup: str = ""
     pod: str | None = None
     container: str | None = None

@@ -200,7 +200,10 @@ def _protected_page_cache(incident: Incident) -> Finding | None:
     size = incident.memory.size_of(MemoryKind.CACHE) - event.cgroup_stats.get("unevictable", 0)
     rule = rules.PROTECTED_PAGE_CACHE
     finding = _by_share(incident, rule, size, "Clean page cache", advice, detail)
-    return _as_possible(finding) if finding and not is_confirmed else finding
+    if finding is None:
+        return None
+    finding = evolve(finding, summary="memory.min kept its page cache from being reclaimed")
+    return finding if is_confirmed else _as_possible(finding)
 
 
 def _requests_less_than_limit(pod: Pod | None) -> bool:

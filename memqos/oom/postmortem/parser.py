@@ -70,6 +70,8 @@ class ParsedLog:
     failures: tuple[HandlerFailure, ...] = ()
     #: Whether kubelet reported that the node was low on memory.
     has_pressure: bool = False
+    #: The hosts that the log's lines name.
+    hosts: frozenset[str] = frozenset()
 
 
 def parse_log(text: str) -> ParsedLog:
@@ -154,7 +156,8 @@ def _parse_lines(lines: Sequence[LogLine]) -> ParsedLog:
         for event in events
     )
     failures = (failure for parser in userspace.values() for failure in parser.failures)
-    return ParsedLog(tuple(located), unparsed_lines, failures=tuple(failures))
+    hosts = frozenset(filter(None, kernel))
+    return ParsedLog(tuple(located), unparsed_lines, failures=tuple(failures), hosts=hosts)
 
 
 def _is_newest_first(lines: Sequence[LogLine]) -> bool:

@@ -29,7 +29,8 @@ from memqos.oom.postmortem.kernel_rules import (
     missing_statistics,
 )
 from memqos.oom.postmortem.log_lines import seconds_between
-from memqos.oom.postmortem.parser import parse_log
+from memqos.oom.postmortem.parser import ParsedLog, parse_log
+from memqos.oom.postmortem.pod_statuses import PodObjects, add_statuses, nodes_of_log
 from memqos.oom.postmortem.status_rules import describe_termination
 from memqos.oom.postmortem.userspace_rules import diagnose_talos_nodes, diagnose_userspace_kill
 from memqos.quantity import format_bytes
@@ -77,9 +78,11 @@ class KillGroup:
 
     Attributes:
         events: The events, oldest first.
+        findings: The causes, from the most complete event. The main cause is first.
     """
 
     events: tuple[KillExplanation, ...]
+    findings: tuple[Finding, ...] = ()
 
     @property
     def pods(self) -> tuple[str, ...]:
@@ -135,6 +138,7 @@ def explain_oom(
     source: str = "-",
     is_talos: bool = False,
     min_equals_max: Mapping[str, Advice | None] | None = None,
+    pod_objects: PodObjects | None = None,
 ) -> OOMAnalysis:
     """Find the OOM kills and evictions in a log, and diagnose their causes.
 
@@ -150,6 +154,8 @@ def explain_oom(
         is_talos: Whether the log is known to come from Talos, even if it does not show it.
         min_equals_max: The node's cgroups by path, if they were read. The value is the advice of
             ``min-equals-max`` if ``memory.min`` is at the cgroup's limit, and otherwise None.
+        pod_objects: The same pods as Pod objects, by the name of their file. The kills and
+            evictions in the statuses of the log's nodes are added, unless the log has them.
 
     Returns:
         Every event with its diagnosis, and the events grouped by workload and cause.
@@ -158,7 +164,21 @@ def explain_oom(
         InputError: The format is unsupported, or the input cannot show whether a kill occurred.
     """
     require_type(text, str, "text")
-    log = parse_log(text)
+    log, pods = parse_log(text), tuple(pods)
+    if pod_objects:
+        log = add_statuses(log, pods, pod_objects, nodes_of_log(log, pods))
+    return explain_log(log, pods, source=source, is_talos=is_talos, min_equals_max=min_equals_max)
+
+
+def explain_log(
+    log: ParsedLog,
+    pods: Iterable[Pod],
+    *,
+    source: str,
+    is_talos: bool,
+    min_equals_max: Mapping[str, Advice | None] | None,
+) -> OOMAnalysis:
+    """Diagnose the events of a log that is already parsed. See `explain_oom`."""
     pod_index = {
         key: pod for pod in pods for key in (pod.uid, f"{pod.namespace}/{pod.name}") if key
     }
@@ -173,7 +193,10 @@ def explain_oom(
     for explanation in explanations:
         by_key[_group_key(explanation)].append(explanation)
     by_count = sorted(by_key.values(), key=len, reverse=True)
-    groups = tuple(KillGroup(tuple(events)) for events in by_count)
+    groups = tuple(
+        evolve(group, findings=tuple(_group_findings(group, source)))
+        for group in (KillGroup(tuple(events)) for events in by_count)
+    )
     notes = list(filter(None, map(_page_size_note, incidents)))
     unparsed = Note(f"lines that mention a kill in an unsupported format: {log.unparsed_lines}")
     unchecked = [unparsed] if log.unparsed_lines else []
@@ -182,7 +205,7 @@ def explain_oom(
         unchecked.append(PRESSURE_WITHOUT_EVICTION)
     skipped = [check for incident in incidents for check in _skipped_checks(incident)]
     skipped += [check for report in reports for check in report.skipped]
-    causes = [finding for group in groups for finding in _group_findings(group, source)]
+    causes = [finding for group in groups for finding in group.findings]
     node_findings = tuple(diagnose_talos_nodes(log.events, log.failures, source))
     report = Report(
         findings=[*causes, *node_findings],
@@ -214,16 +237,30 @@ def _group_findings(group: KillGroup, source: str) -> Iterator[Finding]:
         yield evolve(
             finding,
             message=f"{example.message} {cause}",
+            summary=_summarize(finding, example),
             pod=f"Pod/{example.pod}" if has_name else None,
             container=example.container,
             path=example.event.cgroup or None,
-            location=Location(source, example.event.line),
+            location=Location(example.event.source or source, example.event.line),
             evidence={
                 **finding.evidence,
                 "workload": example.workload,
                 "count": len(group.events),
             },
         )
+
+
+def _summarize(finding: Finding, item: KillExplanation) -> str:
+    """Return the summary of a cause. That of the main cause also says what happened."""
+    event = item.event
+    if finding is not item.diagnoses[0]:
+        return finding.summary
+    if event.eviction:
+        resource = event.eviction.resource
+        return f"evicted, because the node was low on {resource}" if resource else "evicted"
+    what = "OOM kill" if event.outcome is KillOutcome.KILLED else "OOM event"
+    doubt = "; uncertain" if uncertainty_label(finding, event) else ""
+    return f"{what} ({finding.summary}{doubt})"
 
 
 def _build_incident(

@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shutil
 import socket
 import tarfile
 from collections.abc import Callable, Iterator
@@ -15,7 +16,9 @@ from memqos.adapters import doctor
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node import audit, kernel_log
 from memqos.cgroup.tree import CgroupTree
+from tests.support.cases import CASES
 from tests.support.examples import EXAMPLES
+from tests.support.oom_logs import cgroup_report, killed_pod, log_text
 from tests.support.permissions import unreadable
 from tests.support.program import CommandResult, memqos
 
@@ -88,7 +91,7 @@ def test_stalled_container_comes_first_and_the_default_policy_needs_no_forecast(
 
     assert (result.code, statuses(result)) == (1, ["OK", "NOT_APPLICABLE", "FAIL", "SKIPPED"])
     assert problems(result)[0] == ("livelock-suspected", "error")
-    assert ("oom-kill", "warning") in problems(result)
+    assert "oom-kill" not in dict(problems(result))  # only pods that are gone had kills
 
 
 def test_switch_to_static_without_a_drain_leaves_a_container_unpinned() -> None:
@@ -360,3 +363,153 @@ def test_kill_on_talos_gets_talosctl_commands_even_if_the_log_does_not_name_it(n
 
     commands = {item["code"]: item["advice"]["command"] for item in findings}
     assert commands["numa-exhausted"] == "talosctl read /proc/zoneinfo"
+
+
+def add_processes(node: Path, *names: str) -> None:
+    for pid, name in enumerate(("systemd", *names), start=1):
+        files = {"comm": name, "cmdline": name, "cgroup": "0::/", "status": "Uid: 0\nNSpid: 1"}
+        (node / f"proc/{pid}").mkdir(exist_ok=True)
+        for file, text in files.items():
+            (node / f"proc/{pid}/{file}").write_text(text)
+
+
+def snapshot_of(node: Path) -> Path:
+    memqos("snapshot", node.with_name("copy"), "--root", node)
+    return node.with_name("copy")
+
+
+@pytest.mark.parametrize(("names", "code"), [(["kubelet"], 0), (["containerd"], 1)])
+def test_snapshot_records_whether_kubelet_runs(node: Path, names: list[str], code: int) -> None:
+    add_processes(node, *names)
+
+    copy = snapshot_of(node)
+
+    for result in (run(node), run(copy)):
+        assert result.code == code
+        assert (("kubelet-not-running", "error") in problems(result)) == bool(code)
+        assert "other causes" not in result.json["areas"][0]["summary"]
+    assert not list(copy.rglob("cmdline"))
+    assert memqos("validate-checkpoint", "--root", node).code == 0
+
+
+def test_unknown_process_list_does_not_rule_out_other_causes() -> None:
+    assert "other causes" in run(PINNED).json["areas"][0]["summary"]
+
+
+def test_machine_without_the_root_directory_has_no_stopped_kubelet(node: Path) -> None:
+    add_processes(node)
+    shutil.rmtree(node / "var/lib/kubelet")
+
+    assert "kubelet-not-running" not in dict(problems(run(node)))
+
+
+@pytest.mark.parametrize("names", [["kubelet"], []])
+def test_running_kubelet_fails_only_at_its_next_start(node: Path, names: list[str]) -> None:
+    add_processes(node, *names)
+    (node / CHECKPOINT).write_text("{")
+
+    assert problems(run(node)) == [("checkpoint-invalid-json", "error")]
+    assert ("next start" in memqos("doctor", node).out.splitlines()[0]) == bool(names)
+
+
+def write_pods(node: Path, *pods: dict[str, Any]) -> Path:
+    path = node.with_name("pods.json")
+    path.write_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": pods}))
+    return path
+
+
+def kills(result: CommandResult) -> list[tuple[str, str]]:
+    findings = [item for item in result.json["findings"] if "workload" in item["evidence"]]
+    return [(item["pod"], item["severity"]) for item in findings if not item["duplicateOf"]]
+
+
+@pytest.mark.parametrize("has_log", [False, True])
+@pytest.mark.parametrize(("age", "severity"), [(3590, "error"), (3610, "warning")])
+def test_kill_in_a_status_of_this_node_counts_once_and_ages(
+    node: Path, age: int, severity: str, has_log: bool
+) -> None:
+    (node / "memqos/node-name").write_text("node\n")
+    (node / "memqos/captured-at").write_text(f"{1_767_225_600 + age}\n")
+    pods = write_pods(node, killed_pod(), killed_pod("far", uid="1" * 32, node="other"))
+    log = node.with_name("dmesg.txt")
+    log.write_text(log_text(cgroup_report()))  # without the uptime, its time is unknown
+
+    result = run(node, "-f", pods, *(["--kernel-log", str(log)] if has_log else []))
+
+    assert kills(result) == [("Pod/default/app", severity)]
+    assert result.json["areas"][-1]["summary"].startswith("1 OOM kill")
+
+
+def test_recent_eviction_is_an_error_even_if_the_log_is_unusable() -> None:
+    case = CASES / "doctor/doctor-misses-eviction"
+
+    result = run(case / "node.tar.gz", "-f", case / "pods.json", "--kernel-log", case / "missing")
+
+    assert (result.code, problems(result)) == (1, [("eviction", "error")])
+
+
+@pytest.mark.parametrize("needs", ["pods", "node-name"])
+def test_evictions_are_not_ruled_out_without_the_pods_of_the_node(node: Path, needs: str) -> None:
+    (node / "memqos/node-name").write_text("node\n")
+    pods = write_pods(node, killed_pod(node="other"))
+
+    result = run(node, *([] if needs == "pods" else ["-f", str(pods)]))
+
+    assert {"check": "evictions", "needs": needs} in result.json["skippedChecks"]
+    assert "evictions not checked" in result.json["areas"][-1]["summary"]
+
+
+def test_kills_with_the_same_pod_and_cause_are_one_problem(tmp_path: Path) -> None:
+    reports = [*cgroup_report(name="a"), *cgroup_report(name="b", pid=8)]
+    (tmp_path / "log").write_text(log_text(reports))
+
+    assert len(kills(run(PINNED, "--kernel-log", tmp_path / "log"))) == 1
+
+
+def test_logged_kill_at_an_enforced_limit_keeps_that_cause(tmp_path: Path) -> None:
+    root = CASES / "doctor/daemons-at-enforced-limit/node"
+    (tmp_path / "log").write_text(log_text(cgroup_report("/system.slice")))
+
+    result = run(root, "--kernel-log", tmp_path / "log")
+
+    (problem,) = [item for item in result.json["findings"] if not item["duplicateOf"]]
+    assert "enforceNodeAllocatable" in problem["advice"]["explanation"]
+
+
+def test_reload_of_systemd_is_one_warning_for_the_node() -> None:
+    case = CASES / "doctor/systemd-resets-oom-group"
+
+    result = run(case / "node.tar.gz", "-f", case / "pods.json", "--kubelet-version", "1.34")
+
+    (finding,) = [item for item in result.json["findings"] if item["code"] == "value-missing"]
+    assert (finding["severity"], len(finding["evidence"]["paths"])) == ("warning", 2)
+
+
+@pytest.mark.parametrize(
+    ("name", "words"),
+    [("after", ["shop/web", "memory.high", "2 more"]), ("rolled-back", ["memory.min", "1 more"])],
+)
+def test_screen_fits_24_lines_and_starts_with_the_cause(name: str, words: list[str]) -> None:
+    snapshot = EXAMPLES / f"worker-1/{name}.tar.gz"
+
+    brief, verbose = memqos("doctor", snapshot), memqos("doctor", snapshot, "-v").out
+
+    lines = (brief.out + brief.err).splitlines()
+    assert len(lines) <= 24
+    assert all(word in lines[0] for word in words)
+    assert "--print-unit" in verbose
+    assert "--print-unit" not in brief.out
+    assert all(item["check"] in verbose for item in run(snapshot).json["skippedChecks"])
+
+
+def test_stall_comes_before_a_mere_risk(node: Path) -> None:
+    stall = "avg10=40.00 avg60=0.00 avg300=0.00 total=9"
+    (node / KILLED_POD / "memory.pressure").write_text(f"some {stall}\nfull {stall}\n")
+    limit = (node / KILLED_POD / "memory.max").read_text()
+    for cgroup in (node / KILLED_POD).rglob("memory.min"):
+        cgroup.write_text(limit)
+    (node / "var/lib/kubelet/config.yaml").unlink()
+
+    codes = [code for code, severity in problems(run(node)) if severity == "warning"]
+
+    assert codes.index("pressure") == 0 < codes.index("min-equals-max")

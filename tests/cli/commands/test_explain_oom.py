@@ -14,6 +14,7 @@ from tests.support.oom_logs import (
     TALOS_PREFIX,
     UID,
     cgroup_report,
+    killed_pod,
     log_text,
     talos_kill_line,
 )
@@ -239,3 +240,53 @@ def test_filtered_kernel_log_asks_for_the_full_log(tmp_path: Path) -> None:
     assert result.code == 1
     assert "An unidentified cgroup reached its memory limit" in result.out
     assert "Collect the unfiltered kernel log" in result.out
+
+
+@pytest.mark.parametrize(
+    ("container_id", "files"),
+    [(ID, ["-"]), ("ab" * 32, ["-", "pods.json"])],
+    ids=["same", "other"],
+)
+def test_kill_in_a_status_is_added_unless_the_log_has_it(
+    container_id: str, files: list[str], tmp_path: Path
+) -> None:
+    elsewhere = killed_pod("far", uid="1" * 32, node="other")
+    pods = write_pods(tmp_path / "pods.json", killed_pod(container_id=container_id), elsewhere)
+
+    log = log_text(cgroup_report()).encode()
+
+    result = memqos("explain-oom", "-", "-f", pods, "-ojson", stdin=log)
+
+    assert [kill["pod"] for kill in result.json["kills"]] == ["default/app"] * len(files)
+    assert [Path(item["location"]["file"]).name for item in result.json["findings"]] == files
+
+
+@pytest.mark.parametrize(
+    ("prefix", "nodes", "kills"),
+    [
+        ("[    0.000000] ", ["a"], ["a"]),
+        ("[    0.000000] ", ["a", "b"], []),
+        ("Jan 01 00:00:00 b kernel: ", ["a", "b.internal"], ["b.internal"]),
+        ("Jan 01 00:00:00 b kernel: ", ["a"], []),
+    ],
+)
+def test_only_the_statuses_of_the_node_of_the_log_count(
+    prefix: str, nodes: list[str], kills: list[str], tmp_path: Path
+) -> None:
+    items = [killed_pod(node, uid=node[0] * 32, node=node) for node in nodes]
+    pods = write_pods(tmp_path / "pods.json", *items)
+
+    log = f"{prefix}Linux version 6.1\n".encode()
+
+    result = memqos("explain-oom", "-", "-f", pods, "-ojson", stdin=log)
+
+    assert [kill["node"] for kill in result.json["kills"]] == kills
+    assert ({"check": "evictions", "needs": "node-name"} in result.json["skippedChecks"]) != bool(
+        kills
+    )
+
+
+def test_pod_list_as_both_inputs_counts_each_kill_once(tmp_path: Path) -> None:
+    pods = write_pods(tmp_path / "pods.json", killed_pod())
+
+    assert len(memqos("explain-oom", pods, "-f", pods, "-ojson").json["kills"]) == 1

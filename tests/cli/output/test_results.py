@@ -5,7 +5,13 @@ import shlex
 import pytest
 
 from memqos.results import Advice, AdviceType, Command, Edit, MissingInput, SkippedCheck, Step
-from memqos_cli.output.results import HINTS, advice_text, command_line, skipped_text
+from memqos_cli.output.results import (
+    HINTS,
+    advice_text,
+    brief_skipped_text,
+    command_line,
+    skipped_text,
+)
 
 
 @pytest.mark.parametrize("name", ["db$(touch marker)", "a; b", "it's", "`id`", ""])
@@ -40,6 +46,22 @@ def test_advice_text_lists_steps_in_order_then_side_effects() -> None:
 def test_skipped_text_groups_checks_by_missing_input() -> None:
     skipped = [SkippedCheck(name, MissingInput.PODS) for name in ("limits", "requests")]
     assert skipped_text(skipped) == "Skipped: limits, requests. Pass the pods with -f.\n"
+
+
+# No check is skipped for a lack of pods in the manifests. That makes a report inconclusive.
+@pytest.mark.parametrize("needs", sorted({*MissingInput} - {MissingInput.MANIFESTS_WITH_PODS}))
+def test_skipped_checks_take_two_lines(needs: MissingInput) -> None:
+    skipped = [SkippedCheck(f"version-dependent-value{number}", needs) for number in range(9)]
+
+    assert len(brief_skipped_text(skipped).splitlines()) <= 2
+
+
+def test_brief_skipped_text_names_the_most_useful_input() -> None:
+    inputs = (MissingInput.CPUSETS, MissingInput.PRESSURE, MissingInput.PODS)
+
+    text = brief_skipped_text([SkippedCheck(needs, needs) for needs in inputs])
+
+    assert text == "Skipped: pods and 2 more (see -v). Pass the pods with -f.\n"
 
 
 def test_every_missing_input_has_a_hint() -> None:

@@ -113,3 +113,23 @@ def test_container_with_its_own_init_does_not_count_as_seeing_the_host() -> None
     init = Process(pid=1, name="init")
     assert not identify_kubelet([init]).is_complete
     assert identify_kubelet([init, Process(pid=2, name="kthreadd")]).is_complete
+
+
+@pytest.mark.parametrize(
+    ("status", "cgroup", "is_running"),
+    [
+        ("Name:\tkubelet\nUid:\t1000\t1000\t1000\t1000\n", "/user.slice", None),
+        ("Name:\tk3s-server\nNSpid:\t812\t7\n", "/system.slice/docker-0a.scope", None),
+        ("Name:\tkubelet\nNSpid:\t812\t7\n", "/kubepods/pod0a0a0a0a/x", False),
+        ("Name:\tbash\nUid:\t1000\t1000\t1000\t1000\n", "/user.slice", False),
+    ],
+    ids=["rootless", "nested", "imitated by a pod", "another program"],
+)
+def test_only_a_node_without_any_kubelet_counts_as_stopped(
+    status: str, cgroup: str, is_running: bool | None
+) -> None:
+    process = Process(pid=812, status=status, cgroup=f"0::{cgroup}\n")
+
+    assert identify_kubelet([INIT, process]).is_running is is_running
+    assert identify_kubelet([process]).is_running is None
+    assert identify_kubelet([INIT, KUBELET]).is_running is True

@@ -37,7 +37,8 @@ from memqos_cli.output.terminal import table
 
 
 LOG_HINTS = HINTS | {
-    MissingInput.PODS: "Pass the output of 'kubectl get pods -A -o json' with -f."
+    MissingInput.PODS: "Pass the output of 'kubectl get pods -A -o json' with -f.",
+    MissingInput.NODE_NAME: "Pass only the pods of the log's node with -f.",
 }
 _DETAILED_GROUPS = 5
 # From this many events in several groups, the default output is condensed to one screen.
@@ -139,7 +140,7 @@ def _storm_texts(groups: Sequence[KillGroup], log: str) -> Iterator[str]:
             names = ", ".join(item.workload for item in examples[:_LISTED_NAMES])
             if len(examples) > _LISTED_NAMES:
                 names += f" and {len(examples) - _LISTED_NAMES} more"
-            location = file_location(log, examples[0].event.line)
+            location = _location(examples[0], log)
             yield finding_line(severity, code, f"{names}: {text}", location=location)
         yield advice_text(advice if len(causes) == 1 else evolve(advice, steps=()), 2)
     node_ooms = [group.example for group in groups if group.example.cause is KillCause.NODE]
@@ -193,9 +194,13 @@ def _heading(group: KillGroup) -> str:
     return heading
 
 
+def _location(item: KillExplanation, log: str) -> str:
+    return file_location(item.event.source or log, item.event.line)
+
+
 def _finding(item: KillExplanation, subject: str, log: str) -> str:
     diagnosis = item.diagnoses[0]
-    location = file_location(log, item.event.line)
+    location = _location(item, log)
     return finding_block(
         diagnosis.severity, diagnosis.code, subject, item.message, location=location
     )

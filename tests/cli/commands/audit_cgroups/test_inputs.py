@@ -164,7 +164,7 @@ def test_audit_does_not_blame_a_gate_on_an_assumed_version(tmp_path: Path) -> No
     tree = write_tree(tmp_path / "tree", {"/kubepods": {"memory.current": "4096"}})
     config = {"featureGates": {"NodeMemoryReservationPolicy": True}}  # new in 1.38
 
-    result = audit(tree, config=config)
+    result = audit(tree, "-v", config=config)
 
     assert result.code == 3
     assert "Skipped: cgroup-values. Pass --kubelet-version." in result.out

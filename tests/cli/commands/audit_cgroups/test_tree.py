@@ -65,7 +65,7 @@ def test_ineffective_settings_name_the_limiting_ancestor(tmp_path: Path) -> None
     result = memqos("audit-cgroups", "-o", "tree", "--cgroup-root", tmp_path)
     lines = result.out.splitlines()
 
-    rows = {line.split()[0]: line.split()[2:] for line in lines[3:15]}
+    rows = {line.split()[0]: line.split()[2:] for line in lines if "pod5f0c" in line}
     assert rows["pod5f0c9a1e…0001"][:2] == ["256Mi", "0*"]
     assert rows["pod5f0c9a1e…0002"][3] == "0*"
     assert "* memory.min has no effect in 2 cgroups: limited by /kubepods.slice" in lines

@@ -96,7 +96,7 @@ def test_stall_without_capture_times_gets_no_verdict(tmp_path: Path) -> None:
     after = capture(tmp_path, 900, high=90000, stall_seconds=600)
     (after / "proc/uptime").unlink()
 
-    text = " ".join(memqos(*between(capture(tmp_path, 0), after)).out.split())
+    text = " ".join(memqos(*between(capture(tmp_path, 0), after), "-v").out.split())
 
     assert "600.00s in a window of unknown length" in text
     assert "warning[throttled]" in text
@@ -147,7 +147,7 @@ def test_diff_matches_a_recreated_pod(
         tmp_path, 1500, RECREATED, high=600, stall_seconds=30, node_stall_seconds=node_stall
     )
 
-    result = memqos(*between(before, after), "--diff", earlier)
+    result = memqos(*between(before, after), "--diff", earlier, "-v")
 
     text = " ".join(result.out.split())
     assert f"shop/web app: {change} earlier 1 0 0 0.5 0.0% 1Mi current 1 120 0 0 10.0% 1Mi" in text

@@ -419,7 +419,9 @@ def test_configuration_alone_is_not_compared_with_the_local_machine(
 ) -> None:
     write_files(tmp_path, {"sys/devices/system/cpu/online": "0-1\n", "proc/swaps": ACTIVE_SWAP})
     config = FRACTION.replace("1.5Gi", "1536Mi") + "reservedSystemCPUs: 0,64\n"
-    result = memqos(command, "--root", tmp_path, "--kubelet-config", "-", stdin=config.encode())
+    result = memqos(
+        command, "-v", "--root", tmp_path, "--kubelet-config", "-", stdin=config.encode()
+    )
     assert result.code == 0
     assert result.out.startswith("OK: the configuration checks pass.")
     assert "Skipped: swap-refused." in result.out

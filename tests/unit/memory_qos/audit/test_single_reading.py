@@ -129,11 +129,11 @@ def test_old_kernel_is_an_error_when_throttling_is_observed(stall: int, severity
 @pytest.mark.parametrize(
     ("is_local", "expected"),
     [
-        (False, {"/kubepods": 4, POD: 3, CONTAINER: 2}),
-        (True, {"/kubepods": 10, POD: 5, CONTAINER: 3}),
+        (False, {POD: 3, CONTAINER: 2}),
+        (True, {POD: 5, CONTAINER: 3}),
     ],
 )
-def test_each_cumulative_kill_is_counted_once(is_local: bool, expected: Any) -> None:
+def test_each_kill_in_an_existing_pod_is_counted_once(is_local: bool, expected: Any) -> None:
     counts = {"/kubepods": 9, "/kubepods/burstable": 1, POD: 5, CONTAINER: 2, f"{CONTAINER}/x": 1}
     cgroups = {path: {"memory.events": flat(oom_kill=count)} for path, count in counts.items()}
 
@@ -315,3 +315,150 @@ def test_cpuset_is_compared_with_the_assignment(
 
     assert len(found(result, "numa-pinning")) == errors
     assert skipped(result, "numa-pinning") == needs
+
+
+def meminfo(**mebibytes: int) -> dict[str, str]:
+    names = {"available": "MemAvailable", "free": "MemFree", "active": "Active(file)"}
+    return {
+        "meminfo": "".join(f"{names[key]}: {mib << 10} kB\n" for key, mib in mebibytes.items())
+    }
+
+
+def pod_object(name: str, uid: str, request: str, **spec: Any) -> dict[str, Any]:
+    container = {"name": "app", "resources": {"requests": {"memory": request}}}
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": name, "uid": uid},
+        "spec": {"containers": [container], **spec},
+    }
+
+
+# The margin is the default threshold of 100Mi, plus 5% of 10000Mi.
+@pytest.mark.parametrize(
+    ("available", "free", "hugepages", "version", "named"),
+    [
+        (600, 600, 4000, 36, None),
+        (599, 599, 4000, 36, {"hugepages"}),
+        (100, 2000, 0, 36, {"watermarks"}),
+        (100, 2000, 2000, 36, {"hugepages", "watermarks"}),
+        (100, 150, 10, 36, set()),
+        (100, 100, 2000, 37, set()),  # kubelet 1.37 subtracts the hugepages itself
+    ],
+)
+def test_kernel_with_less_memory_than_kubelet_sees_is_a_warning(
+    available: int, free: int, hugepages: int, version: int, named: set[str] | None
+) -> None:
+    result = audit(
+        {"/": root(5000)},
+        {},
+        tree=meminfo(available=available, free=free),
+        node={"hugepage_bytes": hugepages * MIB},
+        kubelet_version=version,
+    )
+
+    assert [
+        (item.severity, {word for word in ("hugepages", "watermarks") if word in item.message})
+        for item in found(result, "eviction-headroom")
+    ] == ([] if named is None else [("warning", named)])
+
+
+@pytest.mark.parametrize(
+    ("active", "available", "is_named"), [(8000, 8300, True), (200, 700, False), (900, 400, False)]
+)
+def test_active_cache_is_named_only_if_it_explains_the_shortage(
+    active: int, available: int, is_named: bool
+) -> None:
+    result = audit({"/": root(9500)}, {}, tree=meminfo(active=active, available=available))
+
+    (finding,) = found(result, "eviction-headroom")
+    assert ("page cache" in finding.message) is is_named
+
+
+STALL = {"memory.pressure": throttled(0, 0, 40, 40)["memory.pressure"]}
+OTHER_UID = UID.replace("0", "1")
+
+
+@pytest.mark.parametrize(
+    ("used", "limit", "has_pods", "largest"),
+    [
+        (9800, 4000, False, [f"pod{OTHER_UID}", f"pod{UID}"]),
+        (9800, 4000, True, ["default/a", "default/b"]),  # b is within its request
+        (9800, 3001, False, None),  # its own limit explains the stall
+        (9000, 4000, False, None),
+    ],
+)
+def test_stall_below_the_limit_names_the_largest_pods_of_a_full_node(
+    used: int, limit: int, has_pods: bool, largest: list[str] | None
+) -> None:
+    cgroups = {
+        "/": root(used),
+        POD: {**usage(3000), "memory.max": limit * MIB},
+        CONTAINER: usage(3000) | STALL,
+        f"/kubepods/pod{OTHER_UID}": usage(6000),
+    }
+    pods = [pod_object("a", UID, "100Mi"), pod_object("b", OTHER_UID, "6000Mi")]
+
+    (finding,) = found(audit(cgroups, pods=pods if has_pods else None), "pressure")
+
+    assert finding.evidence.get("pods") == largest
+
+
+@pytest.mark.parametrize("has_local", [False, True])
+@pytest.mark.parametrize(
+    ("enforced", "limit", "service_ooms", "ancestor"),
+    [
+        (["pods", "system-reserved"], 512, 0, "/system.slice"),
+        (["pods"], 512, 0, None),
+        (["pods", "system-reserved"], 400, 0, None),  # not kubelet's value
+        (["pods", "system-reserved"], 512, 3, None),  # the service has a limit of its own
+    ],
+)
+def test_kill_of_a_daemon_is_blamed_only_on_a_limit_that_kubelet_enforces(
+    enforced: list[str], limit: int, service_ooms: int, ancestor: str | None, has_local: bool
+) -> None:
+    config = {
+        "systemReserved": {"memory": "512Mi"},
+        "systemReservedCgroup": "/system.slice",
+        "enforceNodeAllocatable": enforced,
+    }
+    local = {"memory.events.local": flat(oom=3 - service_ooms)} if has_local else {}
+    cgroups: Cgroups = {
+        "/system.slice": {
+            "memory.max": limit * MIB,
+            "memory.events": flat(oom=3, oom_kill=3),
+            **local,
+        },
+        "/system.slice/a.service": {"memory.events": flat(oom=service_ooms, oom_kill=3)},
+    }
+
+    (finding,) = found(audit(cgroups, config), "oom-kill")
+
+    assert finding.evidence.get("ancestor") == ancestor
+
+
+POD_LEVEL = {"resources": {"requests": {"memory": "1Gi"}, "limits": {"memory": "1Gi"}}}
+
+
+@pytest.mark.parametrize(
+    ("is_static", "limit", "spec", "names_exception"),
+    [
+        (True, 64 * MIB, None, [True]),
+        (True, 64 * MIB, {}, [False]),
+        (True, 64 * MIB, POD_LEVEL, []),
+        (True, "max", None, []),  # only the sandbox runs
+        (False, 64 * MIB, None, []),
+    ],
+)
+def test_running_guaranteed_pod_needs_an_assignment_in_a_static_checkpoint(
+    is_static: bool, limit: object, spec: dict[str, Any] | None, names_exception: list[bool]
+) -> None:
+    result = audit(
+        {CONTAINER: {**usage(1), "memory.max": limit}},
+        pods=None if spec is None else [pod_object("db", UID, "64Mi", **spec)],
+        assignments=NUMAAssignments(frozenset({0}), {}, is_static=is_static),
+    )
+
+    findings = found(result, "numa-pinning")
+    assert ["pod-level" in item.message for item in findings] == names_exception
+    assert {(item.path, item.severity) for item in findings} <= {(POD, "warning")}

@@ -1,0 +1,81 @@
+"""Add the kills and evictions that only the statuses of a node's pods record to its log."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any
+
+from attrs import evolve
+
+from memqos.cgroup.paths import find_pod
+from memqos.manifests.pod import Pod
+from memqos.oom.postmortem.api_objects import parse_api_objects
+from memqos.oom.postmortem.events import CONTAINER_ID, Killer, OOMEvent
+from memqos.oom.postmortem.parser import ParsedLog
+from memqos.results import MissingInput, SkippedCheck
+
+
+#: Pod objects as the API server returns them, by the name of their file.
+PodObjects = Mapping[str, Sequence[Mapping[str, Any]]]
+
+
+def nodes_of_log(log: ParsedLog, pods: Sequence[Pod]) -> set[str]:
+    """Return the nodes that a log is from, by their ``spec.nodeName``.
+
+    The log identifies a node by its host name or by a victim. A log without host names is taken to
+    be from the pods' node, if they all have the same.
+    """
+    nodes = {pod.node for pod in pods if pod.node}
+    names = _names_by_uid(pods)
+    victims = {_pod_of(event, names) for event in log.events}
+    # A host name often lacks the domain that the node's name has.
+    identified = {node for node in nodes if {node, node.partition(".")[0]} & log.hosts}
+    identified.update(pod.node for pod in pods if pod.node and names[pod.uid] in victims)
+    return nodes if len(nodes) == 1 and not log.hosts else identified
+
+
+def add_statuses(
+    log: ParsedLog, pods: Sequence[Pod], objects: PodObjects, nodes: Collection[str]
+) -> ParsedLog:
+    """Add the events in the statuses of the pods on `nodes`. A logged event is not added again.
+
+    If there are no `nodes`, a status that has an event makes this a skipped check.
+    """
+    names = _names_by_uid(pods)
+    events, skipped = list(log.events), list(log.skipped)
+    logged = defaultdict(list)
+    for index, event in enumerate(events):
+        logged[_pod_of(event, names)].append(index)
+    for source, items in objects.items():
+        for status in parse_api_objects(items):
+            if status.node and status.node not in nodes:
+                if not nodes:
+                    skipped.append(SkippedCheck("evictions", MissingInput.NODE_NAME))
+                continue
+            same = [index for index in logged[status.pod] if _is_same(events[index], status)]
+            if same:
+                events[same[-1]] = evolve(events[same[-1]], status_time=status.when)
+            else:
+                logged[status.pod].append(len(events))  # Several files can list the pod.
+                events.append(evolve(status, source=source))
+    return evolve(log, events=tuple(events), skipped=tuple(skipped))
+
+
+def _names_by_uid(pods: Sequence[Pod]) -> Mapping[str | None, str]:
+    return {pod.uid: f"{pod.namespace}/{pod.name}" for pod in pods}
+
+
+def _pod_of(event: OOMEvent, names: Mapping[str | None, str]) -> str | None:
+    in_pod = find_pod(event.cgroup or event.limited_cgroup or "")
+    return names.get(in_pod.uid) if in_pod else event.pod
+
+
+def _is_same(logged: OOMEvent, status: OOMEvent) -> bool:
+    """Return whether two events of a pod can be the same. Their clocks are not comparable."""
+    if (logged.killer is Killer.KUBELET) != (status.killer is Killer.KUBELET):
+        return False
+    if logged.termination and status.termination:
+        return (logged.container, logged.when) == (status.container, status.when)
+    identifier = status.termination and status.termination.container_id
+    return not (identifier and CONTAINER_ID.search(logged.cgroup)) or identifier in logged.cgroup
