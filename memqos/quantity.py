@@ -145,6 +145,13 @@ def format_bytes(size: int) -> str:
     return str(size)
 
 
+def format_size(size: int | None, *, exact: bool = False) -> str:
+    """Format a size like `format_bytes`, or as a byte count if `exact` is set. None is a dash."""
+    if size is None:
+        return "-"
+    return str(size) if exact else format_bytes(size)
+
+
 def format_change(change_bytes: int, *, exact: bool = False) -> str:
     """Format a signed size, such as ``+36.8Mi``. If `exact` is set, show the number of bytes."""
     sign = "+" if change_bytes > 0 else ""

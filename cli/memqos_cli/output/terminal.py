@@ -34,6 +34,13 @@ def printable(text: str) -> str:
     return escape(text)
 
 
+def shorten(text: str, length: int, *, tail: int = 0) -> str:
+    """Fit text into `length` characters with an ellipsis, keeping the last `tail` of them."""
+    if len(text) <= length:
+        return text
+    return f"{text[: length - tail - 1]}…{text[len(text) - tail :]}"
+
+
 def escape(text: str) -> str:
     """Replace unprintable characters and workflow commands with Python escape sequences."""
     text = escape_workflow_commands(text)
@@ -166,14 +173,6 @@ def _fill(text: str, width: int, first_indent: int, indent: int) -> str:
         break_long_words=False,
         break_on_hyphens=False,
     )
-
-
-def wrap(text: str, indent: int = 0) -> str:
-    """Wrap text for appending to a line that already has `indent` characters.
-
-    Every line except the first is indented by `indent` spaces.
-    """
-    return fill(text, indent, indent)[indent:]
 
 
 def table(

@@ -15,7 +15,7 @@ from memqos.memory_manager.remediation.advice import Remedy
 from memqos.memory_manager.report import CheckpointContents
 from memqos.memory_manager.state import memory_map
 from memqos.memory_manager.validate import depends_on_version
-from memqos.quantity import format_bytes, format_change
+from memqos.quantity import format_bytes, format_change, format_size
 from memqos.results import MissingInput, no_action
 from memqos_cli.output.memory_manager.allocation import allocation_text
 from memqos_cli.output.memory_manager.formatting import assumption_text, describe_finding
@@ -96,11 +96,6 @@ def drift_table(result: ValidationResult, *, wide: bool) -> str:
     """Format the recorded and current memory of each NUMA node."""
     tolerance_bytes = result.tolerance.bytes if result.tolerance else None
 
-    def size(value: int | None) -> str:
-        if value is None:
-            return "-"
-        return str(value) if wide else format_bytes(value)
-
     def total(value: int) -> str:
         # Rounding to Gi would hide a typical drift of tens of Mi.
         return str(value) if wide else f"{value / 2**20:.1f}Mi"
@@ -111,7 +106,7 @@ def drift_table(result: ValidationResult, *, wide: bool) -> str:
             total(drift.recorded_bytes),
             total(drift.current_bytes),
             format_change(drift.drift_bytes, exact=wide),
-            "none" if tolerance_bytes == 0 else size(tolerance_bytes),
+            "none" if tolerance_bytes == 0 else format_size(tolerance_bytes, exact=wide),
         )
         for drift in result.drifts
     ]

@@ -146,15 +146,14 @@ def _failing_now(reports: Sequence[NodeForecast]) -> str:
 
 
 def _fleet_summary(forecasts: Sequence[Forecast]) -> str:
-    lines = []
-    if expected := sum(forecast.failure_probability for forecast in forecasts):
-        nodes = counted(max(1, round(expected)), "node")
-        # A new kernel almost always changes the sizes, even on the same NUMA node.
-        if any(forecast.image_source == "given" for forecast in forecasts):
-            lines.append(f"With the new kernel, expect at least {nodes} to fail.")
-        else:
-            lines.append(f"With the same kernel, expect about {nodes} to fail.")
-    return "".join(paragraph(line, hanging=2) for line in lines)
+    expected = sum(forecast.failure_probability for forecast in forecasts)
+    if not expected:
+        return ""
+    nodes = counted(max(1, round(expected)), "node")
+    # A new kernel almost always changes the sizes, even on the same NUMA node.
+    if any(forecast.image_source == "given" for forecast in forecasts):
+        return paragraph(f"With the new kernel, expect at least {nodes} to fail.", hanging=2)
+    return paragraph(f"With the same kernel, expect about {nodes} to fail.", hanging=2)
 
 
 def _node_screen(report: NodeForecast, forecast: Forecast, *, wide: bool) -> Screen:

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from memqos._util import counted
 from memqos.memory_manager.remediation.reservation_plan import ReservationPlan
 from memqos.memory_manager.remediation.reserved_memory import Reservation
-from memqos.quantity import format_bytes
+from memqos.quantity import format_bytes, format_size
 from memqos.results import Edit, MissingInput
 from memqos_cli.output.memory_manager.allocation import admission_text
 from memqos_cli.output.report import Screen
@@ -87,17 +87,12 @@ def _reservation_text(reservation: Reservation, *, wide: bool) -> str:
     if reservation.refusal is not None:
         return explanation
 
-    def size(value: int | None) -> str:
-        if value is None:
-            return "-"
-        return str(value) if wide else format_bytes(value)
-
     rows = [
         (
             str(node.numa_node),
-            size(node.memory_bytes),
-            size(node.reserved_bytes),
-            size(node.pods_bytes),
+            format_size(node.memory_bytes, exact=wide),
+            format_size(node.reserved_bytes, exact=wide),
+            format_size(node.pods_bytes, exact=wide),
         )
         for node in reservation.nodes
     ]

@@ -15,8 +15,8 @@ from memqos.memory_qos.canary.comparison import (
 )
 from memqos.quantity import format_bytes
 from memqos_cli.output.memory_qos.labels import short_text
-from memqos_cli.output.screen import sections
-from memqos_cli.output.terminal import printable, table, utc, wrap
+from memqos_cli.output.screen import paragraph, sections
+from memqos_cli.output.terminal import printable, table, utc
 
 
 _HEADER = ("WINDOW", "PODS", "THROTTLED/MIN", "LIMIT HITS/MIN", "KILLS/MIN", "STALL", "USAGE")
@@ -90,7 +90,7 @@ def _caveats(containers: Sequence[ContainerComparison]) -> str:
     text = ""
     for caveat, names in affected.items():
         subject = "all containers" if len(names) == len(containers) > 1 else ", ".join(names)
-        text += wrap(f"Not a fair comparison for {subject}: {caveat}", 2) + "\n"
+        text += paragraph(f"Not a fair comparison for {subject}: {caveat}", 2).lstrip(" ")
     return text
 
 

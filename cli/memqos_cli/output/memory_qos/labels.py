@@ -10,8 +10,8 @@ from typing import NamedTuple
 from memqos._util import parse_int
 from memqos.cgroup.paths import parent_of
 from memqos.memory_qos.hierarchy import CgroupNames
-from memqos.quantity import format_bytes
-from memqos_cli.output.terminal import printable
+from memqos.quantity import format_size
+from memqos_cli.output.terminal import printable, shorten
 
 
 # A container ID, or a pod UID as either cgroup driver writes it.
@@ -87,10 +87,7 @@ def short_text(text: str) -> str:
 
 
 def _shorten(name: str) -> str:
-    name = short_text(name)
-    if len(name) > _MAX_NAME_LENGTH:
-        return f"{name[: _MAX_NAME_LENGTH - 9]}…{name[-8:]}"
-    return name
+    return shorten(short_text(name), _MAX_NAME_LENGTH, tail=8)
 
 
 def size_cell(size: int | None, *, exact: bool = False) -> str:
@@ -98,11 +95,7 @@ def size_cell(size: int | None, *, exact: bool = False) -> str:
 
     A size of None is shown as a dash.
     """
-    if size is None:
-        return "-"
-    if size >= _UNLIMITED:
-        return "max"
-    return str(size) if exact else format_bytes(size)
+    return "max" if size and size >= _UNLIMITED else format_size(size, exact=exact)
 
 
 @lru_cache(maxsize=1024)  # Large plans repeat the same few values.

@@ -42,7 +42,6 @@ PLAN_HINTS = HINTS | {
 
 _MAIN_FILES = ("memory.min", "memory.low", "memory.high", "memory.max")
 _MAX_ROWS = 15
-_RANKS = {severity: rank for rank, severity in enumerate(Severity)}
 _SWAP_FILE = "memory.swap.max"
 _ALL_FILES = (*_MAIN_FILES, _SWAP_FILE, "memory.oom.group")
 
@@ -157,10 +156,10 @@ def _most_relevant(cgroups: Sequence[PlannedCgroup], plan: Plan) -> list[Planned
     problems = (item for item in plan.report.findings if item.severity is not Severity.INFO)
     worst = {item.pod: item.severity for item in sorted(problems, key=attrgetter("severity"))}
 
-    def relevance(index: int) -> tuple[int, int]:
+    def relevance(index: int) -> tuple[Severity, int]:
         cgroup = cgroups[index]
         sizes = (parse_int(value) for value in cgroup.files.values() if value != "max")
-        return _RANKS[worst.get(cgroup.pod, Severity.INFO)], max(sizes, default=0)
+        return worst.get(cgroup.pod, Severity.INFO), max(sizes, default=0)
 
     indexes = sorted(range(len(cgroups)), key=relevance, reverse=True)[:_MAX_ROWS]
     return [cgroups[index] for index in sorted(indexes)]

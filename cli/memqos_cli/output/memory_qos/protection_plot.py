@@ -17,6 +17,7 @@ from memqos_cli.output.memory_qos.protection import (
     protection_summary,
 )
 from memqos_cli.output.plot import BLUE, INK, ORANGE, VERMILION, save_plot
+from memqos_cli.output.terminal import shorten
 
 
 if TYPE_CHECKING:
@@ -238,7 +239,7 @@ def draw_tree(
         _draw_row(axes, index, row, x_max, width)
     if not rows:
         axes.text(0.02, 0.5, "there are no cgroups", transform=axes.transAxes)
-    _legend(axes, has_ineffective=any(row.is_ineffective for row in rows))
+    _legend(figure, has_ineffective=any(row.is_ineffective for row in rows))
 
 
 def _scale(axes: Axes, rows: list[Row]) -> float:
@@ -307,11 +308,7 @@ def _draw_row(axes: Axes, index: int, row: Row, x_max: float, width: float) -> N
     indent = min(row.depth, 12) * _INDENT
     start = (-_LABEL_COLUMN + _INDENT + indent) / width
     max_length = int((_LABEL_COLUMN - 1.5 * _INDENT - indent) / _CHARACTER)
-    label = (
-        row.label
-        if len(row.label) <= max_length
-        else f"{row.label[: max_length - 6]}…{row.label[-5:]}"
-    )
+    label = shorten(row.label, max_length, tail=5)
     text_color = VERMILION if row.is_ineffective else INK
     axes.text(start, index, label, transform=transform, fontsize=9, va="center", color=text_color)
     axes.barh(index, min(row.usage, x_max), 0.78, color=_USAGE_COLOR, zorder=1)
@@ -344,17 +341,13 @@ def _draw_row(axes: Axes, index: int, row: Row, x_max: float, width: float) -> N
                 clip_on=False,
             )
     if row.note:
-        text = (
-            row.note
-            if len(row.note) <= _MAX_NOTE_LENGTH
-            else f"{row.note[: _MAX_NOTE_LENGTH - 1]}…"
-        )
+        text = shorten(row.note, _MAX_NOTE_LENGTH)
         axes.text(
             1.025, index, text, transform=transform, fontsize=9, va="center", color=text_color
         )
 
 
-def _legend(axes: Axes, *, has_ineffective: bool) -> None:
+def _legend(figure: Figure, *, has_ineffective: bool) -> None:
     from matplotlib.lines import Line2D  # noqa: PLC0415 - optional dependency
     from matplotlib.patches import Patch  # noqa: PLC0415 - optional dependency
 
@@ -377,14 +370,12 @@ def _legend(axes: Axes, *, has_ineffective: bool) -> None:
                 label="no effect",
             )
         )
-    figure = axes.get_figure()
-    if figure is not None:
-        figure.legend(
-            handles=handles,
-            loc="lower left",
-            bbox_to_anchor=(0.0, 0.0),
-            ncols=len(handles),
-            fontsize=9.5,
-            handlelength=1.4,
-            columnspacing=1.4,
-        )
+    figure.legend(
+        handles=handles,
+        loc="lower left",
+        bbox_to_anchor=(0.0, 0.0),
+        ncols=len(handles),
+        fontsize=9.5,
+        handlelength=1.4,
+        columnspacing=1.4,
+    )

@@ -8,7 +8,8 @@ from memqos._util import counted
 from memqos.findings import Finding
 from memqos.oom.killable import KillablePod, KillablePods, kill_order
 from memqos.oom.rules import PROTECTED_POD_KILLABLE
-from memqos_cli.output.oom.labels import class_label, size_label
+from memqos.quantity import format_size
+from memqos_cli.output.oom.labels import class_label
 from memqos_cli.output.report import Screen
 from memqos_cli.output.terminal import table
 
@@ -42,7 +43,7 @@ def _table(pods: Sequence[KillablePod], *, is_wide: bool) -> str:
     if any(pod.node for pod in pods):
         columns["NODE"] = [pod.node or "-" for pod in pods]
     columns["CLASS"] = [class_label(pod.oom_class) for pod in pods]
-    columns["LIMIT"] = [size_label(pod.memory_max, exact=is_wide) for pod in pods]
+    columns["LIMIT"] = [format_size(pod.memory_max, exact=is_wide) for pod in pods]
     columns["KILL ORDER"] = [
         "unknown" if pod.eligible is None else str(pod.order or "never") for pod in pods
     ]

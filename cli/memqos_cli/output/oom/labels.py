@@ -44,13 +44,6 @@ def cgroup_label(path: str, pod_names: Mapping[str, str], *, full_uid: bool = Fa
     return path.removeprefix(f"{MOUNT}/")
 
 
-def size_label(size: int | None, *, exact: bool = False) -> str:
-    """Format a size as a Kubernetes quantity or a byte count. None is shown as a dash."""
-    if size is None:
-        return "-"
-    return str(size) if exact else format_bytes(size)
-
-
 def score_label(score: float | None, *, exact: bool = False) -> str:
     """Format an OOM ranking score.
 

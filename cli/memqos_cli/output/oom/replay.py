@@ -14,12 +14,12 @@ from memqos.oom.handler import Cycle, CycleOutcome
 from memqos.oom.recording import Step
 from memqos.oom.replay_results import ActionsResult, RecordingResult, Replay
 from memqos.oom.variables import NEVER_NS
+from memqos.quantity import format_size
 from memqos_cli.output.oom.labels import (
     cgroup_label,
     class_label,
     notes_text,
     score_label,
-    size_label,
 )
 from memqos_cli.output.report import Screen
 from memqos_cli.output.screen import paragraph, sections
@@ -105,7 +105,7 @@ def _trigger_table(steps: Sequence[Step], pod_names: Mapping[str, str], *, is_wi
             if step.is_inhibited:
                 name += " (not killed)"
         score = score_label(victim.score if victim else None, exact=is_wide)
-        rows.append((_time(step), name, score, size_label(step.available_bytes, exact=is_wide)))
+        rows.append((_time(step), name, score, format_size(step.available_bytes, exact=is_wide)))
     return table(("TIME", "VICTIM", "SCORE", "AVAILABLE"), rows, align_right=(2, 3))
 
 
@@ -119,7 +119,7 @@ def _step_text(step: Step, pod_names: Mapping[str, str]) -> str:
     text = f"Trigger clauses at {_time(step)}:\n{_clause_lines(step)}"
     exempt = step.spared
     if exempt is not None and exempt.memory_current:
-        usage = size_label(exempt.memory_current)
+        usage = format_size(exempt.memory_current)
         text += paragraph(
             f"Largest exempt candidate: {cgroup_label(exempt.path, pod_names)} ({usage})", 2
         )

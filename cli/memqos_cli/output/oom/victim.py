@@ -6,12 +6,12 @@ from collections.abc import Mapping
 
 from memqos._util import counted
 from memqos.oom import Eligibility, Preference, Selection
+from memqos.quantity import format_size
 from memqos_cli.output.oom.labels import (
     cgroup_label,
     class_label,
     notes_text,
     score_label,
-    size_label,
 )
 from memqos_cli.output.report import Screen
 from memqos_cli.output.screen import paragraph
@@ -75,11 +75,11 @@ def _table(selection: Selection, pod_names: Mapping[str, str], *, is_wide: bool)
         row = [
             cgroup_label(item.path, pod_names),
             class_label(item.candidate.oom_class),
-            size_label(item.candidate.memory_current, exact=is_wide),
+            format_size(item.candidate.memory_current, exact=is_wide),
             score_label(item.score, exact=is_wide),
             "victim" if item is selection.victim else _STATUS[item.eligibility],
         ]
         if is_wide:
-            row += [size_label(item.candidate.memory_max, exact=True), item.path]
+            row += [format_size(item.candidate.memory_max, exact=True), item.path]
         rows.append(row)
     return table(header, rows, align_right=(2, 3, 5)) if rows else ""
