@@ -37,7 +37,7 @@ from memqos_cli.output.memory_qos.audit import audit_screen, plotted_cgroups
 from memqos_cli.output.memory_qos.labels import display_names
 from memqos_cli.output.memory_qos.metrics import audit_metrics
 from memqos_cli.output.memory_qos.protection_plot import draw
-from memqos_cli.output.plot import PlotFile
+from memqos_cli.output.plot import plot_option
 from memqos_cli.output.report import Output, finish
 
 
@@ -64,12 +64,7 @@ from memqos_cli.output.report import Output, finish
 @suppression_options
 @validate_option
 @report_options([AUDIT, PLAN, REJECTED], "wide", "tree", "prometheus")
-@click.option(
-    "--plot",
-    type=PlotFile(),
-    metavar="FILE.svg|.html|.png",
-    help="Also save a plot of the effective protection. Requires matplotlib.",
-)
+@plot_option(help="Also save a plot of the effective protection. Requires matplotlib.")
 @verbosity_options
 @pass_source
 def command(

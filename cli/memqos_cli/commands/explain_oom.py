@@ -12,7 +12,7 @@ from memqos.manifests.reader import ManifestReader
 from memqos.oom.postmortem.report import explain_oom
 from memqos.oom.postmortem.rules import CAUSES
 from memqos_cli.options.common import (
-    file_option,
+    filenames_option,
     require_one_stdin,
     verbosity_options,
 )
@@ -25,9 +25,7 @@ from memqos_cli.output.terminal import note
 
 @click.command(cls=ReportCommand, kind="OOMKills")
 @click.argument("log", type=click.Path(readable=False, allow_dash=True), required=False)
-@file_option(
-    *("-f", "--filename", "filenames"),
-    multiple=True,
+@filenames_option(
     metavar="FILE|DIR|-",
     help="A PodList, for pod names, for the kills and evictions in the pods' statuses, and to "
     "explain kills by the Talos OOM handler. Repeatable.",

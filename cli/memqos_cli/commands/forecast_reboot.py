@@ -19,7 +19,7 @@ from memqos.memory_manager.reboot.report import NodeForecast
 from memqos.memory_manager.rules import FORECAST
 from memqos_cli.options.cgroup import read_pods
 from memqos_cli.options.common import (
-    file_option,
+    filenames_option,
     kubelet_config_option,
     kubelet_version_option,
     require_one_stdin,
@@ -38,12 +38,8 @@ from memqos_cli.output.report import Output, finish
 @click.command(cls=ReportCommand, kind="RebootForecast")
 @click.argument("snapshots", metavar="[SNAPSHOT]...", nargs=-1, type=click.Path(readable=False))
 @root_option
-@file_option(
-    "-f",
-    "--filename",
-    "filenames",
-    multiple=True,
-    help="A PodList with the names of pinned pods.  [default: from ROOT/var/log/pods]",
+@filenames_option(
+    help="A PodList with the names of pinned pods.  [default: from ROOT/var/log/pods]"
 )
 @size_option(
     "--kernel-image-size",

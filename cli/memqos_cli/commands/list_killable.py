@@ -8,7 +8,7 @@ import click
 
 from memqos.adapters.oom.killable import check_manifests
 from memqos.oom.rules import KILLABLE, LINT
-from memqos_cli.options.common import file_option, require_one_stdin, verbosity_options
+from memqos_cli.options.common import filenames_option, require_one_stdin, verbosity_options
 from memqos_cli.options.named_files import config_files
 from memqos_cli.options.oom import Policy, policy_options, talos_label
 from memqos_cli.options.report import ReportCommand, report_options
@@ -23,11 +23,8 @@ from memqos_cli.output.report import CI_FORMATS, Output, finish
 @click.argument(
     "paths", nargs=-1, metavar="[PATH]...", type=click.Path(readable=False, allow_dash=True)
 )
-@file_option(
-    *("-f", "--filename", "filenames"),
-    multiple=True,
-    metavar="FILE|DIR|-",
-    help="Manifests or a PodList; the same as PATH. Repeatable.",
+@filenames_option(
+    metavar="FILE|DIR|-", help="Manifests or a PodList; the same as PATH. Repeatable."
 )
 @policy_options("config", "talos", "swap")
 @click.option(

@@ -30,7 +30,7 @@ from memqos_cli.options.suppressions import (
 from memqos_cli.output.exclusions import exclusion_notes, with_exclusions
 from memqos_cli.output.memory_qos.plan import PLAN_HINTS, note_plan_state, plan_screen
 from memqos_cli.output.memory_qos.usage_plot import draw_usage
-from memqos_cli.output.plot import PlotFile
+from memqos_cli.output.plot import plot_option
 from memqos_cli.output.progress import start_stage
 from memqos_cli.output.report import CI_FORMATS, Output, finish
 from memqos_cli.output.terminal import note
@@ -80,12 +80,7 @@ _DIFF_NOTE = Note("--diff replaces the whole configuration; omitted fields use d
     help="Read the memory usage, capacity and current kubelet configuration from a node's root "
     "directory or a snapshot. Pass its running pods with -f.",
 )
-@click.option(
-    "--plot",
-    type=PlotFile(),
-    metavar="FILE.svg|.html|.png",
-    help="Also save a plot of the usage from --root. Requires matplotlib.",
-)
+@plot_option(help="Also save a plot of the usage from --root. Requires matplotlib.")
 @suppression_options
 @click.option(
     "--source-dir",

@@ -35,7 +35,7 @@ from memqos_cli.options.report import ReportCommand, answer_options
 from memqos_cli.output.oom.labels import assumed_talos
 from memqos_cli.output.oom.replay import actions_screen, replay_screen
 from memqos_cli.output.oom.replay_plot import draw
-from memqos_cli.output.plot import PlotFile
+from memqos_cli.output.plot import plot_option
 from memqos_cli.output.progress import progress
 from memqos_cli.output.report import DOCUMENT_FORMATS, Output, finish
 
@@ -76,12 +76,7 @@ from memqos_cli.output.report import DOCUMENT_FORMATS, Output, finish
     is_flag=True,
     help="Include the values of all trigger variables in JSON and YAML output.",
 )
-@click.option(
-    "--plot",
-    type=PlotFile(),
-    metavar="FILE.svg|.html|.png",
-    help="Also save a plot of the timeline. Requires matplotlib.",
-)
+@plot_option(help="Also save a plot of the timeline. Requires matplotlib.")
 @answer_options("wide")
 @verbosity_options
 def command(

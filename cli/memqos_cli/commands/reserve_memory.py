@@ -9,20 +9,12 @@ import click
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.reservation import plan_node_reservation
-from memqos.errors import InputError
 from memqos.memory_manager.admission import parse_requests
-from memqos_cli.options.common import kubelet_version_option, require_one_stdin
+from memqos_cli.options.common import kubelet_version_option, parsed_with, require_one_stdin
 from memqos_cli.options.kubelet import open_source, reservation_options
 from memqos_cli.options.report import ReportCommand, answer_options
 from memqos_cli.output.memory_manager.reservation import RESERVATION_HINTS, reservation_screen
 from memqos_cli.output.report import Output, finish
-
-
-def _parse_pod_size(_ctx: Any, _param: Any, value: str | None) -> dict[str, int] | None:
-    try:
-        return None if value is None else parse_requests(value)
-    except InputError as error:
-        raise click.BadParameter(error.message) from None
 
 
 @click.command(cls=ReportCommand, kind="MemoryReservation")
@@ -46,7 +38,7 @@ def _parse_pod_size(_ctx: Any, _param: Any, value: str | None) -> dict[str, int]
     "--pod-size",
     "requests",
     metavar="QUANTITY[,hugepages-SIZE=QUANTITY]",
-    callback=_parse_pod_size,
+    callback=parsed_with(parse_requests),
     help="Show whether kubelet admits a Guaranteed pod with one container of this size.",
 )
 @kubelet_version_option

@@ -13,7 +13,7 @@ from memqos.formats.api_fields import FieldValidation
 from memqos.manifests.pod import Pod
 from memqos.manifests.reader import ManifestReader
 from memqos.memory_qos.hierarchy import CgroupNames
-from memqos_cli.options.common import file_option, option_group
+from memqos_cli.options.common import filenames_option, option_group
 from memqos_cli.options.named_files import config_files
 
 
@@ -63,10 +63,8 @@ selector_options = option_group(
     "selection",
     SelectorOptions,
     {
-        "filenames": file_option(
-            *("-f", "--filename", "filenames"),
-            multiple=True,
-            help="The running pods, from 'kubectl get pods -A -o json'. Repeatable.",
+        "filenames": filenames_option(
+            help="The running pods, from 'kubectl get pods -A -o json'. Repeatable."
         ),
         "pod": click.option("--pod", metavar="NAMESPACE/NAME|UID", help="Show only this pod."),
         "container": click.option(

@@ -36,6 +36,21 @@ file_option = partial(
     click.option, type=click.Path(readable=False, allow_dash=True), metavar="FILE"
 )
 
+#: Creates the -f option, which the command receives as ``filenames``.
+filenames_option = partial(file_option, "-f", "--filename", "filenames", multiple=True)
+
+
+def parsed_with(parse: Callable[[str], object]) -> Callable[[Any, Any, str | None], object]:
+    """Create a callback that parses an option's value. An InputError becomes a usage error."""
+
+    def convert(_ctx: Any, _param: Any, value: str | None) -> object:
+        try:
+            return None if value is None else parse(value)
+        except InputError as error:
+            raise click.BadParameter(str(error)) from None
+
+    return convert
+
 
 def combine(*options: Callable[[Any], Any]) -> Callable[[Command], Command]:
     """Combine option decorators into one, keeping their order in the help."""
@@ -180,13 +195,8 @@ validate_option = click.option(
 )
 
 
-def _page_size(_ctx: Any, _param: Any, value: str | None) -> int | None:
-    if value is None:
-        return None
-    try:
-        size = parse_quantity(value).value
-    except InputError as error:
-        raise click.BadParameter(error.message) from None
+def _page_size(value: str) -> int:
+    size = parse_quantity(value).value
     if not 512 <= size <= 1 << 30 or size & (size - 1):
         raise click.BadParameter(f"{value} is not a page size; use a power of two from 512 to 1Gi")
     return size
@@ -194,7 +204,7 @@ def _page_size(_ctx: Any, _param: Any, value: str | None) -> int | None:
 
 page_size_option = click.option(
     "--page-size",
-    callback=_page_size,
+    callback=parsed_with(_page_size),
     metavar="BYTES",
     help="The node's base page size.  [default: detected, or 4096]",
 )
@@ -384,13 +394,8 @@ def _amount_option(
     help_text: str,
     expected: str = "above 0",
 ) -> Callable[[Command], Command]:
-    def convert(_ctx: Any, _param: Any, value: str | None) -> int | None:
-        if value is None:
-            return None
-        try:
-            amount = parse(value)
-        except InputError as error:
-            raise click.BadParameter(str(error)) from None
+    def convert(value: str) -> int:
+        amount = parse(value)
         if amount < minimum:
             problem = f"not {expected}" if minimum else "negative"
             raise click.BadParameter(f"{value} is {problem}")
@@ -399,7 +404,7 @@ def _amount_option(
     return click.option(
         *names,
         metavar=metavar,
-        callback=convert,
+        callback=parsed_with(convert),
         default=default,
         show_default=default is not None,
         help=help_text,

@@ -4,19 +4,17 @@ from __future__ import annotations
 
 import re
 from functools import partial
-from typing import Any
 
 import click
 
 from memqos._util import parse_int
+from memqos_cli.options.common import parsed_with
 
 
 _ADDRESS = re.compile(r"(?:\[([^][]+)\]|([^][:]*)):([0-9]{1,5})")
 
 
-def _address(_ctx: Any, _param: Any, value: str | None) -> tuple[str, int] | None:
-    if value is None:
-        return None
+def _address(value: str) -> tuple[str, int]:
     match = _ADDRESS.fullmatch(value)
     if match is None or not value.isascii() or parse_int(match[3]) > 65535:
         raise click.BadParameter(f"{value!r} is not of the form ADDR:PORT, [IPV6]:PORT or :PORT")
@@ -27,6 +25,6 @@ listen_option = partial(
     click.option,
     "--listen",
     metavar="[ADDR]:PORT",
-    callback=_address,
+    callback=parsed_with(_address),
     help="Serve Prometheus metrics. ADDR defaults to 127.0.0.1; put an IPv6 address in brackets.",
 )

@@ -13,7 +13,7 @@ from memqos.adapters.process import exit_on_signals
 from memqos.adapters.repository.scan import Scan
 from memqos.formats.api_fields import FieldValidation
 from memqos.manifests.reader import ManifestReader
-from memqos_cli.options.common import file_option, option_group
+from memqos_cli.options.common import filenames_option, option_group
 from memqos_cli.options.defaults import SETTINGS_FILE, read_settings
 from memqos_cli.options.named_files import config_files
 from memqos_cli.output.progress import progress
@@ -64,11 +64,8 @@ manifest_options = option_group(
             metavar="[PATH]...",
             type=click.Path(readable=False, allow_dash=True),
         ),
-        "filenames": file_option(
-            *("-f", "--filename", "filenames"),
-            multiple=True,
-            metavar="FILE|DIR|-",
-            help="Manifests or a PodList; the same as PATH. Repeatable.",
+        "filenames": filenames_option(
+            metavar="FILE|DIR|-", help="Manifests or a PodList; the same as PATH. Repeatable."
         ),
         "exclude": click.option(
             "--exclude",

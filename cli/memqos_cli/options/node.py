@@ -19,6 +19,7 @@ from memqos_cli.options.common import (
     kubelet_version_option,
     option_group,
     page_size_option,
+    parsed_with,
 )
 
 
@@ -73,15 +74,10 @@ def _parse_name(_context: Any, _parameter: Any, value: str | None) -> str | None
     return name
 
 
-def _parse_capacity(_context: Any, _parameter: Any, value: str | None) -> NodeFacts | None:
-    if value is None:
-        return None
+def _parse_capacity(value: str) -> NodeFacts:
     sizes: dict[str, int] = {}
     for item in value.split(","):
-        try:
-            resource, size = _parse_resource(item if "=" in item else f"memory={item}")
-        except InputError as error:
-            raise click.BadParameter(error.message) from None
+        resource, size = _parse_resource(item if "=" in item else f"memory={item}")
         if resource in sizes:
             raise click.BadParameter(f"{resource} is specified more than once")
         sizes[resource] = size
@@ -112,8 +108,8 @@ def _is_resource(name: str) -> bool:
     return name in ("memory", "swap")
 
 
-def _check_kernel(_context: Any, _parameter: Any, value: str | None) -> str | None:
-    if value is not None and NodeFacts(kernel=value).kernel_version is None:
+def _check_kernel(value: str) -> str:
+    if NodeFacts(kernel=value).kernel_version is None:
         raise click.BadParameter(f"{value!r} is not a kernel release such as 6.1.0")
     return value
 
@@ -135,7 +131,7 @@ node_options = option_group(
         ),
         "capacity": click.option(
             "--capacity",
-            callback=_parse_capacity,
+            callback=parsed_with(_parse_capacity),
             metavar="QUANTITY[,...]",
             help="The node's memory, as in 64Gi or memory=64Gi,swap=8Gi,hugepages-2Mi=1Gi.",
         ),
@@ -143,7 +139,7 @@ node_options = option_group(
         "kernel": click.option(
             "--kernel",
             metavar="RELEASE",
-            callback=_check_kernel,
+            callback=parsed_with(_check_kernel),
             help="The node's kernel release, such as 6.1.0.",
         ),
         "kubelet_version": kubelet_version_option,

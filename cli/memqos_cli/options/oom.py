@@ -28,6 +28,7 @@ from memqos_cli.options.common import (
     duration_option,
     file_option,
     option_group,
+    parsed_with,
     size_option,
 )
 from memqos_cli.output import document
@@ -244,12 +245,8 @@ def _is_inline_patch(patch: str) -> bool:
     return patch[:1] in "{[" or "\n" in patch
 
 
-def _validate_talos_version(_ctx: Any, _param: Any, value: str | None) -> str | None:
-    if value is not None:
-        try:
-            parse_talos_version(value)
-        except InputError as error:
-            raise click.BadParameter(error.message) from None
+def _validate_talos_version(value: str) -> str:
+    parse_talos_version(value)
     return value
 
 
@@ -270,7 +267,7 @@ _OPTIONS: dict[str, Callable[[Any], Any]] = {
         "--talos-version",
         "talos",
         metavar="1.NN",
-        callback=_validate_talos_version,
+        callback=parsed_with(_validate_talos_version),
         help="The Talos version to check against, 1.12 or later.  "
         f"[default: the version in the configuration, or {DEFAULT_TALOS}]",
     ),

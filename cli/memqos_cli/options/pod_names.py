@@ -8,15 +8,12 @@ from pathlib import Path
 from memqos.adapters.manifests import read_manifests
 from memqos.manifests.pod import Pod, ignore_false_mirrors
 from memqos.manifests.reader import ManifestReader
-from memqos_cli.options.common import file_option
+from memqos_cli.options.common import filenames_option
 from memqos_cli.options.named_files import config_files
 
 
-pod_names_option = file_option(
-    *("-f", "--filename", "filenames"),
-    multiple=True,
-    metavar="FILE|DIR|-",
-    help="A PodList, used to show pod names instead of UIDs. Repeatable.",
+pod_names_option = filenames_option(
+    metavar="FILE|DIR|-", help="A PodList, used to show pod names instead of UIDs. Repeatable."
 )
 
 

@@ -8,6 +8,7 @@ matplotlib is optional (``memqos[plot]``), so imports are deferred until a plot 
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from importlib.util import find_spec
 from io import BytesIO
 from typing import TYPE_CHECKING, Any
@@ -102,6 +103,10 @@ class PlotFile(click.ParamType):  # type: ignore[type-arg]  # not generic in cli
         if find_spec("matplotlib") is None:
             raise click.UsageError("--plot needs matplotlib: pip install matplotlib", ctx)
         return text
+
+
+#: Creates the --plot option.
+plot_option = partial(click.option, "--plot", type=PlotFile(), metavar="FILE.svg|.html|.png")
 
 
 def save_plot(
