@@ -21,8 +21,8 @@ _POD = re.compile(
     r"(?:(?:.*-)?kubepods(?:-system)?(?:-burstable|-besteffort)?-)?"
     r"pod([0-9a-zA-Z_-]+?)(\.slice)?"
 )
-# A UUID, or the manifest hash of a static pod.
-_UID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|[0-9a-f]{32}")
+#: A UUID, or the manifest hash of a static pod (the annotation kubernetes.io/config.hash).
+POD_UID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|[0-9a-f]{32}")
 _STRAY = re.compile(r"([^:]+\.slice):[^:]+:([0-9a-f]{12,64})")
 _NAME_MAX = 255
 
@@ -69,7 +69,7 @@ def pod_uid(path: str) -> str | None:
         The UID, or None if the path is not a pod's cgroup.
     """
     uid = parse_pod_name(path.rpartition("/")[2])
-    return uid if uid is not None and _UID.fullmatch(uid) else None
+    return uid if uid is not None and POD_UID.fullmatch(uid) else None
 
 
 def parse_stray_name(name: str) -> tuple[str, str] | None:

@@ -20,6 +20,7 @@ from memqos.oom.config import OOMConfig
 from memqos.oom.expression import TRIGGER_NAMES, CompiledExpression
 from memqos.oom.handler import Cycle, CycleOutcome, clause_values
 from memqos.oom.layout import OOMClass
+from memqos.serialize import plain
 
 
 #: The maximum number of records in a log, as in Talos.
@@ -141,17 +142,13 @@ def record_line(record: ActionRecord) -> str:
         "outcome": record.outcome,
         "path": record.path,
         "class": None if record.oom_class is None else record.oom_class.label,
-        "score": _json_number(record.score),
+        "score": plain(record.score),
         "processes": processes,
         "error": record.error,
         "triggerContext": record.trigger_context,
     }
     text = json.dumps(document, ensure_ascii=False, allow_nan=False)
     return text.encode("utf-8", "backslashreplace").decode()
-
-
-def _json_number(value: float) -> float | str:
-    return value if isfinite(value) else json.dumps(value)
 
 
 def parse_actions(source: str | bytes) -> tuple[ActionRecord, ...]:

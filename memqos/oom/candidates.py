@@ -14,7 +14,7 @@ from attrs import Factory, evolve, frozen
 
 from memqos._util import format_names, parse_int
 from memqos.cgroup import CgroupTree
-from memqos.cgroup.paths import MOUNT
+from memqos.cgroup.paths import MOUNT, POD_UID
 from memqos.cgroup.tree import TreeFiles
 from memqos.errors import InputError, require_type
 from memqos.findings import Note, Report
@@ -55,10 +55,8 @@ _PREFERENCES_BY_LABEL = {
     for preference in Preference
     if preference is not Preference.DEFAULT
 }
-# A UUID, or the manifest hash of a static pod (the annotation kubernetes.io/config.hash).
-_UID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|[0-9a-f]{32}")
 # Finds overlapping matches, because the "d" of "pod" can look like the start of a UID.
-_UIDS = re.compile(f"(?=({_UID.pattern}))")
+_UIDS = re.compile(f"(?=({POD_UID.pattern}))")
 
 
 def parse_preferences(text: str) -> dict[str, Preference]:
@@ -76,7 +74,7 @@ def parse_preferences(text: str) -> dict[str, Preference]:
             continue
         if (
             len(words) != 2
-            or not _UID.fullmatch(words[0])
+            or not POD_UID.fullmatch(words[0])
             or words[1] not in _PREFERENCES_BY_LABEL
         ):
             message = f"expected a pod UID followed by one of: {', '.join(_PREFERENCES_BY_LABEL)}"

@@ -44,7 +44,8 @@ _PSI_FIELDS = {
     "avg300": ("%", "300s avg"),
     "total": ("µs", "total"),
 }
-_FILES = {
+#: The cgroup file behind each size variable.
+SIZE_FILES = {
     "memory_current": "memory.current",
     "memory_peak": "memory.peak",
     "memory_max": "memory.max",
@@ -62,7 +63,7 @@ def _trigger_names() -> Iterator[tuple[str, Variable]]:
     for name, unit, description in _pressure_variables():
         yield name, Variable(DOUBLE, unit, description)
         yield f"d_{name}", Variable(DOUBLE, f"{unit}/s", "rate of change")
-    sizes = [(name, "bytes", file) for name, file in _FILES.items()]
+    sizes = [(name, "bytes", file) for name, file in SIZE_FILES.items()]
     for name, unit, description in (*_pressure_variables(), *sizes):
         is_swap = "swap" in name
         yield f"qos_{name}", Variable(_BY_CLASS, unit, description, is_swap)
@@ -78,7 +79,7 @@ TRIGGER_NAMES: Final = dict(_trigger_names())
 RANKING_NAMES: Final = {
     **{
         name: Variable(optional_of(UINT), "bytes", description, "swap" in name)
-        for name, description in _FILES.items()
+        for name, description in SIZE_FILES.items()
     },
     "path": Variable(STRING, "", "cgroup path, with the pod UID"),
     "class": Variable(INT, "", "class of the cgroup"),

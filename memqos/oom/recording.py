@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 from attrs import frozen
 
 from memqos._util import counted
-from memqos.cgroup.paths import MOUNT
+from memqos.cgroup.paths import MOUNT, is_below
 from memqos.cgroup.tree import TreeFiles
 from memqos.cgroup.values import MGLRU, has_mglru
 from memqos.errors import InputError, require_type
@@ -327,11 +327,7 @@ def _make_step(
 
 
 def _remove_cgroups(tree: TreeFiles, killed: set[str]) -> dict[str, Mapping[str, str]]:
-    return {
-        path: files
-        for path, files in tree.items()
-        if not any(path == victim or path.startswith(f"{victim}/") for victim in killed)
-    }
+    return {path: files for path, files in tree.items() if not is_below(path, killed)}
 
 
 #: The warning for a kernel that has PSI disabled.

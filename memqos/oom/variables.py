@@ -18,6 +18,7 @@ from memqos.cgroup.pressure import pressure_fields
 from memqos.cgroup.tree import TreeFiles
 from memqos.errors import InputError
 from memqos.formats.meminfo import meminfo_bytes
+from memqos.oom.expression import SIZE_FILES
 from memqos.oom.layout import CgroupSelector, Members, OOMClass
 
 
@@ -28,12 +29,6 @@ _PRESSURE = "memory.pressure"
 _LINES = ("some", "full")
 _PSI_FIELDS = ("avg10", "avg60", "avg300", "total")
 _NO_PRESSURE = {f"memory_{line}_{psi_field}": 0.0 for line in _LINES for psi_field in _PSI_FIELDS}
-_FILES = {
-    "memory_current": "memory.current",
-    "memory_peak": "memory.peak",
-    "memory_max": "memory.max",
-    "memory_swap_current": "memory.swap.current",
-}
 _SWAP_TOTALS = {"swap_total": "SwapTotal", "swap_free": "SwapFree"}
 _CLASSES = tuple(map(int, OOMClass))
 _ROOT: Members = (("", OOMClass.SYSTEM),)
@@ -111,7 +106,7 @@ class Variables(Mapping[str, Any]):
 @cache
 def _names(*, swap: bool) -> Mapping[str, None]:
     """Return the names of all variables, in order."""
-    files = [name for name in _FILES if swap or "swap" not in name]
+    files = [name for name in SIZE_FILES if swap or "swap" not in name]
     names = [*_NO_PRESSURE, *(f"qos_{name}" for name in (*_NO_PRESSURE, *files))]
     rates = [variant for name in names for variant in (name, f"d_{name}")]
     return dict.fromkeys((*rates, *(_SWAP_TOTALS if swap else ()), "time_since_trigger"))
@@ -145,7 +140,7 @@ def trigger_inputs(
     metrics = {name.removeprefix("d_").removeprefix("qos_") for name in names}
     return TriggerInputs(
         parts=tuple(part for part in parts if keys is None or part.oom_class in keys),
-        files=(_PRESSURE, *(file for name, file in _FILES.items() if name in metrics)),
+        files=(_PRESSURE, *(file for name, file in SIZE_FILES.items() if name in metrics)),
         root=any(name.removeprefix("d_") in _NO_PRESSURE for name in names),
     )
 
@@ -186,8 +181,8 @@ def derivative_baseline(variables: Variables) -> TreeFiles:
 
 
 def _metric_value(files: Mapping[str, str], name: str) -> float:
-    if name in _FILES:
-        return _int64(files.get(_FILES[name], ""))
+    if name in SIZE_FILES:
+        return _int64(files.get(SIZE_FILES[name], ""))
     return _pressure_variables(files.get(_PRESSURE))[name]
 
 
