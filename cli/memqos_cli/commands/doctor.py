@@ -15,6 +15,7 @@ from memqos_cli.installation import standalone_program
 from memqos_cli.options.cgroup import read_pods
 from memqos_cli.options.common import (
     file_option,
+    filenames_option,
     kubelet_config_option,
     kubelet_version_option,
     require_one_stdin,
@@ -31,11 +32,8 @@ from memqos_cli.output.report import Output, finish
 
 @click.command(cls=ReportCommand, kind="NodeDiagnosis")
 @snapshot_options
-@file_option(
-    *("-f", "--filename", "filenames"),
-    multiple=True,
-    help="The pods, from 'kubectl get pods -A -o json'. Evictions are found only here. "
-    "Repeatable.",
+@filenames_option(
+    help="The pods, from 'kubectl get pods -A -o json'. Evictions are found only here. Repeatable."
 )
 @file_option(
     "--kernel-log",

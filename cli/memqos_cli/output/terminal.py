@@ -34,7 +34,7 @@ def printable(text: str) -> str:
     return escape(text)
 
 
-def shorten(text: str, length: int, *, tail: int = 0) -> str:
+def elide(text: str, length: int, *, tail: int = 0) -> str:
     """Fit text into `length` characters with an ellipsis, keeping the last `tail` of them."""
     if len(text) <= length:
         return text

@@ -11,7 +11,7 @@ from memqos._util import parse_int
 from memqos.cgroup.paths import parent_of
 from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.quantity import format_size
-from memqos_cli.output.terminal import printable, shorten
+from memqos_cli.output.terminal import elide, printable
 
 
 # A container ID, or a pod UID as either cgroup driver writes it.
@@ -87,7 +87,7 @@ def short_text(text: str) -> str:
 
 
 def _shorten(name: str) -> str:
-    return shorten(short_text(name), _MAX_NAME_LENGTH, tail=8)
+    return elide(short_text(name), _MAX_NAME_LENGTH, tail=8)
 
 
 def size_cell(size: int | None, *, exact: bool = False) -> str:

@@ -17,7 +17,7 @@ from memqos_cli.output.memory_qos.protection import (
     protection_summary,
 )
 from memqos_cli.output.plot import BLUE, INK, ORANGE, VERMILION, save_plot
-from memqos_cli.output.terminal import shorten
+from memqos_cli.output.terminal import elide
 
 
 if TYPE_CHECKING:
@@ -308,7 +308,7 @@ def _draw_row(axes: Axes, index: int, row: Row, x_max: float, width: float) -> N
     indent = min(row.depth, 12) * _INDENT
     start = (-_LABEL_COLUMN + _INDENT + indent) / width
     max_length = int((_LABEL_COLUMN - 1.5 * _INDENT - indent) / _CHARACTER)
-    label = shorten(row.label, max_length, tail=5)
+    label = elide(row.label, max_length, tail=5)
     text_color = VERMILION if row.is_ineffective else INK
     axes.text(start, index, label, transform=transform, fontsize=9, va="center", color=text_color)
     axes.barh(index, min(row.usage, x_max), 0.78, color=_USAGE_COLOR, zorder=1)
@@ -341,7 +341,7 @@ def _draw_row(axes: Axes, index: int, row: Row, x_max: float, width: float) -> N
                 clip_on=False,
             )
     if row.note:
-        text = shorten(row.note, _MAX_NOTE_LENGTH)
+        text = elide(row.note, _MAX_NOTE_LENGTH)
         axes.text(
             1.025, index, text, transform=transform, fontsize=9, va="center", color=text_color
         )

@@ -10,7 +10,7 @@ from memqos.memory_qos.model import ContainerUsage
 from memqos.quantity import format_bytes
 from memqos_cli.output.memory_qos.preview import container_name
 from memqos_cli.output.plot import BLUE, INK, ORANGE, VERMILION, save_plot
-from memqos_cli.output.terminal import printable, shorten
+from memqos_cli.output.terminal import elide, printable
 
 
 if TYPE_CHECKING:
@@ -105,4 +105,4 @@ def _draw_row(axes: Axes, row: int, item: ContainerUsage) -> None:
 
 
 def _label(item: ContainerUsage) -> str:
-    return shorten(printable(" ".join(container_name(item))), _MAX_LABEL_LENGTH, tail=12)
+    return elide(printable(" ".join(container_name(item))), _MAX_LABEL_LENGTH, tail=12)

@@ -14,7 +14,7 @@ from memqos.oom.recording import Step
 from memqos.quantity import format_size
 from memqos_cli.output.oom.labels import cgroup_label, class_label
 from memqos_cli.output.plot import BLUE, GRAY, INK, ORANGE, VERMILION, save_plot
-from memqos_cli.output.terminal import printable, shorten, utc
+from memqos_cli.output.terminal import elide, printable, utc
 
 
 if TYPE_CHECKING:
@@ -254,7 +254,7 @@ def _draw_clauses(axes: Axes, steps: list[Step], label: str) -> None:
                 spans.append((start, after.seconds))
         bars = [(start, end - start) for start, end in spans]
         axes.broken_barh(bars, (row - 0.1, 0.3), color=VERMILION, linewidth=0.6)
-        text = shorten(printable(" ".join(clause.text.split())), _MAX_CLAUSE_LENGTH)
+        text = elide(printable(" ".join(clause.text.split())), _MAX_CLAUSE_LENGTH)
         text += "" if bars else " (never)"
         axes.annotate(
             text,
@@ -279,6 +279,6 @@ def _describe_trigger(step: Step, pod_names: Mapping[str, str]) -> str:
     if victim is None:
         return f"{when} no pod is eligible"
     candidate = victim.candidate
-    name = shorten(printable(cgroup_label(candidate.path, pod_names, full_uid=True)), 60, tail=19)
+    name = elide(printable(cgroup_label(candidate.path, pod_names, full_uid=True)), 60, tail=19)
     usage = format_size(candidate.memory_current)
     return f"{when} would kill {name} ({class_label(candidate.oom_class)}, {usage})"
