@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from attrs import evolve, frozen
 
 from memqos._util import StrEnum
-from memqos.errors import InputError, QuantityError
+from memqos.errors import InputError
 from memqos.findings import Note
 from memqos.kubelet.config import KubeletConfig, MemoryReservation
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
@@ -125,12 +125,13 @@ def settings_from_config(
     reserved: SystemReserved | ConfigRejection
     rejection = None
     try:
-        rejection = _first_config_error(config, minor_version, kep_6232=kep_6232)
+        if errors := validate_config(config, minor_version, kep_6232=kep_6232):
+            rejection = ConfigRejection(Reason.CONFIG_INVALID, errors[0].message, errors)
         is_sum_known = machine_known or not config.has_relative_threshold
         is_sum_known = is_sum_known and not config.unknown_reservations
         reservation = node_reservation(config, machine) if is_sum_known else None
         reserved = check_reserved_memory(config.reserved_memory, reservation, machine)
-    except (InputError, QuantityError) as error:
+    except InputError as error:
         rejection = rejection or ConfigRejection(Reason.CONFIG_INVALID, str(error))
         reserved = rejection
     return MemoryManagerConfig(
@@ -142,41 +143,6 @@ def settings_from_config(
         config_rejection=rejection,
         minor_version=minor_version,
     )
-
-
-def assume_settings(
-    checkpoint: LoadedCheckpoint | LoadFailure | None,
-    *,
-    minor_version: int,
-    drift_tolerance: str | None = None,
-    kep_6232: bool = False,
-    feature_gates: Mapping[str, bool] | None = None,
-) -> MemoryManagerConfig:
-    """Infer the policy and reservations from a checkpoint when the configuration is unknown."""
-    content = checkpoint.content if isinstance(checkpoint, LoadedCheckpoint) else None
-    config = KubeletConfig(feature_gates=feature_gates or {})
-    gates = resolve_gates(config.feature_gates, minor_version, kep_6232=kep_6232)
-    return MemoryManagerConfig(
-        policy_name=content.policy_name if content else "Static",
-        policy_options={} if drift_tolerance is None else {DRIFT_TOLERANCE: drift_tolerance},
-        drift_tolerance_gate=drift_tolerance is not None or DRIFT_TOLERANCE_GATE in gates.on,
-        pod_level_gate=POD_LEVEL_GATE in gates.on,
-        system_reserved=recorded_reservations(checkpoint),
-        config_rejection=_first_config_error(config, minor_version, kep_6232=kep_6232),
-        minor_version=minor_version,
-    )
-
-
-def config_warnings(config: KubeletConfig) -> list[str]:
-    """Warn about valid settings that can prevent kubelet from starting after a reboot."""
-    warnings = []
-    threshold = config.memory_available or ""
-    if config.has_relative_threshold and config.memory_manager_policy == "Static":
-        warnings.append(
-            f"evictionHard memory.available of {threshold} changes with MemTotal at each "
-            "boot, so a fixed reservedMemory can become invalid; use an absolute threshold"
-        )
-    return warnings
 
 
 def placeholder_machine(config: KubeletConfig | None, numa_nodes: Iterable[int] = ()) -> Machine:
@@ -216,14 +182,6 @@ def recorded_reservations(checkpoint: LoadedCheckpoint | LoadFailure | None) -> 
         for node_id, node in state.items()
         if node is not None
     }
-
-
-def _first_config_error(
-    config: KubeletConfig, minor_version: int, *, kep_6232: bool
-) -> ConfigRejection | None:
-    """Return the first error that kubelet finds in its configuration."""
-    errors = validate_config(config, minor_version, kep_6232=kep_6232)
-    return ConfigRejection(Reason.CONFIG_INVALID, errors[0].message, errors) if errors else None
 
 
 def node_reservation(config: KubeletConfig, machine: Machine) -> Mapping[str, Quantity]:

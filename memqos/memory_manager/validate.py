@@ -44,10 +44,9 @@ from memqos.memory_manager.config import (
     MemoryManagerConfig,
     Tolerance,
     ToleranceSource,
-    assume_settings,
-    config_warnings,
     configured_assumption,
     excess_reservation,
+    recorded_reservations,
     resolve_tolerance,
     settings_from_config,
 )
@@ -237,7 +236,15 @@ class ValidationInput:
             yield "kubelet drops the podEntries of the checkpoint because it loads the file as v1"
         if self.config is not None:
             yield from self.config.notes
-            yield from config_warnings(self.config)
+            if (
+                self.config.has_relative_threshold
+                and self.config.memory_manager_policy == "Static"
+            ):
+                yield (
+                    f"evictionHard memory.available of {self.config.memory_available} changes "
+                    "with MemTotal at each boot, so a fixed reservedMemory can become invalid; "
+                    "use an absolute threshold"
+                )
         is_rejected = kubelet_has(self.minor_version, Feature.NO_CPU_CHECKPOINT_V1)
         if (self.version_assumed or not is_rejected) and is_first_format(
             self.cpu_checkpoint or b""
@@ -275,22 +282,20 @@ class ValidationInput:
     @cached_property
     def settings(self) -> MemoryManagerConfig:
         """The resolved configuration of the Memory Manager."""
-        if self.config is None:
-            return assume_settings(
-                self.loaded,
-                minor_version=self.minor_version,
-                drift_tolerance=self.drift_tolerance,
-                kep_6232=self.drift_assumption is not None,
-                feature_gates=self.gates,
-            )
-        return settings_from_config(
-            evolve(self.config, feature_gates=self.gates),
+        settings = settings_from_config(
+            evolve(self.config or KubeletConfig(), feature_gates=self.gates),
             self.machine,
             minor_version=self.minor_version,
             drift_tolerance=self.drift_tolerance,
             kep_6232=self.drift_assumption is not None,
             machine_known=self.machine_known,
         )
+        if self.config is not None:
+            return settings
+        # Without a configuration, the policy and the reservations come from the checkpoint.
+        loaded = self.loaded
+        policy = loaded.policy_name if isinstance(loaded, LoadedCheckpoint) else "Static"
+        return evolve(settings, policy_name=policy, system_reserved=recorded_reservations(loaded))
 
     @property
     def has_input(self) -> bool:
