@@ -135,3 +135,11 @@ class Host:
                 del resolved[1:]
             pending += [step for step in reversed(target.split("/")) if step not in ("", ".")]
         return resolved[-1][:-1] if len(resolved) > 1 else self.root
+
+
+def list_or_empty(host: Host, directory: str) -> list[str]:
+    """List a directory like `Host.list`, but return an empty list on any error."""
+    try:
+        return host.list(directory)
+    except HostIOError:
+        return []

@@ -11,7 +11,7 @@ import re
 
 from memqos._util import parse_int
 from memqos.adapters.fs.files import host_io_error, write_atomically
-from memqos.adapters.fs.host import Host
+from memqos.adapters.fs.host import Host, list_or_empty
 from memqos.adapters.fs.roots import Root, open_host
 from memqos.adapters.node.kubelet_flags import DISTRIBUTION_UNITS, UNIT_DIRECTORIES
 from memqos.adapters.node.memory import read_kernel, read_machine
@@ -110,10 +110,7 @@ def _wants_rebaseline(host: Host, unit: str) -> bool:
     for kind in ("wants", "requires"):
         if host.exists(f"{unit_path}.{kind}/memqos-rebaseline.service"):
             return True
-    try:
-        names = host.list(f"{unit_path}.d")
-    except HostIOError:
-        return False
+    names = list_or_empty(host, f"{unit_path}.d")
     drop_ins = (
         host.find_text(f"{unit_path}.d/{name}") for name in names if name.endswith(".conf")
     )

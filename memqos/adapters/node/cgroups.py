@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, cast
 from attrs import evolve
 
 from memqos.adapters.fs.files import host_io_error
-from memqos.adapters.fs.host import Host
+from memqos.adapters.fs.host import Host, list_or_empty
 from memqos.adapters.fs.roots import Root, open_host
 from memqos.adapters.node.capture_time import read_capture_time
 from memqos.adapters.node.cgroup_mount import CGROUP_MOUNT, MOUNT_TABLES, read_mount
@@ -378,14 +378,7 @@ def read_log_names(host: Host) -> tuple[list[str], list[str]]:
     The formats are ``NAMESPACE_NAME_UID`` and ``POD_NAMESPACE_CONTAINER-ID.log``.
     """
     pods, containers = LOG_DIRECTORIES
-    return _list_or_empty(host, pods), _list_or_empty(host, containers)
-
-
-def _list_or_empty(host: Host, directory: str) -> list[str]:
-    try:
-        return host.list(directory)
-    except HostIOError:
-        return []
+    return list_or_empty(host, pods), list_or_empty(host, containers)
 
 
 def read_facts(host: Host) -> NodeFacts:

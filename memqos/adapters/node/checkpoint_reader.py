@@ -18,7 +18,7 @@ from memqos.adapters.fs.files import (
     open_file,
     read_input,
 )
-from memqos.adapters.fs.host import Host
+from memqos.adapters.fs.host import Host, list_or_empty
 from memqos.adapters.fs.roots import Root, open_host
 from memqos.adapters.node.cgroup_mount import may_run_guaranteed_pods, read_cgroup_version
 from memqos.adapters.node.cpus import read_cpu_checkpoint, read_online_cpus
@@ -420,10 +420,7 @@ def read_pod_names(host: Host) -> Mapping[str, str]:
 
     The values come from the directory names in /var/log/pods.
     """
-    try:
-        directories = [name.split("_") for name in host.list("var/log/pods")]
-    except HostIOError:
-        return {}
+    directories = [name.split("_") for name in list_or_empty(host, "var/log/pods")]
     return {parts[2]: f"{parts[0]}/{parts[1]}" for parts in directories if len(parts) == 3}
 
 

@@ -134,9 +134,8 @@ def _replace_file(host: Host, given: ConfigFragment) -> ConfigFragment:
 
 def read_kubelet_config(
     names: StrPath | Iterable[StrPath] = (),
-    flags: Mapping[str, Any] | None = None,
-    validate: FieldValidation = FieldValidation.WARN,
     *,
+    validate: FieldValidation = FieldValidation.WARN,
     host: Host | None = None,
 ) -> KubeletConfig | None:
     """Read kubelet's configuration files, and merge them with its flags.
@@ -146,7 +145,6 @@ def read_kubelet_config(
     Args:
         names: One or more files or drop-in directories, in the order that kubelet merges them.
             ``-`` is standard input. See `parse_fragment` for the formats.
-        flags: The fields that kubelet's flags set. See `parse_flags`.
         validate: How to treat unknown fields.
         host: The node to discover the configuration on. `names` replace only its configuration
             file. Its flags, drop-ins and distribution defaults still apply, unless the files are
@@ -161,7 +159,7 @@ def read_kubelet_config(
             kubelet's ``--config-dir``.
     """
     files = [names] if isinstance(names, (str, os.PathLike)) else names
-    return KubeletReader(host, files, flags=flags, validate=validate).config
+    return KubeletReader(host, files, validate=validate).config
 
 
 def _read_files(paths: Sequence[str]) -> tuple[str, ConfigFragment] | None:

@@ -5,9 +5,8 @@ from __future__ import annotations
 import errno
 import posixpath
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
 
-from memqos.adapters.fs.host import Host
+from memqos.adapters.fs.host import Host, list_or_empty
 from memqos.adapters.node.processes import find_kubelet
 from memqos.errors import HostIOError, InputError
 from memqos.formats.documents import parse_documents
@@ -147,9 +146,8 @@ def read_rancher_unit_arguments(host: Host) -> tuple[str, list[str]]:
 def read_rancher_file_arguments(host: Host, config_file: str) -> list[str]:
     """Return ``kubelet-arg`` from a k3s or RKE2 configuration file and its drop-ins."""
     paths = [config_file] if host.has_file(config_file) else []
-    with suppress(HostIOError):
-        names = host.list(f"{config_file}.d")
-        paths += [f"{config_file}.d/{name}" for name in names if name.endswith((".yaml", ".yml"))]
+    names = list_or_empty(host, f"{config_file}.d")
+    paths += [f"{config_file}.d/{name}" for name in names if name.endswith((".yaml", ".yml"))]
     arguments: list[str] = []
     for path in paths:
         for document in parse_documents(host.read(path), host.display(path)):
