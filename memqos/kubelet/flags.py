@@ -49,10 +49,10 @@ def _list(text: str) -> list[str]:
     return text.split(",") if text else []
 
 
-def _pairs(text: str, form: str, separator: str = "=") -> dict[str, str]:
+def _pairs(text: str, form: str) -> dict[str, str]:
     pairs: dict[str, str] = {}
     for item in filter(None, text.split(",")):  # kubelet skips empty items
-        name, has_separator, value = item.partition(separator)
+        name, has_separator, value = item.partition("=")
         if not has_separator or not name.strip():
             raise InputError(f"an item is not of the form {form}")
         pairs[name.strip()] = value.strip()

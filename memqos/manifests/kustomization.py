@@ -175,7 +175,7 @@ def _patch_files(entry: object) -> Iterator[Reference]:
 
 
 def _selector(entry: object) -> Mapping[str, Any]:
-    selector = entry.get("target") if isinstance(entry, dict) else None
+    selector = lookup(entry, "target")
     return selector if isinstance(selector, dict) else {}
 
 

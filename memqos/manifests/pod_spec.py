@@ -219,18 +219,13 @@ def _container_ids(
         for pairs, container_id in (
             (ended if has_ended else running, entry.get("containerID")),
             # A container gets a new ID on every restart.
-            (ended, _terminated_id(state)),
-            (ended, _terminated_id(entry.get("lastState"))),
+            (ended, fields.lookup(state, "terminated", "containerID")),
+            (ended, fields.lookup(entry.get("lastState"), "terminated", "containerID")),
         ):
             if isinstance(container_id, str) and container_id:
                 name = parse_name(entry.get("name"), f"{entry_path}.name")
                 pairs.append((name, container_id.rpartition("/")[2]))
     return running, ended
-
-
-def _terminated_id(state: object) -> object:
-    terminated = state.get("terminated") if isinstance(state, dict) else None
-    return terminated.get("containerID") if isinstance(terminated, dict) else None
 
 
 def namespace_of(metadata: Mapping[str, object], path: str) -> str:
@@ -251,7 +246,7 @@ def _optional_name(value: object, path: str) -> str | None:
 
 
 def _static_uid(annotations: object) -> str | None:
-    mirror = annotations.get(_MIRROR_ANNOTATION) if isinstance(annotations, dict) else None
+    mirror = fields.lookup(annotations, _MIRROR_ANNOTATION)
     # Anyone who can create a pod can set this annotation, and it becomes part of a path.
     if isinstance(mirror, str) and re.fullmatch("[0-9A-Za-z-]{1,64}", mirror):
         return mirror
@@ -279,7 +274,7 @@ def _resize_state(reason: object) -> ResizeState:
 
 def _runtime(status: Mapping[str, object], path: str) -> str | None:
     for container in fields.items(status.get("containerStatuses"), f"{path}.containerStatuses"):
-        container_id = container.get("containerID") if isinstance(container, dict) else None
+        container_id = fields.lookup(container, "containerID")
         if isinstance(container_id, str) and "://" in container_id:
             return container_id.partition("://")[0]
     return None
@@ -292,10 +287,8 @@ def _node_selector(selector: object) -> tuple[tuple[str, str], ...]:
 
 
 def _is_for_windows(spec: Mapping[str, object]) -> bool:
-    system, selector = spec.get("os"), spec.get("nodeSelector")
-    return (isinstance(system, dict) and system.get("name") == "windows") or (
-        isinstance(selector, dict) and selector.get("kubernetes.io/os") == "windows"
-    )
+    selected_system = fields.lookup(spec, "nodeSelector", "kubernetes.io/os")
+    return "windows" in (fields.lookup(spec, "os", "name"), selected_system)
 
 
 def _is_critical(spec: Mapping[str, object], annotations: object) -> bool:
@@ -379,8 +372,6 @@ def _parse_pod_requirements(value: object, path: str) -> Requirements:
 
 
 def _status_resources(value: object, path: str) -> tuple[Resources, Resources]:
-    if not value:
-        return NO_RESOURCES, NO_RESOURCES
     body = fields.mapping(value, path)
     return (
         parse_amounts(body.get("requests"), f"{path}.requests"),
@@ -415,8 +406,7 @@ def _parse_resource_list(
         if name not in known and "/" not in name and not is_hugepages(name):
             similar = nearest(name, known)
             hint = f"; did you mean {similar}?" if similar else ""
-            message = f"unknown resource name{hint}"
-            raise InputError(message, path=fields.member(path, name))
+            raise InputError(f"unknown resource name{hint}", path=fields.member(path, name))
         if (amount := _amount(body, name, path)) is not None:
             amounts[name] = amount
     return amounts

@@ -17,6 +17,7 @@ from memqos._util import StrEnum
 from memqos.errors import InputError
 from memqos.findings import Note
 from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.validation.topology import TOPOLOGY_POLICIES
 from memqos.memory_manager.allocation import Allocation, Holding, NUMAUsage
 from memqos.memory_manager.state import MEMORY
 from memqos.quantity import bytes_quantity, is_hugepages, parse_quantity
@@ -24,7 +25,6 @@ from memqos.results import MissingInput
 from memqos.versions import DEFAULT_KUBELET, Feature, kubelet_has
 
 
-TOPOLOGY_POLICIES: Final = ("none", "best-effort", "restricted", "single-numa-node")
 # Like kubelet, this module enumerates subsets of the NUMA nodes, which takes exponential time.
 _MAX_NUMA_NODES: Final = 16
 _MAX_MERGED_HINTS: Final = 1024

@@ -17,7 +17,8 @@ from typing import Any
 from attrs import astuple, frozen
 
 from memqos.kubelet.config import KubeletConfig
-from memqos.memory_manager.admission import TOPOLOGY_POLICIES, admit_container
+from memqos.kubelet.validation.topology import TOPOLOGY_POLICIES
+from memqos.memory_manager.admission import admit_container
 from memqos.memory_manager.allocation import summarize_allocation
 from memqos.memory_manager.assignments import AssignmentFailure, apply_assignments, assignments
 from memqos.memory_manager.checkpoint.encoder import encode_v1

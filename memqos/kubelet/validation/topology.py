@@ -16,7 +16,7 @@ from memqos.versions import NEWEST_KUBELET, Feature, kubelet_has
 
 DEFAULT_NUMA_LIMIT = 8
 
-_POLICIES = ("none", "best-effort", "restricted", "single-numa-node")
+TOPOLOGY_POLICIES = ("none", "best-effort", "restricted", "single-numa-node")
 _SCOPES = ("container", "pod")
 _STRATEGIES = ("none", "most-allocated", "least-allocated")
 _OPTIONS_GATE = "TopologyManagerPolicyOptions"
@@ -39,7 +39,7 @@ def topology_errors(
     The option ``max-allowable-numa-nodes`` is validated separately.
     """
     for field, value, choices in (
-        ("topologyManagerPolicy", config.topology_manager_policy, _POLICIES),
+        ("topologyManagerPolicy", config.topology_manager_policy, TOPOLOGY_POLICIES),
         ("topologyManagerScope", config.topology_manager_scope, _SCOPES),
     ):
         if value not in choices:

@@ -138,10 +138,6 @@ def _finding(
     return Finding(rule=rule, severity=severity, message=message, advice=advice, setting=setting)
 
 
-def _cgroup_root(plan: Plan) -> str:
-    return plan.config.kubelet.cgroup_root.rstrip("/")
-
-
 def _reserved_cgroups(plan: Plan) -> list[PlannedCgroup]:
     return [cgroup for cgroup in plan.cgroups if cgroup.role in (SYSTEM_RESERVED, KUBE_RESERVED)]
 
@@ -205,7 +201,7 @@ def _check_pods_enforced(plan: Plan) -> Iterator[Finding]:
 
 
 def _check_cgroup_root(plan: Plan) -> Iterator[Finding]:
-    root = _cgroup_root(plan)
+    root = plan.config.kubelet.cgroup_root.rstrip("/")
     if plan.driver is Driver.SYSTEMD and root.endswith(".slice"):
         yield _finding(
             rules.CGROUP_ROOT_SLICE,
