@@ -18,7 +18,7 @@ from memqos.adapters.fs.files import (
     standard_input,
 )
 from memqos.errors import HostIOError, InputError, WrongFileError
-from memqos.formats.documents import Document, Stream, iterate_documents
+from memqos.formats.documents import Document, Stream, iterate_documents, parse_documents
 from memqos.manifests.amounts import MEMORY_KEY
 from memqos.manifests.clients import FORMAT_HINT
 from memqos.manifests.kinds import resembles_manifest
@@ -165,7 +165,7 @@ def documents_with_memory(path: str) -> list[Document]:
 def _parse_if_memory(content: bytes, path: str) -> list[Document]:
     if MEMORY_KEY.search(content.decode("utf-8", "replace")):
         with suppress(InputError):
-            return list(iterate_documents(BytesIO(content), path, allow_repeated_keys=True))
+            return parse_documents(content, path, allow_repeated_keys=True)
     return []
 
 

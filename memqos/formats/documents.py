@@ -53,7 +53,6 @@ class Document:
         template: The file in Helm's ``# Source:`` comment, or None.
         locate_is_slow: Whether `locate` must parse a large JSON document again.
         repeated_keys: Each key that appears again, after the mapping that has it.
-        strings: The strings in `data` that can contain YAML, or None if they were not recorded.
     """
 
     data: Any
@@ -63,7 +62,6 @@ class Document:
     template: str | None = None
     locate_is_slow: bool = False
     repeated_keys: Sequence[tuple[object, object]] = ()
-    strings: Sequence[str] | None = None
 
 
 class Stream(Protocol):
@@ -74,7 +72,12 @@ class Stream(Protocol):
 
 
 def parse_documents(
-    data: bytes, source: str, *, raw_keys: Container[str] = (), hint: str = ""
+    data: bytes,
+    source: str,
+    *,
+    raw_keys: Container[str] = (),
+    hint: str = "",
+    allow_repeated_keys: bool = False,
 ) -> list[Document]:
     """Parse all documents in YAML or JSON data, skipping empty ones.
 
@@ -83,11 +86,19 @@ def parse_documents(
         source: The name of the file, for error messages.
         raw_keys: YAML keys whose values stay strings, even if they look like booleans or numbers.
         hint: How to get valid input; appended to syntax errors.
+        allow_repeated_keys: Whether the last value of a key counts, as it does for kubectl.
 
     Raises:
         InputError: The data is not UTF-8 or not YAML, repeats a key, or exceeds a size limit.
     """
-    return list(iterate_documents(BytesIO(data), source, raw_keys=raw_keys, hint=hint))
+    documents = iterate_documents(
+        BytesIO(data),
+        source,
+        raw_keys=raw_keys,
+        hint=hint,
+        allow_repeated_keys=allow_repeated_keys,
+    )
+    return list(documents)
 
 
 def iterate_documents(
@@ -98,10 +109,7 @@ def iterate_documents(
     hint: str = "",
     allow_repeated_keys: bool = False,
 ) -> Iterator[Document]:
-    """Parse a stream like `parse_documents`, keeping one YAML document in memory at a time.
-
-    With `allow_repeated_keys`, the last value of a key counts, as it does for kubectl.
-    """
+    """Parse a stream like `parse_documents`, keeping one YAML document in memory at a time."""
     text = _TextStream(stream, source)
     documents = None
     if text.peek_start().startswith(("{", "[")):
@@ -323,7 +331,6 @@ def _parse_yaml(
                     document.locate,
                     template,
                     repeated_keys=document.repeated_keys,
-                    strings=document.strings,
                 )
     except YAMLSyntaxError as error:
         fix = _SYNTAX_HINTS.get(error.message)

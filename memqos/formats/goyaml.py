@@ -98,7 +98,6 @@ class YAMLDocument:
     Attributes:
         data: The content, as plain data.
         line: The 1-based line on which the content starts.
-        strings: The quoted and block scalars. No other scalar can contain a YAML mapping.
         alias_bytes: The expanded size of the aliases in this and all earlier documents.
         repeated_keys: Each key that appears again, after the mapping that has it.
     """
@@ -113,10 +112,11 @@ class YAMLDocument:
         self.alias_bytes = alias_bytes
         self.repeated_keys: list[tuple[object, object]] = []
         self._allow_repeated_keys = allow_repeated_keys
-        self.strings: list[str] = []
         self._events = islice(events, _MAX_EVENTS)
         self._raw_keys = raw_keys
         self._anchors: dict[str, list[Any]] = {}
+        # The result of `_expansion` by id(), with the value, which keeps that id() in use.
+        self._expansions: dict[int, tuple[int, int, object]] = {}
         # The line of each key or index, by the id() of its collection.
         self._lines: dict[int, dict[Any, int]] = {}
         # The line of the | that starts each literal block, by the id() of its text.
@@ -142,7 +142,7 @@ class YAMLDocument:
                 line = lines[key]
             elif type(value) is str and type(key) is int and id(value) in self._blocks:
                 return self._blocks[id(value)] + key
-            elif type(value) is not dict or key not in value:  # A merged key has no line here.
+            else:
                 break
             value = value[key]
         return line
@@ -156,12 +156,9 @@ class YAMLDocument:
         if type(event) is ScalarEvent:
             if event.tag:
                 return _tagged_scalar(event)
-            if not event.style:
-                return _plain_scalar(event.value)
-            self.strings.append(event.value)
             if event.style == "|":
                 self._blocks[id(event.value)] = _line(event)
-            return event.value
+            return event.value if event.style else _plain_scalar(event.value)
         if depth > MAX_DEPTH:
             raise InputError(f"nested more than {MAX_DEPTH} levels deep", line=_line(event))
         if type(event) is MappingStartEvent:
@@ -180,6 +177,7 @@ class YAMLDocument:
     def _mapping(self, depth: int) -> dict[Any, Any]:
         mapping: dict[Any, Any] = {}
         lines: dict[Any, int] = {}
+        merged_lines: dict[Any, int] = {}
         while type(key_event := next(self._events)) is not MappingEndEvent:
             line = key_event.start_mark.line + 1
             key = self._value(key_event, depth)
@@ -190,13 +188,16 @@ class YAMLDocument:
             value_event = next(self._events)
             value = self._value(value_event, depth)
             if key == "<<" and _is_merge_key(key_event):
-                _merge(mapping, value, line)
+                # As in go-yaml v2, a merge overwrites the keys that precede it.
+                for source in _merge_sources(value, line):
+                    mapping |= source
+                    merged_lines |= self._lines[id(source)]
                 continue
             if key in self._raw_keys and isinstance(value, (int, float)):
                 value = getattr(value_event, "value", value)
             mapping[key] = value
             lines[key] = line
-        self._lines[id(mapping)] = lines
+        self._lines[id(mapping)] = merged_lines | lines if merged_lines else lines
         return mapping
 
     def _anchored(self, event: Any, depth: int) -> Any:
@@ -212,22 +213,25 @@ class YAMLDocument:
         (value,) = self._anchors[event.anchor]
         if value is _UNFINISHED:
             raise InputError("a YAML alias refers to itself", line=_line(event))
-        self._count_expansion(value, depth, _line(event))
+        size, levels = self._expansion(value)
+        self.alias_bytes += size
+        if depth + levels - 1 > MAX_DEPTH:
+            raise InputError(f"nested more than {MAX_DEPTH} levels deep", line=_line(event))
+        if self.alias_bytes > _MAX_ALIAS_BYTES:
+            message = f"aliases expand to more than {_MAX_ALIAS_BYTES} bytes"
+            raise InputError(message, line=_line(event))
         return value
 
-    def _count_expansion(self, value: Any, depth: int, line: int) -> None:
-        """Check that expanding a YAML alias stays within the size and depth limits."""
-        self.alias_bytes += _VALUE_BYTES
-        if isinstance(value, str):
-            self.alias_bytes += len(value.encode("utf-8", "replace"))
-        elif isinstance(value, (dict, list)):
-            if depth > MAX_DEPTH:
-                raise InputError(f"nested more than {MAX_DEPTH} levels deep", line=line)
+    def _expansion(self, value: Any) -> tuple[int, int]:
+        """Return the bytes and the levels of nesting that an alias of a value expands to."""
+        if not isinstance(value, (dict, list)):
+            text = value if isinstance(value, str) else ""
+            return _VALUE_BYTES + len(text.encode("utf-8", "replace")), 0
+        if id(value) not in self._expansions:
             children = [*value, *value.values()] if isinstance(value, dict) else value
-            for child in children:
-                self._count_expansion(child, depth + 1, line)
-        if self.alias_bytes > _MAX_ALIAS_BYTES:
-            raise InputError(f"aliases expand to more than {_MAX_ALIAS_BYTES} bytes", line=line)
+            sizes, levels = zip((_VALUE_BYTES, 0), *map(self._expansion, children))
+            self._expansions[id(value)] = sum(sizes), max(levels) + 1, value
+        return self._expansions[id(value)][:2]
 
 
 def _line(event: Any) -> int:
@@ -255,13 +259,12 @@ def _is_merge_key(event: Any) -> bool:
     return bool(event.implicit[0] or event.tag == f"{_TAG_PREFIX}merge")
 
 
-def _merge(mapping: dict[Any, Any], value: object, line: int) -> None:
-    """Apply a ``<<`` merge key. As in go-yaml v2, it overwrites the keys that precede it."""
-    sources = value if isinstance(value, list) else [value]
-    for source in reversed(sources):
-        if not isinstance(source, dict):
-            raise InputError("the YAML merge key '<<' needs a mapping as its value", line=line)
-        mapping.update(source)
+def _merge_sources(value: object, line: int) -> list[dict[Any, Any]]:
+    """Return the mappings of a ``<<`` merge key, in the order in which they apply."""
+    sources: list[Any] = value if isinstance(value, list) else [value]
+    if not all(isinstance(source, dict) for source in sources):
+        raise InputError("the YAML merge key '<<' needs a mapping as its value", line=line)
+    return sources[::-1]
 
 
 def _tagged_scalar(event: Any) -> Any:

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+import json
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
-from functools import lru_cache, partial, reduce
+from functools import lru_cache, partial
 from itertools import product
-from operator import getitem
 from typing import Any, NamedTuple, Optional
 
 from attrs import evolve, frozen
@@ -23,16 +23,22 @@ from memqos.manifests.pod import Pod
 SIDES = ("requests", "limits")
 #: Text without this states no memory amount, and need not be parsed.
 MEMORY_KEY = re.compile(r"""memory[\\"']* *:""")
+# In JSON, a memory key inside a string, or with another value than whole megabytes or gigabytes.
+_UNUSUAL_MEMORY = re.compile(rf'{MEMORY_KEY.pattern}(?! "[0-9]+[MG]i?")')
+_encode = json.JSONEncoder(skipkeys=True, default=str).encode
 #: An intended quantity, even an invalid one. Anything else is a pattern or a variable.
 _AMOUNT = re.compile(r"[0-9][\w.,+ ]{0,63}")
-# A schema describes amounts, and kubelet's reservedMemory has limits that belong to no pod.
-_SKIPPED_KEYS = ("openAPIV3Schema", "reservedMemory")
+_SKIPPED_KEYS = (
+    "openAPIV3Schema",
+    "reservedMemory",  # These limits of kubelet belong to no pod.
+    "kubectl.kubernetes.io/last-applied-configuration",  # It repeats its object.
+)
 _MAX_STRING_NESTING = 3
+# Each mapping has a copy of its path, so a huge key could exhaust memory.
+_MAX_PATH_LENGTH = 1024
 
 #: Returns the line of a JSON path; see `Document.locate`.
 _Locator = Callable[[str], Optional[int]]
-#: The keys that lead to a mapping or a string, and that value.
-_Match = tuple[tuple[Any, ...], Any]
 
 
 class Amount(NamedTuple):
@@ -81,6 +87,11 @@ class StatedResources:
         return self.source if self.owner is None else self.owner.path
 
 
+def has_unusual_amount(data: object) -> bool:
+    """Return whether data may have a tiny or an embedded amount. It is faster than a search."""
+    return _UNUSUAL_MEMORY.search(_encode(data)) is not None
+
+
 def find_resources(
     data: Any, locate: _Locator, source: str, *, string_nesting: int = _MAX_STRING_NESTING
 ) -> Iterator[StatedResources]:
@@ -95,36 +106,59 @@ def find_resources(
     if isinstance(data, dict) and "services" in data and "kind" not in data:
         return  # In a Compose file, 512m means 512Mi.
     anchors: dict[int, str] = {}
-    for keys, value in _search(data) if isinstance(data, (dict, list)) else ():
-        path = _path(keys)
+    for path, value, container in _search(data):
         if isinstance(value, dict):
-            name = fields.lookup(reduce(getitem, keys[:-1], data), "name")
             yield StatedResources(
                 source=source,
                 field=_field(path),
                 amounts=dict(_amounts(value, path, locate, anchors)),
                 misspelled=dict(_misspelled(value, path, locate)),
-                container=name if isinstance(name, str) and is_object_name(name) else None,
+                container=container,
             )
         elif string_nesting:
             yield from _in_string(value, path, locate, source, string_nesting - 1)
 
 
-def _search(parent: Any, depth: int = 0) -> list[_Match]:
-    """Find the mappings that state memory, and the strings that may."""
-    if depth > fields.MAX_DEPTH or (isinstance(parent, dict) and _is_schema(parent)):
-        return []
-    matches: list[_Match] = []
-    states_memory = False
-    for key, value in parent.items() if isinstance(parent, dict) else enumerate(parent):
+def _search(data: object) -> Iterator[tuple[str, Any, str | None]]:
+    """Yield each mapping that states memory and each string that may, with its path and container.
+
+    What aliases repeat is searched once, unless it belongs to another container.
+    """
+    searched = set()
+    pending: list[tuple[str, Any, str | None]] = []
+    if isinstance(data, (dict, list)):
+        pending.append(("$", data, None))
+    while pending:
+        path, value, container = entry = pending.pop()
+        if (id(value), container) in searched or len(path) > _MAX_PATH_LENGTH:
+            continue
+        searched.add((id(value), container))
         if isinstance(value, str):
-            if MEMORY_KEY.search(value):
-                matches.append(((key,), value))
-        elif isinstance(value, dict) and "memory" in value and intended_side(key):
-            states_memory = states_memory or _amount_text(value["memory"]) is not None
-        elif isinstance(value, (dict, list)) and key not in _SKIPPED_KEYS:
-            matches += [((key, *keys), match) for keys, match in _search(value, depth + 1)]
-    return [((), parent), *matches] if states_memory else matches
+            yield entry
+        elif isinstance(value, list) or not _is_schema(value):
+            if isinstance(value, dict) and _states_memory(value):
+                yield entry
+            pending += reversed(list(_children(value, path)))
+
+
+def _children(parent: Any, path: str) -> Iterator[tuple[str, Any, str | None]]:
+    """Yield the collections in a collection, and the strings that may state memory."""
+    is_list = isinstance(parent, list)
+    name = fields.lookup(parent, "name")
+    container = name if isinstance(name, str) and is_object_name(name) else None
+    for key, value in enumerate(parent) if is_list else parent.items():
+        is_yaml = isinstance(value, str) and MEMORY_KEY.search(value)
+        if (is_yaml or isinstance(value, (dict, list))) and key not in _SKIPPED_KEYS:
+            child_path = f"{path}[{key}]" if is_list else fields.member(path, str(key))
+            yield child_path, value, None if is_yaml else container
+
+
+def _states_memory(body: Mapping[str, object]) -> bool:
+    return any(
+        _amount_text(value["memory"]) and intended_side(key)
+        for key, value in body.items()
+        if isinstance(value, dict) and "memory" in value
+    )
 
 
 @lru_cache(maxsize=256)
@@ -154,8 +188,9 @@ def _in_string(
     def locate_inside(inner: _Locator, inner_path: str) -> int | None:
         return locate(f"{path}[{inner(inner_path) or 1}]")
 
+    content = text.encode("utf-8", "replace")
     with suppress(InputError):  # Most strings are not YAML.
-        for document in parse_documents(text.encode("utf-8", "replace"), source):
+        for document in parse_documents(content, source, allow_repeated_keys=True):
             locator = partial(locate_inside, document.locate)
             for item in find_resources(
                 document.data, locator, source, string_nesting=string_nesting
@@ -185,13 +220,6 @@ def _amount_text(value: object) -> str | None:
     if isinstance(value, (int, float)) and not isinstance(value, bool):
         value = fields.number_text(value)
     return value if isinstance(value, str) and _AMOUNT.fullmatch(value) else None
-
-
-def _path(keys: Iterable[object]) -> str:
-    path = "$"
-    for key in keys:
-        path = f"{path}[{key}]" if type(key) is int else fields.member(path, str(key))
-    return path
 
 
 def _field(path: str) -> str:

@@ -25,14 +25,14 @@ from memqos.manifests.admission import (
     parse_limit_range,
     parse_overhead,
 )
-from memqos.manifests.amounts import MEMORY_KEY, StatedResources, find_resources
+from memqos.manifests.amounts import StatedResources, find_resources, has_unusual_amount
 from memqos.manifests.clients import ManifestInput, as_documents
 from memqos.manifests.custom_resources import split_templates
 from memqos.manifests.kinds import creates_no_pods, is_supported, nearest_kind
 from memqos.manifests.kustomization import iterate_containers
 from memqos.manifests.node import NodeFacts, parse_node
 from memqos.manifests.objects import APIObject, is_manifest, iterate_objects
-from memqos.manifests.pod import NO_RESOURCES, Container, Pod, Resources, ignore_false_mirrors
+from memqos.manifests.pod import NO_RESOURCES, Pod, Resources, ignore_false_mirrors
 from memqos.manifests.pod_spec import NULL_AMOUNT_HINT, namespace_of
 from memqos.manifests.rules import INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD
 from memqos.manifests.workload import (
@@ -42,7 +42,6 @@ from memqos.manifests.workload import (
     origin_of,
     parse_workload,
 )
-from memqos.quantity import NANO
 from memqos.results import MissingInput, SkippedCheck
 from memqos.versions import DEFAULT_KUBELET
 
@@ -51,7 +50,6 @@ from memqos.versions import DEFAULT_KUBELET
 ANY_NODE = NodeFacts()
 _T = TypeVar("_T")
 _MAX_LISTED = 5
-_LARGEST_PAGE_NANOS = (1 << 20) * NANO
 # A terminal truncates long messages, so a long list is split into several notes.
 _KINDS_PER_NOTE = 20
 _OTHER_KINDS = ("LimitRange", "Node", "RuntimeClass")
@@ -395,7 +393,7 @@ class ManifestReader:
                     for path, body in iterate_containers(item.body)
                 }
                 workload = evolve(workload, unknown_fields=unknown, container_names=names)
-            if self._needs_search(item, workload, document):
+            if self._needs_search(item, workload):
                 workload = evolve(workload, amounts=self._find_amounts(item, source, document))
             if self.keep_pods and _is_stored(workload.pod):
                 self.pod_objects.setdefault(source, []).append(item.body)
@@ -413,25 +411,20 @@ class ManifestReader:
             self._add_workload(evolve(workload, amounts=own))
         self._add_amounts(stated, item, document)
 
-    def _needs_search(self, item: APIObject, workload: Workload, document: Document) -> bool:
+    def _needs_search(self, item: APIObject, workload: Workload) -> bool:
         """Return whether a workload can have a wrong amount. Searching every one is slow."""
         if "uid" in item.metadata:  # It is in a cluster, and no file states its amounts.
             return False
         if self.source_files or workload.error or workload.unknown_fields:
             return True
-        return (
-            not has_type(item.kind)
-            or document.strings is None
-            or any(map(MEMORY_KEY.search, document.strings))
-            or _has_tiny_amount(workload.pod)
-        )
+        return not has_type(item.kind) or has_unusual_amount(item.body)
 
     def _find_amounts(
         self, item: APIObject, source: str, document: Document
     ) -> tuple[StatedResources, ...]:
         if self.source_files and item.kind in ("ConfigMap", "Secret"):
             return ()  # It repeats the files that it was generated from.
-        body = {**item.body, "metadata": None, "status": None}  # These repeat the spec.
+        body = {**item.body, "status": None}  # The status repeats the spec.
         return tuple(
             find_resources(body, lambda path: document.locate(item.path + path[1:]), source)
         )
@@ -657,12 +650,6 @@ class ManifestReader:
                 f"assuming no overhead for RuntimeClass {names}; add the RuntimeClass object to "
                 "the manifests"
             )
-
-
-def _has_tiny_amount(pod: Pod) -> bool:
-    owners: tuple[Pod | Container, ...] = (pod, *pod.containers)
-    sides = (side for owner in owners for side in (owner.requests, owner.limits) if side)
-    return any(side.memory and side.memory < _LARGEST_PAGE_NANOS for side in sides)
 
 
 def _is_stored(pod: Pod) -> bool:

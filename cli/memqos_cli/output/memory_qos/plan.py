@@ -241,7 +241,7 @@ def _tree(plan: Plan) -> str:
             continue
         depth = 1 if cgroup.child_qos in (QOSClass.BURSTABLE, QOSClass.BEST_EFFORT) else 0
         lines.append(_tree_line(cgroup, depth))
-        children = by_qos.get(cgroup.child_qos, ()) if cgroup.child_qos else ()
+        children = by_qos.get(cgroup.child_qos, ())
         lines += [_tree_line(child, depth + (2 if child.container else 1)) for child in children]
     return "\n".join(lines)
 

@@ -1,5 +1,6 @@
 """Tests for the requests and limits that a repository states outside of its pods."""
 
+import json
 from pathlib import Path
 from typing import Any
 
@@ -58,8 +59,16 @@ def problems(result: CommandResult) -> list[tuple[str, int]]:
         ("- a:\n    limit: {memory: 1Gi}", [("unknown-resources-field", 2)]),
         ("limits: {memory: 1Gi}\nrequest: {cpu: 1}", [("unknown-resources-field", 2)]),
         ("a: &a\n  limits: {memory: 1m}\nb: *a\nc: {<<: *a}", [("limit-below-page", 2)]),
+        ("a: &a\n  memory: 1m\nlimits:\n  <<: *a", [("limit-below-page", 2)]),
         (f"{TYPO}---\n{TYPO}", [("limit-below-page", 3), ("limit-below-page", 7)]),
         (f"a: 1\na: 2\n{TYPO}", [("limit-below-page", 5)]),
+        ("v: |\n  a: 1\n  a: 2\n  limits: {memory: 1m}", [("limit-below-page", 4)]),
+        (
+            RELEASE.replace("512m", "1Gi").replace(
+                "wiki}", "wiki, annotations: {a: 'limits: {memory: 1m}'}}"
+            ),
+            [("limit-below-page", 3)],
+        ),
         (RELEASE, [("limit-below-page", 8)]),
         (
             APPLICATION % "|\n\n        db:\n          limits:\n            memory: 512m",
@@ -96,6 +105,7 @@ def test_wrong_amount_is_reported_once_at_its_line(text: str, expected: Any) -> 
         "type: object\nproperties:\n  resources: {default: {limits: {memory: 1m}}}",
         "openAPIV3Schema: {default: {limits: {memory: 1m}}}",
         "{{ if .Values.a }}\n" + TYPO + "{{ end }}",
+        "kubectl.kubernetes.io/last-applied-configuration: 'limits: {memory: 1m}'",
         "script: 'echo limits: memory: 1m'",
     ],
 )
@@ -105,6 +115,34 @@ def test_what_proves_no_mistake_is_skipped(text: str) -> None:
     result = plan("--fail-on=warning")
 
     assert (result.code, problems(result)) == (0, [])
+
+
+def repeated(value: str) -> str:
+    """Return YAML in which aliases repeat a value 10,000 times."""
+    lines = (f"a{n + 1}: &a{n + 1} [{f'*a{n},' * 10}]\n" for n in range(4))
+    return f"a0: &a0 {value}\n{''.join(lines)}"
+
+
+def test_what_aliases_repeat_is_searched_once() -> None:
+    write_files({"a.yaml": repeated(json.dumps(repeated("{limits: {memory: 1m}}")))})
+
+    assert [item["code"] for item in plan().json["findings"] if item["pod"]] == [
+        "limit-below-page"
+    ]
+
+
+def test_containers_that_share_an_alias_have_one_problem() -> None:
+    text = deployment(None).replace("{}", "&shared\n          limits: {memory: 1m}")
+    write_files({"a.yaml": text + "      - {name: other, image: a, resources: *shared}"})
+
+    assert problems(plan()) == [("limit-below-page", 12)]
+
+
+def test_huge_key_is_not_repeated_in_findings() -> None:
+    key = "k" * 100_000
+    write_files({"a.yaml": f"{TYPO}? {key}\n:\n" + "- limits: {memory: 1m}\n" * 10})
+
+    assert len(plan().out) < len(key)
 
 
 def test_mappings_are_counted_separately_and_make_a_repository_not_empty() -> None:
