@@ -37,7 +37,7 @@ TESTED_LANGUAGES = ("console", "python", "cel", "trigger", "ranking")
 #: The blocks that no test runs, by page and language, with the reason.
 UNTESTED_BLOCKS = {("docs/concepts.md", "text"): "formulas and a diagram, not commands"}
 #: Their commands build releases and run benchmarks, which takes too long for a test.
-DEVELOPER_PAGES = {"CONTRIBUTING.md", "benchmarks.md", "oom-watchers.md", "verification.md"}
+DEVELOPER_PAGES = {"CONTRIBUTING.md", "benchmarks.md", "verification.md"}
 #: Values for the placeholders of the commands in prose.
 PLACEHOLDERS = {
     "CAUSE": "bystander",

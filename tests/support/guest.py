@@ -37,8 +37,6 @@ _MAX_BOOTS = 3
 # and it is slow at speculation barriers and wide vector instructions.
 _FAST_KERNEL = "norandmaps mitigations=off"
 _CPU = "Nehalem,+rdrand"
-#: The virtual time per instruction with QEMU's ``-icount shift=1``.
-NS_PER_INSTRUCTION = 2
 
 #: The packages to copy into the guest.
 _PACKAGES = (
@@ -98,7 +96,6 @@ class Guest:
         ports: Mapping[int, int] | None = None,
         scratch_mib: int = 0,
         scratch_mib_per_second: int = 0,
-        counted: bool = False,
         timeout: int = 300,
         boot_timeout: int = 300,
     ) -> GuestResult:
@@ -121,8 +118,6 @@ class Guest:
             ports: Adds a network, and forwards these loopback ports to those of the guest.
             scratch_mib: The size of an empty disk at /scratch, 0 for none.
             scratch_mib_per_second: That disk's read limit, 0 for none.
-            counted: Whether time is counted in instructions, `NS_PER_INSTRUCTION` each, so that a
-                busy host does not affect measurements. Idle time is skipped.
             timeout: Seconds until the script is killed.
             boot_timeout: Additional seconds until the machine is killed.
 
@@ -146,7 +141,7 @@ class Guest:
         parameters += " guest.systemd" if systemd else ""
         machine = [
             *self.image.qemu,
-            *_machine(nodes, memory_mib, counted=counted),
+            *_machine(nodes, memory_mib),
             *(_network(ports) if ports else ()),
             *("-kernel", str(self.image.kernel)),
             *("-initrd", str(self.image.initrd)),
@@ -206,12 +201,11 @@ def _empty_directory(work: Path) -> Iterator[Path]:
         shutil.rmtree(work, ignore_errors=True)
 
 
-def _machine(nodes: int, memory_mib: int, *, counted: bool) -> list[str]:
+def _machine(nodes: int, memory_mib: int) -> list[str]:
     processors = max(nodes, 2)
     words = ["-nodefaults", "-no-user-config", "-no-reboot", "-display", "none"]
-    threads = "single" if counted else "multi"
-    words += ["-monitor", "none", "-machine", "q35", "-accel", f"tcg,thread={threads}"]
-    words += ["-cpu", _CPU, *(("-icount", "shift=1,sleep=off") if counted else ())]
+    words += ["-monitor", "none", "-machine", "q35", "-accel", "tcg,thread=multi"]
+    words += ["-cpu", _CPU]
     words += ["-smp", str(processors), "-m", f"{memory_mib}M"]
     for node in range(nodes):
         first, last = processors * node // nodes, processors * (node + 1) // nodes - 1

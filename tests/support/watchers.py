@@ -18,7 +18,6 @@ def run_watchers(
     timeout: int,
     files: Mapping[str, bytes] | None = None,
     systemd: bool = False,
-    counted: bool = False,
 ) -> dict[str, Any]:
     """Run a script on a small guest with a slow disk, and return its JSON result.
 
@@ -31,7 +30,6 @@ def run_watchers(
         timeout: Seconds until the script is killed.
         files: Input files for the script, by name.
         systemd: Whether systemd is the first process.
-        counted: Whether time is counted in instructions.
 
     Raises:
         GuestError: The guest returned no result.
@@ -46,7 +44,6 @@ def run_watchers(
         scratch_mib_per_second=16,
         files=files,
         systemd=systemd,
-        counted=counted,
         timeout=timeout,
     )
     error_logs = "".join(

@@ -138,11 +138,6 @@ def number(path: str, name: str) -> int:
     return int(words[words.index(name) + 1])
 
 
-def cpu_ms(pid: int | str) -> float:
-    """Return the CPU time of a process in milliseconds, with nanosecond resolution."""
-    return int(Path(f"/proc/{pid}/schedstat").read_text().split()[0]) / 1e6
-
-
 def available_mib() -> int:
     """Return MemAvailable."""
     return number("/proc/meminfo", "MemAvailable:") // 1024
