@@ -8,6 +8,7 @@ import click
 
 from memqos._util import did_you_mean
 from memqos.adapters.package_data import CodeText, code_texts
+from memqos.memory_manager.kubelet_log import is_kubelet_log
 from memqos_cli.options.common import verbosity_options
 from memqos_cli.output.codes import entry_text, index_text
 from memqos_cli.output.help import GroupedCommand
@@ -61,11 +62,17 @@ def _look_up(code: str) -> list[CodeText]:
         return similar
     if code == "-" or "\n" in code or os.path.exists(code):  # noqa: PTH110  # Path can raise.
         raise click.UsageError(f"expected a code, not a file; {_LOG_HINT}")
-    codes = [entry.code for entry in entries]
+    if is_kubelet_log(code.encode(errors="replace")):
+        raise click.UsageError(
+            "this is an error from kubelet, not a code; to find its cause, run "
+            "'memqos validate-checkpoint' on the node, or pass that command kubelet's log"
+        )
     # The argument may be a phrase from the text output, which the examples quote.
     quoted_by = [entry.code for entry in entries if code.lower() in entry.example.lower()]
-    is_phrase = " " in code and bool(quoted_by)
-    hint = did_you_mean(quoted_by[0] if is_phrase else code.lower().replace("_", "-"), codes)
+    if " " in code and quoted_by:
+        hint = f"did you mean {quoted_by[0]}?"
+    else:
+        hint = did_you_mean(code.lower().replace("_", "-"), (entry.code for entry in entries))
     raise click.UsageError(f"unknown code {code!r}; {hint or 'use --list to see all codes'}")
 
 

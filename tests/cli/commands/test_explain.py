@@ -200,3 +200,13 @@ def test_completion_script_sets_the_click_variable(shell: str) -> None:
 
     assert result.code == 0
     assert f"_MEMQOS_COMPLETE={shell}_complete" in result.out
+
+
+@pytest.mark.parametrize("prefix", ["", "[memorymanager] "])
+def test_error_text_of_kubelet_points_to_validate_checkpoint(prefix: str) -> None:
+    text = f"{prefix}the expected machine state is different from the real one"
+
+    result = memqos("explain", text)
+
+    assert result.code == 2
+    assert "memqos validate-checkpoint" in " ".join(result.err.split())
