@@ -179,7 +179,12 @@ def command(
 
 
 def _save_plot(plan: Plan, file: str) -> None:
-    if plan.usage and plan.usage.containers:
-        draw_usage(plan.usage.containers, file)
-    else:
+    if not plan.usage or not plan.usage.containers:
         note(f"{file} was not written, because no container's usage was checked", always=True)
+    elif not plan.allocatable.absolute:
+        note(
+            f"{file} was not written, because the node's size is unknown; pass --capacity",
+            always=True,
+        )
+    else:
+        draw_usage(plan.usage.containers, plan.allocatable.absolute, file)

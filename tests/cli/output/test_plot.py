@@ -6,18 +6,19 @@ import re
 import subprocess
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING
 from xml.etree import ElementTree as ET
 
 import click
 import pytest
+from attrs import evolve
+from matplotlib.figure import Figure
+from matplotlib.patches import Rectangle
 
+from memqos.memory_qos.model import ContainerUsage
+from memqos_cli.output.memory_qos import usage_plot
 from memqos_cli.output.plot import PlotFile, render_plot, save_plot
 from tests.support.program import memqos
 
-
-if TYPE_CHECKING:
-    from matplotlib.figure import Figure
 
 ROOT = Path(__file__).parents[3]
 SVG = "{http://www.w3.org/2000/svg}"
@@ -162,3 +163,25 @@ def test_broken_matplotlib_exits_3_with_one_line(
     assert (result.code, list(tmp_path.iterdir())) == (3, [])
     assert result.err.startswith("memqos: matplotlib is installed but cannot be loaded: ")
     assert result.err.count("\n") == 1
+
+
+def test_usage_without_a_limit_is_a_share_of_allocatable_memory(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    figure = Figure()
+    monkeypatch.setattr(usage_plot, "save_plot", lambda _file, _title, draw, _text: draw(figure))
+    unlimited = ContainerUsage(
+        pod="Pod/shop/report",
+        container="report",
+        usage_bytes=45 << 20,
+        anon_bytes=45 << 20,
+        request_bytes=0,
+        high_bytes=None,
+        limit_bytes=None,
+    )
+    limited = evolve(unlimited, limit_bytes=90 << 20)
+
+    usage_plot.draw_usage([limited, unlimited], 4500 << 20, str(tmp_path / "usage.svg"))
+
+    bars = [patch for patch in figure.axes[0].patches if isinstance(patch, Rectangle)]
+    assert [bar.get_width() for bar in bars] == [0.5, 0.5, 0.01, 0.01]

@@ -27,8 +27,11 @@ _CACHE_COLOR = "#d9d9d9"
 _TITLE = "Memory usage and planned values"
 
 
-def draw_usage(containers: Sequence[ContainerUsage], file: str) -> None:
+def draw_usage(containers: Sequence[ContainerUsage], allocatable_bytes: int, file: str) -> None:
     """Save the plot to `file`. The containers are ordered by how close they are to throttling.
+
+    Containers differ too much to share a byte axis, so 100% of a row is the container's limit.
+    Without a limit, it is the node's allocatable memory.
 
     Raises:
         HostIOError: The file cannot be written.
@@ -40,31 +43,32 @@ def draw_usage(containers: Sequence[ContainerUsage], file: str) -> None:
     )
     if len(containers) > _MAX_ROWS:
         summary += f" The closest {_MAX_ROWS} are shown."
-    save_plot(file, _TITLE, lambda figure: _draw(figure, containers[:_MAX_ROWS], summary), summary)
+    shown = containers[:_MAX_ROWS]
+    save_plot(
+        file, _TITLE, lambda figure: _draw(figure, shown, allocatable_bytes, summary), summary
+    )
 
 
 def _is_above_high(item: ContainerUsage) -> bool:
     return item.high_bytes is not None and item.anon_bytes > item.high_bytes
 
 
-def _scale(item: ContainerUsage) -> int:
-    """Return the size that is 100% of a row. Containers differ too much to share a byte axis."""
-    return item.limit_bytes or max(item.high_bytes or 1, item.usage_bytes, item.request_bytes)
-
-
-def _draw(figure: Figure, containers: Sequence[ContainerUsage], summary: str) -> None:
+def _draw(
+    figure: Figure, containers: Sequence[ContainerUsage], allocatable_bytes: int, summary: str
+) -> None:
     figure.set_size_inches(figure.get_figwidth(), _FRAME_HEIGHT + _ROW_HEIGHT * len(containers))
     figure.suptitle(_TITLE, x=0.012, ha="left", fontsize=13, fontweight="bold")
     axes = figure.add_subplot()
     axes.set_title(summary, loc="left", fontsize=9.5, wrap=True)
     for row, item in enumerate(containers):
-        _draw_row(axes, row, item)
+        _draw_row(axes, row, item, item.limit_bytes or allocatable_bytes)
     axes.set_yticks(range(len(containers)), list(map(_label, containers)), fontsize=9)
     axes.set_ylim(len(containers) - 0.5, -0.5)
     axes.set_xlim(0, 1.02)
     axes.xaxis.set_major_formatter("{x:.0%}")
     axes.set_xlabel(
-        "share of the limit, or of the row's largest value if there is no limit", fontsize=9.5
+        "share of the limit, or of the node's allocatable memory if there is no limit",
+        fontsize=9.5,
     )
     axes.tick_params(axis="y", length=0)
     axes.grid(visible=True, axis="x")
@@ -82,8 +86,7 @@ def _draw(figure: Figure, containers: Sequence[ContainerUsage], summary: str) ->
     )
 
 
-def _draw_row(axes: Axes, row: int, item: ContainerUsage) -> None:
-    scale = _scale(item)
+def _draw_row(axes: Axes, row: int, item: ContainerUsage, scale: int) -> None:
     color, label = (
         (VERMILION, "anonymous, above high") if _is_above_high(item) else (BLUE, "anonymous")
     )
