@@ -46,6 +46,11 @@ WATCHDOG_SECONDS = 10
 TEST = f"[Service]\nWatchdogSec={WATCHDOG_SECONDS}\nStandardError=append:{LOG}\n"
 TEXTFILE = Path("/var/lib/node_exporter/textfile_collector/memqos.prom")
 DRIFT_MIB = 20
+# Like the binary, run code from the temporary directory. The guest's /tmp is mounted noexec.
+UNPACK = """\
+[Service]
+ExecStartPre=/bin/bash -ec 'cd $${TMPDIR:-/tmp}; cp /usr/bin/true .; ./true'
+"""
 KUBELET_CONFIG = """\
 apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
@@ -199,11 +204,13 @@ def rebaseline() -> dict[str, Any]:
     (KUBELET / "config.yaml").write_text(KUBELET_CONFIG)
     Path("/run/kubelet").write_text('#!/bin/sh\n[ "$1" = --version ] || sleep 1000\n')
     Path("/run/kubelet").chmod(0o755)
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "noexec", "none", "/tmp"], check=True)  # noqa: S108 - the guest's
+    (UNITS / f"{REBASELINE}.d").mkdir()
+    (UNITS / f"{REBASELINE}.d" / "unpack.conf").write_text(UNPACK)
     answer: dict[str, Any] = {"unit": start_kubelet(), "state": state(REBASELINE)}
     TEXTFILE.unlink(missing_ok=True)
     answer["validate"] = systemctl("start", VALIDATE)
     answer["validated"] = TEXTFILE.read_text() if TEXTFILE.exists() else ""
-    (UNITS / f"{REBASELINE}.d").mkdir()
     shutil.copy(INPUTS / "root-dir.conf", UNITS / f"{REBASELINE}.d")
     answer["root-dir"] = start_kubelet(Path("/scratch/kubelet"))
     systemctl("disable", REBASELINE)
