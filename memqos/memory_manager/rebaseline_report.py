@@ -60,6 +60,8 @@ class CheckpointRebaseline:
         if self.outcome.refusal is None:
             warnings = (evolve(item, severity=Severity.WARNING) for item in report.findings)
             return evolve(report, findings=warnings)
+        if not self.update.decision.memory_checks_pass:  # that failure is the cause
+            return report
         refusal = Finding(rule=rules.REBASELINE_REFUSED, message=sentence(self.outcome.refusal))
         return evolve(report, findings=(*report.findings, refusal))
 

@@ -291,9 +291,10 @@ REBASELINE_REFUSED = CHECKPOINT.add(
     "rebaseline-refused",
     severity=Severity.ERROR,
     summary="memqos refused to re-baseline the checkpoint, and changed nothing.",
-    cause="The checkpoint differs by more than a tolerable drift, kubelet may be running, "
-    "or the file changed while memqos read it.",
-    fix="Remove the cause that the message names, and run the command again.",
+    cause="kubelet may be running, the file cannot be replaced safely, or kubelet could still "
+    "reject the repaired checkpoint.",
+    fix="Run the command again while kubelet is stopped. If it still refuses, "
+    "`memqos validate-checkpoint` shows what else can be done.",
     example="a re-baseline while kubelet is running",
     correction="a re-baseline after `systemctl stop kubelet`",
     source="memqos",

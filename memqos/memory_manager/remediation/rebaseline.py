@@ -25,10 +25,12 @@ from memqos.memory_manager.validate import (
     evaluate,
     require_verdict,
 )
+from memqos.quantity import format_bytes
 from memqos.versions import NEWEST_KUBELET, Feature, kubelet_has
 
 
 _ENCODERS = {Format.V1: encode_v1, Format.V2: encode_v2, Format.V3: encode_v3}
+_SIZE_DIFFERS = (Reason.TOTAL_DIFFERS, Reason.DRIFT_EXCEEDS_TOLERANCE)
 
 
 @frozen
@@ -105,15 +107,7 @@ def try_rebaseline(inputs: ValidationInput) -> RebaselineResult:
         or state is None
         or not isinstance(loaded, LoadedCheckpoint)
     ):
-        message = (
-            "only drift within the tolerance can be repaired, "
-            f"but the verdict is {decision.verdict} ({decision.reason})"
-        )
-        if decision.tolerance and decision.tolerance.source is ToleranceSource.UNDERIVABLE:
-            message += ". The size of the kernel image is not known, so no drift can be accepted"
-        elif decision.tolerance and decision.tolerance.source is ToleranceSource.OFF:
-            message += ". The tolerance is off, so no drift can be accepted"
-        return refuse(message)
+        return refuse(_explain_refusal(decision))
     original = _load_original_format(inputs, loaded)
     if original is None:
         return refuse("the two copies of the state in this v3 checkpoint contradict each other")
@@ -130,6 +124,23 @@ def try_rebaseline(inputs: ValidationInput) -> RebaselineResult:
     text = _ENCODERS[original.format](evolve(original.content, machine_state=state)).encode()
     changes = _changes(loaded.content.machine_state or {}, state)
     return RebaselineResult(decision=decision, checkpoint=text, changes=changes)
+
+
+def _explain_refusal(decision: ValidationResult) -> str:
+    """Say why the difference between the checkpoint and the node is not a tolerable drift."""
+    tolerance = decision.tolerance
+    is_drift = decision.reason in _SIZE_DIFFERS and decision.largest_drift_bytes
+    if tolerance is None or not is_drift:
+        return "a re-baseline repairs only drift, and kubelet fails for another reason"
+    drift = max(decision.drifts, key=lambda item: abs(item.drift_bytes))
+    verb = "lost" if drift.drift_bytes < 0 else "gained"
+    change = f"NUMA node {drift.numa_node} {verb} {format_bytes(abs(drift.drift_bytes))}"
+    bound = format_bytes(tolerance.bytes)
+    if tolerance.source is ToleranceSource.KERNEL_IMAGE:
+        return f"{change}, and a reboot explains at most {bound}"
+    if tolerance.source is ToleranceSource.UNDERIVABLE:
+        return f"{change}, and the size of the kernel image, which bounds drift, is not known"
+    return f"{change}, and the tolerance is {bound if tolerance.bytes else 'off'}"
 
 
 def _load_original_format(

@@ -41,7 +41,7 @@ def rebaseline_screen(result: CheckpointRebaseline, inputs: NodeInputs, *, wide:
 
 def _headline(update: RebaselineResult, outcome: WriteResult) -> str:
     if outcome.refusal is not None:
-        return "refused to re-baseline the checkpoint."
+        return f"not repaired. {sentence(outcome.refusal)}"
     if update.checkpoint is None:
         text = "nothing to re-baseline"
     elif outcome.written:

@@ -108,8 +108,8 @@ def test_dry_run_lists_the_changes_and_writes_nothing(root: Path) -> None:
 @pytest.mark.parametrize(
     ("options", "message"),
     [
-        (["--drift-tolerance", "36Mi"], "the verdict is rejected (drift-exceeds-bound)"),
-        (["--memory-manager-policy", "None"], "the verdict is error"),
+        (["--drift-tolerance", "36Mi"], "error[drift-exceeds-bound]"),
+        (["--memory-manager-policy", "None"], "error[policy-mismatch]"),
     ],
 )
 def test_checkpoint_that_is_not_tolerated_is_left_unchanged(
@@ -300,13 +300,13 @@ def test_print_unit_rejects_an_argument_that_it_cannot_use(option: str) -> None:
     assert memqos("rebaseline-checkpoint", "--print-unit", option).code == 2
 
 
-def test_summary_counts_the_errors_that_a_refusal_shows() -> None:
+def test_lost_memory_is_one_error_with_the_loss_the_bound_and_the_steps() -> None:
     result = memqos(
         "rebaseline-checkpoint", Path(__file__).parents[4] / "examples/nodes/lost-dimm"
     )
 
-    assert re.findall(r"error\[(.+)\]", result.out) == [
-        "rebaseline-refused",
-        "drift-exceeds-bound",
-    ]
-    assert result.out.endswith("2 errors, 0 warnings\n")
+    assert re.findall(r"error\[(.+)\]", result.out) == ["drift-exceeds-bound"]
+    first_line = " ".join(result.out.partition("\n\n")[0].split())
+    assert re.fullmatch(r"FAIL: .*NUMA node 0 lost 521\.7Mi.* 108Mi\.", first_line)
+    assert "kubectl drain" in result.out
+    assert result.out.endswith("1 error, 0 warnings\n")
