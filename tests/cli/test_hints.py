@@ -60,3 +60,11 @@ def test_denied_permission_suggests_root_to_other_users(
 
     assert result.code == 3
     assert ("run as root" in " ".join((result.out + result.err).lower().split())) == (user != 0)
+
+
+@pytest.mark.parametrize("policy", ["static", "Statc", "STATIK"])
+def test_misspelled_policy_option_is_not_blamed_on_the_node(policy: str) -> None:
+    result = memqos("validate-checkpoint", "--memory-manager-policy", policy)
+
+    assert result.code == 2
+    assert "did you mean Static?" in " ".join(result.err.split())

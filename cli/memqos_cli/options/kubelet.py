@@ -7,6 +7,7 @@ from typing import Any
 
 import click
 
+from memqos._util import did_you_mean
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import ARCHIVES, open_host
 from memqos.adapters.node.checkpoint_reader import NodeInputs, is_checkpoint_file, read_node_inputs
@@ -29,6 +30,9 @@ from memqos_cli.options.common import (
 from memqos_cli.options.report import ReportCommand
 from memqos_cli.output.memory_manager.tolerance import NO_TOLERANCE
 from memqos_cli.output.terminal import note
+
+
+_POLICIES = ("None", "Static", "BestEffort")
 
 
 class CheckpointCommand(ReportCommand):
@@ -80,6 +84,13 @@ def _flag(help_text: str, *, metavar: str, repeatable: bool = False) -> dict[str
             fields = parse_flag(name, value if repeatable else [value])
         except InputError as error:
             raise click.BadParameter(error.message) from None
+        policy = fields.get("memoryManagerPolicy")
+        if (
+            policy
+            and policy not in _POLICIES
+            and (hint := did_you_mean(policy.title(), _POLICIES))
+        ):
+            raise click.BadParameter(f"unknown policy {policy!r}; {hint}")
         if fields.get("evictionHard", {}).get("memory.available") == "0":
             note("--eviction-hard: treating 0 as no threshold; for kubelet, write 0% instead")
             fields["evictionHard"]["memory.available"] = "0%"

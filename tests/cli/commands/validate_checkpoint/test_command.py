@@ -159,6 +159,8 @@ def test_vector_has_the_expected_result_with_kubelet_flags(case: Case, tmp_path:
     gates = of.gates(case)
     if options or (value is not None and not gates.get("MemoryManagerDriftTolerance")):
         return  # no flag sets other options, and --drift-tolerance implies the gate
+    if case["policy_name"] == "static":
+        return  # as an option, this is a usage error
     arguments = inputs(case, tmp_path)
     arguments += [f"--memory-manager-policy={case['policy_name']}"]
     for node, limits in of.reservations(case):
