@@ -50,7 +50,8 @@ def try_input(name: str, option: str, directory: Path) -> str:
 def table() -> dict[str, list[str]]:
     """Return the documented input formats for each option."""
     text = (ROOT / "docs" / "inputs.md").read_text(encoding="utf-8")
-    _, _, *rows = re.findall(r"^\| (.*) \| (.*) \|$", text, re.MULTILINE)
+    formats, _, _ = text.partition("\n## ")
+    _, _, *rows = re.findall(r"^\| (.*) \| (.*) \|$", formats, re.MULTILINE)
     return {option: inputs.split(", ") for option, inputs in rows}
 
 

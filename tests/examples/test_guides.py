@@ -76,7 +76,7 @@ def test_prometheus_adds_the_request_rate_to_a_canary_comparison(tmp_path: Path)
     start = int(datetime.fromisoformat(baseline.json["startTime"]).timestamp())
     scrapes = range(start - 1800, start + 1800, 15)
     fill(tmp_path / "data", (f"http_requests_total {25 * second} {second}" for second in scrapes))
-    script = snippet("docs/compare.md", "--prometheus")
+    script = snippet("docs/memory-qos.md", "--query 'rps")
 
     with prometheus(tmp_path / "data") as url:
         output = run_shell(script.replace("http://prometheus:9090", url), node, exit_code=1)
