@@ -1,13 +1,10 @@
 #!/usr/bin/env bash
-# Demonstrate the three designs on a temporary copy of the examples.
+# Demonstrate the three designs. The commands also work in the root directory of a clone.
 set -eu
-copy=$(mktemp -d)
-trap 'rm -rf "$copy"' EXIT
-examples=$(dirname "$0")
-cp -R "$examples/worker-1/rebooted" "$copy/node"
-cp "$examples"/ci/{pods,kubelet-next}.yaml "$examples/recordings/storm.jsonl.gz" "$copy"
-cp "$examples/recordings/pods.yaml" "$copy/running.yaml"
-cd "$copy"
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+cp -R "$(dirname "$0")" "$work/examples"
+cd "$work"
 
 # Run a command, and print the first paragraphs of its output.
 # Usage: show EXPECTED_EXIT_CODE PARAGRAPHS COMMAND...
@@ -25,7 +22,10 @@ show() {
     fi
 }
 
+echo "# To repeat these commands in the clone, first run: . .venv/bin/activate"
+echo
 echo "# 1. Memory Manager drift (KEP-6232)"
+show 0 0 cp -R examples/worker-1/rebooted/. node
 echo "# A reboot moved the kernel image. Its size in /proc/iomem bounds the drift."
 show 0 3 memqos derive-tolerance --root node
 echo "# Today's kubelet rejects any drift."
@@ -38,11 +38,11 @@ show 0 1 memqos validate-checkpoint --root node
 
 echo "# 2. Memory QoS (KEP-2570)"
 echo "# Protecting memory requests would put the database at risk."
-show 1 3 memqos plan-cgroups pods.yaml --kubelet-config kubelet-next.yaml \
-    --capacity 64Gi --fail-on warning
+show 1 3 memqos plan-cgroups examples/ci/pods.yaml \
+    --kubelet-config examples/ci/kubelet-next.yaml --capacity 64Gi --fail-on warning
 
 echo "# 3. The Talos OOM handler"
 echo "# In this recording, a pod takes all memory and system services stall."
-show 0 3 memqos replay-oom storm.jsonl.gz -f running.yaml
+show 0 3 memqos replay-oom examples/recordings/storm.jsonl.gz -f examples/recordings/pods.yaml
 
 echo "# Next: docs/quick-start.md"

@@ -222,6 +222,18 @@ def test_demo_shows_all_three_subsystems() -> None:
     assert "would fire 1 time" in output
 
 
+def test_commands_of_the_demo_can_be_pasted_in_a_clone(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    shutil.copytree(EXAMPLES, tmp_path / "examples")
+    monkeypatch.chdir(tmp_path)
+    script = (EXAMPLES / "demo.sh").read_text(encoding="utf-8").replace("\\\n", "")
+
+    outputs = [run_command(line) for line in re.findall(r"^show \d \d (.*)", script, re.MULTILINE)]
+
+    assert verdicts("".join(map(str, outputs))) == ["OK", "FAIL", "OK", "OK", "OK", "FAIL", "OK"]
+
+
 @pytest.mark.parametrize("page", PAGES, ids=page_id)
 def test_source_paths_in_prose_exist(page: Path) -> None:
     text = page.read_text(encoding="utf-8")

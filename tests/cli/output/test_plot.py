@@ -75,6 +75,16 @@ def test_documented_plot_has_the_current_labels(tmp_path: Path) -> None:
     assert svg_labels((tmp_path / "p.svg").read_text("utf-8")) == svg_labels(shown)
 
 
+def test_plot_in_the_readme_is_current(tmp_path: Path) -> None:
+    recordings = ROOT / "examples" / "recordings"
+    options = ("-f", recordings / "pods.yaml", "--plot", tmp_path / "p.svg")
+
+    assert memqos("replay-oom", recordings / "storm.jsonl.gz", *options).code == 0
+
+    shown = (ROOT / "docs" / "static" / "storm.svg").read_text("utf-8")
+    assert svg_labels((tmp_path / "p.svg").read_text("utf-8")) == svg_labels(shown)
+
+
 def test_axis_includes_a_threshold_far_above_the_pressure(tmp_path: Path) -> None:
     recording = ROOT / "examples" / "recordings" / "throttled.jsonl.gz"
     options = ("--trigger", "memory_full_avg10 > 75.0", "--plot", tmp_path / "p.svg")
