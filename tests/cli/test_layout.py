@@ -14,6 +14,7 @@ from memqos_cli.main import COMMANDS
 from memqos_cli.plugin.main import run_plugin
 from tests.support.cluster import TIERED, node_object, pod_object
 from tests.support.examples import EXAMPLES, STATIC_CONFIG
+from tests.support.oom_commands import DATA
 from tests.support.program import CommandResult, memqos
 
 
@@ -301,3 +302,26 @@ def test_oversized_pod_points_to_its_largest_container(tmp_path: Path) -> None:
     )
 
     assert locations("plan-cgroups", pod, "--capacity=16Gi") == [f"{pod}:7"]
+
+
+@pytest.mark.parametrize(
+    ("command", "words"),
+    [
+        ("audit-cgroups worker-1/after.tar.gz", ["shop/web", "memory.high"]),
+        ("validate-checkpoint nodes/corrupt", ["checkpoint", "checksum"]),
+        ("rebaseline-checkpoint nodes/corrupt", ["checkpoint", "checksum"]),
+        ("list-killable worker-1/pods.json --protect shop/api*", ["shop/api", "killed"]),
+        (
+            "plan-cgroups ci/pods.yaml --kubelet-config ci/kubelet-next.yaml --fail-on warning",
+            ["shop/db", "OOM"],
+        ),
+        (f"explain-oom {DATA}/inputs/oom/dmesg-pod-limit", ["OOM kill", "used the memory"]),
+    ],
+)
+def test_first_line_about_one_problem_names_its_subject_and_cause(
+    command: str, words: list[str]
+) -> None:
+    first_paragraph = memqos(*command.split()).out.partition("\n\n")[0]
+    verdict = re.split(r"\n(?! )", first_paragraph)[0]
+
+    assert [word for word in words if word not in " ".join(verdict.split())] == []

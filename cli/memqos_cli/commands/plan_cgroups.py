@@ -172,7 +172,9 @@ def command(
     finish(
         plan,
         output,
-        lambda: with_exclusions(plan_screen(plan, output), scan.exclusions),
+        lambda: with_exclusions(
+            plan_screen(plan, output, has_config=inputs.config is not None), scan.exclusions
+        ),
         hints=PLAN_HINTS,
         subjects=lambda: sources.locate_subjects(cgroup.pod for cgroup in plan.cgroups),
     )

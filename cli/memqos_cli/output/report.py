@@ -122,6 +122,8 @@ class Screen:
         scope: What was checked, such as ``3 pods``. It starts the summary line.
         has_summary: Whether to print the summary line. The answer to a question has none.
         shown_notes: The notes that these parts already show.
+        shown_inputs: The missing inputs that these parts already ask for. Only -v lists the checks
+            that need them.
     """
 
     headline: str | None = None
@@ -137,6 +139,7 @@ class Screen:
     scope: str = ""
     has_summary: bool = True
     shown_notes: Collection[Note] = ()
+    shown_inputs: Collection[MissingInput] = ()
 
 
 def finish(
@@ -249,7 +252,11 @@ def report_text(
         failing = {Severity.ERROR, *output.fail_on}
         in_full = [finding for finding in visible if finding.matches(failing)]
         brief = [finding for finding in visible if not finding.matches(failing)]
-    skipped = (skipped_text if output.verbose else brief_skipped_text)(report.skipped, hints)
+    if output.verbose:
+        skipped = skipped_text(report.skipped, hints)
+    else:
+        others = [item for item in report.skipped if item.needs not in screen.shown_inputs]
+        skipped = brief_skipped_text(others, hints)
     unchecked = "".join(
         paragraph(f"Not checked: {sentence(note_text(item, hints))}", hanging=2)
         for item in report.unchecked
@@ -296,8 +303,8 @@ def problem_headline(
 
 def _headline(report: Report, fail_on: Collection[str], describe: Describe) -> str:
     failures = report.failures(fail_on)
-    if any(finding.prevents_startup for finding in failures):
-        return "kubelet does not start with this configuration."
+    if startup := [finding for finding in failures if finding.prevents_startup]:
+        return f"kubelet does not start with this configuration: {startup[0].summary}."
     if failures:
         return problem_headline(failures, describe)
     if report.status(fail_on) is Status.UNKNOWN:

@@ -131,7 +131,8 @@ def _explain_refusal(decision: ValidationResult) -> str:
     tolerance = decision.tolerance
     is_drift = decision.reason in _SIZE_DIFFERS and decision.largest_drift_bytes
     if tolerance is None or not is_drift:
-        return "a re-baseline repairs only drift, and kubelet fails for another reason"
+        causes = (failure.summary for failure in decision.memory_failures)
+        return f"a re-baseline repairs only drift, but {next(causes, 'there is none')}"
     drift = max(decision.drifts, key=lambda item: abs(item.drift_bytes))
     verb = "lost" if drift.drift_bytes < 0 else "gained"
     change = f"NUMA node {drift.numa_node} {verb} {format_bytes(abs(drift.drift_bytes))}"

@@ -146,7 +146,8 @@ def _headline(validation: CheckpointValidation) -> str:
         return f"{_PASSES}."
     if result.reason in _DRIFT_REASONS:
         return f"{_REFUSES}. NUMA memory differs from the checkpoint."
-    return f"{_REFUSES}."
+    cause, *_ = (*result.memory_failures, *result.other_failures)
+    return f"{_REFUSES}: {cause.summary}."
 
 
 def _comparison(result: ValidationResult) -> str:

@@ -27,7 +27,7 @@ from memqos_cli.output.memory_qos.preview import (
     usage_table,
     usage_text,
 )
-from memqos_cli.output.memory_qos.state import state_text
+from memqos_cli.output.memory_qos.state import state_text, version_text
 from memqos_cli.output.report import CI_FORMATS, Output, Screen
 from memqos_cli.output.results import HINTS
 from memqos_cli.output.screen import paragraph, sections
@@ -46,7 +46,7 @@ _SWAP_FILE = "memory.swap.max"
 _ALL_FILES = (*_MAIN_FILES, _SWAP_FILE, "memory.oom.group")
 
 
-def plan_screen(plan: Plan, output: Output) -> Screen | str:
+def plan_screen(plan: Plan, output: Output, *, has_config: bool) -> Screen | str:
     """Format a plan as ``text``, ``wide``, ``tree`` or ``table``."""
     is_decisive = plan.report.is_conclusive and depends_on_version(plan)
     screen = Screen(
@@ -60,16 +60,44 @@ def plan_screen(plan: Plan, output: Output) -> Screen | str:
         return screen
     if output.format == "table":
         return _exact_table(plan, with_paths=False)
+    if output.format == "text" and not has_config and _sets_only_limits(plan):
+        return _defaults_screen(screen, plan, output)
     if output.is_wide:
         values = _exact_table(plan, with_paths=True)
     elif output.format == "tree":
         values = _tree(plan)
     else:
-        values = sections(_workload_table(plan, verbose=output.verbose), _node_table(plan))
+        values = sections(
+            _workload_table(plan, _MAIN_FILES, verbose=output.verbose), _node_table(plan)
+        )
     body = sections(
         _usage(plan, wide=output.is_wide), values, _changes(plan, exact=output.is_wide)
     )
     return evolve(screen, header=plan_state(plan), body=body, scope=_scope(plan))
+
+
+def _sets_only_limits(plan: Plan) -> bool:
+    return plan.changes is None and not plan.config.throttles and not plan.config.protects
+
+
+def _defaults_screen(screen: Screen, plan: Plan, output: Output) -> Screen:
+    """Lay out a plan for kubelet's defaults, which leave every Memory QoS value unset."""
+    report = plan.report
+    has_problems = report.failures([Severity.WARNING, *output.fail_on])
+    is_valid = plan.pods and report.is_conclusive and not has_problems
+    version = version_text(plan.config, assumed=plan.version_assumed)
+    return evolve(
+        screen,
+        headline="the workloads are valid." if is_valid else None,
+        header=paragraph(
+            f"Memory QoS is off by default in {version}. To see its values, pass a "
+            "configuration that enables it with --kubelet-config."
+        ),
+        body=_workload_table(plan, ["memory.max"], verbose=output.verbose),
+        scope=_scope(plan),
+        shown_notes=[item for item in report.notes if item.needs is MissingInput.KUBELET_CONFIG],
+        shown_inputs=[MissingInput.KUBELET_CONFIG],
+    )
 
 
 def note_plan_state(plan: Plan, output: Output) -> None:
@@ -116,14 +144,15 @@ def _workload_names(plan: Plan) -> dict[str, str]:
     return {pod: name if counts[name] == 1 else pod for pod, name in names.items()}
 
 
-def _workload_table(plan: Plan, *, verbose: bool) -> str:
+def _workload_table(plan: Plan, files: Sequence[str], *, verbose: bool) -> str:
     """Format a table with a row for each container.
 
     A pod gets its own row only if its values differ from the sum of its containers' values.
     Unless `verbose` is set, only the most relevant rows are shown.
     """
     has_swap = any(cgroup.files.get(_SWAP_FILE, "0") != "0" for cgroup in plan.cgroups)
-    files = (*_MAIN_FILES, _SWAP_FILE) if has_swap or plan.node.swap_bytes else _MAIN_FILES
+    if has_swap or plan.node.swap_bytes:
+        files = (*files, _SWAP_FILE)
     listed: list[PlannedCgroup] = []
     for workload, group in groupby(plan.cgroups, key=lambda cgroup: cgroup.pod):
         if workload is None:

@@ -14,12 +14,13 @@ from memqos_cli.output.report import Screen
 
 def config_screen(check: ConfigCheck, fail_on: Collection[str], *, talos: str) -> Screen:
     """Describe whether Talos accepts the configuration."""
+    failures = check.report.failures(fail_on)
     if check.is_valid is None:
         headline = "an expression uses CEL that memqos does not support."
     elif not check.is_valid:
-        headline = "the OOMConfig is invalid. Talos will reject it."
-    elif check.report.failures(fail_on):
-        headline = "the OOMConfig is valid, but a warning matches --fail-on."
+        headline = f"the OOMConfig is invalid. Talos will reject {failures[0].setting or 'it'}."
+    elif failures:
+        headline = f"the OOMConfig is valid, but {failures[0].summary}."
     else:
         headline = "the OOMConfig is valid."
     return Screen(

@@ -26,8 +26,11 @@ def killable_screen(result: KillablePods, *, talos: str, assumed: str, is_wide: 
 
 
 def _headline(result: KillablePods) -> str:
-    if violations := sum(item.rule is PROTECTED_POD_KILLABLE for item in result.report.findings):
-        return f"{counted(violations, 'protected pod')} could be killed."
+    violations = [item for item in result.report.findings if item.rule is PROTECTED_POD_KILLABLE]
+    if len(violations) == 1:
+        return f"the protected pod {_describe(violations[0])[0]} could be killed."
+    if violations:
+        return f"{len(violations)} protected pods could be killed."
     pods = result.pods
     total = counted(len(pods), "pod")
     if nodes := {pod.node for pod in pods if pod.node}:

@@ -88,6 +88,11 @@ def _headline(analysis: OOMAnalysis) -> str:
     )
     parts = [counted(count, noun) + suffix for count, noun, suffix in counts if count]
     events = ", ".join(parts)
+    if len(analysis.groups) == 1:
+        example = analysis.groups[0].example
+        cause = example.diagnoses[0]
+        doubt = "" if is_certain(cause) else " (uncertain)"
+        return f"found {events}. {example.workload}: {cause.summary}{doubt}."
     if all(is_certain(group.example.diagnoses[0]) for group in analysis.groups):
         return f"found {events}."
     return f"found {events}; at least one cause is uncertain."
