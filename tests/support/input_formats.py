@@ -30,6 +30,12 @@ MACHINE_INFO = {
 FETCHED = {"metadata": {"type": "MachineConfigs.config.talos.dev", "id": "v1alpha1"}}
 PRESSURE = "".join(f"{line} avg10=0 avg60=0 avg300=0 total=0\n" for line in ("some", "full"))
 SAMPLE = {"t": 0, "tree": {"": {"memory.pressure": PRESSURE}, "kubepods/besteffort/pod1": {}}}
+EVICTION = {
+    "kind": "Event",
+    "involvedObject": {"kind": "Pod", "name": "p"},
+    "reason": "Evicted",
+    "message": "The node was low on resource: memory.",
+}
 INPUTS = {
     "KubeletConfiguration": json.dumps(TYPED),
     "`configz`": json.dumps({"kubeletconfig": CONFIG}),
@@ -58,6 +64,8 @@ INPUTS = {
     "cAdvisor's MachineInfo": json.dumps(MACHINE_INFO),
     "recording of watch-oom": json.dumps(SAMPLE),
     "kernel's log": (REPORTS / "oom" / "dmesg-pod-limit").read_text(),
+    "Events": json.dumps({"apiVersion": "v1", "kind": "EventList", "items": [EVICTION]}),
+    "Talos action records": (REPORTS / "oom" / "oomactions.yaml").read_text(),
     "/proc/iomem": "01000000-02ffffff : Kernel code\n",
     "empty file": "",
 }
