@@ -100,7 +100,8 @@ def test_every_command_with_a_verdict_is_covered() -> None:
 def test_screen_starts_with_the_exit_codes_verdict_and_fits_80_columns(
     command: str, verdict: str
 ) -> None:
-    check_layout(memqos(*command.split()), verdict)
+    # The first line of doctor is never wrapped, so that it has the whole cause.
+    check_layout(memqos(*command.split()), verdict, unwrapped=int(command.startswith("doctor")))
 
 
 @pytest.mark.parametrize(
@@ -136,11 +137,11 @@ def test_status_starts_with_the_exit_codes_verdict_and_fits_80_columns(
     check_layout(CommandResult(code, *capsys.readouterr()), verdict)
 
 
-def check_layout(result: CommandResult, verdict: str) -> None:
+def check_layout(result: CommandResult, verdict: str, unwrapped: int = 0) -> None:
     lines = [line for line in result.out.splitlines() if not COMMAND_TO_COPY.match(line)]
     assert result.out.startswith(f"{verdict}: "), result
     assert result.code == {"OK": 0, "FAIL": 1, "UNKNOWN": 3}[verdict]
-    assert [line for line in lines if len(line) > 80] == []
+    assert [line for line in lines[unwrapped:] if len(line) > 80] == []
     assert [line for line in lines if re.search(r"\b\d{7,}\b", line)] == []  # exact bytes
 
 

@@ -108,6 +108,7 @@ class Screen:
 
     Attributes:
         headline: The text after the verdict. By default, it names the most severe problem.
+        wraps_headline: Whether a long headline continues on the next line.
         assumed: An assumed version that decides the verdict, such as ``kubelet 1.37``.
         header: Lines directly below the verdict.
         body: Tables and other sections, above the findings.
@@ -127,6 +128,7 @@ class Screen:
     """
 
     headline: str | None = None
+    wraps_headline: bool = True
     assumed: str = ""
     header: str = ""
     body: str = ""
@@ -268,7 +270,7 @@ def report_text(
         suppressed=len(report.suppressed),
     )
     return sections(
-        status_line(status, headline) + screen.header,
+        status_line(status, headline, wrap=screen.wraps_headline) + screen.header,
         screen.body,
         _findings_text(in_full, screen, verbose=output.verbose),
         _brief_text(brief, screen)

@@ -46,6 +46,7 @@ AUDIT_FILES = (
     "memory.events",
     "memory.events.local",
     "memory.stat",
+    "cgroup.events",
     "cpuset.mems",
 )
 #: The files for measuring throttling, stalls and OOM kills.

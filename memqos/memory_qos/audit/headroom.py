@@ -101,7 +101,9 @@ def explain_stalls(
 
 def _is_short(memory: NodeMemory, node: AuditedNode) -> bool:
     """Return whether the node, or the part of it that pods may use, is almost full."""
-    figures = (memory.available_bytes, meminfo_bytes(node.tree.meminfo, "MemAvailable"))
+    # The page cache that a stalled pod rereads counts as available, but not as free.
+    sizes = (meminfo_bytes(node.tree.meminfo, name) for name in ("MemAvailable", "MemFree"))
+    figures = (memory.available_bytes, *sizes)
     return any(size is not None and size < _margin(memory) for size in figures) or any(
         item.role == KUBEPODS and item.is_at_limit for item in node.cgroups
     )

@@ -10,7 +10,7 @@ from memqos.cgroup.values import MAX
 from memqos.findings import Finding, Report, Severity
 from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
 from memqos.memory_qos import rules
-from memqos.memory_qos.audit.expected import AuditedNode
+from memqos.memory_qos.audit.expected import AuditedCgroup, AuditedNode
 from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.qos import QOSClass
 from memqos.results import MissingInput, SkippedCheck, fix
@@ -85,9 +85,7 @@ def _unassigned(
         pod = pods.get(identity.uid)
         if pod is not None and (pod.requests is not None or pod.limits is not None):
             continue  # The Static policy skips a pod with pod-level resources.
-        # Of the containers of a Guaranteed pod, only the sandbox has no limit.
-        children = node.children.get(path, ())
-        if not any(item.sizes["memory.max"] < MAX and item.usage != 0 for item in children):
+        if not any(map(_is_running_container, node.children.get(path, ()))):
             continue
         message = (
             "The pod is Guaranteed, but the checkpoint has no assignment for it. kubelet does not "
@@ -107,6 +105,13 @@ def _unassigned(
                 side_effects=["kubelet rejects the new pod if its memory no longer fits."],
             ),
         )
+
+
+def _is_running_container(cgroup: AuditedCgroup) -> bool:
+    # Page cache stays charged to a cgroup after its last process has exited.
+    is_empty = cgroup.usage == 0 or "populated 0" in (cgroup.actual or {}).get("cgroup.events", "")
+    # Of the containers of a Guaranteed pod, only the sandbox has no limit.
+    return cgroup.sizes["memory.max"] < MAX and not is_empty
 
 
 def _mismatch(path: str, actual: str, assigned: set[frozenset[int]]) -> Finding:

@@ -44,9 +44,16 @@ def usage_findings(node: AuditedNode) -> Iterator[Finding]:
         if cause:
             yield evolve(stall, cause=cause.cause, advice=cause.advice)
         else:
-            yield _with_enforced_limit(evolve(stall, summary="stalled, waiting for memory"), node)
+            yield _with_enforced_limit(evolve(stall, summary=_summarize_stall(stall, node)), node)
     for kill in _check_kills(node.tree):
         yield _with_enforced_limit(kill, node)
+
+
+def _summarize_stall(stall: Finding, node: AuditedNode) -> str:
+    cgroup = node.by_path.get(stall.path or "")
+    if cgroup is None or not cgroup.is_at_limit:
+        return "stalled, waiting for memory"
+    return "stalled at its memory limit"
 
 
 def has_unexplained_stall(node: AuditedNode) -> bool:

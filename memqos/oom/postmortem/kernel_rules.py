@@ -202,8 +202,12 @@ def _protected_page_cache(incident: Incident) -> Finding | None:
     finding = _by_share(incident, rule, size, "Clean page cache", advice, detail)
     if finding is None:
         return None
-    finding = evolve(finding, summary="memory.min kept its page cache from being reclaimed")
-    return finding if is_confirmed else _as_possible(finding)
+    # Even if processes used more, reclaiming the cache would have avoided this kill.
+    return evolve(
+        finding,
+        summary="memory.min kept its page cache from being reclaimed",
+        evidence={**finding.evidence, "certain": is_confirmed},
+    )
 
 
 def _requests_less_than_limit(pod: Pod | None) -> bool:

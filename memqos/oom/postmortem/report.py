@@ -255,9 +255,11 @@ def _summarize(finding: Finding, item: KillExplanation) -> str:
     event = item.event
     if finding is not item.diagnoses[0]:
         return finding.summary
+    if event.eviction and event.eviction.resource:
+        return f"evicted, because the node was low on {event.eviction.resource}"
     if event.eviction:
-        resource = event.eviction.resource
-        return f"evicted, because the node was low on {resource}" if resource else "evicted"
+        reason = event.eviction.reason
+        return f"evicted ({reason.rstrip('. ')})" if reason else "evicted"
     what = "OOM kill" if event.outcome is KillOutcome.KILLED else "OOM event"
     doubt = "; uncertain" if uncertainty_label(finding, event) else ""
     return f"{what} ({finding.summary}{doubt})"

@@ -459,6 +459,33 @@ def test_evictions_are_not_ruled_out_without_the_pods_of_the_node(node: Path, ne
     assert "evictions not checked" in result.json["areas"][-1]["summary"]
 
 
+@pytest.mark.parametrize(
+    ("message", "cause"),
+    [
+        ("The node was low on resource: memory. ", "low on memory"),
+        ('Usage of EmptyDir volume "cache" exceeds the limit "1Gi". ', "EmptyDir"),
+    ],
+)
+def test_first_line_has_the_cause_even_after_a_long_name(
+    node: Path, message: str, cause: str
+) -> None:
+    pod = killed_pod("checkout-api-with-a-long-name-7d9c8b6f5d-x2k4p")
+    pod["status"] = {"phase": "Failed", "reason": "Evicted", "message": message}
+
+    first = memqos("doctor", node, "-f", write_pods(node, pod)).out.splitlines()[0]
+
+    assert all(part in first for part in ("x2k4p", cause, "1 more problem"))
+
+
+@pytest.mark.parametrize("populated", [0, 1])
+def test_pod_without_processes_needs_no_assignment(node: Path, populated: int) -> None:
+    pod = shutil.copytree(node / KILLED_POD, (node / KILLED_POD).with_name(f"pod{'a' * 32}"))
+    for events in pod.rglob("cgroup.events"):
+        events.write_text(f"populated {populated}\nfrozen 0\n")
+
+    assert (("numa-pinning", "warning") in problems(run(node))) == bool(populated)
+
+
 def test_kills_with_the_same_pod_and_cause_are_one_problem(tmp_path: Path) -> None:
     reports = [*cgroup_report(name="a"), *cgroup_report(name="b", pid=8)]
     (tmp_path / "log").write_text(log_text(reports))

@@ -404,6 +404,24 @@ def test_stall_below_the_limit_names_the_largest_pods_of_a_full_node(
     assert finding.evidence.get("pods") == largest
 
 
+@pytest.mark.parametrize(
+    ("free", "limit", "cause"),
+    [(100, 4000, "node is short"), (100, 3001, "its memory limit"), (2000, 4000, "waiting")],
+)
+def test_cause_of_a_stall_while_page_cache_counts_as_available(
+    free: int, limit: int, cause: str
+) -> None:
+    cgroups = {
+        "/": root(8000),
+        POD: {**usage(3000), "memory.max": limit * MIB},
+        CONTAINER: {**usage(3000), **STALL, "memory.max": limit * MIB},
+    }
+
+    (finding,) = found(audit(cgroups, tree=meminfo(available=2000, free=free)), "pressure")
+
+    assert cause in finding.summary
+
+
 @pytest.mark.parametrize("has_local", [False, True])
 @pytest.mark.parametrize(
     ("enforced", "limit", "service_ooms", "ancestor"),

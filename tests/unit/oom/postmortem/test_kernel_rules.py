@@ -363,6 +363,19 @@ def test_cgroup_tree_confirms_or_rules_out_protected_page_cache(
 
 
 @pytest.mark.parametrize(
+    ("tree", "code"), [({POD: fix("Lower it.")}, "protected-page-cache"), ({}, "process-memory")]
+)
+def test_confirmed_protection_of_page_cache_comes_before_larger_processes(
+    tree: dict[str, Advice | None], code: str
+) -> None:
+    log = log_text(cgroup_report(POD, anon=300, file=200, file_dirty=0))
+
+    (kill,) = explain_oom(log, min_equals_max=tree).events
+
+    assert kill.diagnoses[0].code == code
+
+
+@pytest.mark.parametrize(
     ("pod", "is_guaranteed"),
     [
         (f"/kubepods/pod{UID}", True),
