@@ -145,4 +145,5 @@ def test_only_audited_modules_write_files() -> None:
         "run.py",  # /dev/null in place of a closed output
         "inputs.py",  # a private temporary directory
         "kustomize.py",  # a private temporary directory
+        "workspace.py",  # a private temporary directory
     }
