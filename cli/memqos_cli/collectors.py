@@ -65,12 +65,10 @@ class NodeCollectors:
     def audit(self) -> str:
         """Audit the cgroup tree."""
         host, version = self.options["host"], self.options["kubelet_version"]
-        kubelet = KubeletReader(host, self.options["kubelet_config"], version=version)
         inputs = read_audit_input(
             host,
-            config=kubelet.config,
+            KubeletReader(host, self.options["kubelet_config"], version=version),
             feature_gates=self.options["feature_gates"].get("featureGates"),
-            kubelet_version=kubelet.version,
             events=True,
         )
         return audit_metrics(inputs.audit_for_metrics(), inputs.tree)

@@ -105,14 +105,13 @@ def _unreadable(name: AreaName, error: MemqosError) -> Area:
 
 def _read_cgroups(host: Host, kubelet: KubeletReader, pods: tuple[Pod, ...] | None) -> AuditInput:
     """Read the input of the audit. An unusable configuration must not hide a stall."""
-    config, unchecked = None, []
+    unchecked = []
     try:
-        config = kubelet.config
+        kubelet.config_or_gap()
     except MemqosError as error:
         unchecked.append(describe_error(error))
-    inputs = read_audit_input(
-        host, config=config, config_names=kubelet.files, pods=pods, kubelet_version=kubelet.version
-    )
+        kubelet = KubeletReader(None, version=kubelet.version)
+    inputs = read_audit_input(host, kubelet, pods=pods)
     return evolve(inputs, unchecked=(*inputs.unchecked, *unchecked))
 
 

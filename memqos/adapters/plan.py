@@ -7,9 +7,7 @@ from collections.abc import Collection, Sequence
 from attrs import evolve, frozen
 
 from memqos._util import format_names
-from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import Root, open_host
-from memqos.adapters.node.config_files import ConfigFiles
 from memqos.adapters.node.kubelet_config import (
     KubeletReader,
     read_config_texts,
@@ -21,8 +19,6 @@ from memqos.adapters.repository.scan import Scan
 from memqos.adapters.source_map import SourceMap
 from memqos.findings import Note, Report
 from memqos.formats.api_fields import FieldValidation
-from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.edits import fields_to_set_as_flags
 from memqos.manifests.node import NodeChoice, NodeFacts
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.paths import Driver
@@ -39,25 +35,21 @@ class PlanInput:
 
     Attributes:
         scan: The manifests.
-        config: The current kubelet configuration, or None for the defaults.
+        kubelet: The reader of the current configuration, and of the node if there is one.
         change: The change to preview, if any.
         node: Facts about the node.
         usage: What the running containers use, if a node was read.
         report: What could not be read, and what was assumed.
-        config_files: The files of `config`.
         proposed_file: The file of the proposed configuration, if any.
-        host: The node that was read, if any.
     """
 
     scan: Scan
-    config: KubeletConfig | None
+    kubelet: KubeletReader
     change: ProposedChange | None
     node: NodeFacts
     usage: NodeUsage | None
     report: Report
-    config_files: Sequence[str]
     proposed_file: str | None
-    host: Host | None
 
     def plan(
         self,
@@ -72,7 +64,7 @@ class PlanInput:
     ) -> Plan:
         """Run `plan_targets` and `suppress_plan`, which describe the arguments."""
         plan = plan_targets(
-            self.config,
+            self.kubelet.config,
             self.node,
             self.scan.targets if self.scan.has_paths else {},
             kubelet_version=kubelet_version,
@@ -84,11 +76,11 @@ class PlanInput:
         )
         if self.usage is not None:  # a node, whose version is a fact and not the user's choice
             plan = doubt_refusal(plan)
-        report = plan.report
-        if self.host is not None and self.change is None and not plan.kubelet_starts:
-            files = ConfigFiles(self.host, self.config_files, fields_to_set_as_flags(self.config))
+        report, host = plan.report, self.kubelet.host
+        if host is not None and self.change is None and not plan.kubelet_starts:
             version = None if plan.version_assumed else plan.config.minor_version
-            report = evolve(report, findings=complete_fixes(report.findings, files, version))
+            kubelet = self.kubelet.with_version(version)
+            report = evolve(report, findings=complete_fixes(report.findings, host, kubelet))
         plan = evolve(plan, report=self.report + report)
         return suppress_plan(plan, suppressions, fail_on=fail_on, hidden_pods=hidden_pods)
 
@@ -99,7 +91,7 @@ class PlanInput:
             plan: The result of `plan`.
             directory: The chart or kustomization that piped manifests were rendered from.
         """
-        current = read_config_texts(self.config_files)
+        current = read_config_texts(self.kubelet.files)
         readers = self.scan.targets.values()
         return SourceMap(
             workloads={path: item for each in readers for path, item in each.definitions.items()},
@@ -144,8 +136,7 @@ def read_plan_input(
     if detected is not None and kubelet.version is not None:
         detected = evolve(detected, kubelet_version=f"v1.{kubelet.version}")
     facts, notes = node.resolve(scan.plain.nodes, detected=detected, pod_node=scan.plain.pod_node)
-    config = kubelet.config
-    if host is not None and config is None:
+    if kubelet.config is None and host is not None:
         raise MissingInputError(
             MissingInput.KUBELET_CONFIG, "the node has no kubelet configuration"
         )
@@ -162,12 +153,10 @@ def read_plan_input(
         unchecked.append(Note(message, MissingInput.RUNNING_PODS))
     return PlanInput(
         scan=scan,
-        config=config,
+        kubelet=kubelet,
         change=change,
         node=facts,
         usage=usage,
         report=scan.report + Report(notes=notes, unchecked=unchecked),
-        config_files=config_files,
         proposed_file=proposed_file,
-        host=host,
     )

@@ -89,6 +89,7 @@ class UnknownReason(StrEnum):
     KERNEL_IMAGE = "kernel-image-not-collected"
     HUGEPAGES = "hugepages-not-collected"
     KUBELET_VERSION = "kubelet-version-unknown"
+    DROP_INS = "drop-ins-not-found"
 
 
 @frozen

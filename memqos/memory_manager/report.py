@@ -30,7 +30,7 @@ from memqos.memory_manager.validate import (
     ValidationInput,
     hidden_excess,
     predict_startup,
-    version_doubt,
+    startup_doubt,
 )
 from memqos.results import MissingInput, SkippedCheck
 from memqos.serialize import document, pick
@@ -100,7 +100,7 @@ class CheckpointValidation:
 
     @property
     def starts(self) -> bool:
-        """Whether all startup checks pass."""
+        """Whether all startup checks that ran pass. `report` tells whether that is conclusive."""
         return self.result.starts
 
     @property
@@ -237,14 +237,14 @@ def report_validation(
 
 
 def _unchecked(inputs: ValidationInput) -> Iterator[Note]:
-    if inputs.is_node and inputs.config is None:
+    if doubt := startup_doubt(inputs):
+        yield doubt
+    if inputs.is_node and inputs.config is None and not inputs.config_gap:
         yield Note(
             "the node's kubelet configuration was not found, so a changed policy or reservation "
             "would go unnoticed",
             MissingInput.KUBELET_CONFIG,
         )
-    if doubt := version_doubt(inputs):
-        yield doubt
 
 
 def report_log(
@@ -309,9 +309,10 @@ def validation_fields(validation: CheckpointValidation) -> dict[str, Any]:
     """Return the JSON fields of a validation, besides those of its report."""
     result, inputs = validation.result, validation.inputs
     tolerance, other = result.tolerance, result.other_order
+    is_unknown = result.starts and not validation.report.is_conclusive
     return {
         **pick(result, "verdict reason message"),
-        "kubeletStarts": result.starts,
+        "kubeletStarts": None if is_unknown else result.starts,
         "toleranceBytes": None if tolerance is None else tolerance.bytes,
         "toleranceSource": None if tolerance is None else tolerance.source,
         "kernelImageBytes": validation.image.size_bytes if validation.image else None,

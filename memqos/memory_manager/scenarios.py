@@ -14,7 +14,7 @@ from memqos.memory_manager.validate import (
     ValidationInput,
     evaluate,
     predict_startup,
-    version_doubt,
+    startup_doubt,
 )
 
 
@@ -49,5 +49,7 @@ def _scenario(inputs: ValidationInput) -> Scenario:
         return Scenario(
             evaluate(inputs), error.reason
         )  # the drift is known even without a verdict
-    is_doubtful = result.starts and version_doubt(inputs) is not None
-    return Scenario(result, UnknownReason.KUBELET_VERSION if is_doubtful else None)
+    if not result.starts or startup_doubt(inputs) is None:
+        return Scenario(result)
+    reason = UnknownReason.DROP_INS if inputs.config_gap else UnknownReason.KUBELET_VERSION
+    return Scenario(result, reason)

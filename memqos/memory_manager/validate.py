@@ -134,6 +134,7 @@ class ValidationInput:
         kernel_image: The result of `parse_iomem`, or None if unknown.
         config: The kubelet configuration: a KubeletConfig, a mapping or text. If None, the policy
             and reservations are taken from the checkpoint.
+        config_gap: Why the node's own configuration could not be used, if that is known.
         feature_gates: Overrides for the configuration's feature gates.
         kubelet_version: Such as ``"1.37"``; stored as the minor version. None assumes the default.
         drift_tolerance: A ``memory-drift-tolerance`` to simulate on any kubelet version.
@@ -154,6 +155,7 @@ class ValidationInput:
     checkpoint: bytes | None
     kernel_image: KernelImage | None
     config: KubeletConfig | None = field(converter=_parse_config)
+    config_gap: Note | None = None
     feature_gates: Mapping[str, bool] = field(factory=dict)
     kubelet_version: int | None = field(default=None, converter=_parse_version)
     drift_tolerance: str | None = None
@@ -171,6 +173,7 @@ class ValidationInput:
         require_type(self.machine, Machine, "machine")
         require_optional(self.checkpoint, bytes, "checkpoint")
         require_optional(self.kernel_image, KernelImage, "kernel_image")
+        require_optional(self.config_gap, Note, "config_gap")
         require_optional(self.drift_tolerance, str, "drift_tolerance")
         require_optional(self.cpu_checkpoint, bytes, "cpu_checkpoint")
         require_optional(self.online_cpus, frozenset, "online_cpus")
@@ -404,7 +407,7 @@ def evaluate(
 def choose_version(inputs: ValidationInput) -> ValidationInput:
     """For a node of unknown version, assume the supported version that objects the least.
 
-    A refusal that remains is one that every version makes. See `version_doubt` for the others.
+    A refusal that remains is one that every version makes. See `startup_doubt` for the others.
     """
     if not (inputs.is_node and inputs.version_assumed) or evaluate(inputs).starts:
         return inputs
@@ -422,8 +425,10 @@ def _objections(inputs: ValidationInput) -> tuple[bool, bool, bool, int]:
     )
 
 
-def version_doubt(inputs: ValidationInput) -> Note | None:
-    """Describe the refusal that `choose_version` has set aside, if there is one."""
+def startup_doubt(inputs: ValidationInput) -> Note | None:
+    """Say why kubelet may exit even if all checks pass, such as what `choose_version` ignored."""
+    if inputs.config_gap:
+        return inputs.config_gap
     if not inputs.version_assumed or inputs.assumed_version == DEFAULT_KUBELET:
         return None
     refusal = evaluate(evolve(inputs, assumed_version=DEFAULT_KUBELET))

@@ -182,6 +182,35 @@ def test_missing_drop_in_directory_is_a_verdict_only_on_the_node_itself(
     assert document["findings"][0]["advice"]["explanation"] == CONFIG_DIR_MISSING.fix
 
 
+def test_node_with_unseen_drop_ins_is_repaired_and_monitored_but_never_ok(tmp_path: Path) -> None:
+    root = drifted_node(tmp_path, is_repaired=False)
+    configure(root, {"memoryManagerPolicy": "None"})  # a drop-in sets Static
+    flags = "KUBELET_KUBEADM_ARGS=--config-dir=/etc/k.d"
+    write_files(root, {"var/lib/kubelet/kubeadm-flags.env": flags})
+    validate = ("validate-checkpoint", "--root", root)
+
+    assert memqos(*validate, "-o", "json").json["reason"] == "total-differs"
+    assert "\nmemqos_kubelet_starts 0" in memqos(*validate, "-o", "prometheus").out
+    assert memqos("rebaseline-checkpoint", "--root", root, "--write").code == 0
+
+    document = memqos(*validate, "-o", "json").json
+    assert (document["status"], document["kubeletStarts"]) == ("UNKNOWN", None)
+    assert 'reason="drop-ins-not-found"' in memqos(*validate, "-o", "prometheus").out
+    assert memqos(*validate, "--kubelet-config", root / CONFIG).code == 3
+    assert memqos("reserve-memory", "--root", root).code == 3
+
+
+def test_cgroups_are_audited_without_the_drop_ins(tmp_path: Path) -> None:
+    root = make_node(tmp_path, NODES["drop-ins"])
+    shutil.rmtree(root / "etc/k.d")
+    host = Host(root)
+
+    inputs = audit.read_audit_input(host, kubelet_config.KubeletReader(host))
+
+    assert inputs.audit_for_metrics().report.is_conclusive
+    assert [note.needs for note in inputs.audit().report.unchecked] == ["drop-ins"]
+
+
 def test_k3s_creates_its_own_drop_in_directory(tmp_path: Path) -> None:
     files = {"etc/rancher/k3s/config.yaml": f"kubelet-arg: [config-dir=/{K3S_DROP_INS}]\n"}
 
@@ -259,6 +288,16 @@ def test_metrics_have_no_verdict_while_the_version_is_in_doubt(tmp_path: Path) -
 
     assert 'reason="kubelet-version-unknown"' in metrics
     assert "\nmemqos_kubelet_starts " not in metrics
+
+
+def test_reservation_names_the_version_that_it_assumes(tmp_path: Path) -> None:
+    root = make_node(tmp_path, {CONFIG: FILE})
+    (root / VERSION).unlink()
+    configure(root, OLD_GATE)
+
+    notes = memqos("reserve-memory", "--root", root, "-o", "json").json["notes"]
+
+    assert "kubelet-version" in [note["needs"] for note in notes]
 
 
 def test_drift_is_found_although_the_version_is_in_doubt(tmp_path: Path) -> None:

@@ -112,9 +112,7 @@ def command(
     )
     inputs = read_audit_input(
         host,
-        config=kubelet.config,
-        config_names=kubelet.files,
-        kubelet_version=kubelet.version,
+        kubelet,
         node=node.read(),
         pods=selection.read_pods(),
         cgroup_root=cgroup_root,

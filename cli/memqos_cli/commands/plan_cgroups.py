@@ -173,7 +173,8 @@ def command(
         plan,
         output,
         lambda: with_exclusions(
-            plan_screen(plan, output, has_config=inputs.config is not None), scan.exclusions
+            plan_screen(plan, output, has_config=inputs.kubelet.config is not None),
+            scan.exclusions,
         ),
         hints=PLAN_HINTS,
         subjects=lambda: sources.locate_subjects(cgroup.pod for cgroup in plan.cgroups),

@@ -27,7 +27,7 @@ from memqos.manifests.pod import Pod
 from memqos.memory_manager.reboot.forecast import forecast_reboot, prepare_reboot
 from memqos.memory_manager.reboot.report import NodeForecast, RebootForecast, report_forecasts
 from memqos.memory_manager.remediation.steps import NodeAccess
-from memqos.memory_manager.validate import NothingCheckedError, predict_startup, version_doubt
+from memqos.memory_manager.validate import NothingCheckedError, predict_startup, startup_doubt
 from memqos.memory_qos.hierarchy import name_cgroups
 from memqos.results import MissingInputError
 
@@ -157,7 +157,7 @@ def forecast_inputs(name: str, inputs: NodeInputs, options: ForecastOptions) -> 
         checkpoint_path=inputs.checkpoint_path,
         pods=inputs.pod_names,
         notes=tuple(notes),
-        version_doubt=version_doubt(validation),
+        doubt=startup_doubt(validation),
         boot_ids=tuple(boot.boot_id for boot in boots) or (name,),
     )
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping
 
 from attrs import evolve, frozen
 
@@ -16,7 +16,6 @@ from memqos.adapters.node.cgroups import (
     read_facts,
     read_log_names,
 )
-from memqos.adapters.node.config_files import ConfigFiles
 from memqos.adapters.node.kubelet_config import KubeletReader
 from memqos.adapters.node.kubelet_flags import find_root_dir
 from memqos.adapters.node.memory import locate_checkpoint, read_checkpoint
@@ -61,7 +60,7 @@ class AuditInput:
         reread: Reads the tree again.
         page_size_assumed: Whether the page size of `node` is a default.
         is_copy: Whether the files are not those of this machine.
-        config_files: The sources of `config`, or None if they are unknown.
+        kubelet: The reader that found `config` on the node, if one did.
     """
 
     tree: CgroupTree
@@ -75,7 +74,7 @@ class AuditInput:
     reread: Callable[[], CgroupTree]
     page_size_assumed: bool
     is_copy: bool
-    config_files: ConfigFiles | None
+    kubelet: KubeletReader | None
 
     def audit(
         self,
@@ -126,15 +125,17 @@ class AuditInput:
 
     def _place_fixes(self, findings: Iterable[Finding]) -> Iterable[Finding]:
         """Aim each fix at the flag or file that decides the value."""
-        if self.config_files is not None:
-            return complete_fixes(findings, self.config_files, self.node.minor_version)
+        if self.kubelet is not None and self.kubelet.host is not None:
+            kubelet = self.kubelet.with_version(self.node.minor_version)
+            return complete_fixes(findings, self.kubelet.host, kubelet)
         flags = fields_to_set_as_flags(self.config)
         return (evolve(item, advice=redirect_to_flags(item.advice, flags)) for item in findings)
 
     def audit_for_metrics(self) -> Audit:
         """Run `audit` for metrics, in which an absent finding must mean that there is no problem.
 
-        An unreadable checkpoint is not an error here, because it has its own metrics.
+        An unreadable checkpoint or unseen drop-ins are no error here: the checkpoint's metrics
+        report them.
 
         Raises:
             InputError: The audit is not conclusive.
@@ -149,41 +150,39 @@ class AuditInput:
 
 
 def read_audit_input(
-    root: Root = "/",
+    host: Host,
+    kubelet: KubeletReader,
     *,
     config: KubeletConfig | None = None,
-    config_names: Sequence[str] | None = None,
     feature_gates: Mapping[str, bool] | None = None,
     node: NodeChoice | None = None,
     pods: tuple[Pod, ...] | None = None,
-    kubelet_version: int | None = None,
     cgroup_root: str | None = None,
     recursive: bool | None = None,
     events: bool = False,
 ) -> AuditInput:
-    """Read a node's cgroups, capacity and pod names.
+    """Read a node's cgroups, kubelet configuration and version, capacity and pod names.
 
     Args:
-        root: The node's root directory or snapshot.
-        config: The kubelet configuration, if known; see `KubeletReader`.
-        config_names: The files that `config` was read from, which fixes name. Empty for the node's
-            own, and None if they are unknown.
+        host: The node.
+        kubelet: Reads the configuration and version.
+        config: Replaces the whole configuration.
         feature_gates: Overrides for the configuration's feature gates.
         node: Selects a Node object. Its facts and a stated capacity only fill gaps.
         pods: The running pods. Without them, the names come from kubelet's log directories.
-        kubelet_version: The minor version, if known.
-        cgroup_root: A directory with a cgroup tree. If it is given, nothing is read from `root`.
+        cgroup_root: A directory with a cgroup tree. If it is given, nothing is read from `host`.
         recursive: Replaces the detected memory_recursiveprot mount option.
         events: Whether to also read the event counters, which the metrics need.
 
     Raises:
-        HostIOError: The tree cannot be read.
-        InputError: `node` describes a different machine.
+        HostIOError: The tree or the configuration cannot be read.
+        InputError: The configuration is malformed, or `node` describes a different machine.
     """
-    host = open_host(root)
     has_node = cgroup_root is None
     if has_node:
         host.check()
+    is_replaced = config is not None
+    config, gap = (config, None) if is_replaced else kubelet.config_or_gap()
     files = {*AUDIT_FILES, *EVENT_FILES} if events else AUDIT_FILES
 
     def read_tree() -> CgroupTree:
@@ -198,11 +197,11 @@ def read_audit_input(
         pods = ignore_false_mirrors(pods, detected.name)
     names = name_cgroups((cgroup.path for cgroup in tree.cgroups), pods, logs)
     facts, notes = node.complete(detected, pod_node=names.node)
-    if kubelet_version is not None:
-        facts = evolve(facts, kubelet_version=f"v1.{kubelet_version}")
+    if kubelet.version is not None:
+        facts = evolve(facts, kubelet_version=f"v1.{kubelet.version}")
     if config is not None and feature_gates:
         config = config.with_fields({"featureGates": {**config.feature_gates, **feature_gates}})
-    assignments, unchecked = None, []
+    assignments, unchecked = None, [gap] if gap else []
     try:
         assignments = _read_assignments(host, config, facts) if has_node else None
     except MemqosError as error:
@@ -220,9 +219,7 @@ def read_audit_input(
         reread=read_tree,
         page_size_assumed=tree.page_size is None and node.page_size is None,
         is_copy=not has_node or host.root != "/",
-        config_files=ConfigFiles(host, config_names, fields_to_set_as_flags(config))
-        if has_node and config_names is not None
-        else None,
+        kubelet=None if is_replaced or gap else kubelet,
     )
     if tree.version != 2:  # The only finding would advise draining and rebooting this machine.
         require_node(host, inputs)
@@ -301,14 +298,11 @@ def audit_node(
         TypeError: An argument has the wrong type.
     """
     host = open_host(root)
-    host.check()
-    kubelet = KubeletReader(host, version=known_minor_version(kubelet_version))
     inputs = read_audit_input(
         host,
-        config=kubelet.config if config is None else as_config(config),
-        config_names=() if config is None else None,
+        KubeletReader(host, version=known_minor_version(kubelet_version)),
+        config=None if config is None else as_config(config),
         pods=None if pods is None else pods_to_audit(pods),
         node=None if node is None else NodeChoice(nodes=[as_node(node)]),
-        kubelet_version=kubelet.version,
     )
     return inputs.audit(rollback=rollback)

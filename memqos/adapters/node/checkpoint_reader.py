@@ -256,7 +256,10 @@ def read_node_inputs(
     )
     if content != data:  # rewriting would discard the surrounding text
         inputs = inputs._replace(checkpoint_file=None)
-    config = _select_config(kubelet, origin)
+    if kubelet.files or content is None:
+        config, config_gap = _select_config(kubelet, origin), None
+    else:  # the checkpoint alone shows the drift
+        config, config_gap = kubelet.config_or_gap()
     machine, machine_warnings = _find_machine(
         host, machine_info, config, has_kubelet=origin.has_kubelet
     )
@@ -265,6 +268,7 @@ def read_node_inputs(
         checkpoint=content,
         kernel_image=image,
         config=config,
+        config_gap=config_gap,
         feature_gates=feature_gates or {},
         kubelet_version=kubelet.version,
         drift_tolerance=drift_tolerance,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import os
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -20,7 +21,7 @@ from memqos.adapters.node.kubelet_sources import (
 )
 from memqos.adapters.node.kubelet_version import read_kubelet_version
 from memqos.errors import HostIOError, MemqosError
-from memqos.findings import Location
+from memqos.findings import Location, Note
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.flags import flag_name
@@ -76,6 +77,25 @@ class KubeletReader:
             )
         return self._parse(source, config)
 
+    def config_or_gap(self) -> tuple[KubeletConfig | None, Note | None]:
+        """Return `config`, for checks that also work without one.
+
+        Unseen drop-ins can change any field, so the node then counts as having no configuration,
+        and the note says why. That is still an error if it would leave `files` unused.
+        """
+        try:
+            return self.config, None
+        except MissingInputError as error:
+            if self.files or error.needs is not MissingInput.DROP_INS:
+                raise
+            return self.given_config, Note.from_error(error)
+
+    def with_version(self, version: int | None) -> KubeletReader:
+        """Return a reader that requests `version`, and does not read the configuration again."""
+        reader = copy.copy(self)
+        reader.requested_version = version
+        return reader
+
     @property
     def given_config(self) -> KubeletConfig | None:
         """The configuration in `files` and `flags` alone, for a kubelet on another machine."""
@@ -100,10 +120,14 @@ class KubeletReader:
     def _given(self) -> tuple[str, ConfigFragment] | None:
         return _read_files(self.files)
 
-    @cached_property
+    @property
     def _version(self) -> tuple[int | None, str]:
         if self.requested_version is not None:
             return self.requested_version, "specified"
+        return self._detected_version
+
+    @cached_property
+    def _detected_version(self) -> tuple[int | None, str]:
         detected = None if self.host is None else read_kubelet_version(self.host)
         return detected or (None, "assumed")
 

@@ -41,7 +41,7 @@ class NodeForecast:
         rebaselined: Whether the checkpoint is re-baselined at boot.
         pods: The known ``namespace/name`` of each pod, by UID.
         notes: Assumptions, and problems found while reading.
-        version_doubt: A refusal that the forecast sets aside, because the version is unknown.
+        doubt: Why kubelet may exit although the forecast has it start; see `startup_doubt`.
         boot_ids: The boot IDs that identify the node, oldest first.
     """
 
@@ -57,7 +57,7 @@ class NodeForecast:
     rebaselined: bool = False
     pods: Mapping[str, str] = field(factory=dict)
     notes: tuple[Note, ...] = ()
-    version_doubt: Note | None = None
+    doubt: Note | None = None
     boot_ids: tuple[str, ...] = ()
 
     @property
@@ -104,7 +104,7 @@ def report_forecasts(forecasts: Sequence[NodeForecast]) -> RebootForecast:
     unchecked += (
         evolve(doubt, message=f"{node.name}: {doubt.message}") if len(nodes) > 1 else doubt
         for node in nodes
-        if (doubt := node.version_doubt)
+        if (doubt := node.doubt)
     )
     report = Report(
         findings=[finding for node in nodes for finding in _findings(node)],

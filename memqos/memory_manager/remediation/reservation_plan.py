@@ -28,7 +28,7 @@ from memqos.memory_manager.remediation.reserved_memory import (
     reserve_memory,
 )
 from memqos.memory_manager.remediation.steps import NodeAccess, plan_steps
-from memqos.memory_manager.validate import ValidationInput, evaluate
+from memqos.memory_manager.validate import ValidationInput, evaluate, startup_doubt
 from memqos.quantity import format_bytes
 from memqos.results import (
     KUBELET_CONFIGURATION,
@@ -232,6 +232,9 @@ def _notes(inputs: ValidationInput, reservation: Reservation) -> Iterator[Note]:
     yield from map(Note, config.notes if config else ())
     if warning := kubelet_warning(inputs.minor_version):
         yield Note(warning)
+    if doubt := startup_doubt(inputs):
+        message = f"{doubt.message}; this result is for 1.{inputs.minor_version}"
+        yield evolve(doubt, message=message)
     if not reservation.fields:
         result = evaluate(inputs)
         if result.reason is Reason.POLICY_MISMATCH:

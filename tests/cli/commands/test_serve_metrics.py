@@ -9,6 +9,7 @@ import pytest
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.audit import read_audit_input
+from memqos.adapters.node.kubelet_config import KubeletReader
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
 from memqos_cli.collectors import MetricsCache, NodeCollectors
@@ -97,7 +98,9 @@ def test_audit_for_metrics_overrides_gates_and_ignores_a_damaged_checkpoint(
     gates = {"MemoryQoS": True, "NodeSwap": True}
     config = KubeletConfig(memory_manager_policy="Static", feature_gates=gates)
 
-    inputs = read_audit_input(host, config=config, feature_gates={"MemoryQoS": False})
+    inputs = read_audit_input(
+        Host(host), KubeletReader(None), config=config, feature_gates={"MemoryQoS": False}
+    )
 
     assert inputs.config
     assert inputs.config.feature_gates == {"MemoryQoS": False, "NodeSwap": True}

@@ -16,9 +16,13 @@ from memqos.memory_manager.report import CheckpointContents
 from memqos.memory_manager.state import memory_map
 from memqos.memory_manager.validate import depends_on_version
 from memqos.quantity import format_bytes, format_change, format_size
-from memqos.results import MissingInput, no_action
+from memqos.results import no_action
 from memqos_cli.output.memory_manager.allocation import allocation_text
-from memqos_cli.output.memory_manager.formatting import assumption_text, describe_finding
+from memqos_cli.output.memory_manager.formatting import (
+    assumption_text,
+    describe_finding,
+    doubt_headline,
+)
 from memqos_cli.output.memory_manager.tolerance import tolerance_text
 from memqos_cli.output.report import Output, Screen
 from memqos_cli.output.results import advice_text
@@ -131,9 +135,7 @@ def _decisive_version(validation: CheckpointValidation) -> str:
 def _headline(validation: CheckpointValidation) -> str:
     result, inputs = validation.result, validation.inputs
     if result.starts and (unchecked := validation.report.unchecked):
-        if unchecked[0].needs is MissingInput.KUBELET_CONFIG:
-            return "kubelet's configuration was not found."
-        return "whether kubelet starts depends on its version."
+        return doubt_headline(unchecked[0])
     if result.starts and inputs is not None and inputs.config is None:
         return _comparison(result)
     if result.order_dependent:

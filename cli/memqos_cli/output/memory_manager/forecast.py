@@ -13,7 +13,11 @@ from memqos.memory_manager.reboot.report import NodeForecast
 from memqos.memory_manager.remediation.advice import Remedy
 from memqos.quantity import format_bytes, format_change
 from memqos.results import MissingInput
-from memqos_cli.output.memory_manager.formatting import assumption_text, describe_finding
+from memqos_cli.output.memory_manager.formatting import (
+    assumption_text,
+    describe_finding,
+    doubt_headline,
+)
 from memqos_cli.output.report import Screen
 from memqos_cli.output.results import HINTS
 from memqos_cli.output.screen import paragraph, sections, sentence
@@ -43,8 +47,8 @@ def forecast_screen(reports: Sequence[NodeForecast], *, wide: bool) -> Screen:
     forecasts = [report.forecast for report in reports if report.forecast]
     if len(reports) == len(forecasts) == 1:
         screen = _node_screen(reports[0], forecasts[0], wide=wide)
-        if reports[0].version_doubt and forecasts[0].outcome is RebootOutcome.STARTS:
-            screen = evolve(screen, headline="whether kubelet starts depends on its version.")
+        if (doubt := reports[0].doubt) and forecasts[0].outcome is RebootOutcome.STARTS:
+            screen = evolve(screen, headline=doubt_headline(doubt))
     else:
         screen = _fleet_screen(reports, wide=wide)
     assumptions = (forecast.decision.assumption for forecast in forecasts)

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from memqos.findings import Finding
+from memqos.findings import Finding, Note
 from memqos.memory_manager.config import DriftAssumption
+from memqos.results import MissingInput
 from memqos_cli.output.screen import paragraph, sentence
 
 
@@ -21,3 +22,11 @@ def describe_finding(finding: Finding) -> tuple[str, str]:
     """Return the pod that a finding concerns, if any, and its message."""
     pod = (finding.pod or "").removeprefix("Pod/")
     return f"{pod}, container {finding.container}" if finding.container else pod, finding.message
+
+
+def doubt_headline(doubt: Note) -> str:
+    """Say why it is unknown whether kubelet starts, although its checks pass."""
+    if doubt.needs is MissingInput.KUBELET_VERSION:
+        return "whether kubelet starts depends on its version."
+    missing = "drop-in directory" if doubt.needs is MissingInput.DROP_INS else "configuration"
+    return f"kubelet's {missing} was not found."
