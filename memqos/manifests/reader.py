@@ -58,7 +58,6 @@ _CONFIG_KINDS = {
     "JoinConfiguration": FileKind.KUBELET_CONFIG,
     "KubeletConfig": FileKind.KUBELET_CONFIG,
     "KubeletConfiguration": FileKind.KUBELET_CONFIG,
-    "NodeConfig": FileKind.KUBELET_CONFIG,
     "OOMConfig": FileKind.OOM_CONFIG,
 }
 _RESOURCE_FIELDS = ("resources", "requests", "limits")
@@ -270,16 +269,21 @@ class ManifestReader:
         pods = (workload.pod for workload in self._workloads.values())
         return tuple(default_requests(pod) for pod in pods if _is_stored(pod))
 
-    def require_running(self, source: str) -> tuple[Pod, ...]:
-        """Return the pods that have a UID, which shows that they were created in a cluster.
+    def require_running(self, *sources: str) -> tuple[Pod, ...]:
+        """Return the `running` pods, and refuse the named `sources` if they would go unused.
 
-        Raise InputError if the input has objects, but none of them is a pod with a UID.
+        Raises:
+            InputError: The input has objects but no running pod, or one of `sources` has
+                workloads but no running pod.
         """
         pods = self.running()
-        if self.objects and not pods:
+        workloads = self._workloads.values()
+        ignored = {item.source for item in workloads}
+        ignored -= {item.source for item in workloads if _is_stored(item.pod)}
+        if unused := [name for name in sources if name in ignored or (self.objects and not pods)]:
             raise InputError(
                 "no pods with a UID found; pass the output of 'kubectl get pods -A -o json'",
-                source=source,
+                source=", ".join(unused),
             )
         return pods
 
@@ -502,10 +506,8 @@ class ManifestReader:
         Raise InputError if the kind looks misspelled, or if the object is an API server error.
         With `strict`, any unknown kind is an error.
         """
-        if item.kind in _CONFIG_KINDS and (
-            item.kind != "NodeConfig" or item.group == "node.eks.aws"
-        ):
-            self.config_files[source] = _CONFIG_KINDS[item.kind]
+        if kind := _config_kind(item):
+            self.config_files[source] = kind
         if creates_no_pods(item.kind, item.group):
             return
         if item.kind == "Status" and "message" in item.body:
@@ -650,6 +652,14 @@ class ManifestReader:
                 f"assuming no overhead for RuntimeClass {names}; add the RuntimeClass object to "
                 "the manifests"
             )
+
+
+def _config_kind(item: APIObject) -> FileKind | None:
+    data = item.body.get("data") if item.kind == "ConfigMap" else None
+    is_kubeadm = isinstance(data, Mapping) and "KubeletConfiguration" in str(data.get("kubelet"))
+    if is_kubeadm or (item.kind, item.group) == ("NodeConfig", "node.eks.aws"):
+        return FileKind.KUBELET_CONFIG
+    return _CONFIG_KINDS.get(item.kind)
 
 
 def _is_stored(pod: Pod) -> bool:

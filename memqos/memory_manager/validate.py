@@ -228,8 +228,9 @@ class ValidationInput:
             assumption = "the policy is assumed to be Static, without reservations"
             if isinstance(self.loaded, LoadedCheckpoint):
                 assumption = "policy and reservations are taken from the checkpoint"
+            found = "no complete" if self.config_gap else "no"
             yield Note(
-                f"no kubelet configuration found: {assumption}", MissingInput.KUBELET_CONFIG
+                f"{found} kubelet configuration found: {assumption}", MissingInput.KUBELET_CONFIG
             )
         for name in self.missing_inputs:
             yield Note("some node files are missing, so this result is based on assumptions", name)

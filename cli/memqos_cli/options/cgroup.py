@@ -94,9 +94,9 @@ def read_pods(*paths: str, reader: ManifestReader | None = None) -> tuple[Pod, .
 
     Raises:
         HostIOError: A file cannot be read.
-        InputError: A file is invalid, or none of the objects is a running pod.
+        InputError: A file is invalid, or would go unused; see `require_running`.
     """
     reader = reader or ManifestReader()
     reader.validate = FieldValidation.IGNORE  # The API server validated them.
     read_manifests(paths, reader, directories=False, in_use=config_files())
-    return reader.require_running(", ".join(paths))
+    return reader.require_running(*paths)

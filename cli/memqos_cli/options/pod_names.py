@@ -22,12 +22,12 @@ def load_pods(filenames: Sequence[str], reader: ManifestReader | None = None) ->
 
     Raises:
         HostIOError: A file cannot be read.
-        InputError: A file is invalid, or the named files have objects but no running pod.
+        InputError: A file is invalid, or would go unused; see `require_running`.
     """
     reader, in_use = reader or ManifestReader(), config_files()
     read_manifests(filenames, reader, in_use=in_use)
     files = [name for name in filenames if name not in in_use and not Path(name).is_dir()]
-    return reader.require_running(", ".join(files)) if files else reader.running()
+    return reader.require_running(*files)
 
 
 def load_pod_names(filenames: Sequence[str], node: str | None = None) -> dict[str, str]:

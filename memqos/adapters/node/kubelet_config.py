@@ -109,25 +109,19 @@ class KubeletReader:
     @property
     def version(self) -> int | None:
         """The minor version, or None if it is unknown."""
-        return self._version[0]
+        return self._detected[0] if self.requested_version is None else self.requested_version
 
     @property
     def version_source(self) -> str:
         """How `version` was determined."""
-        return self._version[1]
+        return self._detected[1] if self.requested_version is None else "specified"
 
     @cached_property
     def _given(self) -> tuple[str, ConfigFragment] | None:
         return _read_files(self.files)
 
-    @property
-    def _version(self) -> tuple[int | None, str]:
-        if self.requested_version is not None:
-            return self.requested_version, "specified"
-        return self._detected_version
-
     @cached_property
-    def _detected_version(self) -> tuple[int | None, str]:
+    def _detected(self) -> tuple[int | None, str]:
         detected = None if self.host is None else read_kubelet_version(self.host)
         return detected or (None, "assumed")
 

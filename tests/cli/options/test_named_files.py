@@ -64,6 +64,8 @@ RECOGNIZED = {
     "checkpoint": "a Memory Manager checkpoint",
 }
 SERVICE = "{apiVersion: v1, kind: Service, metadata: {name: web}}"
+DEPLOYMENT = """{apiVersion: apps/v1, kind: Deployment, metadata: {name: web},
+    spec: {template: {spec: {containers: [{name: app}]}}}}"""
 
 
 @pytest.fixture(autouse=True)
@@ -133,6 +135,29 @@ def test_harmless_extra_input_is_accepted(command: str, tmp_path: Path) -> None:
     (tmp_path / "empty.json").write_text(json.dumps({"kind": "List", "items": []}))
 
     assert memqos(*command.format(**FILES, tmp=tmp_path).split()).code in (0, 1)
+
+
+@pytest.mark.parametrize("command", ["audit-cgroups {snapshot}", "explain-oom {dmesg}"])
+@pytest.mark.parametrize(("text", "is_refused"), [(DEPLOYMENT, True), (SERVICE, False)])
+def test_workload_beside_a_pod_list_is_refused(
+    command: str, text: str, tmp_path: Path, *, is_refused: bool
+) -> None:
+    file = tmp_path / "extra.yaml"
+    file.write_text(text)
+
+    result = memqos(*command.format(**FILES).split(), "-f", FILES["pods"], "-f", file)
+
+    assert (result.code == 3, "extra.yaml" in result.err) == (is_refused, is_refused)
+
+
+def test_config_map_of_kubeadm_is_no_manifest() -> None:
+    data = {"kubelet": Path(FILES["kubelet"]).read_text()}
+    text = json.dumps({"apiVersion": "v1", "kind": "ConfigMap", "data": data})
+
+    result = memqos("plan-cgroups", "ci/pods.yaml", "-", stdin=text.encode())
+
+    assert result.code == 3
+    assert "--kubelet-config" in result.err
 
 
 def test_other_archive_is_not_taken_for_a_snapshot(tmp_path: Path) -> None:
