@@ -53,6 +53,7 @@ class Document:
         template: The file in Helm's ``# Source:`` comment, or None.
         locate_is_slow: Whether `locate` must parse a large JSON document again.
         repeated_keys: Each key that appears again, after the mapping that has it.
+        strings: The quoted and block scalars of a YAML document.
     """
 
     data: Any
@@ -62,6 +63,7 @@ class Document:
     template: str | None = None
     locate_is_slow: bool = False
     repeated_keys: Sequence[tuple[object, object]] = ()
+    strings: Sequence[str] = ()
 
 
 class Stream(Protocol):
@@ -331,6 +333,7 @@ def _parse_yaml(
                     document.locate,
                     template,
                     repeated_keys=document.repeated_keys,
+                    strings=document.strings,
                 )
     except YAMLSyntaxError as error:
         fix = _SYNTAX_HINTS.get(error.message)

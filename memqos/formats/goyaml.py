@@ -98,6 +98,7 @@ class YAMLDocument:
     Attributes:
         data: The content, as plain data.
         line: The 1-based line on which the content starts.
+        strings: The quoted and block scalars. No other scalar can contain a YAML mapping.
         alias_bytes: The expanded size of the aliases in this and all earlier documents.
         repeated_keys: Each key that appears again, after the mapping that has it.
     """
@@ -112,6 +113,7 @@ class YAMLDocument:
         self.alias_bytes = alias_bytes
         self.repeated_keys: list[tuple[object, object]] = []
         self._allow_repeated_keys = allow_repeated_keys
+        self.strings: list[str] = []
         self._events = islice(events, _MAX_EVENTS)
         self._raw_keys = raw_keys
         self._anchors: dict[str, list[Any]] = {}
@@ -156,9 +158,12 @@ class YAMLDocument:
         if type(event) is ScalarEvent:
             if event.tag:
                 return _tagged_scalar(event)
+            if not event.style:
+                return _plain_scalar(event.value)
+            self.strings.append(event.value)
             if event.style == "|":
                 self._blocks[id(event.value)] = _line(event)
-            return event.value if event.style else _plain_scalar(event.value)
+            return event.value
         if depth > MAX_DEPTH:
             raise InputError(f"nested more than {MAX_DEPTH} levels deep", line=_line(event))
         if type(event) is MappingStartEvent:

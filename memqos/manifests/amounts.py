@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
@@ -23,9 +22,6 @@ from memqos.manifests.pod import Pod
 SIDES = ("requests", "limits")
 #: Text without this states no memory amount, and need not be parsed.
 MEMORY_KEY = re.compile(r"""memory[\\"']* *:""")
-# In JSON, a memory key inside a string, or with another value than whole megabytes or gigabytes.
-_UNUSUAL_MEMORY = re.compile(rf'{MEMORY_KEY.pattern}(?! "[0-9]+[MG]i?")')
-_encode = json.JSONEncoder(skipkeys=True, default=str).encode
 #: An intended quantity, even an invalid one. Anything else is a pattern or a variable.
 _AMOUNT = re.compile(r"[0-9][\w.,+ ]{0,63}")
 _SKIPPED_KEYS = (
@@ -85,11 +81,6 @@ class StatedResources:
     def subject(self) -> str:
         """The ``Kind/namespace/name`` of its object, or else its file."""
         return self.source if self.owner is None else self.owner.path
-
-
-def has_unusual_amount(data: object) -> bool:
-    """Return whether data may have a tiny or an embedded amount. It is faster than a search."""
-    return _UNUSUAL_MEMORY.search(_encode(data)) is not None
 
 
 def find_resources(

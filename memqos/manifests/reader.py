@@ -25,14 +25,14 @@ from memqos.manifests.admission import (
     parse_limit_range,
     parse_overhead,
 )
-from memqos.manifests.amounts import StatedResources, find_resources, has_unusual_amount
+from memqos.manifests.amounts import MEMORY_KEY, StatedResources, find_resources
 from memqos.manifests.clients import ManifestInput, as_documents
 from memqos.manifests.custom_resources import split_templates
 from memqos.manifests.kinds import creates_no_pods, is_supported, nearest_kind
 from memqos.manifests.kustomization import iterate_containers
 from memqos.manifests.node import NodeFacts, parse_node
 from memqos.manifests.objects import APIObject, is_manifest, iterate_objects
-from memqos.manifests.pod import NO_RESOURCES, Pod, Resources, ignore_false_mirrors
+from memqos.manifests.pod import NO_RESOURCES, Container, Pod, Resources, ignore_false_mirrors
 from memqos.manifests.pod_spec import NULL_AMOUNT_HINT, namespace_of
 from memqos.manifests.rules import INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD
 from memqos.manifests.workload import (
@@ -42,6 +42,7 @@ from memqos.manifests.workload import (
     origin_of,
     parse_workload,
 )
+from memqos.quantity import NANO
 from memqos.results import MissingInput, SkippedCheck
 from memqos.versions import DEFAULT_KUBELET
 
@@ -50,6 +51,7 @@ from memqos.versions import DEFAULT_KUBELET
 ANY_NODE = NodeFacts()
 _T = TypeVar("_T")
 _MAX_LISTED = 5
+_LARGEST_PAGE_NANOS = (1 << 20) * NANO
 # A terminal truncates long messages, so a long list is split into several notes.
 _KINDS_PER_NOTE = 20
 _OTHER_KINDS = ("LimitRange", "Node", "RuntimeClass")
@@ -174,10 +176,11 @@ class ManifestReader:
             InputError: The document is not a Kubernetes object, or is not rendered. An invalid
                 workload is not an error here; see `report` and `require_valid`.
         """
+        embeds_memory = any(map(MEMORY_KEY.search, document.strings))
         try:
             for item in iterate_objects(document.data):
                 self.objects += 1
-                self._add_object(item, source, document)
+                self._add_object(item, source, document, embeds_memory)
         except InputError as error:
             line = document.locate(error.path or "$") or document.line
             raise error.locate(source=source, document=document.number, line=line) from None
@@ -363,7 +366,9 @@ class ManifestReader:
             if pod is not workload.pod:
                 self._workloads[path] = evolve(workload, pod=pod)
 
-    def _add_object(self, item: APIObject, source: str, document: Document) -> None:
+    def _add_object(
+        self, item: APIObject, source: str, document: Document, embeds_memory: bool
+    ) -> None:
         if self.desired_state:
             if item.kind == "Node" and is_supported(item.kind, item.group):
                 return
@@ -397,7 +402,7 @@ class ManifestReader:
                     for path, body in iterate_containers(item.body)
                 }
                 workload = evolve(workload, unknown_fields=unknown, container_names=names)
-            if self._needs_search(item, workload):
+            if self._needs_search(item, workload, embeds_memory):
                 workload = evolve(workload, amounts=self._find_amounts(item, source, document))
             if self.keep_pods and _is_stored(workload.pod):
                 self.pod_objects.setdefault(source, []).append(item.body)
@@ -415,13 +420,13 @@ class ManifestReader:
             self._add_workload(evolve(workload, amounts=own))
         self._add_amounts(stated, item, document)
 
-    def _needs_search(self, item: APIObject, workload: Workload) -> bool:
+    def _needs_search(self, item: APIObject, workload: Workload, embeds_memory: bool) -> bool:
         """Return whether a workload can have a wrong amount. Searching every one is slow."""
         if "uid" in item.metadata:  # It is in a cluster, and no file states its amounts.
             return False
         if self.source_files or workload.error or workload.unknown_fields:
             return True
-        return not has_type(item.kind) or has_unusual_amount(item.body)
+        return embeds_memory or not has_type(item.kind) or _has_tiny_amount(workload.pod)
 
     def _find_amounts(
         self, item: APIObject, source: str, document: Document
@@ -660,6 +665,12 @@ def _config_kind(item: APIObject) -> FileKind | None:
     if is_kubeadm or (item.kind, item.group) == ("NodeConfig", "node.eks.aws"):
         return FileKind.KUBELET_CONFIG
     return _CONFIG_KINDS.get(item.kind)
+
+
+def _has_tiny_amount(pod: Pod) -> bool:
+    owners: tuple[Pod | Container, ...] = (pod, *pod.containers)
+    sides = (side for owner in owners for side in (owner.requests, owner.limits) if side)
+    return any(side.memory and side.memory < _LARGEST_PAGE_NANOS for side in sides)
 
 
 def _is_stored(pod: Pod) -> bool:
