@@ -100,8 +100,11 @@ def test_every_command_with_a_verdict_is_covered() -> None:
 def test_screen_starts_with_the_exit_codes_verdict_and_fits_80_columns(
     command: str, verdict: str
 ) -> None:
-    # The first line of doctor is never wrapped, so that it has the whole cause.
-    check_layout(memqos(*command.split()), verdict, unwrapped=int(command.startswith("doctor")))
+    result = memqos(*command.split())
+
+    # The first line is not wrapped if it must have doctor's whole cause, or an assumed version.
+    is_unwrapped = command.startswith("doctor") or " Assumed: " in result.out
+    check_layout(result, verdict, unwrapped=int(is_unwrapped))
 
 
 @pytest.mark.parametrize(

@@ -248,6 +248,7 @@ def report_text(
     headline = screen.headline or _headline(report, output.fail_on, screen.describe)
     if screen.assumed:
         headline += f" Assumed: {screen.assumed}."
+    wrap = screen.wraps_headline and not screen.assumed  # The first line must have the assumption.
     status = report.status(output.fail_on)
     in_full, brief = visible, []
     if screen.has_brief_warnings and status is Status.FAIL and not output.verbose:
@@ -270,7 +271,7 @@ def report_text(
         suppressed=len(report.suppressed),
     )
     return sections(
-        status_line(status, headline, wrap=screen.wraps_headline) + screen.header,
+        status_line(status, headline, wrap=wrap) + screen.header,
         screen.body,
         _findings_text(in_full, screen, verbose=output.verbose),
         _brief_text(brief, screen)
