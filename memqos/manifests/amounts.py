@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from functools import lru_cache, partial
 from itertools import product
-from typing import Any, NamedTuple, Optional
+from typing import Any, Optional
 
 from attrs import evolve, frozen
 
@@ -37,7 +37,8 @@ _MAX_PATH_LENGTH = 1024
 _Locator = Callable[[str], Optional[int]]
 
 
-class Amount(NamedTuple):
+@frozen
+class Amount:
     """A quantity as it is written, which may be invalid.
 
     Attributes:

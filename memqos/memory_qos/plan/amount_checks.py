@@ -240,10 +240,12 @@ def _check_spelling(stated: StatedResources) -> Iterator[Finding]:
 def _about_amount(
     stated: StatedResources, key: tuple[str, str], rule: Rule, message: str, **attributes: Any
 ) -> Finding:
-    text, line, anchor = stated.amounts[key]
-    finding = _finding(stated, _field(stated, *key), line, rule, message, **attributes)
-    evidence = {**finding.evidence, "actual": text}
-    return evolve(finding, evidence=evidence, cause=(stated.subject, f"{anchor}:{line}"))
+    amount = stated.amounts[key]
+    finding = _finding(stated, _field(stated, *key), amount.line, rule, message, **attributes)
+    evidence = {**finding.evidence, "actual": amount.text}
+    return evolve(
+        finding, evidence=evidence, cause=(stated.subject, f"{amount.anchor}:{amount.line}")
+    )
 
 
 def _finding(
