@@ -100,11 +100,7 @@ def test_every_command_with_a_verdict_is_covered() -> None:
 def test_screen_starts_with_the_exit_codes_verdict_and_fits_80_columns(
     command: str, verdict: str
 ) -> None:
-    result = memqos(*command.split())
-
-    # The first line is not wrapped if it must have doctor's whole cause, or an assumed version.
-    is_unwrapped = command.startswith("doctor") or " Assumed: " in result.out
-    check_layout(result, verdict, unwrapped=int(is_unwrapped))
+    check_layout(memqos(*command.split()), verdict)
 
 
 @pytest.mark.parametrize(
@@ -140,11 +136,11 @@ def test_status_starts_with_the_exit_codes_verdict_and_fits_80_columns(
     check_layout(CommandResult(code, *capsys.readouterr()), verdict)
 
 
-def check_layout(result: CommandResult, verdict: str, unwrapped: int = 0) -> None:
+def check_layout(result: CommandResult, verdict: str) -> None:
     lines = [line for line in result.out.splitlines() if not COMMAND_TO_COPY.match(line)]
     assert result.out.startswith(f"{verdict}: "), result
     assert result.code == {"OK": 0, "FAIL": 1, "UNKNOWN": 3}[verdict]
-    assert [line for line in lines[unwrapped:] if len(line) > 80] == []
+    assert [line for line in lines[1:] if len(line) > 80] == []  # The verdict is never wrapped.
     assert [line for line in lines if re.search(r"\b\d{7,}\b", line)] == []  # exact bytes
 
 
@@ -325,7 +321,6 @@ def test_oversized_pod_points_to_its_largest_container(tmp_path: Path) -> None:
 def test_first_line_about_one_problem_names_its_subject_and_cause(
     command: str, words: list[str]
 ) -> None:
-    first_paragraph = memqos(*command.split()).out.partition("\n\n")[0]
-    verdict = re.split(r"\n(?! )", first_paragraph)[0]
+    first_line = memqos(*command.split()).out.splitlines()[0]
 
-    assert [word for word in words if word not in " ".join(verdict.split())] == []
+    assert [word for word in words if word not in first_line] == []

@@ -49,7 +49,6 @@ def diagnosis_screen(
         headline = f"warning: {problem_headline(problems, describe)}"
     return Screen(
         headline=headline,
-        wraps_headline=False,  # A long pod name must not push the cause out of the first line.
         body=table(("AREA", "STATUS", "SUMMARY"), rows),
         describe=describe,
         has_brief_warnings=True,

@@ -108,7 +108,6 @@ class Screen:
 
     Attributes:
         headline: The text after the verdict. By default, it names the most severe problem.
-        wraps_headline: Whether a long headline continues on the next line.
         assumed: An assumed version that decides the verdict, such as ``kubelet 1.37``.
         header: Lines directly below the verdict.
         body: Tables and other sections, above the findings.
@@ -128,7 +127,6 @@ class Screen:
     """
 
     headline: str | None = None
-    wraps_headline: bool = True
     assumed: str = ""
     header: str = ""
     body: str = ""
@@ -248,7 +246,6 @@ def report_text(
     headline = screen.headline or _headline(report, output.fail_on, screen.describe)
     if screen.assumed:
         headline += f" Assumed: {screen.assumed}."
-    wrap = screen.wraps_headline and not screen.assumed  # The first line must have the assumption.
     status = report.status(output.fail_on)
     in_full, brief = visible, []
     if screen.has_brief_warnings and status is Status.FAIL and not output.verbose:
@@ -271,7 +268,7 @@ def report_text(
         suppressed=len(report.suppressed),
     )
     return sections(
-        status_line(status, headline, wrap=wrap) + screen.header,
+        status_line(status, headline) + screen.header,
         screen.body,
         _findings_text(in_full, screen, verbose=output.verbose),
         _brief_text(brief, screen)

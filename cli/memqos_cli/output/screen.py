@@ -36,10 +36,9 @@ def paragraph(text: str, indent: int = 0, hanging: int = 0) -> str:
     return fill(text, indent, indent + hanging) + "\n"
 
 
-def status_line(status: str, text: str, *, wrap: bool = True) -> str:
-    """Format a verdict line, such as ``OK: text``."""
-    line = f"{status}: {text}"
-    line = paragraph(line, hanging=2) if wrap else f"{printable(line)}\n"
+def status_line(status: str, text: str) -> str:
+    """Format a verdict line, such as ``OK: text``. It is never wrapped, so it has the cause."""
+    line = f"{status}: {printable(text)}\n"
     return line.replace(status, color(status, _COLORS[status], bold=True), 1)
 
 

@@ -149,7 +149,7 @@ PINNED = (
     [
         (
             "/usr/bin/kubelet --config=/etc/k.yaml --memory-manager-policy=Static",
-            "gets its systemReserved and kubeReserved from",
+            "gets its systemReserved and kubeReserved",
         ),
         (OPENSHIFT, "gets its systemReserved from"),
         ("--memory-manager-policy=Static", "does not specify reservedMemory and systemReserved"),

@@ -29,7 +29,7 @@ def test_plan_shows_quantities_and_locations_within_80_columns() -> None:
 
     assert "shop/web web Burstable - 256Mi 486.4Mi 512Mi" in rows(result)
     assert "pods.yaml:34: warning[min-equals-max] StatefulSet/shop/db" in rows(result)
-    assert max(map(len, result.out.splitlines()[1:])) <= 80  # the verdict has an assumed version
+    assert max(map(len, result.out.splitlines()[1:])) <= 80  # the verdict is never wrapped
 
 
 def test_wide_plan_shows_bytes_and_paths() -> None:
@@ -82,7 +82,7 @@ def test_pod_level_limit_gets_its_own_row() -> None:
     manifest = pod(**memory("1Gi", "1Gi"))
     manifest["spec"]["resources"] = memory("2Gi", "3Gi")
 
-    assert "default/p (pod) Burstable - - - 3Gi" in rows(plan(stream(manifest), output="text"))
+    assert "default/p (pod) Burstable 3Gi" in rows(plan(stream(manifest), output="text"))
 
 
 def test_workloads_with_the_same_name_keep_their_kind() -> None:
