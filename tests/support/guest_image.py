@@ -28,10 +28,9 @@ _MACHINE = Path(__file__).parents[1] / "guest" / "machine"
 _SUITE = "bookworm"
 _HOST = ("qemu-system-x86", "e2fsprogs")
 _KERNEL = "linux-image-6.12-cloud-amd64"  # from bookworm-security; the default kernel is 6.1
-# The base system, the OOM handlers that memqos is compared with, and the container runtime.
+# The base system and the container runtime.
 _GUEST = (
-    *("python3", "bash", "coreutils", "busybox-static", "libstdc++6"),
-    *("nohang", "earlyoom", "systemd-oomd"),
+    *("python3", "bash", "coreutils", "busybox-static", "libstdc++6", "systemd"),
     *("containerd", "runc", "containernetworking-plugins"),
 )
 _MODULES = ("virtio_pci", "virtio_blk", "ext4", "virtio_net", "overlay", "veth")
