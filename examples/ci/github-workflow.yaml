@@ -18,7 +18,7 @@ jobs:
       with:
         python-version: "3.13"
     - name: Install memqos  # Build the wheel with "pip wheel --no-deps ." and commit it.
-      run: pip install ./memqos-0.1.0-py3-none-any.whl
+      run: pip install ./memqos-0.2.0-py3-none-any.whl
     - name: Plan the cgroups
       run: >-
         memqos plan-cgroups . --kubelet-config node/kubelet.yaml --kubelet-version 1.37
