@@ -10,10 +10,18 @@ from memqos._util import counted
 from memqos.cgroup.tree import CgroupFiles
 from memqos.cgroup.values import parse_size
 from memqos.findings import Finding, Rule, Severity
+from memqos.manifests.pod import pod_request, to_bytes
 from memqos.memory_qos import rules
 from memqos.memory_qos.advice import reset_file
 from memqos.memory_qos.audit.expected import PROTECTION, SIZES, AuditedCgroup, AuditedNode
-from memqos.memory_qos.model import BESTEFFORT, KERNEL_DEFAULTS, KUBE_RESERVED, SYSTEM_RESERVED
+from memqos.memory_qos.model import (
+    BESTEFFORT,
+    BURSTABLE,
+    KERNEL_DEFAULTS,
+    KUBE_RESERVED,
+    KUBEPODS,
+    SYSTEM_RESERVED,
+)
 from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.usage import cgroup_usage
 from memqos.memory_qos.plan.values import page_floor
@@ -49,12 +57,27 @@ def value_findings(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding
                 yield _missing_file(cgroup, file, expected)
         elif actual != rounded and rounded == KERNEL_DEFAULTS[file]:
             yield _stale_value(cgroup, file, actual, node)
-        elif actual != rounded:
+        elif actual != rounded and not _counts_finished_pod(cgroup, file, expected, node):
             yield _wrong_value(cgroup, file, expected, actual, node)
     expected_group, actual_group = cgroup.desired.get(_OOM_GROUP), cgroup.actual.get(_OOM_GROUP)
     is_wrong = actual_group != expected_group and not _is_reset_by_systemd(cgroup, node)
     if expected_group and actual_group and is_wrong:
         yield _wrong_value(cgroup, _OOM_GROUP, expected_group, actual_group, node)
+
+
+def _counts_finished_pod(
+    cgroup: AuditedCgroup, file: str, expected: str, node: AuditedNode
+) -> bool:
+    """Return whether a total still includes the request of a pod that has ended.
+
+    kubelet updates the totals once a minute. Source: observed after an eviction on kubelet 1.34.3.
+    """
+    if cgroup.role not in (KUBEPODS, BURSTABLE) or file not in PROTECTION:
+        return False
+    requests = (to_bytes(pod_request(pod)) for pod in node.pods.values() if not pod.active)
+    totals = (str(parse_size(expected) + request) for request in requests)
+    page_size = node.plan.node.page_size
+    return any(page_floor(total, page_size) == str(cgroup.sizes[file]) for total in totals)
 
 
 def oom_group_findings(node: AuditedNode) -> Iterator[Finding]:

@@ -131,3 +131,25 @@ def test_metric_labels_a_symptom_with_its_own_severity(tmp_path: Path) -> None:
 
     assert '{code="value-differs",severity="error"} 1' in result.out
     assert '{code="protection-overcommit",severity="warning"} 1' in result.out
+
+
+@pytest.mark.parametrize(("excess", "expected"), [(32, []), (48, ["value-differs"])])
+def test_total_may_still_include_the_request_of_an_evicted_pod(
+    excess: int, expected: list[str], tmp_path: Path
+) -> None:
+    pods = json.loads(pods_of("idle-systemd"))
+    container = {"name": "hog", "resources": {"requests": {"memory": "32Mi"}}}
+    pods["items"].append(
+        {
+            "apiVersion": "v1",
+            "kind": "Pod",
+            "metadata": {"name": "hog", "uid": "1" * 32},
+            "spec": {"containers": [container]},
+            "status": {"phase": "Failed", "reason": "Evicted"},
+        }
+    )
+    root = node(tmp_path, {"/kubepods.slice": {"memory.min": (480 + excess) * MIB}})
+
+    result = audit(root, "-o", "json", pods=json.dumps(pods).encode(), config=TIERED)
+
+    assert [item["code"] for item in problems(result)] == expected
