@@ -187,12 +187,13 @@ def _make_cgroup(cgroup: Path, containers: int, overrides: Mapping[str, int]) ->
         "memory.stat": STAT.strip(),
         "cpuset.mems": "",
         "memory.pressure": f"some {NO_STALL}\nfull {NO_STALL}",
+        "cgroup.events": "populated 1\nfrozen 0",
         **overrides,
     }
     for name, text in contents.items():
         (cgroup / name).write_text(f"{text}\n")
     # A cgroup has some 60 files; these are listed, and not read.
-    for name in ("cgroup.procs", "cgroup.events", "cgroup.type", "cpu.stat", "io.stat"):
+    for name in ("cgroup.procs", "cgroup.type", "cpu.stat", "io.stat"):
         (cgroup / name).touch()
 
 
