@@ -38,5 +38,6 @@ rmdir "$container" "${container%/*}"
 start_pod web-7f6c5b4d9c-q8w4z 2 24M
 memqos snapshot --allow-incomplete before.tar
 await_two_passes web-7f6c5b4d9c-q8w4z
+sleep 3 # The time of a collected archive can be a second early, because btime has no fraction.
 sh /job/in/collect.sh > after.tar || [ $? = 3 ] # This node has no checkpoint to collect.
 echo 1 > "$container/cgroup.kill"
