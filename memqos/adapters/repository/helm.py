@@ -65,19 +65,6 @@ class Chart:
             return False  # Helm lets that file override any field.
         return lookup(self._read_metadata(self.file), "type") == "library"
 
-    def is_optional(self) -> bool:
-        """Return whether it is a dependency that the values of an enclosing chart can disable."""
-        if (parent := self.parent) is None:
-            return False
-        name = lookup(self._read_metadata(self.file), "name")
-        for file in (parent.file, os.path.join(parent.directory, "requirements.yaml")):
-            entries = lookup(self._read_metadata(file), "dependencies")
-            for entry in entries if isinstance(entries, list) else ():
-                has_switch = lookup(entry, "condition") or lookup(entry, "tags")
-                if has_switch and lookup(entry, "name") == name:
-                    return True
-        return parent.is_optional()
-
     def render(self, stop: Event) -> bytes:
         """Return the output of ``helm template`` for a copy of the chart.
 

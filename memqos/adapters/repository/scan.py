@@ -385,10 +385,7 @@ class Scan:
                     where = f"{document.template}, rendered for {name}: {error.path or '$'}"
                     self._fail(target.file, f"{where}: {error.message}")
         except MemqosError as error:
-            if isinstance(target, Chart) and target in self._subcharts and target.is_optional():
-                self._unplanned.add(target.directory)  # It may need the values of its parent.
-            else:
-                self._fail(target.file, f"target {name} was not rendered: {error}")
+            self._fail(target.file, f"target {name} was not rendered: {error}")
             return False
         self._accounted |= sources
         reader.amounts = [

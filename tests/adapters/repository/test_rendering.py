@@ -358,10 +358,10 @@ def test_one_line_names_what_was_not_planned_by_itself(
 
 
 @pytest.mark.parametrize(
-    ("options", "path", "code"),
-    [("condition: db.x", ".", 0), ("condition: db.x", "charts", 3), ("alias: db", ".", 3)],
+    ("options", "path"),
+    [("condition: db.x", "."), ("condition: db.x", "charts"), ("alias: db", ".")],
 )
-def test_only_a_disabled_subchart_may_need_its_parent(options: str, path: str, code: int) -> None:
+def test_subchart_that_does_not_render_exits_3_unless_excluded(options: str, path: str) -> None:
     write_files(
         {
             **DB_CHART,
@@ -373,7 +373,9 @@ def test_only_a_disabled_subchart_may_need_its_parent(options: str, path: str, c
 
     result = memqos("plan-cgroups", path, "--allow-empty")
 
-    assert (result.code, "charts/db" in result.out + result.err) == (code, True)
+    assert (result.code, "charts/db" in result.out + result.err) == (3, True)
+    if options.startswith("condition") and path == ".":
+        assert memqos("plan-cgroups", path, "--allow-empty", "--exclude", "charts/db").code == 0
 
 
 def test_subchart_can_load_a_template_from_its_files() -> None:
