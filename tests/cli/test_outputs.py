@@ -126,7 +126,6 @@ PREVIEW = (WORKER / "pods.json", "--root", SNAPSHOTS[1], "--diff", WORKER / "low
     ("arguments", "option", "code"),
     [
         (("audit-cgroups", SNAPSHOTS[1]), "--textfile", 1),
-        (("audit-cgroups", SNAPSHOTS[1]), "--plot", 1),
         (("measure-events", *SNAPSHOTS), "--textfile", 1),
         (("plan-cgroups", *PREVIEW), "--plot", 1),
         (("validate-checkpoint", ROOT / "examples/nodes/drifted"), "--textfile", 1),

@@ -33,11 +33,9 @@ from memqos_cli.options.suppressions import (
     load_suppressions,
     suppression_options,
 )
-from memqos_cli.output.memory_qos.audit import audit_screen, plotted_cgroups
+from memqos_cli.output.memory_qos.audit import audit_screen
 from memqos_cli.output.memory_qos.labels import display_names
 from memqos_cli.output.memory_qos.metrics import audit_metrics
-from memqos_cli.output.memory_qos.protection_plot import draw
-from memqos_cli.output.plot import plot_option
 from memqos_cli.output.report import Output, finish
 
 
@@ -64,7 +62,6 @@ from memqos_cli.output.report import Output, finish
 @suppression_options
 @validate_option
 @report_options([AUDIT, PLAN, REJECTED], "wide", "tree", "prometheus")
-@plot_option(help="Also save a plot of the effective protection. Requires matplotlib.")
 @verbosity_options
 @pass_source
 def command(
@@ -82,7 +79,6 @@ def command(
     output: Output,
     source: Source,
     textfile: MetricsFile | None,
-    plot: str | None,
 ) -> None:
     """Find wrong, stale or ineffective memory settings in a node's cgroups.
 
@@ -101,7 +97,7 @@ def command(
     Examples:
       kubectl get pods -A -o json | memqos audit-cgroups -f -
       memqos audit-cgroups --rollback
-      memqos audit-cgroups -o tree --pod default/web --plot web.svg
+      memqos audit-cgroups -o tree --pod default/web
     """
     require_one_stdin(*selection.filenames, *kubelet_config, node.file, baseline)
     kubelet = KubeletReader(
@@ -125,15 +121,12 @@ def command(
         rollback=rollback,
         subtrees=selection.subtrees(host, names),
         hidden_pods=source.hidden_uids,
-        shows_protection=output.format == "tree" or plot is not None,
+        shows_protection=output.format == "tree",
         suppressions=load_suppressions(baseline, no_ignores=no_ignores),
     )
     if textfile is not None:
         metrics = audit_metrics(audit, tree) if audit.protected or audit.report.findings else ""
         output = output.after_saving(partial(textfile.write, metrics))
-    if plot is not None:
-        cgroups = plotted_cgroups(audit, display_names(names))
-        output = output.after_saving(partial(draw, cgroups, plot, display_names(names)))
     if output.format == "prometheus":
         finish(audit, output, partial(audit_metrics, audit, tree))
     finish(audit, output, partial(audit_screen, audit, display_names(names), output))

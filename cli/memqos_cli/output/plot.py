@@ -34,7 +34,6 @@ INK = "#222222"
 # The dark-mode replacement for each color.
 _DARK = {
     "#ffffff": "#131416",
-    "#f5f5f5": "#1d1f22",
     "#dddddd": "#393c41",
     "#d9d9d9": "#55595f",
     INK: "#e6e6e6",

@@ -85,6 +85,16 @@ def test_plot_in_the_readme_is_current(tmp_path: Path) -> None:
     assert svg_labels((tmp_path / "p.svg").read_text("utf-8")) == svg_labels(shown)
 
 
+def test_plot_in_the_memory_qos_guide_is_current(tmp_path: Path) -> None:
+    worker = ROOT / "examples" / "worker-1"
+    options = ("--root", worker / "before.tar.gz", "--diff", worker / "low-factor.yaml")
+
+    memqos("plan-cgroups", worker / "pods.json", *options, "--plot", tmp_path / "p.svg")
+
+    shown = (ROOT / "docs" / "static" / "usage.svg").read_text("utf-8")
+    assert svg_labels((tmp_path / "p.svg").read_text("utf-8")) == svg_labels(shown)
+
+
 def test_axis_includes_a_threshold_far_above_the_pressure(tmp_path: Path) -> None:
     recording = ROOT / "examples" / "recordings" / "throttled.jsonl.gz"
     options = ("--trigger", "memory_full_avg10 > 75.0", "--plot", tmp_path / "p.svg")

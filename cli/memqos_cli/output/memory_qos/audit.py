@@ -12,7 +12,6 @@ from memqos._util import counted
 from memqos.cgroup.paths import parent_of
 from memqos.findings import Finding, Severity, Status, expand_findings
 from memqos.memory_qos import Audit, AuditedContainer, rules
-from memqos.memory_qos.protection import EffectiveProtection
 from memqos.memory_qos.updates import When
 from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN, describe_finding
 from memqos_cli.output.memory_qos.labels import (
@@ -128,15 +127,6 @@ def _container_table(audit: Audit, names: Mapping[str, DisplayName], *, wide: bo
     header = ["POD", "CONTAINER", "USAGE", "MIN", "LOW", "HIGH", "MAX", "STATUS"]
     text = table([*header, "PATH"] if wide else header, sorted(rows), align_right=range(2, 7))
     return text + ("* The inputs imply no value here." if stale else "")
-
-
-def plotted_cgroups(
-    audit: Audit, names: Mapping[str, DisplayName]
-) -> tuple[EffectiveProtection, ...]:
-    """Return the effective protection of all cgroups except pause containers."""
-    sandboxes = {item.path for item in audit.containers}
-    sandboxes -= {item.path for item in _without_sandboxes(audit.containers, names)}
-    return tuple(item for item in audit.effective if item.cgroup.path not in sandboxes)
 
 
 def _without_sandboxes(

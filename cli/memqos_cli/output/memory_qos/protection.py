@@ -15,12 +15,7 @@ from memqos_cli.output.terminal import color, table
 _HEADER = ("CGROUP", "USAGE", "MIN", "EFF. MIN", "LOW", "EFF. LOW")
 
 
-def is_ineffective(item: EffectiveProtection) -> bool:
-    """Return whether an ancestor reduces a cgroup's effective memory.min or memory.low to 0."""
-    return any(shortfall.effective == 0 for shortfall in item.shortfalls)
-
-
-def protection_summary(cgroups: Sequence[EffectiveProtection]) -> str:
+def _summary(cgroups: Sequence[EffectiveProtection]) -> str:
     """Summarize how many memory.min and memory.low settings are limited by parent cgroups."""
     limited = [shortfall for item in cgroups for shortfall in item.shortfalls]
     if not limited:
@@ -38,7 +33,7 @@ def protection_tree(
     """Format effective protection as text. In `cgroups`, parents must precede children."""
     if not cgroups:
         return ""
-    return sections(_table(cgroups, names), _causes(cgroups, names), protection_summary(cgroups))
+    return sections(_table(cgroups, names), _causes(cgroups, names), _summary(cgroups))
 
 
 def _table(cgroups: Sequence[EffectiveProtection], names: Mapping[str, DisplayName]) -> str:
@@ -65,7 +60,8 @@ def _table(cgroups: Sequence[EffectiveProtection], names: Mapping[str, DisplayNa
 def _highlight(line: str, item: EffectiveProtection) -> str:
     if not item.shortfalls:
         return line
-    return color(line, "red" if is_ineffective(item) else "yellow")
+    is_ineffective = any(shortfall.effective == 0 for shortfall in item.shortfalls)
+    return color(line, "red" if is_ineffective else "yellow")
 
 
 def _causes(cgroups: Sequence[EffectiveProtection], names: Mapping[str, DisplayName]) -> str:

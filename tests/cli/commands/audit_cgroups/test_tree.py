@@ -1,15 +1,12 @@
-"""Tests for the values, table and plot of effective protection in ``memqos audit-cgroups``."""
+"""Tests for the values and the table of effective protection in ``memqos audit-cgroups``."""
 
 import json
 from pathlib import Path
 from typing import Any
-from xml.etree import ElementTree as ET
 
 import pytest
 
-from memqos.memory_qos.protection import CgroupMemory, protect
 from memqos_cli.output.memory_qos.labels import short_name, short_path, size_cell
-from memqos_cli.output.memory_qos.protection_plot import draw, plot_rows, plot_title
 from tests.support.cgroups import MIB, Tree, capture, captured, changed, scenario, write_tree
 from tests.support.program import memqos
 
@@ -104,7 +101,6 @@ def test_pod_option_keeps_ancestors_and_values(tmp_path: Path) -> None:
         (["--pod", "a", "--pid", "1"], 2, "cannot be used together"),
         (["--container", "a"], 2, "--container needs --pod"),
         (["--page-size", "1000"], 2, "is not a page size"),
-        (["--plot", "x.gif"], 2, "does not end in"),
         (["-f", "/nowhere"], 3, "/nowhere: No such file"),
     ],
 )
@@ -182,66 +178,3 @@ def test_short_path_abbreviates_each_component() -> None:
 )
 def test_size_cell_uses_the_largest_unit(value: int | None, text: str) -> None:
     assert size_cell(value) == text
-
-
-def node(pods: int) -> list[CgroupMemory]:
-    """Build a tree with an unprotected parent and fully protected pods of increasing size."""
-    inner = [
-        CgroupMemory(f"/k/p{size:04}", size * MIB, size * MIB, 0) for size in range(1, pods + 1)
-    ]
-    return [CgroupMemory("/k", sum(item.usage or 0 for item in inner), 0, 0), *inner]
-
-
-def test_plot_sums_up_the_smallest_cgroups() -> None:
-    protection = protect(node(100), recursive=True, page_size=4096)
-    rows = plot_rows(protection, max_rows=10)
-
-    assert [row.label for row in rows] == [
-        "k",
-        *(f"p{size:04}" for size in range(100, 91, -1)),
-        "91 more",
-    ]
-    assert rows[-1].usage == 91 * 92 // 2 * MIB
-    assert rows[-1].configured == (91 * 92 // 2 * MIB, 0)
-    assert rows[-1].note == "91 with ineffective protection"
-    assert rows[1].note == "min limited to 0 by k"
-
-
-@pytest.mark.parametrize("ending", ["svg", "html"])
-def test_plot_contains_its_labels_as_text(ending: str, tmp_path: Path) -> None:
-    write_tree(tmp_path / "tree", rolled_back())
-    file = tmp_path / f"tree.{ending}"
-    result = memqos("audit-cgroups", "--cgroup-root", tmp_path / "tree", "--plot", file)
-    text = file.read_text("utf-8")
-
-    assert result.out == memqos("audit-cgroups", "--cgroup-root", tmp_path / "tree").out
-    for words in (
-        "Memory protection of 11 cgroups",
-        "min limited to 0 by kubepods.slice",
-        "4 ineffective, 0 reduced",
-    ):
-        assert words in text
-
-
-@pytest.mark.parametrize("count", [0, 1, 40, 300])
-def test_plot_height_is_bounded(count: int, tmp_path: Path) -> None:
-    protection = protect(node(count)[: count or 0], recursive=True, page_size=4096)
-    draw(protection, str(tmp_path / "x.svg"), {})
-    height = ET.parse(tmp_path / "x.svg").getroot().get("height", "")
-
-    assert float(height.removesuffix("pt")) < 72 * 16
-
-
-def test_plot_title_uses_the_singular_for_one_cgroup() -> None:
-    protection = protect(node(1)[:1], recursive=True, page_size=4096)
-
-    assert plot_title(protection) == "Memory protection of 1 cgroup"
-
-
-def test_plot_handles_unlimited_protection(tmp_path: Path) -> None:
-    huge = 2**63 - 1
-    cgroups = [CgroupMemory(f"/{name}", MIB, huge, huge) for name in "abc"]
-    protection = protect(cgroups, recursive=True, page_size=4096)
-
-    draw(protection, str(tmp_path / "x.svg"), {})
-    assert plot_rows(protection, max_rows=1)[-1].configured == (huge, huge)

@@ -46,14 +46,10 @@ def test_page_cache_above_the_planned_high_is_harmless(tmp_path: Path) -> None:
 
 def test_plot_has_no_sandboxes_and_starts_with_the_closest_container(tmp_path: Path) -> None:
     preview(tmp_path, 0.2, "--plot", tmp_path / "usage.svg")
-    memqos("audit-cgroups", NODE, "--plot", tmp_path / "protection.svg")
 
-    usage, protection = (
-        (tmp_path / f"{name}.svg").read_text() for name in ("usage", "protection")
-    )
+    usage = (tmp_path / "usage.svg").read_text()
     assert usage.index("default/f09-1g") < usage.index("default/web") < usage.index("default/db")
-    assert ">web<" in protection
-    assert "f3b35d9fb436" not in usage + protection  # the sandbox of web
+    assert "f3b35d9fb436" not in usage  # the sandbox of web
 
 
 @pytest.mark.parametrize(
