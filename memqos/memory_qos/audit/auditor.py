@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -68,7 +68,7 @@ from memqos.memory_qos.hierarchy import (
     starts_at_kubepods,
 )
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_audit
-from memqos.memory_qos.model import KUBEPODS
+from memqos.memory_qos.model import KUBEPODS, Plan
 from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.planner import (
     doubt_refusal,
@@ -91,6 +91,7 @@ _AUDIT_NEEDS = {
 }
 _ROLLBACK_NEEDS = {"cgroup-values": (*PROTECTION, "memory.high")}
 _VERSION_DEPENDENT = SkippedCheck("version-dependent-values", MissingInput.KUBELET_VERSION)
+_NO_CGROUPS = Note("found no cgroups to audit", MissingInput.NODE_ROOT)
 
 
 @frozen(kw_only=True)
@@ -213,6 +214,40 @@ def _is_related(first: str, second: str) -> bool:
     return is_below(first, [second]) or is_below(second, [first])
 
 
+@frozen(kw_only=True)
+class _Survey:
+    """One reading of a node: what an audit and a rollback know, whatever the configuration.
+
+    Attributes:
+        tree: The cgroups.
+        node: The facts about the node.
+        listed: All pods of the pod list, or None if there is no usable list.
+        pods: Those that belong to this node.
+        names: The identities of the cgroups, and the names of their pods and containers.
+        has_config: Whether the kubelet configuration was provided.
+        notes: The input that was ignored.
+    """
+
+    tree: CgroupTree
+    node: NodeFacts
+    listed: Sequence[Pod] | None
+    pods: Sequence[Pod]
+    names: CgroupNames
+    has_config: bool
+    notes: Sequence[str]
+
+    @property
+    def kubepods(self) -> list[str]:
+        """The paths of the kubepods cgroups."""
+        return [path for path, item in self.names.identities.items() if item.role == KUBEPODS]
+
+    def plan(self, config: MemoryQOSConfig) -> Plan:
+        """Return what kubelet writes for the node's pods under a configuration."""
+        is_systemd = any(path.endswith(".slice") for path in self.kubepods)
+        driver = Driver.SYSTEMD if is_systemd else Driver.CGROUPFS
+        return validate_and_calculate(config, self.node, self.pods, driver, is_running=True)
+
+
 def audit_cgroups(
     tree: CgroupTree,
     config: ConfigInput | None = None,
@@ -298,25 +333,20 @@ def audit_cgroups(
         config = _GATE_OFF if rollback else KubeletConfig()
     minor_version = known_minor_version(kubelet_version, node)
     settings = resolve_config(as_config(config), minor_version=minor_version)
-    audit_with = partial(
-        _audit,
-        node=node,
-        pods=None if pods is None else pods_to_audit(pods),
-        names=names,
-        assignments=assignments,
-        has_config=has_config,
-        rollback=rollback,
-    )
+    listed = None if pods is None else pods_to_audit(pods)
     reclaim_root = tree.locate(reclaim_root)
 
     def audit_tree(reading: CgroupTree) -> Audit:
-        audit = audit_with(reading, settings)
-        if not rollback:
-            audit = _match_version(audit, partial(audit_with, reading))
-        elif (settings.protects or settings.throttles) and not _may_have_stale_values(
-            audit.report
-        ):
-            audit = audit_with(reading, settings, is_preview=True)
+        if reading.version != 2:
+            report = Report(findings=[cgroup_v1(reading, node.name)])
+            audit = Audit(config=settings, report=report, protected={})
+        else:
+            survey = _survey(reading, node, listed, names, has_config=has_config)
+            if rollback:
+                audit = _rollback_or_preview(survey, settings)
+            else:
+                audit_with = partial(_audit, survey, assignments=assignments)
+                audit = _match_version(audit_with(settings), audit_with)
         return evolve(audit, effective=effective_protection(reading, node.page_size, reclaim_root))
 
     audit = audit_tree(tree.ordered())
@@ -393,21 +423,15 @@ def _ineffective(audit: Audit) -> set[tuple[str | None, str | None]]:
     }
 
 
-def _audit(
+def _survey(
     tree: CgroupTree,
-    config: MemoryQOSConfig,
     node: NodeFacts,
     pods: Sequence[Pod] | None,
-    *,
     names: CgroupNames | None,
-    assignments: NUMAAssignments | None,
+    *,
     has_config: bool,
-    rollback: bool,
-    is_preview: bool = False,
-) -> Audit:
-    if tree.version != 2:
-        report = Report(findings=[cgroup_v1(tree, node.name)])
-        return Audit(config=config, report=report, protected={})
+) -> _Survey:
+    """Identify the cgroups of a tree, and select the pods of its node."""
     identities = identify(cgroup.path for cgroup in tree.cgroups)
     if starts_at_kubepods(identities):
         raise InputError("the tree starts at kubepods; pass the complete cgroup tree")
@@ -418,76 +442,119 @@ def _audit(
     live_pods = [pod for pod in pods or () if pod.uid is not None]
     node = evolve(node, name=node.name or node_of(live_pods, identities))
     node_pods = pods_of_node(live_pods, identities, node.name)
-    is_systemd = any(
-        path.endswith(".slice") and item.role == KUBEPODS for path, item in identities.items()
+    return _Survey(
+        tree=tree,
+        node=node,
+        listed=pods,
+        pods=node_pods,
+        # The tree may have been read again since it was named.
+        names=evolve(names or name_cgroups(identities, node_pods), identities=identities),
+        has_config=has_config,
+        notes=notes,
     )
-    driver = Driver.SYSTEMD if is_systemd else Driver.CGROUPFS
-    if is_preview:
-        notes.append("the kubelet configuration still enables Memory QoS; previewing a rollback")
-    elif rollback and (config.protects or config.throttles):
-        notes.append("the values that the kubelet configuration still sets are not listed")
-    elif rollback and not has_config:
-        notes.append(
-            "assuming that the MemoryQoS gate is off; if the gate is on, resizing a pod "
-            "clears different stale values"
-        )
-    plan = validate_and_calculate(
-        _turned_off(config) if is_preview else config, node, node_pods, driver, is_running=True
-    )
+
+
+def _audit(survey: _Survey, config: MemoryQOSConfig, assignments: NUMAAssignments | None) -> Audit:
+    """Run every check, and compare the values with a configuration."""
+    tree, names, pods = survey.tree, survey.names, survey.pods
+    plan = survey.plan(config)
+    notes: list[str] = []
     # A kubelet cannot be running with a configuration that it rejects.
-    is_comparable = (has_config or rollback) and plan.kubelet_starts
+    is_comparable = survey.has_config and plan.kubelet_starts
     if not is_comparable:
-        cgroups = expect_nothing(tree, identities, plan)
-    elif pods is None or rollback:
-        cgroups = expect_config(tree, identities, plan, rollback=rollback)
+        cgroups = expect_nothing(tree, names.identities, plan)
+    elif survey.listed is None:
+        cgroups = expect_config(tree, names.identities, plan, rollback=False)
     else:
-        sandboxed = [pod for pod in node_pods if is_sandboxed(pod, identities)]
-        cgroups = expect_plan(tree, identities, plan, node_pods, sandboxed)
-        notes += _pod_notes(pods, node_pods, sandboxed, identities, node)
-    audited = audited_node(tree, plan, cgroups, node_pods, has_config=is_comparable)
+        sandboxed = [pod for pod in pods if is_sandboxed(pod, names.identities)]
+        cgroups = expect_plan(tree, names.identities, plan, pods, sandboxed)
+        notes += _pod_notes(survey.listed, pods, sandboxed, names.identities, survey.node)
+    audited = audited_node(tree, plan, cgroups, pods, has_config=is_comparable)
     findings = list(_run_checks(audited))
-    if not rollback:
-        plan = doubt_refusal(plan, is_running=True)
-    skipped = list(plan.report.skipped)
-    # The tree may have been read again since it was named.
-    names = evolve(names or name_cgroups(identities, node_pods), identities=identities)
-    memory = NodeMemory()
-    if rollback:
-        findings = list(_rollback_findings(findings, audited, is_preview=is_preview))
-        undecided = set_by_other_versions(plan.config)
-        if any(item.file in undecided for item in findings):
-            findings = [item for item in findings if item.file not in undecided]
-            skipped.append(_VERSION_DEPENDENT)
-    else:
-        memory, report = check_headroom(audited, names)
-        report += check_pinning(audited, names, assignments)
-        findings = [*explain_stalls(findings, memory, audited, names), *report.findings]
-        skipped += _skipped_checks(audited, has_config=has_config, has_pods=pods is not None)
-        skipped += report.skipped
-    skipped += skipped_for_gaps(_ROLLBACK_NEEDS if rollback else _AUDIT_NEEDS, tree)
-    has_kubepods = any(item.role == KUBEPODS for item in identities.values())
-    if not has_kubepods:
-        notes.append("there is no kubepods cgroup, so this tree contains no Kubernetes pods")
-        skipped.append(SkippedCheck("pod-cgroups", MissingInput.POD_CGROUPS))
-    has_results = bool(has_kubepods or findings or plan.report.findings)
-    checked_other_cgroups = bool(cgroups) and not rollback
-    unchecked = list(plan.report.unchecked)
-    if not (has_results or checked_other_cgroups):
-        unchecked.append(Note("found no cgroups to audit", MissingInput.NODE_ROOT))
-    elif rollback and skipped:
-        unchecked.append(Note("a rollback can be verified only if every check runs"))
+    memory, resources = check_headroom(audited, names)
+    resources += check_pinning(audited, names, assignments)
+    has_pods = survey.listed is not None
+    report = _report(
+        survey,
+        doubt_refusal(plan, is_running=True),
+        findings=[*explain_stalls(findings, memory, audited, names), *resources.findings],
+        skipped=[
+            *_skipped_checks(audited, has_config=survey.has_config, has_pods=has_pods),
+            *resources.skipped,
+            *skipped_for_gaps(_AUDIT_NEEDS, tree),
+        ],
+        notes=notes,
+    )
+    if not (cgroups or report.findings):
+        report += Report(unchecked=[_NO_CGROUPS])
     return Audit(
         config=config,
-        report=Report(
-            findings=(*plan.report.findings, *map(names.add_subject, findings)),
-            skipped=skipped,
-            notes=map(Note, (*notes, *tree.notes)),
-            unchecked=unchecked,
-        ),
+        report=report,
         protected=audited.protected,
         containers=tuple(_containers(audited)),
         memory=memory,
+    )
+
+
+def _rollback_or_preview(survey: _Survey, config: MemoryQOSConfig) -> Audit:
+    """Audit a rollback. If none seems to have happened, show what one would leave."""
+    audit = _rollback(survey, config, is_preview=False)
+    if (config.protects or config.throttles) and not _may_have_stale_values(audit.report):
+        return _rollback(survey, config, is_preview=True)
+    return audit
+
+
+def _rollback(survey: _Survey, config: MemoryQOSConfig, *, is_preview: bool) -> Audit:
+    """Find the values that a configuration no longer sets, or that a preview would leave."""
+    tree, identities = survey.tree, survey.names.identities
+    plan = survey.plan(_turned_off(config) if is_preview else config)
+    if plan.kubelet_starts:
+        cgroups = expect_config(tree, identities, plan, rollback=True)
+    else:
+        cgroups = expect_nothing(tree, identities, plan)
+    audited = audited_node(tree, plan, cgroups, survey.pods, has_config=plan.kubelet_starts)
+    findings = list(_rollback_findings(audited, is_preview=is_preview))
+    undecided = set_by_other_versions(plan.config)
+    skipped = [_VERSION_DEPENDENT] if any(item.file in undecided for item in findings) else []
+    report = _report(
+        survey,
+        plan,
+        findings=[item for item in findings if item.file not in undecided],
+        skipped=[*skipped, *skipped_for_gaps(_ROLLBACK_NEEDS, tree)],
+        notes=_rollback_notes(config, has_config=survey.has_config, is_preview=is_preview),
+    )
+    if not (survey.kubepods or report.findings):
+        report += Report(unchecked=[_NO_CGROUPS])
+    elif report.skipped:
+        report += Report(unchecked=[Note("a rollback can be verified only if every check runs")])
+    return Audit(
+        config=config,
+        report=report,
+        protected=audited.protected,
+        containers=tuple(_containers(audited)),
         is_preview=is_preview,
+    )
+
+
+def _report(
+    survey: _Survey,
+    plan: Plan,
+    *,
+    findings: Iterable[Finding],
+    skipped: Iterable[SkippedCheck],
+    notes: Iterable[str],
+) -> Report:
+    """Combine the results of the checks with what the survey and the plan have to report."""
+    skipped = [*plan.report.skipped, *skipped]
+    notes = [*survey.notes, *notes]
+    if not survey.kubepods:
+        notes.append("there is no kubepods cgroup, so this tree contains no Kubernetes pods")
+        skipped.append(SkippedCheck("pod-cgroups", MissingInput.POD_CGROUPS))
+    return Report(
+        findings=(*plan.report.findings, *map(survey.names.add_subject, findings)),
+        skipped=skipped,
+        notes=map(Note, (*notes, *survey.tree.notes)),
+        unchecked=plan.report.unchecked,
     )
 
 
@@ -552,11 +619,23 @@ def _run_checks(node: AuditedNode) -> Iterator[Finding]:
     yield from findings
 
 
-def _rollback_findings(
-    findings: Sequence[Finding], node: AuditedNode, *, is_preview: bool
-) -> Iterator[Finding]:
+def _rollback_notes(
+    config: MemoryQOSConfig, *, has_config: bool, is_preview: bool
+) -> Iterator[str]:
+    if is_preview:
+        yield "the kubelet configuration still enables Memory QoS; previewing a rollback"
+    elif config.protects or config.throttles:
+        yield "the values that the kubelet configuration still sets are not listed"
+    elif not has_config:
+        yield (
+            "assuming that the MemoryQoS gate is off; if the gate is on, resizing a pod "
+            "clears different stale values"
+        )
+
+
+def _rollback_findings(node: AuditedNode, *, is_preview: bool) -> Iterator[Finding]:
     """Report each stale value separately. A value that is in effect is an error."""
-    for finding in findings:
+    for finding in _run_checks(node):
         is_value = finding.rule in rules.STALE
         if finding.cause != LEFTOVERS or not (is_value or finding.severity > Severity.INFO):
             continue
