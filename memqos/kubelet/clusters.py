@@ -18,15 +18,12 @@ from memqos.versions import parse_kubelet_version
 #: The tools whose objects are supported, by API group.
 _TOOLS: Final = {
     "kubeadm.k8s.io": "kubeadm",
-    "kops.k8s.io": "kOps",
     "eksctl.io": "eksctl",
     "node.eks.aws": "EKS",
     "k0s.k0sproject.io": "k0s",
-    "k0sctl.k0sproject.io": "k0sctl",
     "karpenter.k8s.aws": "Karpenter",
     "bootstrap.cluster.x-k8s.io": "Cluster API",
     "controlplane.cluster.x-k8s.io": "Cluster API",
-    "provisioning.cattle.io": "Rancher",
 }
 #: Common keys of the config.yaml of k3s and RKE2 that other programs do not use.
 _K3S_KEYS: Final = frozenset(
@@ -47,11 +44,9 @@ _K3S_KEYS: Final = frozenset(
 #: Where objects state the version or the image of their kubelets, by kind. ``*`` is any element.
 _VERSION_FIELDS: Final = {
     "ClusterConfiguration": ("kubernetesVersion",),
-    "Cluster": ("spec.kubernetesVersion", "spec.k0s.version", "nodes.*.image"),
+    "Cluster": ("nodes.*.image",),
     "ClusterConfig": ("metadata.version",),
     "KubeadmControlPlane": ("spec.version",),
-    "KThreesControlPlane": ("spec.version",),
-    "RKE2ControlPlane": ("spec.version",),
     # Talos and RKE
     "None": ("machine.kubelet.image", "spec.machine.kubelet.image", "kubernetes_version"),
 }
@@ -89,9 +84,7 @@ def tool_defaults(objects: Sequence[Field]) -> ConfigFragment | None:
     tool = tools.pop() if len(tools) == 1 else None
     if tool is None or any(re.search("(?i)kubelet|memory", str(item.value)) for item in objects):
         return None
-    config = (
-        parse_rancher_arguments([]) if tool in ("k3s or RKE2", "Rancher") else ConfigFragment()
-    )
+    config = parse_rancher_arguments([]) if tool == "k3s or RKE2" else ConfigFragment()
     if tool in ("EKS", "eksctl", "Karpenter"):
         config = ConfigFragment(added_reservations=EKS_RESERVATIONS)
     note = f"the {tool} configuration has no kubelet settings, so the defaults are assumed"
@@ -101,6 +94,9 @@ def tool_defaults(objects: Sequence[Field]) -> ConfigFragment | None:
 def _tool(item: Field) -> str | None:
     body = item.value
     if "kind" in body:
-        return _TOOLS.get(str(body.get("apiVersion")).partition("/")[0])
+        tool = _TOOLS.get(str(body.get("apiVersion")).partition("/")[0])
+        # The other providers of Cluster API share these groups, and have their own defaults.
+        is_other_provider = tool == "Cluster API" and not str(body["kind"]).startswith("Kubeadm")
+        return None if is_other_provider else tool
     is_agent = "server" in body and not body.keys().isdisjoint(("token", "token-file"))
     return "k3s or RKE2" if is_agent or not _K3S_KEYS.isdisjoint(body) else None

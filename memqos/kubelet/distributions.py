@@ -24,7 +24,6 @@ from memqos.kubelet.flags import (
     parse_flags,
     root_dir_flag,
     split_words,
-    typed_fields,
 )
 from memqos.kubelet.merge import API_VERSION, KIND, ConfigFragment, merge_fragments, reserialize
 
@@ -40,7 +39,9 @@ _BOTTLEROCKET_NOTE: Final = (
     "on Bottlerocket, set reservedMemory in the table memory-manager-reserved-memory.NODE, "
     "and add enabled = true to that table"
 )
-_MINIKUBE_FIELDS: Final = {
+_KIND_FIELDS: Final = {
+    "cgroupDriver": "systemd",
+    "cgroupRoot": "/kubelet",
     "evictionHard": {
         "imagefs.available": "0%",
         "nodefs.available": "0%",
@@ -48,11 +49,15 @@ _MINIKUBE_FIELDS: Final = {
     },
     "failSwapOn": False,
 }
-_KIND_FIELDS: Final = {**_MINIKUBE_FIELDS, "cgroupDriver": "systemd", "cgroupRoot": "/kubelet"}
 #: A blank line, a comment or a plain echo. Any other line of user data could change kubelet.
 _INERT_LINE: Final = r"(?:#.*|echo(?: [\w .,!'\"-]*)?)?"
 #: Files and units that can change the configuration of kubelet.
 _KUBELET_PATH: Final = r"kubelet|kubeadm|rancher|node-sizing"
+#: The ``GROUP/KIND`` of objects that configure kubelet, and so cannot be skipped as unrelated.
+_UNSUPPORTED_KINDS: Final = (
+    r"(?:kops|kops\.k8s\.io|k0sctl\.k0sproject\.io|provisioning\.cattle\.io)/Cluster"
+    r"|[^/]*/(?:InstanceGroup|(?:RKE2|KThrees|EKS)(?:Config|ControlPlane)(?:Template)?)"
+)
 
 
 @frozen
@@ -116,6 +121,9 @@ def extract(document: Field) -> ConfigFragment | None:
         return None
     kind = document.value.get("kind")
     if isinstance(kind, str):
+        group = str(document.value.get("apiVersion")).partition("/")[0]
+        if re.fullmatch(_UNSUPPORTED_KINDS, f"{group}/{kind}"):
+            raise InputError(f"kind {kind!r} of this tool is not supported")
         extractor = _BY_KIND.get(kind)
     else:
         extractor = next((_BY_KEY[key] for key in _BY_KEY if key in document.value), None)
@@ -146,16 +154,6 @@ def parse_rancher_arguments(arguments: object) -> ConfigFragment:
         root_dir=root_dir_flag(values),
         # A list with reserved-memory is taken to hold the other reservations too.
         is_partial=bool(files) or "reservedMemory" not in flags,
-    )
-
-
-def parse_minikube_arguments(arguments: list[str]) -> ConfigFragment:
-    """Parse the ``NAME=VALUE`` parts of minikube's ``--extra-config=kubelet.NAME=VALUE``."""
-    return ConfigFragment(
-        fields=_MINIKUBE_FIELDS,
-        flags=parse_flags(list_flags(arguments)),
-        notes=(_NO_THRESHOLD_NOTE.format("minikube"),),
-        is_partial=True,
     )
 
 
@@ -203,14 +201,6 @@ def _config(field: Field, **attributes: Any) -> ConfigFragment:
         locate=lambda path: field.locate(field.path + path.removeprefix("$")),
         **attributes,
     )
-
-
-def _loose_config(field: Field) -> ConfigFragment:
-    """Build a `ConfigFragment` from KubeletConfiguration fields.
-
-    A value may be written as it would be in a kubelet flag, such as ``memory.available<5%``.
-    """
-    return _config(evolve(field, value=typed_fields(fields.mapping(field.value, field.path))))
 
 
 def _flags(field: Field) -> ConfigFragment:
@@ -317,7 +307,7 @@ def _microshift(document: Field) -> ConfigFragment | None:
     kubelet = document.get("kubelet")
     if not isinstance(kubelet.value, dict) or not has_known_field(KIND, kubelet.value):
         return None
-    return _node_pool("file", _loose_config(kubelet))
+    return _node_pool("file", _config(kubelet))
 
 
 def _eks_node_config(document: Field) -> ConfigFragment | None:
@@ -326,13 +316,11 @@ def _eks_node_config(document: Field) -> ConfigFragment | None:
         return None
     notes = tuple(_unknown_field_notes("NodeConfig.spec.kubelet", kubelet))
     # nodeadm joins the flags with spaces, so one element can hold several.
-    flags = parse_flags(_joined_flags(kubelet.get("flags")))
+    arguments = kubelet.get("flags")
+    words = split_words(" ".join(fields.strings(arguments.value, arguments.path)))
+    flags = parse_flags(group_literal_flags(words))
     config = _config(kubelet.get("config"), flags=flags, notes=notes, is_partial=True)
     return evolve(config, added_reservations=EKS_RESERVATIONS)
-
-
-def _joined_flags(field: Field) -> dict[str, list[str]]:
-    return group_literal_flags(split_words(" ".join(fields.strings(field.value, field.path))))
 
 
 def _karpenter_node_class(document: Field) -> ConfigFragment:
@@ -354,28 +342,14 @@ def _eksctl(document: Field) -> ConfigFragment | None:
             _reject_user_data(
                 group.get("bottlerocket", "settings"), "kubernetes", "bootstrap-containers"
             )
-            pools.append(_loose_config(group.get("kubeletExtraConfig")))
+            pools.append(_config(group.get("kubeletExtraConfig")))
     return _eks_node_pool("node group", *pools) if pools else None
 
 
 def _k0s(document: Field) -> ConfigFragment | None:
     profiles = document.get("spec", "workerProfiles").elements()
-    pools = [reserialize(_loose_config(profile.get("values"))) for profile in profiles]
+    pools = [reserialize(_config(profile.get("values"))) for profile in profiles]
     return _node_pool("worker profile", *pools) if pools else None
-
-
-def _k0sctl(document: Field) -> ConfigFragment | None:
-    profile = _k0s(document.get("spec", "k0s", "config"))
-    pools = []
-    for host in document.get("spec", "hosts").elements():
-        if host.get("role").value != "controller":  # controllers run no kubelet
-            install_flags = _joined_flags(host.get("installFlags"))
-            extra_args = install_flags.get("kubelet-extra-args", [""])[-1]
-            pool = ConfigFragment(flags=parse_flags(group_literal_flags(split_words(extra_args))))
-            if profile is not None and "profile" in install_flags:
-                pool = merge_fragments([profile, pool])
-            pools.append(pool)
-    return _node_pool("Cluster", *pools) if pools else profile
 
 
 def _kind(document: Field) -> ConfigFragment | None:
@@ -399,25 +373,6 @@ def _kind_patches(owner: Field) -> list[ConfigFragment]:
     return patches
 
 
-def _kops(document: Field) -> ConfigFragment | None:
-    spec = document.get("spec")
-    _reject_kops_user_data(spec)
-    if not spec.get("kubelet").value:
-        return None
-    sections = map(spec.get, ("kubelet", "masterKubelet", "controlPlaneKubelet"))
-    return _node_pool("kOps object", *(_loose_config(item) for item in sections if item.value))
-
-
-def _reject_kops_user_data(spec: Field) -> None:
-    _reject_user_data(spec, "additionalUserData", "hooks")
-    _reject_kubelet_files(spec.get("fileAssets"))
-
-
-def _kops_instance_group(document: Field) -> ConfigFragment:
-    # A group without settings is still a node pool.
-    return _kops(document) or _node_pool("kOps object", ConfigFragment())
-
-
 def _k3s(document: Field) -> ConfigFragment | None:
     arguments: list[object] = []
     lists = [document.get("kubelet-arg"), document.get("kubelet-arg+")]
@@ -429,21 +384,6 @@ def _k3s(document: Field) -> ConfigFragment | None:
         if field.value:
             arguments += field.value if isinstance(field.value, list) else [field.value]
     return parse_rancher_arguments(arguments)
-
-
-def _rancher(document: Field) -> ConfigFragment | None:
-    rke_config = document.get("spec", "rkeConfig")
-    shared = _k3s(rke_config.get("machineGlobalConfig"))
-    selected = []
-    for entry in rke_config.get("machineSelectorConfig").elements():
-        config = _k3s(entry.get("config"))
-        if config is not None and entry.get("machineLabelSelector").value:
-            selected.append(config)
-        elif config is not None:
-            shared = config
-    if shared is None and not selected:
-        return None
-    return _node_pool("Cluster", shared or ConfigFragment(), *selected)
 
 
 def _rke(document: Field) -> ConfigFragment | None:
@@ -458,53 +398,24 @@ def _rke(document: Field) -> ConfigFragment | None:
     return _node_pool("file", config)
 
 
-def _cluster(document: Field) -> ConfigFragment | None:
-    """Extract kubelet settings from a ``Cluster``, a kind that several tools use."""
-    return _kind(document) or _kops(document) or _rancher(document) or _k0sctl(document)
-
-
 def _cluster_config(document: Field) -> ConfigFragment | None:
     """Extract kubelet settings from a ``ClusterConfig``, a kind that several tools use."""
     return _eksctl(document) or _k0s(document)
 
 
-def _cluster_api_spec(document: Field, *user_data_keys: str) -> Field:
-    """Return the bootstrap settings of a Cluster API config, control plane or template."""
+def _cluster_api_kubeadm(document: Field) -> ConfigFragment:
     spec = document.get("spec")
     if document.value["kind"].endswith("Template"):
         spec = spec.get("template", "spec")
-    for key in ("kubeadmConfigSpec", "kthreesConfigSpec"):
-        if spec.get(key).value:
-            spec = spec.get(key)
-    _reject_user_data(spec, *user_data_keys)
-    _reject_kubelet_files(spec.get("files"))
-    return spec
-
-
-def _cluster_api_kubeadm(document: Field) -> ConfigFragment:
-    spec = _cluster_api_spec(
-        document, "bootCommands", "preKubeadmCommands", "postKubeadmCommands", "ignition"
+    if spec.get("kubeadmConfigSpec").value:
+        spec = spec.get("kubeadmConfigSpec")
+    _reject_user_data(
+        spec, "bootCommands", "preKubeadmCommands", "postKubeadmCommands", "ignition"
     )
+    _reject_kubelet_files(spec.get("files"))
     phases = (spec.get("initConfiguration"), spec.get("joinConfiguration"))
     pools = [_kubeadm(phase) or ConfigFragment() for phase in phases if phase.value]
     return _node_pool("bootstrap config", *(pools or [ConfigFragment()]))
-
-
-def _cluster_api_rke2(document: Field) -> ConfigFragment:
-    agent = _cluster_api_spec(document, "preRKE2Commands", "postRKE2Commands").get("agentConfig")
-    _reject_user_data(agent, "additionalUserData")
-    arguments = agent.get("kubelet", "extraArgs").value
-    return _node_pool("bootstrap config", parse_rancher_arguments(arguments))
-
-
-def _cluster_api_k3s(document: Field) -> ConfigFragment:
-    agent = _cluster_api_spec(document, "preK3sCommands", "postK3sCommands").get("agentConfig")
-    return _node_pool("bootstrap config", parse_rancher_arguments(agent.get("kubeletArgs").value))
-
-
-def _cluster_api_eks(document: Field) -> ConfigFragment:
-    spec = _cluster_api_spec(document, "preBootstrapCommands", "postBootstrapCommands")
-    return _eks_node_pool("bootstrap config", _flags(spec.get("kubeletExtraArgs")))
 
 
 def _talos_machine_config(document: Field) -> ConfigFragment | None:
@@ -545,16 +456,6 @@ def _talos_resource(document: Field) -> ConfigFragment | None:
     return None
 
 
-_CLUSTER_API: Final[Mapping[str, Extractor]] = {
-    "KubeadmConfig": _cluster_api_kubeadm,
-    "KubeadmControlPlane": _cluster_api_kubeadm,
-    "RKE2Config": _cluster_api_rke2,
-    "RKE2ControlPlane": _cluster_api_rke2,
-    "KThreesConfig": _cluster_api_k3s,
-    "KThreesControlPlane": _cluster_api_k3s,
-    "EKSConfig": _cluster_api_eks,
-}
-
 _BY_KIND: Final[Mapping[str, Extractor]] = {
     KIND: _kubelet_configuration,
     "InitConfiguration": _kubeadm,
@@ -564,11 +465,12 @@ _BY_KIND: Final[Mapping[str, Extractor]] = {
     "NodeConfig": _eks_node_config,
     "EC2NodeClass": _karpenter_node_class,
     "NodePool": _karpenter_node_pool,
-    "Cluster": _cluster,
+    "Cluster": _kind,
     "ClusterConfig": _cluster_config,
-    "InstanceGroup": _kops_instance_group,
-    **_CLUSTER_API,
-    **{f"{kind}Template": extractor for kind, extractor in _CLUSTER_API.items()},
+    "KubeadmConfig": _cluster_api_kubeadm,
+    "KubeadmConfigTemplate": _cluster_api_kubeadm,
+    "KubeadmControlPlane": _cluster_api_kubeadm,
+    "KubeadmControlPlaneTemplate": _cluster_api_kubeadm,
 }
 
 #: The first key in this table that a document has selects its extractor.

@@ -359,30 +359,6 @@ def parse_flag(name: str, values: Iterable[str]) -> dict[str, Any]:
     return fields
 
 
-def typed_fields(fields: Mapping[str, Any]) -> dict[str, Any]:
-    """Parse field values that are written in flag syntax, as kOps writes them.
-
-    Raises:
-        InputError: A value is invalid.
-
-    >>> typed_fields({"evictionHard": "memory.available<5%", "maxPods": 9})
-    {'evictionHard': {'memory.available': '5%'}, 'maxPods': 9}
-    """
-    parsers = dict(FLAGS.values())
-    typed: dict[str, Any] = {}
-    for name, value in fields.items():
-        flag = re.sub("(?=[A-Z])", "-", name).lower()
-        if has_flag({flag: value}) and not has_known_field("KubeletConfiguration", {name: value}):
-            continue
-        typed[name] = parsers[name](value) if isinstance(value, str) and name in parsers else value
-    gates = typed.get("featureGates")
-    if isinstance(gates, dict):
-        typed["featureGates"] = {
-            name: _BOOLEANS.get(str(enabled), enabled) for name, enabled in gates.items()
-        }
-    return typed
-
-
 def flag_name(field: str) -> str | None:
     """Return the flag that sets a KubeletConfiguration field, or None if there is none."""
     return next((flag for flag, (name, _) in FLAGS.items() if name == field), None)

@@ -35,7 +35,7 @@ _KUBELET_KEYS: Final = (
 #: ConfigMap keys that HyperShift uses for kubelet, but other programs use too.
 _GENERIC_KEYS: Final = ("config", "config.yaml")
 #: Node pools whose kubelet settings can be in an object of another kind.
-_INHERITING_KINDS: Final = ("EC2NodeClass", "InstanceGroup", "NodePool")
+_INHERITING_KINDS: Final = ("EC2NodeClass", "NodePool")
 #: Top-level keys of unsupported formats that are valid YAML.
 _UNSUPPORTED_KEYS: Final = {
     "write_files": "cloud-init user data",

@@ -120,14 +120,6 @@ def _parse_eks_bootstrap_flags(flags: Mapping[str, list[str]]) -> ConfigFragment
     return evolve(_parse_extra_args(flags), added_reservations=distributions.EKS_RESERVATIONS)
 
 
-def _parse_minikube_flags(flags: Mapping[str, list[str]]) -> ConfigFragment:
-    settings = (setting.partition(".") for setting in flags.get("extra-config", ()))
-    arguments = [argument for component, _, argument in settings if component == "kubelet"]
-    if not arguments:
-        raise InputError(_NO_KUBELET_FLAGS)
-    return distributions.parse_minikube_arguments(arguments)
-
-
 def _parse_unit(text: str) -> ConfigFragment:
     unit = parse_unit(text)
     if unit is None:
@@ -236,7 +228,6 @@ _LAUNCHERS: Final[Mapping[str, Callable[[Mapping[str, list[str]]], ConfigFragmen
     "rke2": _parse_rancher_flags,
     "k0s": _parse_k0s_flags,
     "bootstrap.sh": _parse_eks_bootstrap_flags,
-    "minikube": _parse_minikube_flags,
 }
 
 #: A pattern for the first line of each format, and its parser. The first match wins.

@@ -30,12 +30,6 @@ def test_microshift_config_with_a_storage_key_is_read() -> None:
     assert read({"storage": {}, "kubelet": CONFIG}).kube_reserved == {"memory": "1Gi"}
 
 
-def test_minikube_extra_config_is_read_as_flags() -> None:
-    text = "minikube start --cpus=4 \\\n  --extra-config=kubelet.kube-reserved=memory=1Gi\n"
-    config = parse_fragment(text.encode(), "f").parse("f")
-    assert (config.kube_reserved, config.memory_available) == ({"memory": "1Gi"}, None)
-
-
 def test_kind_cluster_has_no_memory_eviction_threshold() -> None:
     """Reproduces kubernetes-sigs/kind#3238."""
     config = parse_fragment((SETUPS / "kind.yaml").read_bytes(), "f").parse("f")
@@ -44,19 +38,6 @@ def test_kind_cluster_has_no_memory_eviction_threshold() -> None:
     machine = Machine((NUMANode(0, 64 << 30, ()), NUMANode(1, 64 << 30, ())), 128 << 30)
     error = settings_from_config(config, machine, minor_version=27).system_reserved
     assert '"5220Mi" of type "memory" is not equal to the value "5Gi"' in str(error)
-
-
-def test_kops_values_in_flag_syntax_are_parsed() -> None:
-    kops = {
-        "evictionHard": "memory.available<5%,nodefs.available<10%",
-        "featureGates": {"MemoryQoS": "true"},
-        "enforceNodeAllocatable": "pods",
-        "anonymousAuth": False,
-    }
-    config = read({"kind": "Cluster", "spec": {"kubelet": kops}})
-    assert (config.memory_available, config.feature_gates) == ("5%", {"MemoryQoS": True})
-    assert config.enforce_node_allocatable == ("pods",)
-    assert "unknown field" not in " ".join(config.notes)
 
 
 def test_gardener_shoot_is_unsupported() -> None:
@@ -91,11 +72,8 @@ def typed(kind: str, **spec: Any) -> dict[str, Any]:
 
 JOIN = {"nodeRegistration": {"kubeletExtraArgs": FLAGS}}
 KIND = {"kind": "Cluster", "apiVersion": "kind.x-k8s.io/v1alpha4"}
-HOST = {"installFlags": [f"--kubelet-extra-args='--{' --'.join(ARGUMENTS)}'"]}
-SELECTOR = {"config": {"kubelet-arg": ARGUMENTS}}
 GROUP = {"kubeletExtraConfig": CONFIG}
 POOL = typed("NodePool", template={"spec": {"kubelet": CONFIG}})
-KOPS = typed("Cluster", kubelet=CONFIG)
 
 
 @pytest.mark.parametrize(
@@ -104,20 +82,13 @@ KOPS = typed("Cluster", kubelet=CONFIG)
         {**KIND, "kubeadmConfigPatches": [TEXT], "nodes": [{}, {}]},
         typed("KubeadmConfigTemplate", template={"spec": {"joinConfiguration": JOIN}}),
         typed("KubeadmControlPlane", kubeadmConfigSpec={"joinConfiguration": JOIN}),
-        typed("RKE2Config", agentConfig={"kubelet": {"extraArgs": ARGUMENTS}}),
-        typed("KThreesConfig", agentConfig={"kubeletArgs": ARGUMENTS}),
-        typed("EKSConfig", kubeletExtraArgs=FLAGS),
         {"kind": "ClusterConfig", "nodeGroups": [GROUP]},
         typed("EC2NodeClass", kubelet=CONFIG, userData="#!/bin/sh\necho hello\n"),
         POOL,
         {"kind": "List", "items": [POOL, typed("EC2NodeClass")]},
         {"kind": "List", "items": [typed("NodePool"), typed("EC2NodeClass", kubelet=CONFIG)]},
-        {"kind": "List", "items": [KOPS, typed("InstanceGroup")]},
         {"kubelet-arg": [*ARGUMENTS, "fail-swap-on"]},
         typed("ClusterConfig", workerProfiles=[{"values": CONFIG}]),
-        typed("Cluster", hosts=[{"role": "controller"}, HOST]),
-        typed("InstanceGroup", kubelet=CONFIG),
-        typed("Cluster", rkeConfig={"machineSelectorConfig": [SELECTOR]}),
         {"services": {"kubelet": {"extra_args": FLAGS}}},
     ],
 )
@@ -132,7 +103,6 @@ def test_settings_at_a_fixed_path_are_read(document: dict[str, Any]) -> None:
     [
         (typed("Other", deep={"kubelet": CONFIG}), "kind 'Other'"),
         ({"kind": "List", "items": [POOL, typed("NodePool")]}, "pools"),
-        ({"kind": "List", "items": [KOPS, typed("InstanceGroup", hooks=[SCRIPT])]}, "user data"),
         ({"kind": "ConfigMap", "data": {"kubelet": f"{TEXT}}}"}}, "not YAML"),
         (typed("EC2NodeClass"), "kind 'EC2NodeClass'"),
         (typed("EC2NodeClass", kubelet=CONFIG, userData=SCRIPT), "user data"),
@@ -145,7 +115,6 @@ def test_settings_at_a_fixed_path_are_read(document: dict[str, Any]) -> None:
         ),
         ({"nodeGroups": [GROUP], "managedNodeGroups": [{}]}, "pools"),
         ({**KIND, "nodes": [{}, {"kubeadmConfigPatches": [TEXT]}]}, "pools"),
-        (typed("Cluster", hosts=[{"role": "worker"}, HOST]), "pools"),
         (
             {
                 "kind": "List",

@@ -138,7 +138,6 @@ def test_stall_is_a_warning_only_if_the_configuration_is_the_subject() -> None:
     [
         "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\nkubernetesVersion: v1.34",
         "{version: v1alpha1, machine: {kubelet: {image: 'ghcr.io/siderolabs/kubelet:v1.34.1'}}}",
-        "{apiVersion: kops.k8s.io/v1alpha2, kind: Cluster, spec: {kubernetesVersion: 1.34.0}}",
         "{apiVersion: eksctl.io/v1alpha5, kind: ClusterConfig, metadata: {version: '1.34'}}",
     ],
 )

@@ -1,0 +1,84 @@
+"""The files of unsupported cluster tools are refused, and never read as kubelet's defaults."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from tests.support.input_formats import INPUTS, ROOT
+from tests.support.program import memqos
+
+
+NODE = ROOT / "examples" / "worker-1"
+ARGUMENTS = ["memory-manager-policy=Static"]
+BOOTSTRAP = "bootstrap.cluster.x-k8s.io/v1beta1"
+CONTROL_PLANE = "controlplane.cluster.x-k8s.io/v1beta1"
+OBJECTS = [
+    ("kops.k8s.io/v1alpha2", "Cluster", {"kubelet": {"memoryManagerPolicy": "Static"}}),
+    ("kops.k8s.io/v1alpha2", "InstanceGroup", {"kubelet": {"memoryManagerPolicy": "Static"}}),
+    (
+        "provisioning.cattle.io/v1",
+        "Cluster",
+        {"rkeConfig": {"machineGlobalConfig": {"kubelet-arg": ARGUMENTS}}},
+    ),
+    (
+        "k0sctl.k0sproject.io/v1beta1",
+        "Cluster",
+        {"hosts": [{"installFlags": [f"--kubelet-extra-args=--{ARGUMENTS[0]}"]}]},
+    ),
+    (BOOTSTRAP, "RKE2Config", {"agentConfig": {"kubelet": {"extraArgs": ARGUMENTS}}}),
+    (BOOTSTRAP, "KThreesConfig", {"agentConfig": {"kubeletArgs": ARGUMENTS}}),
+    (BOOTSTRAP, "EKSConfig", {"kubeletExtraArgs": {"memory-manager-policy": "Static"}}),
+    (BOOTSTRAP, "EKSConfigTemplate", {"template": {"spec": {}}}),
+    (CONTROL_PLANE, "RKE2ControlPlane", {"version": "v1.34.1+rke2r1"}),
+    (CONTROL_PLANE, "KThreesControlPlane", {"version": "v1.34.1+k3s1"}),
+]
+SUPPORTED = "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\n"
+MINIKUBE = f"minikube start --extra-config=kubelet.{ARGUMENTS[0]}\n"
+FILES = {
+    "minikube": MINIKUBE,
+    "minikube-before": f"{MINIKUBE}---\n{SUPPORTED}",
+    "minikube-after": f"{SUPPORTED}---\n{MINIKUBE}",
+    "AWSManagedControlPlane": f"apiVersion: {CONTROL_PLANE}\nkind: AWSManagedControlPlane\n",
+}
+for version, kind, spec in OBJECTS:
+    header = {"apiVersion": version, "kind": kind}
+    text = json.dumps({**header, "spec": spec})
+    prefix = f"{version.partition('.')[0]}-{kind}"
+    FILES[prefix] = text
+    FILES[f"{prefix}-without-settings"] = json.dumps(header)
+    FILES[f"{prefix}-beside-supported"] = f"{SUPPORTED}---\n{text}"
+    FILES[f"{prefix}-in-list"] = f"{SUPPORTED}---\nkind: List\nitems: [{text}]"
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        ("plan-cgroups", "--kubelet-config"),
+        ("plan-cgroups", "--kubelet-config", "{supported}", "--diff"),
+        ("plan-cgroups", "--kubelet-config", "{supported}", "--kubelet-config"),
+        ("validate-checkpoint", "--machine-info", "{machine}", "--kubelet-config"),
+        ("reserve-memory", "--machine-info", "{machine}", "--kubelet-config"),
+        ("audit-cgroups", "--root", "{node}", "--kubelet-config"),
+        ("doctor", "--root", "{node}", "--kubelet-config"),
+        ("rebaseline-checkpoint", "--root", "{node}", "--kubelet-config"),
+    ],
+    ids=" ".join,
+)
+@pytest.mark.parametrize("name", FILES)
+def test_file_of_an_unsupported_tool_is_refused(
+    name: str, command: tuple[str, ...], tmp_path: Path
+) -> None:
+    files = {
+        "given": FILES[name],
+        "supported": SUPPORTED,
+        "machine": INPUTS["cAdvisor's MachineInfo"],
+    }
+    for file, content in files.items():
+        (tmp_path / file).write_text(content, encoding="utf-8")
+    paths = {file: tmp_path / file for file in files}
+
+    result = memqos(*(part.format(node=NODE, **paths) for part in (*command, "{given}")))
+
+    assert result.code == 3, result
+    assert "configz" in result.out + result.err
