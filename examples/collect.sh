@@ -13,7 +13,7 @@ export LC_ALL=C
 
 CGROUP_FILES='cgroup.events memory.current memory.events memory.events.local memory.high memory.low
 memory.max memory.min memory.oom.group memory.peak memory.pressure memory.stat
-memory.swap.current memory.swap.max cpuset.mems'
+memory.swap.max cpuset.mems'
 
 fail() { printf 'collect.sh: %s\n' "$2" >&2; exit "$1"; }
 missing() { printf '%s\n' "$1" >>"$work/memqos/not-collected" || exit 3; }

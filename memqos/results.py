@@ -239,7 +239,6 @@ class MissingInput(StrEnum):
     SOURCE_DIRECTORY = "source-directory"
     SWAP_CAPACITY = "swap-capacity"
     SWAP_DEVICES = "swap-devices"
-    SWAP_VARIABLES = "swap-variables"
     SYSTEM_CGROUP = "system-cgroup"
     TRIGGER_VALUES = "trigger-values"
     USAGE = "usage"

@@ -9,7 +9,7 @@ import signal
 import socket
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from types import FrameType
 
 
@@ -111,7 +111,6 @@ def exit_on_signals() -> Iterator[None]:
 
 
 _MCL_CURRENT, _MCL_FUTURE, _MCL_ONFAULT = 1, 2, 4
-_OOM_SCORE = "/proc/self/oom_score_adj"
 
 
 def lock_memory() -> str | None:
@@ -120,19 +119,6 @@ def lock_memory() -> str | None:
     if libc.mlockall(_MCL_CURRENT | _MCL_FUTURE | _MCL_ONFAULT) == 0:
         return None
     return f"mlockall failed: {os.strerror(ctypes.get_errno())}"
-
-
-def raise_oom_score() -> None:
-    """Reset a negative oom_score_adj to 0, so that a hook does not inherit OOM protection.
-
-    This runs between fork and exec, so it must not import modules or take locks.
-    """
-    with suppress(OSError):
-        with open(_OOM_SCORE, "rb") as file:
-            is_negative = file.read().startswith(b"-")
-        if is_negative:
-            with open(_OOM_SCORE, "wb") as file:
-                file.write(b"0")
 
 
 def has_watchdog() -> bool:

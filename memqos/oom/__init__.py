@@ -14,14 +14,7 @@ from memqos._util import load_on_demand
 if TYPE_CHECKING:
     from memqos.oom.config import OOMConfig, parse_config
     from memqos.oom.layout import OOMClass
-    from memqos.oom.victim import (
-        Candidate,
-        Eligibility,
-        Preference,
-        ScoredCandidate,
-        Selection,
-        select_victim,
-    )
+    from memqos.oom.victim import Candidate, Eligibility, ScoredCandidate, Selection, select_victim
 
 
 __all__ = [
@@ -29,7 +22,6 @@ __all__ = [
     "Eligibility",
     "OOMClass",
     "OOMConfig",
-    "Preference",
     "ScoredCandidate",
     "Selection",
     "parse_config",
@@ -42,6 +34,6 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
         {
             "config": "OOMConfig parse_config",
             "layout": "OOMClass",
-            "victim": "Candidate Eligibility Preference ScoredCandidate Selection select_victim",
+            "victim": "Candidate Eligibility ScoredCandidate Selection select_victim",
         },
     )

@@ -1,7 +1,6 @@
-"""Find the cgroups that the OOM handler could kill, and apply preferences and guards.
+"""Find the cgroups that the OOM handler could kill, and apply the guards.
 
-A preference marks a pod to be killed first, last or never. A guard is an optional safety
-restriction on kills (see `Guards`). Both are features of memqos that Talos does not have.
+A guard is an optional safety restriction on kills (see `Guards`). Talos does not have them.
 """
 
 from __future__ import annotations
@@ -10,11 +9,11 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
-from attrs import Factory, evolve, frozen
+from attrs import evolve, frozen
 
 from memqos._util import format_names, parse_int
 from memqos.cgroup import CgroupTree
-from memqos.cgroup.paths import MOUNT, POD_UID
+from memqos.cgroup.paths import MOUNT
 from memqos.cgroup.tree import TreeFiles
 from memqos.errors import InputError, require_type
 from memqos.findings import Note, Report
@@ -28,7 +27,7 @@ from memqos.oom.layout import (
     missing_cgroup_warnings,
 )
 from memqos.oom.lint_names import lint_variables
-from memqos.oom.victim import Candidate, Preference, ScoredCandidate, Selection, select_victim
+from memqos.oom.victim import Candidate, ScoredCandidate, Selection, select_victim
 from memqos.quantity import MAX_INT64, format_bytes
 
 
@@ -42,71 +41,11 @@ PARENTS: Final = {
 #: A placeholder for an unknown pod UID.
 EXAMPLE_UID: Final = "00000000-0000-4000-8000-000000000000"
 
-#: The extended attributes that systemd-oomd and oomd use to mark cgroups.
-ATTRIBUTES: Final[Mapping[str, Preference]] = {
-    "user.oomd_omit": Preference.NEVER,
-    "user.oomd_avoid": Preference.AVOID,
-    "trusted.oomd_avoid": Preference.AVOID,
-    "trusted.oomd_prefer": Preference.PREFER,
-}
 
-_PREFERENCES_BY_LABEL = {
-    preference.label: preference
-    for preference in Preference
-    if preference is not Preference.DEFAULT
-}
-# Finds overlapping matches, because the "d" of "pod" can look like the start of a UID.
-_UIDS = re.compile(f"(?=({POD_UID.pattern}))")
-
-
-def parse_preferences(text: str) -> dict[str, Preference]:
-    """Parse lines of ``UID prefer|avoid|never``. Return the preferences, keyed by pod UID.
-
-    ``#`` starts a comment. Only LF and CRLF end a line.
-
-    Raises:
-        InputError: A line is malformed.
-    """
-    preferences: dict[str, Preference] = {}
-    for number, line in enumerate(text.split("\n"), start=1):
-        words = line.partition("#")[0].split()
-        if not words:
-            continue
-        if (
-            len(words) != 2
-            or not POD_UID.fullmatch(words[0])
-            or words[1] not in _PREFERENCES_BY_LABEL
-        ):
-            message = f"expected a pod UID followed by one of: {', '.join(_PREFERENCES_BY_LABEL)}"
-            raise InputError(message, line=number)
-        uid, preference = words[0], _PREFERENCES_BY_LABEL[words[1]]
-        preferences[uid] = max(preference, preferences.get(uid, preference))
-    return preferences
-
-
-def preference_of(
-    path: str,
-    by_uid: Mapping[str, Preference],
-    attributes: Iterable[str] = (),
-    protected: Iterable[str] = (),
-) -> Preference:
-    """Return a cgroup's kill preference. If several apply, the most protective one wins.
-
-    This differs from oomd, where prefer wins over avoid.
-
-    Args:
-        path: The cgroup path.
-        by_uid: Preferences by pod UID.
-        attributes: The names from `ATTRIBUTES` that are set on the cgroup's directory.
-        protected: Full or partial UIDs of pods that must never be killed.
-    """
+def _has_uid(path: str, uid: str) -> bool:
+    """Return whether a cgroup's name contains a full or partial pod UID."""
     # systemd slice names replace the dashes in a UID with underscores.
-    name = path.rpartition("/")[2].replace("_", "-")
-    if any(part in name for part in protected):
-        return Preference.NEVER
-    matches = [by_uid[uid[1]] for uid in _UIDS.finditer(name) if uid[1] in by_uid]
-    matches += [ATTRIBUTES[attribute] for attribute in attributes]
-    return max(matches, default=Preference.DEFAULT)
+    return uid in path.rpartition("/")[2].replace("_", "-")
 
 
 def find_candidates(tree: TreeFiles, layout: Layout) -> tuple[Candidate, ...]:
@@ -118,7 +57,6 @@ def find_candidates(tree: TreeFiles, layout: Layout) -> tuple[Candidate, ...]:
             _file_size(tree, path, "memory.current"),
             _file_size(tree, path, "memory.peak"),
             _file_size(tree, path, "memory.max"),
-            _file_size(tree, path, "memory.swap.current"),
         )
         for path, oom_class in expand_selectors(layout.candidates, children(tree))
     )
@@ -144,7 +82,6 @@ class Guards:
         skip_unpopulated: Skip cgroups without processes, because killing them frees nothing.
         skip_unknown_limit: Skip cgroups whose memory.max is unreadable. The default ranking
             treats them as unlimited.
-        preferences: Kill preferences by pod UID.
         protected: Full or partial UIDs of pods that must never be killed.
         own: The cgroups that contain the watcher, relative to the mount. They are never killed.
         available_bytes: Do not kill while MemAvailable is at or above this value.
@@ -152,7 +89,6 @@ class Guards:
 
     skip_unpopulated: bool = False
     skip_unknown_limit: bool = False
-    preferences: Mapping[str, Preference] = Factory(dict)
     protected: tuple[str, ...] = ()
     own: frozenset[str] = frozenset()
     available_bytes: int | None = None
@@ -167,13 +103,8 @@ class Guards:
 NO_GUARDS: Final = Guards()
 
 
-def guarded_candidates(
-    tree: TreeFiles,
-    layout: Layout,
-    guards: Guards,
-    attributes: Callable[[str], Iterable[str]] | None = None,
-) -> Iterator[Candidate]:
-    """Yield the cgroups that can be ranked, each with its kill preference.
+def guarded_candidates(tree: TreeFiles, layout: Layout, guards: Guards) -> Iterator[Candidate]:
+    """Yield the cgroups that can be ranked, and mark the protected ones.
 
     Depending on `guards`, cgroups are omitted if they have no processes or if their memory.max is
     unreadable.
@@ -184,7 +115,6 @@ def guarded_candidates(
         tree: The cgroup files.
         layout: The assignment of cgroups to classes.
         guards: The restrictions to apply.
-        attributes: Returns the `ATTRIBUTES` set on a path. None ignores extended attributes.
     """
     for candidate in find_candidates(tree, layout):
         path = candidate.path.removeprefix(f"{MOUNT}/")
@@ -195,21 +125,16 @@ def guarded_candidates(
             r"max|[0-9]+", files.get("memory.max", "").strip()
         ):
             continue
-        attribute_names = () if attributes is None else attributes(path)
-        preference = preference_of(path, guards.preferences, attribute_names, guards.protected)
-        if path in guards.own:
-            preference = Preference.NEVER
-        yield evolve(candidate, preference=preference)
+        is_protected = path in guards.own or any(_has_uid(path, uid) for uid in guards.protected)
+        yield evolve(candidate, is_protected=is_protected)
 
 
-def unknown_uid_warnings(guards: Guards, paths: Iterable[str]) -> Iterator[Note]:
+def unknown_uid_warnings(guards: Guards, paths: Sequence[str]) -> Iterator[Note]:
     """Warn about pod UIDs that are listed in `guards` but appear in no cgroup path.
 
     A recreated pod gets a new UID, and would otherwise lose its protection silently.
     """
-    names = [path.rpartition("/")[2].replace("_", "-") for path in paths]
-    named = (*guards.protected, *guards.preferences)
-    absent = [uid for uid in named if not any(uid in name for name in names)]
+    absent = [uid for uid in guards.protected if not any(_has_uid(path, uid) for path in paths)]
     if absent:
         yield Note(
             f"no pod has the UID {format_names(absent, 3)}, so the setting has no effect; "
@@ -241,7 +166,6 @@ def select_victim_in_tree(
     *,
     layout: Callable[[TreeFiles], Layout] = detect_layout,
     guards: Guards = NO_GUARDS,
-    attributes: Callable[[str], Iterable[str]] | None = None,
     has_real_paths: bool = True,
 ) -> Selection:
     """Find the candidates in a cgroup tree and pass them to `select_victim`.
@@ -254,7 +178,6 @@ def select_victim_in_tree(
             ``memory.max``.
         layout: Detects the layout of the tree.
         guards: The restrictions to apply.
-        attributes: Returns the `ATTRIBUTES` set on a path.
         has_real_paths: False for a ``talosctl cgroups`` table, which replaces UIDs by pod names.
 
     Returns:
@@ -276,9 +199,9 @@ def select_victim_in_tree(
             "/sys/fs/cgroup' instead"
         )
     node_layout = layout(tree)
-    candidates = guarded_candidates(tree, node_layout, guards, attributes)
+    candidates = guarded_candidates(tree, node_layout, guards)
     selection = select_victim(candidates, config)
-    absent = unknown_uid_warnings(guards, (item.path for item in selection.scored))
+    absent = unknown_uid_warnings(guards, [item.path for item in selection.scored])
     unclassified = _unclassified_memory_warnings(node_layout, tree, selection.scored)
     notes = [*missing_cgroup_warnings(node_layout, tree), *unclassified, *absent]
     unchecked: list[Note] = []

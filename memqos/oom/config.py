@@ -33,10 +33,9 @@ from memqos.oom.config_loader import (
     load_source,
     set_expressions,
 )
-from memqos.oom.expression import SWAP_NAMES, CompiledExpression, compile_ranking, compile_trigger
+from memqos.oom.expression import CompiledExpression, compile_ranking, compile_trigger
 from memqos.oom.rules import INVALID_CONFIG, UNSUPPORTED_EXPRESSION
 from memqos.oom.talos_versions import DEFAULT_RANKING, TalosRules, talos_rules
-from memqos.results import MissingInput
 
 
 DEFAULT_INTERVAL_NS = 500_000_000
@@ -66,12 +65,7 @@ class ConfigError(InputError):
     def __init__(self, problems: Sequence[Finding], talos: str | None = None) -> None:
         super().__init__(" ".join(map(describe_problem, problems)))
         self.talos = talos
-        notes = [
-            Note(f"{name} is a swap variable", MissingInput.SWAP_VARIABLES)
-            for name in (problem.evidence.get("undeclared") for problem in problems)
-            if name in SWAP_NAMES
-        ]
-        self.report = Report(findings=problems, notes=notes)
+        self.report = Report(findings=problems)
 
 
 class UnsupportedExpressionError(InputError):
@@ -104,7 +98,6 @@ class OOMConfig:
         ranking: The compiled ranking expression.
         strict: ``strictCgroupClassOrdering``.
         interval_ns: ``sampleInterval`` in nanoseconds.
-        swap: Whether the expressions may use the swap variables.
         notes: Assumptions, and limitations of the Talos version.
         talos: The behavior of the chosen Talos version.
         default_fields: The expression fields for which Talos' default is in effect.
@@ -116,7 +109,6 @@ class OOMConfig:
     ranking: CompiledExpression
     strict: bool = True
     interval_ns: int = DEFAULT_INTERVAL_NS
-    swap: bool = False
     notes: tuple[Note, ...] = ()
     talos: TalosRules = Factory(TalosRules)
     default_fields: tuple[str, ...] = ()
@@ -129,7 +121,7 @@ class OOMConfig:
                 "trigger and ranking must be compiled expressions; "
                 "call memqos.oom.parse_config(trigger=..., ranking=...)"
             )
-        require_booleans(strict=self.strict, swap=self.swap)
+        require_booleans(strict=self.strict)
         require_unsigned(self.interval_ns, "interval_ns")
         require_type(self.talos, TalosRules, "talos")
 
@@ -154,7 +146,6 @@ def parse_config(
     ranking: str | None = None,
     strict: bool | None = None,
     interval_ns: int | None = None,
-    swap: bool = False,
     talos: str | None = None,
 ) -> OOMConfig:
     """Parse and validate an OOMConfig, and apply the Talos defaults.
@@ -174,7 +165,6 @@ def parse_config(
         ranking: Overrides ``cgroupRankingExpression``.
         strict: Overrides ``strictCgroupClassOrdering``.
         interval_ns: Overrides ``sampleInterval``.
-        swap: Whether the expressions may use the swap variables, which Talos does not have.
         talos: The Talos version to follow, such as ``1.12.3``. By default, the version that
             `source` states, or else the newest.
 
@@ -209,7 +199,7 @@ def parse_config(
         TRIGGER_FIELD: trigger or _expression_text(document, TRIGGER_FIELD, problems),
         RANKING_FIELD: ranking or _expression_text(document, RANKING_FIELD, problems),
     }
-    expressions, unsupported = _compile(sources, rules, problems, swap=swap)
+    expressions, unsupported = _compile(sources, rules, problems)
     is_strict = _class_ordering(document, rules, problems, override=strict)
     interval = _parse_interval(document, problems)
     if problems:  # Talos rejects the document regardless of the unsupported parts.
@@ -222,7 +212,6 @@ def parse_config(
         ranking=expressions[RANKING_FIELD],
         strict=is_strict,
         interval_ns=interval if interval_ns is None else interval_ns or DEFAULT_INTERVAL_NS,
-        swap=swap,
         notes=(*loaded.notes, *version_notes, *map(Note, notes)),
         talos=rules,
         default_fields=tuple(name for name in EXPRESSIONS if not sources[name]),
@@ -230,7 +219,7 @@ def parse_config(
         is_disabled=expressions[TRIGGER_FIELD].constant is False,
     )
     configured = set_expressions(document)
-    if len(configured) != 1 or trigger or ranking or swap:
+    if len(configured) != 1 or trigger or ranking:
         return config
     return _with_single_expression(config, configured[0], version_known=talos is not None)
 
@@ -333,8 +322,6 @@ def _compile(
     sources: Mapping[str, str | None],
     rules: TalosRules,
     problems: list[Finding],
-    *,
-    swap: bool,
 ) -> tuple[dict[str, CompiledExpression], list[Finding]]:
     """Compile the trigger and the ranking, and append any errors to `problems`.
 
@@ -348,7 +335,7 @@ def _compile(
     ):
         text = sources[name] or default
         try:
-            expressions[name] = compiler(text, swap=swap, legacy_cel=rules.legacy_cel)
+            expressions[name] = compiler(text, legacy_cel=rules.legacy_cel)
         except UnsupportedError as error:
             unsupported.append(_expression_problem(name, text, error))
         except CompileError as error:

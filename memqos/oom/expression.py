@@ -34,7 +34,6 @@ class Variable(NamedTuple):
     type: Type
     unit: str
     help: str
-    is_swap: bool = False
 
 
 _BY_CLASS = map_of(INT, DOUBLE)
@@ -49,7 +48,6 @@ SIZE_FILES = {
     "memory_current": "memory.current",
     "memory_peak": "memory.peak",
     "memory_max": "memory.max",
-    "memory_swap_current": "memory.swap.current",
 }
 
 
@@ -65,12 +63,9 @@ def _trigger_names() -> Iterator[tuple[str, Variable]]:
         yield f"d_{name}", Variable(DOUBLE, f"{unit}/s", "rate of change")
     sizes = [(name, "bytes", file) for name, file in SIZE_FILES.items()]
     for name, unit, description in (*_pressure_variables(), *sizes):
-        is_swap = "swap" in name
-        yield f"qos_{name}", Variable(_BY_CLASS, unit, description, is_swap)
-        yield f"d_qos_{name}", Variable(_BY_CLASS, f"{unit}/s", "rate of change", is_swap)
+        yield f"qos_{name}", Variable(_BY_CLASS, unit, description)
+        yield f"d_qos_{name}", Variable(_BY_CLASS, f"{unit}/s", "rate of change")
     yield "time_since_trigger", Variable(DURATION, "", "time since last trigger")
-    yield "swap_total", Variable(UINT, "bytes", "total swap", is_swap=True)
-    yield "swap_free", Variable(UINT, "bytes", "free swap", is_swap=True)
 
 
 #: The variables of ``triggerExpression``.
@@ -78,15 +73,19 @@ TRIGGER_NAMES: Final = dict(_trigger_names())
 #: The variables of ``cgroupRankingExpression``.
 RANKING_NAMES: Final = {
     **{
-        name: Variable(optional_of(UINT), "bytes", description, "swap" in name)
+        name: Variable(optional_of(UINT), "bytes", description)
         for name, description in SIZE_FILES.items()
     },
     "path": Variable(STRING, "", "cgroup path, with the pod UID"),
     "class": Variable(INT, "", "class of the cgroup"),
 }
-#: The variables that memqos adds to those of Talos.
-SWAP_NAMES: Final = frozenset(
-    name for name, variable in (TRIGGER_NAMES | RANKING_NAMES).items() if variable.is_swap
+# Policies that were written for other OOM handlers often test swap.
+_SWAP_NAMES = (
+    "swap_total",
+    "swap_free",
+    "memory_swap_current",
+    "qos_memory_swap_current",
+    "d_qos_memory_swap_current",
 )
 #: The class constants, available in both expressions.
 CLASSES: Final = {oom_class.label: int(oom_class) for oom_class in OOMClass}
@@ -120,16 +119,13 @@ TRIGGER_FUNCTIONS: Final = {
 }
 
 
-def _environment(names: Mapping[str, Variable], *, swap: bool, legacy_cel: bool) -> Environment:
+def _environment(names: Mapping[str, Variable], *, legacy_cel: bool) -> Environment:
     is_trigger = names is TRIGGER_NAMES
     other_names = RANKING_NAMES if is_trigger else TRIGGER_NAMES
     other_field = "cgroupRankingExpression" if is_trigger else "triggerExpression"
-    swap_names = [name for name, variable in names.items() if variable.is_swap]
     functions = TRIGGER_FUNCTIONS if is_trigger else {}
     return Environment(
-        variables={
-            name: variable.type for name, variable in names.items() if swap or not variable.is_swap
-        },
+        variables={name: variable.type for name, variable in names.items()},
         constants={
             **{name: (INT, value) for name, value in CLASSES.items()},
             **{name: (UINT, value) for name, value in UNITS.items()},
@@ -137,14 +133,14 @@ def _environment(names: Mapping[str, Variable], *, swap: bool, legacy_cel: bool)
         functions={signature: function.run for signature, function in functions.items()},
         missing={
             **dict.fromkeys(other_names, f"this variable is available only in {other_field}"),
-            **dict.fromkeys(swap_names, "Talos has no swap variables"),
+            **dict.fromkeys(_SWAP_NAMES, "Talos has no swap variables"),
         },
         legacy_cel=legacy_cel,
     )
 
 
 #: The environment of a trigger on the newest Talos.
-TRIGGER: Final = _environment(TRIGGER_NAMES, swap=False, legacy_cel=False)
+TRIGGER: Final = _environment(TRIGGER_NAMES, legacy_cel=False)
 
 
 @frozen(kw_only=True)
@@ -172,25 +168,20 @@ class CompiledExpression:
     evaluate: Callable[[Mapping[str, Any]], Any] = field(repr=False, eq=False)
 
 
-def compile_trigger(
-    text: str, *, swap: bool = False, legacy_cel: bool = False
-) -> CompiledExpression:
+def compile_trigger(text: str, *, legacy_cel: bool = False) -> CompiledExpression:
     """Compile a ``triggerExpression``. See `compile_expression` for the errors.
 
     Args:
         text: An expression of type bool.
-        swap: Declare the swap variables, which Talos lacks.
         legacy_cel: Match the behavior of cel-go versions older than 0.30.
     """
-    environment = _environment(TRIGGER_NAMES, swap=swap, legacy_cel=legacy_cel)
+    environment = _environment(TRIGGER_NAMES, legacy_cel=legacy_cel)
     return compile_expression(text, environment, BOOL)
 
 
-def compile_ranking(
-    text: str, *, swap: bool = False, legacy_cel: bool = False
-) -> CompiledExpression:
+def compile_ranking(text: str, *, legacy_cel: bool = False) -> CompiledExpression:
     """Compile a ``cgroupRankingExpression``, of type double. See `compile_trigger`."""
-    environment = _environment(RANKING_NAMES, swap=swap, legacy_cel=legacy_cel)
+    environment = _environment(RANKING_NAMES, legacy_cel=legacy_cel)
     return compile_expression(text, environment, DOUBLE)
 
 
@@ -235,13 +226,10 @@ def compile_expression(
     return compile_node(source.tree)
 
 
-def expression_names(*, swap: bool = False) -> dict[str, Any]:
+def expression_names() -> dict[str, Any]:
     """List the variables, constants and functions available in expressions.
 
     Source: ``OOMTrigger`` and ``OOMCgroupScoring`` in the Talos package celenv.
-
-    Args:
-        swap: Whether to include the swap variables, which Talos does not have.
 
     Returns:
         An OOMExpressionNames document.
@@ -256,7 +244,6 @@ def expression_names(*, swap: bool = False) -> dict[str, Any]:
                 "help": variable.help,
             }
             for name, variable in names.items()
-            if swap or not variable.is_swap
         ]
 
     functions = {"has", *(signature.name.lstrip(".") for signature in SIGNATURES)}

@@ -110,7 +110,6 @@ def run_cycle(
     *,
     before: Cycle = _FIRST,
     layout: Layout | None = None,
-    meminfo: str = "",
     candidates: Callable[[], Iterable[Candidate]] | None = None,
 ) -> Cycle:
     """Evaluate the trigger for one sample, and select a victim if it fires.
@@ -125,7 +124,6 @@ def run_cycle(
         now_ns: The monotonic time in nanoseconds.
         before: The previous cycle.
         layout: The assignment of cgroups to classes. Detected from `tree` by default.
-        meminfo: The contents of /proc/meminfo, used for the swap variables.
         candidates: Returns the candidates when the trigger fires. Defaults to those in `tree`.
 
     Returns:
@@ -147,8 +145,6 @@ def run_cycle(
         members=state.members,
         interval_ns=config.interval_ns,
         since_trigger_ns=since,
-        swap=config.swap,
-        meminfo=meminfo,
     )
     is_quiet = before.outcome is CycleOutcome.NO_FIRE and before.trigger is config.trigger
     if is_quiet and before.values == values:

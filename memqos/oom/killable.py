@@ -207,9 +207,7 @@ def _evaluate_pod(pod: Pod, config: OOMConfig) -> KillablePod:
         limit = 0
     path = f"{PARENTS[oom_class]}/pod{pod.uid or EXAMPLE_UID}"
     for usage in (TYPICAL_BYTES, limit or LARGE_BYTES):  # A ranking may have a usage threshold.
-        scored = score_candidate(
-            Candidate(path, oom_class, usage, usage, limit or None, usage), config
-        )
+        scored = score_candidate(Candidate(path, oom_class, usage, usage, limit or None), config)
         if scored.is_positive or scored.error is not None:
             break
     result = KillablePod(

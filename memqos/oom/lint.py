@@ -107,9 +107,8 @@ def _lint_extremes(config: OOMConfig) -> Iterator[Finding]:
     trigger = config.trigger
     scenario = "an idle node"
     try:
-        if trigger.evaluate(Variables(swap=config.swap)):
-            swap = " or without swap" if {"swap_total", "swap_free"} & trigger.names else ""
-            message = f"The trigger fires on a node without any pressure{swap}."
+        if trigger.evaluate(Variables()):
+            message = "The trigger fires on a node without any pressure."
             yield _trigger_warning(rules.TRUE_ON_ZERO, message)
         scenario = "a completely stalled node"
         if not trigger.evaluate(_stalled_node(config)):
@@ -125,7 +124,7 @@ def _stalled_node(config: OOMConfig) -> Variables:
     def files(share: int) -> dict[str, str]:
         spans = " ".join(f"{span}={share}" for span in ("avg10", "avg60", "avg300"))
         size = f"{share}{'0' * 12}"
-        sizes = dict.fromkeys(("current", "peak", "max", "swap.current"), size)
+        sizes = dict.fromkeys(("current", "peak", "max"), size)
         return {
             "memory.pressure": "".join(f"{line} {spans} total={size}\n" for line in _LINES),
             **{f"memory.{name}": text for name, text in sizes.items()},
@@ -144,8 +143,6 @@ def _stalled_node(config: OOMConfig) -> Variables:
         previous=dict.fromkeys(paths, files(50)),
         members=members,
         interval_ns=config.interval_ns,
-        swap=config.swap,
-        meminfo="SwapTotal: 1000000 kB\nSwapFree: 0 kB\n",
     )
 
 
@@ -231,7 +228,7 @@ def _test_candidates() -> Iterator[Candidate]:
         (None, None, None),
     ):
         for oom_class, parent in PARENTS.items():
-            yield Candidate(f"{parent}/pod{EXAMPLE_UID}", oom_class, current, peak, limit, current)
+            yield Candidate(f"{parent}/pod{EXAMPLE_UID}", oom_class, current, peak, limit)
 
 
 _KILLS_AT_RANDOM = _ranking_warning(

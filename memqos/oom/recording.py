@@ -264,7 +264,6 @@ def replay(
             now,
             before=cycle,
             layout=detected.layout,
-            meminfo=sample.proc.get("proc/meminfo", ""),
             candidates=partial(guarded_candidates, tree, detected.layout, guards),
         )
         if cycle.outcome is CycleOutcome.FIRE and sample.acted is not None:

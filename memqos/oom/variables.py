@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
-from functools import cache, lru_cache
+from functools import lru_cache
 from typing import Any, NamedTuple
 
 from attrs import Factory, field, frozen
@@ -17,8 +17,7 @@ from memqos._util import parse_int
 from memqos.cgroup.pressure import pressure_fields
 from memqos.cgroup.tree import TreeFiles
 from memqos.errors import InputError
-from memqos.formats.meminfo import meminfo_bytes
-from memqos.oom.expression import SIZE_FILES
+from memqos.oom.expression import SIZE_FILES, TRIGGER_NAMES
 from memqos.oom.layout import CgroupSelector, Members, OOMClass
 
 
@@ -29,7 +28,6 @@ _PRESSURE = "memory.pressure"
 _LINES = ("some", "full")
 _PSI_FIELDS = ("avg10", "avg60", "avg300", "total")
 _NO_PRESSURE = {f"memory_{line}_{psi_field}": 0.0 for line in _LINES for psi_field in _PSI_FIELDS}
-_SWAP_TOTALS = {"swap_total": "SwapTotal", "swap_free": "SwapFree"}
 _CLASSES = tuple(map(int, OOMClass))
 _ROOT: Members = (("", OOMClass.SYSTEM),)
 _MAX_BASELINE_CGROUPS = 2_000
@@ -57,8 +55,6 @@ class Variables(Mapping[str, Any]):
         interval_ns: The configured interval. To compute a rate, Talos divides the change in a
             value by this interval, not by the time that actually elapsed.
         since_trigger_ns: The time since the last trigger.
-        swap: Whether to include the swap variables. They are 0 on a node without swap.
-        meminfo: The contents of /proc/meminfo, used for the swap totals.
     """
 
     tree: TreeFiles = Factory(dict)
@@ -66,8 +62,6 @@ class Variables(Mapping[str, Any]):
     members: Members = ()
     interval_ns: int = 1
     since_trigger_ns: int = NEVER_NS
-    swap: bool = False
-    meminfo: str = ""
     _cache: dict[str, Any] = field(factory=dict, init=False, eq=False, repr=False)
 
     def __getitem__(self, name: str) -> Any:
@@ -76,12 +70,10 @@ class Variables(Mapping[str, Any]):
         return self._cache[name]
 
     def _compute(self, name: str) -> Any:
-        if name not in _names(swap=self.swap):
+        if name not in TRIGGER_NAMES:
             raise KeyError(name)
         if name == "time_since_trigger":
             return self.since_trigger_ns
-        if name in _SWAP_TOTALS:
-            return meminfo_bytes(self.meminfo, _SWAP_TOTALS[name]) or 0
         metric = name.removeprefix("d_").removeprefix("qos_")
         is_rate = name.startswith("d_")
         seconds = self.interval_ns / 1e9
@@ -97,19 +89,10 @@ class Variables(Mapping[str, Any]):
         return sums if "qos_" in name else sums[OOMClass.SYSTEM]
 
     def __iter__(self) -> Iterator[str]:
-        return iter(_names(swap=self.swap))
+        return iter(TRIGGER_NAMES)
 
     def __len__(self) -> int:
-        return len(_names(swap=self.swap))
-
-
-@cache
-def _names(*, swap: bool) -> Mapping[str, None]:
-    """Return the names of all variables, in order."""
-    files = [name for name in SIZE_FILES if swap or "swap" not in name]
-    names = [*_NO_PRESSURE, *(f"qos_{name}" for name in (*_NO_PRESSURE, *files))]
-    rates = [variant for name in names for variant in (name, f"d_{name}")]
-    return dict.fromkeys((*rates, *(_SWAP_TOTALS if swap else ()), "time_since_trigger"))
+        return len(TRIGGER_NAMES)
 
 
 class TriggerInputs(NamedTuple):

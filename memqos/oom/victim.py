@@ -6,9 +6,7 @@ Source: RankCgroups and SelectVictim in Talos' OOM controller.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
-from enum import IntEnum
 from math import inf
-from operator import attrgetter
 from typing import Any, Literal
 
 from attrs import Attribute, Factory, evolve, field, frozen
@@ -25,20 +23,6 @@ from memqos.serialize import document, pick
 
 _ClassName = Literal["BestEffort", "Besteffort", "Burstable", "Guaranteed", "Podruntime", "System"]
 _CLASS_NAMES = {"BestEffort": OOMClass.BESTEFFORT, **{member.label: member for member in OOMClass}}
-
-
-class Preference(IntEnum):
-    """A cgroup's kill priority. Scores are compared only among cgroups of equal priority."""
-
-    PREFER = 0
-    DEFAULT = 1
-    AVOID = 2
-    NEVER = 3
-
-    @property
-    def label(self) -> str:
-        """The name used in a preferences file, such as ``avoid``."""
-        return "plain" if self is Preference.DEFAULT else self.name.lower()
 
 
 def _to_oom_class(value: OOMClass | QOSClass | _ClassName) -> OOMClass:
@@ -71,8 +55,7 @@ class Candidate:
         memory_current: memory.current.
         memory_peak: memory.peak.
         memory_max: memory.max.
-        memory_swap_current: memory.swap.current.
-        preference: Whether to kill it first, last or never. Talos has no such setting.
+        is_protected: Whether it must never be killed. Talos has no such setting.
 
     Raises:
         TypeError: An argument has the wrong type.
@@ -84,12 +67,11 @@ class Candidate:
     memory_current: int | None = field(default=None, validator=_validate_bytes)
     memory_peak: int | None = field(default=None, validator=_validate_bytes)
     memory_max: int | None = field(default=None, validator=_validate_bytes)
-    memory_swap_current: int | None = field(default=None, validator=_validate_bytes)
-    preference: Preference = Preference.DEFAULT
+    is_protected: bool = field(default=False, kw_only=True)
 
     def __attrs_post_init__(self) -> None:
         require_type(self.path, str, "path")
-        require_type(self.preference, Preference, "preference")
+        require_type(self.is_protected, bool, "is_protected")
 
 
 class Eligibility(StrEnum):
@@ -101,7 +83,6 @@ class Eligibility(StrEnum):
     CLASS_IGNORED = "class-ignored"
     ERROR = "error"
     NEVER = "never"
-    OTHER_PREFERENCE = "another-preference-goes-first"
     OTHER_CLASS = "a-less-important-class-goes-first"
 
 
@@ -134,11 +115,7 @@ class ScoredCandidate:
     @property
     def eligible(self) -> bool:
         """Whether the candidate can be killed, even if other candidates come first."""
-        return self.eligibility in (
-            Eligibility.ELIGIBLE,
-            Eligibility.OTHER_PREFERENCE,
-            Eligibility.OTHER_CLASS,
-        )
+        return self.eligibility in (Eligibility.ELIGIBLE, Eligibility.OTHER_CLASS)
 
     def to_dict(self) -> dict[str, Any]:
         """Convert the candidate and its score to JSON."""
@@ -146,11 +123,10 @@ class ScoredCandidate:
         return {
             "path": candidate.path,
             "class": candidate.oom_class.label,
-            **pick(candidate, "memory_current memory_peak memory_max memory_swap_current"),
+            **pick(candidate, "memory_current memory_peak memory_max"),
             **pick(self, "score eligible"),
             "reason": self.eligibility.value,
             "error": self.error,
-            "preference": candidate.preference.label,
         }
 
 
@@ -225,9 +201,8 @@ def select_victim(
         config = parse_config(config)
     require_type(config, OOMConfig, "config")
     scored = tuple(score_candidate(candidate, config) for candidate in candidates)
-    scored = _keep_first_group(scored, "preference", Eligibility.OTHER_PREFERENCE)
     if config.strict:
-        scored = _keep_first_group(scored, "oom_class", Eligibility.OTHER_CLASS)
+        scored = _keep_lowest_class(scored)
     eligible = [item for item in scored if item.eligibility is Eligibility.ELIGIBLE]
     errors = [
         Note(f"the ranking expression failed: {item.error}") for item in scored if item.error
@@ -250,7 +225,6 @@ def score_candidate(candidate: Candidate, config: OOMConfig) -> ScoredCandidate:
         "memory_max": candidate.memory_max,
         "memory_current": candidate.memory_current,
         "memory_peak": candidate.memory_peak,
-        "memory_swap_current": candidate.memory_swap_current,
         "path": candidate.path,
         "class": int(candidate.oom_class),
     }
@@ -259,7 +233,7 @@ def score_candidate(candidate: Candidate, config: OOMConfig) -> ScoredCandidate:
     except EvaluationError as error:
         return ScoredCandidate(candidate, None, str(error), Eligibility.ERROR)
     threshold = -inf if config.kills_zero_scores else 0
-    if candidate.preference is Preference.NEVER:
+    if candidate.is_protected:
         eligibility = Eligibility.NEVER
     elif value > threshold:
         eligibility = Eligibility.ELIGIBLE
@@ -270,20 +244,13 @@ def score_candidate(candidate: Candidate, config: OOMConfig) -> ScoredCandidate:
     return ScoredCandidate(candidate, value, None, eligibility)
 
 
-def _keep_first_group(
-    scored: tuple[ScoredCandidate, ...], attribute: str, reason: Eligibility
-) -> tuple[ScoredCandidate, ...]:
-    """Keep only the eligible candidates with the lowest `attribute` value as possible victims.
-
-    All candidates are returned. Eligible candidates with a higher value have their eligibility
-    changed to `reason`, so they are not selected as the victim.
-    """
-    group_of = attrgetter(f"candidate.{attribute}")
+def _keep_lowest_class(scored: tuple[ScoredCandidate, ...]) -> tuple[ScoredCandidate, ...]:
+    """Mark the eligible candidates above the lowest eligible class as `OTHER_CLASS`."""
     eligible = [item for item in scored if item.eligibility is Eligibility.ELIGIBLE]
-    first_group = min(map(group_of, eligible), default=None)
+    lowest = min((item.candidate.oom_class for item in eligible), default=None)
     return tuple(
-        evolve(item, eligibility=reason)
-        if item.eligibility is Eligibility.ELIGIBLE and group_of(item) != first_group
+        evolve(item, eligibility=Eligibility.OTHER_CLASS)
+        if item.eligibility is Eligibility.ELIGIBLE and item.candidate.oom_class != lowest
         else item
         for item in scored
     )

@@ -191,7 +191,6 @@ def test_watcher_is_protected_from_memory_pressure_and_always_restarts() -> None
     assert (assigned["LimitMEMLOCK"], assigned["OOMScoreAdjust"]) == ("infinity", "-900")
     assert "--protect-self" in assigned["ExecStart"]
     assert (assigned["Restart"], assigned["StartLimitIntervalSec"]) == ("always", "0")
-    assert assigned["OOMPolicy"] == "continue"
 
 
 def test_watcher_uses_notify_watchdog_and_reload() -> None:

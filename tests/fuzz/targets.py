@@ -44,7 +44,6 @@ from memqos.memory_manager.machine import (
 from memqos.memory_manager.reboot.history import Boot, encode_boots, parse_boots
 from memqos.memory_qos.plan.usage import parse_summary
 from memqos.oom.action_log import parse_actions
-from memqos.oom.candidates import parse_preferences
 from memqos.oom.postmortem.report import explain_oom
 from memqos.oom.recording import replay
 from tests.support.cel_vectors import outcome
@@ -284,7 +283,6 @@ TARGETS = (
             "2048 NumPages:0}] Cores:[{Id:0}]}]}"
         ),
     ),
-    Target("preferences", text(parse_preferences), words("1234 avoid\n# x\nabc prefer\n")),
     Target(
         "gzip",
         lambda data: gzipped.decompress_gzip(data, 1 << 20),

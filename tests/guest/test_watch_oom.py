@@ -1,7 +1,6 @@
 """Test watch-oom under memory pressure on a real kernel, in each cgroup layout."""
 
 import json
-import re
 import sys
 from typing import Any
 
@@ -143,15 +142,3 @@ def test_protected_pod_survives_as_last_candidate(results: dict[str, Any]) -> No
     assert result["after"] == {large: True, middle: False, small: False}
     assert 80 * MIB < actions[0]["score"] < 100 * MIB
     assert 70 * MIB < actions[1]["score"] < 90 * MIB
-
-
-def test_hook_receives_each_kill_and_signals(results: dict[str, Any]) -> None:
-    result = results["mechanics"]
-    assert result["hook"].splitlines() == [f"killed {MOUNT}{path}" for path in result["paths"][1:]]
-    blocked = re.search(r"^SigBlk:\s+([0-9a-f]+)$", result["hook_state"], re.MULTILINE)
-    assert blocked
-    assert int(blocked[1], 16) == 0
-
-
-def test_hook_does_not_inherit_oom_protection(results: dict[str, Any]) -> None:
-    assert results["mechanics"]["hook_state"].splitlines()[-1] == "0"

@@ -28,7 +28,7 @@ from memqos_cli.output.terminal import write
     is_flag=True,
     help="List the variables, constants and functions available in expressions.",
 )
-@policy_options("patches", "swap", "talos")
+@policy_options("patches", "talos")
 @report_options([LINT], *CI_FORMATS)
 @verbosity_options
 def command(file: str | None, list_names: bool, policy: Policy, output: Output) -> None:
@@ -41,7 +41,6 @@ def command(file: str | None, list_names: bool, policy: Policy, output: Output) 
     Examples:
       memqos check-oom-config oom.yaml
       talosctl get machineconfig -o yaml | memqos check-oom-config -
-      memqos check-oom-config oom.yaml --swap-variables
       memqos check-oom-config --list
     """
     if list_names:
@@ -49,7 +48,7 @@ def command(file: str | None, list_names: bool, policy: Policy, output: Output) 
             raise click.UsageError("--list cannot be used with FILE or --config-patch")
         if output.format in CI_FORMATS:
             raise click.UsageError(f"--list cannot be used with -o {output.format}")
-        names = expression_names(swap=policy.swap)
+        names = expression_names()
         is_text = output.format == "text"
         write(names_text(names) if is_text else document.render(names, output.format))
         return

@@ -26,7 +26,7 @@ from memqos_cli.output.report import CI_FORMATS, Output, finish
 @filenames_option(
     metavar="FILE|DIR|-", help="Manifests or a PodList; the same as PATH. Repeatable."
 )
-@policy_options("config", "talos", "swap")
+@policy_options("config", "talos")
 @click.option(
     "--protect",
     multiple=True,

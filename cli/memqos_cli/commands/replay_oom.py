@@ -11,6 +11,7 @@ from attrs import evolve
 
 from memqos.adapters.oom.reader import RecordingLimits
 from memqos.adapters.oom.replay import replay_file
+from memqos.oom.candidates import Guards
 from memqos.oom.config_loader import TRIGGER_FIELD
 from memqos.oom.recording import replay
 from memqos.oom.replay_results import ActionsResult
@@ -23,7 +24,6 @@ from memqos_cli.options.common import (
     verbosity_options,
 )
 from memqos_cli.options.oom import (
-    GuardOptions,
     Policy,
     layout_options,
     policy_options,
@@ -43,7 +43,7 @@ from memqos_cli.output.report import DOCUMENT_FORMATS, Output, finish
 @click.command(cls=ReportCommand, kind="OOMReplay")
 @click.argument("recording", type=click.Path(readable=False, allow_dash=True))
 @pod_names_option
-@policy_options("config", "talos", "trigger", "ranking", "strict", "swap", "interval_ns")
+@policy_options("config", "talos", "trigger", "ranking", "strict", "interval_ns")
 @file_option("--diff", help="A second OOMConfig to replay and compare.")
 @duration_option(
     "--time-since-trigger",
@@ -88,7 +88,7 @@ def command(
     detect: Callable[..., Any],
     sum_children: bool | None,
     follow_kills: bool,
-    guard_args: GuardOptions,
+    guards: Guards,
     max_size: int,
     max_samples: int,
     metrics: bool,
@@ -110,7 +110,7 @@ def command(
       memqos replay-oom storm.jsonl.gz --config now.yaml --diff next.yaml
       talosctl get oomactions -o yaml | memqos replay-oom - --config oom.yaml
     """
-    require_one_stdin(recording, *filenames, policy.config, diff, guard_args.preferences)
+    require_one_stdin(recording, *filenames, policy.config, diff)
     if diff is not None:
         require_rereadable(recording)
     pod_names = load_pod_names(filenames)
@@ -121,7 +121,7 @@ def command(
     run = partial(
         replay,
         layout=partial(detect, summed=sum_children),
-        guards=guard_args.read(),
+        guards=guards,
         since_trigger_ns=time_since_trigger,
         follow_kills=follow_kills,
     )

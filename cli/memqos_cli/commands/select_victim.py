@@ -12,6 +12,7 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.node.checkpoint_reader import read_pod_names
 from memqos.adapters.node.node_name import read_node_name
 from memqos.adapters.oom.reader import select_host_victim
+from memqos.oom.candidates import Guards
 from memqos_cli.options.common import (
     cgroup_root_option,
     require_one_stdin,
@@ -19,13 +20,11 @@ from memqos_cli.options.common import (
     verbosity_options,
 )
 from memqos_cli.options.oom import (
-    GuardOptions,
     Policy,
     guard_options,
     layout_options,
     policy_options,
     talos_label,
-    xattrs_option,
 )
 from memqos_cli.options.pod_names import load_pod_names, pod_names_option
 from memqos_cli.options.report import ReportCommand, answer_options
@@ -38,9 +37,8 @@ from memqos_cli.output.report import Output, finish
 @cgroup_root_option
 @pod_names_option
 @layout_options
-@policy_options("config", "talos", "ranking", "strict", "swap")
+@policy_options("config", "talos", "ranking", "strict")
 @guard_options
-@xattrs_option
 @answer_options("wide")
 @verbosity_options
 def command(
@@ -49,8 +47,7 @@ def command(
     filenames: tuple[str, ...],
     detect: Callable[..., Any],
     policy: Policy,
-    guard_args: GuardOptions,
-    xattrs: bool,
+    guards: Guards,
     output: Output,
 ) -> None:
     """Show which pod the OOM handler would kill now.
@@ -63,20 +60,14 @@ def command(
     Examples:
       memqos select-victim -f pods.json
       memqos select-victim --config oom.yaml -o json
-      memqos select-victim --preferences pods.txt --xattrs
       talosctl cgroups --preset memory | memqos select-victim --root -
     """
-    require_one_stdin(*filenames, policy.config, guard_args.preferences)
+    require_one_stdin(*filenames, policy.config)
     config = policy.require(output.format)
-    if xattrs and cgroup_root is None and host.is_archive:
-        raise click.UsageError("--xattrs does not work with a snapshot; run it on the node")
-    guards = guard_args.read()
     pod_names = {**read_pod_names(host)}
     if filenames:
         pod_names |= load_pod_names(filenames, read_node_name(host))
-    selection = select_host_victim(
-        host, config, root=cgroup_root, layout=detect, guards=guards, xattrs=xattrs
-    )
+    selection = select_host_victim(host, config, root=cgroup_root, layout=detect, guards=guards)
     screen = partial(
         selection_screen,
         selection,

@@ -12,9 +12,10 @@ import click
 from attrs import evolve
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.oom.watch_loop import reload_config, reload_preferences, watch
+from memqos.adapters.oom.watch_loop import reload_config, watch
 from memqos.adapters.oom.watcher import PATHS, Watcher, find_mount
 from memqos.adapters.process import SignalClock, lock_memory, notify
+from memqos.oom.candidates import Guards
 from memqos.oom.handler import trigger_status
 from memqos.versions import DEFAULT_TALOS
 from memqos_cli.exit_codes import BY_STATUS
@@ -22,19 +23,11 @@ from memqos_cli.options.common import (
     cgroup_root_option,
     live_root_option,
     require_distinct_files,
-    require_one_stdin,
     verbosity_options,
 )
 from memqos_cli.options.named_files import FileCommand
-from memqos_cli.options.oom import (
-    GuardOptions,
-    Policy,
-    layout_options,
-    policy_options,
-    timed_guard_options,
-    xattrs_option,
-)
-from memqos_cli.options.watch import Destinations, Hooks, destination_options, hook_options
+from memqos_cli.options.oom import Policy, layout_options, policy_options, timed_guard_options
+from memqos_cli.options.watch import Destinations, destination_options
 from memqos_cli.output.oom.watch import Console
 from memqos_cli.output.progress import disable_progress
 from memqos_cli.output.results import note_text
@@ -48,15 +41,13 @@ _ONCE_CYCLES = 2  # a rate needs two samples
 @live_root_option()
 @cgroup_root_option
 @layout_options
-@policy_options("config", "swap")
+@policy_options("config")
 @click.option("--kill", is_flag=True, help="Kill the victim. Without this option, only report it.")
 @click.option(
     "--once", is_flag=True, help="Take two samples, print whether the trigger fired, and exit."
 )
 @destination_options
-@hook_options
 @timed_guard_options
-@xattrs_option
 @click.option(
     "--protect-self/--no-protect-self",
     default=None,
@@ -73,17 +64,14 @@ def command(
     kill: bool,
     once: bool,
     destinations: Destinations,
-    hooks: Hooks,
-    guard_args: GuardOptions,
-    xattrs: bool,
+    guards: Guards,
     protect_self: bool | None,
 ) -> None:
     """Run an OOM policy on a live node, as a dry run by default.
 
     Each cycle reads memory metrics and evaluates the trigger. If the trigger fires, memqos selects
-    a victim. The victim is killed only if --kill is set. SIGHUP reloads the configuration and
-    preferences, and SIGTERM stops the watcher. With --layout auto, the watcher can start before
-    kubelet.
+    a victim. The victim is killed only if --kill is set. SIGHUP reloads the configuration, and
+    SIGTERM stops the watcher. With --layout auto, the watcher can start before kubelet.
 
     With --once, exits 0 if the trigger did not fire, 1 if it fired, and 3 if it could not be
     evaluated.
@@ -92,13 +80,9 @@ def command(
     Examples:
       memqos watch-oom --record storm.jsonl
       memqos watch-oom --config oom.yaml --kill --actions /var/lib/memqos/actions.jsonl
-      memqos watch-oom --preferences pods.txt --xattrs
-      memqos watch-oom --config swap.yaml --swap-variables --record swap.jsonl
     """
     disable_progress()
-    inputs = ("--config", policy.config), ("--preferences", guard_args.preferences)
-    require_one_stdin(policy.config, guard_args.preferences)
-    require_distinct_files(*inputs, *destinations.files())
+    require_distinct_files(("--config", policy.config), *destinations.files())
     context = click.get_current_context()
     # The CLI defers garbage collection to start faster. A daemon would pile up megabytes that way.
     context.call_on_close(partial(gc.set_threshold, *gc.get_threshold()))
@@ -110,14 +94,11 @@ def command(
         mount=find_mount(host, cgroup_root, kill=kill),
         detect=detect,
         config=config,
-        guards=guard_args.read(),
-        xattrs=xattrs,
+        guards=guards,
         kill=kill,
         record=destinations.record is not None,
         paths={name: host.resolve(name) for name in PATHS},
         clock=clock.now_ns,
-        before=hooks.before,
-        after=hooks.after,
     )
     for item in watcher.startup_warnings():
         note(note_text(item))
@@ -135,10 +116,8 @@ def command(
         note(f"cannot lock memqos in memory: {problem}; raise the memlock limit")
     outputs.start_ns = clock.now_ns()  # startup time is not a missed tick
     context.call_on_close(partial(notify, "STOPPING=1"))
-    reloads = [partial(reload_config, watcher, policy.config, policy.read)]
-    if guard_args.preferences is not None:
-        reloads.append(partial(reload_preferences, watcher, guard_args.preferences))
-    watch(watcher, clock, outputs, reloads=reloads, cycles=_ONCE_CYCLES if once else None)
+    reload = partial(reload_config, watcher, policy.config, policy.read)
+    watch(watcher, clock, outputs, reload=reload, cycles=_ONCE_CYCLES if once else None)
     # Only --once gets here.
     counters = outputs.counters
     status = trigger_status(counters.cycles, _ONCE_CYCLES, is_psi_missing=outputs.is_psi_missing)

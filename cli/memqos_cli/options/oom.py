@@ -1,6 +1,6 @@
 """Options of the OOM commands: the policy, the cgroup layout and the guards.
 
-Guards are rules that prevent a kill or change which pod is killed first.
+Guards are rules that prevent a kill.
 """
 
 from __future__ import annotations
@@ -11,10 +11,9 @@ from functools import partial
 from typing import Any, TypeVar
 
 import click
-from attrs import asdict, evolve, frozen
+from attrs import asdict, frozen
 
 from memqos.adapters.fs.files import read_input
-from memqos.adapters.oom.reader import read_preferences
 from memqos.errors import InputError
 from memqos.oom import OOMConfig, parse_config
 from memqos.oom.candidates import Guards
@@ -39,32 +38,6 @@ from memqos_cli.output.terminal import note, printable, write
 _T = TypeVar("_T")
 # A pod UID, or a prefix that is long enough to identify one pod.
 _UID = re.compile(r"[0-9a-f][0-9a-f-]{7,35}")
-
-
-@frozen(kw_only=True)
-class GuardOptions:
-    """The options that protect pods from the OOM handler or change the kill order.
-
-    Attributes:
-        preferences: The path of the preferences file, or None.
-        guards: The rules that are set directly on the command line, such as --protect-uid.
-    """
-
-    preferences: str | None
-    guards: Guards
-
-    def read(self) -> Guards:
-        """Read the preferences file and return `guards` with those preferences added.
-
-        Raises:
-            HostIOError: The file cannot be read.
-            InputError: A line is malformed.
-        """
-        return evolve(self.guards, preferences=read_preferences(self.preferences))
-
-
-def _make_guard_options(preferences: str | None, **guards: Any) -> GuardOptions:
-    return GuardOptions(preferences=preferences, guards=Guards(**guards))
 
 
 def _parse_uids(_ctx: Any, _param: Any, values: tuple[str, ...]) -> tuple[str, ...]:
@@ -94,29 +67,16 @@ _GUARDS = {
         callback=_parse_uids,
         help="Never kill this pod. Repeatable.",
     ),
-    "preferences": file_option(
-        "--preferences",
-        help="A file that lists pods to kill first, last or never. Each line has the form "
-        "'UID prefer|avoid|never'.",
-    ),
 }
 _AVAILABLE = size_option(
     "--unless-available",
     "available_bytes",
     help_text="Do not kill while MemAvailable is at or above this size.",
 )
-#: Passes a `GuardOptions` to the command as `guard_args`.
-guard_options = option_group("guard_args", _make_guard_options, _GUARDS)
+#: Passes a `Guards` to the command as `guards`.
+guard_options = option_group("guards", Guards, _GUARDS)
 #: Like `guard_options`, plus --unless-available.
-timed_guard_options = option_group(
-    "guard_args", _make_guard_options, {**_GUARDS, "available_bytes": _AVAILABLE}
-)
-xattrs_option = click.option(
-    "--xattrs",
-    is_flag=True,
-    help="Honor the cgroup extended attributes of systemd-oomd (user.oomd_omit, "
-    "user.oomd_avoid) and oomd (trusted.oomd_prefer, trusted.oomd_avoid).",
-)
+timed_guard_options = option_group("guards", Guards, {**_GUARDS, "available_bytes": _AVAILABLE})
 
 
 def _parse_cgroup_paths(_ctx: Any, _param: Any, values: tuple[str, ...]) -> tuple[str, ...]:
@@ -181,7 +141,6 @@ class Policy:
     ranking: str | None = None
     strict: bool | None = None
     interval_ns: int | None = None
-    swap: bool = False
 
     def read(self) -> OOMConfig:
         """Read and parse the configuration, and apply the patches and overrides.
@@ -284,13 +243,6 @@ _OPTIONS: dict[str, Callable[[Any], Any]] = {
         "interval_ns",
         help_text="Override sampleInterval, which is also used to calculate the rates of change "
         "in trigger expressions.",
-    ),
-    "swap": click.option(
-        "--swap-variables",
-        "swap",
-        is_flag=True,
-        help="Allow swap variables in expressions. Talos does not support them. "
-        "See 'memqos check-oom-config --list --swap-variables'.",
     ),
 }
 

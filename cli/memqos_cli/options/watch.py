@@ -1,19 +1,15 @@
-"""The output and hook options of ``watch-oom``."""
+"""The output options of ``watch-oom``."""
 
 from __future__ import annotations
 
-import shlex
-from collections.abc import Callable
 from functools import partial
-from typing import Any, NamedTuple
 
 import click
 from attrs import frozen
 
-from memqos.adapters.oom.hooks import run_hook
 from memqos.adapters.oom.recorder import ActionLog, Recorder
 from memqos.adapters.oom.watch_outputs import WatchOutputs
-from memqos_cli.options.common import duration_option, option_group, size_option
+from memqos_cli.options.common import option_group, size_option
 from memqos_cli.options.listen import listen_option
 from memqos_cli.output.oom.watch import Console, announce, log_note, watch_metrics
 from memqos_cli.output.terminal import note
@@ -91,63 +87,6 @@ destination_options = option_group(
         "listen": listen_option(),
         "textfile": click.option(
             "--textfile", metavar="FILE", help="Write metrics for node_exporter."
-        ),
-    },
-)
-
-
-class Hooks(NamedTuple):
-    """Callbacks around a kill: ``before(path)`` and ``after(path, outcome)``."""
-
-    before: Callable[[str], None] | None
-    after: Callable[[str, str], None] | None
-
-
-def _build_hooks(before_kill: str | None, after_kill: str | None, hook_timeout: int) -> Hooks:
-    before, after = (
-        None if command is None else partial(_run_hook, command, hook_timeout / 1e9)
-        for command in (before_kill, after_kill)
-    )
-    return Hooks(before, after)
-
-
-def _run_hook(command: str, seconds: float, path: str, outcome: str = "") -> None:
-    problem = run_hook(command, seconds, victim=path, outcome=outcome)
-    if problem:
-        announce(f"hook {command!r}: {problem}")
-
-
-def _validate_command(_ctx: Any, _param: Any, value: str | None) -> str | None:
-    try:
-        if value is not None and not "".join(shlex.split(value)[:1]):
-            raise click.BadParameter("the command is empty")
-    except ValueError as error:
-        raise click.BadParameter(f"{value!r}: {error}") from None
-    return value
-
-
-#: Passes a `Hooks` to the command as `hooks`.
-hook_options = option_group(
-    "hooks",
-    _build_hooks,
-    {
-        "before_kill": click.option(
-            "--before-kill",
-            metavar="COMMAND",
-            callback=_validate_command,
-            help="A command to run before each kill, with the cgroup's path in $MEMQOS_VICTIM.",
-        ),
-        "after_kill": click.option(
-            "--after-kill",
-            metavar="COMMAND",
-            callback=_validate_command,
-            help="A command to run after each kill, with $MEMQOS_VICTIM and $MEMQOS_OUTCOME set.",
-        ),
-        "hook_timeout": duration_option(
-            "--hook-timeout",
-            help_text="Timeout for each --before-kill or --after-kill command.",
-            default="2s",
-            above_zero=True,
         ),
     },
 )

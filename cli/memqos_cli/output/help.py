@@ -23,15 +23,9 @@ OPTION_GROUPS: Final = {
         kubelet-config kubelet-version cgroup-driver memory-manager-policy reserved-memory
         system-reserved kube-reserved eviction-hard feature-gates drift-tolerance
     """,
-    "OOM policy": """
-        config config-patch talos-version trigger ranking strict-class-order swap-variables
-    """,
+    "OOM policy": "config config-patch talos-version trigger ranking strict-class-order",
     "Cgroup layout": "layout runtime-cgroup system-cgroup sum-children",
-    "Safeguard": """
-        skip-unpopulated skip-unknown-limit protect-uid protect-self preferences xattrs
-        unless-available
-    """,
-    "Hook": "before-kill after-kill hook-timeout",
+    "Safeguard": "skip-unpopulated skip-unknown-limit protect-uid protect-self unless-available",
     "Prometheus": "prometheus query bearer-token-file",
     "Finding": "fail-on fail-on-unknown-kinds baseline no-ignores",
     "Output": "output plot textfile listen metrics record record-size actions source-dir",

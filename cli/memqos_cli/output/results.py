@@ -90,7 +90,6 @@ HINTS: Final = {
     MissingInput.SOURCE_DIRECTORY: "Pass the chart or kustomization directory with --source-dir.",
     MissingInput.SWAP_CAPACITY: "Add swap=QUANTITY to --capacity.",
     MissingInput.SWAP_DEVICES: "Needs the node's /proc/swaps.",
-    MissingInput.SWAP_VARIABLES: "Pass --swap-variables to enable them in memqos.",
     MissingInput.SYSTEM_CGROUP: "Pass --system-cgroup.",
     MissingInput.RUNNING_PODS: "Pass the output of 'kubectl get pods -A -o json' as a file, "
     "not in a directory.",

@@ -61,10 +61,8 @@ EVENT_FILES = (
 )
 #: The inputs of the OOM policy.
 OOM_FILES = ("memory.pressure", "memory.current", "memory.peak", "memory.max", "cgroup.events")
-#: Additional inputs when swap variables are enabled.
-SWAP_FILES = ("memory.swap.current",)
 #: Every cgroup file that memqos reads.
-TREE_FILES = frozenset({*AUDIT_FILES, *EVENT_FILES, *OOM_FILES, *SWAP_FILES})
+TREE_FILES = frozenset({*AUDIT_FILES, *EVENT_FILES, *OOM_FILES})
 
 # The files in /proc that describe a tree's node, each with a pattern that the kernel's text has.
 _PROC_FILES = {

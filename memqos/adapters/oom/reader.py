@@ -1,4 +1,4 @@
-"""Read cgroup trees, recordings and kill preferences for the OOM handler."""
+"""Read cgroup trees and recordings for the OOM handler."""
 
 from __future__ import annotations
 
@@ -9,24 +9,17 @@ import os
 import zlib
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import ExitStack, suppress
-from functools import lru_cache, partial
+from functools import lru_cache
 from typing import IO, Any, Union, cast
 
 from attrs import frozen
 
-from memqos.adapters.fs.files import (
-    MAX_INPUT_BYTES,
-    host_io_error,
-    open_file,
-    read_input,
-    standard_input,
-)
+from memqos.adapters.fs.files import MAX_INPUT_BYTES, host_io_error, open_file, standard_input
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import Root, open_host
 from memqos.adapters.node.cgroup_mount import CGROUP_MOUNT
 from memqos.adapters.node.cgroups import (
     OOM_FILES,
-    SWAP_FILES,
     check_v2,
     read_tree,
     reject_empty_files,
@@ -38,17 +31,11 @@ from memqos.cgroup.tree import TreeFiles
 from memqos.errors import HostIOError, InputError
 from memqos.formats.compression import GZIP_MAGIC
 from memqos.oom.action_log import ActionRecord, parse_actions
-from memqos.oom.candidates import (
-    ATTRIBUTES,
-    NO_GUARDS,
-    Guards,
-    parse_preferences,
-    select_victim_in_tree,
-)
+from memqos.oom.candidates import NO_GUARDS, Guards, select_victim_in_tree
 from memqos.oom.config import OOMConfig, parse_config
 from memqos.oom.layout import MAX_DEPTH, CgroupSelector, Layout, detect_layout, expand_selectors
 from memqos.oom.recording import Sample, parse_sample
-from memqos.oom.victim import Preference, Selection
+from memqos.oom.victim import Selection
 from memqos.results import MissingInput, MissingInputError
 
 
@@ -59,48 +46,6 @@ _NO_RECORDING = (
 )
 _TRUNCATED = "the recording is truncated; everything after its last complete sample is missing"
 _BUFFER_BYTES = 1024 * 1024  # one sample is about 100 KiB
-
-
-def read_preferences(name: str | None) -> dict[str, Preference]:
-    """Read kill preferences, keyed by pod UID. The result is empty if `name` is None.
-
-    Raises:
-        HostIOError: The file cannot be read.
-        InputError: A line is malformed.
-    """
-    if name is None:
-        return {}
-    try:
-        return parse_preferences(read_input(name).decode("utf-8", "replace"))
-    except InputError as error:
-        raise error.locate(source=name) from None
-
-
-def read_attributes(mount: str, path: str) -> tuple[str, ...]:
-    """Return the names of a cgroup's OOM preference xattrs whose value is "1".
-
-    As in systemd-oomd, ``user.*`` attributes are ignored unless root owns the directory. Without
-    this rule, a delegated cgroup could exempt itself from kills. ``user.*`` attributes need Linux
-    5.7. Reading ``trusted.*`` attributes needs CAP_SYS_ADMIN.
-    """
-    directory = os.path.join(mount, path)
-    try:
-        is_owned_by_root = os.stat(directory).st_uid == 0
-    except OSError:
-        return ()
-    return tuple(
-        name
-        for name in ATTRIBUTES
-        if (is_owned_by_root or not name.startswith("user."))
-        and _read_attribute(directory, name) == b"1"
-    )
-
-
-def _read_attribute(directory: str, name: str) -> bytes | None:
-    try:
-        return os.getxattr(directory, name)
-    except OSError:
-        return None  # unset (ENODATA), unsupported (ENOTSUP) or removed (ENOENT)
 
 
 def select_node_victim(
@@ -135,12 +80,8 @@ def select_host_victim(
     root: str | None = None,
     layout: Callable[[TreeFiles], Layout] = detect_layout,
     guards: Guards = NO_GUARDS,
-    xattrs: bool = False,
 ) -> Selection:
-    """Like `select_node_victim`, with the options of `read_oom_tree` and `select_victim_in_tree`.
-
-    `xattrs` is whether to read kill preferences from the cgroups' extended attributes.
-    """
+    """Like `select_node_victim`, with the options of `read_oom_tree` and of the selection."""
     if root is None:
         host.check()
     try:
@@ -149,9 +90,6 @@ def select_host_victim(
             read_oom_tree(host, root=root),
             layout=layout,
             guards=guards,
-            attributes=partial(read_attributes, root or host.resolve(CGROUP_MOUNT))
-            if xattrs
-            else None,
             has_real_paths=root is not None or not host.is_rounded,
         )
     except InputError as error:
@@ -174,7 +112,7 @@ def read_oom_tree(host: Root = "/", *, root: str | None = None) -> CgroupTree:
     """
     host = open_host(host)
     check_v2(host, root=root)
-    tree = tuple(read_tree(host, (*OOM_FILES, *SWAP_FILES), root=root))
+    tree = tuple(read_tree(host, OOM_FILES, root=root))
     location = root or host.display(CGROUP_MOUNT)
     reject_empty_files(tree, location)
     require_cgroups(tree, location)

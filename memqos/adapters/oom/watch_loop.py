@@ -1,4 +1,4 @@
-"""Run the OOM watcher at each interval, and reload its files on request."""
+"""Run the OOM watcher at each interval, and reload its configuration on request."""
 
 from __future__ import annotations
 
@@ -8,7 +8,6 @@ from pathlib import Path
 
 from attrs import evolve
 
-from memqos.adapters.oom.reader import read_preferences
 from memqos.adapters.oom.watch_outputs import WatchOutputs
 from memqos.adapters.oom.watcher import Watcher
 from memqos.adapters.process import SignalClock, has_watchdog, notify
@@ -22,13 +21,13 @@ def watch(
     clock: SignalClock,
     outputs: WatchOutputs,
     *,
-    reloads: Iterable[Callable[[], Iterable[Note]]],
+    reload: Callable[[], Iterable[Note]],
     cycles: int | None,
 ) -> None:
     """Run one cycle of the OOM handler per interval.
 
-    Stop after `cycles` cycles, or when a signal raises SystemExit. On SIGHUP, call each of
-    `reloads`, and log the notes that it returns.
+    Stop after `cycles` cycles, or when a signal raises SystemExit. On SIGHUP, call `reload`,
+    and log the notes that it returns.
     """
     tick = outputs.start_ns
     run_cycle = partial(_run_cycle, watcher, clock, outputs)
@@ -37,8 +36,7 @@ def watch(
     while cycles is None or cycles > 0:
         if clock.wait(tick):
             notify(f"RELOADING=1\nMONOTONIC_USEC={clock.now_ns() // 1000}")
-            for reload in reloads:
-                _run_step(outputs, "reload", partial(_reload, reload, outputs))
+            _run_step(outputs, "reload", partial(_reload, reload, outputs))
             notify("READY=1")
             tick = min(tick, clock.now_ns() + watcher.config.interval_ns)
             if clock.now_ns() < tick:
@@ -99,17 +97,6 @@ def reload_config(watcher: Watcher, name: str | None, read: Callable[[], OOMConf
     watcher.replace_config(config)
     notes = (evolve(note, message=f"{name}: {note.message}") for note in config.notes)
     return [Note("reloaded the configuration"), *notes]
-
-
-def reload_preferences(watcher: Watcher, name: str) -> list[Note]:
-    """Reload the kill preferences. If they are invalid, keep the previous ones."""
-    try:
-        _require_reloadable(name)
-        preferences = read_preferences(name)
-    except MemqosError as error:
-        return [Note(f"reload failed; keeping the previous preferences: {error}")]
-    watcher.guards = evolve(watcher.guards, preferences=preferences)
-    return [Note("reloaded the preferences"), *watcher.missing_pod_warnings()]
 
 
 def _require_reloadable(name: str | None) -> None:

@@ -13,13 +13,7 @@ from attrs import define, evolve, field
 from memqos.adapters.fs.files import read_file
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.cgroup_mount import CGROUP_MOUNT
-from memqos.adapters.node.cgroups import (
-    OOM_FILES,
-    SWAP_FILES,
-    check_v2,
-    read_tree,
-    require_cgroups,
-)
+from memqos.adapters.node.cgroups import OOM_FILES, check_v2, read_tree, require_cgroups
 from memqos.adapters.oom.kill import (
     CgroupGoneError,
     KillReport,
@@ -28,7 +22,7 @@ from memqos.adapters.oom.kill import (
     kill_cgroup,
     open_target,
 )
-from memqos.adapters.oom.reader import list_layout_cgroups, read_attributes, read_layout
+from memqos.adapters.oom.reader import list_layout_cgroups, read_layout
 from memqos.cgroup.paths import MOUNT
 from memqos.cgroup.tree import TreeFiles
 from memqos.cgroup.values import MGLRU
@@ -100,29 +94,23 @@ class Watcher:
         detect: Returns the layout for a list of cgroup paths. It is called every cycle until
             kubelet creates the pod cgroups. If it raises InputError, the previous layout is kept.
         config: The OOM policy. Change it with `replace_config`.
-        guards: Rules that exempt cgroups or inhibit kills. They may be replaced between cycles.
-        xattrs: Whether to read kill preferences from extended attributes.
+        guards: Rules that exempt cgroups or inhibit kills.
         kill: Whether to kill victims. False is a dry run.
         record: Whether each cycle reads every file that is needed to replay it.
         paths: The local path of each file in `PATHS`.
         clock: Returns the monotonic time, in nanoseconds.
         wall_clock: Returns the time in seconds since the epoch.
-        before: Called with the victim's path before a kill.
-        after: Called with the victim's path and the outcome after a kill.
     """
 
     mount: str
     detect: Callable[[Collection[str]], Layout]
     config: OOMConfig
     guards: Guards = field(factory=Guards)
-    xattrs: bool = False
     kill: bool = False
     record: bool = False
     paths: Mapping[str, str] = PATHS
     clock: Callable[[], int] = time.monotonic_ns
     wall_clock: Callable[[], float] = time.time
-    before: Callable[[str], None] | None = None
-    after: Callable[[str, str], None] | None = None
     layout: Layout = field(init=False)
     _last: Cycle = field(factory=initial_cycle, init=False)
     _actions: int = field(default=0, init=False)
@@ -146,13 +134,9 @@ class Watcher:
         yield from mglru_warnings(self.config, self._read_proc(MGLRU).get(MGLRU, ""))
         if self.guards.available_bytes is not None and self._available_bytes() is None:
             yield Note("cannot read MemAvailable; the available-memory threshold is ignored")
-        yield from self.missing_pod_warnings()
-
-    def missing_pod_warnings(self) -> Iterator[Note]:
-        """Warn about pod UIDs that are listed in `guards` but are not on the node."""
-        if self.guards.protected or self.guards.preferences:
+        if self.guards.protected:
             yield from unknown_uid_warnings(
-                self.guards, (candidate.path for candidate in self._candidates())
+                self.guards, [item.path for item in self._candidates()]
             )
 
     def replace_config(self, config: OOMConfig) -> None:
@@ -171,18 +155,13 @@ class Watcher:
         if not self.layout.has_pods:
             self._detect_layout()
         tree = self._read_metrics()
-        proc = {}
-        if self.record:
-            proc = self._read_proc(*PATHS)
-        elif self.config.swap:
-            proc = self._read_proc(_MEMINFO)
+        proc = self._read_proc(*PATHS) if self.record else {}
         cycle = run_cycle(
             self.config,
             tree,
             now,
             before=self._last,
             layout=self.layout,
-            meminfo=proc.get(_MEMINFO, ""),
             # Select from the recorded values, so that a replay selects the same victim.
             candidates=partial(self._candidates, tree if self.record else None),
         )
@@ -230,15 +209,13 @@ class Watcher:
         return read_layout(self.mount, inputs.parts, inputs.files, root=inputs.root)
 
     def _read_candidates(self, parts: tuple[CgroupSelector, ...]) -> TreeFiles:
-        files = (*OOM_FILES, *SWAP_FILES) if self.config.swap else OOM_FILES
         self._inodes.clear()
-        return read_layout(self.mount, parts, files, self._inodes)
+        return read_layout(self.mount, parts, OOM_FILES, self._inodes)
 
     def _candidates(self, tree: TreeFiles | None = None) -> Iterator[Candidate]:
         if tree is None:
             tree = self._read_candidates(self.layout.candidates)
-        attributes = partial(read_attributes, self.mount) if self.xattrs else None
-        return guarded_candidates(tree, self.layout, self.guards, attributes)
+        return guarded_candidates(tree, self.layout, self.guards)
 
     def _act(self, cycle: Cycle, selection: Selection) -> ActionRecord:
         record = ActionRecord(
@@ -276,22 +253,16 @@ class Watcher:
         return self._kill(victim)
 
     def _kill(self, victim: Candidate) -> KillReport:
-        path = victim.path
-        relative = path.removeprefix(f"{MOUNT}/")
+        relative = victim.path.removeprefix(f"{MOUNT}/")
         inode = self._inodes.get(relative)
         try:
             with open_target(self.mount, relative, self.layout.protected, inode) as target:
-                if self.before is not None:
-                    self.before(path)
                 target.require_limit(victim.memory_max)
-                report = kill_cgroup(target)
+                return kill_cgroup(target)
         except CgroupGoneError as error:
             return KillReport(outcome=ActionOutcome.GONE, error=str(error))
         except HostIOError as error:
             return KillReport(outcome=ActionOutcome.REFUSED, error=str(error))
-        if self.after is not None:
-            self.after(path, str(report.outcome))
-        return report
 
     def _available_bytes(self) -> int | None:
         return meminfo_bytes(self._read_proc(_MEMINFO).get(_MEMINFO, ""), "MemAvailable")

@@ -5,9 +5,9 @@ import os
 from functools import partial
 from pathlib import Path
 from random import Random
+from unittest.mock import Mock
 
 import pytest
-from pyfakefs.helpers import set_uid
 
 from memqos.adapters.oom import kill
 from memqos.adapters.oom import watcher as watch
@@ -20,7 +20,6 @@ from memqos.oom import parse_config
 from memqos.oom.action_log import ActionOutcome
 from memqos.oom.layout import detect_layout
 from memqos.oom.recording import replay
-from tests.support.cgroups import write_tree
 
 
 PODS = "kubepods/besteffort"
@@ -89,19 +88,19 @@ def test_removed_victim_is_replaced_in_the_same_cycle(mount: Path) -> None:
 def test_next_candidate_is_tried_after_a_failed_kill(
     mount: Path, monkeypatch: pytest.MonkeyPatch, is_small_killable: bool
 ) -> None:
-    monkeypatch.setattr(watch, "kill_cgroup", kill.kill_cgroup)
+    kill_cgroup = Mock(wraps=kill.kill_cgroup)
+    monkeypatch.setattr(watch, "kill_cgroup", kill_cgroup)
     monkeypatch.setattr(kill, "_wait_until_empty", lambda *_: True)
     (mount / LARGE / "cgroup.kill").mkdir()
     (Path.touch if is_small_killable else Path.mkdir)(mount / SMALL / "cgroup.kill")
     watcher = make_watcher(mount)
-    attempts: list[str] = []
-    watcher.before = attempts.append
     for _ in range(2):
         observation = run(watcher)
         assert action_summary(observation) == ("killed" if is_small_killable else "failed", SMALL)
         assert observation.action is not None
         assert LARGE in str(observation.action.error)
-    assert attempts == [f"{MOUNT}/{LARGE}", f"{MOUNT}/{SMALL}"] * 2
+    attempts = [call.args[0].path for call in kill_cgroup.call_args_list]
+    assert [Path(path).name for path in attempts] == ["podlarge", "podsmall"] * 2
 
 
 def test_victim_that_is_slow_to_exit_is_the_only_one_in_its_cycle(
@@ -117,12 +116,12 @@ def test_victim_that_is_slow_to_exit_is_the_only_one_in_its_cycle(
 
 
 def test_victim_that_gains_a_limit_is_spared(mount: Path) -> None:
-    def hook(_: str) -> None:
-        (mount / LARGE / "memory.max").write_text("1000\n")
-
     watcher = make_watcher(mount)
-    watcher.before = hook
-    assert action_summary(run(watcher)) == ("killed", SMALL)
+    observation = watcher.observe()
+
+    (mount / LARGE / "memory.max").write_text("1000\n")
+
+    assert action_summary(watcher.act(observation)) == ("killed", SMALL)
 
 
 def test_victim_with_an_unreadable_limit_is_spared(mount: Path) -> None:
@@ -133,36 +132,21 @@ def test_victim_with_an_unreadable_limit_is_spared(mount: Path) -> None:
     assert "its memory.max cannot be read" in str(observation.action.error)
 
 
-def test_cooldown_starts_after_the_kill_and_its_hooks(mount: Path) -> None:
+def test_cooldown_starts_after_the_kill(mount: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     now = 1000 * SECOND
 
-    def hook(*_: str) -> None:
+    def kill_slowly(_target: object) -> kill.KillReport:
         nonlocal now
         now += 10 * SECOND
+        return kill.KillReport(outcome=ActionOutcome.KILLED)
 
     watcher = make_watcher(mount, 'time_since_trigger > duration("5s")')
     watcher.clock = lambda: now
-    watcher.after = hook
+    monkeypatch.setattr(watch, "kill_cgroup", kill_slowly)
     assert action_summary(run(watcher)) == ("killed", LARGE)
     for seconds, fires in ((0, False), (5, False), (1, True)):
         now += seconds * SECOND
         assert (run(watcher).action is not None) is fires
-
-
-@pytest.mark.parametrize("xattrs", [True, False])
-def test_extended_attributes_apply_only_when_enabled(
-    xattrs: bool, request: pytest.FixtureRequest
-) -> None:
-    config = parse_config(trigger="true")  # celpy reads its grammar from the real file system
-    request.getfixturevalue("fs")
-    set_uid(0)
-    for path, size in ((LARGE, "9"), (SMALL, "5")):
-        write_tree(Path(MOUNT), {f"/{path}": {"memory.current": size, "memory.max": "max"}})
-    os.setxattr(f"{MOUNT}/{LARGE}", "user.oomd_omit", b"1")
-
-    watcher = Watcher(mount=MOUNT, detect=detect_layout, config=config, xattrs=xattrs)
-
-    assert action_summary(run(watcher)) == ("dry-run", SMALL if xattrs else LARGE)
 
 
 def test_action_context_has_only_the_trigger_inputs(mount: Path) -> None:

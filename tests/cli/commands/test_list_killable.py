@@ -97,15 +97,6 @@ def test_malformed_or_unmatched_protect_pattern_is_reported(manifests: Path) -> 
     assert "kube-sytem/* matches no pod" in misspelled.out
 
 
-def test_swap_ranking_assumes_that_pods_use_swap(manifests: Path, tmp_path: Path) -> None:
-    ranking = "memory_max.hasValue() ? 0.0 : double(memory_swap_current.orValue(0u))"
-    config = config_file(tmp_path, cgroupRankingExpression=ranking)
-    arguments = ("list-killable", "-f", manifests, "--config", config)
-    assert memqos(*arguments).code == 1
-    pods = memqos(*arguments, "--swap-variables", "-o", "json").json["pods"]
-    assert [pod["eligible"] for pod in pods] == [False, True]
-
-
 def test_invalid_config_exits_1_without_listing_pods(manifests: Path, tmp_path: Path) -> None:
     config = config_file(tmp_path, cgroupRankingExpression="1")
     arguments = ("list-killable", "-f", manifests, "--config", config)

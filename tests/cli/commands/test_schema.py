@@ -18,7 +18,7 @@ from memqos.memory_manager.iomem import ImageStatus
 from memqos.memory_manager.reasons import Reason, Verdict
 from memqos.memory_qos.audit.events import CgroupState
 from memqos.memory_qos.updates import When
-from memqos.oom.victim import Eligibility, Preference
+from memqos.oom.victim import Eligibility
 from memqos.qos import Policy, QOSClass
 from tests.support.program import memqos
 
@@ -65,11 +65,6 @@ AUDIT = ("CgroupAudit", "EventDeltas")
         *((kind, "$defs.severity", Severity) for kind in AUDIT),
         ("EventDeltas", "properties.cgroups.items.properties.state", CgroupState),
         ("VictimSelection", "$defs.candidate.properties.reason", Eligibility),
-        (
-            "VictimSelection",
-            "$defs.candidate.properties.preference",
-            [p.label for p in Preference],
-        ),
     ],
 )
 def test_schema_enum_matches_the_library(

@@ -1,9 +1,7 @@
 """Tests for ``memqos select-victim``."""
 
-import errno
 import json
 import os
-import tarfile
 from pathlib import Path
 
 import pytest
@@ -91,63 +89,6 @@ def test_infinite_score_is_a_json_string(tree: Path) -> None:
     result = memqos("select-victim", "--cgroup-root", tree, "--ranking", "1.0 / 0.0", "-o", "json")
     assert result.json["victim"]["score"] == "Infinity"
     assert len(result.json["tied"]) == 0  # other classes do not tie under strict order
-
-
-def test_preferred_pod_is_selected_first(tree: Path, tmp_path: Path) -> None:
-    uids = [f"5f0c9a1e-0000-4000-8000-00000000000{number}" for number in range(3)]
-    pods = tree / "kubepods/besteffort"
-    for uid in uids:
-        cgroup(pods / f"pod{uid}", memory_current="7", memory_max="max")
-    preferences = tmp_path / "pods"
-    words = ("prefer", "avoid", "never")
-    preferences.write_text(
-        "".join(f"{uid} {word}\n" for uid, word in zip(uids, words, strict=True))
-    )
-    arguments = ("select-victim", "--cgroup-root", tree, "--preferences", preferences)
-    document = memqos(*arguments, "-o", "json").json
-    assert document["victim"]["path"] == f"/sys/fs/cgroup/kubepods/besteffort/pod{uids[0]}"
-    assert [(c["preference"], c["reason"]) for c in document["candidates"][:5]] == [
-        ("plain", "another-preference-goes-first"),
-        ("prefer", "eligible"),
-        ("avoid", "another-preference-goes-first"),
-        ("never", "never"),
-        ("plain", "another-preference-goes-first"),
-    ]
-    assert "Kill preferences were applied before scores" in " ".join(
-        memqos(*arguments).out.split()
-    )
-
-
-def test_extended_attributes_apply_only_on_request_to_a_live_tree(
-    tree: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-
-    def getxattr(path: str, name: str) -> bytes:
-        if path.endswith("/pod2") and name == "trusted.oomd_prefer":
-            return b"1"
-        raise OSError(errno.ENODATA, "No data available")
-
-    monkeypatch.setattr(os, "getxattr", getxattr)
-    plain = memqos("select-victim", "--cgroup-root", tree, "-o", "json").json
-    assert plain["victim"]["path"].endswith("/pod1")
-    assert plain["candidates"][0]["preference"] == "plain"
-    with_xattrs = memqos("select-victim", "--cgroup-root", tree, "--xattrs", "-o", "json").json
-    assert with_xattrs["victim"]["path"].endswith("/pod2")
-    archive = tmp_path / "node.tar"
-    with tarfile.open(archive, "w") as tar:
-        tar.add(tree, "sys/fs/cgroup")
-    assert memqos("select-victim", "--root", archive).code == 0
-    assert memqos("select-victim", "--root", archive, "--xattrs").code == 2
-
-
-def test_swap_usage_is_ranked_and_reported_only_when_enabled(tree: Path) -> None:
-    (tree / "kubepods/burstable/pod2/memory.swap.current").write_text("64\n")
-    ranking = ("--ranking", "double(memory_swap_current.orValue(0u))")
-    arguments = ("select-victim", "--cgroup-root", tree, "-o", "json")
-    document = memqos(*arguments, *ranking, "--swap-variables").json
-    assert document["victim"]["path"] == "/sys/fs/cgroup/kubepods/burstable/pod2"
-    assert [c["memorySwapCurrent"] for c in document["candidates"]] == [None, 64] + [None] * 3
-    assert memqos(*arguments, *ranking).code == 1
 
 
 def test_ranking_that_fails_for_every_cgroup_is_unknown(tree: Path) -> None:

@@ -258,7 +258,6 @@ REQUIRED_BY = {
     "memory.events": {"audit-cgroups", "measure-events"},
     "memory.pressure": {"audit-cgroups", "measure-events", "select-victim"},
     "memory.peak": {"select-victim"},
-    "memory.swap.current": {"select-victim"},
     "": {"audit-cgroups", "measure-events", "select-victim"},
 }
 

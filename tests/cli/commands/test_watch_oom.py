@@ -5,7 +5,6 @@ import gc
 import json
 import os
 import re
-import shlex
 import signal
 import socket
 import subprocess
@@ -22,11 +21,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from memqos.adapters.oom.watch_loop import reload_preferences, watch
+from memqos.adapters.oom.watch_loop import reload_config, watch
 from memqos.adapters.oom.watch_outputs import WatchOutputs
 from memqos.adapters.process import SignalClock
-from memqos.oom import Preference
-from memqos.oom.candidates import Guards
 from memqos.oom.handler import next_tick
 from memqos_cli.commands import watch_oom
 from memqos_cli.output.oom.watch import log_note, watch_metrics
@@ -138,24 +135,17 @@ def test_dry_run_tolerates_an_invalid_cgroup_procs(mount: Path, tmp_path: Path, 
     )
 
 
-def test_kill_writes_cgroup_kill_and_runs_hooks(mount: Path, tmp_path: Path) -> None:
+def test_kill_writes_cgroup_kill_and_logs_the_action(mount: Path, tmp_path: Path) -> None:
     kill_file = mount / VICTIM / "cgroup.kill"
     kill_file.write_text("")
-    hook = tmp_path / "hook"
-    hook.write_text(f'#!/bin/sh\necho "$1 $MEMQOS_VICTIM $MEMQOS_OUTCOME" >> {tmp_path}/hooks\n')
-    hook.chmod(0o755)
     actions = tmp_path / "a.jsonl"
     result = memqos(
         *("watch-oom", "--cgroup-root", mount, "--once", "--config", config_file(tmp_path)),
         *("--kill", "--no-protect-self", "--actions", actions),
-        *("--before-kill", f"{hook} before", "--after-kill", f"{hook} after"),
     )
     assert result.code == 1
     assert kill_file.read_text() == "1"
     assert result.out.startswith(f"trigger fired: killed /sys/fs/cgroup/{VICTIM} (score 5)")
-    path = f"/sys/fs/cgroup/{VICTIM}"
-    hooks = (tmp_path / "hooks").read_text().splitlines()
-    assert hooks[:2] == [f"before {path} ", f"after {path} killed"]
     assert json.loads(actions.read_text().splitlines()[0])["outcome"] == "killed"
 
 
@@ -169,19 +159,6 @@ def test_victim_with_a_private_child_cgroup_is_killed(mount: Path, tmp_path: Pat
     process = subprocess.run(command, check=False, capture_output=True, timeout=60)
     (mount / VICTIM / "private").rmdir()
     assert (process.returncode, (mount / VICTIM / "cgroup.kill").read_text()) == (1, "1")
-
-
-def test_failing_hooks_do_not_prevent_the_kill(mount: Path, tmp_path: Path) -> None:
-    (mount / VICTIM / "cgroup.kill").write_text("")
-    result = memqos(
-        *("watch-oom", "--cgroup-root", mount, "--once", "--config", config_file(tmp_path)),
-        *("--kill", "--no-protect-self", "--hook-timeout", "50ms"),
-        *("--before-kill", "sleep 60", "--after-kill", "/nonexistent"),
-    )
-    assert result.code == 1
-    assert "timed out" in result.err
-    assert "/nonexistent" in result.err
-    assert result.out.startswith("trigger fired: killed")
 
 
 @pytest.mark.parametrize(
@@ -204,97 +181,9 @@ def test_guard_prevents_a_kill_only_when_it_applies(
     assert expected in result.out
 
 
-UID = "5f0c9a1e-0000-4000-8000-00000000000a"
-
-
-@pytest.fixture
-def mount_with_uid(mount: Path) -> Path:
-    """Add a smaller BestEffort pod that has a full UID."""
-    directory = mount / f"kubepods/besteffort/pod{UID}"
-    directory.mkdir()
-    (directory / "memory.current").write_text("3\n")
-    (directory / "memory.max").write_text("max\n")
-    return mount
-
-
-def test_preferred_pod_is_selected_unless_protected(mount_with_uid: Path, tmp_path: Path) -> None:
-    preferences = tmp_path / "pods"
-    arguments: list[Any] = ["watch-oom", "--cgroup-root", mount_with_uid, "--once"]
-    arguments += ["--config", config_file(tmp_path), "--xattrs", "--preferences", preferences]
-    preferences.write_text(f"{UID} prefer\n")
-    line = f"would kill /sys/fs/cgroup/kubepods/besteffort/pod{UID} (score 3)"
-    assert line in memqos(*arguments).out
-    assert f"would kill /sys/fs/cgroup/{VICTIM}" in memqos(*arguments, "--protect-uid", UID).out
-    assert "so the setting has no effect" in memqos(*arguments, "--protect-uid", "5f0c9a1f").err
-    preferences.write_text(f"{UID} maybe\n")
-    result = memqos(*arguments)
-    assert (result.code, result.out) == (3, "")
-    assert result.err.startswith(f"memqos: {preferences}: line 1: expected a pod UID")
-
-
-def test_sighup_reloads_only_valid_preferences(mount_with_uid: Path, tmp_path: Path) -> None:
-    preferences = tmp_path / "pods"
-    preferences.write_text(f"{UID} prefer\n")
-    config = config_file(tmp_path)
-    arguments = ("--cgroup-root", mount_with_uid, "--config", config, "--preferences", preferences)
-    with watching(*arguments, "--protect-uid", "1234abcd-0a01") as process:
-        read_until(process, UID)
-        preferences.write_text(f"{UID} prefer\nnonsense\n")
-        process.send_signal(signal.SIGHUP)
-        line = read_until(process, "reload failed; keeping the previous preferences", err=True)
-        assert f"{preferences}: line 2: " in line
-        read_until(process, UID)
-        preferences.write_text(f"{UID} never\n")
-        process.send_signal(signal.SIGHUP)
-        read_until(process, "reloaded the preferences", err=True)
-        read_until(process, "no cgroup is eligible")
-        process.send_signal(signal.SIGTERM)
-        assert process.wait(20) == 0
-
-
-def test_sighup_keeps_preferences_from_stdin(mount: Path, tmp_path: Path) -> None:
-    config = config_file(tmp_path)
-    arguments = ("--cgroup-root", mount, "--config", config, "--preferences", "-")
-    with watching(*arguments, stdin=f"{UID} never\n") as process:
-        read_until(process, "would kill")
-        process.send_signal(signal.SIGHUP)
-        line = read_until(process, "reload failed; keeping the previous preferences", err=True)
-        assert "standard input cannot be read again" in line
-
-
-def test_swap_variables_require_the_option_and_replay_identically(
-    mount_with_uid: Path, tmp_path: Path
-) -> None:
-    for path, size in ((VICTIM, 7), (f"kubepods/besteffort/pod{UID}", 8)):
-        (mount_with_uid / path / "memory.swap.current").write_text(f"{size}\n")
-    (mount_with_uid / "kubepods/besteffort/memory.swap.current").write_text("15\n")
-    (tmp_path / "proc").mkdir()
-    (tmp_path / "proc/meminfo").write_text("SwapTotal:  64 kB\nSwapFree:  4 kB\n")
-    config = tmp_path / "swap.yaml"
-    fields = {
-        "triggerExpression": "qos_memory_swap_current[Besteffort] == 15.0 "
-        "&& swap_free == 4u * KiB && swap_total == 64u * KiB",
-        "cgroupRankingExpression": "double(memory_swap_current.orValue(0u))",
-        "sampleInterval": "500ms",
-    }
-    config.write_text(json.dumps({"apiVersion": "v1alpha1", "kind": "OOMConfig", **fields}))
-    recording = tmp_path / "r.jsonl"
-    arguments: list[Any] = ["--root", tmp_path, "--cgroup-root", mount_with_uid, "--once"]
-    swap: list[Any] = ["--config", config, "--swap-variables"]
-    result = memqos("watch-oom", *arguments, *swap, "--record", recording)
-    victim = f"/sys/fs/cgroup/kubepods/besteffort/pod{UID}"
-    assert (result.code, result.err) == (1, "")
-    assert result.out == f"trigger fired: would kill {victim} (score 8)\n" * 2 + FIRED
-    replayed = memqos("replay-oom", recording, *swap, "--metrics", "-o", "json").json
-    assert replayed["summary"]["victims"] == [victim, victim]
-    assert replayed["steps"][0]["metrics"]["qos_memory_swap_current"]["Besteffort"] == 15.0
-    assert replayed["steps"][0]["metrics"]["swap_total"] == 65536
-    rejected = memqos("watch-oom", *arguments, "--config", config)
-    assert rejected.code == 1
-    assert "undeclared reference to 'qos_memory_swap_current'" in rejected.err
-    recording.unlink()
-    assert memqos("watch-oom", *arguments, "--record", recording).code == 0
-    assert "swap.current" not in recording.read_text()
+def test_protected_uid_without_a_pod_warns(mount: Path) -> None:
+    result = memqos("watch-oom", "--cgroup-root", mount, "--once", "--protect-uid", "5f0c9a1f")
+    assert "no pod has the UID 5f0c9a1f" in result.err
 
 
 def test_sighup_reloads_only_a_valid_config(mount: Path, tmp_path: Path) -> None:
@@ -316,6 +205,26 @@ def test_sighup_reloads_only_a_valid_config(mount: Path, tmp_path: Path) -> None
         read_until(process, "reloaded the configuration", err=True)
         process.send_signal(signal.SIGTERM)
         assert process.wait(20) == 0
+
+
+def test_sighup_keeps_a_config_from_stdin(mount: Path, tmp_path: Path) -> None:
+    config = config_file(tmp_path).read_text()
+    with watching("--cgroup-root", mount, "--config", "-", stdin=config) as process:
+        read_until(process, "would kill")
+        process.send_signal(signal.SIGHUP)
+        line = read_until(process, "keeping the previous configuration", err=True)
+        assert "standard input cannot be read again" in line
+
+
+def test_reload_keeps_a_config_that_came_from_a_pipe() -> None:
+    watcher = Mock()
+    reader, writer = os.pipe()
+    os.close(writer)
+
+    with os.fdopen(reader):
+        reload_config(watcher, f"/dev/fd/{reader}", Mock())
+
+    watcher.replace_config.assert_not_called()
 
 
 @needs_loopback
@@ -447,12 +356,7 @@ def test_unwritable_textfile_does_not_stop_the_watcher(mount: Path, tmp_path: Pa
         (["--listen", "256.0.0.1:0"], 3),
         (["--record-size", "0"], 2),
         (["--record-size", "big"], 2),
-        (["--hook-timeout", "5"], 2),
-        (["--hook-timeout", "0"], 2),
         (["--listen", "\udcff:0"], 2),
-        (["--before-kill", " "], 2),
-        (["--before-kill", "''"], 2),
-        (["--after-kill", "'"], 2),
         (["--protect-uid", ""], 2),
         (["--protect-uid", "1234abc"], 2),
         (["--protect-uid", "kubepods"], 2),
@@ -723,7 +627,7 @@ class Loop:
     def run(self, cycles: int) -> None:
         """Run the given number of cycles."""
         with self.clock:
-            watch(self.watcher, self.clock, self.outputs, reloads=[self.reload], cycles=cycles)
+            watch(self.watcher, self.clock, self.outputs, reload=self.reload, cycles=cycles)
 
 
 def test_slow_cycle_drops_and_counts_missed_ticks() -> None:
@@ -889,15 +793,27 @@ def test_same_file_for_two_options_is_a_usage_error(
     assert config.read_text().startswith("{")
 
 
+TERMINATE_DURING_KILL = """
+import os, signal, sys
+from memqos.adapters.oom import watcher
+from memqos_cli.run import run
+
+def kill_cgroup(target, kill=watcher.kill_cgroup):
+    os.kill(os.getpid(), signal.SIGTERM)
+    return kill(target)
+
+watcher.kill_cgroup = kill_cgroup
+sys.exit(run(sys.argv[1:]))
+"""
+
+
 def test_kill_is_reported_despite_sigterm(mount: Path, tmp_path: Path) -> None:
     metrics, actions = tmp_path / "m.prom", tmp_path / "a.jsonl"
-    program = "import os, signal; os.kill(os.getppid(), signal.SIGTERM)"
-    hook = shlex.join([sys.executable, "-c", program])
-    process = run_program(
-        *("watch-oom", "--kill", "--cgroup-root", mount, "--config", config_file(tmp_path)),
-        *("--before-kill", hook, "--textfile", metrics, "--actions", actions),
+    command = [sys.executable, "-P", "-c", TERMINATE_DURING_KILL, "watch-oom", "--kill"]
+    command += [f"--cgroup-root={mount}", f"--config={config_file(tmp_path)}"]
+    subprocess.run(
+        [*command, f"--textfile={metrics}", f"--actions={actions}"], check=True, timeout=120
     )
-    assert process.returncode == 0
     (line,) = actions.read_text().splitlines()
     assert f'outcome="{json.loads(line)["outcome"]}"}} 1.0\n' in metrics.read_text()
 
@@ -917,7 +833,7 @@ print(status, sorted(sys.modules.keys() - loaded))
 def test_nothing_is_imported_after_memory_is_locked(mount: Path, tmp_path: Path) -> None:
     config = config_file(tmp_path, "string(memory_full_avg10).matches('0')")
     command = [sys.executable, "-P", "-c", LIST_LATE_IMPORTS, "watch-oom", "--once", "--kill"]
-    command += [f"--cgroup-root={mount}", f"--config={config}", "--before-kill=true"]
+    command += [f"--cgroup-root={mount}", f"--config={config}"]
     command += [f"--{name}={tmp_path / name}" for name in ("textfile", "actions", "record")]
     output = subprocess.check_output(command, text=True, timeout=120)
     assert output.splitlines()[-1] == "1 []"
@@ -955,15 +871,3 @@ def test_once_prints_a_verdict_without_any_action(
     config = config_file(tmp_path, trigger)
     result = memqos("watch-oom", "--once", "--cgroup-root", mount, "--config", config)
     assert (result.code, result.out) == (code, verdict)
-
-
-def test_reload_keeps_preferences_that_came_from_a_pipe() -> None:
-    guards = Guards(preferences={"5f0c9a1e": Preference.NEVER})
-    watcher = Mock(guards=guards, missing_pod_warnings=list)
-    reader, writer = os.pipe()
-    os.close(writer)
-
-    with os.fdopen(reader):
-        reload_preferences(watcher, f"/dev/fd/{reader}")
-
-    assert watcher.guards == guards

@@ -47,13 +47,8 @@ COMMANDS = {
     "derive-tolerance": {"--iomem": "iomem"},
     "explain-oom {dmesg}": {"-f": "pods"},
     "list-killable ci/pods.yaml": {"": "pods", "-f": "pods", "--config": "policy"},
-    "select-victim {snapshot}": {"-f": "pods", "--config": "policy", "--preferences": ""},
-    "replay-oom {recording}": {
-        "-f": "pods",
-        "--config": "policy",
-        "--diff": "policy",
-        "--preferences": "",
-    },
+    "select-victim {snapshot}": {"-f": "pods", "--config": "policy"},
+    "replay-oom {recording}": {"-f": "pods", "--config": "policy", "--diff": "policy"},
 }
 RECOGNIZED = {
     "pods": "a pod list",

@@ -51,10 +51,6 @@ COOLDOWN = 6
 SAFE_MIB = 450
 # Fires when a service stalls, at most once per second.
 STALLED = 'd_qos_memory_full_total[System] > 0.0 && time_since_trigger > duration("1s")'
-HOOK = (
-    "bash -c 'echo $MEMQOS_OUTCOME $MEMQOS_VICTIM >> hook;"
-    " cat /proc/self/status /proc/self/oom_score_adj > hook.state'"
-)
 
 
 class Watch:
@@ -164,7 +160,7 @@ def starving(name: str, *, dry_first: bool) -> dict[str, Any]:
 
 
 def mechanics() -> dict[str, Any]:
-    """Exercise pod protection, the cooldown and hooks with a usage-based trigger."""
+    """Exercise pod protection and the cooldown with a usage-based trigger."""
     uids = {"2d0f4f3f-9d1c": 100, "6f6b3c1f-0a01": 80, "6f6b3c1f-0a02": 70}
     paths = [f"{BESTEFFORT}{uid.replace('-', '_')}.slice" for uid in uids]
     for path, size in zip(paths, uids.values(), strict=True):
@@ -172,14 +168,11 @@ def mechanics() -> dict[str, Any]:
         wait_for_usage(path, size)
     Path("oom.yaml").write_text(THRESHOLD)
     options = ["--kill", "--config", "oom.yaml", "--protect-uid", next(iter(uids))]
-    options += ["--after-kill", HOOK, "--hook-timeout", "20s", "--skip-unpopulated"]
-    watch = Watch("mechanics", *options)
+    watch = Watch("mechanics", *options, "--skip-unpopulated")
     answer: dict[str, Any] = {"paths": paths, "before": populated(*paths)}
     answer["acted"] = watch.acted(3)
     answer["after"] = populated(*paths)
     answer["kill"] = watch.stop()
-    answer["hook"] = Path("hook").read_text()
-    answer["hook_state"] = Path("hook.state").read_text()
     clear("kubepods.slice")
     return answer
 

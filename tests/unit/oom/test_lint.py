@@ -14,11 +14,9 @@ def codes(
     trigger: str | None = None,
     ranking: str | None = None,
     interval: int = 10**9,
-    *,
-    swap: bool = False,
 ) -> set[str]:
     """Return the warning codes for a configuration."""
-    config = parse_config(trigger=trigger, ranking=ranking, interval_ns=interval, swap=swap)
+    config = parse_config(trigger=trigger, ranking=ranking, interval_ns=interval)
     return {str(warning.code) for warning in lint_config(config)}
 
 
@@ -118,28 +116,6 @@ def test_ranking_gets_the_expected_warnings(ranking: str, expected: set[str]) ->
 def test_interval_outside_100ms_to_10s_warns(interval: int) -> None:
     assert codes(interval=interval) == {"interval-extreme"}
     assert codes(interval=10**8) == codes(interval=10**10) == set()
-
-
-@pytest.mark.parametrize(
-    ("trigger", "expected"),
-    [
-        ("swap_free < GiB", {"true-on-zero"}),
-        ("swap_total > 0u && swap_free < GiB", set()),
-        ("double(swap_free) / double(swap_total) < 0.1", set()),  # 0/0 is NaN, not below
-        ("swap_free * 10u / swap_total < 1u", {"trigger-fails"}),
-    ],
-)
-def test_swap_trigger_warns_if_it_misbehaves_without_swap(
-    trigger: str, expected: set[str]
-) -> None:
-    """See rfjakob/earlyoom#351."""
-    text = f"d_qos_memory_full_total[Burstable] >= 0.0 && {COOL} && {trigger}"
-    assert codes(trigger=text, swap=True) == expected
-
-
-def test_swap_ranking_that_scores_services_warns() -> None:
-    ranking = "memory_max.hasValue() ? 0.0 : double(memory_swap_current.orValue(0u))"
-    assert codes(ranking=ranking, swap=True) == {"kills-system"}
 
 
 def test_ranking_is_not_evaluated_again_after_a_failure() -> None:

@@ -154,24 +154,14 @@ def test_extreme_timestamps_replay_without_errors() -> None:
     assert fires(steps) == [1]
 
 
-def test_swap_variables_come_from_meminfo_and_cgroup_files() -> None:
-    swapped = {"kubepods/besteffort/pod1": 3, "kubepods/besteffort/pod2": 5}
-    recording = [
-        Sample(
-            float(seconds),
-            {pod: {"memory.swap.current": f"{size}\n"} for pod, size in swapped.items()},
-            {"proc/meminfo": f"SwapTotal: 10 kB\nSwapFree: {free} kB\n"},
-        )
-        for seconds, free in enumerate((10, 1))
-    ]
-    config = parse_config(
-        trigger="swap_total == 10u * KiB && swap_free <= KiB",
-        ranking="double(memory_swap_current.value())",
-        swap=True,
-    )
-    steps = list(replay(config, recording, layout=lambda _: TALOS))
-    assert fires(steps) == [1]
-    assert summarize(steps).victims == ("/sys/fs/cgroup/kubepods/besteffort/pod2",)
+def test_old_recording_with_swap_files_still_replays() -> None:
+    tree = {
+        "kubepods/besteffort/pod1": {"memory.current": "9\n", "memory.swap.current": "3\n"},
+        "kubepods/besteffort/pod2": {"memory.current": "5\n", "memory.swap.current": "50\n"},
+    }
+    sample = parse_sample({"t": 0, "tree": tree, "proc": {"proc/meminfo": "SwapFree: 1 kB\n"}})
+    steps = replay(parse_config(trigger="true"), [sample], layout=lambda _: TALOS)
+    assert summarize(steps).victims == ("/sys/fs/cgroup/kubepods/besteffort/pod1",)
 
 
 def test_layout_is_redetected_unless_it_becomes_ambiguous() -> None:

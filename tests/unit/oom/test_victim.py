@@ -1,4 +1,4 @@
-"""Tests for victim selection, preferences and guards."""
+"""Tests for victim selection and guards."""
 
 from __future__ import annotations
 
@@ -10,11 +10,9 @@ from memqos.cgroup.paths import MOUNT
 from memqos.errors import InputError
 from memqos.findings import Report
 from memqos.oom.candidates import (
-    ATTRIBUTES,
     Guards,
     find_candidates,
-    parse_preferences,
-    preference_of,
+    guarded_candidates,
     select_victim_in_tree,
 )
 from memqos.oom.config import parse_config
@@ -22,7 +20,6 @@ from memqos.oom.layout import OOMClass, detect_layout
 from memqos.oom.victim import (
     Candidate,
     Eligibility,
-    Preference,
     Selection,
     score_candidate,
     select_victim,
@@ -32,47 +29,17 @@ from memqos.oom.victim import (
 A = "5f0c9a1e-0000-4000-8000-00000000000a"
 B = "5f0c9a1e-0000-4000-8000-00000000000b"
 STATIC = "0123456789abcdef0123456789abcdef"
-PREFER, DEFAULT, AVOID, NEVER = Preference
 LOW, HIGH = OOMClass.BESTEFFORT, OOMClass.GUARANTEED
 
 
-def test_preferences_skip_comments_and_keep_the_most_protective_entry() -> None:
-    text = f"# pods\n\n{A} avoid\n\t{B}   never # the database\n{STATIC} prefer\n{A} prefer\r\n"
-    assert parse_preferences(text) == {A: AVOID, B: NEVER, STATIC: PREFER}
-    assert parse_preferences("") == {}
+def is_protected(path: str, uid: str) -> bool:
+    """Return whether protecting a UID protects the only pod of a tree."""
+    tree: dict[str, dict[str, str]] = {path: {}}
+    candidates = guarded_candidates(tree, detect_layout(tree), Guards(protected=(uid,)))
+    return any(candidate.is_protected for candidate in candidates)
 
 
-@pytest.mark.parametrize("end", ["\u2028", "\x85", "\x0c"])
-def test_only_lf_and_crlf_end_a_preference_line(end: str) -> None:
-    text = f"# one{end}{B} never\r\n{A} avoid # b{end}c\r\n"
-    assert parse_preferences(text) == {A: AVOID}
-    with pytest.raises(InputError) as caught:
-        parse_preferences(f"{text}slip\r\n")
-    assert caught.value.line == 3
-
-
-@pytest.mark.parametrize(
-    "line",
-    [
-        A,
-        f"{A} plain",
-        f"{A} Never",
-        f"{A} never ever",
-        f"never {A}",
-        f"pod{A} never",
-        f"{A[:-1]} never",
-        f"{A.upper()} never",
-        f"{A.replace('-', '_')} never",
-        "* never",
-    ],
-)
-def test_malformed_preference_reports_its_line(line: str) -> None:
-    expected = r"expected a pod UID followed by one of: prefer, avoid, never$"
-    with pytest.raises(InputError, match=expected) as caught:
-        parse_preferences(f"{B} never\n# next\n{line}\n")
-    assert caught.value.line == 3
-
-
+@pytest.mark.parametrize("uid", [A, A[:13]])
 @pytest.mark.parametrize(
     "path",
     [
@@ -80,51 +47,19 @@ def test_malformed_preference_reports_its_line(line: str) -> None:
         f"kubepods.slice/kubepods-pod{A.replace('-', '_')}.slice",
     ],
 )
-def test_uid_matches_with_both_cgroup_drivers(path: str) -> None:
-    assert preference_of(path, {A: AVOID}) is AVOID
-    assert preference_of(path, {B: AVOID}) is DEFAULT
-
-
-@pytest.mark.parametrize("before", ["", "pod", "kubepods-burstable-pod", "abcdef0123456789"])
-@pytest.mark.parametrize("uid", [A, STATIC])
-def test_uid_matches_after_a_hexadecimal_prefix(before: str, uid: str) -> None:
-    assert preference_of(f"x/{before}{uid}", {B: NEVER, uid: AVOID}) is AVOID
-    assert preference_of(f"x/{before}{uid[:-1]}", {uid: AVOID}) is DEFAULT
-
-
-def test_uid_prefix_protects_a_pod() -> None:
-    for name in (A, A.replace("-", "_")):
-        assert preference_of(f"x/pod{name}", {A: PREFER}, (), [A[:13]]) is NEVER
-    assert preference_of(f"kubepods/x{A}/pod", {}, (), [A[:13]]) is DEFAULT
-
-
-@pytest.mark.parametrize(
-    ("attributes", "expected"),
-    [
-        ([], DEFAULT),
-        (["trusted.oomd_prefer"], PREFER),
-        (["trusted.oomd_avoid"], AVOID),
-        (["user.oomd_avoid"], AVOID),
-        (["user.oomd_omit"], NEVER),
-        (["trusted.oomd_prefer", "user.oomd_avoid"], AVOID),
-        ([*ATTRIBUTES], NEVER),
-    ],
-)
-def test_most_protective_extended_attribute_wins(
-    attributes: list[str], expected: Preference
-) -> None:
-    assert preference_of("system/x", {}, attributes) is expected
-    assert preference_of(f"kubepods/pod{A}", {A: NEVER}, attributes) is NEVER
+def test_uid_or_its_prefix_protects_a_pod_with_both_cgroup_drivers(path: str, uid: str) -> None:
+    assert is_protected(path, uid)
+    assert not is_protected(path, B)
 
 
 PATH = f"{MOUNT}/kubepods/besteffort/pod1"
 
 
 def test_candidate_sizes_come_from_the_matching_files() -> None:
-    names = ("current", "peak", "max", "swap.current")
+    names = ("current", "peak", "max")
     files = {f"memory.{name}": f"{size}\n" for size, name in enumerate(names, start=1)}
     (candidate,) = find_candidates({"kubepods/besteffort/pod1": files}, detect_layout((), "talos"))
-    assert candidate == Candidate(PATH, OOMClass.BESTEFFORT, 1, 2, 3, 4)
+    assert candidate == Candidate(PATH, OOMClass.BESTEFFORT, 1, 2, 3)
 
 
 @pytest.mark.parametrize(
@@ -132,21 +67,16 @@ def test_candidate_sizes_come_from_the_matching_files() -> None:
     [
         ("double(memory_current.value())", {"memory_current": 7}, (7.0, None, "eligible")),
         ("double(memory_peak.value())", {"memory_peak": 7}, (7.0, None, "eligible")),
-        (
-            "double(memory_swap_current.value())",
-            {"memory_swap_current": 7},
-            (7.0, None, "eligible"),
-        ),
         (f'path == "{PATH}" ? 1.0 : 0.0', {}, (1.0, None, "eligible")),
         ("class == Burstable ? 1.0 : -1.0", {}, (-1.0, None, "score-not-positive")),
         # The reason mentions a limit only if the pod has one and the ranking uses it.
         ("memory_max.hasValue() ? 0.0 : 1.0", {"memory_max": 7}, (0.0, None, "limited")),
         ("memory_max.hasValue() ? 1.0 : 0.0", {}, (0.0, None, "score-not-positive")),
         ("0.0", {"memory_max": 7}, (0.0, None, "score-not-positive")),
-        ("1.0", {"preference": NEVER}, (1.0, None, "never")),
+        ("1.0", {"is_protected": True}, (1.0, None, "never")),
         (
             "double(memory_current.value())",
-            {"preference": NEVER},
+            {"is_protected": True},
             (None, "optional.none() dereference", "error"),
         ),
     ],
@@ -155,7 +85,7 @@ def test_candidate_gets_the_expected_score_and_eligibility(
     ranking: str, sizes: dict[str, Any], expected: object
 ) -> None:
     candidate = Candidate(PATH, OOMClass.BESTEFFORT, **sizes)
-    scored = score_candidate(candidate, parse_config(ranking=ranking, swap=True))
+    scored = score_candidate(candidate, parse_config(ranking=ranking))
     assert (scored.score, scored.error, scored.eligibility) == expected
 
 
@@ -177,67 +107,30 @@ def test_ties_break_by_class_then_usage_then_path(
     assert [item.path for item in selection.tied] == [second[0]]
 
 
-def select_from(*rows: tuple[str, OOMClass, int, Preference], strict: bool = True) -> Selection:
-    """Select a victim from tuples of path, class, score and preference."""
-    config = parse_config(ranking="double(memory_current.orValue(0u))", strict=strict)
-    candidates = [
-        Candidate(path, oom_class, size, preference=preference)
-        for path, oom_class, size, preference in rows
-    ]
-    return select_victim(candidates, config)
-
-
 def victim(selection: Selection) -> str | None:
     """Return the victim's path."""
     return None if selection.victim is None else selection.victim.candidate.path
 
 
-def test_preference_outranks_class_and_score() -> None:
-    selection = select_from(
-        ("plain", LOW, 9, DEFAULT),
-        ("larger", HIGH, 5, PREFER),
-        ("smaller", HIGH, 4, PREFER),
-        ("spared", LOW, 99, NEVER),
-        ("avoided", LOW, 50, AVOID),
+def test_protected_candidate_does_not_hold_back_a_higher_class() -> None:
+    selection = select_victim(
+        [Candidate("a", LOW, 9, is_protected=True), Candidate("b", "Burstable", 1)]
     )
-    assert victim(selection) == "larger"
+    assert victim(selection) == "b"
     assert [item.eligibility for item in selection.scored] == [
-        Eligibility.OTHER_PREFERENCE,
-        Eligibility.ELIGIBLE,
-        Eligibility.ELIGIBLE,
         Eligibility.NEVER,
-        Eligibility.OTHER_PREFERENCE,
+        Eligibility.ELIGIBLE,
     ]
-    assert [item.eligible for item in selection.scored] == [True, True, True, False, True]
-
-
-def test_class_order_applies_within_a_preference() -> None:
-    group = (("high", HIGH, 9, PREFER), ("low", LOW, 1, PREFER), ("plain", LOW, 5, DEFAULT))
-    assert victim(select_from(*group)) == "low"
-    assert select_from(*group).scored[0].eligibility is Eligibility.OTHER_CLASS
-    assert victim(select_from(*group, strict=False)) == "high"
-
-
-@pytest.mark.parametrize("strict", [True, False])
-def test_preference_without_eligible_candidates_is_skipped(strict: bool) -> None:
-    group = (("small", LOW, 0, PREFER), ("none", LOW, 0, DEFAULT), ("last", HIGH, 1, AVOID))
-    assert victim(select_from(*group, strict=strict)) == "last"
 
 
 def test_protected_candidate_is_not_selected_as_a_last_resort() -> None:
-    assert victim(select_from(("a", LOW, 9, NEVER), ("b", LOW, 0, AVOID))) is None
-
-
-def test_candidates_with_different_preferences_do_not_tie() -> None:
-    selection = select_from(("a", LOW, 5, DEFAULT), ("b", LOW, 5, AVOID), ("c", LOW, 5, DEFAULT))
-    assert victim(selection) == "a"
-    assert [item.candidate.path for item in selection.tied] == ["c"]
+    assert victim(select_victim([Candidate("a", LOW, 9, is_protected=True)])) is None
 
 
 LARGE, SMALL = (f"kubepods/besteffort/pod{uid}" for uid in (A, B))
 
 
-def guarded_victim(large: dict[str, str], guards: Guards, **options: Any) -> str | None:
+def guarded_victim(large: dict[str, str], guards: Guards) -> str | None:
     """Select between a large pod with the given files and a small pod."""
     files = {"memory.max": "max\n", "cgroup.events": "populated 1\nfrozen 0\n"}
     tree = {
@@ -246,7 +139,7 @@ def guarded_victim(large: dict[str, str], guards: Guards, **options: Any) -> str
         LARGE: {**files, "memory.current": "9", **large},
         SMALL: {**files, "memory.current": "5"},
     }
-    path = victim(select_victim_in_tree(parse_config(), tree, guards=guards, **options))
+    path = victim(select_victim_in_tree(parse_config(), tree, guards=guards))
     return None if path is None else path.removeprefix(f"{MOUNT}/")
 
 
@@ -272,20 +165,12 @@ def test_guard_skips_only_the_cgroups_it_targets(guard: str, file: str, text: st
 @pytest.mark.parametrize(
     "guards",
     [
-        Guards(preferences={A: AVOID}),
-        Guards(preferences={B: PREFER}),
         Guards(protected=(A,)),
         Guards(own=frozenset({f"kubepods/besteffort/pod{A}"})),
     ],
 )
 def test_protecting_the_large_pod_selects_the_small_one(guards: Guards) -> None:
     assert guarded_victim({}, guards) == SMALL
-
-
-def test_extended_attributes_are_looked_up_by_relative_path() -> None:
-    marks = {LARGE: ["user.oomd_avoid"]}
-    selected = guarded_victim({}, Guards(), attributes=lambda path: marks.get(path, []))
-    assert selected == SMALL
 
 
 @pytest.mark.parametrize(

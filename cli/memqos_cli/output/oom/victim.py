@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from memqos._util import counted
-from memqos.oom import Eligibility, Preference, Selection
+from memqos.oom import Eligibility, Selection
 from memqos.quantity import format_size
 from memqos_cli.output.oom.labels import (
     cgroup_label,
@@ -25,7 +25,6 @@ _STATUS = {
     Eligibility.CLASS_IGNORED: "ignored",
     Eligibility.ERROR: "error",
     Eligibility.NEVER: "protected",
-    Eligibility.OTHER_PREFERENCE: "not preferred",
     Eligibility.OTHER_CLASS: "higher class",
 }
 
@@ -59,8 +58,8 @@ def selection_screen(
 def _reason(selection: Selection) -> str:
     scope = "in the lowest eligible class" if selection.strict else "across all classes"
     text = f"The victim has the highest score {scope}."
-    if any(item.candidate.preference is not Preference.DEFAULT for item in selection.scored):
-        text += " Kill preferences were applied before scores."
+    if any(item.candidate.is_protected for item in selection.scored):
+        text += " Protected cgroups were skipped."
     if selection.tied:
         text += f" Talos chooses at random among {len(selection.tied) + 1} tied candidates."
     return text

@@ -19,12 +19,11 @@ REPORTS = ROOT / "tests/data/inputs/oom"
     [
         ("check-oom-config", "-", "--config-patch", "-"),
         ("check-oom-config", STORM, "--config-patch", "-", "--config-patch", "-"),
-        ("select-victim", "--config", "-", "--preferences", "-"),
-        ("select-victim", "--root", "-", "--preferences", "-"),
+        ("select-victim", "--config", "-", "-f", "-"),
+        ("select-victim", "--root", "-", "--config", "-"),
         ("list-killable", "-f", "-", "--config", "-"),
         ("replay-oom", "-", "--config", "-"),
         ("replay-oom", STORM, "--config", "-", "--diff", "-"),
-        ("watch-oom", "--once", "--config", "-", "--preferences", "-"),
     ],
 )
 def test_two_inputs_from_stdin_are_a_usage_error(arguments: tuple[str | Path, ...]) -> None:
@@ -40,11 +39,7 @@ def test_list_shows_each_variable_with_type_and_unit() -> None:
     assert rows["memory_max"][1:3] == ["optional_type(uint)", "bytes"]
     assert rows["System"] == ["System", "4"]
     assert rows["MiB"] == ["MiB", "1048576"]
-    assert "swap_free" not in result.out
-    listed = memqos("check-oom-config", "--list", "--swap-variables", "-o", "json").json
-    assert {"name": "swap_free", "type": "uint", "unit": "bytes"}.items() <= next(
-        each for each in listed["triggerVariables"] if each["name"] == "swap_free"
-    ).items()
+    listed = memqos("check-oom-config", "--list", "-o", "json").json
     assert {"hasValue", "filter", "size"} <= set(listed["functions"])
 
 
@@ -194,22 +189,6 @@ def test_finding_points_to_the_patch_that_sets_the_field(tmp_path: Path) -> None
 def test_unreadable_input_gives_an_unknown_report(command: str, tmp_path: Path) -> None:
     result = memqos(command, tmp_path / "missing", "-o", "json")
     assert (result.code, result.json["status"]) == (3, "UNKNOWN")
-
-
-def test_swap_variables_are_rejected_unless_enabled(tmp_path: Path) -> None:
-    trigger = 'swap_free < MiB && time_since_trigger > duration("5s")'
-    path = config_file(tmp_path, triggerExpression=trigger)
-    rejected = memqos("check-oom-config", path)
-    assert rejected.code == 1
-    assert "undeclared reference to 'swap_free'" in rejected.out
-    assert "--swap-variables" in rejected.err
-    result = memqos("check-oom-config", path, "--swap-variables", "-o", "json")
-    assert result.code == 0
-    (warning, *_) = result.json["findings"]
-    assert (warning["code"], warning["message"].endswith("or without swap.")) == (
-        "true-on-zero",
-        True,
-    )
 
 
 @pytest.mark.parametrize("text", ["a: [", "\x00", "&a [*a"])

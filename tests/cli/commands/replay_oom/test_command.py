@@ -51,17 +51,15 @@ def test_trigger_reports_available_memory_and_largest_exempt_pod() -> None:
 def test_each_guard_protects_a_pod_in_replay_and_select_victim(tmp_path: Path) -> None:
     uids = [f"1234abcd-0000-0000-0000-00000000000{number}" for number in (1, 2)]
     files = {"memory.current": "1000\n", "memory.max": "max\n"}
-    recording, preferences = tmp_path / "r.jsonl", tmp_path / "pods"
+    recording = tmp_path / "r.jsonl"
     empty = {**files, "cgroup.events": "populated 0\n"}
     unknown = {"memory.current": "1000\n"}
     guards: list[tuple[dict[str, str], list[str | Path]]] = [
-        (files, ["--preferences", preferences]),
         (files, ["--protect-uid", "UID"]),
         (empty, ["--skip-unpopulated"]),
         (unknown, ["--skip-unknown-limit"]),
     ]
     for (never, other), (guarded_files, arguments) in product((uids, uids[::-1]), guards):
-        preferences.write_text(f"{never} never\n")
         pods = {f"kubepods/besteffort/pod{never}": guarded_files}
         pods[f"kubepods/besteffort/pod{other}"] = files
         recording.write_text(json.dumps({"t": 0, "tree": pods}) + "\n")
