@@ -1,8 +1,7 @@
-"""Extract messages from structured logs: journald's formats and the exports of log services."""
+"""Extract messages from structured logs: JSON records and journald's formats."""
 
 from __future__ import annotations
 
-import csv
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
@@ -14,20 +13,21 @@ from attrs import evolve
 from memqos._util import parse_int
 from memqos.errors import InputError
 from memqos.formats.documents import parse_documents
-from memqos.formats.timestamps import format_timestamp, parse_timestamp
+from memqos.formats.timestamps import format_timestamp
 from memqos.oom.postmortem.log_lines import LogLine, parse_text_log, split_message
 
 
 # Field names in order of preference. "output" is late: kubelet logs a probe's output under it.
 _MESSAGE_FIELDS = (
-    *("message", "@message", "msg", "_msg", "short_message", "syslogmessage", "textpayload"),
-    *("log", "logentry", "logmessage", "_raw", "line", "output", "contents"),
+    *("message", "msg", "_msg", "short_message", "textpayload"),
+    *("log", "_raw", "line", "output", "contents"),
 )
 _TIME_FIELDS = (
     *("timestamp", "@timestamp", "__realtime_timestamp", "talos-time"),
-    *("time", "_time", "date", "timegenerated"),
+    *("time", "_time", "date"),
 )
-_NODE_FIELDS = ("_hostname", "hostname", "host", "computer", "node_name", "nodename")
+_NODE_FIELDS = ("_hostname", "hostname", "host", "node_name", "nodename")
+_CSV_MESSAGE = re.compile("|".join((r"@?\w*message", "logentry", *_MESSAGE_FIELDS)))
 _EPOCH = re.compile(r"[0-9]{10}(?:[0-9]{3}){0,3}")  # Seconds to nanoseconds.
 _NANOSECOND_DIGITS = 19
 _YAML_KEY = re.compile(
@@ -42,14 +42,14 @@ _JOURNAL_START = re.compile(r"\n*(?:-- .*\n)?(?:[^\n[]*\[s=.*\n)?(?: {4})?[A-Z_]
 
 
 def parse_records(text: str) -> tuple[list[Any], str]:
-    """Decode JSON, YAML, CSV, or journalctl's verbose and export formats.
+    """Decode JSON, YAML, or journalctl's verbose and export formats.
 
     Returns:
         The decoded documents, and the text that follows them. For a plain text log, there are no
         documents and the whole input is returned as text.
 
     Raises:
-        InputError: The text is malformed YAML, or a journal export that still has binary fields.
+        InputError: The text is CSV, malformed YAML, or a journal export with binary fields.
     """
     if _JSON_START.match(text):
         return _parse_json_stream(text)
@@ -62,8 +62,14 @@ def parse_records(text: str) -> tuple[list[Any], str]:
             raise
         return [document.data for document in documents], ""
     is_journal = _JOURNAL_START.match(text) and "MESSAGE" in text  # Not /etc/os-release.
-    records = _parse_journal_fields(text) if is_journal else _parse_csv(text)
-    return records, "" if records else text
+    if is_journal:
+        return _parse_journal_fields(text), ""
+    if _is_csv(text):  # As plain text, its quoted rows could hide a kill.
+        raise InputError(
+            "CSV is not supported; pass the log as plain text or JSON Lines, or the output of "
+            "'journalctl -k'"
+        )
+    return [], text
 
 
 def _parse_json_stream(text: str) -> tuple[list[Any], str]:
@@ -99,14 +105,11 @@ def _parse_journal_fields(text: str) -> list[dict[str, str]]:
     return records
 
 
-def _parse_csv(text: str) -> list[dict[str, str]]:
+def _is_csv(text: str) -> bool:
     columns = text.partition("\n")[0].replace('"', "").rstrip().split(",")
     is_header = all(re.fullmatch(r"[\w@. /[\]-]*", column) for column in columns)
-    has_message = any(_field_name(column) in _MESSAGE_FIELDS for column in columns)
-    if is_header and has_message and len(columns) > 1:
-        with suppress(csv.Error):
-            return list(csv.DictReader(text.splitlines(keepends=True), restkey=""))
-    return []
+    has_message = any(_CSV_MESSAGE.fullmatch(_field_name(column)) for column in columns)
+    return is_header and has_message and len(columns) > 1
 
 
 def extract_messages(document: object) -> Iterator[LogLine]:
@@ -117,8 +120,6 @@ def extract_messages(document: object) -> Iterator[LogLine]:
     pending = [(document, "", "")]
     while pending:
         value, node, when = pending.pop()
-        if isinstance(value, list):
-            value = _row_as_record(value) or value
         if isinstance(value, list):
             pending += [(child, node, when) for child in reversed(value)]
         elif isinstance(value, dict):
@@ -137,14 +138,6 @@ def _is_record_list(value: object) -> bool:
     return isinstance(value, list) and all(isinstance(item, dict) for item in value)
 
 
-def _row_as_record(row: Sequence[object]) -> dict[str, str] | None:
-    """Convert a result row from Loki or Azure Monitor to a log record."""
-    cells = [cell for cell in row if isinstance(cell, str)]
-    if len(cells) < 2 or parse_timestamp(_format_time(cells[0])) is None:
-        return None
-    return {"time": cells[0], "message": max(cells[1:], key=len)}
-
-
 def _program(fields: Mapping[str, str]) -> str:
     program = _first(fields, ("syslog_identifier", "ident"))
     transport = fields.get("_transport", "kernel")
@@ -155,15 +148,12 @@ def _program(fields: Mapping[str, str]) -> str:
 
 
 def _parse_message(message: LogLine) -> Iterator[LogLine]:
-    if message.program:
+    if message.program or _JSON_START.match(message.text):
         yield from split_message(message)
         return
-    # CloudWatch stores each record as JSON in the message.
-    records, text = _parse_json_stream(message.text)
-    lines = extract_messages(records) if records else parse_text_log(text)
     # The record of a complete console carries the time of the download.
-    is_console = "\n" in text.rstrip()
-    for line in lines:
+    is_console = "\n" in message.text.rstrip()
+    for line in parse_text_log(message.text):
         when = (line.when or message.when) if is_console else (message.when or line.when)
         yield evolve(line, node=line.node or message.node, when=when)
 
@@ -186,8 +176,8 @@ def _scalar_fields(record: Mapping[object, object]) -> dict[str, str]:
 
 
 def _field_name(key: object) -> str:
-    """Normalize a name such as ``jsonPayload.MESSAGE``, ``host.name`` or ``Time [UTC]``."""
-    name = str(key).lower().removesuffix(" [utc]").removesuffix(".name")
+    """Normalize a name such as ``jsonPayload.MESSAGE`` or ``host.name``."""
+    name = str(key).lower().removesuffix(".name")
     return name.rpartition(".")[2]
 
 

@@ -1,4 +1,4 @@
-"""Tests for parsing the export formats of log services."""
+"""Tests for parsing structured logs."""
 
 import json
 from typing import Any
@@ -53,9 +53,7 @@ def exported(form: str, node: str, lines: list[str]) -> list[Any]:
 
 
 @pytest.mark.parametrize("indent", [None, 2])
-@pytest.mark.parametrize(
-    "form", ["gcloud", "elasticsearch", "datadog", "grafana", "cloudwatch", "loki"]
-)
+@pytest.mark.parametrize("form", ["gcloud", "elasticsearch", "datadog", "grafana"])
 def test_json_records_keep_their_node_and_time(form: str, indent: int | None) -> None:
     pairs = zip(
         exported(form, "a", cgroup_report()),
@@ -76,11 +74,21 @@ def test_json_records_keep_their_node_and_time(form: str, indent: int | None) ->
 @pytest.mark.parametrize(
     "document",
     [
+        exported("cloudwatch", "a", cgroup_report()),
+        exported("loki", "a", cgroup_report()),
         {"tables": [{"rows": [["2024-03-05T10:12:13Z", line] for line in cgroup_report()]}]},
-        {"message": "OK", "data": [{"line": 7, "msg": line} for line in cgroup_report()]},
+        [{"Computer": "a", "SyslogMessage": line} for line in cgroup_report()],
+        [{"message": json.dumps({"message": f"kernel: [ 1.000000] {killed_line(7)}"})}],
     ],
 )
-def test_records_in_an_api_response_are_found(document: object) -> None:
+def test_unsupported_export_is_refused(document: object) -> None:
+    with pytest.raises(InputError, match="journalctl -k"):
+        explain_oom(json.dumps(document))
+
+
+def test_records_in_an_api_response_are_found() -> None:
+    document = {"message": "OK", "data": [{"line": 7, "msg": line} for line in cgroup_report()]}
+
     (kill,) = explain_oom(json.dumps(document)).events
 
     assert certain_causes(kill) == ["process-memory"]
@@ -119,13 +127,11 @@ def test_folded_yaml_records_are_parsed() -> None:
         "timestamp,resource.labels.node_name,jsonPayload.MESSAGE",  # Google
     ],
 )
-def test_csv_columns_are_found_by_name(columns: str) -> None:
+def test_csv_is_refused(columns: str) -> None:
     rows = [f'"5/3/2024, 10:12",a,"{line}"\r' for line in reversed(cgroup_report())]
 
-    (kill,) = explain(columns, *rows, prefix="")
-
-    assert (kill.event.node, kill.event.when) == ("a", "5/3/2024, 10:12")
-    assert certain_causes(kill) == ["process-memory"]
+    with pytest.raises(InputError, match="CSV is not supported"):
+        explain(columns, *rows, prefix="")
 
 
 def journal_export(*messages: bytes) -> bytes:
