@@ -69,13 +69,12 @@ trap 'rm -rf "$work"' EXIT
 trap 'exit 130' HUP INT PIPE TERM
 mkdir -p "$work/memqos" "$work/proc/self" "$work/sys/kernel/mm"
 
-for file in iomem meminfo zoneinfo sys/kernel/osrelease sys/kernel/random/boot_id; do
+for file in iomem meminfo sys/kernel/osrelease; do
     copy "proc/$file" || missing "/proc/$file does not exist"
 done
 grep -qs '^ *0*[1-9a-f]' "$work/proc/iomem" || missing "/proc/iomem has no addresses; run as root"
 extract proc/stat '^btime '
 extract proc/self/smaps -m 1 '^KernelPageSize:'
-extract proc/cmdline -ow nokaslr
 copy proc/uptime
 copy sys/devices/system/cpu/online
 copy sys/kernel/mm/lru_gen/enabled
@@ -94,7 +93,6 @@ if ! copy ".$root_dir/memory_manager_state" var/lib/kubelet/memory_manager_state
     missing "$root_dir/memory_manager_state does not exist; pass kubelet's --root-dir"
 fi
 copy ".$root_dir/cpu_manager_state" var/lib/kubelet/cpu_manager_state
-copy var/lib/memqos/boots.jsonl
 
 if [ -n "$cgroups" ]; then
     extract proc/mounts -E '^[^ ]+ [^ ]+ cgroup2? '

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from memqos.findings import Rule
 from memqos.kubelet.rules import PROCESS, REJECTED
-from memqos.memory_manager.rules import CHECKPOINT, FORECAST, SIZING
+from memqos.memory_manager.rules import CHECKPOINT, REBOOT, SIZING
 from memqos.memory_qos.rules import AUDIT, PLAN
 from memqos.oom.postmortem.rules import CAUSES
 from memqos.oom.rules import KILLABLE, LINT
@@ -16,7 +16,7 @@ RULE_GROUPS = (
     REJECTED,
     PROCESS,
     CHECKPOINT,
-    FORECAST,
+    REBOOT,
     SIZING,
     LINT,
     KILLABLE,

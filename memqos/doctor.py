@@ -15,7 +15,7 @@ from memqos.cgroup.paths import parent_of
 from memqos.findings import Finding, Note, Report, Rule, Severity, Status, expand_findings
 from memqos.formats.timestamps import parse_timestamp
 from memqos.kubelet.rules import NOT_RUNNING
-from memqos.memory_manager.rules import FORECAST
+from memqos.memory_manager.rules import STAYS_DOWN
 from memqos.memory_qos import rules
 from memqos.quantity import format_bytes
 from memqos.results import Advice, Command, MissingInput, SkippedCheck, Step
@@ -23,7 +23,6 @@ from memqos.serialize import document, pick
 
 
 if TYPE_CHECKING:  # A healthy node without the Static policy needs few of these.
-    from memqos.memory_manager.reboot.report import RebootForecast
     from memqos.memory_manager.report import CheckpointValidation
     from memqos.memory_qos.audit.auditor import Audit
     from memqos.oom.postmortem.report import KillExplanation, KillGroup, OOMAnalysis
@@ -34,7 +33,7 @@ RECENT_SECONDS = 3600
 _SECONDS = re.compile(r"[0-9]{1,12}\.[0-9]+")
 _FIRST_EPOCH_SECONDS = 1e9  # No uptime is this long.
 _SHORTAGES = (rules.THROTTLED, rules.PRESSURE, rules.EVICTION_HEADROOM)
-_RISKS = (rules.MIN_EQUALS_MAX, rules.RESERVATION_EXCEEDED, *FORECAST)
+_RISKS = (rules.MIN_EQUALS_MAX, rules.RESERVATION_EXCEEDED, STAYS_DOWN)
 NO_KERNEL_LOG = SkippedCheck("kernel-kills", MissingInput.KERNEL_LOG)
 NO_PODS = SkippedCheck("evictions", MissingInput.PODS)
 NO_PODS_OF_NODE = SkippedCheck("evictions", MissingInput.NODE_NAME)
@@ -75,12 +74,6 @@ class Area:
     def status(self, fail_on: Collection[str] = ()) -> str:
         """Return a `Status` or an `Omission`. See `Report.failures` for `fail_on`."""
         return str(self.omission or self.report.status(fail_on))
-
-
-NO_STATIC_POLICY = Area(
-    AreaName.REBOOT, "the Memory Manager policy is not Static", omission=Omission.NOT_APPLICABLE
-)
-STARTUP_FAILS = Area(AreaName.REBOOT, "fix kubelet's startup first", omission=Omission.SKIPPED)
 
 
 @frozen(kw_only=True)
@@ -186,18 +179,20 @@ def stopped_area(startup: Area, *, unit: str | None, is_talos: bool) -> Area:
     return Area(AreaName.STARTUP, finding.summary, Report(findings=[finding]) + startup.report)
 
 
-def reboot_area(forecast: RebootForecast) -> Area:
-    """Summarize a reboot forecast. Nothing is wrong yet, so a risk is a warning."""
-    report = forecast.report
-    summary = "kubelet may not start after a reboot"
-    findings = [evolve(_as_warning(item), summary=summary) for item in report.findings]
-    if findings:
-        return Area(AreaName.REBOOT, summary, evolve(report, findings=findings))
-    if any(node.forecast and node.forecast.is_config_only for node in forecast.nodes):
-        return Area(AreaName.REBOOT, "the NUMA nodes are unknown", report, Omission.SKIPPED)
+def reboot_area(validation: CheckpointValidation, *, is_rebaselined: bool) -> Area:
+    """Say whether anything keeps the drift of a reboot from stopping kubelet."""
+    name, inputs, report = AreaName.REBOOT, validation.inputs, validation.report
+    if inputs is None or inputs.settings.policy_name != "Static":
+        summary = "the Memory Manager policy is not Static"
+        return Area(name, summary, omission=Omission.NOT_APPLICABLE)
+    if report.status() is Status.FAIL:
+        return Area(name, "fix kubelet's startup first", omission=Omission.SKIPPED)
+    if risk := validation.reboot_risk:
+        return Area(name, risk.summary, Report(findings=[risk], unchecked=report.unchecked))
     if not report.is_conclusive:
-        return Area(AreaName.REBOOT, "the check is incomplete", report)
-    return Area(AreaName.REBOOT, "the startup checks pass after a reboot", report)
+        return Area(name, "the check is incomplete", Report(unchecked=report.unchecked))
+    measure = "the re-baseline unit" if is_rebaselined else "a drift tolerance"
+    return Area(name, f"{measure} is in place; pods that fill a NUMA node can still stop kubelet")
 
 
 def cgroups_area(audit: Audit, analysis: OOMAnalysis | None) -> Area:

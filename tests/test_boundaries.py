@@ -164,7 +164,6 @@ def test_importing_the_library_loads_no_heavy_dependency() -> None:
 @pytest.mark.parametrize(
     ("arguments", "heavy"),
     [
-        (["forecast-reboot", "--root", NODE], {"multiprocessing", "tarfile"}),
         (
             ["validate-checkpoint", "--root", NODE],
             {"celpy", "difflib", "hashlib", "pathlib", "prometheus_client", "tarfile"},

@@ -26,7 +26,6 @@ COMMAND_GROUPS = {
         "measure-events": "Measure throttling, stalls and OOM kills over time.",
     },
     "Memory Manager": {
-        "forecast-reboot": "Predict whether kubelet will start after a reboot.",
         "reserve-memory": "Calculate reservedMemory, or explain a rejected pod.",
     },
     "Userspace OOM handling": {
@@ -40,7 +39,6 @@ COMMAND_GROUPS = {
         "snapshot": "Save a node's files for offline analysis.",
         "serve-metrics": "Serve checkpoint and audit metrics for Prometheus.",
         "derive-tolerance": "Calculate this node's automatic drift tolerance.",
-        "record-boot": "Add this boot's NUMA memory to the boot history.",
         "schema": "Print the JSON Schema of an output kind.",
     },
     "Other": {
@@ -51,15 +49,13 @@ COMMAND_GROUPS = {
 }
 COMMANDS = {name: summary for group in COMMAND_GROUPS.values() for name, summary in group.items()}
 #: The main help omits these commands, which few people type.
-HIDDEN = ("help", "record-boot", "schema", "version")
+HIDDEN = ("help", "schema", "version")
 
-#: These commands change or diagnose a node, or gate its startup or reboot, so a stray settings
+#: These commands change or diagnose a node, or gate its startup, so a stray settings
 #: file or environment variable must not affect them.
 WITHOUT_SETTINGS = (
     "doctor",
-    "forecast-reboot",
     "rebaseline-checkpoint",
-    "record-boot",
     "serve-metrics",
     "validate-checkpoint",
     "watch-oom",

@@ -69,7 +69,7 @@ tests:
                 NUMA node 0 on derived drifted by 86.4MiB.
               description: >-
                 The drift exceeds 80% of the tolerance, so kubelet may fail to start after a
-                reboot. Run memqos forecast-reboot on the node.
+                reboot. Run memqos derive-tolerance on the node.
       - eval_time: 1450m
         alertname: MemqosDriftNearTolerance
         exp_alerts: []

@@ -40,7 +40,7 @@ groups:
             {{ $value | humanize1024 }}B.
           description: >-
             The drift exceeds 80% of the tolerance, so kubelet may fail to start after a reboot.
-            Run memqos forecast-reboot on the node.
+            Run memqos derive-tolerance on the node.
 
       # A target that reported in the last day is down, or its metrics predate its boot. No pod
       # starts while kubelet is down, so silence may be the only symptom.

@@ -16,15 +16,14 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.node.audit import AuditInput, read_audit_input, require_node
 from memqos.adapters.node.capture_time import read_capture_time, read_uptime
 from memqos.adapters.node.checkpoint_reader import find_unit, is_talos, read_node_inputs
-from memqos.adapters.node.checkpoint_report import node_access, report_node
-from memqos.adapters.node.config_files import ConfigFiles
+from memqos.adapters.node.checkpoint_report import report_node
 from memqos.adapters.node.kernel_log import KMSG, has_kernel_log, read_kernel_log
 from memqos.adapters.node.kubelet_config import KubeletReader
-from memqos.adapters.node.kubelet_state import is_kubelet_running
+from memqos.adapters.node.kubelet_state import is_kubelet_running, is_rebaselined
 from memqos.adapters.node.node_name import read_node_name
 from memqos.doctor import Area, AreaName, NodeDiagnosis
 from memqos.errors import InputError, MemqosError
-from memqos.findings import Report, Status
+from memqos.findings import Report
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.hierarchy import CgroupNames, node_of
 from memqos.results import MissingInput, MissingInputError
@@ -120,27 +119,13 @@ def _check_kubelet(
 ) -> tuple[Area, Area]:
     """Return the areas for kubelet's startup now and after the next reboot."""
     try:
-        inputs = read_node_inputs(host, kubelet)
-        startup = doctor.startup_area(report_node(inputs, program=program), is_running=is_running)
+        validation = report_node(read_node_inputs(host, kubelet), program=program)
     except MemqosError as error:
         return _unreadable(AreaName.STARTUP, error), _unreadable(AreaName.REBOOT, error)
-    if inputs.validation is None or inputs.validation.settings.policy_name != "Static":
-        return startup, doctor.NO_STATIC_POLICY
-    if startup.report.status() is Status.FAIL:
-        return startup, doctor.STARTUP_FAILS
-    # Most nodes do not need these modules.
-    from memqos.adapters.fleet.forecast import ForecastOptions, forecast_inputs  # noqa: PLC0415
-    from memqos.memory_manager.reboot.report import report_forecasts  # noqa: PLC0415
-
-    try:
-        node = forecast_inputs(host.root, inputs, ForecastOptions())
-        forecast = report_forecasts([evolve(node, access=node_access(inputs, program))])
-        report = ConfigFiles(host, kubelet.files, node.access.flag_fields).add_locations(
-            forecast.report
-        )
-    except MemqosError as error:
-        return startup, _unreadable(AreaName.REBOOT, error)
-    return startup, doctor.reboot_area(evolve(forecast, report=report))
+    return (
+        doctor.startup_area(validation, is_running=is_running),
+        doctor.reboot_area(validation, is_rebaselined=is_rebaselined(host)),
+    )
 
 
 def _read_kills(

@@ -16,7 +16,6 @@ _IMPLAUSIBLE_BYTES = 1024 * 1024 * 1024
 
 _NAMES = ("Kernel code", "Kernel data", "Kernel bss")
 _HOW_TO_COPY = "save it on the node with 'cat /proc/iomem > FILE' or 'memqos snapshot'"
-_PARTS = (*_NAMES, "Kernel rodata")
 _CRASH_KERNEL = ("Crash kernel", "Crash kernel (low)")
 _RANGE = r"(?m)^[ \t]*[0-9a-fA-F]+-[0-9a-fA-F]+ : "
 _BEFORE_RANGE = r"(?m)^.*?\b(?=[0-9a-f]{8,16}-[0-9a-f]{8,16} : )"
@@ -62,8 +61,6 @@ class KernelImage:
         segments: The code, data and bss ranges, in file order.
         is_incomplete: Whether the text is empty or truncated. tar and kubectl cp create empty
             copies, because files in ``/proc`` report a size of 0.
-        parts_bytes: The sum of the segments and the read-only data, which is the minimum that the
-            kernel occupies. None unless the status is `OK`.
         crash_kernel_bytes: The memory reserved for kdump, or 0 if none is visible.
     """
 
@@ -74,13 +71,12 @@ class KernelImage:
     size_bytes: int | None
     segments: tuple[Segment, ...]
     is_incomplete: bool = False
-    parts_bytes: int | None = None
     crash_kernel_bytes: int = 0
 
     def __attrs_post_init__(self) -> None:
         require_type(self.status, ImageStatus, "status")
         require_items(self.segments, Segment, "segments")
-        for name in ("size_bytes", "parts_bytes", "crash_kernel_bytes"):
+        for name in ("size_bytes", "crash_kernel_bytes"):
             size = getattr(self, name)
             require_optional(size, int, name)
             if size is not None and size < 0:
@@ -165,8 +161,7 @@ def parse_iomem(text: str) -> KernelImage:
     entries = [
         segment for line in text.split("\n") if (segment := _parse_segment(line)) is not None
     ]
-    parts = [entry for entry in entries if entry.name in _PARTS]
-    segments = tuple(segment for segment in parts if segment.name in _NAMES)
+    segments = tuple(entry for entry in entries if entry.name in _NAMES)
     kernels = sum(segment.name == _NAMES[0] for segment in segments)
     if kernels > 1 and ": System RAM" in text:  # the combined span would be meaningless
         raise InputError(f"input contains /proc/iomem from {kernels} machines; expected one")
@@ -189,7 +184,6 @@ def parse_iomem(text: str) -> KernelImage:
         status=ImageStatus.OK,
         size_bytes=highest - lowest + 1,
         segments=segments,
-        parts_bytes=sum(part.size_bytes for part in parts),
         crash_kernel_bytes=sum(
             entry.size_bytes for entry in entries if entry.name in _CRASH_KERNEL
         ),
@@ -208,7 +202,7 @@ def _is_truncated(text: str, names: set[str]) -> bool:
 
 def _parse_segment(line: str) -> Segment | None:
     addresses, colon, name = line.rpartition(":")
-    if not colon or name.strip() not in (*_PARTS, *_CRASH_KERNEL):
+    if not colon or name.strip() not in (*_NAMES, *_CRASH_KERNEL):
         return None
     low, dash, high = addresses.strip().partition("-")
     start = _parse_address(low.strip())

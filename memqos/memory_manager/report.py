@@ -14,15 +14,17 @@ from memqos.kubelet.rules import CONFIG_DIR_MISSING
 from memqos.memory_manager import rules
 from memqos.memory_manager.checkpoint.encoder import machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
+from memqos.memory_manager.config import ToleranceSource
 from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.other_managers import CPU_CHECKPOINT
 from memqos.memory_manager.remediation.advice import (
+    Action,
     Remedy,
     advise,
     advise_failure,
     advise_with_excess,
 )
-from memqos.memory_manager.remediation.steps import NodeAccess, plan_steps
+from memqos.memory_manager.remediation.steps import NodeAccess, plan_steps, reboot_advice
 from memqos.memory_manager.result import ValidationResult
 from memqos.memory_manager.validate import (
     RESERVATION_FITS,
@@ -50,12 +52,14 @@ class NodeContext:
         source: The checkpoint or log that findings point to. ``-`` is standard input.
         pod_names: The known ``namespace/name`` of each pod, by UID.
         notes: Problems found while reading the node.
+        is_rebaselined: Whether the checkpoint is re-baselined before each start of kubelet.
     """
 
     access: NodeAccess = field(factory=NodeAccess)
     source: str = NodeAccess().checkpoint
     pod_names: Mapping[str, str] = field(factory=dict)
     notes: tuple[Note, ...] = ()
+    is_rebaselined: bool = False
 
     def with_remedy(self, finding: Finding, remedy: Remedy, *, explains: bool) -> Finding:
         """Give a finding the steps of its remedy.
@@ -89,6 +93,7 @@ class CheckpointValidation:
         inputs: The node, or None if the result comes from a kubelet log.
         image: The kernel image, if known.
         pod_names: The known ``namespace/name`` of each pod, by UID.
+        reboot_risk: The ``stays-down`` warning, if it applies. It is not part of `report`.
     """
 
     report: Report
@@ -97,6 +102,7 @@ class CheckpointValidation:
     inputs: ValidationInput | None
     image: KernelImage | None
     pod_names: Mapping[str, str]
+    reboot_risk: Finding | None = None
 
     @property
     def starts(self) -> bool:
@@ -213,6 +219,9 @@ def report_validation(
         hidden = None  # The reservations may well fit the node that the checkpoint came from.
         skipped += (SkippedCheck(RESERVATION_FITS, MissingInput.MATCHING_MACHINE),)
     remedy = advise_with_excess(inputs) if hidden else advise(inputs, result)
+    risk = _reboot_risk(inputs, result, node)
+    if risk and remedy.action is Action.NONE:
+        remedy = evolve(remedy, explanation=f"{remedy.explanation} {risk.message}")
     findings = list(_memory_findings(result, remedy, node))
     if hidden:
         findings += _memory_findings(hidden, remedy, node)
@@ -233,6 +242,27 @@ def report_validation(
         inputs=inputs,
         image=inputs.kernel_image,
         pod_names=node.pod_names,
+        reboot_risk=risk,
+    )
+
+
+def _reboot_risk(
+    inputs: ValidationInput, result: ValidationResult, node: NodeContext
+) -> Finding | None:
+    """Warn about a Static node that has neither a drift tolerance nor the re-baseline unit."""
+    if inputs.settings.policy_name != "Static" or node.is_rebaselined:
+        return None
+    tolerance, image = result.tolerance, inputs.kernel_image
+    if tolerance is None or tolerance.bytes:
+        return None
+    if tolerance.source is ToleranceSource.UNDERIVABLE and (not image or image.is_inconclusive):
+        return None  # kubelet can read /proc/iomem, although memqos could not.
+    return Finding(
+        rule=rules.STAYS_DOWN,
+        message="Without a drift tolerance or the re-baseline unit, kubelet may not start after "
+        "a reboot, unless the node deletes the checkpoint at boot.",
+        advice=reboot_advice(node.access),
+        location=node.state_location(),
     )
 
 

@@ -9,11 +9,10 @@ CHECKPOINT = RuleGroup(
     introduction="`memqos validate-checkpoint` and `memqos rebaseline-checkpoint` report these "
     "findings. Most of the codes are also values of `reason`.",
 )
-FORECAST = RuleGroup(
-    page="reboot-forecast",
-    title="Memory Manager: reboot forecast",
-    introduction="`memqos forecast-reboot` reports these findings and exits 1. The codes are also "
-    "values of `outcome`.",
+REBOOT = RuleGroup(
+    page="reboot",
+    title="Memory Manager: reboot findings",
+    introduction="`memqos doctor` reports this finding in the area `next-reboot`.",
 )
 
 DRIFT_EXCEEDS_BOUND = CHECKPOINT.add(
@@ -300,26 +299,16 @@ REBASELINE_REFUSED = CHECKPOINT.add(
     source="memqos",
 )
 
-UNCERTAIN = FORECAST.add(
-    "uncertain",
-    severity=Severity.ERROR,
-    summary="kubelet starts only if NUMA memory matches the checkpoint exactly.",
-    cause="Memory can change by a few pages even when the kernel image stays on the same "
-    "NUMA node.",
-    fix="Enable `memqos-rebaseline.service`.",
-    example="`node 0 (now)   50%   may fail`",
-    correction="`node 0 (now)   50%   starts`",
-    source="https://github.com/kubernetes/kubernetes/issues/131253",
-)
-STAYS_DOWN = FORECAST.add(
+STAYS_DOWN = REBOOT.add(
     "stays-down",
-    severity=Severity.ERROR,
-    summary="kubelet fails to start after the reboot. Restarting it does not help.",
-    cause="The kernel image moves to a different NUMA node, so the checkpoint no longer "
-    "matches or a pinned pod no longer fits.",
-    fix="Follow the steps from `memqos forecast-reboot` before you reboot.",
-    example="`node 1   50%   fails`",
-    correction="`node 1   50%   starts`",
+    severity=Severity.WARNING,
+    summary="kubelet may not start after a reboot.",
+    cause="The Static policy requires each NUMA node to keep its exact size, which a reboot can "
+    "change. The node has no drift tolerance and no re-baseline unit. This does not apply if the "
+    "node deletes the checkpoint at boot, as OpenShift does.",
+    fix="Enable `memqos-rebaseline.service`.",
+    example="`memoryManagerPolicy: Static` without `memqos-rebaseline.service`",
+    correction="`systemctl enable memqos-rebaseline.service`",
     source="https://github.com/kubernetes/kubernetes/issues/131253",
 )
 

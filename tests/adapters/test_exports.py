@@ -3,7 +3,6 @@
 from pathlib import Path
 
 from memqos.adapters import read_cgroups, read_validation_input
-from memqos.adapters.node.boot_history import read_boots
 from memqos.adapters.node.kubelet_config import read_kubelet_config
 from memqos.adapters.oom.reader import read_oom_tree
 
@@ -18,7 +17,6 @@ def test_readers_accept_str_and_path(tmp_path: Path) -> None:
 
     for kind in (str, Path):
         assert len(read_validation_input(kind(root)).machine.nodes) == 2
-        assert read_boots(kind(root)).boots == ()
         assert read_kubelet_config(kind(config)) == read_kubelet_config([kind(config)])
 
 

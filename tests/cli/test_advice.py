@@ -29,7 +29,7 @@ DIRECTORIES = [
     *sorted(case.parent for case in CASES.glob("*/*/case.json")),
     *(EXAMPLES / name for name in (".", "nodes", "worker-1")),
 ]
-NODE_COMMANDS = ("doctor", "audit-cgroups", "validate-checkpoint", "forecast-reboot")
+NODE_COMMANDS = ("doctor", "audit-cgroups", "validate-checkpoint")
 #: The commands that give advice and change nothing.
 ADVISERS = {
     *NODE_COMMANDS,

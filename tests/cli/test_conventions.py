@@ -34,11 +34,17 @@ OPTIONS = {
         ),
         (["plan-cgroups", "--kubelet-confg", "x"], "Did you mean one of: '--kubelet-config'"),
         (
-            ["forecast-reboot", "x", "--drift-tolerance", "0"],
+            ["rebaseline-checkpoint", "--print-unit", "--drift-tolerance", "0"],
             "0 is not auto, off or a positive quantity",
         ),
-        (["forecast-reboot", "--drift-tolerance", "40MB"], "did you mean 40M?"),
-        (["forecast-reboot", "--drift-tolerance", "atuo"], "did you mean auto?"),
+        (
+            ["rebaseline-checkpoint", "--print-unit", "--drift-tolerance", "40MB"],
+            "did you mean 40M?",
+        ),
+        (
+            ["rebaseline-checkpoint", "--print-unit", "--drift-tolerance", "atuo"],
+            "did you mean auto?",
+        ),
         (["schema", "CgroupPlans"], "did you mean CgroupPlan?"),
         (["schema", "xyz"], "is not one of CgroupAudit, CgroupPlan,"),
     ],
@@ -179,7 +185,6 @@ def test_later_snapshot_can_come_from_standard_input() -> None:
 @pytest.mark.parametrize(
     "line",
     [
-        "forecast-reboot nodes --kubelet-config",
         "replay-oom --diff oom.yaml",
         "serve-metrics --root missing --kubelet-config",
     ],
@@ -191,3 +196,12 @@ def test_pipe_that_would_be_read_twice_is_a_usage_error(line: str, tmp_path: Pat
 
     assert result.code == 2
     assert "cannot be read repeatedly" in result.err
+
+
+def test_command_for_a_live_node_rejects_an_archive(tmp_path: Path) -> None:
+    archive = tmp_path / "node.tar"
+    archive.touch()
+
+    for name in (archive, "-"):
+        result = memqos("watch-oom", "--root", name)
+        assert (result.code, "expected the root of a running node" in result.err) == (2, True)

@@ -31,9 +31,6 @@ SCREENS = {
     "doctor worker-1/before.tar.gz": "OK",
     "doctor worker-1/after.tar.gz --kernel-log dmesg.txt": "FAIL",
     "explain-oom dmesg.txt": "FAIL",
-    f"forecast-reboot {NODE}": "FAIL",
-    f"forecast-reboot {NODE} --rebaselined": "OK",
-    "forecast-reboot nodes": "FAIL",
     "list-killable -f worker-1/pods.json": "OK",
     "list-killable -f worker-1/pods.json --protect shop/*": "FAIL",
     "measure-events --before worker-1/before.tar.gz --after worker-1/after.tar.gz": "FAIL",
@@ -41,7 +38,6 @@ SCREENS = {
     f"plan-cgroups {PLAN} --fail-on warning": "FAIL",
     "rebaseline-checkpoint --root worker-1/rebooted": "OK",
     "rebaseline-checkpoint --root nodes/lost-dimm": "FAIL",
-    "record-boot --root before-reboot": "OK",
     "replay-oom recordings/storm.jsonl.gz -f recordings/pods.yaml": "OK",
     f"reserve-memory {NODE}": "OK",
     f"reserve-memory {NODE} --pod-size 2560Mi": "FAIL",
@@ -70,10 +66,6 @@ def examples(tmp_path_factory: pytest.TempPathFactory) -> Path:
                 path = copy / "unpacked" / member.name
                 path.parent.mkdir(parents=True, exist_ok=True)
                 path.write_bytes(content.read())
-    boot_id = copy / "before-reboot/proc/sys/kernel/random/boot_id"
-    boot_id.parent.mkdir(parents=True)
-    boot_id.write_text("5f0c9a1e-0001-4b6d-9c3a-0d2e6f7a0001\n")
-    (copy / "before-reboot/proc/sys/kernel/osrelease").write_text("6.1.0\n")
     return copy
 
 
@@ -155,12 +147,12 @@ def test_victim_is_shown_by_pod_name(command: str) -> None:
     assert not re.search("pod ?[0-9a-f]{8}", text)
 
 
-@pytest.mark.parametrize("command", ["validate-checkpoint", "forecast-reboot"])
-def test_checkpoint_finding_points_to_the_checkpoint(command: str) -> None:
-    assert set(locations(command, "--root", "nodes/corrupt")) == {f"nodes/corrupt/{CHECKPOINT}:1"}
+def test_checkpoint_finding_points_to_the_checkpoint() -> None:
+    assert set(locations("validate-checkpoint", "--root", "nodes/corrupt")) == {
+        f"nodes/corrupt/{CHECKPOINT}:1"
+    }
 
 
-@pytest.mark.parametrize("command", ["validate-checkpoint", "forecast-reboot"])
 @pytest.mark.parametrize(
     ("old", "new", "line"),
     [
@@ -174,13 +166,13 @@ def test_checkpoint_finding_points_to_the_checkpoint(command: str) -> None:
     ],
 )
 def test_rejected_setting_points_to_its_line(
-    command: str, old: str, new: str, line: int, tmp_path: Path
+    old: str, new: str, line: int, tmp_path: Path
 ) -> None:
     node = shutil.copytree("nodes/drifted", tmp_path / "node")
     config = tmp_path / "node/var/lib/kubelet/config.yaml"
     config.write_text(STATIC_CONFIG.replace(old, new))
 
-    assert locations(command, "--root", node)[0] == f"{config}:{line}"
+    assert locations("validate-checkpoint", "--root", node)[0] == f"{config}:{line}"
 
 
 @pytest.mark.parametrize(

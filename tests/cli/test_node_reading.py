@@ -60,7 +60,7 @@ def readings(*options: str | Path) -> dict[str, tuple[KubeletConfig, int | None]
         return patch.object(module, name, wraps=getattr(module, name))
 
     found = {}
-    commands = "doctor audit-cgroups validate-checkpoint forecast-reboot reserve-memory"
+    commands = "doctor audit-cgroups validate-checkpoint reserve-memory"
     for command in (*commands.split(), "plan-cgroups"):
         with (
             spy(checkpoint_reader, "choose_version") as startup,
@@ -264,7 +264,7 @@ OLD_GATE = {"featureGates": {"SizeMemoryBackedVolumes": True}}
 
 @pytest.mark.parametrize(
     "command",
-    ["doctor", "audit-cgroups", "validate-checkpoint", "forecast-reboot", "plan-cgroups"],
+    ["doctor", "audit-cgroups", "validate-checkpoint", "plan-cgroups"],
 )
 @pytest.mark.parametrize(
     ("fields", "status"), [(OLD_GATE, "UNKNOWN"), ({"memoryThrottlingFactor": 90}, "FAIL")]

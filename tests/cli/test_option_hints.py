@@ -30,14 +30,6 @@ def test_machine_info_without_iomem_suggests_iomem_on_stderr_only() -> None:
     assert "--iomem" not in str(result.json["notes"])
 
 
-def test_forecast_with_partial_configuration_suggests_kubelet_config(tmp_path: Path) -> None:
-    flags = tmp_path / "flags"
-    flags.write_text("--kube-reserved=memory=1Gi")
-    result = memqos("forecast-reboot", NODE, "--kubelet-config", flags)
-    assert result.code == 3
-    assert "Pass --kubelet-config." in " ".join(result.err.split())
-
-
 def string_literals(directory: str) -> list[str]:
     """Return the strings in a package's source code, excluding its documentation."""
     paths = [path for path in (ROOT / directory).rglob("*.py") if path.name != "rules.py"]

@@ -36,7 +36,6 @@ ARGUMENTS = {
     "derive-tolerance": "--iomem {iomem}",
     "rebaseline-checkpoint": START,
     "doctor": "--root {node} -f {pods} --kernel-log {log}",
-    "forecast-reboot": "--root {node}",
     "reserve-memory": "--machine-info {machine} --kubelet-config {config}",
     "snapshot": "{new} --root {node}",
     "plan-cgroups": PLAN,

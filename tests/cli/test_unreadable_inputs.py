@@ -25,7 +25,6 @@ FAILING_EXAMPLES = (
     "plan-cgroups pods.json --kubelet-config kubelet.yaml --fail-on info",
     "validate-checkpoint --root rebooted",
     "validate-checkpoint --root rebooted --kubelet-config kubelet.yaml",
-    "forecast-reboot rebooted",
 )
 MALFORMED = (b"\x00\xff\xfe not a supported input \x01", b'{"kind": "Pod", "items": [{"meta')
 

@@ -137,15 +137,6 @@ def test_canary_baseline_measures_the_listed_pods(
     assert str(32 * MIB) in baseline, "the request comes from the pod list"
 
 
-def test_reboot_sentinel_blocks_a_static_node_without_the_rebaseline_unit(node: GuestNode) -> None:
-    command = snippet("docs/forecast.md", "--reboot-sentinel-command").partition("=")[2].strip()
-
-    output = run_on_node(node, f"touch /run/reboot-required; {command} || echo exit $?")
-
-    assert verdicts(output) == ["FAIL"]
-    assert output.endswith("exit 1")
-
-
 def test_recording_of_the_node_can_be_replayed(node: GuestNode) -> None:
     record = snippet("docs/tuning-oom.md", "--record").strip()
     stop = "until [ -s storm.jsonl ]; do kill -0 $!; sleep 1; done; kill $!; wait $!"

@@ -11,11 +11,8 @@ from collections.abc import Iterator, Mapping
 from random import Random
 from typing import Any
 
-from attrs import evolve
-
 from memqos.kubelet.config import parse_kubelet_config
 from memqos.memory_manager import ValidationInput, parse_iomem
-from memqos.memory_manager.reboot.forecast import forecast_reboot, prepare_reboot
 from memqos.memory_manager.remediation.advice import advise
 from memqos.memory_manager.remediation.reserved_memory import reserve_memory
 from memqos.memory_manager.validate import evaluate
@@ -108,10 +105,6 @@ def memory_manager_advice(rng: Random, minor: int) -> Iterator[Query]:
     config = _edit(config, advise(start, evaluate(start)).fields)
     yield from _startup_queries(config)
     parsed = parse_kubelet_config(config)
-    running = evolve(start, config=parsed).with_new_checkpoint()
-    for step in prepare_reboot(forecast_reboot(running, ()), running, ()):
-        if step.fields:
-            yield from _startup_queries(_edit(config, step.fields))
     reservation = reserve_memory(parsed, _MACHINE, minor_version=minor)
     if reservation.refusal is None:
         yield from _startup_queries(_edit(config, reservation.fields))

@@ -13,7 +13,6 @@ from tempfile import TemporaryDirectory
 import pytest
 
 from memqos.adapters.node.cgroups import TREE_FILES
-from tests.support.boots import running_node
 from tests.support.examples import EXAMPLES, STATIC_CONFIG
 from tests.support.program import memqos
 from tests.support.tools import run_tool, tool
@@ -27,14 +26,12 @@ FLAGS = (
 )
 FILES = {
     "proc/stat": "cpu 1 2 3\nbtime 1700000000\n",
-    "proc/zoneinfo": "Node 0, zone      DMA\n",
     "proc/cmdline": f"ro nokaslr password={SECRET}\n",
     "proc/mounts": f"/dev/{SECRET} / ext4 rw 0 0\n"
     "cgroup2 /sys/fs/cgroup cgroup2 rw,memory_recursiveprot 0 0\n",
     "proc/812/cmdline": "".join(f"{word}\0" for word in FLAGS),
     "proc/900/cmdline": f"/usr/bin/other\0--password={SECRET}\0",
     "proc/sys/kernel/osrelease": "6.12.0\n",
-    "proc/sys/kernel/random/boot_id": "0b0c0d0e-0000-4000-8000-000000000000\n",
     "sys/fs/cgroup/cgroup.controllers": "memory\n",
     f"{CGROUP}/memory.min": "1048576\n",
     f"{CGROUP}/memory.low": "0\n",
@@ -98,18 +95,6 @@ def assert_same_results(
 
 def test_archive_gives_the_same_results_as_the_node(node: Path, tmp_path: Path) -> None:
     assert_same_results(node, collect(node), tmp_path / "node.tar")
-
-
-def test_forecast_from_archive_honors_64k_pages(tmp_path: Path) -> None:
-    root = running_node(tmp_path / "node", page_size=65536)
-    (root / "proc/self").mkdir()
-    (root / "proc/self/smaps").write_text("Size:  132 kB\nKernelPageSize:       64 kB\n" * 2)
-    target = tmp_path / "node.tar"
-    target.write_bytes(collect(root, "--no-cgroups").stdout)
-
-    for source in (root, target):
-        (forecast,) = memqos("forecast-reboot", "--root", source, "-o", "json").json["nodes"]
-        assert forecast["kernelImage"]["numaNode"] == 0
 
 
 @pytest.mark.tools

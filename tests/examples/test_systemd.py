@@ -11,12 +11,10 @@ from tests.support.tools import run_tool, tool
 
 
 WATCH = "memqos-watch-oom.service"
-RECORD = "memqos-record-boot.service"
 UNITS = (
     "memqos-rebaseline.service",
     "memqos-validate.service",
     "memqos-validate.timer",
-    RECORD,
     WATCH,
 )
 #: The units that access the checkpoint.
@@ -97,9 +95,7 @@ def test_systemd_reports_an_error_in_a_drop_in(root: Path, drop_in: Path, unit: 
     assert "NoSuchKey" in verify(root, unit)
 
 
-@pytest.mark.parametrize(
-    "path", [*(SYSTEMD / name for name in (*SERVICES, RECORD, WATCH)), DROP_IN, KILL]
-)
+@pytest.mark.parametrize("path", [*(SYSTEMD / name for name in (*SERVICES, WATCH)), DROP_IN, KILL])
 def test_units_run_only_valid_memqos_commands(path: Path) -> None:
     started = [value for key, value in settings(path) if key.startswith("ExecStart") and value]
 
@@ -120,7 +116,7 @@ def test_boot_unit_publishes_from_the_write_and_keeps_the_tolerance(path: Path) 
     assert command[1:-1] == ["rebaseline-checkpoint", "--write", "--textfile"]
 
 
-@pytest.mark.parametrize("name", [*SERVICES, RECORD])
+@pytest.mark.parametrize("name", SERVICES)
 def test_sandbox_is_strict_but_keeps_proc_visible(name: str) -> None:
     assigned = dict(settings(SYSTEMD / name))
 

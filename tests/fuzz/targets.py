@@ -41,7 +41,6 @@ from memqos.memory_manager.machine import (
     parse_mem_total,
     parse_numa_node,
 )
-from memqos.memory_manager.reboot.history import Boot, encode_boots, parse_boots
 from memqos.memory_qos.plan.usage import parse_summary
 from memqos.oom.action_log import parse_actions
 from memqos.oom.postmortem.report import explain_oom
@@ -200,21 +199,6 @@ def command_output(*arguments: str) -> Callable[[], Iterable[bytes]]:
     return read
 
 
-def boots() -> Iterable[bytes]:
-    """Return a boot record as a seed."""
-    boot = Boot(
-        boot_id="b",
-        booted=1_750_000_000,
-        kernel="6.12",
-        image_bytes=54525952,
-        image_parts_bytes=50331648,
-        image_node=0,
-        image_moves=True,
-        memory_bytes={0: 1 << 30, 1: 1 << 30},
-    )
-    yield encode_boots([boot]).encode()
-
-
 def journal_export() -> Iterable[bytes]:
     """Return a journal export with a kill and a binary field as a seed."""
     header = b"__CURSOR=s=1\n__REALTIME_TIMESTAMP=1750000000000000\n_TRANSPORT=kernel\n"
@@ -320,7 +304,6 @@ TARGETS = (
             '"dropIns": [{"evictionHard": {"memory.available": "1Gi"}}]}'
         ),
     ),
-    Target("boots", text(parse_boots), boots),
     Target(
         "node",
         plain(parse_node),

@@ -18,9 +18,6 @@ SCRIPT = Path(__file__).parent / "scripts" / "memory_manager.py"
 # boots on one node are 1 in 4,000.
 MAX_BOOTS = 13
 
-# Variation between boots that a forecast cannot predict.
-PAGES = 64 * 1024
-
 
 @frozen
 class Reboot:
@@ -40,8 +37,7 @@ def reboot(guest: Guest) -> Reboot:
             first = results if results["image"]["node"] else {}
             continue
         image_node = first["image"]["node"]
-        files = {name: first[name].encode() for name in ("checkpoint", "boots")}
-        files["node"] = image_node.encode()
+        files = {"checkpoint": first["checkpoint"].encode(), "node": image_node.encode()}
         later = boot(guest, "drift", files)
         if later["image"]["node"] not in ("", image_node):
             print_measurements(first, later, boots)
@@ -138,34 +134,3 @@ def test_rebaseline_updates_totals_and_keeps_assignments(reboot: Reboot) -> None
 def test_exact_comparison_accepts_rebaselined_checkpoint(reboot: Reboot) -> None:
     report = document(reboot.later["after"], 0)
     assert (report["verdict"], report["checkpoint"]["format"]) == ("exact", "v3")
-
-
-def placement(results: dict[str, Any], node: str) -> dict[str, Any]:
-    """Return the forecast for one placement of the kernel image."""
-    (report,) = document(results["forecast"], 1)["nodes"]
-    return next(item for item in report["landings"] if str(item["numaNode"]) == node)
-
-
-def test_recorded_image_node_matches_sysfs(reboot: Reboot) -> None:
-    boots = [json.loads(line) for line in reboot.later["boots"].splitlines()]
-    assert [str(boot["kernelImageNode"]) for boot in boots] == [
-        reboot.first["image"]["node"],
-        reboot.later["image"]["node"],
-    ]
-    assert boots[1]["memoryBytes"] == reboot.later["totals"]
-
-
-def test_forecast_bounds_next_boot_and_predicts_failure(reboot: Reboot) -> None:
-    report = placement(reboot.first, reboot.later["image"]["node"])
-    assert report["outcome"] == "stays-down"
-    for node in report["memory"]:
-        now = reboot.later["totals"][str(node["numaNode"])]
-        assert node["lowestBytes"] - PAGES <= now <= node["highestBytes"] + PAGES
-
-
-def test_forecast_is_within_pages_after_two_boots(reboot: Reboot) -> None:
-    report = placement(reboot.later, reboot.first["image"]["node"])
-    for node in report["memory"]:
-        before = reboot.first["totals"][str(node["numaNode"])]
-        assert node["lowestBytes"] == node["highestBytes"]
-        assert abs(node["lowestBytes"] - before) <= PAGES

@@ -61,14 +61,6 @@ def test_k3s_wants_the_rebaseline_unit_and_starts_after_it(results: dict[str, An
     assert "memqos-rebaseline.service" in after
 
 
-def test_sandboxed_unit_records_boot(results: dict[str, Any]) -> None:
-    result = results["installation"]
-    assert result["record"]["Result"] == "success"
-    boot = json.loads(result["boots"])
-    assert boot["kernelImageNode"] == 0
-    assert boot["memoryBytes"] == {"0": results["rebaseline"]["unit"]["mem_total"]}
-
-
 @pytest.mark.parametrize("method", ["unit", "root-dir", "drop-in"])
 def test_checkpoint_is_rebaselined_before_kubelet_starts(
     results: dict[str, Any], method: str

@@ -3,9 +3,7 @@
 The files are parsed without the library, so that the values can serve as expected results.
 """
 
-import os
 import re
-import shutil
 from functools import cache
 from pathlib import Path
 from typing import TypeAlias
@@ -119,24 +117,3 @@ def _boot(root: Path) -> Boot:
     starts = [int(start, 16) for start, _ in lines]
     bound = max(ends) - min(starts) + 1 + GRACE_BYTES if lines else None
     return Boot(root, memory, hugepages, bound)
-
-
-def running_node(root: Path, *, page_size: int = os.sysconf("SC_PAGE_SIZE")) -> Path:
-    """Copy the example snapshot and add the /proc files that only a live node has."""
-    shutil.copytree(EXAMPLE, root)
-    pages = (1 << 30) // page_size  # per NUMA node
-    zones = "".join(
-        f"Node {node}, zone    DMA32\n        spanned  {pages}\n  start_pfn:           {first}\n"
-        for node, first in ((0, 0), (1, pages))
-    )
-    for name, text in {
-        "cmdline": "root=/dev/vda1 quiet\n",
-        "stat": "cpu  1 2 3\nbtime 1797515007\n",
-        "zoneinfo": zones,
-        "sys/kernel/osrelease": "6.12.117\n",
-        "sys/kernel/random/boot_id": "first\n",
-    }.items():
-        path = root / "proc" / name
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_text(text, encoding="utf-8")
-    return root

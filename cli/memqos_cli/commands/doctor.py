@@ -8,7 +8,7 @@ from memqos.adapters.doctor import diagnose_node
 from memqos.adapters.fs.host import Host
 from memqos.kubelet.rules import PROCESS, REJECTED
 from memqos.manifests.reader import ManifestReader
-from memqos.memory_manager.rules import CHECKPOINT, FORECAST
+from memqos.memory_manager.rules import CHECKPOINT, REBOOT
 from memqos.memory_qos.rules import AUDIT, PLAN
 from memqos.oom.postmortem.rules import CAUSES
 from memqos_cli.installation import standalone_program
@@ -41,7 +41,7 @@ from memqos_cli.output.report import Output, finish
 )
 @kubelet_config_option
 @kubelet_version_option
-@report_options([AUDIT, PLAN, REJECTED, PROCESS, CHECKPOINT, FORECAST, CAUSES], "wide")
+@report_options([AUDIT, PLAN, REJECTED, PROCESS, CHECKPOINT, REBOOT, CAUSES], "wide")
 @verbosity_options
 @pass_source
 def command(
@@ -56,7 +56,7 @@ def command(
 ) -> None:
     """Find out what is wrong with a node's memory.
 
-    Combines validate-checkpoint, forecast-reboot, audit-cgroups and explain-oom on one screen.
+    Combines validate-checkpoint, audit-cgroups and explain-oom on one screen.
     Run it as root on the node, or pass a snapshot. It changes nothing.
 
     Exits 1 if something is wrong now. A risk at the next reboot is a warning, and so is an OOM

@@ -36,7 +36,7 @@ from memqos_cli.output.terminal import note, note_replaced, printable, write_byt
 @click.option(
     "--cgroups/--no-cgroups",
     default=True,
-    help="Include the cgroup tree; forecast-reboot does not need it.",
+    help="Include the cgroup tree; validate-checkpoint does not need it.",
 )
 @file_option(
     "--iomem",

@@ -24,7 +24,6 @@ from memqos_cli.output.memory_manager.checkpoint import (
 from memqos_cli.output.memory_manager.metrics import validation_metrics
 from memqos_cli.output.memory_manager.tolerance import image_hints
 from memqos_cli.output.report import CI_FORMATS, Output, Screen, finish
-from memqos_cli.output.terminal import note
 
 
 @click.command(cls=CheckpointCommand, kind="CheckpointValidation")
@@ -61,7 +60,7 @@ def command(output: Output, textfile: MetricsFile | None, **options: Any) -> Non
     if needs_metrics and inputs.validation is not None:
         from memqos.adapters.node.scenarios import evaluate_scenarios  # noqa: PLC0415 - slow
 
-        scenarios = evaluate_scenarios(inputs.host, inputs.validation, on_warning=note)
+        scenarios = evaluate_scenarios(inputs.host, inputs.validation)
     if textfile is not None and scenarios and not scenarios.has_verdict:
         # Publish "unknown" now, because validation may raise the reason.
         output = output.after_saving(

@@ -110,28 +110,25 @@ kubelet_version_option = click.option(
 )
 
 
-def check_tolerance(_ctx: Any, _param: Any, value: str | None) -> str | None:
+def check_tolerance(value: str | None) -> None:
     """Require ``auto``, ``off`` or a positive quantity."""
     if value in (None, "auto", "off"):
-        return value
+        return
     try:
         if parse_quantity(value).nanos > 0:
-            return value
+            return
     except InputError as error:
         hint = did_you_mean(value, ("auto", "off"))
         raise click.BadParameter(f"{error}; {hint}" if hint else str(error)) from None
     raise click.BadParameter(f"{value} is not auto, off or a positive quantity")
 
 
-_DRIFT_TOLERANCE: dict[str, Any] = {
-    "metavar": "auto|off|QUANTITY",
-    "help": "Simulate a kubelet that has memory-drift-tolerance (KEP-6232) set to this value. "
-    "For rebaseline-checkpoint, this is the largest drift to accept.",
-}
 #: Accepts any value, so that the command can report how kubelet rejects an invalid one.
-drift_tolerance_option = click.option("--drift-tolerance", **_DRIFT_TOLERANCE)
-valid_drift_tolerance_option = click.option(
-    "--drift-tolerance", callback=check_tolerance, **_DRIFT_TOLERANCE
+drift_tolerance_option = click.option(
+    "--drift-tolerance",
+    metavar="auto|off|QUANTITY",
+    help="Simulate a kubelet that has memory-drift-tolerance (KEP-6232) set to this value. "
+    "For rebaseline-checkpoint, this is the largest drift to accept.",
 )
 
 root_option = click.option(

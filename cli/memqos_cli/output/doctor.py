@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from functools import partial
-from textwrap import shorten
+from textwrap import shorten, wrap
 
 from attrs import evolve
 
@@ -37,8 +37,8 @@ DOCTOR_HINTS = HINTS | {
 def diagnosis_screen(
     diagnosis: NodeDiagnosis, names: CgroupNames | None, output: Output
 ) -> Screen:
-    """Lay out one line for each area."""
-    rows = [(area.name, _status(area, output), _summary(area, output)) for area in diagnosis.areas]
+    """Lay out the status and summary of each area."""
+    rows = [row for area in diagnosis.areas for row in _rows(area, output)]
     report = diagnosis.report
     describe = partial(_describe, names=display_names(names) if names else {}, output=output)
     status, headline = report.status(output.fail_on), None
@@ -55,6 +55,12 @@ def diagnosis_screen(
     )
 
 
+def _rows(area: Area, output: Output) -> Iterator[tuple[str, str, str]]:
+    first, *rest = _summary_lines(area, output)
+    yield area.name, _status(area, output), first
+    yield from (("", "", line) for line in rest)
+
+
 def _status(area: Area, output: Output) -> str:
     status = area.status(output.fail_on)
     if status == Status.OK and area.report.failures([Severity.WARNING]):
@@ -62,10 +68,12 @@ def _status(area: Area, output: Output) -> str:
     return status.replace("_", " ")
 
 
-def _summary(area: Area, output: Output) -> str:
+def _summary_lines(area: Area, output: Output) -> list[str]:
     if output.verbose or output.is_wide:
-        return area.summary
-    return shorten(area.summary, _SUMMARY_WIDTH, placeholder="...")
+        return [area.summary]
+    if area.report.failures([Severity.WARNING]):  # The findings below have the full text.
+        return [shorten(area.summary, _SUMMARY_WIDTH, placeholder="...")]
+    return wrap(area.summary, _SUMMARY_WIDTH)
 
 
 def _describe(

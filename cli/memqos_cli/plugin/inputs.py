@@ -64,9 +64,6 @@ COMMAND_INPUTS: Final = {
         reads_cgroups=True,
     ),
     "derive-tolerance": CommandInputs(snapshot="--root"),
-    "forecast-reboot": CommandInputs(
-        pods="--filename", version="--kubelet-version", snapshot="--root"
-    ),
     "list-killable": CommandInputs(pods="--filename"),
     "plan-cgroups": CommandInputs(
         pods="--filename", node="--node-file", config="--kubelet-config"

@@ -34,7 +34,6 @@ _HELP_OPTIONS: Final = frozenset({"-h", "--help"})
 # Through kubectl, users would expect these to act on a cluster node instead of their workstation.
 _NODE_ONLY_COMMANDS: Final = (
     "rebaseline-checkpoint",
-    "record-boot",
     "serve-metrics",
     "snapshot",
     "watch-oom",

@@ -130,9 +130,6 @@ spec:
             - name: empty
               mountPath: /host/var/lib/kubelet/pki
               readOnly: true
-            - name: memqos
-              mountPath: /host/var/lib/memqos
-              readOnly: true
             - name: token
               mountPath: /var/run/secrets/kubernetes.io/serviceaccount
               readOnly: true
@@ -173,11 +170,6 @@ spec:
           hostPath:
             path: /var/lib/kubelet
             type: Directory
-        # The boot history that memqos-record-boot.service writes.
-        - name: memqos
-          hostPath:
-            path: /var/lib/memqos
-            type: DirectoryOrCreate
         # Mounted explicitly, so that the init container does not get the token.
         - name: token
           projected:

@@ -1,9 +1,13 @@
-"""Name and find the backups of kubelet's checkpoint."""
+"""Name, find and read the backups of kubelet's checkpoint."""
 
 from __future__ import annotations
 
 import os
 import re
+from contextlib import suppress
+
+from memqos.adapters.fs.files import read_file
+from memqos.errors import HostIOError
 
 
 _MAX_NAME_BYTES = 255
@@ -50,3 +54,12 @@ def shorten_name(name: str, extra_bytes: int) -> str:
     length = _MAX_NAME_BYTES - extra_bytes - len(digest) - 1
     prefix = data[:length].decode(errors="ignore")
     return f"{prefix}~{digest}"
+
+
+def read_backups(checkpoint: str) -> list[bytes]:
+    """Return the contents of a checkpoint's readable backups, oldest first."""
+    backups = []
+    for path in list_backups(checkpoint):
+        with suppress(HostIOError):
+            backups.append(read_file(path))
+    return backups

@@ -21,6 +21,7 @@ from memqos.adapters.fs.files import (
 from memqos.adapters.fs.host import Host, list_or_empty
 from memqos.adapters.fs.roots import Root, open_host
 from memqos.adapters.node.cgroup_mount import may_run_guaranteed_pods, read_cgroup_version
+from memqos.adapters.node.checkpoint_backups import read_backups
 from memqos.adapters.node.cpus import read_cpu_checkpoint, read_online_cpus
 from memqos.adapters.node.kubelet_config import KubeletReader
 from memqos.adapters.node.kubelet_flags import (
@@ -39,7 +40,6 @@ from memqos.adapters.node.memory import (
     read_kernel,
     read_machine,
 )
-from memqos.adapters.node.memory_loss import check_memory_loss
 from memqos.adapters.node.node_name import read_node_name
 from memqos.adapters.node.processes import find_kubelet
 from memqos.adapters.node.swap import has_swap
@@ -52,6 +52,7 @@ from memqos.memory_manager import KernelImage, Machine, ValidationInput
 from memqos.memory_manager.checkpoint.detect import extract_checkpoint
 from memqos.memory_manager.config import placeholder_machine, recorded_machine
 from memqos.memory_manager.machine import find_logged_machine, parse_machine_info
+from memqos.memory_manager.memory_loss import memory_loss_warnings
 from memqos.memory_manager.remediation.steps import NodeAccess
 from memqos.memory_manager.validate import choose_version, require_matching_machine
 from memqos.results import MissingInput, MissingInputError
@@ -282,7 +283,7 @@ def read_node_inputs(
         notes, inputs = (), inputs._replace(notes=())
     notes += (
         *map(Note, machine_warnings),
-        *map(Note, check_memory_loss(None if origin.is_remote else host, file, validation)),
+        *map(Note, memory_loss_warnings(validation, read_backups(file) if file else ())),
         *_check_local_machine(host, checkpoint, machine_info, validation),
     )
     if validation.settings.policy_name == "Static":  # other policies ignore the kernel image

@@ -1,15 +1,20 @@
-"""Find out whether a node's kubelet is running."""
+"""Find out whether a node's kubelet is running, and whether a re-baseline precedes its start."""
 
 from __future__ import annotations
 
-from memqos.adapters.fs.host import Host
-from memqos.adapters.node.kubelet_flags import find_root_dir
+import re
+
+from memqos.adapters.fs.host import Host, list_or_empty
+from memqos.adapters.node.kubelet_flags import DISTRIBUTION_UNITS, UNIT_DIRECTORIES, find_root_dir
 from memqos.adapters.node.processes import find_kubelet
 from memqos.errors import MemqosError
 
 
 #: The file in which a snapshot records the answer, as ``true`` or ``false``.
 RUNNING_RECORD = "memqos/kubelet-running"
+#: Marks a snapshot of a node that re-baselines before each start of kubelet.
+REBASELINED = "etc/systemd/system/kubelet.service.wants/memqos-rebaseline.service"
+_REBASELINE_LINE = re.compile(r"^ExecStartPre=.*\brebaseline-checkpoint\b.* --write", re.MULTILINE)
 
 
 def is_kubelet_running(host: Host) -> bool | None:
@@ -23,3 +28,29 @@ def is_kubelet_running(host: Host) -> bool | None:
         return False if host.exists(find_root_dir(host).lstrip("/")) else None
     except MemqosError:
         return None
+
+
+def is_rebaselined(host: Host) -> bool:
+    """Return whether the checkpoint is re-baselined before each start of kubelet.
+
+    This is true if kubelet's systemd unit depends on memqos-rebaseline.service. It is also true if
+    a drop-in for kubelet's unit runs ``rebaseline-checkpoint --write``.
+    """
+    installed_units = [
+        unit
+        for unit in DISTRIBUTION_UNITS
+        if any(host.exists(f"{directory}/{unit}.service") for directory in UNIT_DIRECTORIES)
+    ]
+    return any(_wants_rebaseline(host, unit) for unit in installed_units or ["kubelet"])
+
+
+def _wants_rebaseline(host: Host, unit: str) -> bool:
+    unit_path = f"etc/systemd/system/{unit}.service"
+    for kind in ("wants", "requires"):
+        if host.exists(f"{unit_path}.{kind}/memqos-rebaseline.service"):
+            return True
+    names = list_or_empty(host, f"{unit_path}.d")
+    drop_ins = (
+        host.find_text(f"{unit_path}.d/{name}") for name in names if name.endswith(".conf")
+    )
+    return any(_REBASELINE_LINE.search(text) for text in drop_ins)

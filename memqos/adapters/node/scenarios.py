@@ -2,33 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import NamedTuple
 
 from attrs import evolve
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.boot_history import read_boots
 from memqos.adapters.node.memory import read_kernel
 from memqos.memory_manager import RebaselineResult, ValidationInput, ValidationResult
-from memqos.memory_manager.reboot.history import largest_move
 from memqos.memory_manager.scenarios import Scenario, what_if
 
 
 class NodeScenarios(NamedTuple):
-    """A node's scenarios, kernel and boot history.
+    """A node's scenarios and kernel.
 
     Attributes:
         by_tolerance: The result of `what_if`.
         kernel_release: The output of ``uname -r``, if known.
-        reboots: The number of recorded reboots.
-        largest_move_bytes: The largest change in a NUMA node's memory across one of them, if any.
     """
 
     by_tolerance: Mapping[str, Scenario]
     kernel_release: str | None
-    reboots: int
-    largest_move_bytes: int | None
 
     @property
     def configured(self) -> ValidationResult:
@@ -41,19 +35,9 @@ class NodeScenarios(NamedTuple):
         return self.by_tolerance["configured"].unknown_reason is None
 
 
-def evaluate_scenarios(
-    host: Host, inputs: ValidationInput, *, on_warning: Callable[[str], None] | None = None
-) -> NodeScenarios:
-    """Evaluate a node's scenarios. `on_warning` receives a problem with the boot record."""
-    history = read_boots(host)
-    if history.warning and on_warning:
-        on_warning(history.warning)
-    return NodeScenarios(
-        by_tolerance=what_if(inputs),
-        kernel_release=read_kernel(host),
-        reboots=max(0, len(history.boots) - 1),
-        largest_move_bytes=largest_move(history.boots),
-    )
+def evaluate_scenarios(host: Host, inputs: ValidationInput) -> NodeScenarios:
+    """Evaluate a node's scenarios."""
+    return NodeScenarios(by_tolerance=what_if(inputs), kernel_release=read_kernel(host))
 
 
 def evaluate_after_update(

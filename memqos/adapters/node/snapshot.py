@@ -27,7 +27,6 @@ from memqos.adapters.fs.archive import ArchiveLimits, TooLargeError
 from memqos.adapters.fs.files import MAX_INPUT_BYTES, atomic_writer, host_io_error
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import compression_of
-from memqos.adapters.node.boot_history import BOOTS, REBASELINED, is_rebaselined, read_boots
 from memqos.adapters.node.capture_time import CAPTURE_TIME, encode_capture_time, read_uptime
 from memqos.adapters.node.cgroup_mount import (
     CGROUP_MARKERS,
@@ -46,7 +45,12 @@ from memqos.adapters.node.kubelet_flags import (
     read_recorded_root_dir,
 )
 from memqos.adapters.node.kubelet_sources import OVERRIDES_RECORD, find_node_config, find_overrides
-from memqos.adapters.node.kubelet_state import RUNNING_RECORD, is_kubelet_running
+from memqos.adapters.node.kubelet_state import (
+    REBASELINED,
+    RUNNING_RECORD,
+    is_kubelet_running,
+    is_rebaselined,
+)
 from memqos.adapters.node.kubelet_version import VERSION_RECORD, read_kubelet_version
 from memqos.adapters.node.memory import (
     CHECKPOINT,
@@ -68,7 +72,6 @@ from memqos.kubelet.distributions import OPENSHIFT_CA
 from memqos.kubelet.overrides import encode_overrides, used_fields
 from memqos.memory_manager import parse_iomem
 from memqos.memory_manager.other_managers import CPU_CHECKPOINT
-from memqos.memory_manager.reboot.history import encode_boots
 from memqos.serialize import document
 
 
@@ -232,7 +235,7 @@ def _add_checkpoint(host: Host, snapshot: Snapshot) -> None:
 
 
 def _add_kubelet(host: Host, snapshot: Snapshot) -> None:
-    """Add kubelet's configuration and version, and the boot history."""
+    """Add kubelet's configuration and version, and whether it is re-baselined at boot."""
     try:
         overrides = find_overrides(host)
         if overrides is not None:
@@ -250,11 +253,6 @@ def _add_kubelet(host: Host, snapshot: Snapshot) -> None:
             snapshot.directories.add(KUBELET_CONFIG)
     if is_rebaselined(host):
         snapshot.files[REBASELINED] = b""
-    history = read_boots(host)
-    if history.boots:
-        snapshot.files[BOOTS] = encode_boots(history.boots).encode()
-    if history.warning:
-        snapshot.missing.append(history.warning)
     version = read_kubelet_version(host)
     if version is not None:
         snapshot.files[VERSION_RECORD] = f"Kubernetes v1.{version[0]}.0\n".encode()

@@ -113,9 +113,7 @@ class Remedy:
         state_files: The names of the files to move aside. For `RESET`, the default is
             ``memory_manager_state``.
         tolerance: For `REBASELINE`, the tolerance to use if the automatic one is too small.
-        at_every_boot: For `REBASELINE`, whether to re-baseline before each start of kubelet
-            instead of once.
-        suggests_boot_unit: For a one-time `REBASELINE`, whether to also suggest enabling
+        suggests_boot_unit: For `REBASELINE`, whether to also suggest enabling
             memqos-rebaseline.service for future boots.
         needs_recheck: Whether the user should repeat the check as root on the node.
     """
@@ -129,7 +127,6 @@ class Remedy:
     needs_drain: bool = True
     state_files: tuple[str, ...] = Factory(_usual_state_files, takes_self=True)
     tolerance: str | None = None
-    at_every_boot: bool = False
     suggests_boot_unit: bool = True
     needs_recheck: bool = False
 
@@ -315,8 +312,6 @@ def _choose_remedy(inputs: ValidationInput, decision: ValidationResult) -> Remed
         text = "Other causes of startup failure are not checked."
         if decision.verdict is Verdict.TOLERATED:
             text += " Without this tolerance, the checkpoint needs a re-baseline."
-        elif decision.expected is not None and decision.tolerance and not decision.tolerance.bytes:
-            text += " Before a reboot, run memqos forecast-reboot."
         return Remedy(action=Action.NONE, explanation=text)
     if reason in _CONFIG_ERRORS:
         return _configure(inputs, decision)

@@ -91,15 +91,24 @@ def plan_steps(remedy: Remedy, node: NodeAccess) -> Advice:
     elif remedy.action is Action.CONFIGURE:
         summary = "Correct the kubelet configuration."
         steps = [_edit(remedy), _control("restart", node)]
-    elif remedy.at_every_boot:
-        summary = "Re-baseline the checkpoint before each start of kubelet."
-        steps = [_install_unit(node)]
     else:
         summary = _state_summary(remedy)
         steps = list(_state_steps(remedy, node))
         if _drains(remedy):
             effects += _DRAIN_EFFECTS
     return Advice(remedy.type, summary, tuple(steps), effects)
+
+
+def reboot_advice(node: NodeAccess) -> Advice:
+    """Return how to keep the drift of a reboot from stopping kubelet."""
+    if node.is_talos:
+        summary = (
+            "Talos cannot re-baseline the checkpoint at boot. Check that kubelet has started "
+            "before you reboot the next node."
+        )
+        return Advice(AdviceType.WORKAROUND, summary)
+    summary = "Re-baseline the checkpoint before each start of kubelet."
+    return Advice(AdviceType.FIX, summary, (_install_unit(node),))
 
 
 def _drains(remedy: Remedy) -> bool:
@@ -121,12 +130,6 @@ def _state_summary(remedy: Remedy) -> str:
 
 def _talos_advice(remedy: Remedy, node: NodeAccess) -> Advice:
     """Return the steps without the boot unit and the commands that need a shell on the node."""
-    if remedy.at_every_boot:
-        summary = (
-            "Talos cannot re-baseline the checkpoint at boot. Check that kubelet has started "
-            "before you reboot the next node."
-        )
-        return Advice(AdviceType.WORKAROUND, summary, (), remedy.side_effects)
     advice = plan_steps(
         evolve(remedy, suggests_boot_unit=False, needs_recheck=False), evolve(node, is_talos=False)
     )

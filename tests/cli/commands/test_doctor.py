@@ -86,7 +86,57 @@ def test_risk_at_the_next_reboot_is_only_a_warning() -> None:
     assert run(PINNED, "--fail-on", "warning").code == 1
 
 
-def test_stalled_container_comes_first_and_the_default_policy_needs_no_forecast() -> None:
+def warns_about_reboot(root: Path) -> bool:
+    """Return whether doctor warns, and check that validate-checkpoint says the same."""
+    warns = ("stays-down", "warning") in problems(run(root))
+    text = " ".join(memqos("validate-checkpoint", "--root", root).out.split())
+    assert ("unless the node deletes the checkpoint at boot" in text) == warns
+    return warns
+
+
+@pytest.mark.parametrize(
+    "name", ["kubelet.service.wants/memqos-rebaseline.service", "kubelet.service.d/own.conf"]
+)
+def test_rebaseline_unit_is_detected_on_the_node_and_in_its_snapshot(
+    node: Path, tmp_path: Path, name: str
+) -> None:
+    text = (EXAMPLES / "systemd/kubelet.service.d/10-memqos.conf").read_text()
+    path, saved = node / "etc/systemd/system" / name, tmp_path / "saved"
+    path.parent.mkdir(parents=True)
+    path.write_text(f"{text}Environment=PASSWORD=hunter2\n")
+    assert memqos("snapshot", saved, "--root", node).code == 0
+
+    assert not warns_about_reboot(node)
+    assert not warns_about_reboot(saved)
+    screen = " ".join(memqos("doctor", saved).out.split())
+    assert "unit is in place; pods that fill a NUMA node can still stop kubelet" in screen
+    assert not any(b"hunter2" in file.read_bytes() for file in saved.rglob("*") if file.is_file())
+
+
+def test_drop_in_without_the_rebaseline_command_leaves_the_risk(node: Path) -> None:
+    path = node / "etc/systemd/system/kubelet.service.d/10-memqos.conf"
+    path.parent.mkdir(parents=True)
+    path.write_text("[Service]\nExecStartPre=-/usr/local/bin/memqos validate-checkpoint\n")
+
+    assert warns_about_reboot(node)
+
+
+def test_drift_tolerance_removes_the_risk_at_the_next_reboot() -> None:
+    assert not warns_about_reboot(EXAMPLES / "kep-6232")
+    assert (
+        "a drift tolerance is in place" in run(EXAMPLES / "kep-6232").json["areas"][1]["summary"]
+    )
+
+
+def test_boot_history_in_an_old_snapshot_is_ignored(node: Path) -> None:
+    expected = run(node).json
+    (node / "var/lib/memqos").mkdir(exist_ok=True)
+    (node / "var/lib/memqos/boots.jsonl").write_text('{"bootID": "4f95')
+
+    assert run(node).json == expected
+
+
+def test_stalled_container_comes_first_and_the_default_policy_has_no_reboot_risk() -> None:
     result = run(CAPTURES / "stalled.tar.gz")
 
     assert (result.code, statuses(result)) == (1, ["OK", "NOT_APPLICABLE", "FAIL", "SKIPPED"])

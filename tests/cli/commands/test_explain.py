@@ -14,7 +14,6 @@ from memqos.findings import Rule
 from memqos.kubelet.rules import REJECTED
 from memqos.manifests import NodeFacts
 from memqos.memory_manager.reasons import Reason, UnknownReason, Verdict
-from memqos.memory_manager.reboot.forecast import RebootOutcome
 from memqos.memory_manager.remediation.advice import Action
 from memqos.memory_qos.rules import PLAN
 from memqos.oom.action_log import ActionOutcome
@@ -35,9 +34,7 @@ PAGES: dict[str, Iterable[str]] = {
         *("137", "OOMKilled", "Evicted", "UnexpectedAdmissionError", "TopologyAffinityError"),
         *("memory.min", "memory.low", "memory.high", "memory.max"),
     ],
-    "memory-manager": [
-        code for code in (*Verdict, *Reason, *UnknownReason, *RebootOutcome) if code not in RULES
-    ],
+    "memory-manager": [code for code in (*Verdict, *Reason, *UnknownReason) if code not in RULES],
     **{group.page: [rule.code for rule in group] for group in RULE_GROUPS},
     "next-steps": Action,
     "oom-outcomes": [
@@ -158,7 +155,6 @@ def test_list_includes_every_code() -> None:
     ("arguments", "hint"),
     [
         (["thottled"], "did you mean throttled?"),
-        (["may fail"], "did you mean uncertain?"),
         (["xyzzy"], "use --list to see all codes"),
         ([], "pass either a CODE or --list"),
         (["oom", "--list"], "pass either a CODE or --list"),

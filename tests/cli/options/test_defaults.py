@@ -111,9 +111,7 @@ def test_other_users_file_in_world_writable_directory_is_rejected(directory: Pat
     assert "owned by another user" in plan().err
 
 
-@pytest.mark.parametrize(
-    "command", ["rebaseline-checkpoint", "validate-checkpoint", "forecast-reboot"]
-)
+@pytest.mark.parametrize("command", ["rebaseline-checkpoint", "validate-checkpoint"])
 def test_checkpoint_commands_ignore_settings(
     directory: Path, monkeypatch: pytest.MonkeyPatch, command: str
 ) -> None:

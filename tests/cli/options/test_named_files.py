@@ -42,7 +42,6 @@ COMMANDS = {
         "--iomem": "iomem",
         "--machine-info": "",
     },
-    "forecast-reboot {snapshot}": {"-f": "pods", "--kubelet-config": "kubelet"},
     "reserve-memory --root {snapshot}": {"--kubelet-config": "kubelet", "--machine-info": ""},
     "derive-tolerance": {"--iomem": "iomem"},
     "explain-oom {dmesg}": {"-f": "pods"},

@@ -18,7 +18,6 @@ from memqos.memory_manager.state import Block, ContainerAssignments
 from tests.guest.scripts.kubelet import CHECKPOINT, CONFIG, DATABASE, KUBELET, MIB, checkpoint
 
 
-BOOTS = Path("/var/lib/memqos/boots.jsonl")
 ENTRIES: ContainerAssignments = {
     **DATABASE,
     "5b0c2f0e-0d0f-4f3f-9d1c-6f6b3c1f0a02": {"cache": (Block((1,), "memory", 128 * MIB),)},
@@ -61,15 +60,6 @@ def facts() -> dict[str, Any]:
     return {"totals": totals, "image": {"node": image_node, "start": start, "end": end}}
 
 
-def recorded() -> dict[str, Any]:
-    """Append this boot to the record and forecast the next one."""
-    earlier_boots = Path("/job/in/boots")
-    BOOTS.parent.mkdir(parents=True, exist_ok=True)
-    BOOTS.write_text(earlier_boots.read_text() if earlier_boots.exists() else "")
-    subprocess.run(["memqos", "record-boot"], check=True)
-    return {"boots": BOOTS.read_text(), "forecast": memqos("forecast-reboot")}
-
-
 def write_while_kubelet_runs() -> dict[str, Any]:
     """Try to write the checkpoint while a kubelet process runs."""
     program = shutil.copy("/usr/bin/sleep", "/run/kubelet")
@@ -88,12 +78,10 @@ def main(command: str) -> None:
     if command == "record":
         answer["checkpoint"] = CHECKPOINT.read_text()
         answer["exact"] = memqos("validate-checkpoint")
-        answer |= recorded()
     elif command == "snapshot":
         answer["inside"] = memqos("validate-checkpoint", "--drift-tolerance", "auto")
         answer["snapshot"] = memqos("snapshot", "snapshot.tar")
     elif answer["image"]["node"] not in ("", Path("/job/in/node").read_text()):
-        answer |= recorded()
         answer["exact"] = memqos("validate-checkpoint")
         answer["tolerant"] = memqos("validate-checkpoint", "--drift-tolerance", "auto")
         answer["shown"] = memqos("rebaseline-checkpoint", "--drift-tolerance", "auto")

@@ -29,9 +29,7 @@ from tests.guest.scripts.node import (
 
 
 WATCH = "memqos-watch-oom.service"
-RECORD = "memqos-record-boot.service"
 TIMER = "memqos-validate.timer"
-BOOTS = Path("/var/lib/memqos/boots.jsonl")
 REBASELINE, VALIDATE = "memqos-rebaseline.service", "memqos-validate.service"
 INPUTS = Path("/job/in")
 UNITS = Path("/etc/systemd/system")
@@ -229,8 +227,6 @@ def install_as_documented() -> dict[str, Any]:
     systemctl("stop", TIMER)  # It would overwrite the metrics of later steps.
     return {
         "timer": timer,
-        "record": state(RECORD),
-        "boots": BOOTS.read_text(),
         "k3s": systemctl("show", "k3s-agent.service", "--property=Wants,After"),
     }
 

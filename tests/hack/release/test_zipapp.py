@@ -33,7 +33,7 @@ print([name for name in sys.argv[2:] if run([name, "--help"]) != 0], file=sys.st
 #: A command of each kind.
 SAMPLE_COMMANDS = (
     "validate-checkpoint --root examples/kep-6232",
-    "forecast-reboot --root examples/before-reboot",
+    "reserve-memory --root examples/before-reboot",
     "plan-cgroups -f examples/ci/pods.yaml --capacity memory=64Gi",
     "audit-cgroups --root examples/memory-qos.tar.gz -o yaml",
     "validate-checkpoint --root examples/nodes/drifted -o prometheus",

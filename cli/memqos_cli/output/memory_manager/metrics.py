@@ -40,7 +40,6 @@ def validation_metrics(
     drifts = source.drifts if source else ()
     size = inputs.image.size_bytes if inputs.image else None
     results = scenarios.by_tolerance if scenarios else {}
-    move = scenarios.largest_move_bytes if scenarios else None
     skipped = configured.skipped if configured else ()
     gauges += [
         gauge(
@@ -67,16 +66,6 @@ def validation_metrics(
             "memqos_node_info",
             "kubelet and kernel versions, and whether a kubelet configuration was found.",
             ((_info_labels(inputs.require_validation(), scenarios), 1),) if scenarios else (),
-        ),
-        gauge(
-            "memqos_recorded_reboots",
-            "Number of reboots recorded by memqos record-boot.",
-            (({}, scenarios.reboots),) if scenarios and scenarios.reboots else (),
-        ),
-        gauge(
-            "memqos_largest_reboot_move_bytes",
-            "Largest change of a NUMA node's memory in any recorded reboot.",
-            () if move is None else (({}, move),),
         ),
     ]
     return render(gauges)

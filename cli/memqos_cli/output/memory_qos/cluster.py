@@ -147,7 +147,7 @@ def _legend(status: ClusterStatus) -> Iterator[str]:
     if "Legacy" in policies:
         yield "Legacy: Before 1.36, Memory QoS protects all requests with memory.min."
     if any(each.memory_manager_policy == "Static" for each in settings):
-        yield "Static: kubelet may fail to start after a reboot. Run forecast-reboot."
+        yield "Static: kubelet may fail to start after a reboot. Run doctor."
 
 
 def _proposal_table(status: ClusterStatus, *, wide: bool) -> str:

@@ -164,7 +164,7 @@ spec:
         summary: NUMA node {{ $labels.numa_node }} on {{ $labels.instance }} drifted
           by {{ $value | humanize1024 }}B.
         description: The drift exceeds 80% of the tolerance, so kubelet may fail to
-          start after a reboot. Run memqos forecast-reboot on the node.
+          start after a reboot. Run memqos derive-tolerance on the node.
     - alert: MemqosNodeSilent
       expr: up == 0 and on (job, instance) last_over_time(memqos_node_info[1d]) or
         node_textfile_mtime_seconds{file=~"(.*/)?memqos[.]prom"} < on (job, instance)

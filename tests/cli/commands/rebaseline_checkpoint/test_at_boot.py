@@ -1,6 +1,5 @@
 """Tests for the command that the boot-time unit runs."""
 
-import json
 import shutil
 from pathlib import Path
 
@@ -99,30 +98,6 @@ def test_five_losses_of_100_mib_warn_from_the_second(root: Path) -> None:
 
         assert result.code == 0
         assert (f"has lost {count}00" in result.err) == (count > 1)
-
-
-@pytest.mark.parametrize(
-    ("extra_mib", "warns"),
-    [
-        ([500, 400, 300, 200, 100], True),
-        ([90, 60, 30], False),
-        ([4096, 4095, 1], False),
-        ([-200, -100], False),
-    ],
-    ids=["gradual", "within-tolerance", "resized-once", "gained"],
-)
-def test_boot_record_warns_only_about_gradual_loss(
-    extra_mib: list[int], warns: bool, root: Path
-) -> None:
-    record = root / "var/lib/memqos/boots.jsonl"
-    record.parent.mkdir()
-    with record.open("w") as file:
-        for extra in extra_mib:
-            memory = {"0": (993060 << 10) + (extra << 20), "1": 1025928 << 10}
-            entry = {"bootID": str(extra), "kernelRelease": "6.12", "kernelImageMoves": True}
-            print(json.dumps({**entry, "memoryBytes": memory}), file=file)
-
-    assert ("has lost" in memqos("validate-checkpoint", "--root", root).err) == warns
 
 
 @pytest.mark.parametrize("uid", [0, 65534])

@@ -33,11 +33,6 @@ def test_other_failure_is_reported_but_allows_a_rebaseline(
     result = memqos("rebaseline-checkpoint", "--root", root, "--write", "-o", "json")
     assert (result.code, result.json["written"], result.json["kubeletStarts"]) == (0, True, False)
 
-    memqos("snapshot", "--root", root, tmp_path / "node.tar")
-    forecast = memqos("forecast-reboot", tmp_path / "node.tar", "--rebaselined", "-o", "json")
-    assert forecast.code == 1
-    assert text in forecast.json["nodes"][0]["message"]
-
 
 def test_rebaseline_after_a_change_to_policy_none_reports_the_mismatch(tmp_path: Path) -> None:
     root = copy_node("admission", tmp_path, memoryManagerPolicy="None")

@@ -387,7 +387,7 @@ def test_command_for_an_archive_targets_the_node(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(
     "command",
-    ["validate-checkpoint", "rebaseline-checkpoint", "forecast-reboot", "reserve-memory"],
+    ["validate-checkpoint", "rebaseline-checkpoint", "reserve-memory"],
 )
 @pytest.mark.parametrize(
     ("config", "target"),

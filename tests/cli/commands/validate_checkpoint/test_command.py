@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import re
 import resource
 import shutil
 import socket
@@ -22,7 +21,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from memqos.memory_manager.checkpoint.encoder import encode_v3
 from tests.support import vectors as of
-from tests.support.boots import Boot, boots, configs, running_node
+from tests.support.boots import Boot, boots, configs
 from tests.support.checkpoint_command import COMMAND, MISSING_IOMEM, SEEN, QuotingDumper, inputs
 from tests.support.program import CommandResult, memqos, run_program, validator
 from tests.support.vectors import Case
@@ -603,18 +602,3 @@ def test_unreadable_input_gives_an_unknown_report(tmp_path: Path) -> None:
     result = memqos(COMMAND, tmp_path / "missing.tar.gz", "-o", "json")
 
     assert (result.code, result.json["status"]) == (3, "UNKNOWN")
-
-
-def test_metrics_show_the_recorded_reboots_and_their_largest_drift(tmp_path: Path) -> None:
-    root = running_node(tmp_path / "node")
-    meminfo = root / "sys/devices/system/node/node0/meminfo"
-    for boot, kib in enumerate((1000000, 1000004, 999992)):
-        (root / "proc/sys/kernel/random/boot_id").write_text(f"boot-{boot}\n")
-        meminfo.write_text(re.sub(r"MemTotal: +\d+", f"MemTotal: {kib}", meminfo.read_text()))
-        assert memqos("record-boot", "--root", root).code == 0
-
-    lines = memqos(COMMAND, "--root", root, "-o", "prometheus").out.splitlines()
-
-    values = dict(line.rsplit(" ", 1) for line in lines)
-    assert float(values["memqos_recorded_reboots"]) == 2
-    assert float(values["memqos_largest_reboot_move_bytes"]) == 12 * 1024

@@ -123,9 +123,10 @@ def test_location_is_the_line_of_the_responsible_setting(
 ) -> None:
     root = copy_node(case, tmp_path, **fields)
     lines = (root / KUBELET / "config.yaml").read_text().splitlines()
-    for command in ("validate-checkpoint", "forecast-reboot"):
-        (number,) = re.findall(r"config.yaml:(\d+):", memqos(command, "--root", root).out)
-        assert lines[int(number) - 1].startswith(f"{setting}:")
+    (number,) = re.findall(
+        r"config.yaml:(\d+):", memqos("validate-checkpoint", "--root", root).out
+    )
+    assert lines[int(number) - 1].startswith(f"{setting}:")
 
 
 def test_fix_edits_the_drop_in_that_overrides_the_main_file(tmp_path: Path) -> None:

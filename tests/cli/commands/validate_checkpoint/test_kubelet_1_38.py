@@ -63,7 +63,6 @@ def test_drift_option_alone_is_ignored_by_a_known_version(drifted: Path, version
     "command",
     [
         ("validate-checkpoint", "--root", EXAMPLES / "kep-6232"),
-        ("forecast-reboot", EXAMPLES / "kep-6232"),
         ("plan-cgroups", "--kubelet-config", EXAMPLES / "kep-6232" / CONFIG),
     ],
     ids=lambda command: command[0],
@@ -78,12 +77,11 @@ def test_drift_gate_on_an_unverified_version_states_the_assumption(
     assert ("newer than any verified" if version else "--kubelet-version") in output
 
 
-@pytest.mark.parametrize("command", ["validate-checkpoint", "forecast-reboot"])
 @pytest.mark.parametrize("options", [{}, OPTION])
-def test_drift_gate_is_never_advised(drifted: Path, command: str, options: dict[str, str]) -> None:
+def test_drift_gate_is_never_advised(drifted: Path, options: dict[str, str]) -> None:
     configure(drifted / CONFIG, memoryManagerPolicyOptions=options)
 
-    status, output = run(command, "--root", drifted, "--kubelet-version", "1.39")
+    status, output = run("validate-checkpoint", "--root", drifted, "--kubelet-version", "1.39")
 
     assert status == 1
     assert not re.search(rf"{DRIFT_GATE}\W+true", output)

@@ -254,10 +254,9 @@ def test_drain_step_names_the_node_of_a_snapshot(name: str, drained: str, tmp_pa
         f"[Service]\nExecStart=/bin/kubelet --kubeconfig=/a --hostname-override={name}\n"
     )
     memqos("snapshot", "--root", root, tmp_path / "node.tar")
-    for command in ("validate-checkpoint", "forecast-reboot"):
-        result = memqos(command, "--root", tmp_path / "node.tar")
-        assert f"kubectl drain {drained} " in result.out
-        assert f"kubectl uncordon {drained}\n" in result.out
+    result = memqos("validate-checkpoint", "--root", tmp_path / "node.tar")
+    assert f"kubectl drain {drained} " in result.out
+    assert f"kubectl uncordon {drained}\n" in result.out
 
 
 @pytest.mark.parametrize(
@@ -374,15 +373,12 @@ def test_configuration_alone_skips_the_machine_checks(
     assert ("reserved-memory-total" in skipped) == (threshold == "5%")
 
 
-@pytest.mark.parametrize("command", ["validate-checkpoint", "forecast-reboot"])
-def test_node_without_static_passes_unless_all_checks_are_skipped(
-    command: str, tmp_path: Path
-) -> None:
+def test_node_without_static_passes_unless_all_checks_are_skipped(tmp_path: Path) -> None:
     root = copy_node("admission", tmp_path, memoryManagerPolicy="None")
     (root / KUBELET / "memory_manager_state").unlink()
-    assert memqos(command, "--root", root).code == 0
+    assert memqos("validate-checkpoint", "--root", root).code == 0
     (root / KUBELET / "config.yaml").unlink()
-    assert memqos(command, "--root", root).code == 3
+    assert memqos("validate-checkpoint", "--root", root).code == 3
 
 
 @pytest.mark.parametrize(("is_live", "code"), [(False, 0), (True, 1)])
@@ -413,20 +409,22 @@ def test_wide_output_names_the_holder_if_its_log_directory_exists(tmp_path: Path
     assert re.search(r"shop/db +\S+ +memory +8Gi +0\n", memqos(*command).out)
 
 
-@pytest.mark.parametrize("command", ["validate-checkpoint", "forecast-reboot"])
-def test_configuration_alone_is_not_compared_with_the_local_machine(
-    command: str, tmp_path: Path
-) -> None:
+def test_configuration_alone_is_not_compared_with_the_local_machine(tmp_path: Path) -> None:
     write_files(tmp_path, {"sys/devices/system/cpu/online": "0-1\n", "proc/swaps": ACTIVE_SWAP})
     config = FRACTION.replace("1.5Gi", "1536Mi") + "reservedSystemCPUs: 0,64\n"
     result = memqos(
-        command, "-v", "--root", tmp_path, "--kubelet-config", "-", stdin=config.encode()
+        "validate-checkpoint",
+        "-v",
+        "--root",
+        tmp_path,
+        "--kubelet-config",
+        "-",
+        stdin=config.encode(),
     )
     assert result.code == 0
     assert result.out.startswith("OK: the configuration checks pass.")
     assert "Skipped: swap-refused." in result.out
     assert "Skipped: cgroup-v1-refused." in result.out
-    assert ("reboot-forecast" in result.out) == (command == "forecast-reboot")
 
 
 @pytest.mark.parametrize(

@@ -72,11 +72,8 @@ def test_unknown_tolerance_names_its_option(node: Path, command: str, iomem: str
     assert "as root" not in result.out + result.err
 
 
-@pytest.mark.parametrize("command", ["validate-checkpoint", "forecast-reboot"])
 @pytest.mark.parametrize("evidence", ["kernel", "configuration"])
-def test_advice_for_talos_has_no_shell_command_or_unit(
-    node: Path, command: str, evidence: str
-) -> None:
+def test_advice_for_talos_has_no_shell_command_or_unit(node: Path, evidence: str) -> None:
     options: list[str | Path] = []
     if evidence == "kernel":
         (node / "proc/sys/kernel/osrelease").write_text("6.18.1-talos\n")
@@ -84,7 +81,7 @@ def test_advice_for_talos_has_no_shell_command_or_unit(
         (node / "talos.yaml").write_text(TALOS)
         options = ["--kubelet-config", node / "talos.yaml"]
 
-    findings = memqos(command, node, *options, "-o", "json").json["findings"]
+    findings = memqos("validate-checkpoint", node, *options, "-o", "json").json["findings"]
 
     steps = [step for finding in findings for step in finding["advice"]["steps"]]
     assert findings

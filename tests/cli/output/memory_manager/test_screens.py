@@ -22,7 +22,6 @@ def _in_repository(monkeypatch: pytest.MonkeyPatch) -> None:
     [
         "validate-checkpoint",
         "rebaseline-checkpoint",
-        "forecast-reboot",
         "derive-tolerance",
         "reserve-memory",
     ],

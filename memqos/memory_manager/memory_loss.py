@@ -10,7 +10,6 @@ from collections.abc import Sequence
 from attrs import evolve
 
 from memqos.memory_manager.iomem import KernelImage
-from memqos.memory_manager.reboot.history import Boot
 from memqos.memory_manager.state import memory_totals
 from memqos.memory_manager.validate import ValidationInput
 from memqos.quantity import format_bytes
@@ -22,30 +21,23 @@ _NOISE_BYTES = 16 << 20
 _FALLBACK_TOLERANCE_BYTES = 128 << 20
 
 
-def memory_loss_warnings(
-    inputs: ValidationInput, boots: Sequence[Boot], backups: Sequence[bytes] = ()
-) -> tuple[str, ...]:
+def memory_loss_warnings(inputs: ValidationInput, backups: Sequence[bytes]) -> tuple[str, ...]:
     """Return a warning if small memory losses have added up over several boots.
 
     Source: KEP-6232 for the tolerance. kubelet has no such check.
 
     Args:
         inputs: The node in its current state.
-        boots: The boot history, oldest first.
         backups: The contents of earlier checkpoints, oldest first.
 
     Returns:
         One warning if the total loss exceeds the automatic tolerance, otherwise none.
     """
-    boot_totals = [sum(boot.memory_bytes.values()) for boot in boots]
     states = [evolve(inputs, checkpoint=backup).stored_state for backup in backups]
     states.append(inputs.stored_state)
-    checkpoint_totals = [sum(memory_totals(state).values()) for state in states if state]
+    totals = [sum(memory_totals(state).values()) for state in states if state]
     current = sum(node.memory_bytes for node in inputs.machine.nodes)
-    loss = max(
-        cumulative_loss([*totals, current], inputs.kernel_image)
-        for totals in (boot_totals, checkpoint_totals)
-    )
+    loss = cumulative_loss([*totals, current], inputs.kernel_image)
     if not loss:
         return ()
     warning = (

@@ -1,1 +1,0 @@
-"""Read the snapshots of many nodes."""

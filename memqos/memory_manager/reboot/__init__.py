@@ -1,1 +1,0 @@
-"""Boot history and reboot forecasts."""
