@@ -9,6 +9,9 @@ from functools import partial
 from io import BufferedReader, BytesIO
 from typing import cast
 
+from attrs import Factory, define, evolve
+
+from memqos._util import counted, format_names
 from memqos.adapters.fs.files import (
     decode_input,
     files_below,
@@ -18,13 +21,16 @@ from memqos.adapters.fs.files import (
     standard_input,
 )
 from memqos.errors import HostIOError, InputError, WrongFileError
+from memqos.findings import Note, Report
 from memqos.formats.documents import Document, Stream, iterate_documents, parse_documents
 from memqos.manifests.amounts import MEMORY_KEY
 from memqos.manifests.clients import FORMAT_HINT
 from memqos.manifests.kinds import resembles_manifest
 from memqos.manifests.kustomization import KUSTOMIZATIONS
+from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.objects import is_manifest
-from memqos.manifests.reader import ManifestReader
+from memqos.manifests.reader import DEFAULT_OPTIONS, Entry, ReadOptions, Role, read_manifests
+from memqos.results import MissingInput, SkippedCheck
 
 
 #: Ten thousand pods take about 20 MiB of YAML.
@@ -32,21 +38,57 @@ MAX_STREAM_BYTES = 256 * 1024 * 1024
 EXTENSIONS = (".yaml", ".yml", ".json")
 
 
-def read_manifests(
-    names: Iterable[str],
-    reader: ManifestReader,
+@define
+class Omissions:
+    """What the search of a directory has left out.
+
+    Attributes:
+        documents: The file of each document that is not a Kubernetes object.
+        files: The files that are not manifests.
+        kustomizations: The kustomization files that were not applied.
+    """
+
+    documents: list[str] = Factory(list)
+    files: list[str] = Factory(list)
+    kustomizations: list[str] = Factory(list)
+
+    @property
+    def report(self) -> Report:
+        """The notes and skipped checks for `ManifestSet.omitted`."""
+        notes, skipped = [], []
+        if self.documents:
+            documents = counted(len(self.documents), "document")
+            files = format_names(set(self.documents))
+            notes.append(f"skipped {documents} without a Kubernetes object in {files}")
+        if self.files:
+            notes.append(
+                f"skipped {counted(len(self.files), 'file')} without Kubernetes "
+                f"manifests: {format_names(self.files)}"
+            )
+        if self.kustomizations:
+            files = format_names(self.kustomizations)
+            notes.append(
+                f"kustomization not applied: {files}; pass the output of 'kustomize build' instead"
+            )
+            skipped.append(SkippedCheck("kustomizations", MissingInput.RENDERED_MANIFESTS))
+        return Report(skipped=skipped, notes=map(Note, notes))
+
+
+def load_manifests(
+    names: Sequence[str],
+    options: ReadOptions = DEFAULT_OPTIONS,
     *,
     directories: bool = True,
     in_use: Sequence[str] = (),
-) -> None:
-    """Read the given files and directories, and add each manifest to `reader`.
+) -> ManifestSet:
+    """Read the manifests in the given files and directories.
 
     Directories are searched recursively. Files in them that are not manifests, such as a chart's
     values, are skipped and counted. Naming such a file explicitly is an error.
 
     Args:
         names: The paths, or ``-`` for standard input.
-        reader: Receives the documents.
+        options: See `read_manifests`.
         directories: Whether a path may be a directory.
         in_use: See `require_used`.
 
@@ -54,21 +96,26 @@ def read_manifests(
         HostIOError: A file cannot be read, or a directory has no manifests.
         InputError: A document is invalid, or a named file is a configuration.
     """
-    for name in names:
-        if directories and name != "-" and os.path.isdir(name):
-            _read_directory(name, reader)
-        else:
-            for _ in read_named_file(name, reader):
-                pass
-            require_used([name], reader, in_use)
+    omissions = Omissions()
+
+    def entries() -> Iterator[Entry]:
+        for name in names:
+            if directories and name != "-" and os.path.isdir(name):
+                yield from _directory_entries(name, omissions, strict=options.strict)
+            else:
+                yield from named_entries(name)
+
+    manifests = read_manifests(entries(), options)
+    require_used(names, manifests, in_use)
+    return evolve(manifests, omitted=omissions.report)
 
 
-def require_used(names: Iterable[str], reader: ManifestReader, in_use: Iterable[str]) -> None:
-    """Refuse a named file from which `reader` skipped a configuration, and took no workload.
+def require_used(names: Iterable[str], manifests: ManifestSet, in_use: Iterable[str]) -> None:
+    """Refuse a named file that has a configuration, and no workload.
 
     Args:
         names: The files that the user named.
-        reader: The reader of those files.
+        manifests: What was read from those files.
         in_use: The files and directories that are also read as a configuration.
 
     Raises:
@@ -76,17 +123,15 @@ def require_used(names: Iterable[str], reader: ManifestReader, in_use: Iterable[
     """
     used = tuple(os.path.join(os.path.realpath(name), "") for name in in_use)
     for name in names:
-        kind = reader.config_files.get(name)
+        kind = manifests.config_files.get(name)
         if kind is None or os.path.join(os.path.realpath(name), "").startswith(used):
             continue
-        if not any(workload.source == name for workload in reader.definitions.values()):
+        if not any(workload.source == name for workload in manifests.definitions.values()):
             raise WrongFileError(kind, source=name)
 
 
-def read_named_file(
-    name: str, reader: ManifestReader, *, allow_empty: bool = False
-) -> Iterator[None]:
-    """Read one file like `read_manifests`, yielding after each document to report progress.
+def named_entries(name: str, *, allow_empty: bool = False) -> Iterator[Entry]:
+    """Yield the documents of a file that the user named.
 
     A file without any document is an error unless `allow_empty` is set.
     """
@@ -100,8 +145,7 @@ def read_named_file(
     with _open_stream(name) as stream:
         for document in iterate_documents(stream, name, hint=FORMAT_HINT):
             is_empty = False
-            reader.add(document, source=name)
-            yield
+            yield Entry(document, name)
     if is_empty and not allow_empty:
         raise InputError(
             "empty; expected Kubernetes objects, such as the rendered output of 'helm template'",
@@ -109,24 +153,26 @@ def read_named_file(
         )
 
 
-def _read_directory(directory: str, reader: ManifestReader) -> None:
+def _directory_entries(directory: str, omissions: Omissions, *, strict: bool) -> Iterator[Entry]:
     paths = list(files_below(directory, ("",)))
     if not any(path.endswith(EXTENSIONS) for path in paths):
         raise HostIOError(directory, f"no manifest files ({', '.join(EXTENSIONS)})")
     for path in paths:
         if os.path.basename(path) in KUSTOMIZATIONS:
-            reader.kustomizations.append(path)
+            omissions.kustomizations.append(path)
         elif path.endswith(EXTENSIONS):
-            for document in discovered_documents(path, reader):
-                reader.add(document, source=path)
+            yield from found_entries(path, omissions, Role.OBJECTS, strict=strict)
         elif "/." not in path.removeprefix(directory.rstrip("/")):  # do not count files in .git
-            reader.skipped_files.append(path)
+            omissions.files.append(path)
 
 
-def discovered_documents(path: str, reader: ManifestReader) -> Iterator[Document]:
-    """Yield the manifests in a file that was found by searching a directory.
+def found_entries(
+    path: str, omissions: Omissions, role: Role, *, strict: bool = False
+) -> Iterator[Entry]:
+    """Yield the documents of a file that was found by searching a directory.
 
-    Content that is not a manifest is skipped and counted in `reader`, unless the reader is strict.
+    Manifests have the given `role`. Unless `strict` is set, other content is counted in
+    `omissions`, and only its amounts are read.
 
     Raises:
         HostIOError: The file cannot be read.
@@ -137,19 +183,19 @@ def discovered_documents(path: str, reader: ManifestReader) -> Iterator[Document
     has_manifests = False
     try:
         for document in iterate_documents(BytesIO(content), path, hint=FORMAT_HINT):
-            if reader.strict or is_manifest(document.data):
+            if strict or is_manifest(document.data):
                 has_manifests = True
-                yield document
+                yield Entry(document, path, role)
             else:
-                reader.skipped_documents.append(path)
-                reader.add_amounts(document, source=path)
+                omissions.documents.append(path)
+                yield Entry(document, path, Role.AMOUNTS)
     except InputError:
-        if reader.strict or has_manifests or resembles_manifest(content):
+        if strict or has_manifests or resembles_manifest(content):
             raise
-        reader.skipped_files.append(path)
-        if path not in reader.skipped_documents[-1:]:  # Helm accepts a repeated key in values.
+        omissions.files.append(path)
+        if path not in omissions.documents[-1:]:  # Helm accepts a repeated key in values.
             for document in _parse_if_memory(content, path):
-                reader.add_amounts(document, source=path)
+                yield Entry(document, path, Role.AMOUNTS)
 
 
 def documents_with_memory(path: str) -> list[Document]:

@@ -92,9 +92,9 @@ class PlanInput:
             directory: The chart or kustomization that piped manifests were rendered from.
         """
         current = read_config_texts(self.kubelet.files)
-        readers = self.scan.targets.values()
+        targets = self.scan.targets.values()
         return SourceMap(
-            workloads={path: item for each in readers for path, item in each.definitions.items()},
+            workloads={path: item for each in targets for path, item in each.definitions.items()},
             amounts={item.subject: item for item in plan.amounts},
             config=read_config_texts([self.proposed_file]) if self.proposed_file else current,
             current_config=current,

@@ -62,6 +62,15 @@ class Workload:
     container_names: Mapping[str, str] = Factory(dict)
     amounts: tuple[StatedResources, ...] = field(default=(), eq=False)
 
+    @property
+    def is_stored(self) -> bool:
+        """Whether it is a pod that was created in a cluster, which its UID shows."""
+        return self.pod.kind == "Pod" and self.pod.uid is not None
+
+    def locate(self, error: InputError) -> InputError:
+        """Return an error with the position of the workload."""
+        return error.locate(source=self.source, document=self.document, line=self.line)
+
     def container_at(self, path: str | None) -> str | None:
         """Return the name of the container that an error with this JSON path is about, if any."""
         if path is None:  # Admission reports no path.
@@ -79,7 +88,7 @@ def replicate(workloads: Sequence[Workload]) -> list[Pod]:
     """Return one pod per replica. Additional replicas are named ``NAME#2``, ``NAME#3`` and so on.
 
     Args:
-        workloads: The result of `ManifestReader.workloads`.
+        workloads: The workloads that `admit` returns.
 
     Returns:
         The pods, in the order of their workloads.

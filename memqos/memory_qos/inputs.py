@@ -11,10 +11,12 @@ from memqos.findings import Report
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.loader import parse_kubelet
 from memqos.manifests import Manifests, NodeFacts
+from memqos.manifests.admitted import admit
 from memqos.manifests.clients import ManifestInput, NodeInput, as_node, is_object
+from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.node import resolve_node
 from memqos.manifests.pod import Pod
-from memqos.manifests.reader import ManifestReader
+from memqos.manifests.reader import read_argument
 from memqos.manifests.workload import replicate
 
 
@@ -40,7 +42,7 @@ class PlanInputs(NamedTuple):
     pods: tuple[Pod, ...]
     node: NodeFacts
     report: Report = Report()
-    readers: tuple[ManifestReader, ...] = ()
+    manifests: tuple[ManifestSet, ...] = ()
 
 
 def pods_to_plan(
@@ -59,15 +61,16 @@ def pods_to_plan(
     of the node, and then to the one that `config` states.
     """
     node = NodeFacts() if node is None else as_node(node)
-    parsed = _parse(pods, replicas=replicas)
+    parsed = _parse(pods)
     if isinstance(parsed, tuple):
         return PlanInputs(tuple(pod for pod in parsed if pod.active), node)
     node, notes = resolve_node(parsed.nodes, node, pod_node=parsed.pod_node)
     if minor_version is not None:
         node = evolve(node, kubelet_version=f"v1.{minor_version}")
-    active = tuple(replicate(list(parsed.workloads(with_stated_version(node, config)))))
+    admitted = admit(parsed, with_stated_version(node, config), replicas=replicas)
+    active = tuple(replicate(admitted.workloads))
     node = evolve(node, name=node.name or parsed.pod_node)
-    report = parsed.report(has_pods=allow_empty or bool(active))
+    report = evolve(admitted.report, unchecked=()) if allow_empty else admitted.report
     return PlanInputs(active, node, Report(notes=notes) + report, (parsed,))
 
 
@@ -80,19 +83,17 @@ def with_stated_version(node: NodeFacts, config: KubeletConfig | None) -> NodeFa
 
 def pods_to_audit(pods: PodsInput) -> tuple[Pod, ...]:
     """Return the pods that have a UID. Pod templates have none, so they cannot be audited."""
-    parsed = _parse(pods, replicas=False)
+    parsed = _parse(pods)
     if isinstance(parsed, tuple):
         return parsed
     return parsed.require_running("pods")
 
 
-def _parse(pods: object, *, replicas: bool) -> tuple[Pod, ...] | ManifestReader:
+def _parse(pods: object) -> tuple[Pod, ...] | ManifestSet:
     if isinstance(pods, Manifests):
         raise TypeError("pods is of type Manifests; pass its pods attribute, or the original text")
     if isinstance(pods, Iterable) and not isinstance(pods, (str, bytes)) and not is_object(pods):
         pods = tuple(pods)
         if all(isinstance(pod, Pod) for pod in pods):
             return pods
-    reader = ManifestReader(replicas=replicas)
-    reader.add_all(pods, "pods")
-    return reader
+    return read_argument(pods, "pods")

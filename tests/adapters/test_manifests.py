@@ -9,9 +9,9 @@ from tempfile import TemporaryDirectory
 import pytest
 
 from memqos.adapters import manifests as manifest_files
-from memqos.adapters.manifests import read_manifests
+from memqos.adapters.manifests import load_manifests
 from memqos.errors import HostIOError
-from memqos.manifests.reader import ManifestReader
+from memqos.manifests.admitted import admit
 
 
 POD = "kind: Pod\nmetadata: {{name: {}}}\nspec: {{containers: [{{name: c}}]}}\n"
@@ -19,9 +19,8 @@ POD = "kind: Pod\nmetadata: {{name: {}}}\nspec: {{containers: [{{name: c}}]}}\n"
 
 def names(*sources: Path | str) -> list[str]:
     """Return the pods' names."""
-    reader = ManifestReader()
-    read_manifests(map(str, sources), reader)
-    return [workload.pod.name for workload in reader.workloads()]
+    manifests = load_manifests(list(map(str, sources)))
+    return [workload.pod.name for workload in admit(manifests).workloads]
 
 
 def test_special_or_missing_file_raises_without_blocking(tmp_path: Path) -> None:

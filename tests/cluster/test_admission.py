@@ -13,8 +13,9 @@ from typing import Any
 
 from memqos.errors import InputError
 from memqos.manifests import NodeFacts
+from memqos.manifests.admitted import admit_valid
 from memqos.manifests.pod import Container, Pod, qos_class, to_bytes
-from memqos.manifests.reader import ManifestReader
+from memqos.manifests.reader import read_argument
 from tests.support.control_plane import VERSION, ControlPlane
 
 
@@ -131,12 +132,9 @@ def server_result(control_plane: ControlPlane, pod: Object) -> Object | str:
 
 def memqos_result(objects: list[Object]) -> Object | str:
     """Return memqos' prediction in the format of `server_result`."""
-    reader = ManifestReader()
     try:
-        reader.add_all(objects, "test")
-        workloads = list(reader.workloads(NodeFacts(kubelet_version=VERSION)))
-        reader.require_valid()
-        (workload,) = workloads
+        manifests = read_argument(objects, "test")
+        (workload,) = admit_valid(manifests, NodeFacts(kubelet_version=VERSION)).workloads
     except InputError as error:
         return str(error)
     pod = workload.pod

@@ -7,7 +7,6 @@ import click
 from memqos.adapters.doctor import diagnose_node
 from memqos.adapters.fs.host import Host
 from memqos.kubelet.rules import PROCESS, REJECTED
-from memqos.manifests.reader import ManifestReader
 from memqos.memory_manager.rules import CHECKPOINT, REBOOT
 from memqos.memory_qos.rules import AUDIT, PLAN
 from memqos.oom.postmortem.rules import CAUSES
@@ -71,11 +70,11 @@ def command(
     """
     require_rereadable(*kubelet_config)
     require_one_stdin(*filenames, kernel_log)
-    reader = ManifestReader(keep_pods=True)
+    pods, pod_objects = read_pods(*filenames, keep_objects=True) if filenames else (None, None)
     diagnosis, names = diagnose_node(
         host,
-        pods=read_pods(*filenames, reader=reader) if filenames else None,
-        pod_objects=reader.pod_objects,
+        pods=pods,
+        pod_objects=pod_objects,
         kernel_log=kernel_log,
         kubelet_config=kubelet_config,
         kubelet_version=kubelet_version,

@@ -8,7 +8,6 @@ from memqos.adapters.fs.files import MAX_LOG_BYTES, decode_log, read_input
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kernel_log import KMSG, read_kernel_log
 from memqos.errors import InputError
-from memqos.manifests.reader import ManifestReader
 from memqos.oom.postmortem.report import explain_oom
 from memqos.oom.postmortem.rules import CAUSES
 from memqos_cli.options.common import (
@@ -55,10 +54,9 @@ def command(log: str | None, filenames: tuple[str, ...], output: Output) -> None
         log, text = f"/{KMSG}", read_kernel_log(Host())
     else:
         text = decode_log(read_input(log, limit=MAX_LOG_BYTES), log)
-    reader = ManifestReader(keep_pods=True)
-    pods = load_pods(filenames, reader)
+    pods, pod_objects = load_pods(filenames, keep_objects=True)
     try:
-        analysis = explain_oom(text, pods, source=log, pod_objects=reader.pod_objects)
+        analysis = explain_oom(text, pods, source=log, pod_objects=pod_objects)
     except InputError as error:
         raise error.locate(source=log) from None
     finish(

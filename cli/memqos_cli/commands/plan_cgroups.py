@@ -138,9 +138,7 @@ def command(
     require_one_stdin(*manifests.names, *kubelet_config, node.file, diff, baseline, root)
 
     has_locations = output.format in CI_FORMATS or source.has_files
-    scan = manifests.read(
-        replicas=replicas, validate=validate, lines=has_locations, verbose=output.verbose
-    )
+    scan = manifests.read(validate=validate, lines=has_locations, verbose=output.verbose)
     start_stage("Planning")
     inputs = read_plan_input(
         scan,

@@ -6,15 +6,16 @@ import click
 from attrs import frozen
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.manifests import read_manifests
+from memqos.adapters.manifests import load_manifests
 from memqos.adapters.node.cgroups import cgroup_of
 from memqos.errors import InputError
 from memqos.formats.api_fields import FieldValidation
 from memqos.manifests.pod import Pod
-from memqos.manifests.reader import ManifestReader
+from memqos.manifests.reader import ReadOptions
 from memqos.memory_qos.hierarchy import CgroupNames
 from memqos_cli.options.common import filenames_option, option_group
 from memqos_cli.options.named_files import config_files
+from memqos_cli.options.pod_names import PodList
 
 
 @frozen(kw_only=True)
@@ -55,7 +56,7 @@ class SelectorOptions:
             raise click.UsageError("--container needs --pod")
         if self.pod is not None and self.pid is not None:
             raise click.UsageError("--pod and --pid cannot be used together")
-        return read_pods(*self.filenames) if self.filenames else None
+        return read_pods(*self.filenames).pods if self.filenames else None
 
 
 #: Passes a `SelectorOptions` to the command as ``selection``.
@@ -89,14 +90,14 @@ recursiveprot_option = click.option(
 )
 
 
-def read_pods(*paths: str, reader: ManifestReader | None = None) -> tuple[Pod, ...]:
-    """Read the running pods from PodList files into `reader`, skipping other objects.
+def read_pods(*paths: str, keep_objects: bool = False) -> PodList:
+    """Read the running pods from PodList files, skipping other objects.
 
     Raises:
         HostIOError: A file cannot be read.
         InputError: A file is invalid, or would go unused; see `require_running`.
     """
-    reader = reader or ManifestReader()
-    reader.validate = FieldValidation.IGNORE  # The API server validated them.
-    read_manifests(paths, reader, directories=False, in_use=config_files())
-    return reader.require_running(*paths)
+    # The API server validated them.
+    options = ReadOptions(validate=FieldValidation.IGNORE, keep_pods=keep_objects)
+    manifests = load_manifests(paths, options, directories=False, in_use=config_files())
+    return PodList(manifests.require_running(*paths), manifests.pod_objects)

@@ -12,7 +12,7 @@ from memqos.adapters.manifests import require_used
 from memqos.adapters.process import exit_on_signals
 from memqos.adapters.repository.scan import Scan
 from memqos.formats.api_fields import FieldValidation
-from memqos.manifests.reader import ManifestReader
+from memqos.manifests.reader import ReadOptions
 from memqos_cli.options.common import filenames_option, option_group
 from memqos_cli.options.defaults import SETTINGS_FILE, read_settings
 from memqos_cli.options.named_files import config_files
@@ -34,18 +34,13 @@ class ManifestOptions:
         """The files and directories, whether they were passed as arguments or with -f."""
         return (*self.paths, *self.filenames)
 
-    def read(
-        self, *, replicas: bool, validate: FieldValidation, lines: bool, verbose: bool
-    ) -> Scan:
-        """Read and render the manifests, with a progress bar. See `ManifestReader` and `Scan`."""
-        new_reader = partial(
-            ManifestReader, replicas=replicas, strict=self.strict, validate=validate, lines=lines
-        )
+    def read(self, *, validate: FieldValidation, lines: bool, verbose: bool) -> Scan:
+        """Read and render the manifests, with a progress bar. See `ReadOptions` and `Scan`."""
+        options = ReadOptions(strict=self.strict, validate=validate, lines=lines)
         settings = read_settings()
-        scan = Scan(new_reader, (*settings.exclude, *self.exclude), settings.charts, verbose)
-        documents = scan.read(self.names, allow_empty=self.allow_empty)
-        for _ in progress(documents, "Reading manifests", waits=False):
-            pass
+        scan = Scan(options, (*settings.exclude, *self.exclude), settings.charts, verbose)
+        track = partial(progress, label="Reading manifests", waits=False)
+        scan.read(self.names, allow_empty=self.allow_empty, track=track)
         require_used(self.names, scan.plain, config_files())
         with exit_on_signals(), closing(scan.render()) as targets:
             for _ in progress(targets, "Rendering", scan.render_count, immediately=True):

@@ -8,11 +8,10 @@ from typing import Any
 import click
 from attrs import evolve, frozen
 
-from memqos.adapters.manifests import read_manifests
+from memqos.adapters.manifests import load_manifests
 from memqos.errors import InputError
 from memqos.manifests import NodeFacts
 from memqos.manifests.node import NodeChoice
-from memqos.manifests.reader import ManifestReader
 from memqos.quantity import is_hugepages, parse_quantity
 from memqos_cli.options.common import (
     file_option,
@@ -56,13 +55,12 @@ class NodeOptions:
 
 
 def _read_nodes(path: str) -> Sequence[NodeFacts]:
-    reader = ManifestReader()
-    read_manifests([path], reader, directories=False)
-    if not reader.nodes:
+    nodes = load_manifests([path], directories=False).nodes
+    if not nodes:
         raise InputError(
             "no v1 Node found; pass the output of 'kubectl get node NAME -o yaml'", source=path
         )
-    return reader.nodes
+    return nodes
 
 
 def _parse_name(_context: Any, _parameter: Any, value: str | None) -> str | None:

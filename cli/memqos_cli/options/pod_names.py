@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
+from typing import NamedTuple
 
-from memqos.adapters.manifests import read_manifests
+from memqos.adapters.manifests import load_manifests
 from memqos.manifests.pod import Pod, ignore_false_mirrors
-from memqos.manifests.reader import ManifestReader
+from memqos.manifests.reader import ReadOptions
 from memqos_cli.options.common import filenames_option
 from memqos_cli.options.named_files import config_files
 
@@ -17,20 +18,27 @@ pod_names_option = filenames_option(
 )
 
 
-def load_pods(filenames: Sequence[str], reader: ManifestReader | None = None) -> tuple[Pod, ...]:
-    """Read the running pods from PodList files and directories into `reader`.
+class PodList(NamedTuple):
+    """The running pods, and their `ManifestSet.pod_objects` if those were kept."""
+
+    pods: tuple[Pod, ...]
+    objects: Mapping[str, Sequence[Mapping[str, object]]]
+
+
+def load_pods(filenames: Sequence[str], *, keep_objects: bool = False) -> PodList:
+    """Read the running pods from PodList files and directories.
 
     Raises:
         HostIOError: A file cannot be read.
         InputError: A file is invalid, or would go unused; see `require_running`.
     """
-    reader, in_use = reader or ManifestReader(), config_files()
-    read_manifests(filenames, reader, in_use=in_use)
+    in_use = config_files()
+    manifests = load_manifests(filenames, ReadOptions(keep_pods=keep_objects), in_use=in_use)
     files = [name for name in filenames if name not in in_use and not Path(name).is_dir()]
-    return reader.require_running(*files)
+    return PodList(manifests.require_running(*files), manifests.pod_objects)
 
 
 def load_pod_names(filenames: Sequence[str], node: str | None = None) -> dict[str, str]:
     """Return the ``namespace/name`` of each of `load_pods` by UID, for the cgroups of `node`."""
-    pods = ignore_false_mirrors(load_pods(filenames), node)
+    pods = ignore_false_mirrors(load_pods(filenames).pods, node)
     return {pod.uid: f"{pod.namespace}/{pod.name}" for pod in pods if pod.uid}

@@ -8,21 +8,23 @@ from __future__ import annotations
 
 import glob
 import os
+from collections import Counter
 from collections.abc import Callable, Container, Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from fnmatch import fnmatchcase
 from threading import Event
 from typing import Union
 
-from attrs import Factory, define
+from attrs import Factory, define, evolve
 
 from memqos._util import counted, format_names
 from memqos.adapters.fs.files import host_io_error, read_file
 from memqos.adapters.manifests import (
     EXTENSIONS,
-    discovered_documents,
+    Omissions,
     documents_with_memory,
-    read_named_file,
+    found_entries,
+    named_entries,
 )
 from memqos.adapters.repository.boundary import repository_root, require_inside
 from memqos.adapters.repository.helm import CHART_FILE, CHART_PARTS, Chart
@@ -37,8 +39,9 @@ from memqos.manifests.kustomization import (
     is_flux_object,
     is_leftover_patch,
 )
+from memqos.manifests.manifest_set import ManifestSet, with_unique_paths
 from memqos.manifests.objects import is_manifest
-from memqos.manifests.reader import ManifestReader
+from memqos.manifests.reader import Entry, ReadOptions, Role, read_manifests
 
 
 #: Directories with these names, and hidden ones, are read only if they are named as a path.
@@ -53,27 +56,27 @@ _Renderable = Union[Chart, Kustomization]
 class Scan:
     """The manifests in a list of files and directories, as separate targets.
 
-    Exhaust `read` and then `render`. A problem with something that was found in a directory does
-    not raise an error; it is listed in `report`.
+    Call `read`, and then exhaust `render`. A problem with something that was found in a directory
+    does not raise an error; it is listed in `report`.
 
     Attributes:
-        new_reader: Creates the reader of a target.
+        options: How to read the manifests of each target.
         exclude: Glob patterns for files and directories to skip. A pattern with a slash is a path
             from the working directory. Any other pattern matches a name at any depth.
         chart_values: For a chart's directory, the values files of each way to render it.
         verbose: Whether `report` names all bases and inputs, instead of the first few.
-        targets: The reader of each target, by name. The name of the plain manifests is empty.
+        targets: The manifests of each target, by name. The name of the plain manifests is empty.
         patches: The patches of each rendered target.
         documents: The content of each input of a target that may state memory, by file.
         has_paths: Whether any file or directory was named.
         exclusions: The patterns that would exclude everything that could not be checked.
     """
 
-    new_reader: Callable[[], ManifestReader]
+    options: ReadOptions
     exclude: Sequence[str] = ()
     chart_values: Mapping[str, Sequence[tuple[str, ...]]] = Factory(dict)
     verbose: bool = False
-    targets: dict[str, ManifestReader] = Factory(dict)
+    targets: dict[str, ManifestSet] = Factory(dict)
     patches: dict[str, tuple[Patch, ...]] = Factory(dict)
     documents: dict[str, list[Document]] = Factory(dict)
     has_paths: bool = False
@@ -95,35 +98,35 @@ class Scan:
     _excluded: set[str] = Factory(set)  # absolute paths, with the directories of excluded charts
     _unchecked: list[Note] = Factory(list)
     _skipped: dict[str, list[str]] = Factory(dict)
+    _omissions: Omissions = Factory(Omissions)
 
-    def read(self, names: Iterable[str], *, allow_empty: bool = False) -> Iterator[None]:
-        """Search directories and read plain manifests, yielding after each document.
+    def read(
+        self,
+        names: Sequence[str],
+        *,
+        allow_empty: bool = False,
+        track: Callable[[Iterator[Entry]], Iterable[Entry]] = iter,
+    ) -> None:
+        """Search directories and read plain manifests.
 
         Args:
             names: Files, directories, or ``-`` for standard input.
             allow_empty: Whether a named file may have no documents.
+            track: Wraps the documents, to report progress.
 
         Raises:
             MemqosError: A named file cannot be read or parsed.
         """
-        reader = self.targets[""] = self.new_reader()
-        for name in names:
-            self.has_paths = True
-            if name != "-" and os.path.isdir(name):
-                self._search(name)
-            else:
-                yield from read_named_file(name, reader, allow_empty=allow_empty)
-        used = set().union(*(item.paths for item in self._kustomizations.values()))
-        for component in self._components:
-            self._unplanned.add(component.directory)  # Kustomize can also build it by itself.
-            if os.path.realpath(component.directory) not in used:
-                self._skip("unused component", component.directory)
-        reader.desired_state = True
-        for file, root in self._files.items():
-            try:
-                yield from self._read_plain_file(file, root, reader)
-            except MemqosError as error:
-                self._fail(file, str(error))
+
+        def on_error(entry: Entry, error: InputError) -> None:
+            if entry.role is Role.OBJECTS:  # The user named the file.
+                raise error from None
+            self._fail(entry.source, str(error))
+
+        self.has_paths = bool(names)
+        entries = track(self._plain_entries(names, allow_empty=allow_empty))
+        plain = read_manifests(entries, self.options, on_error=on_error)
+        self.targets[""] = evolve(plain, omitted=self._omissions.report)
 
     def render(self) -> Generator[None, None, None]:
         """Render the charts and top-level kustomizations in parallel, yielding after each.
@@ -138,17 +141,18 @@ class Scan:
         for file, root in {**self._inputs, **self._chart_parts}.items():
             if os.path.realpath(file) not in accounted and self._may_define_pods(file, root):
                 self._unplanned.add(file)
+        self.targets = with_unique_paths(self.targets)
 
     def mark_in_use(self, files: Iterable[str]) -> None:
         """Do not report these kubelet configurations as ignored if they were also found."""
         in_use = set(map(os.path.realpath, files))
-        found = self.plain.config_files
-        for file in [file for file in found if os.path.realpath(file) in in_use]:
-            del found[file]
+        found = self.plain.config_files.items()
+        ignored = {file: kind for file, kind in found if os.path.realpath(file) not in in_use}
+        self.targets[""] = evolve(self.plain, config_files=ignored)
 
     @property
-    def plain(self) -> ManifestReader:
-        """The reader of the manifests that needed no rendering."""
+    def plain(self) -> ManifestSet:
+        """The manifests that needed no rendering."""
         return self.targets[""]
 
     @property
@@ -171,7 +175,25 @@ class Scan:
             notes.append(Note(message, is_essential=True))
         return Report(notes=notes, unchecked=self._unchecked)
 
-    def _search(self, top: str) -> None:
+    def _plain_entries(self, names: Iterable[str], *, allow_empty: bool) -> Iterator[Entry]:
+        for name in names:
+            if name != "-" and os.path.isdir(name):
+                yield from self._search(name)
+            else:
+                yield from named_entries(name, allow_empty=allow_empty)
+        used = set().union(*(item.paths for item in self._kustomizations.values()))
+        for component in self._components:
+            self._unplanned.add(component.directory)  # Kustomize can also build it by itself.
+            if os.path.realpath(component.directory) not in used:
+                self._skip("unused component", component.directory)
+        for file, root in self._files.items():
+            try:
+                yield from self._file_entries(file, root)
+            except MemqosError as error:
+                self._fail(file, str(error))
+
+    def _search(self, top: str) -> Iterator[Entry]:
+        """Find the files and targets in a directory, and yield each kustomization file."""
         root = repository_root(top)
         loader = KustomizationLoader(root)
         # Each directory, and whether it is one of the parts of a chart or below one.
@@ -186,7 +208,7 @@ class Scan:
             if CHART_FILE in entries:
                 self._add_chart(directory, root)
             if entries.keys() & KUSTOMIZATIONS and not in_chart:
-                self._add_kustomization(loader.load(directory))
+                yield from self._add_kustomization(loader.load(directory))
             subdirectories = []
             for name, entry in sorted(entries.items()):
                 path = os.path.normpath(entry.path)
@@ -206,7 +228,7 @@ class Scan:
                 elif name.endswith(EXTENSIONS) or (is_part and name in KUSTOMIZATIONS):
                     (self._chart_parts if is_part else self._files)[path] = root
                 elif name not in KUSTOMIZATIONS and not is_part:
-                    self.plain.skipped_files.append(path)
+                    self._omissions.files.append(path)
             pending += reversed(subdirectories)
 
     def _add_chart(self, directory: str, root: str) -> None:
@@ -227,7 +249,7 @@ class Scan:
             if (variant := Chart(directory, root, values)) not in charts:
                 charts.append(variant)
 
-    def _add_kustomization(self, item: Kustomization) -> None:
+    def _add_kustomization(self, item: Kustomization) -> Iterator[Entry]:
         if is_flux_object(item.data):
             return
         real = os.path.realpath(item.directory)
@@ -236,7 +258,7 @@ class Scan:
             self._accounted |= item.paths
             return
         if item.document:  # for its inline patches and Helm values
-            self.plain.add_amounts(item.document, source=item.file)
+            yield Entry(item.document, item.file, Role.AMOUNTS)
         if is_component(item.data):
             self._components.append(item)
         else:
@@ -253,7 +275,7 @@ class Scan:
             for pattern in self.exclude
         )
 
-    def _read_plain_file(self, file: str, root: str, reader: ManifestReader) -> Iterator[None]:
+    def _file_entries(self, file: str, root: str) -> Iterator[Entry]:
         real = os.path.realpath(file) if self._claimed else file
         if real in self._claimed:
             if os.path.basename(file) not in KUSTOMIZATIONS:
@@ -270,16 +292,14 @@ class Scan:
             self._chart_parts[file] = root
             return
         may_be_patch = bool(self._claimed) and not self._claimed.isdisjoint(_parents(real))
-        for document in discovered_documents(file, reader):
-            try:
-                if may_be_patch and is_leftover_patch(document.data):
-                    self._skip("unused patch document", file)
-                    reader.add_amounts(document, source=file)
-                else:
-                    reader.add(document, source=file)
-            except InputError as error:
-                self._fail(file, str(error))
-            yield
+        strict = self.options.strict
+        for entry in found_entries(file, self._omissions, Role.DESIRED_STATE, strict=strict):
+            is_object = entry.role is Role.DESIRED_STATE
+            if is_object and may_be_patch and is_leftover_patch(entry.document.data):
+                self._skip("unused patch document", file)
+                yield entry._replace(role=Role.AMOUNTS)
+            else:
+                yield entry
 
     def _read_amounts(self, accounted: Container[str]) -> None:
         """Add the requests and limits in values files, bases, patches and generator inputs."""
@@ -302,9 +322,12 @@ class Scan:
                 with suppress(MemqosError):  # The target that needs the file reports this.
                     require_inside(file, root)
                     self.documents[file] = documents_with_memory(file)
-        for file, documents in self.documents.items():
-            for document in documents:
-                self.plain.add_amounts(document, source=file)
+        stated = read_manifests(
+            Entry(document, file, Role.AMOUNTS)
+            for file, documents in self.documents.items()
+            for document in documents
+        )
+        self.targets[""] = evolve(self.plain, amounts=self.plain.amounts + stated.amounts)
 
     def _inputs_of(self, target: _Renderable) -> set[str]:
         """Return the files that a target refers to, named as the search names them."""
@@ -322,18 +345,20 @@ class Scan:
         """Return whether a file that no target has output would be a workload by itself."""
         if os.path.basename(file) in KUSTOMIZATIONS:  # among the parts of a chart
             return True
-        reader = ManifestReader()
         try:
             real = require_inside(file, root)
-            for document in self.documents.get(file) or discovered_documents(real, reader):
-                if is_manifest(document.data) and not is_leftover_patch(document.data):
-                    reader.add(document, source=file)
+            documents = self.documents.get(file) or (
+                entry.document for entry in found_entries(real, Omissions(), Role.OBJECTS)
+            )
+            for document in documents:
+                is_object = is_manifest(document.data) and not is_leftover_patch(document.data)
+                if is_object and read_manifests([Entry(document, file)]).definitions:
+                    return True
         except MemqosError as error:
             # The values can turn off a template. kubectl accepts what else memqos rejects.
             is_template = isinstance(error, YAMLSyntaxError) or HELM_HINT in str(error)
-            if not is_template or file not in self._chart_parts:
-                return True
-        return bool(reader.definitions)
+            return not is_template or file not in self._chart_parts
+        return False
 
     def _render_targets(self) -> Iterator[None]:
         from concurrent.futures import ThreadPoolExecutor  # noqa: PLC0415 - slow to import
@@ -362,36 +387,39 @@ class Scan:
             pool.shutdown(cancel_futures=True)
 
     def _add_rendered(self, target: _Renderable, output: Callable[[], bytes]) -> bool:
-        """Read the output of a target into a new reader, and return whether it has rendered."""
-        reader = self.new_reader()
-        reader.desired_state = True
-        # One note then lists the unknown kinds of all targets.
-        reader.unknown_kinds = self.plain.unknown_kinds
-        reader.source_files = {target.file, *self._inputs_of(target)}
+        """Read the output of a target, and return whether it has rendered."""
+        source_files = {target.file, *self._inputs_of(target)}
         if isinstance(target, Chart):
             top = os.path.join(target.directory, "").removeprefix("./")
-            reader.source_files |= {file for file in self._chart_parts if file.startswith(top)}
+            source_files |= {file for file in self._chart_parts if file.startswith(top)}
         name = target.name
         # A chart and a kustomization can share a directory. A file must not pass for a target.
         if name in self.targets or os.path.isfile(name):
             name = target.file
         sources = set()
-        try:
+
+        def entries() -> Iterator[Entry]:
             for document in target.documents(output()):
                 sources.add(document.template or target.file)
-                try:
-                    reader.add(document, source=name)
-                except InputError as error:
-                    where = f"{document.template}, rendered for {name}: {error.path or '$'}"
-                    self._fail(target.file, f"{where}: {error.message}")
+                yield Entry(document, name, Role.DESIRED_STATE)
+
+        def on_error(entry: Entry, error: InputError) -> None:
+            where = f"{entry.document.template}, rendered for {name}: {error.path or '$'}"
+            self._fail(target.file, f"{where}: {error.message}")
+
+        try:
+            rendered = read_manifests(
+                entries(), self.options, source_files=source_files, on_error=on_error
+            )
         except MemqosError as error:
             self._fail(target.file, f"target {name} was not rendered: {error}")
             return False
         self._accounted |= sources
-        reader.amounts = [
-            item for item in reader.amounts if not self._is_left_out(item.origin or name)
-        ]
-        self.targets[name] = reader
+        # One note then lists the unknown kinds of all targets.
+        unknown_kinds = Counter(self.plain.unknown_kinds) + Counter(rendered.unknown_kinds)
+        self.targets[""] = evolve(self.plain, unknown_kinds=unknown_kinds)
+        amounts = (item for item in rendered.amounts if not self._is_left_out(item.origin or name))
+        self.targets[name] = evolve(rendered, amounts=tuple(amounts), unknown_kinds={})
         self.patches[name] = () if isinstance(target, Chart) else tuple(target.patches.values())
         return True
 

@@ -15,8 +15,8 @@ from memqos.errors import QuantityError
 from memqos.findings import Finding, Location, Rule, Severity, expand_findings
 from memqos.formats.api_fields import FieldValidation
 from memqos.manifests.amounts import SIDES, StatedResources, intended_side
+from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.pod import to_bytes
-from memqos.manifests.reader import ManifestReader
 from memqos.manifests.rules import INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD
 from memqos.manifests.workload import accepting_annotation
 from memqos.memory_qos.calculator import request_protection
@@ -52,16 +52,16 @@ class _Problem(NamedTuple):
         return self.stated.is_workload and self.finding.rule is MIN_EQUALS_MAX
 
 
-def check_amounts(plan: Plan, readers: Collection[ManifestReader]) -> Plan:
-    """Return the plan with the findings about the amounts in `readers`, and with `Plan.amounts`.
+def check_amounts(plan: Plan, targets: Collection[ManifestSet]) -> Plan:
+    """Return the plan with the findings about the amounts in `targets`, and with `Plan.amounts`.
 
     A problem that a planned pod has too is reported once: for the pod, at the line that states
     the amount.
     """
-    if not readers:
+    if not targets:
         return plan
-    amounts = _label_owners([item for reader in readers for item in reader.amounts])
-    ignores_fields = any(reader.validate is FieldValidation.IGNORE for reader in readers)
+    amounts = _label_owners([item for target in targets for item in target.amounts])
+    ignores_fields = any(target.validate is FieldValidation.IGNORE for target in targets)
 
     def problems(items: Iterable[StatedResources]) -> Iterator[_Problem]:
         for item in items:
@@ -71,15 +71,15 @@ def check_amounts(plan: Plan, readers: Collection[ManifestReader]) -> Plan:
             yield from (_Problem(item, finding) for finding in findings)
 
     merger = _Merger(plan, problems(item for item in amounts if not item.is_rendered))
-    for reader in readers:
-        for workload in reader.definitions.values():
+    for target in targets:
+        for workload in target.definitions.values():
             for item in workload.amounts:
                 in_pod = evolve(item, owner=workload.pod, is_workload=True)
                 for problem in problems([in_pod]):
-                    merger.add(problem, reader.source_files)
-        if reader.source_files:
-            for problem in problems(_label_owners(reader.amounts)):
-                merger.add(problem, reader.source_files)
+                    merger.add(problem, target.source_files)
+        if target.source_files:
+            for problem in problems(_label_owners(target.amounts)):
+                merger.add(problem, target.source_files)
     return evolve(plan, amounts=amounts, report=evolve(plan.report, findings=merger.findings()))
 
 

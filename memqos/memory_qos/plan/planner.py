@@ -92,7 +92,7 @@ def plan_cgroups(
     if driver not in (None, *Driver):
         raise InputError(f"driver must be one of {', '.join(Driver)}, not {driver!r}")
     requested_version = known_minor_version(kubelet_version)
-    active, node, input_report, readers = pods_to_plan(
+    active, node, input_report, manifests = pods_to_plan(
         pods, node, requested_version, kubelet, replicas=colocated, allow_empty=allow_empty
     )
     if node.system == "windows":
@@ -129,7 +129,7 @@ def plan_cgroups(
         notes += (_version_note(node),)
     report = evolve(plan.report, findings=findings, notes=notes) + input_report
     plan = evolve(plan, pods=active, version_assumed=settings.version_assumed, report=report)
-    plan = check_amounts(plan, readers)
+    plan = check_amounts(plan, manifests)
     if not use_ignores:
         return plan
     return evolve(plan, report=suppress_for_pods(plan.report, plan.objects, rules.CODES))

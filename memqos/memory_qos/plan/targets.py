@@ -12,10 +12,11 @@ from attrs import evolve
 from memqos._util import counted
 from memqos.findings import Finding, Report
 from memqos.kubelet.config import KubeletConfig
+from memqos.manifests.admitted import NO_WORKLOADS, admit
+from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod
-from memqos.manifests.reader import ManifestReader
-from memqos.manifests.workload import Workload, replicate
+from memqos.manifests.workload import replicate
 from memqos.memory_qos.inputs import with_stated_version
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.paths import Driver
@@ -37,7 +38,7 @@ class ProposedChange(NamedTuple):
 def plan_targets(
     config: KubeletConfig | None,
     node: NodeFacts,
-    targets: Mapping[str, ManifestReader],
+    targets: Mapping[str, ManifestSet],
     *,
     kubelet_version: int | None = None,
     change: ProposedChange | None = None,
@@ -54,8 +55,8 @@ def plan_targets(
     Args:
         config: The kubelet configuration, or None for the defaults.
         node: Facts about the node.
-        targets: The reader of each target, by name. The name of the plain manifests is empty.
-            Without targets, only the configuration is checked.
+        targets: The manifests of each target, by name; see `with_unique_paths`. The name of the
+            plain manifests is empty. Without targets, only the configuration is checked.
         kubelet_version: See `plan_cgroups`.
         change: A change to preview; see `compare_plans`.
         usage: What the running containers use; see `preview_usage`.
@@ -70,7 +71,10 @@ def plan_targets(
     Raises:
         InputError: The node or a kubelet version is not supported.
     """
-    workloads = _workloads(targets, with_stated_version(node, config))
+    admitted = {
+        name: admit(target, with_stated_version(node, config), replicas=colocated)
+        for name, target in targets.items()
+    }
     if node.name is None and "" in targets:
         node = evolve(node, name=targets[""].pod_node)
     make_plan = partial(
@@ -92,12 +96,16 @@ def plan_targets(
         changed = compare_plans(plan, make_plan(proposed, node, pods, kubelet_version=version))
         return preview_usage(changed, usage, current=plan)
 
-    plans = {name: plan_target(replicate(items)) for name, items in workloads.items() if items}
+    plans = {
+        name: plan_target(replicate(item.workloads))
+        for name, item in admitted.items()
+        if item.workloads
+    }
     if plans.keys() <= {""}:
         plan = plans.get("") or plan_target(())
     else:
         plan = _combined(plans, plan_target(()))
-    report = _input_report(targets, has_pods=allow_empty or bool(plan.pods))
+    report = _input_report([item.report for item in admitted.values()], allow_empty=allow_empty)
     return check_amounts(evolve(plan, report=plan.report + report), targets.values())
 
 
@@ -128,21 +136,6 @@ def suppress_plan(
         plan.report, plan.objects, CODES, suppressions, checked_codes=checked
     )
     return evolve(plan, report=report)
-
-
-def _workloads(
-    targets: Mapping[str, ManifestReader], node: NodeFacts
-) -> dict[str, list[Workload]]:
-    """Return the workloads of each target, with paths that are unique among all targets.
-
-    If several targets define a workload, `Pod.definition` names the target, so that an annotation
-    or a baseline entry for one does not apply to the others.
-    """
-    counts = Counter(path for reader in targets.values() for path in reader.definitions)
-    if shared := {path for path, count in counts.items() if count > 1}:
-        for name, reader in targets.items():
-            reader.label_definitions(shared, name)
-    return {name: list(reader.workloads(node)) for name, reader in targets.items()}
 
 
 def _combined(plans: Mapping[str, Plan], without_pods: Plan) -> Plan:
@@ -199,16 +192,10 @@ def _node_findings(plans: Mapping[str, Plan], without_pods: Plan) -> Iterator[Fi
         yield evolve(finding, message=message, evidence=evidence)
 
 
-def _input_report(targets: Mapping[str, ManifestReader], *, has_pods: bool) -> Report:
-    """Combine what the readers of the targets found, assumed or left out.
-
-    Args:
-        targets: The readers, after `_workloads`.
-        has_pods: False if no target has pods to check, which makes the report inconclusive.
-    """
-    has_pods = has_pods or any(reader.has_content for reader in targets.values())
-    report = Report()
-    for name, reader in targets.items():
-        # Among several targets, one that renders no pods is normal.
-        report += reader.report(has_pods=has_pods or bool(name), may_be_empty=len(targets) > 1)
-    return report
+def _input_report(reports: Sequence[Report], *, allow_empty: bool) -> Report:
+    """Combine the reports of `admit`. Among several targets, one without pods is normal."""
+    report = sum(reports, Report())
+    if len(reports) > 1:
+        report = evolve(report, notes=(note for note in report.notes if note != NO_WORKLOADS))
+    has_content = any(item.is_conclusive for item in reports)
+    return evolve(report, unchecked=() if allow_empty or has_content else report.unchecked[:1])

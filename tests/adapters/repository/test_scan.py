@@ -9,8 +9,9 @@ import pytest
 
 from memqos.adapters.repository.kustomize import KustomizationLoader
 from memqos.kubelet import parse_kubelet
+from memqos.manifests.manifest_set import with_unique_paths
 from memqos.manifests.node import NodeFacts
-from memqos.manifests.reader import ManifestReader
+from memqos.manifests.reader import read_argument
 from memqos.memory_qos.plan.targets import plan_targets
 from tests.support.program import memqos
 from tests.support.repositories import (
@@ -343,9 +344,9 @@ def test_suppressions_that_match_nothing_are_reported() -> None:
 
 
 def test_count_of_one_target_is_not_reported_as_the_total() -> None:
-    targets = {name: ManifestReader() for name in ("production", "staging")}
-    for name, reader in targets.items():
-        reader.add_all(deployment().replace("limits:", "requests: {memory: 1Mi}, limits:"), name)
+    text = deployment().replace("limits:", "requests: {memory: 1Mi}, limits:")
+    names = ("production", "staging")
+    targets = with_unique_paths({name: read_argument(text, name) for name in names})
     settings = {"memoryThrottlingFactor": 0.8, "cgroupRoot": "/pods.slice"}
     config = parse_kubelet({"kind": "KubeletConfiguration", **settings})
 

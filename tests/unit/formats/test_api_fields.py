@@ -8,7 +8,8 @@ import pytest
 from memqos.errors import InputError
 from memqos.formats.api_fields import _TYPES, FieldValidation, unknown_fields
 from memqos.formats.documents import Document
-from memqos.manifests.reader import ManifestReader
+from memqos.manifests.admitted import admit
+from memqos.manifests.reader import Entry, ReadOptions, read_argument, read_manifests
 from tests.support.kubernetes import FILE
 
 
@@ -23,14 +24,14 @@ def test_table_has_every_field_of_the_1_37_schemas() -> None:
         assert words >= set(schemas[name]["properties"]), name
 
 
-def read(validate: FieldValidation, **changes: Any) -> ManifestReader:
-    """Read a Deployment with additional container fields."""
+def notes(validate: FieldValidation, **changes: Any) -> list[str]:
+    """Return the notes about a Deployment with additional container fields."""
     container = {"name": "c", **changes}
     template = {"spec": {"containers": [container]}}
     body = {"kind": "Deployment", "metadata": {"name": "d"}, "spec": {"template": template}}
-    reader = ManifestReader(validate=validate)
-    reader.add(Document(body, 1, 1, lambda _path: 7), source="d.yaml")
-    return reader
+    entry = Entry(Document(body, 1, 1, lambda _path: 7), "d.yaml")
+    manifests = read_manifests([entry], ReadOptions(validate=validate))
+    return [note.message for note in admit(manifests).report.notes]
 
 
 FIELD_PATH = "$.spec.template.spec.containers[0].imagge"
@@ -39,10 +40,10 @@ FIELD_PATH = "$.spec.template.spec.containers[0].imagge"
 def test_misspelled_field_follows_the_validation_mode() -> None:
     text = f"d.yaml: line 7: {FIELD_PATH}: unknown field; did you mean image?"
 
-    assert text in [*read(FieldValidation.WARN, imagge="a").notes()]
-    assert [*read(FieldValidation.IGNORE, imagge="a").notes()] == []
+    assert text in notes(FieldValidation.WARN, imagge="a")
+    assert notes(FieldValidation.IGNORE, imagge="a") == []
     with pytest.raises(InputError, match="did you mean image"):
-        read(FieldValidation.STRICT, imagge="a")
+        notes(FieldValidation.STRICT, imagge="a")
 
 
 def test_nested_fields_are_checked_only_in_listed_types() -> None:
@@ -58,4 +59,4 @@ def test_nested_fields_are_checked_only_in_listed_types() -> None:
 def test_object_without_any_known_field_raises(kind: str) -> None:
     for fields in ({}, {"a": 1, "b": {"spec": {"containers": []}}, "c": [{"name": "a"}]}):
         with pytest.raises(InputError):
-            ManifestReader().add(Document({"kind": kind, **fields}, 1, 1, lambda _: 1), source="-")
+            read_argument({"kind": kind, **fields}, "-")

@@ -7,7 +7,7 @@ import pytest
 
 from memqos.errors import InputError
 from memqos.manifests import parse_manifests
-from memqos.manifests.admission import admit, parse_limit_range
+from memqos.manifests.admission import admit_pod, parse_limit_range
 from memqos.manifests.pod import Pod, pod_request, qos_class, to_bytes
 from memqos.manifests.pod_spec import parse_pod
 from tests.support.program import memqos
@@ -30,7 +30,9 @@ def spec(container: Any = GUARANTEED, init: Any = None, **fields: Any) -> dict[s
 def admitted(pod_spec: object, *limits: object, minor_version: int = 34) -> Pod:
     """Admit a pod into a namespace with LimitRange items."""
     items = parse_limit_range({"limits": list(limits)}, "$")
-    return admit(parse_pod("Pod", {"name": "p"}, pod_spec), items, {}, minor_version=minor_version)
+    return admit_pod(
+        parse_pod("Pod", {"name": "p"}, pod_spec), items, {}, minor_version=minor_version
+    )
 
 
 @pytest.mark.parametrize("empty", [{}, {"limits": {}}, {"requests": None}])

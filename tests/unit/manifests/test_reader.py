@@ -6,9 +6,12 @@ import pytest
 
 from memqos.errors import InputError
 from memqos.formats.documents import Document
+from memqos.manifests.admitted import admit, admit_valid
+from memqos.manifests.manifest_set import ManifestSet
+from memqos.manifests.node import NodeFacts
 from memqos.manifests.objects import is_manifest
 from memqos.manifests.pod import to_bytes
-from memqos.manifests.reader import ManifestReader
+from memqos.manifests.reader import Entry, ReadOptions, Role, read_manifests
 
 
 POD: dict[str, Any] = {
@@ -19,12 +22,18 @@ POD: dict[str, Any] = {
 }
 
 
-def read(*objects: Any, **options: Any) -> ManifestReader:
-    """Return a reader with these objects added."""
-    reader = ManifestReader(**options)
-    for number, item in enumerate(objects, 1):
-        reader.add(Document(item, number, 10 * number, lambda _path: None), source="f")
-    return reader
+def read(*objects: Any, role: Role = Role.OBJECTS, **options: Any) -> ManifestSet:
+    """Read these objects as the documents of one file."""
+    entries = (
+        Entry(Document(item, number, 10 * number, lambda _path: None), "f", role)
+        for number, item in enumerate(objects, 1)
+    )
+    return read_manifests(entries, ReadOptions(**options))
+
+
+def notes(manifests: ManifestSet) -> list[str]:
+    """Return the messages of the notes."""
+    return [note.message for note in admit(manifests).report.notes]
 
 
 def workload(kind: str, version: str = "apps/v1", **spec: Any) -> dict[str, Any]:
@@ -37,9 +46,9 @@ def workload(kind: str, version: str = "apps/v1", **spec: Any) -> dict[str, Any]
     }
 
 
-def paths(reader: ManifestReader) -> list[str]:
+def paths(manifests: ManifestSet) -> list[str]:
     """Return the ``Kind/namespace/name`` of each workload."""
-    return [item.pod.path for item in reader.workloads()]
+    return [item.pod.path for item in admit(manifests).workloads]
 
 
 @pytest.mark.parametrize(
@@ -55,10 +64,10 @@ def test_kind_in_another_group_is_counted_or_raises_if_strict(
 ) -> None:
     item = {"apiVersion": version, "kind": kind, "spec": {"anything": 1}}
 
-    reader = read(item, item)
+    manifests = read(item, item)
 
-    assert paths(reader) == []
-    assert reader.unknown_kinds == {name: 2}
+    assert paths(manifests) == []
+    assert manifests.unknown_kinds == {name: 2}
     with pytest.raises(InputError) as caught:
         read(item, strict=True)
     assert caught.value.path == "$.kind"
@@ -68,17 +77,17 @@ def test_deeply_nested_custom_resource_does_not_exhaust_the_stack() -> None:
     spec: Any = {}
     for _ in range(5000):
         spec = {"items": [spec]}
-    reader = read({"apiVersion": "ray.io/v1", "kind": "RayJob", "metadata": {}, "spec": spec})
-    assert reader.unknown_kinds == {"RayJob.ray.io": 1}
+    manifests = read({"apiVersion": "ray.io/v1", "kind": "RayJob", "metadata": {}, "spec": spec})
+    assert manifests.unknown_kinds == {"RayJob.ray.io": 1}
     assert not is_manifest(spec)
 
 
 @pytest.mark.parametrize("version", ["v1", "template.openshift.io/v1"])
 def test_openshift_template_is_skipped_with_a_hint(version: str) -> None:
-    reader = read({"kind": "Template", "apiVersion": version, "objects": [POD]})
+    manifests = read({"kind": "Template", "apiVersion": version, "objects": [POD]})
 
-    assert paths(reader) == []
-    assert any("'oc process'" in note for note in reader.notes())
+    assert paths(manifests) == []
+    assert any("'oc process'" in note for note in notes(manifests))
 
 
 def test_custom_resource_yields_one_workload_per_pod_template() -> None:
@@ -86,14 +95,16 @@ def test_custom_resource_yields_one_workload_per_pod_template() -> None:
     groups = {"headGroupSpec": owner, "workerGroupSpecs": [{"groupName": "gpu", **owner}]}
     ray = {"apiVersion": "ray.io/v1", "kind": "RayCluster", "spec": groups}
     clone = {"apiVersion": "apps.kruise.io/v1alpha1", "kind": "CloneSet", "spec": owner}
-    reader = read(*({**item, "metadata": {"name": "a"}} for item in (ray, clone)), replicas=True)
+    manifests = read(*({**item, "metadata": {"name": "a"}} for item in (ray, clone)))
 
-    assert [(item.pod.path, item.replicas) for item in reader.workloads()] == [
+    assert [
+        (item.pod.path, item.replicas) for item in admit(manifests, replicas=True).workloads
+    ] == [
         ("RayCluster.ray.io/default/a-headGroupSpec", 2),
         ("RayCluster.ray.io/default/a-gpu", 2),
         ("CloneSet.apps.kruise.io/default/a", 2),
     ]
-    assert any("operators may change" in note for note in reader.notes())
+    assert any("operators may change" in note for note in notes(manifests))
     # For a resource that is already in a cluster, the real pods are used instead.
     assert paths(read({**ray, "metadata": {"name": "a", "uid": "u"}})) == []
     assert paths(read({**ray, "metadata": {"generateName": "b"}})) == [
@@ -113,7 +124,7 @@ def test_invalid_custom_resource_raises_with_its_json_path(owner: Any, path: str
     spec = {"headGroupSpec": owner}
     item = {"apiVersion": "ray.io/v1", "kind": "RayCluster", "metadata": {"name": "a"}}
     with pytest.raises(InputError) as caught:
-        read({**item, "spec": spec}).require_valid()
+        admit_valid(read({**item, "spec": spec}))
     assert caught.value.path == f"$.spec.headGroupSpec.{path}"
 
 
@@ -144,19 +155,20 @@ def test_stored_zero_replica_workloads_and_windows_pods_are_skipped() -> None:
         for number, spec in enumerate(({"nodeSelector": selector}, {"os": system}))
     ]
 
-    reader = read(old, new, *windows)
+    manifests = read(old, new, *windows)
 
-    assert paths(reader) == ["Deployment/default/new"]
+    assert paths(manifests) == ["Deployment/default/new"]
     note = "skipped 3 objects: finished, scaled to zero, or Windows-only"
     assert any(
-        item.message.startswith(note) for item in reader.report().notes if item.is_essential
+        item.message.startswith(note)
+        for item in admit(manifests).report.notes
+        if item.is_essential
     )
 
 
 def test_kubelet_config_among_manifests_adds_a_note() -> None:
     kubelet = {"kind": "KubeletConfiguration", "apiVersion": "kubelet.config.k8s.io/v1beta1"}
-    notes = " ".join(read(kubelet).notes())
-    assert "ignored the kubelet configuration in f" in notes
+    assert "ignored the kubelet configuration in f" in " ".join(notes(read(kubelet)))
 
 
 def test_jsonnet_mapping_of_objects_is_read() -> None:
@@ -234,7 +246,7 @@ def test_list_items_inherit_the_kind_and_group() -> None:
 )
 def test_invalid_field_raises_with_its_json_path(item: Any, path: str) -> None:
     with pytest.raises(InputError) as caught:
-        read(item).require_valid()
+        admit_valid(read(item))
 
     assert caught.value.path == path
 
@@ -251,8 +263,8 @@ def test_invalid_field_raises_with_its_json_path(item: Any, path: str) -> None:
     ],
 )
 def test_replica_count_is_kept_only_on_request(item: Any, expected: int) -> None:
-    (every,) = read(item, replicas=True).workloads()
-    (each,) = read(item).workloads()
+    (every,) = admit(read(item), replicas=True).workloads
+    (each,) = admit(read(item)).workloads
 
     assert (every.replicas, each.replicas) == (expected, 1)
 
@@ -289,7 +301,7 @@ def test_pod_owned_by_a_pod_or_by_itself_is_kept(owner: str) -> None:
 def test_redefined_limit_range_replaces_the_earlier_one() -> None:
     ranges = [{**limit_range(max=size), "metadata": {"name": "limits"}} for size in ("1", "2")]
 
-    (item,) = read(POD, *ranges).workloads()
+    (item,) = admit(read(POD, *ranges)).workloads
 
     assert to_bytes(item.pod.containers[0].limits.memory) == 2
 
@@ -307,16 +319,23 @@ def test_pod_is_skipped_if_its_controller_is_in_the_manifests() -> None:
     }
     elsewhere = {**owned, "metadata": {**owned["metadata"], "namespace": "other"}}
 
-    reader = read(owned, elsewhere, workload("Deployment"))
+    manifests = read(owned, elsewhere, workload("Deployment"))
 
-    assert paths(reader) == ["Pod/other/p", "Deployment/default/w"]
-    assert [*reader.notes()] == [
+    assert paths(manifests) == ["Pod/other/p", "Deployment/default/w"]
+    assert notes(manifests) == [
         "skipped 1 object: owned by a controller in the manifests (Pod/default/p)"
     ]
-    assert paths(reader) == ["Pod/other/p", "Deployment/default/w"]
-    assert [*reader.notes()] == [
-        "skipped 1 object: owned by a controller in the manifests (Pod/default/p)"
-    ]
+
+
+def test_admission_for_one_node_does_not_affect_the_next() -> None:
+    spec = {**POD["spec"], "nodeName": "a", "runtimeClassName": "kata"}
+    manifests = read({**POD, "spec": spec})
+
+    first, second, third = (admit(manifests, NodeFacts(name=name)) for name in "bab")
+
+    assert (len(first.workloads), len(second.workloads)) == (0, 1)
+    assert (first.report.is_conclusive, second.report.is_conclusive) == (False, True)
+    assert third == first
 
 
 def test_limit_range_applies_only_to_new_pods_in_its_namespace() -> None:
@@ -328,7 +347,7 @@ def test_limit_range_applies_only_to_new_pods_in_its_namespace() -> None:
     live = {**POD, "metadata": {"name": "live", "uid": "u"}}
     other = {**POD, "metadata": {"name": "p", "namespace": "other"}}
 
-    workloads = read(POD, live, other, workload("Deployment"), limits).workloads()
+    workloads = admit(read(POD, live, other, workload("Deployment"), limits)).workloads
 
     sizes = [to_bytes(item.pod.containers[0].limits.memory) for item in workloads]
     assert sizes == [8, 0, 0, 8]
@@ -380,21 +399,23 @@ def _sized(request: str | None, limit: str | None) -> dict[str, Any]:
     ],
 )
 def test_pod_is_validated_after_defaults_are_applied(objects: Any, message: str | None) -> None:
-    reader = read(*objects)
+    manifests = read(*objects)
     if message is None:
-        assert paths(reader) == ["Pod/default/p"]
+        assert paths(manifests) == ["Pod/default/p"]
         return
-    assert paths(reader) == []
-    (finding,) = reader.report().findings
+    assert paths(manifests) == []
+    (finding,) = admit(manifests).report.findings
     assert (finding.code, finding.pod) == ("invalid-workload", "Pod/default/p")
     assert finding.message.endswith(f"{message}.")
 
 
 def test_duplicate_container_name_raises() -> None:
     with pytest.raises(InputError, match="duplicate container name c"):
-        read(
-            {**POD, "spec": {"containers": [{"name": "c"}], "initContainers": [{"name": "c"}]}}
-        ).require_valid()
+        admit_valid(
+            read(
+                {**POD, "spec": {"containers": [{"name": "c"}], "initContainers": [{"name": "c"}]}}
+            )
+        )
 
 
 def test_desired_state_ignores_status_owners_and_nodes() -> None:
@@ -403,21 +424,21 @@ def test_desired_state_ignores_status_owners_and_nodes() -> None:
     finished = {**POD, "metadata": metadata, "status": {"phase": "Succeeded"}}
     node = {"kind": "Node", "metadata": {"name": "sample"}}
 
-    reader = read(workload("Deployment", replicas=0), finished, node, desired_state=True)
+    manifests = read(workload("Deployment", replicas=0), finished, node, role=Role.DESIRED_STATE)
 
-    assert paths(reader) == ["Deployment/default/w", "Pod/default/p"]
-    assert reader.nodes == []
+    assert paths(manifests) == ["Deployment/default/w", "Pod/default/p"]
+    assert manifests.nodes == ()
 
 
 def test_each_definition_gets_the_limit_range_of_its_own_directory() -> None:
-    reader = ManifestReader()
+    entries = []
     for directory, size in (("production", 4096), ("staging", 8192)):
         spec = {"limits": [{"type": "Container", "default": {"memory": size}}]}
         limit_range = {"kind": "LimitRange", "metadata": {"name": "l"}, "spec": spec}
         for name, item in (("pod", POD), ("limits", limit_range)):
-            reader.add(Document(item, 1, 1, lambda _path: None), source=f"{directory}/{name}")
+            entries.append(Entry(Document(item, 1, 1, lambda _path: None), f"{directory}/{name}"))
 
-    pods = [item.pod for item in reader.workloads()]
+    pods = [item.pod for item in admit(read_manifests(entries)).workloads]
 
     assert {pod.path: to_bytes(pod.containers[0].limits.memory) for pod in pods} == {
         "Pod/default/p@production/pod": 4096,

@@ -1,0 +1,322 @@
+"""Resolve manifests to the workloads that would run on a node."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from itertools import takewhile
+from operator import eq
+from typing import TypeVar
+
+from attrs import evolve, frozen
+
+from memqos._util import counted, format_names
+from memqos.errors import FileKind, InputError
+from memqos.findings import Finding, Location, Note, Report, Rule
+from memqos.manifests.admission import LimitRangeItem, admit_pod, default_requests
+from memqos.manifests.manifest_set import ManifestSet
+from memqos.manifests.node import NodeFacts
+from memqos.manifests.pod import NO_RESOURCES, Pod
+from memqos.manifests.pod_spec import NULL_AMOUNT_HINT
+from memqos.manifests.rules import INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD
+from memqos.manifests.workload import Workload, accepting_annotation
+from memqos.results import MissingInput, SkippedCheck
+from memqos.versions import DEFAULT_KUBELET
+
+
+#: A node about which nothing is known.
+ANY_NODE = NodeFacts()
+#: The note about manifests that define no workload at all.
+NO_WORKLOADS = Note("no pods or workloads in the manifests")
+_T = TypeVar("_T")
+# A terminal truncates long messages, so a long list is split into several notes.
+_KINDS_PER_NOTE = 20
+# A workload can stand for objects of a lower rank. Every other kind has the highest rank.
+_OWNER_RANKS = {"Pod": 0, "Job": 1, "ReplicaSet": 1, "ReplicationController": 1}
+_HIGHEST_RANK = 2
+
+
+@frozen
+class Admitted:
+    """The result of `admit`.
+
+    Attributes:
+        workloads: The active workloads, with the API server's defaults applied.
+        report: The invalid workloads, and what was assumed or left out. It is inconclusive if
+            there is nothing to check: no pod, no invalid workload and no amount.
+        errors: Why the API server rejects each invalid workload, by `Pod.path`.
+    """
+
+    workloads: tuple[Workload, ...]
+    report: Report
+    errors: Mapping[str, InputError]
+
+
+def admit(
+    manifests: ManifestSet,
+    node: NodeFacts = ANY_NODE,
+    *,
+    replicas: bool = False,
+    has_totals: bool = True,
+) -> Admitted:
+    """Return the workloads that the API server accepts and that can run on a node.
+
+    If the manifests have both a controller and its pods, only the controller is returned. For a
+    named node, the pods are returned instead, because only they record where they run.
+
+    Args:
+        manifests: The result of `read_manifests`.
+        node: The target node. The API server is assumed to run the same version as its kubelet.
+        replicas: Keep the replica count of each workload instead of setting it to 1.
+        has_totals: Whether the caller adds up the pods as if they were on one node.
+    """
+    minor_version = node.minor_version or DEFAULT_KUBELET
+    left_out = _left_out(manifests.definitions, node.name)
+    workloads, errors, runtime_classes = [], {}, set()
+    for path, workload in manifests.definitions.items():
+        if workload.error is not None:
+            errors[path] = workload.error
+        elif path not in left_out:
+            if workload.pod.runtime_class is not None and not workload.is_stored:
+                runtime_classes.add(workload.pod.runtime_class)
+            try:
+                pod = _admit_pod(manifests, workload, minor_version)
+            except InputError as error:
+                errors[path] = error
+                continue
+            count = workload.replicas if replicas else 1
+            is_same = pod is workload.pod and count == workload.replicas
+            workloads.append(workload if is_same else evolve(workload, pod=pod, replicas=count))
+    has_pods = any(workload.replicas for workload in workloads)
+    has_amounts = any(not item.is_workload for item in manifests.amounts)
+    report = Report(
+        findings=_findings(manifests.definitions, errors),
+        skipped=_skipped_checks(manifests, node.name),
+        notes=(
+            *_input_notes(manifests),
+            *_left_out_notes(left_out, manifests.superseded),
+            *(_total_notes(manifests.pod_nodes) if has_totals and node.name is None else ()),
+            *map(Note, _admission_notes(manifests, runtime_classes)),
+        ),
+        unchecked=() if has_pods or errors or has_amounts else [_no_pods(manifests, node.name)],
+    )
+    return Admitted(tuple(workloads), report, errors)
+
+
+def admit_valid(
+    manifests: ManifestSet, node: NodeFacts = ANY_NODE, *, has_totals: bool = True
+) -> Admitted:
+    """Run `admit` for a caller that does not judge manifests. The report has only notes and skips.
+
+    Raises:
+        InputError: A workload is invalid, or the API server rejects it.
+    """
+    admitted = admit(manifests, node, has_totals=has_totals)
+    for path, error in admitted.errors.items():
+        raise manifests.definitions[path].locate(error)
+    unknown_fields = (
+        Note(str(error.locate(source=workload.source)))
+        for workload in manifests.definitions.values()
+        for error in workload.unknown_fields
+    )
+    notes = (*admitted.report.notes, *unknown_fields)
+    return evolve(admitted, report=Report(skipped=admitted.report.skipped, notes=notes))
+
+
+def _left_out(definitions: Mapping[str, Workload], node: str | None) -> dict[str, str]:
+    """Return the reason for each valid workload that is not planned, by `Pod.path`."""
+    replaced_by_pods = set() if node is None else _controllers_of_bound_pods(definitions)
+    reasons = {}
+    for path, workload in definitions.items():
+        if workload.error is not None:
+            continue
+        pod, controller = workload.pod, _controller(definitions, workload)
+        if not pod.active:
+            reasons[path] = "finished, scaled to zero, or Windows-only"
+        elif pod.node is not None and node not in (None, pod.node):
+            reasons[path] = f"pods on other nodes, not on {node}"
+        elif path in replaced_by_pods:
+            reasons[path] = "controllers whose pods are in the manifests"
+        elif controller is not None and controller.pod.path not in replaced_by_pods:
+            reasons[path] = "owned by a controller in the manifests"
+    return reasons
+
+
+def _controller(definitions: Mapping[str, Workload], workload: Workload) -> Workload | None:
+    """Return a workload's controller if it is also in the manifests, or None."""
+    for path in (workload.owner, workload.indirect_owner):
+        owner = definitions.get(path or "")
+        # The rank rules out cycles, and pods that own other pods, as Spark drivers do.
+        if owner is not None and _rank(owner) > _rank(workload):
+            return owner
+    return None
+
+
+def _controllers_of_bound_pods(definitions: Mapping[str, Workload]) -> set[str]:
+    paths = set()
+    for workload in definitions.values():
+        controller = _controller(definitions, workload) if workload.pod.node else None
+        while controller is not None:
+            paths.add(controller.pod.path)
+            controller = _controller(definitions, controller)
+    return paths
+
+
+def _rank(workload: Workload) -> int:
+    return _OWNER_RANKS.get(workload.pod.kind, _HIGHEST_RANK)
+
+
+def _admit_pod(manifests: ManifestSet, workload: Workload, minor_version: int) -> Pod:
+    pod, source = workload.pod, workload.source
+    if workload.is_stored:
+        return default_requests(pod, minor_version=minor_version)
+    items: list[LimitRangeItem] = []
+    for by_file in manifests.limit_ranges.get(pod.namespace, {}).values():
+        if files := [file for file in by_file if not _are_alternatives(manifests, file, source)]:
+            items += _nearest({file: by_file[file] for file in files}, source)
+    overheads = {name: _nearest(by_file, source) for name, by_file in manifests.overheads.items()}
+    return admit_pod(pod, items, overheads, minor_version=minor_version)
+
+
+def _are_alternatives(manifests: ManifestSet, first: str, second: str) -> bool:
+    """Return whether two files are in sibling directories that define the same workload.
+
+    Such directories are different environments, so they do not share LimitRanges.
+    """
+    depth = _shared_depth(first, second)
+    one, other = (tuple(file.split("/")[:-1][: depth + 1]) for file in (first, second))
+    if not len(one) == len(other) == depth + 1:
+        return False
+    repeated_in = manifests.repeated_in
+    return not repeated_in.get(one, set()).isdisjoint(repeated_in.get(other, ()))
+
+
+def _nearest(by_file: Mapping[str, _T], source: str) -> _T:
+    """Return the definition that is closest to a file. Among equally close ones, the last wins.
+
+    With one directory per environment, this is the definition for the file's environment.
+    """
+    file = max(reversed(list(by_file)), key=lambda name: _shared_depth(name, source))
+    return by_file[file]
+
+
+def _shared_depth(first: str, second: str) -> int:
+    return sum(takewhile(bool, map(eq, first.split("/"), second.split("/"))))
+
+
+def _findings(
+    definitions: Mapping[str, Workload], errors: Mapping[str, InputError]
+) -> Iterator[Finding]:
+    for path, workload in definitions.items():
+        if path in errors:
+            yield _finding(INVALID_WORKLOAD, workload, errors[path])
+        for error in workload.unknown_fields:
+            yield _finding(UNKNOWN_RESOURCES_FIELD, workload, error)
+
+
+def _finding(rule: Rule, workload: Workload, error: InputError) -> Finding:
+    # In a list of objects, the object's position is of no use to the reader.
+    field = re.sub(r"^\$(\.items)?(\[\d+\])?\.?", "", error.path or "")
+    message = (
+        f"{field}: {error.message}" if field else error.message[:1].upper() + error.message[1:]
+    )
+    finding = Finding(
+        rule=rule,
+        message=message if message.endswith("?") else f"{message}.",
+        pod=workload.pod.path,
+        container=workload.container_at(error.path),
+        location=Location(workload.source, error.line or workload.line),
+        evidence={"field": field} if field else {},
+    )
+    if rule is INVALID_WORKLOAD:  # Accepting the finding does not make the workload run.
+        return finding
+    return evolve(
+        finding, advice=evolve(finding.advice, annotation=accepting_annotation(rule.code))
+    )
+
+
+def _skipped_checks(manifests: ManifestSet, node: str | None) -> Iterator[SkippedCheck]:
+    """Yield a `SkippedCheck` for each reason why some pods may be missing."""
+    yield from manifests.omitted.skipped
+    definitions = manifests.definitions
+    running = (item for item in definitions.values() if item.pod.active and item.pod.node)
+    if node is None and any(_controller(definitions, item) for item in running):
+        # A running pod can differ from its template, for example after a resize.
+        yield SkippedCheck("running-pods", MissingInput.NODE_NAME)
+    if manifests.unknown_kinds:
+        yield SkippedCheck("unknown-kinds", MissingInput.GENERATED_PODS)
+
+
+def _no_pods(manifests: ManifestSet, node: str | None) -> Note:
+    if manifests.pod_nodes and node not in (None, *manifests.pod_nodes):
+        return Note(f"the manifests define no pods on node {node}", MissingInput.NODE_NAME)
+    return Note("the manifests define no pods to check", MissingInput.MANIFESTS_WITH_PODS)
+
+
+def _input_notes(manifests: ManifestSet) -> Iterator[Note]:
+    if not manifests.definitions:
+        yield NO_WORKLOADS
+    for kinds in _format_counts(manifests.custom_kinds):
+        yield Note(f"used the pod templates of {kinds}; their operators may change the pods")
+    for kinds in _format_counts(manifests.unknown_kinds):
+        yield Note(
+            f"skipped unknown kinds: {kinds}; if they create "
+            "pods, pass the output of 'kubectl get pods -o yaml' or 'oc process'"
+        )
+    yield from manifests.unknown_fields
+    if names := [
+        name for name, kind in manifests.config_files.items() if kind is FileKind.KUBELET_CONFIG
+    ]:
+        files = format_names(names)
+        yield Note(f"ignored the kubelet configuration in {files}, which was passed as a manifest")
+    yield from manifests.omitted.notes
+
+
+def _format_counts(kinds: Mapping[str, int]) -> Iterator[str]:
+    entries = [f"{kind} ({count})" for kind, count in sorted(kinds.items())]
+    for start in range(0, len(entries), _KINDS_PER_NOTE):
+        yield ", ".join(entries[start : start + _KINDS_PER_NOTE])
+
+
+def _left_out_notes(reasons: Mapping[str, str], superseded: Sequence[str]) -> Iterator[Note]:
+    groups: dict[str, list[str]] = {}
+    for path, reason in reasons.items():
+        groups.setdefault(reason, []).append(path)
+    if superseded:
+        groups["listed again later with the same UID"] = list(superseded)
+    for reason, paths in groups.items():
+        message = f"skipped {counted(len(paths), 'object')}: {reason} ({format_names(paths)})"
+        yield Note(message, is_essential=True)
+
+
+def _total_notes(nodes: Collection[str]) -> Iterator[Note]:
+    if len(nodes) > 1:
+        yield Note(
+            f"the pods run on {len(nodes)} nodes, but the plan treats them as "
+            "if they were all on the same node; select one node"
+        )
+
+
+def _admission_notes(manifests: ManifestSet, runtime_classes: set[str]) -> Iterator[str]:
+    pods = [item.pod for item in manifests.definitions.values() if item.pod.uid is None]
+    if paths := [pod.path for pod in pods if pod.has_null_amount]:
+        yield f"{format_names(paths)}: {NULL_AMOUNT_HINT}"
+    paths = [pod.path for pod in pods if pod.overhead != NO_RESOURCES and not pod.runtime_class]
+    if paths:
+        yield (
+            f"{format_names(paths)}: the API server rejects overhead without a "
+            "RuntimeClass; assuming that the pod is static or that a webhook sets "
+            "runtimeClassName"
+        )
+    if paths := [pod.path for pod in pods if pod.status_qos and pod.node is None]:
+        yield (
+            f"{format_names(paths)}: using status.qosClass, although the API server "
+            "ignores this field when it creates a pod. To have memqos compute the QoS "
+            "class, remove the status"
+        )
+    if missing := runtime_classes - manifests.overheads.keys():
+        names = format_names(missing)
+        yield (
+            f"assuming no overhead for RuntimeClass {names}; add the RuntimeClass object to "
+            "the manifests"
+        )

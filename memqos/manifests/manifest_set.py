@@ -1,0 +1,131 @@
+"""The objects in manifests that are deployed together, as they are written."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Set as AbstractSet
+
+from attrs import Factory, evolve, frozen
+
+from memqos.errors import FileKind, InputError
+from memqos.findings import Note, Report
+from memqos.formats.api_fields import FieldValidation
+from memqos.manifests.admission import LimitRangeItem, default_requests
+from memqos.manifests.amounts import StatedResources
+from memqos.manifests.node import NodeFacts
+from memqos.manifests.pod import Pod, Resources
+from memqos.manifests.workload import Workload
+
+
+@frozen(kw_only=True)
+class ManifestSet:
+    """The result of `read_manifests`. It does not depend on a node; see `admit`.
+
+    Attributes:
+        definitions: Every workload as it is written, even if it is invalid or inactive, by
+            `Pod.path`.
+        nodes: The Node objects.
+        limit_ranges: The items of each LimitRange, by namespace, name and file.
+        overheads: The overhead of each RuntimeClass, by name and file.
+        amounts: The requests and limits outside of the workloads; see `Workload.amounts`.
+        pod_objects: With `ReadOptions.keep_pods`, the Pod objects that have a UID, by file.
+        has_objects: Whether there is an object of any kind, not counting lists.
+        repeated_in: The workloads with several definitions below each directory, which is keyed
+            by the parts of its path.
+        superseded: The pods that were listed again later with the same UID.
+        custom_kinds: The number of custom resources with pod templates, by qualified kind.
+        unknown_kinds: The number of skipped objects, by qualified kind.
+        unknown_fields: The notes about unknown fields that do not concern resources.
+        config_files: The files in which a kubelet configuration or an OOMConfig was skipped.
+        running_pod_files: The files in which `Role.DESIRED_STATE` ignored the UID of a pod.
+        validate: How unknown fields were handled.
+        source_files: If memqos rendered the documents, the files that they were rendered from.
+        omitted: What the search for the documents left out.
+    """
+
+    definitions: Mapping[str, Workload]
+    nodes: tuple[NodeFacts, ...]
+    limit_ranges: Mapping[str, Mapping[str, Mapping[str, tuple[LimitRangeItem, ...]]]]
+    overheads: Mapping[str, Mapping[str, Resources]]
+    amounts: tuple[StatedResources, ...]
+    pod_objects: Mapping[str, Sequence[Mapping[str, object]]]
+    has_objects: bool
+    repeated_in: Mapping[tuple[str, ...], AbstractSet[str]]
+    superseded: tuple[str, ...]
+    custom_kinds: Mapping[str, int]
+    unknown_kinds: Mapping[str, int]
+    unknown_fields: tuple[Note, ...]
+    config_files: Mapping[str, FileKind]
+    running_pod_files: frozenset[str]
+    validate: FieldValidation
+    source_files: frozenset[str]
+    omitted: Report = Factory(Report)
+
+    @property
+    def pod_nodes(self) -> set[str]:
+        """The names of the nodes that active pods are bound to."""
+        pods = (workload.pod for workload in self.definitions.values())
+        return {pod.node for pod in pods if pod.active and pod.node is not None}
+
+    @property
+    def pod_node(self) -> str | None:
+        """The node that all scheduled pods run on. None if there are several nodes or none."""
+        names = self.pod_nodes
+        return names.pop() if len(names) == 1 else None
+
+    def running(self) -> tuple[Pod, ...]:
+        """Return the pods that have a UID, which shows that they were created in a cluster.
+
+        Raises:
+            InputError: A workload is invalid.
+        """
+        workloads = self.definitions.values()
+        for item in workloads:
+            if item.error is not None:
+                raise item.locate(item.error)
+        return tuple(default_requests(item.pod) for item in workloads if item.is_stored)
+
+    def require_running(self, *sources: str) -> tuple[Pod, ...]:
+        """Return the `running` pods, and refuse the named `sources` if they would go unused.
+
+        Raises:
+            InputError: The input has objects but no running pod, or one of `sources` has
+                workloads but no running pod.
+        """
+        pods = self.running()
+        workloads = self.definitions.values()
+        ignored = {item.source for item in workloads}
+        ignored -= {item.source for item in workloads if item.is_stored}
+        has_only_others = self.has_objects and not pods
+        if unused := [name for name in sources if name in ignored or has_only_others]:
+            raise InputError(
+                "no pods with a UID found; pass the output of 'kubectl get pods -A -o json'",
+                source=", ".join(unused),
+            )
+        return pods
+
+
+def with_unique_paths(targets: Mapping[str, ManifestSet]) -> dict[str, ManifestSet]:
+    """Return the targets with workload paths that are unique among all of them.
+
+    If several targets define a workload, `Pod.definition` names the target, so that an annotation
+    or a baseline entry for one does not apply to the others.
+    """
+    counts = Counter(path for target in targets.values() for path in target.definitions)
+    if shared := {path for path, count in counts.items() if count > 1}:
+        return {name: _labeled(target, name, shared) for name, target in targets.items()}
+    return dict(targets)
+
+
+def _labeled(manifests: ManifestSet, target: str, paths: Collection[str]) -> ManifestSet:
+    """Add the name of a target to the given paths, which other targets define too."""
+
+    def labeled(item: Workload) -> Workload:
+        definition = ":".join(filter(None, [target, item.pod.definition])) or item.source
+        return evolve(item, pod=evolve(item.pod, definition=definition))
+
+    items = (
+        labeled(item) if path in paths else item for path, item in manifests.definitions.items()
+    )
+    return evolve(manifests, definitions={item.pod.path: item for item in items})
