@@ -541,7 +541,8 @@ STALE_PROTECTION_EFFECTIVE = AUDIT.add(
     severity=Severity.ERROR,
     summary="A cgroup has active protection that the configuration does not set.",
     cause="The value may be left over, because kubelet does not reset every `memory.min` and "
-    "`memory.low` when protection is disabled.",
+    "`memory.low` when protection is disabled. A `memory.min` that causes `min-equals-max` is "
+    "active even below an unprotected parent.",
     fix=STALE_FIX,
     example="`memory.min` on a pod and its ancestors after a rollback",
     correction="`memory.min` and `memory.low` are 0",
@@ -732,7 +733,7 @@ NUMA_PINNING = AUDIT.add(
     source="https://kubernetes.io/docs/tasks/administer-cluster/memory-manager/",
 )
 
-#: Stale values that still throttle or protect a cgroup.
+#: Stale values that still throttle or protect a cgroup, or can cause an OOM kill.
 ACTIVE_STALE = frozenset({STALE_HIGH, STALE_PROTECTION_EFFECTIVE})
 STALE = ACTIVE_STALE | {STALE_PROTECTION_NEUTRAL}
 #: The codes that a plan or an audit can report.

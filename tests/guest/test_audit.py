@@ -165,7 +165,7 @@ def test_rollback_reports_stale_pod_and_container_values(results: Any, driver: s
         ("stale-high", f"{C}b2/c", "memory.high"),
         ("stale-high", f"{C}e1/c", "memory.high"),
         ("stale-protection-neutral", f"{P}g1", "memory.min"),
-        ("stale-protection-neutral", f"{C}g1/c", "memory.min"),
+        ("stale-protection-effective", f"{C}g1/c", "memory.min"),
         ("stale-protection-neutral", f"{P}b1", "memory.low"),
         ("stale-protection-neutral", f"{P}b2", "memory.low"),
         ("stale-protection-neutral", f"{C}b2/c", "memory.low"),

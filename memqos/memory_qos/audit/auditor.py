@@ -646,7 +646,7 @@ def _rollback_findings(node: AuditedNode, *, is_preview: bool) -> Iterator[Findi
         elif is_value:
             advice = reset_advice(finding, node)
         else:
-            advice = fix("Clear the stale memory.min of this cgroup and its children.")
+            advice = fix("Reset the stale memory.min of the containers, or restart them.")
         yield evolve(
             finding,
             severity=Severity.ERROR if finding.rule in rules.ACTIVE_STALE else finding.severity,

@@ -148,6 +148,20 @@ class AuditedNode:
             yield self.by_path[path]
             path = parent_of(path)
 
+    def is_filled_by_children(self, cgroup: AuditedCgroup) -> bool:
+        """Return whether the memory.min of a cgroup's children adds up to its limit."""
+        limit = cgroup.sizes["memory.max"]
+        applies = cgroup.kind in ("pod", "container") or cgroup.sizes["memory.min"] == limit
+        return applies and 0 < limit < MAX and self.claims[cgroup.path, "memory.min"] >= limit
+
+    def is_filled_by_itself(self, cgroup: AuditedCgroup) -> bool:
+        """Return whether memory.min equals the limit of a cgroup whose children are unknown."""
+        return (
+            cgroup.kind != "container"
+            and cgroup.path not in self.children
+            and 0 < cgroup.sizes["memory.min"] == cgroup.sizes["memory.max"] < MAX
+        )
+
     def runtime(self, cgroup: AuditedCgroup) -> str | None:
         """Return the name of a cgroup's container runtime, or None if it is unknown."""
         pod = self.pods.get(cgroup.pod or "")

@@ -142,14 +142,14 @@ def _check_min_equals_max(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[
     children are unknown, the cgroup's own memory.min is checked instead.
     """
     minimum, limit = cgroup.sizes["memory.min"], cgroup.sizes["memory.max"]
-    is_filled = _is_filled_by_children(cgroup, node)
+    is_filled = node.is_filled_by_children(cgroup)
     if not is_filled and not 0 < minimum == limit < MAX:
         return
     parent = node.by_path.get(cgroup.parent)
     if (
         parent is not None
         and parent.kind in ("pod", "container")
-        and _is_filled_by_children(parent, node)
+        and node.is_filled_by_children(parent)
     ):
         return  # Already reported for the pod.
     children = node.children.get(cgroup.path, ())
@@ -159,7 +159,7 @@ def _check_min_equals_max(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[
     severity = Severity.INFO
     message = f"memory.min equals the {format_bytes(limit)} limit."
     advice = no_action("Page cache can still be reclaimed at this limit.")
-    if is_filled or (cgroup.kind != "container" and not children):
+    if is_filled or node.is_filled_by_itself(cgroup):
         severity = Severity.WARNING
         message += " Page cache cannot be reclaimed and can cause an OOM kill."
         advice = CHECK_LEFTOVERS if is_stale else _lower_min(cgroup, node)
@@ -177,12 +177,6 @@ def _check_min_equals_max(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[
         summary="reading files can cause an OOM kill",
         advice=advice,
     )
-
-
-def _is_filled_by_children(cgroup: AuditedCgroup, node: AuditedNode) -> bool:
-    limit = cgroup.sizes["memory.max"]
-    applies = cgroup.kind in ("pod", "container") or cgroup.sizes["memory.min"] == limit
-    return applies and 0 < limit < MAX and node.claims[cgroup.path, "memory.min"] >= limit
 
 
 def _lower_min(cgroup: AuditedCgroup, node: AuditedNode) -> Advice:

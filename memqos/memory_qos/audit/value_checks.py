@@ -284,9 +284,23 @@ def _stale_protection(
             severity,
             f"protects {format_bytes(min(effective, cgroup.sizes[file]))}",
         )
+    if file == "memory.min" and _prevents_reclaim_at_limit(cgroup, node):
+        effect = "can cause an OOM kill by protecting page cache at the limit"
+        return rules.STALE_PROTECTION_EFFECTIVE, Severity.ERROR, effect
     effect = (
         "applies only when the pod reaches its memory limit"
         if cgroup.kind == "container"
         else "has no effect"
     )
     return rules.STALE_PROTECTION_NEUTRAL, Severity.INFO, effect
+
+
+def _prevents_reclaim_at_limit(cgroup: AuditedCgroup, node: AuditedNode) -> bool:
+    """Return whether a cgroup's memory.min causes `rules.MIN_EQUALS_MAX`.
+
+    Reclaim at a pod's limit starts at the pod, so its unprotected ancestors do not matter.
+    Source: a kill after a rollback from Hard to None on kubelet 1.38.0-rc.0.
+    """
+    parent = node.by_path.get(cgroup.parent)
+    fills_parent = parent is not None and node.is_filled_by_children(parent)
+    return fills_parent or node.is_filled_by_itself(cgroup)

@@ -139,13 +139,12 @@ def test_rollback_with_reset_ancestors_leaves_memory_high_active(tmp_path: Path)
 
     assert result.code == 1  # memory.high
     # A container's memory.min applies at its pod's limit, regardless of the ancestors.
+    assert by_code.pop("stale-protection-effective") == {"3 memory.min"}
     assert set(by_code) == {"stale-high", "stale-protection-neutral", "min-equals-max"}
     commands = " ".join(str(item["advice"]["command"]) for item in result.json["findings"])
     assert set(re.findall(r"MemoryMin=(\w+)", commands)) == {"0"}
     # Depths: 2 and 3 are Guaranteed pod and container, 3 and 4 Burstable ones.
-    assert by_code["stale-protection-neutral"] == {
-        "2 memory.min", "3 memory.min", "3 memory.low", "4 memory.low",
-    }  # fmt: skip
+    assert by_code["stale-protection-neutral"] == {"2 memory.min", "3 memory.low", "4 memory.low"}
     high = {item["path"] for item in result.json["findings"] if item["code"] == "stale-high"}
     # Guaranteed containers have none.
     assert high == {path for name, path in containers.items() if name != "g1"}
@@ -173,17 +172,16 @@ def test_rollback_table_has_one_row_per_stale_value(tmp_path: Path) -> None:
     lines = result.out.splitlines()
     rows = {" ".join(line.split()) for line in lines}
 
-    assert lines[0] == "FAIL: the rollback left 5 stale values in effect."
+    assert lines[0] == "FAIL: the rollback left 6 stale values in effect."
     assert rows >= {
         "CGROUP FILE VALUE ACTIVE CLEARED BY",
         "pod5f0c9a1e…0002 020102010201 memory.high 243.2Mi yes restart/resize",
         "pod5f0c9a1e…0002 memory.low 128Mi no new pod",
         "pod5f0c9a1e…0002 020102010201 memory.low 128Mi no restart",
-        "pod5f0c9a1e…0001 010101010101 memory.min 256Mi no* restart",
-        "* This memory.min still applies when the pod reaches its own memory limit.",
+        "pod5f0c9a1e…0001 010101010101 memory.min 256Mi yes restart",
         "warning[min-equals-max] pod5f0c9a1e…0001",
     }
-    assert lines[-1].startswith("Found 12 stale values (5 active) in 25 cgroups, 5 errors")
+    assert lines[-1].startswith("Found 12 stale values (6 active) in 25 cgroups, 6 errors")
 
 
 def test_stale_min_of_a_reserved_cgroup_is_never_cleared(tmp_path: Path) -> None:

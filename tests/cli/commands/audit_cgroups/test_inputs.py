@@ -46,7 +46,8 @@ def test_plain_audit_infers_a_rollback(config: Any, stale_highs: int, tmp_path: 
     result = audit(write_tree(tmp_path / "tree", rolled_back()), "-o", "json", config=config)
 
     assert len(findings(result, "stale-high")) == stale_highs
-    assert [item for item in result.json["findings"] if item["severity"] == "error"] == []
+    errors = [item for item in result.json["findings"] if item["severity"] == "error"]
+    assert [item["path"] for item in errors] == [scenario("idle-systemd")["containers"]["g1"]]
     assert "TieredReservation" not in result.out
 
 

@@ -1,0 +1,66 @@
+"""Tests for ``memqos audit-cgroups`` after a change of the configuration on a real node."""
+
+import tarfile
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.support.cases import CASES
+from tests.support.program import memqos
+
+
+pytestmark = pytest.mark.usefixtures("as_root")
+
+AUDITS = CASES / "audit-cgroups"
+#: kubelet 1.38 after a change from Hard to None.
+ROLLED_BACK = AUDITS / "rollback-ok-but-leftover-kills/node.tar.gz"
+
+
+def with_code(code: str, *arguments: str | Path) -> list[Any]:
+    """Return the findings of an audit that have a code."""
+    findings = memqos("audit-cgroups", *arguments, "-o", "json").json["findings"]
+    return [item for item in findings if item["code"] == code]
+
+
+def unpack(snapshot: Path, directory: Path) -> Path:
+    """Unpack a snapshot, and return its cgroup root."""
+    with tarfile.open(snapshot) as archive:
+        archive.extractall(directory, filter="data")
+    return directory / "sys/fs/cgroup"
+
+
+@pytest.mark.parametrize("options", [(), ("--rollback",)])
+def test_only_the_leftovers_of_the_containers_that_were_killed_are_active(
+    options: tuple[str, ...],
+) -> None:
+    active = with_code("stale-protection-effective", ROLLED_BACK, *options)
+
+    assert {(item["pod"], item["container"], item["severity"]) for item in active} == {
+        ("Pod/default/gua-node", "gua", "error"),
+        ("Pod/default/single-node", "single", "error"),
+    }
+    assert len(with_code("stale-protection-neutral", ROLLED_BACK, *options)) == 10
+
+
+@pytest.mark.parametrize(("reset", "code"), [("container", 0), ("pod", 1)])
+def test_rollback_passes_once_the_containers_are_reset(
+    reset: str, code: int, tmp_path: Path
+) -> None:
+    root = unpack(ROLLED_BACK, tmp_path)
+    for finding in with_code("stale-protection-effective", tmp_path, "--rollback"):
+        container = root / finding["path"].lstrip("/")
+        cgroup = container if reset == "container" else container.parent
+        (cgroup / "memory.min").write_text("0\n")
+
+    assert memqos("audit-cgroups", tmp_path, "--rollback").code == code
+
+
+def test_leftovers_that_fill_the_limit_only_together_are_all_active(tmp_path: Path) -> None:
+    root = unpack(ROLLED_BACK, tmp_path)
+    (pod,) = root.rglob("*pod186d2a5c*.slice")  # Its containers protect 32Mi and 40Mi.
+    (pod / "memory.max").write_text(f"{72 << 20}\n")
+
+    active = with_code("stale-protection-effective", tmp_path, "--rollback")
+
+    assert {item["container"] for item in active} == {"gua", "single", "lim", "eq"}
