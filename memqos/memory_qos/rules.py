@@ -475,8 +475,9 @@ VALUE_MISSING = AUDIT.add(
     "pod started before the configuration changed, or the container runtime ignores the value. "
     "With the systemd driver and some versions of runc, `systemctl daemon-reload` resets "
     "`memory.oom.group` in every container. That is one warning for the node.",
-    fix="Check that the pod list is current and that kubelet runs this configuration. If both are "
-    "true, recreate the pod.",
+    fix="If kubelet has just started, check again after a minute. Until then, it leaves the "
+    "protection of `kubepods` and the Burstable cgroup at 0. Otherwise, check that the pod list "
+    "is current and that kubelet runs this configuration. If both are true, recreate the pod.",
     example="`memory.min is 0 (the kernel's default), but the inputs imply 128Mi`",
     correction="`memory.min` is 128Mi in the recreated pod",
     source="https://github.com/kubernetes/kubernetes/issues/137674",
@@ -553,7 +554,8 @@ INEFFECTIVE_ANCESTOR = AUDIT.add(
     severity=Severity.ERROR,
     summary="An ancestor cgroup reduces or cancels a cgroup's protection.",
     cause="Effective protection cannot exceed that of any ancestor.",
-    fix="Correct the setting that decides the protection of the ancestor. The finding names it.",
+    fix="If kubelet has just started, check again after a minute. Otherwise, correct the setting "
+    "that decides the protection of the ancestor. The finding names it.",
     example="`memory.low` is 128Mi for a pod, but 0 for `kubepods`",
     correction="`memory.low` is at least 128Mi for `kubepods`",
     source="https://docs.kernel.org/admin-guide/cgroup-v2.html",

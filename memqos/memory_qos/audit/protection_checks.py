@@ -8,7 +8,7 @@ from memqos.cgroup.values import MAX
 from memqos.findings import Finding, Severity
 from memqos.memory_qos import rules
 from memqos.memory_qos.audit.expected import PROTECTION, AuditedCgroup, AuditedNode
-from memqos.memory_qos.audit.value_checks import CHECK_LEFTOVERS, LEFTOVERS
+from memqos.memory_qos.audit.value_checks import CHECK_LEFTOVERS, LEFTOVERS, allow_for_startup
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS
 from memqos.memory_qos.plan.pod_checks import lower_min, use_soft_policy
 from memqos.memory_qos.plan.side_effects import guaranteed_losses, with_side_effects
@@ -83,27 +83,34 @@ def _protect_parent(path: str, file: str, node: AuditedNode) -> Advice:
     """Advise on a cgroup that has less protection than its children."""
     cgroup = node.by_path.get(path)
     role = "" if cgroup is None else cgroup.role
-    if role in (KUBEPODS, BURSTABLE) and not node.has_config:
-        return fix(
-            "Audit again with the kubelet configuration. Either the values are stale after a "
-            "rollback, or kubelet has failed to protect the parent."
-        )
-    if role == KUBEPODS and file == "memory.low" and not node.plan.config.is_beta:
-        return fix(
-            "Upgrade kubelet to 1.37 or later, which protects kubepods "
-            "(kubernetes/kubernetes#140267)."
-        )
     if role in (KUBEPODS, BURSTABLE):
-        return fix(
-            "Check that kubelet runs this configuration. If it does, check its log, because it "
-            "should update the parent cgroup every minute."
-        )
+        return _protect_total(node.by_path[path], file, node)
     if role.startswith("pod:"):
         return fix("Recreate the pod, so that kubelet updates the pod's cgroup.")
     return fix(
         f"kubelet does not manage {path}. Raise its {file} where it is configured, such as in a "
         "systemd unit. If it contains kubepods, you can also remove cgroupRoot."
     )
+
+
+def _protect_total(cgroup: AuditedCgroup, file: str, node: AuditedNode) -> Advice:
+    """Advise on kubepods or the Burstable cgroup, where kubelet writes the sum of the requests."""
+    if not node.has_config:
+        advice = fix(
+            "Audit again with the kubelet configuration. Either the values are stale after a "
+            "rollback, or kubelet has failed to protect the parent."
+        )
+    elif cgroup.role == KUBEPODS and file == "memory.low" and not node.plan.config.is_beta:
+        return fix(
+            "Upgrade kubelet to 1.37 or later, which protects kubepods "
+            "(kubernetes/kubernetes#140267)."
+        )
+    else:
+        advice = fix(
+            "Check that kubelet runs this configuration. If it does, check its log, because it "
+            "should update the parent cgroup every minute."
+        )
+    return allow_for_startup(advice, cgroup, file)
 
 
 def _check_high(cgroup: AuditedCgroup) -> Iterator[Finding]:

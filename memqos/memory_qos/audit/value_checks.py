@@ -171,7 +171,7 @@ def _wrong_value(
         evidence={"file": file, "expected": expected, "actual": actual},
         message=f"{file} is {actual_text}, but {source} {expected_text}.",
         summary=f"{file} is not the expected {expected_text}",
-        advice=_check_inputs(remedy),
+        advice=allow_for_startup(_check_inputs(remedy), cgroup, file),
     )
 
 
@@ -195,6 +195,20 @@ def _check_inputs(remedy: str) -> Advice:
         "Either the input or the node is wrong. Check that the pod list is current and that "
         f"kubelet runs this configuration. If both are true, {remedy}."
     )
+
+
+def allow_for_startup(advice: Advice, cgroup: AuditedCgroup, file: str) -> Advice:
+    """Advise waiting first, if a file has the 0 that kubelet writes when it starts.
+
+    Source: on kubelet 1.38.0-rc.0, the protection returned 61 seconds after a restart.
+    """
+    if cgroup.role not in (KUBEPODS, BURSTABLE) or file not in PROTECTION or cgroup.sizes[file]:
+        return advice
+    wait = (
+        "First check again after a minute: kubelet leaves the protection of kubepods and the "
+        "Burstable cgroup at 0 for that long after it starts."
+    )
+    return evolve(advice, explanation=f"{wait} {advice.explanation}")
 
 
 def _remedy(cgroup: AuditedCgroup, file: str, expected: str, node: AuditedNode) -> str:

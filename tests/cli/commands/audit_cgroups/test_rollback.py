@@ -64,3 +64,30 @@ def test_leftovers_that_fill_the_limit_only_together_are_all_active(tmp_path: Pa
     active = with_code("stale-protection-effective", tmp_path, "--rollback")
 
     assert {item["container"] for item in active} == {"gua", "single", "lim", "eq"}
+
+
+@pytest.mark.parametrize("has_pods", [True, False])
+@pytest.mark.parametrize("has_config", [True, False])
+def test_unprotected_totals_are_first_checked_again_after_a_minute(
+    has_pods: bool, has_config: bool, tmp_path: Path
+) -> None:
+    case = AUDITS / "first-minute-after-kubelet-restart"
+    root = unpack(case / "node.tar.gz", tmp_path)
+    node = (tmp_path,) if has_config else ("--cgroup-root", root)
+    pods = ("-f", case / "pods.json") if has_pods else ()
+
+    findings = memqos("audit-cgroups", *node, *pods, "-o", "json").json["findings"]
+
+    errors = [item for item in findings if item["severity"] == "error"]
+    assert errors
+    assert all("after a minute" in item["advice"]["explanation"][:40] for item in errors)
+
+
+def test_total_that_is_wrong_but_not_zero_is_not_blamed_on_a_restart(tmp_path: Path) -> None:
+    case = AUDITS / "first-minute-after-kubelet-restart"
+    root = unpack(case / "node.tar.gz", tmp_path)
+    (root / "kubepods.slice/memory.min").write_text(f"{1 << 30}\n")
+
+    (finding,) = with_code("value-differs", tmp_path, "-f", case / "pods.json")
+
+    assert "minute" not in finding["advice"]["explanation"]
