@@ -72,6 +72,12 @@ def node_commands(directory: Path) -> Iterator[tuple[tuple[str, ...], bytes]]:
         yield ("measure-events", "before.tar.gz", "after.tar.gz"), b""
 
 
+def audits_in(directory: Path) -> Iterator[tuple[tuple[str, ...], bytes]]:
+    """Yield the same for each audit of a case or a snapshot."""
+    commands = (*case_commands(directory), *node_commands(directory))
+    return (command for command in commands if command[0][0] == "audit-cgroups")
+
+
 def advice_holders(value: Any) -> Iterator[Any]:
     """Yield every object in a JSON value that has advice, at any depth."""
     if isinstance(value, dict):
@@ -141,6 +147,27 @@ def test_advice_is_safe_to_follow(directory: Path, monkeypatch: pytest.MonkeyPat
             check_steps(finding, is_rollback="--rollback" in arguments)
         if arguments[0] in ("doctor", "audit-cgroups") and (arguments, stdin) in on_nodes:
             check_settings(directory / arguments[1], findings)
+
+
+@pytest.mark.usefixtures("as_root")
+@pytest.mark.parametrize(
+    "directory",
+    [item for item in DIRECTORIES if any(audits_in(item))],
+    ids=lambda path: path.name,
+)
+def test_verbose_audit_prints_every_command_of_its_json(
+    directory: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(directory)
+    for arguments, stdin in dict.fromkeys(audits_in(directory)):
+        advice = [item["advice"] for item in findings_of(*arguments, stdin=stdin)]
+        steps = [step for item in advice for step in (*item["steps"], item.get("alternative"))]
+        commands = {step["command"] for step in steps if step and step["command"]}
+        if commands:
+            verbose = () if "-v" in arguments else ("-v",)
+            text = memqos(*arguments, "-o", "text", *verbose, stdin=stdin).out
+
+            assert commands <= set(map(str.strip, text.splitlines())), arguments
 
 
 @pytest.mark.parametrize(

@@ -378,14 +378,20 @@ def _finding_text(finding: Finding, screen: Screen, *, verbose: bool) -> str:
         text += f" {printable(line)}\n"
     if diagnosis := finding.evidence.get("diagnosis"):
         text += paragraph(f"Cause: {diagnosis}", indent=2, hanging=2)
-    if verbose:
-        for symptom in finding.symptoms:
-            subject, _ = screen.describe(symptom)
-            line = f"Same cause: {_symptom_name(symptom, finding)} in {subject}."
-            text += paragraph(line, indent=2, hanging=2)
-    else:
-        text += _symptoms_text(finding)
-    return text + advice_text(finding.advice, indent=2)
+    if not verbose:
+        return text + _symptoms_text(finding) + advice_text(finding.advice, indent=2)
+    commands = set(finding.advice.commands)
+    other_fixes = ""
+    for symptom in finding.symptoms:
+        subject, _ = screen.describe(symptom)
+        name = _symptom_name(symptom, finding)
+        line = paragraph(f"Same cause: {name} in {subject}.", indent=2, hanging=2)
+        if commands.issuperset(symptom.advice.commands):
+            text += line
+        else:
+            other_fixes += line + advice_text(symptom.advice, indent=4)
+            commands.update(symptom.advice.commands)
+    return text + advice_text(finding.advice, indent=2) + other_fixes
 
 
 def _symptoms_text(finding: Finding) -> str:
