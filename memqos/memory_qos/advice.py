@@ -22,6 +22,12 @@ from memqos.results import (
 
 
 EVICTS_PODS = "Draining evicts the node's pods, except DaemonSet and static pods."
+#: Observed with runc 1.1.5 and systemd 252.
+CLEARS_OOM_GROUP = (
+    "With runc 1.1, systemctl set-property on any container's scope also turns off its "
+    "memory.oom.group, so an OOM kill ends only one process. To restore it, write 1 to that file "
+    "in the scope's cgroup afterward, or restart the container."
+)
 
 _TALOS_FILES = (
     "Talos has no shell, and talosctl cannot write files. You need a privileged container that "
@@ -93,6 +99,13 @@ def reset_file(cgroup: str, file: str) -> Step:
     setting = f"{_UNIT_PROPERTIES[file]}={'infinity' if value == 'max' else value}"
     argv = ("systemctl", "set-property", "--runtime", unit[1], setting)
     return Step(command=Command(argv, needs_root=True))
+
+
+def with_reset(advice: Advice, cgroup: str, file: str) -> Advice:
+    """Add the step of `reset_file` to advice, together with its side effect."""
+    is_scope = cgroup.endswith(".scope") and _UNIT.fullmatch(cgroup)
+    effects = (*advice.side_effects, CLEARS_OOM_GROUP) if is_scope else advice.side_effects
+    return evolve(advice, steps=(*advice.steps, reset_file(cgroup, file)), side_effects=effects)
 
 
 def for_talos(report: Report) -> Report:

@@ -474,7 +474,8 @@ VALUE_MISSING = AUDIT.add(
     cause="Either the pod list or the configuration is not the node's, or the node is wrong: the "
     "pod started before the configuration changed, or the container runtime ignores the value. "
     "With the systemd driver and some versions of runc, `systemctl daemon-reload` resets "
-    "`memory.oom.group` in every container. That is one warning for the node.",
+    "`memory.oom.group` in every container, and `systemctl set-property` on a container's scope "
+    "resets it in that container. That is one warning for the node.",
     fix="If kubelet has just started, check again after a minute. Until then, it leaves the "
     "protection of `kubepods` and the Burstable cgroup at 0. Otherwise, check that the pod list "
     "is current and that kubelet runs this configuration. If both are true, recreate the pod.",

@@ -11,6 +11,7 @@ from attrs import evolve
 from memqos.cgroup.paths import parent_of
 from memqos.doctor import Area, NodeDiagnosis
 from memqos.findings import Finding, Severity, Status
+from memqos.memory_qos.advice import CLEARS_OOM_GROUP
 from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.results import MissingInput
 from memqos_cli.output.memory_qos.findings import describe_finding
@@ -50,6 +51,7 @@ def diagnosis_screen(
     return Screen(
         headline=headline,
         body=table(("AREA", "STATUS", "SUMMARY"), rows),
+        shared_cautions=[CLEARS_OOM_GROUP],
         describe=describe,
         has_brief_warnings=True,
     )

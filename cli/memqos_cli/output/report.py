@@ -22,7 +22,7 @@ from memqos.findings import (
     Severity,
     Status,
 )
-from memqos.results import MissingInput
+from memqos.results import Advice, MissingInput
 from memqos_cli.exit_codes import BY_STATUS
 from memqos_cli.output import document
 from memqos_cli.output.results import (
@@ -113,6 +113,8 @@ class Screen:
         body: Tables and other sections, above the findings.
         findings: The findings to list, if `body` shows the others. By default, all.
         always_shown: The codes of informational findings that are listed without -v.
+        shared_cautions: The side effects that describe all commands of a kind. Each is shown only
+            with the first advice that has it.
         describe: Returns the subject and the message of a finding.
         groups_findings: Whether to show the advice only for the first workload with each code,
             unless -v is given.
@@ -132,6 +134,7 @@ class Screen:
     body: str = ""
     findings: Sequence[Finding] | None = None
     always_shown: Collection[str] = ()
+    shared_cautions: Collection[str] = ()
     describe: Describe = describe
     groups_findings: bool = False
     has_brief_warnings: bool = False
@@ -322,13 +325,14 @@ def _findings_text(findings: Sequence[Finding], screen: Screen, *, verbose: bool
         reason = finding.message if finding.code in screen.always_shown else None
         groups.setdefault((finding.code, reason), []).append(finding)
     blocks: list[str] = []
+    said: set[str] = set()
     for (code, _), group in groups.items():
         is_grouped = screen.groups_findings and not verbose and all(item.pod for item in group)
         shown = group if verbose else group[: _MAX_PER_GROUP if is_grouped else _MAX_PER_CODE]
         if is_grouped:
-            blocks.append(_group_text(shown, screen))
+            blocks.append(_group_text(shown, screen, said))
         else:
-            blocks += (_finding_text(finding, screen, verbose=verbose) for finding in shown)
+            blocks += (_finding_text(finding, screen, said, verbose=verbose) for finding in shown)
         if omitted := len(group) - len(shown):
             blocks.append(_omitted_line(omitted, code))
     return sections(*blocks)
@@ -353,10 +357,10 @@ def _omitted_line(count: int, code: str) -> str:
     return f"... and {count} more with {code} (show with -v)\n"
 
 
-def _group_text(findings: Sequence[Finding], screen: Screen) -> str:
+def _group_text(findings: Sequence[Finding], screen: Screen, said: set[str]) -> str:
     """Format the first finding of a rule in full, and the others without their advice."""
     first, *others = findings
-    text = _finding_text(first, screen, verbose=False)
+    text = _finding_text(first, screen, said, verbose=False)
     if others:
         text += paragraph("Also in (show each fix with -v):", indent=2)
     for finding in others:
@@ -368,7 +372,7 @@ def _group_text(findings: Sequence[Finding], screen: Screen) -> str:
     return text
 
 
-def _finding_text(finding: Finding, screen: Screen, *, verbose: bool) -> str:
+def _finding_text(finding: Finding, screen: Screen, said: set[str], *, verbose: bool) -> str:
     place = finding.location
     location = file_location(place.file, place.line) if place else None
     text = finding_block(
@@ -378,10 +382,10 @@ def _finding_text(finding: Finding, screen: Screen, *, verbose: bool) -> str:
         text += f" {printable(line)}\n"
     if diagnosis := finding.evidence.get("diagnosis"):
         text += paragraph(f"Cause: {diagnosis}", indent=2, hanging=2)
+    fixes = advice_text(_without_repeats(finding.advice, screen, said), indent=2)
     if not verbose:
-        return text + _symptoms_text(finding) + advice_text(finding.advice, indent=2)
+        return text + _symptoms_text(finding) + fixes
     commands = set(finding.advice.commands)
-    other_fixes = ""
     for symptom in finding.symptoms:
         subject, _ = screen.describe(symptom)
         name = _symptom_name(symptom, finding)
@@ -389,9 +393,16 @@ def _finding_text(finding: Finding, screen: Screen, *, verbose: bool) -> str:
         if commands.issuperset(symptom.advice.commands):
             text += line
         else:
-            other_fixes += line + advice_text(symptom.advice, indent=4)
+            fixes += line + advice_text(_without_repeats(symptom.advice, screen, said), indent=4)
             commands.update(symptom.advice.commands)
-    return text + advice_text(finding.advice, indent=2) + other_fixes
+    return text + fixes
+
+
+def _without_repeats(advice: Advice, screen: Screen, said: set[str]) -> Advice:
+    """Omit the shared cautions that are in `said`, and add the others to that set."""
+    effects = tuple(effect for effect in advice.side_effects if effect not in said)
+    said.update(effect for effect in effects if effect in screen.shared_cautions)
+    return evolve(advice, side_effects=effects)
 
 
 def _symptoms_text(finding: Finding) -> str:

@@ -12,7 +12,7 @@ from memqos.cgroup.paths import find_pod, is_below, parent_of
 from memqos.cgroup.values import MAX
 from memqos.findings import Finding, Rule, Severity, merge_findings
 from memqos.memory_qos import rules
-from memqos.memory_qos.advice import reset_file
+from memqos.memory_qos.advice import with_reset
 from memqos.memory_qos.audit.events import CgroupState, EventDelta
 from memqos.memory_qos.hierarchy import identify
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS
@@ -398,11 +398,8 @@ def stop_throttling(path: str, *, in_kubepods: bool) -> Advice:
         "The container can then reach its limit and be OOM-killed. The command's effect ends when "
         "the container restarts."
     )
-    return workaround(
-        f"{setting} To stop the throttling now:",
-        reset_file(path, "memory.high"),
-        side_effects=[effect],
-    )
+    advice = workaround(f"{setting} To stop the throttling now:", side_effects=[effect])
+    return with_reset(advice, path, "memory.high")
 
 
 def _raise_limit(cgroup: _Cgroup) -> Advice:

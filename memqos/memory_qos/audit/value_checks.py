@@ -12,7 +12,7 @@ from memqos.cgroup.values import parse_size
 from memqos.findings import Finding, Rule, Severity
 from memqos.manifests.pod import pod_request, to_bytes
 from memqos.memory_qos import rules
-from memqos.memory_qos.advice import reset_file
+from memqos.memory_qos.advice import with_reset
 from memqos.memory_qos.audit.expected import PROTECTION, SIZES, AuditedCgroup, AuditedNode
 from memqos.memory_qos.model import (
     BESTEFFORT,
@@ -90,8 +90,9 @@ def oom_group_findings(node: AuditedNode) -> Iterator[Finding]:
             rule=rules.VALUE_MISSING,
             severity=Severity.WARNING,
             message=f"memory.oom.group is 0 in {counted(len(paths), 'container')}, but the inputs "
-            "imply 1. The probable cause is 'systemctl daemon-reload', which resets it with some "
-            "versions of runc. An OOM kill now ends only one process of the container.",
+            "imply 1. The probable cause is 'systemctl daemon-reload', or 'systemctl "
+            "set-property' on a container's scope. Both reset it with some versions of runc. An "
+            "OOM kill now ends only one process of the container.",
             summary="systemd probably reset memory.oom.group",
             evidence={"file": _OOM_GROUP, "expected": "1", "actual": "0", "paths": paths},
             advice=workaround(
@@ -282,8 +283,8 @@ def reset_advice(stale: Finding, node: AuditedNode) -> Advice:
     )
     if event is When.NEVER:
         alternative = "kubelet does not clear it."
-    reset = reset_file(cgroup.path, stale.evidence["file"])
-    return fix(f"Reset the value now. {alternative}", reset)
+    advice = fix(f"Reset the value now. {alternative}")
+    return with_reset(advice, cgroup.path, stale.evidence["file"])
 
 
 def _stale_protection(

@@ -12,6 +12,7 @@ from memqos._util import counted
 from memqos.cgroup.paths import parent_of
 from memqos.findings import Finding, Severity, Status, expand_findings
 from memqos.memory_qos import Audit, AuditedContainer, rules
+from memqos.memory_qos.advice import CLEARS_OOM_GROUP
 from memqos.memory_qos.updates import When
 from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN, describe_finding
 from memqos_cli.output.memory_qos.labels import (
@@ -43,6 +44,7 @@ def audit_screen(audit: Audit, names: Mapping[str, DisplayName], output: Output)
         headline=None if audit.protected or audit.report.findings else "nothing was checked.",
         header=_state(audit),
         always_shown=ALWAYS_SHOWN,
+        shared_cautions=[CLEARS_OOM_GROUP],
         describe=partial(describe_finding, names=names, wide=output.is_wide),
         scope=counted(len(audit.protected), "cgroup"),
     )

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from functools import partial
 
 from memqos._util import counted
+from memqos.memory_qos.advice import CLEARS_OOM_GROUP
 from memqos.memory_qos.audit.events import CgroupState, EventDelta
 from memqos.memory_qos.canary.report import MeasuredEvents
 from memqos.results import MissingInput
@@ -39,7 +40,13 @@ def events_screen(
     if measured.interval_seconds is not None:
         scope += f" over {round(measured.interval_seconds, 2):g}s"
     describe = partial(describe_finding, names=names, wide=output.is_wide)
-    return Screen(header=header, body=body, describe=describe, scope=scope)
+    return Screen(
+        header=header,
+        body=body,
+        shared_cautions=[CLEARS_OOM_GROUP],
+        describe=describe,
+        scope=scope,
+    )
 
 
 def _event_table(measured: MeasuredEvents, names: Mapping[str, DisplayName], *, wide: bool) -> str:

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from memqos.memory_qos.advice import CLEARS_OOM_GROUP
 from tests.support.cases import CASES
 from tests.support.program import memqos
 
@@ -91,3 +92,47 @@ def test_total_that_is_wrong_but_not_zero_is_not_blamed_on_a_restart(tmp_path: P
     (finding,) = with_code("value-differs", tmp_path, "-f", case / "pods.json")
 
     assert "minute" not in finding["advice"]["explanation"]
+
+
+def test_only_the_reset_of_a_scope_has_the_caution_about_oom_group() -> None:
+    findings = memqos("audit-cgroups", ROLLED_BACK, "--rollback", "-o", "json").json["findings"]
+    advice = [item["advice"] for item in findings if item["advice"]["command"]]
+
+    assert {(".scope" in item["command"], *item["sideEffects"]) for item in advice} == {
+        (True, CLEARS_OOM_GROUP),
+        (False,),
+    }
+
+
+@pytest.mark.parametrize(("options", "count"), [((), 0), (("-v",), 1)])
+def test_caution_about_oom_group_is_printed_once_with_the_commands(
+    options: tuple[str, ...], count: int
+) -> None:
+    text = memqos("audit-cgroups", ROLLED_BACK, "--rollback", *options).out
+
+    assert text.count("memory.oom.group") == count
+
+
+@pytest.mark.parametrize("command", ["audit-cgroups", "doctor"])
+def test_workarounds_for_several_stalls_share_the_caution(command: str, tmp_path: Path) -> None:
+    stalled = "avg10=90.00 avg60=90.00 avg300=50.00 total=90000000"
+    for container in unpack(ROLLED_BACK, tmp_path).rglob("kubepods-burstable-pod*/*.scope"):
+        high = (container / "memory.high").read_text().strip()
+        if high != "max":
+            (container / "memory.current").write_text(f"{int(high) + 4096}\n")
+            (container / "memory.pressure").write_text(f"some {stalled}\nfull {stalled}\n")
+
+    text = memqos(command, tmp_path).out
+
+    assert text.count("MemoryHigh=infinity") == 2
+    assert text.count("memory.oom.group") == 1
+
+
+def test_warning_about_oom_group_names_both_causes(tmp_path: Path) -> None:
+    for file in unpack(ROLLED_BACK, tmp_path).rglob("memory.oom.group"):
+        file.write_text("0\n")
+
+    (finding,) = with_code("value-missing", tmp_path, "-f", ROLLED_BACK.with_name("pods.json"))
+
+    assert "daemon-reload" in finding["message"]
+    assert "set-property" in finding["message"]
