@@ -3,8 +3,11 @@
 import shutil
 from pathlib import Path
 
+import pytest
+
 from tests.support.cases import CASES
 from tests.support.kubelet_1_38 import configure, run
+from tests.support.program import memqos
 
 
 def test_audit_under_soft_accepts_only_memory_low(tmp_path: Path) -> None:
@@ -21,3 +24,20 @@ def test_audit_under_soft_accepts_only_memory_low(tmp_path: Path) -> None:
         path.write_text("0\n")
 
     assert run(*command)[0] == 0
+
+
+@pytest.mark.parametrize(("policy", "killed"), [("hard", {"gua", "single"}), ("soft", set())])
+def test_audit_of_a_real_node_warns_only_about_the_pods_that_were_killed(
+    policy: str, killed: set[str]
+) -> None:
+    capture = CASES.parent / "inputs/real-kubelet/1.38" / policy
+
+    result = memqos(
+        "audit-cgroups", capture / "node.tar.gz", "-f", capture / "pods.json", "-o", "json"
+    )
+
+    problems = [item for item in result.json["findings"] if item["severity"] != "info"]
+    assert result.code == 0
+    assert {(item["code"], item["pod"]) for item in problems} == {
+        ("min-equals-max", f"Pod/default/{name}-node") for name in killed
+    }

@@ -3,7 +3,9 @@
 The recorded conformance answers cover further cgroup values, including swap and DRA memory.
 """
 
+import json
 import re
+import tarfile
 from pathlib import Path
 
 import pytest
@@ -16,6 +18,7 @@ from memqos.memory_qos import Plan, plan_cgroups
 from memqos.memory_qos.plan.planner import compare_plans
 from tests.support.cases import CASES
 from tests.support.kubelet_1_38 import DRIFT_GATE, POLICY_GATE, configure, run
+from tests.support.program import memqos
 
 
 GUARANTEED, BURSTABLE = 1 << 30, 256 << 20
@@ -104,3 +107,39 @@ def test_rollback_from_hard_drops_the_policy_and_its_gate() -> None:
         "featureGates": {"MemoryQoS": False},
         "memoryReservationPolicy": None,
     }
+
+
+@pytest.mark.parametrize("policy", ["hard", "soft"])
+def test_plan_matches_every_value_that_a_real_kubelet_wrote(policy: str, tmp_path: Path) -> None:
+    """The captures are from kubelet 1.38.0-rc.0, with the systemd driver and 4Ki pages."""
+    capture = CASES.parent / "inputs/real-kubelet/1.38" / policy
+    with tarfile.open(capture / "node.tar.gz") as archive:
+        archive.extractall(tmp_path, filter="data")
+    root = tmp_path / "sys/fs/cgroup"
+    scopes = {
+        f"container:Pod/default/{pod['metadata']['name']}/{status['name']}": (
+            status["containerID"].replace("containerd://", "cri-containerd-") + ".scope"
+        )
+        for pod in json.loads((capture / "pods.json").read_text())["items"]
+        for status in pod["status"]["containerStatuses"]
+    }
+    defaults = {
+        **dict.fromkeys(("memory.min", "memory.low", "memory.oom.group"), "0"),
+        **dict.fromkeys(("memory.high", "memory.max", "memory.swap.max"), "max"),
+    }
+
+    plan = memqos("plan-cgroups", capture / "pods.json", "--root", tmp_path, "-o", "json").json
+
+    planned = {
+        root / cgroup["path"].replace("?", scopes.get(cgroup["role"], "?")) / file: value
+        for cgroup in plan["cgroups"]
+        for file, value in (defaults | cgroup["files"]).items()
+    }
+    for path, value in planned.items():
+        is_size = value != "max" and path.name != "memory.oom.group"
+        assert path.read_text().strip() == (str(int(value) // 4096 * 4096) if is_size else value)
+    # The other files belong to the sandboxes, for which kubelet sets nothing.
+    others = {path for file in defaults for path in root.glob(f"kubepods.slice/**/{file}")}
+    others -= planned.keys()
+    assert all(path.read_text().strip() == defaults[path.name] for path in others)
+    assert (len(planned), len(others)) == (19 * 6, 7 * 6)
