@@ -22,7 +22,7 @@ from memqos.findings import (
     Severity,
     Status,
 )
-from memqos.results import Advice, MissingInput
+from memqos.results import Advice, MissingInput, Step
 from memqos_cli.exit_codes import BY_STATUS
 from memqos_cli.output import document
 from memqos_cli.output.results import (
@@ -385,17 +385,22 @@ def _finding_text(finding: Finding, screen: Screen, said: set[str], *, verbose: 
     fixes = advice_text(_without_repeats(finding.advice, screen, said), indent=2)
     if not verbose:
         return text + _symptoms_text(finding) + fixes
-    commands = set(finding.advice.commands)
+    actions = _actions(finding.advice)
     for symptom in finding.symptoms:
         subject, _ = screen.describe(symptom)
         name = _symptom_name(symptom, finding)
         line = paragraph(f"Same cause: {name} in {subject}.", indent=2, hanging=2)
-        if commands.issuperset(symptom.advice.commands):
+        if _actions(symptom.advice) <= actions:
             text += line
         else:
             fixes += line + advice_text(_without_repeats(symptom.advice, screen, said), indent=4)
-            commands.update(symptom.advice.commands)
+            actions |= _actions(symptom.advice)
     return text + fixes
+
+
+def _actions(advice: Advice) -> set[Step]:
+    """Return the commands, and the manual steps that replace them on a node without a shell."""
+    return {step for step in advice.steps if step.edit is None}
 
 
 def _without_repeats(advice: Advice, screen: Screen, said: set[str]) -> Advice:
