@@ -139,6 +139,7 @@ class Advice:
         steps: What to do, in order. A precondition such as a drain is a step of its own.
         side_effects: What else changes, one sentence each.
         annotation: The workload annotation that accepts the finding instead, as a line of YAML.
+        alternative: Another remedy, to use instead. `steps` and `side_effects` do not apply to it.
     """
 
     type: AdviceType
@@ -146,6 +147,7 @@ class Advice:
     steps: tuple[Step, ...] = ()
     side_effects: tuple[str, ...] = ()
     annotation: str | None = None
+    alternative: Step | None = None
 
     @property
     def commands(self) -> tuple[Command, ...]:
@@ -167,6 +169,7 @@ class Advice:
             "command": self._command_line() or None,
             **_edit_fields(next(iter(self.edits), None)),
             **({"annotation": self.annotation} if self.annotation else {}),
+            **({"alternative": self.alternative.to_dict()} if self.alternative else {}),
         }
 
     def _command_line(self) -> str:

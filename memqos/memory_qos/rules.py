@@ -56,7 +56,8 @@ MIN_EQUALS_MAX = PLAN.add(
     "NodeMemoryReservationPolicy. Otherwise, set the request below the limit. The pod then "
     "becomes Burstable, can be throttled, and loses any CPU and NUMA pinning. To give up the "
     "protection of all requests instead, set the policy `None`, or before 1.36 turn off the "
-    "MemoryQoS gate.",
+    "MemoryQoS gate. A fix for the whole node is complete only once the running containers are "
+    "reset or restarted; `memqos audit-cgroups --rollback` lists the resets.",
     example="a Guaranteed pod that writes files",
     correction="`requests: {memory: 900Mi}`, `limits: {memory: 1Gi}`",
     source="https://github.com/kubernetes/kubernetes/issues/126485",

@@ -465,7 +465,7 @@ def follow(advice: Advice, old: Mapping[str, Any], pods_and_node: Mapping[str, A
                 if "resources" in edit.fields:  # the recreated pod gets a new QoS class
                     inputs["pods"][0]["status"] = None
     for command in advice.commands:
-        if command.argv[1] != "drain":
+        if command.argv[1] not in ("drain", "audit-cgroups"):  # A plan has no running pods.
             run(list(command.argv), inputs)
     return settings, inputs
 

@@ -154,6 +154,8 @@ def advice_text(advice: Advice, indent: int = 0) -> str:
         first, *others = advice.side_effects
         lines.append(_paragraph(f"Caution: {first}", indent))
         lines += [_paragraph(effect, indent + 2, hanging=0) for effect in others]
+    if advice.alternative:
+        lines += _step_lines(advice.alternative, "", indent)
     if advice.annotation:
         lines.append(_paragraph("To accept this instead, add the annotation:", indent))
         lines.append(" " * (indent + 2) + advice.annotation)

@@ -199,9 +199,9 @@ def _check(stated: StatedResources, plan: Plan) -> list[Finding]:
             findings.append(finding)
     if not tiny and 0 < nanos.get(_LIMIT, 0) == nanos.get(_REQUEST) and _sets_min(plan):
         message = f"If the pod is Guaranteed, memory.min equals the limit, so {FILE_CACHE_KILL}."
-        advice = fix(
-            "If the chart or operator allows it, set the memory request below the limit. "
-            + node_wide_fix(plan.config)
+        advice = evolve(
+            fix("If the chart or operator allows it, set the memory request below the limit."),
+            alternative=node_wide_fix(plan.config),
         )
         finding = _about_amount(stated, _REQUEST, MIN_EQUALS_MAX, message, advice=advice)
         findings.append(evolve(finding, severity=Severity.INFO))

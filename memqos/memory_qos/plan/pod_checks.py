@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from functools import partial
 
+from attrs import evolve
+
 from memqos._util import counted, parse_int
 from memqos.findings import Finding, Rule, Severity
 from memqos.kubelet.validation.features import POLICY_GATE
@@ -25,7 +27,7 @@ from memqos.memory_qos.plan.resize_checks import resize_findings
 from memqos.memory_qos.plan.swap_checks import container_swap_findings
 from memqos.qos import Policy, QOSClass
 from memqos.quantity import NANO, format_bytes
-from memqos.results import Advice, Edit, Step, fix, no_action
+from memqos.results import Advice, Command, Edit, Step, fix, no_action
 from memqos.versions import Feature, kubelet_has
 
 
@@ -34,6 +36,11 @@ FILE_CACHE_KILL = (
     "the container can be OOM-killed once the files that it reads or writes fill its limit"
 )
 USE_MEBIBYTES = "Use Mi. A plain number means bytes, and m means millibytes."
+_RESET_LEFTOVERS = Step(
+    "The fix is complete only once the running containers are reset or restarted. After kubelet "
+    "restarts, list the resets on the node:",
+    Command(("memqos", "audit-cgroups", "--rollback", "-v")),
+)
 # Ratios of request to limit: one that leaves almost no range for throttling, and the advised one.
 _NEAR_LIMIT = 0.95
 _ADVISED_RATIO = 0.9
@@ -60,14 +67,14 @@ def pod_findings(plan: Plan, pod: Pod, cgroups: Sequence[PlannedCgroup]) -> Iter
 
 def lower_min(plan: Plan, pod: Pod) -> Advice:
     """Build the least disruptive fix for a pod whose memory.min reaches its limit."""
-    explanation = f"Set the memory request below the limit. {node_wide_fix(plan.config)}"
-    return use_soft_policy(plan) or scale_requests(pod, explanation.rstrip(), _ADVISED_RATIO)
+    advice = scale_requests(pod, "Set the memory request below the limit.", _ADVISED_RATIO)
+    return use_soft_policy(plan) or evolve(advice, alternative=node_wide_fix(plan.config))
 
 
-def node_wide_fix(config: MemoryQOSConfig) -> str:
+def node_wide_fix(config: MemoryQOSConfig) -> Step | None:
     """Describe how this kubelet version can stop setting memory.min, and what is lost."""
     if not config.protects:
-        return ""
+        return None
     if kubelet_has(config.minor_version, Feature.HARD_AND_SOFT):
         change = f"set memoryReservationPolicy: Soft and the alpha gate {POLICY_GATE}"
         loss = "The kernel can then reclaim any pod's request as a last resort."
@@ -77,21 +84,26 @@ def node_wide_fix(config: MemoryQOSConfig) -> str:
     else:
         change = "turn off the MemoryQoS feature gate"
         loss = "No pod's request is then protected from reclaim, and throttling ends."
-    return f"Or, for the whole node, {change}, and recreate the pods. {loss}"
+    description = f"Or, for the whole node, {change}. {loss} {_RESET_LEFTOVERS.description}"
+    return evolve(_RESET_LEFTOVERS, description=description)
 
 
 def use_soft_policy(plan: Plan) -> Advice | None:
     """Build the fix that replaces memory.min with memory.low, if the kubelet version has it."""
     if not kubelet_has(plan.config.minor_version, Feature.HARD_AND_SOFT):
         return None
-    return configure(
+    advice = configure(
         "Use the Soft policy, which protects requests with memory.low. The pod keeps its QoS "
-        "class and any pinning. Otherwise, set the memory request below the limit.",
+        "class and any pinning.",
         f"The feature gate {POLICY_GATE} is alpha.",
         "The kernel can then reclaim the requests of all pods on the node as a last resort.",
-        "Running pods keep their memory.min until they are recreated.",
         memoryReservationPolicy=str(Policy.SOFT),
         featureGates={**plan.config.kubelet.feature_gates, POLICY_GATE: True},
+    )
+    return evolve(
+        advice,
+        steps=(*advice.steps, _RESET_LEFTOVERS),
+        alternative=Step("Or set the memory request below the limit."),
     )
 
 

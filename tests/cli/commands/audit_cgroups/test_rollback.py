@@ -8,6 +8,7 @@ import pytest
 
 from memqos.memory_qos.advice import CLEARS_OOM_GROUP
 from tests.support.cases import CASES
+from tests.support.examples import EXAMPLES
 from tests.support.program import memqos
 
 
@@ -42,6 +43,17 @@ def test_only_the_leftovers_of_the_containers_that_were_killed_are_active(
         ("Pod/default/single-node", "single", "error"),
     }
     assert len(with_code("stale-protection-neutral", ROLLED_BACK, *options)) == 10
+
+
+def test_table_marks_the_inactive_leftovers_that_apply_at_the_limit() -> None:
+    text = memqos("audit-cgroups", ROLLED_BACK, "--rollback").out
+
+    assert {" ".join(line.split()) for line in text.splitlines()} >= {
+        "default/gua-node gua memory.min 64Mi yes restart/resize",
+        "default/gua-node memory.min 64Mi no new pod",
+        "default/bur-node eq memory.min 40Mi no* restart/resize",
+        "* This memory.min still applies when the pod reaches its own memory limit.",
+    }
 
 
 @pytest.mark.parametrize(("reset", "code"), [("container", 0), ("pod", 1)])
@@ -94,6 +106,15 @@ def test_total_that_is_wrong_but_not_zero_is_not_blamed_on_a_restart(tmp_path: P
     assert "minute" not in finding["advice"]["explanation"]
 
 
+def test_verbose_rollback_on_talos_describes_every_reset(tmp_path: Path) -> None:
+    unpack(ROLLED_BACK, tmp_path)
+    (tmp_path / "proc/sys/kernel/osrelease").write_text("6.12.9-talos\n")
+
+    text = memqos("audit-cgroups", tmp_path, "--rollback", "-v").out
+
+    assert text.count("Run 'systemctl") == text.count("MemoryMin=0") == 12
+
+
 def test_only_the_reset_of_a_scope_has_the_caution_about_oom_group() -> None:
     findings = memqos("audit-cgroups", ROLLED_BACK, "--rollback", "-o", "json").json["findings"]
     advice = [item["advice"] for item in findings if item["advice"]["command"]]
@@ -122,7 +143,7 @@ def test_workarounds_for_several_stalls_share_the_caution(command: str, tmp_path
             (container / "memory.current").write_text(f"{int(high) + 4096}\n")
             (container / "memory.pressure").write_text(f"some {stalled}\nfull {stalled}\n")
 
-    text = memqos(command, tmp_path).out
+    text = memqos(command, tmp_path, "-v").out
 
     assert text.count("MemoryHigh=infinity") == 2
     assert text.count("memory.oom.group") == 1
@@ -136,3 +157,21 @@ def test_warning_about_oom_group_names_both_causes(tmp_path: Path) -> None:
 
     assert "daemon-reload" in finding["message"]
     assert "set-property" in finding["message"]
+
+
+@pytest.mark.parametrize(
+    ("version", "order"),
+    [
+        ("1.37", ["below the limit", "requests.memory", "QoS class", "whole node", "--rollback"]),
+        ("1.38", ["Soft policy", '"Soft"', "--rollback", "is alpha", "below the limit"]),
+    ],
+)
+def test_each_remedy_of_min_equals_max_is_followed_by_its_own_steps(
+    version: str, order: list[str]
+) -> None:
+    config = ("--kubelet-config", EXAMPLES / "ci/kubelet-next.yaml", "--kubelet-version", version)
+
+    text = memqos("plan-cgroups", EXAMPLES / "ci/pods.yaml", *config).out
+
+    advice = text.partition("warning[min-equals-max]")[2]
+    assert sorted(order, key=advice.index) == order

@@ -87,8 +87,14 @@ def test_equal_amounts_get_the_node_wide_fix_of_the_version(
     assert (planned.severity, stated.severity, len(plan.pods)) == ("warning", "info", 1)
     assert stated.message.startswith("If the pod is Guaranteed")
     assert stated.advice.edits == ()
-    assert setting in planned.advice.explanation
-    assert setting in stated.advice.explanation
+    assert stated.advice.alternative is not None
+    assert setting in stated.advice.alternative.description
+    assert str(stated.advice.alternative.command) == "memqos audit-cgroups --rollback -v"
+    if setting == "Soft":
+        assert planned.advice.edits[0].fields["memoryReservationPolicy"] == "Soft"
+        assert planned.advice.steps[-1].command == stated.advice.alternative.command
+    else:
+        assert planned.advice.alternative == stated.advice.alternative
 
 
 @pytest.mark.parametrize(
