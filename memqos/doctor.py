@@ -14,6 +14,7 @@ from memqos._util import StrEnum, counted
 from memqos.cgroup.paths import parent_of
 from memqos.findings import Finding, Note, Report, Rule, Severity, Status, expand_findings
 from memqos.formats.timestamps import parse_timestamp
+from memqos.kubelet.config import ALLOCATABLE_AVAILABLE, MEMORY_AVAILABLE
 from memqos.kubelet.rules import NOT_RUNNING
 from memqos.memory_manager.rules import STAYS_DOWN
 from memqos.memory_qos import rules
@@ -224,8 +225,13 @@ def cgroups_area(audit: Audit, analysis: OOMAnalysis | None) -> Area:
         summary = max(problems, key=_urgency).summary
     elif report.failures():
         summary = "kubelet rejects the configuration"
-    elif audit.memory.available_bytes is not None:
-        summary += f", memory.available is {format_bytes(audit.memory.available_bytes)}"
+    else:
+        signals = {
+            MEMORY_AVAILABLE: audit.memory.available_bytes,
+            ALLOCATABLE_AVAILABLE: audit.memory.allocatable_available_bytes,
+        }
+        for name, size in signals.items():
+            summary += "" if size is None else f", {name} is {format_bytes(size)}"
     return Area(AreaName.CGROUPS, summary, report)
 
 

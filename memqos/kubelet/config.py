@@ -52,6 +52,8 @@ FIELDS = (
 
 #: The valid resources in ``systemReserved`` and ``kubeReserved``.
 RESERVABLE = ("cpu", "memory", "ephemeral-storage", "pid")
+#: The eviction signal for the memory that is left below the limit of kubepods.
+ALLOCATABLE_AVAILABLE = "allocatableMemory.available"
 #: The valid keys of ``evictionHard``.
 EVICTION_SIGNALS = (
     "memory.available",
@@ -62,7 +64,7 @@ EVICTION_SIGNALS = (
     "containerfs.available",
     "containerfs.inodesFree",
     "pid.available",
-    "allocatableMemory.available",
+    ALLOCATABLE_AVAILABLE,
 )
 
 _KIND = "KubeletConfiguration"

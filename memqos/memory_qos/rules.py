@@ -699,9 +699,11 @@ LIVELOCK_SUSPECTED = AUDIT.add(
 EVICTION_HEADROOM = AUDIT.add(
     "eviction-headroom",
     severity=Severity.WARNING,
-    summary="`memory.available` or `MemAvailable` is close to kubelet's eviction threshold.",
+    summary="Available memory is close to kubelet's eviction threshold.",
     cause="The node's working set leaves less than 5% of its capacity above the hard or soft "
-    "threshold. Below the hard threshold, this is an error. kubelet first evicts the pods that "
+    "threshold of `memory.available`. If `enforceNodeAllocatable` has `pods`, the hard threshold "
+    "also applies to `allocatableMemory.available`, which is the limit of `kubepods` minus its "
+    "working set. Below the hard threshold, this is an error. kubelet first evicts the pods that "
     "exceed their requests, by priority and then by their excess. It counts active page cache as "
     "used. If only `MemAvailable` is that low, for example because of hugepages or the kernel's "
     "watermarks, the kernel can kill before kubelet evicts.",

@@ -6,6 +6,7 @@ the Burstable pod web.
 
 import json
 import re
+import sys
 from collections.abc import Iterator
 from typing import Any
 
@@ -266,6 +267,48 @@ def test_doctor_names_a_stopped_kubelet(node: StandaloneNode) -> None:
     assert codes(live, "error") == {"kubelet-not-running"}
     assert codes(node.memqos("doctor /run/stopped.tar"), "error") == {"kubelet-not-running"}
     assert codes(node.memqos("doctor"), "error") == set()
+
+
+def test_doctor_warns_before_kubelet_evicts_on_allocatable_memory(node: StandaloneNode) -> None:
+    def restart(**changes: Any) -> None:
+        node.shell(f"systemctl stop kubelet && rm {CHECKPOINT}")
+        node.start_kubelet(**changes)
+
+    def evictions() -> str:
+        return node.shell("grep -c 'attempting to reclaim.*memory' /var/log/kubelet.log || true")
+
+    earlier = evictions()
+    # kubepods gets about 720Mi, so the daemons leave most of their reservation unused.
+    capacity = node.memqos("doctor")["memory"]["capacityBytes"]
+    node.remove_pods("db")
+    restart(
+        memoryManagerPolicy="None",
+        reservedMemory=None,
+        kubeReserved={"memory": f"{capacity // MIB - 920}Mi"},
+        evictionHard={"memory.available": "300Mi"},
+    )
+    try:
+        assert run_workloads(node, container("etl", "32Mi", "1Gi", allocate("etl", 320))) == set()
+        node.write("/run/pods.json", json.dumps(node.get("/pods")))
+        report = node.memqos("doctor -f /run/pods.json")
+        stats = node.get("/stats/summary")["node"]
+        has_evicted = evictions() != earlier
+    finally:
+        node.remove_pods("app")
+        restart()
+
+    ours = report["memory"]["allocatableAvailableBytes"]
+    (theirs,) = [
+        item["memory"]["availableBytes"]
+        for item in stats["systemContainers"]
+        if item["name"] == "pods"
+    ]
+    sys.stdout.write(f"\ndoctor: {report['memory']}\nkubelet: {theirs} for pods\n")
+    (finding,) = [item for item in report["findings"] if item["code"] == "eviction-headroom"]
+    assert (report["exitCode"], finding["severity"], has_evicted) == (0, "warning", False)
+    assert finding["evidence"]["signal"] == "allocatableMemory.available"
+    assert "default/app-node" in finding["message"]
+    assert abs(ours - theirs) <= max(theirs / 20, 20 * MIB)
 
 
 def test_doctor_names_an_evicted_pod(node: StandaloneNode) -> None:

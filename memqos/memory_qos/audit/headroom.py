@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from attrs import evolve, frozen
 
 from memqos.cgroup.paths import is_below, parent_of
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
-from memqos.cgroup.values import parse_flat, parse_size
+from memqos.cgroup.values import MAX, parse_flat, parse_size
 from memqos.findings import Finding, Report, Severity
 from memqos.formats.meminfo import meminfo_bytes
-from memqos.kubelet.config import MEMORY_AVAILABLE, eviction_threshold_bytes
+from memqos.kubelet.config import ALLOCATABLE_AVAILABLE, MEMORY_AVAILABLE, eviction_threshold_bytes
 from memqos.manifests.pod import pod_request, to_bytes
 from memqos.memory_qos import rules
 from memqos.memory_qos.audit.expected import PROTECTION, AuditedNode
@@ -20,15 +20,21 @@ from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.memory_qos.model import KUBEPODS
 from memqos.qos import QOSClass
 from memqos.quantity import format_bytes
-from memqos.results import Advice, MissingInput, SkippedCheck, fix
+from memqos.results import Advice, Command, MissingInput, SkippedCheck, Step, fix, workaround
 from memqos.serialize import pick
 
 
-# memory.available is close to the threshold within this share of the node's capacity.
+# An eviction signal is close to its threshold within this share of the node's capacity.
 _CLOSE_PERCENT = 5
 _LISTED = 3
 # A part of the memory explains a difference from this share on.
 _EXPLAINS_PERCENT = 10
+_MOVE_PODS = fix(
+    "Move pods to other nodes, or give the largest pods requests and limits that match their "
+    "usage."
+)
+_DROP_CACHE = Command(("sysctl", "vm.drop_caches=1"), needs_root=True)
+_CACHE_IS_REREAD = "After the cache is dropped, every workload reads its files from disk again."
 
 
 @frozen(kw_only=True)
@@ -39,6 +45,9 @@ class NodeMemory:
         capacity_bytes: MemTotal.
         available_bytes: kubelet's ``memory.available`` signal.
         eviction_threshold_bytes: The higher of the hard and soft thresholds, or 0 without one.
+        allocatable_available_bytes: kubelet's ``allocatableMemory.available`` signal, which is the
+            limit of kubepods minus its working set. Also None if kubelet does not evict on it.
+        allocatable_threshold_bytes: The threshold of that signal.
         daemons_bytes: The working set of the cgroups outside kubepods.
         reserved_bytes: The sum of ``kubeReserved`` and ``systemReserved``.
     """
@@ -46,6 +55,8 @@ class NodeMemory:
     capacity_bytes: int | None = None
     available_bytes: int | None = None
     eviction_threshold_bytes: int | None = None
+    allocatable_available_bytes: int | None = None
+    allocatable_threshold_bytes: int | None = None
     daemons_bytes: int | None = None
     reserved_bytes: int | None = None
 
@@ -53,36 +64,66 @@ class NodeMemory:
         """Convert the figures to JSON."""
         return {
             **pick(self, "capacity_bytes available_bytes eviction_threshold_bytes"),
+            **pick(self, "allocatable_available_bytes allocatable_threshold_bytes"),
             **pick(self, "daemons_bytes reserved_bytes"),
         }
 
 
+class _Signal(NamedTuple):
+    """One of kubelet's two eviction signals for memory, in bytes.
+
+    `threshold` is the higher of the hard and soft thresholds: 0 without one, and None if unknown.
+    """
+
+    name: str
+    available: int
+    capacity: int
+    threshold: int | None = None
+    hard_threshold: int = 0
+
+    @property
+    def headroom(self) -> int:
+        return self.available - (self.threshold or 0)
+
+    @property
+    def is_below_hard(self) -> bool:
+        return self.available < self.hard_threshold
+
+
 def check_headroom(node: AuditedNode, names: CgroupNames) -> tuple[NodeMemory, Report]:
-    """Measure the node's memory as kubelet does, and check the threshold and the reservations."""
+    """Measure the node's memory as kubelet does, and check the thresholds and the reservations."""
     config, capacity = node.plan.config, node.plan.node.capacity_bytes
-    is_known = node.has_config and not config.kubelet.is_partial
-    threshold = None
+    is_known = _has_full_config(node)
+    threshold, hard = None, 0
     if is_known and capacity is not None:
-        limits = (
-            config.kubelet.memory_available,
-            config.kubelet.eviction_soft.get(MEMORY_AVAILABLE),
-        )
-        threshold = max(eviction_threshold_bytes(limit, capacity) for limit in limits)
+        soft = config.kubelet.eviction_soft.get(MEMORY_AVAILABLE)
+        hard = eviction_threshold_bytes(config.kubelet.memory_available, capacity)
+        threshold = max(hard, eviction_threshold_bytes(soft, capacity))
+    available, allocatable = _available(node), _allocatable_signal(node)
+    signals = [allocatable] if allocatable else []
+    if available is not None and capacity is not None:
+        signals.insert(0, _Signal(MEMORY_AVAILABLE, available, capacity, threshold, hard))
     daemons = _daemons(node)
     reserved = config.kube_reserved_bytes + config.system_reserved_bytes
     memory = NodeMemory(
         capacity_bytes=capacity,
-        available_bytes=_available(node),
+        available_bytes=available,
         eviction_threshold_bytes=threshold,
+        allocatable_available_bytes=allocatable.available if allocatable else None,
+        allocatable_threshold_bytes=allocatable.threshold if allocatable else None,
         daemons_bytes=None if daemons is None else sum(daemons.values()),
         reserved_bytes=reserved if is_known else None,
     )
     findings = [
-        *_check_eviction(memory, node, names),
+        *_check_eviction(signals, memory, node, names),
         *_check_kernel(memory, node),
         *_check_daemons(memory, daemons, node),
     ]
     return memory, Report(findings=findings, skipped=_skipped_checks(memory))
+
+
+def _has_full_config(node: AuditedNode) -> bool:
+    return node.has_config and not node.plan.config.kubelet.is_partial
 
 
 def explain_stalls(
@@ -122,16 +163,19 @@ def _largest_pods(node: AuditedNode, names: CgroupNames) -> list[_PodUsage]:
     return sorted(_pod_usages(node, names), key=excess, reverse=True)[:_LISTED]
 
 
-def _shortage_stall(stall: Finding, largest: list[_PodUsage], advice: Advice) -> Finding:
-    listed = ", ".join(
+def _list_pods(pods: Iterable[_PodUsage]) -> str:
+    return ", ".join(
         f"{pod.name} ({format_bytes(pod.working_set)}"
         + (f", requests {format_bytes(pod.request)})" if pod.is_listed else ")")
-        for pod in largest
+        for pod in pods
     )
+
+
+def _shortage_stall(stall: Finding, largest: list[_PodUsage], advice: Advice) -> Finding:
     return evolve(
         stall,
         message=f"{stall.message} It is below its limit, but the node is short of memory. The "
-        f"pods that hold the most: {listed}.",
+        f"pods that hold the most: {_list_pods(largest)}.",
         summary="stalled, because the node is short of memory",
         evidence={**stall.evidence, "pods": [pod.name for pod in largest]},
         advice=advice,
@@ -140,8 +184,11 @@ def _shortage_stall(stall: Finding, largest: list[_PodUsage], advice: Advice) ->
 
 def _margin(memory: NodeMemory) -> int:
     """Return the available bytes below which the node is close to its eviction threshold."""
-    spare = (memory.capacity_bytes or 0) * _CLOSE_PERCENT // 100
-    return (memory.eviction_threshold_bytes or 0) + spare
+    return (memory.eviction_threshold_bytes or 0) + _spare(memory)
+
+
+def _spare(memory: NodeMemory) -> int:
+    return (memory.capacity_bytes or 0) * _CLOSE_PERCENT // 100
 
 
 def _skipped_checks(memory: NodeMemory) -> Iterator[SkippedCheck]:
@@ -168,6 +215,30 @@ def _available(node: AuditedNode) -> int | None:
     return max(0, facts.capacity_bytes - working_set)
 
 
+def _allocatable_signal(node: AuditedNode) -> _Signal | None:
+    """Calculate ``allocatableMemory.available``, if kubelet evicts on it.
+
+    Source: ``addAllocatableThresholds`` and ``makeSignalObservations`` in kubelet's eviction
+    manager. A percentage refers to the limit of kubepods.
+    """
+    kubelet, kubepods = node.plan.config.kubelet, _kubepods(node)
+    is_enforced = _has_full_config(node) and "pods" in kubelet.enforce_node_allocatable
+    if not is_enforced or len(kubepods) != 1:
+        return None
+    limit, working_set = kubepods[0].value("memory.max", parse_size), _working_set(kubepods[0])
+    if limit is None or limit >= MAX or working_set is None:
+        return None
+    hard = eviction_threshold_bytes(kubelet.memory_available, limit)
+    if not hard:
+        return None
+    return _Signal(ALLOCATABLE_AVAILABLE, max(0, limit - working_set), limit, hard, hard)
+
+
+def _kubepods(node: AuditedNode) -> list[CgroupFiles]:
+    paths = {item.path for item in node.cgroups if item.role == KUBEPODS}
+    return [item for item in node.tree.cgroups if item.path in paths]
+
+
 def _counts_hugepages(node: AuditedNode) -> bool:
     return "HugepageAwareEviction" in node.plan.config.gates.on
 
@@ -190,55 +261,105 @@ def _working_set(cgroup: CgroupFiles) -> int | None:
     return None if usage is None or inactive is None else max(0, usage - inactive)
 
 
+def _active_file(cgroup: CgroupFiles) -> int | None:
+    return (cgroup.value("memory.stat", parse_flat) or {}).get("active_file")
+
+
 def _check_eviction(
-    memory: NodeMemory, node: AuditedNode, names: CgroupNames
+    signals: Iterable[_Signal], memory: NodeMemory, node: AuditedNode, names: CgroupNames
 ) -> Iterator[Finding]:
-    available, capacity = memory.available_bytes, memory.capacity_bytes
-    threshold = memory.eviction_threshold_bytes
-    if available is None or capacity is None or available >= _margin(memory):
+    """Report the signal that is nearer to its threshold, if it is close."""
+    signal = min(signals, key=lambda item: (not item.is_below_hard, item.headroom), default=None)
+    if signal is None or signal.headroom >= _spare(memory):
         return
-    message = f"memory.available is {format_bytes(available)} of {format_bytes(capacity)}"
-    severity = Severity.WARNING
-    if threshold is None:
-        message += ". The eviction threshold is unknown."
-    elif not threshold:
-        message += ". No eviction threshold is set, so the OOM killer acts instead of kubelet."
-    else:
-        message += f", and kubelet evicts pods below {format_bytes(threshold)}."
-        hard = eviction_threshold_bytes(node.plan.config.kubelet.memory_available, capacity)
-        severity = Severity.ERROR if available < hard else severity
-    summary, advice = f"memory.available is only {format_bytes(available)}", None
-    if cache := _active_cache(memory, node):
+    available = format_bytes(signal.available)
+    message, summary = _describe_signal(signal), f"{signal.name} is only {available}"
+    advice = _free_memory(memory, node) if signal.name == MEMORY_AVAILABLE else _MOVE_PODS
+    pods = list(_pod_usages(node, names))
+    if cache := _active_cache(signal, memory, node):
         message += (
             f" {format_bytes(cache)} of the usage is active page cache, which kubelet counts as "
             "used although the kernel can reclaim it."
         )
-        summary = f"page cache lowers memory.available to {format_bytes(available)}"
-        advice = fix(
-            "Give the pods that hold the cache a memory limit below their current usage, but "
-            "above what they need without it. The kernel then reclaims the cache at that limit."
-        )
-    candidates = (pod for pod in _pod_usages(node, names) if pod.is_evictable)
-    first = sorted(candidates, key=_eviction_rank)[:_LISTED]
-    if first and threshold != 0:
-        listed = ", ".join(f"{pod.name} ({format_bytes(pod.working_set)})" for pod in first)
-        message += f" First to be evicted: {listed}."
-        if not all(pod.is_listed for pod in first):
+        summary = f"page cache lowers {signal.name} to {available}"
+        advice = _free_cache(cache, pods)
+    first = sorted((pod for pod in pods if pod.is_evictable), key=_eviction_rank)[:_LISTED]
+    named = first if signal.threshold != 0 else []
+    if named:
+        message += f" First to be evicted: {_list_pods(named)}."
+        if not all(pod.is_listed for pod in named):
             message += " This order is an estimate, because it also depends on the pod specs."
+    # A pod can cause the shortage, and yet be too important to be evicted first.
+    largest = [pod for pod in _largest_pods(node, names) if pod.working_set > pod.request]
+    if any(pod not in named for pod in largest):
+        has_requests = all(pod.is_listed for pod in largest)
+        label = "Furthest above their requests" if has_requests else "The pods that hold the most"
+        message += f" {label}: {_list_pods(largest)}."
     yield Finding(
         rule=rules.EVICTION_HEADROOM,
-        severity=severity,
+        severity=Severity.ERROR if signal.is_below_hard else Severity.WARNING,
         message=message,
         summary=summary,
-        evidence={"actual": str(available), "pods": [pod.name for pod in first]},
-        advice=advice or _free_memory(memory, node),
+        evidence={
+            "signal": signal.name,
+            "actual": str(signal.available),
+            "pods": [pod.name for pod in first],
+        },
+        advice=advice,
     )
 
 
-def _active_cache(memory: NodeMemory, node: AuditedNode) -> int | None:
-    """Return the active page cache in bytes, if the node would have enough memory without it."""
-    sizes = [meminfo_bytes(node.tree.meminfo, name) for name in ("Active(file)", "MemAvailable")]
-    return sizes[0] if all(size and size >= _margin(memory) for size in sizes) else None
+def _describe_signal(signal: _Signal) -> str:
+    total = format_bytes(signal.capacity)
+    if signal.name == ALLOCATABLE_AVAILABLE:
+        total = f"the {total} that all pods may use"
+    text = f"{signal.name} is {format_bytes(signal.available)} of {total}"
+    if signal.threshold is None:
+        return f"{text}. The eviction threshold is unknown."
+    if not signal.threshold:
+        return f"{text}. No eviction threshold is set, so the OOM killer acts instead of kubelet."
+    return f"{text}, and kubelet evicts pods below {format_bytes(signal.threshold)}."
+
+
+def _active_cache(signal: _Signal, memory: NodeMemory, node: AuditedNode) -> int | None:
+    """Return the active page cache in bytes, if there would be enough memory without it."""
+    if signal.name == ALLOCATABLE_AVAILABLE:
+        sizes = [_active_file(item) for item in _kubepods(node)]
+    else:
+        names = ("Active(file)", "MemAvailable")
+        sizes = [meminfo_bytes(node.tree.meminfo, name) for name in names]
+    margin = (signal.threshold or 0) + _spare(memory)
+    return sizes[0] if all(size and size >= margin for size in sizes) else None
+
+
+def _free_cache(cache: int, pods: Sequence[_PodUsage]) -> Advice:
+    """Advise a limit only for the pods that hold the active page cache.
+
+    Page cache stays charged to the cgroup that read it, even after that cgroup is removed.
+    """
+    held = {pod.name: pod.active_cache for pod in pods if pod.active_cache is not None}
+    if sum(held.values()) < cache / 2:
+        if any(pod.active_cache is None for pod in pods):
+            return fix("Find out which cgroups hold the cache: see active_file in memory.stat.")
+        return workaround(
+            "Most of the cache belongs to deleted pods or to the node's daemons, so a limit on "
+            "the running pods does not free it. Drop the cache:",
+            Step(command=_DROP_CACHE),
+            side_effects=[_CACHE_IS_REREAD],
+        )
+    significant = max(held.values()) * _EXPLAINS_PERCENT / 100
+    holders = sorted(held, key=lambda name: -held[name])[:_LISTED]
+    listed = ", ".join(
+        f"{name} ({format_bytes(held[name])} of cache)"
+        for name in holders
+        if held[name] >= significant
+    )
+    return fix(
+        f"Give {listed} a memory limit below the current usage, but above what is needed without "
+        "the cache. The kernel then reclaims the cache at that limit.",
+        Step("A pod that is recreated leaves its old cache behind. Drop that once:", _DROP_CACHE),
+        side_effects=[_CACHE_IS_REREAD],
+    )
 
 
 def _check_kernel(memory: NodeMemory, node: AuditedNode) -> Iterator[Finding]:
@@ -257,9 +378,7 @@ def _check_kernel(memory: NodeMemory, node: AuditedNode) -> Iterator[Finding]:
     remedies = []
     if hugepages >= significant:
         message += f" kubelet counts {format_bytes(hugepages)} of hugepages as available."
-        remedies.append(
-            "Shrink the hugepage pool, or use kubelet 1.37 or later with HugepageAwareEviction."
-        )
+        remedies.append(_hugepage_remedy(node))
     if watermarks >= significant:
         message += f" The kernel's watermarks hold back at least {format_bytes(watermarks)}."
         remedies.append("Check vm.min_free_kbytes and vm.watermark_scale_factor.")
@@ -273,20 +392,26 @@ def _check_kernel(memory: NodeMemory, node: AuditedNode) -> Iterator[Finding]:
     )
 
 
+def _hugepage_remedy(node: AuditedNode) -> str:
+    upgrade = "use kubelet 1.37 or later with HugepageAwareEviction"
+    if _has_full_config(node) and node.plan.config.kubelet.memory_manager_policy != "Static":
+        return f"Shrink the hugepage pool, or {upgrade}."
+    return (
+        f"Move pods to other nodes, or {upgrade}. With the Static policy, kubelet does not start "
+        "if the hugepage pool differs from its checkpoint."
+    )
+
+
 def _free_memory(memory: NodeMemory, node: AuditedNode) -> Advice:
     """Advise moving pods only if they hold most of the memory in use."""
-    kubepods = {item.path for item in node.cgroups if item.role == KUBEPODS}
-    sizes = [_working_set(item) for item in node.tree.cgroups if item.path in kubepods]
+    sizes = [_working_set(item) for item in _kubepods(node)]
     capacity, available = memory.capacity_bytes, memory.available_bytes
     if not sizes or None in sizes or capacity is None or available is None:
         return fix("Find out whether pods or the node's daemons use the memory.")
     used = capacity - available
     pods = sum(filter(None, sizes))
     if pods > used / 2:
-        return fix(
-            "Move pods to other nodes, or give the largest pods requests and limits that match "
-            "their usage."
-        )
+        return _MOVE_PODS
     explanation = (
         f"Find what uses the memory outside kubepods. The pods use only {format_bytes(pods)} of "
         f"the {format_bytes(used)} in use."
@@ -303,6 +428,7 @@ class _PodUsage(NamedTuple):
     priority: int
     is_listed: bool
     is_evictable: bool
+    active_cache: int | None
 
 
 def _eviction_rank(pod: _PodUsage) -> tuple[bool, int, int]:
@@ -328,7 +454,15 @@ def _pod_usages(node: AuditedNode, names: CgroupNames) -> Iterator[_PodUsage]:
             files = ("memory.max",) if identity.qos is QOSClass.GUARANTEED else PROTECTION
             request = max(audited.sizes[file] for file in files)
             priority, is_evictable = 0, "-" in identity.uid  # A static pod's UID is a plain hash.
-        yield _PodUsage(name, working_set, request, priority, pod is not None, is_evictable)
+        yield _PodUsage(
+            name,
+            working_set,
+            request,
+            priority,
+            pod is not None,
+            is_evictable,
+            _active_file(cgroup),
+        )
 
 
 def _daemons(node: AuditedNode) -> dict[str, int] | None:

@@ -190,6 +190,89 @@ def test_headroom_is_compared_with_the_threshold(
     assert skipped(result, "eviction-headroom") == (["kubelet-config"] if config is None else [])
 
 
+def kubepods(available: int, cache: int = 0) -> dict[str, object]:
+    """Return the files of a kubepods cgroup that is limited to 4000Mi."""
+    return {
+        "memory.max": 4000 * MIB,
+        "memory.current": (4000 - available + 50) * MIB,
+        "memory.stat": flat(inactive_file=50 * MIB, active_file=cache * MIB),
+    }
+
+
+ALLOCATABLE = "allocatableMemory.available"
+
+
+@pytest.mark.parametrize(
+    ("for_node", "for_pods", "config", "expected"),
+    [
+        (5000, 600, {}, []),
+        (5000, 599, {}, [(ALLOCATABLE, "warning")]),
+        (5000, 99, {}, [(ALLOCATABLE, "error")]),
+        (300, 200, {}, [(ALLOCATABLE, "warning")]),
+        (200, 300, {}, [("memory.available", "warning")]),
+        (5000, 99, {"enforceNodeAllocatable": ["none"]}, []),
+        (5000, 99, {"evictionHard": {"nodefs.available": "5%"}}, []),
+        (5000, 99, None, []),
+        (5000, 700, SOFT, []),
+        (1000, 99, SOFT, [(ALLOCATABLE, "error")]),
+        # A percentage refers to the limit of kubepods.
+        (5000, 401, {"evictionHard": {"memory.available": "10%"}}, [(ALLOCATABLE, "warning")]),
+        (5000, 399, {"evictionHard": {"memory.available": "10%"}}, [(ALLOCATABLE, "error")]),
+    ],
+)
+def test_signal_that_is_nearer_to_its_threshold_is_reported(
+    for_node: int, for_pods: int, config: Any, expected: Any
+) -> None:
+    result = audit({"/": root(10000 - for_node), "/kubepods": kubepods(for_pods)}, config)
+
+    findings = found(result, "eviction-headroom")
+    assert [(item.evidence["signal"], item.severity) for item in findings] == expected
+
+
+@pytest.mark.parametrize(("held", "is_named"), [(3000, True), (1, False)])
+def test_limit_is_advised_only_for_a_pod_that_holds_the_cache(held: int, is_named: bool) -> None:
+    other = f"{POD[:-1]}1"
+    cgroups = {"/": root(5000), "/kubepods": kubepods(200, cache=3000)}
+    for path, cache in ((POD, held), (other, 1)):
+        stat = flat(inactive_file=0, active_file=cache * MIB)
+        cgroups[path] = {"memory.current": (cache + 10) * MIB, "memory.stat": stat}
+
+    (finding,) = found(audit(cgroups, {}), "eviction-headroom")
+
+    assert finding.advice.type == ("fix" if is_named else "workaround")
+    assert (f"pod{UID}" in finding.advice.explanation) is is_named
+    assert other.rpartition("/")[2] not in finding.advice.explanation
+
+
+@pytest.mark.parametrize(
+    ("config", "is_advised"),
+    [
+        ({}, True),
+        (None, False),
+        (
+            {
+                "memoryManagerPolicy": "Static",
+                "reservedMemory": [{"numaNode": 0, "limits": {"memory": "100Mi"}}],
+            },
+            False,
+        ),
+    ],
+)
+def test_smaller_hugepage_pool_is_advised_only_if_the_policy_is_not_static(
+    config: Any, is_advised: bool
+) -> None:
+    result = audit(
+        {"/": root(5000)},
+        config,
+        tree={"meminfo": "MemAvailable: 1024 kB\n"},
+        node={"hugepage_bytes": 4000 * MIB},
+        kubelet_version="1.34",
+    )
+
+    (finding,) = found(result, "eviction-headroom")
+    assert ("Shrink" in finding.advice.explanation) is is_advised
+
+
 def test_pods_are_ranked_as_in_the_eviction_documentation() -> None:
     """Pods above their request come first, then low priorities, then a large excess."""
     specs = {
@@ -211,6 +294,7 @@ def test_pods_are_ranked_as_in_the_eviction_documentation() -> None:
     (finding,) = found(audit(cgroups, {}, pods=pods), "eviction-headroom")
 
     assert finding.evidence["pods"] == ["a/large-excess", "a/small-excess", "a/important"]
+    assert "a/critical" in finding.message  # It is furthest above its request.
 
 
 def test_daemons_are_compared_with_the_reservation() -> None:
