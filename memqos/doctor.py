@@ -35,6 +35,17 @@ _SECONDS = re.compile(r"[0-9]{1,12}\.[0-9]+")
 _FIRST_EPOCH_SECONDS = 1e9  # No uptime is this long.
 _SHORTAGES = (rules.THROTTLED, rules.PRESSURE, rules.EVICTION_HEADROOM)
 _RISKS = (rules.MIN_EQUALS_MAX, rules.RESERVATION_EXCEEDED, STAYS_DOWN)
+#: These only show that a value differs from the expected one. Nothing has happened to the node.
+_DIFFERENCES = (
+    rules.VALUE_DIFFERS,
+    rules.VALUE_MISSING,
+    rules.FILE_MISSING,
+    rules.STALE_PROTECTION_EFFECTIVE,
+    rules.INEFFECTIVE_ANCESTOR,
+    rules.HIGH_BELOW_PROTECTION,
+    rules.CGROUP_V1,
+    rules.CGROUP_HYBRID,
+)
 NO_KERNEL_LOG = SkippedCheck("kernel-kills", MissingInput.KERNEL_LOG)
 NO_PODS = SkippedCheck("evictions", MissingInput.PODS)
 NO_PODS_OF_NODE = SkippedCheck("evictions", MissingInput.NODE_NAME)
@@ -196,8 +207,14 @@ def reboot_area(validation: CheckpointValidation, *, is_rebaselined: bool) -> Ar
     return Area(name, f"{measure} is in place; pods that fill a NUMA node can still stop kubelet")
 
 
-def cgroups_area(audit: Audit, analysis: OOMAnalysis | None) -> Area:
-    """Summarize an audit, without the OOM kill counters that `analysis` accounts for."""
+def cgroups_area(audit: Audit, analysis: OOMAnalysis | None, startup: Area) -> Area:
+    """Summarize an audit. Only what happens to the node remains an error.
+
+    Args:
+        audit: The audit of the node's cgroups.
+        analysis: The node's kills. The OOM kill counters that they account for are left out.
+        startup: The result for kubelet's startup. If it fails, missing cgroups are left out.
+    """
     kills = analysis.events if analysis else ()
     counters = {item.path: item.evidence["count"] for item in _findings(audit, rules.OOM_KILL)}
     logged: Counter[str] = Counter()
@@ -218,6 +235,8 @@ def cgroups_area(audit: Audit, analysis: OOMAnalysis | None) -> Area:
     report = audit.report.select(
         lambda item: item.rule != rules.OOM_KILL or not is_accounted_for(item)
     )
+    is_down = startup.report.status() is Status.FAIL
+    report = evolve(report, findings=_lower_differences(report, is_kubelet_down=is_down))
     # The area for kubelet's startup describes a rejected configuration.
     problems = [item for item in report.failures([Severity.WARNING]) if not item.prevents_startup]
     summary = counted(len(audit.protected), "cgroup")
@@ -233,6 +252,17 @@ def cgroups_area(audit: Audit, analysis: OOMAnalysis | None) -> Area:
         for name, size in signals.items():
             summary += "" if size is None else f", {name} is {format_bytes(size)}"
     return Area(AreaName.CGROUPS, summary, report)
+
+
+def _lower_differences(report: Report, *, is_kubelet_down: bool) -> Iterator[Finding]:
+    """Yield an audit's findings, with each difference from the inputs as a warning at most."""
+    for finding in expand_findings(report.findings):
+        # A cgroup driver mismatch has the same code, but no path.
+        is_missing = finding.rule == rules.CGROUP_MISSING and finding.path is not None
+        # The pod list and the cgroups are read at different times.
+        if is_missing and (finding.pod is not None or is_kubelet_down):
+            continue
+        yield _as_warning(finding) if is_missing or finding.rule in _DIFFERENCES else finding
 
 
 def min_equals_max(audit: Audit) -> dict[str, Advice | None]:

@@ -86,7 +86,7 @@ def diagnose_node(
         cgroups = _unreadable(AreaName.CGROUPS, error)
     analysis, gaps = _read_kills(host, kernel_log, pods, pod_objects or {}, names, audit)
     if audit is not None:
-        cgroups = doctor.cgroups_area(audit, analysis)
+        cgroups = doctor.cgroups_area(audit, analysis, startup)
     # Like the log's clock, the monotonic one stops during a suspend.
     uptime = time.monotonic() if kernel_log is None else read_uptime(host)
     now = read_capture_time(host) if analysis else None

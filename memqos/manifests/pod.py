@@ -123,6 +123,7 @@ class Pod:
         runtime_class: ``spec.runtimeClassName``.
         status_qos: ``status.qosClass``, which overrides the computed class.
         active: False if the pod has no cgroup, for example because it has terminated.
+        is_being_deleted: Whether it has a ``deletionTimestamp``, so that its cgroups may be gone.
         critical: Whether the pod is static or has system priority. Such pods never swap.
         priority: ``spec.priority``, which the API server sets from the priority class.
         resize: An unfinished in-place resize, or None. During a resize, the requests and limits of
@@ -157,6 +158,7 @@ class Pod:
     runtime_class: str | None = None
     status_qos: QOSClass | None = None
     active: bool = True
+    is_being_deleted: bool = False
     critical: bool = False
     priority: int = 0
     resize: Resize | None = None

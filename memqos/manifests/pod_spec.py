@@ -106,6 +106,7 @@ def parse_pod(
             spec.get("runtimeClassName"), f"{path}.spec.runtimeClassName"
         ),
         active=status.get("phase") not in ("Succeeded", "Failed") and not _is_for_windows(spec),
+        is_being_deleted=metadata.get("deletionTimestamp") is not None,
         critical=_is_critical(spec, annotations),
         priority=priority if isinstance(priority := spec.get("priority"), int) else 0,
         hugepage_requests=_hugepages(resources.requests),

@@ -139,14 +139,17 @@ def node_of(pods: Iterable[Pod], identities: Mapping[str, Identity]) -> str | No
     """Infer which node a cgroup tree came from, or return None.
 
     Use the most common ``spec.nodeName`` of the pods in the tree. If the tree contains none of the
-    pods, return a name only if all scheduled pods have the same ``spec.nodeName``.
+    pods, return a name only if all scheduled pods have the same ``spec.nodeName``, and the tree
+    does not show other pods in place of their running ones.
     """
     present = {item.uid for item in identities.values()}
     bound = [pod for pod in pods if pod.node]
     in_tree = [pod for pod in bound if pod.uid in present]
     in_tree = [pod for pod in in_tree if pod.mirror_uid is None] or in_tree  # it can be forged
     names = Counter(pod.node for pod in in_tree or bound)
-    return names.most_common(1)[0][0] if in_tree or len(names) == 1 else None
+    has_other_pods = any(present) and any(pod.container_ids for pod in bound)
+    is_certain = bool(in_tree) or (len(names) == 1 and not has_other_pods)
+    return names.most_common(1)[0][0] if is_certain else None
 
 
 _LOG = re.compile(r"[^_]+_[^_]+_([^_]+)-([0-9a-f]{12,64})\.log")

@@ -450,7 +450,8 @@ CGROUP_MISSING = AUDIT.add(
     "cgroup-missing",
     severity=Severity.ERROR,
     summary="An expected cgroup is missing, or containers run outside their pod's cgroup.",
-    cause="The pod list is out of date, or containerd and kubelet use different cgroup drivers.",
+    cause="The pod list is out of date, which is only a warning. Otherwise, kubelet has not "
+    "created `kubepods`, or containerd and kubelet use different cgroup drivers.",
     fix="Audit again with a current pod list. For a driver mismatch, set `SystemdCgroup = true` "
     "in containerd's configuration.",
     example="a pod that was deleted after the list was saved",

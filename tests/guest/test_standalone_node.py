@@ -206,7 +206,8 @@ def test_doctor_names_a_stale_value_after_a_rollback(node: StandaloneNode) -> No
 
     report = node.memqos("doctor")
 
-    assert codes(report, "error") == {"stale-protection-effective"}
+    assert codes(report, "error") == set()
+    assert "stale-protection-effective" in codes(report, "warning")
     assert named(report, "stale-high", "path") == [node.cgroup("web", "web")]
 
 

@@ -58,9 +58,9 @@ def command(
     Combines validate-checkpoint, audit-cgroups and explain-oom on one screen.
     Run it as root on the node, or pass a snapshot. It changes nothing.
 
-    Exits 1 if something is wrong now. A risk at the next reboot is a warning, and so is an OOM
-    kill or eviction that is older than an hour or whose time is unknown. Otherwise, exits 3 if an
-    area cannot be read.
+    Exits 1 if something is wrong now. A risk, or a value that differs from the expected one, is a
+    warning. So is an OOM kill or eviction that is older than an hour or whose time is unknown.
+    Otherwise, exits 3 if an area cannot be read.
 
     \b
     Examples:

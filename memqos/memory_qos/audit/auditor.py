@@ -30,6 +30,7 @@ from memqos.memory_qos.audit.expected import (
     expect_config,
     expect_nothing,
     expect_plan,
+    has_departed_pod,
     is_sandboxed,
 )
 from memqos.memory_qos.audit.gaps import skipped_for_gaps
@@ -91,6 +92,7 @@ _AUDIT_NEEDS = {
 }
 _ROLLBACK_NEEDS = {"cgroup-values": (*PROTECTION, "memory.high")}
 _VERSION_DEPENDENT = SkippedCheck("version-dependent-values", MissingInput.KUBELET_VERSION)
+_OTHER_PODS = Note("none of the listed pods has a cgroup here; pass the pods of this node")
 _NO_CGROUPS = Note("found no cgroups to audit", MissingInput.NODE_ROOT)
 
 
@@ -240,6 +242,12 @@ class _Survey:
     def kubepods(self) -> list[str]:
         """The paths of the kubepods cgroups."""
         return [path for path, item in self.names.identities.items() if item.role == KUBEPODS]
+
+    @property
+    def has_foreign_list(self) -> bool:
+        """Whether the node has pods, but all of the listed ones belong to other nodes."""
+        has_pods = any(item.uid for item in self.names.identities.values())
+        return has_pods and not self.pods and any(pod.node for pod in self.listed or ())
 
     def plan(self, config: MemoryQOSConfig) -> Plan:
         """Return what kubelet writes for the node's pods under a configuration."""
@@ -468,7 +476,8 @@ def _audit(survey: _Survey, config: MemoryQOSConfig, assignments: NUMAAssignment
     else:
         sandboxed = [pod for pod in pods if is_sandboxed(pod, names.identities)]
         cgroups = expect_plan(tree, names.identities, plan, pods, sandboxed)
-        notes += _pod_notes(survey.listed, pods, sandboxed, names.identities, survey.node)
+        if not survey.has_foreign_list:
+            notes += _pod_notes(survey.listed, pods, sandboxed, names.identities, survey.node)
     audited = audited_node(tree, plan, cgroups, pods, has_config=is_comparable)
     findings = list(_run_checks(audited))
     memory, resources = check_headroom(audited, names)
@@ -485,6 +494,8 @@ def _audit(survey: _Survey, config: MemoryQOSConfig, assignments: NUMAAssignment
         ],
         notes=notes,
     )
+    if survey.has_foreign_list:
+        report += Report(unchecked=[_OTHER_PODS])
     if not (cgroups or report.findings):
         report += Report(unchecked=[_NO_CGROUPS])
     return Audit(
@@ -582,6 +593,8 @@ def _skipped_checks(
         yield SkippedCheck("pod-values", MissingInput.PODS)
     elif node.has_config and any(item.kind == "pod" and not item.pod for item in node.cgroups):
         yield SkippedCheck("unlisted-pod-values", MissingInput.CURRENT_PODS)
+    if node.plan.config.protects and has_departed_pod(node.pods.values(), node.cgroups):
+        yield SkippedCheck("protection-totals", MissingInput.CURRENT_PODS)
     if node.is_resizing:
         yield SkippedCheck("protection-totals", MissingInput.FINISHED_RESIZE)
         yield SkippedCheck("resizing-pod-values", MissingInput.FINISHED_RESIZE)
@@ -668,7 +681,7 @@ def _pod_notes(
     if len(listed) < len(pods):
         yield f"skipped {counted(len(pods) - len(listed), 'object')} without a pod UID"
     if listed and not node_pods and node.name is None:
-        yield "none of the listed pods has a cgroup here; pass the pods of this node"
+        yield _OTHER_PODS.message
     elif len(node_pods) < len(listed):
         yield f"skipped {counted(len(listed) - len(node_pods), 'pod')} on other nodes"
     present = {identity.uid for identity in identities.values() if identity.uid}

@@ -299,6 +299,7 @@ def expect_plan(
             *(f"pod:{pod.path}" for pod in pods if pod.container_ids),
             *containers.values(),
         }
+        deleted = {pod.path for pod in pods if pod.is_being_deleted}
         audited += [
             AuditedCgroup(
                 path=f"/{cgroup.path}",
@@ -310,16 +311,25 @@ def expect_plan(
                 container=cgroup.container,
             )
             for role, cgroup in planned.items()
-            if role not in present and (cgroup.pod is None or role in running)
+            if role not in present
+            and cgroup.pod not in deleted
+            and (cgroup.pod is None or role in running)
         ]
     resizing = {pod.path for pod in pods if pod.resize and pod.resize.in_progress}
     audited = _skip_files(audited, {item.role for item in audited if item.pod in resizing}, SIZES)
     has_unlisted_pods = any(item.uid and item.uid not in listed for item in identities.values())
     kubelets = sum(cgroup.role == KUBEPODS for cgroup in audited)
-    if plan.config.protects and (resizing or has_unlisted_pods or kubelets > 1):
+    is_changing = bool(resizing) or has_departed_pod(pods, audited)
+    if plan.config.protects and (is_changing or has_unlisted_pods or kubelets > 1):
         # These cgroups hold the total of all requests, some of which are unknown or changing.
         audited = _skip_files(audited, (KUBEPODS, BURSTABLE), {"memory.min", "memory.low"})
     return _skip_partition_totals(audited, identities)
+
+
+def has_departed_pod(pods: Iterable[Pod], cgroups: Iterable[AuditedCgroup]) -> bool:
+    """Return whether a pod that is listed as being deleted has already lost its cgroup."""
+    present = {cgroup.pod for cgroup in cgroups}
+    return any(pod.active and pod.is_being_deleted and pod.path not in present for pod in pods)
 
 
 def expect_config(

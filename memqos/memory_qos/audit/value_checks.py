@@ -127,7 +127,8 @@ def _missing_cgroup(cgroup: AuditedCgroup) -> Finding:
     return Finding(
         rule=rules.CGROUP_MISSING,
         cause=(cgroup.pod or cgroup.path, "cgroup"),
-        severity=Severity.ERROR,
+        # The pod may have ended between the pod list and the reading of the cgroups.
+        severity=Severity.ERROR if cgroup.pod is None else Severity.WARNING,
         path=cgroup.path,
         pod=cgroup.pod,
         container=cgroup.container,

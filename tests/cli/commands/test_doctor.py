@@ -86,6 +86,91 @@ def test_risk_at_the_next_reboot_is_only_a_warning() -> None:
     assert run(PINNED, "--fail-on", "warning").code == 1
 
 
+#: The nodes on which nothing is wrong. Each has a pods.json next to it.
+HEALTHY = [
+    *(EXAMPLES / f"worker-1/{name}.tar.gz" for name in ("before", "rolled-back")),
+    *(EXAMPLES / f"worker-1/baseline-{name}.tar.gz" for name in ("before", "after")),
+    PINNED,
+    CASES / "audit-cgroups/capacity-contradicts-node/node",
+    CASES / "audit-cgroups/config-is-not-the-running-one/node",
+    CASES / "audit-cgroups/page-size/node",
+    CASES / "audit-cgroups/pod-list-out-of-date/node",
+    CASES / "audit-cgroups/runtime-drops-values/node",
+    CASES / "audit-cgroups/systemd-driver-rollback/healthy.tar.gz",
+    CASES / "audit-cgroups/systemd-driver-rollback/rolled-back.tar.gz",
+    CASES / "doctor/healthy-pods-just-ended/node.tar.gz",
+    CASES / "doctor/older-pod-is-no-failure/node.tar.gz",
+    CASES / "doctor/systemd-resets-oom-group/node.tar.gz",
+    CASES / "doctor/terminating-pod-is-no-failure/node.tar.gz",
+]
+
+
+@pytest.mark.parametrize("root", HEALTHY, ids=lambda root: f"{root.parent.name}/{root.name}")
+def test_healthy_node_passes_with_and_without_its_pod_list(root: Path) -> None:
+    assert run(root).code == 0
+    assert run(root, "-f", root.with_name("pods.json")).code == 0
+
+
+def findings_by_command(root: Path, pods: Path) -> list[set[tuple[str, str]]]:
+    """Return the problems that doctor and audit-cgroups report."""
+    commands = ("doctor", "audit-cgroups")
+    return [set(problems(memqos(name, root, "-f", pods, "-o", "json"))) for name in commands]
+
+
+def test_difference_is_a_warning_in_doctor_and_an_error_in_the_audit() -> None:
+    case = CASES / "doctor/healthy-pods-just-ended"
+
+    diagnosed, audited = findings_by_command(case / "node.tar.gz", case / "pods.json")
+
+    assert ("value-differs", "warning") in diagnosed
+    assert "cgroup-missing" not in dict(diagnosed)
+    assert {("value-differs", "error"), ("cgroup-missing", "warning")} <= audited
+
+
+def test_pod_that_is_being_deleted_needs_no_cgroup() -> None:
+    case = CASES / "doctor/terminating-pod-is-no-failure"
+
+    for found in findings_by_command(case / "node.tar.gz", case / "pods.json"):
+        assert "cgroup-missing" not in dict(found)
+        assert "error" not in dict(found).values()
+
+
+@pytest.mark.parametrize(("names", "severity"), [(["kubelet"], "warning"), ([], None)])
+def test_missing_kubepods_is_an_error_only_in_the_audit(
+    node: Path, names: list[str], severity: str | None
+) -> None:
+    add_processes(node, *names)
+    shutil.rmtree(node / "sys/fs/cgroup/kubepods")
+
+    diagnosed, audited = findings_by_command(node, PINNED.with_name("pods.json"))
+
+    assert dict(diagnosed).get("cgroup-missing") == severity
+    assert ("cgroup-missing", "error") in audited
+
+
+def test_cgroup_driver_mismatch_is_an_error_in_both_commands(node: Path) -> None:
+    stray = node / f"sys/fs/cgroup/kubepods-burstable-poda.slice:cri-containerd:{'a' * 64}"
+    stray.mkdir()
+    (stray / "memory.current").write_text("4096\n")
+
+    for found in findings_by_command(node, PINNED.with_name("pods.json")):
+        assert ("cgroup-missing", "error") in found
+
+
+@pytest.mark.parametrize("command", ["doctor", "audit-cgroups"])
+@pytest.mark.parametrize("is_named", [True, False])
+def test_pod_list_of_another_node_is_refused(node: Path, command: str, is_named: bool) -> None:
+    (node / "memqos/node-name").write_text("node\n" if is_named else "")
+    running = json.loads((CASES / "doctor/older-pod-is-no-failure/pods.json").read_text())["items"]
+    for pod in running:
+        pod["spec"]["nodeName"] = "other"
+    pods = write_pods(node, *running, killed_pod("far", uid="1" * 32, node="other"))
+
+    result = memqos(command, node, "-f", pods, "-o", "json")
+
+    assert (result.code, kills(result)) == (3, [])
+
+
 def warns_about_reboot(root: Path) -> bool:
     """Return whether doctor warns, and check that validate-checkpoint says the same."""
     warns = ("stays-down", "warning") in problems(run(root))
@@ -562,18 +647,14 @@ def test_reload_of_systemd_is_one_warning_for_the_node() -> None:
     assert (finding["severity"], len(finding["evidence"]["paths"])) == ("warning", 2)
 
 
-@pytest.mark.parametrize(
-    ("name", "words"),
-    [("after", ["shop/web", "memory.high", "2 more"]), ("rolled-back", ["memory.min", "1 more"])],
-)
-def test_screen_fits_24_lines_and_starts_with_the_cause(name: str, words: list[str]) -> None:
-    snapshot = EXAMPLES / f"worker-1/{name}.tar.gz"
+def test_screen_fits_24_lines_and_starts_with_the_cause() -> None:
+    snapshot = EXAMPLES / "worker-1/after.tar.gz"
 
     brief, verbose = memqos("doctor", snapshot), memqos("doctor", snapshot, "-v").out
 
     lines = (brief.out + brief.err).splitlines()
     assert len(lines) <= 24
-    assert all(word in lines[0] for word in words)
+    assert all(word in lines[0] for word in ("shop/web", "memory.high", "2 more"))
     assert "--print-unit" in verbose
     assert "--print-unit" not in brief.out
     assert all(item["check"] in verbose for item in run(snapshot).json["skippedChecks"])

@@ -260,7 +260,7 @@ def test_missing_and_unlisted_pods_are_reported(tmp_path: Path) -> None:
     write_tree(tmp_path / "t", {"/kubepods/burstable/podother": {}, "/kubepods/besteffort": {}})
     result = audit(tmp_path / "t", "-o", "json", pods=pod_list(BURSTABLE), config=OFF)
 
-    assert ("cgroup-missing", "error", "/kubepods/burstable/podb", None) in reported(result)
+    assert ("cgroup-missing", "warning", "/kubepods/burstable/podb", None) in reported(result)
     assert "1 pod missing from the pod list" in result.err
 
 
