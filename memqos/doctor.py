@@ -272,7 +272,8 @@ def min_equals_max(audit: Audit) -> dict[str, Advice | None]:
 
 
 def _findings(audit: Audit | None, rule: Rule) -> list[Finding]:
-    findings = expand_findings(audit.report.findings) if audit else ()
+    # An ignored finding can still be the cause of a kill.
+    findings = expand_findings((*audit.report.findings, *audit.report.suppressed)) if audit else ()
     return [finding for finding in findings if finding.rule == rule]
 
 

@@ -52,7 +52,7 @@ COMMANDS = {name: summary for group in COMMAND_GROUPS.values() for name, summary
 HIDDEN = ("help", "schema", "version")
 
 #: These commands change or diagnose a node, or gate its startup, so a stray settings
-#: file or environment variable must not affect them.
+#: file or environment variable must not set their options.
 WITHOUT_SETTINGS = (
     "doctor",
     "rebaseline-checkpoint",

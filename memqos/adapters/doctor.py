@@ -27,6 +27,7 @@ from memqos.findings import Report
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.hierarchy import CgroupNames, node_of
 from memqos.results import MissingInput, MissingInputError
+from memqos.suppressions import ANNOTATIONS, Suppressions
 
 
 if TYPE_CHECKING:
@@ -50,6 +51,7 @@ def diagnose_node(
     kubelet_version: int | None = None,
     hidden_pods: Collection[str] = (),
     program: Sequence[str] = (),
+    suppressions: Suppressions = ANNOTATIONS,
 ) -> tuple[NodeDiagnosis, CgroupNames | None]:
     """Check kubelet's startup, the next reboot, the cgroups and the kills of a node.
 
@@ -64,6 +66,7 @@ def diagnose_node(
         kubelet_version: The minor version, such as 37 for 1.37. None detects it.
         hidden_pods: The UIDs of pods to leave out.
         program: See `node_access`.
+        suppressions: The findings of the cgroup audit to ignore.
 
     Returns:
         The diagnosis, and the names of the cgroups if they could be read.
@@ -81,7 +84,8 @@ def diagnose_node(
     try:
         inputs = _read_cgroups(host, kubelet, pods)
         require_node(host, inputs)
-        audit, names = inputs.audit(hidden_pods=hidden_pods), inputs.names
+        audit = inputs.audit(hidden_pods=hidden_pods, suppressions=suppressions)
+        names = inputs.names
     except MemqosError as error:
         cgroups = _unreadable(AreaName.CGROUPS, error)
     analysis, gaps = _read_kills(host, kernel_log, pods, pod_objects or {}, names, audit)

@@ -25,6 +25,7 @@ from memqos_cli.options.common import (
 from memqos_cli.options.named_files import refuse_wrong_files
 from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.options.source import Source, pass_source
+from memqos_cli.options.suppressions import load_suppressions
 from memqos_cli.output.doctor import DOCTOR_HINTS, diagnosis_screen
 from memqos_cli.output.report import Output, finish
 
@@ -56,7 +57,8 @@ def command(
     """Find out what is wrong with a node's memory.
 
     Combines validate-checkpoint, audit-cgroups and explain-oom on one screen.
-    Run it as root on the node, or pass a snapshot. It changes nothing.
+    Run it as root on the node, or pass a snapshot. It changes nothing. Of .memqos.yaml, it
+    reads only the ignore rules.
 
     Exits 1 if something is wrong now. A risk, or a value that differs from the expected one, is a
     warning. So is an OOM kill or eviction that is older than an hour or whose time is unknown.
@@ -80,6 +82,7 @@ def command(
         kubelet_version=kubelet_version,
         hidden_pods=source.hidden_uids,
         program=standalone_program(),
+        suppressions=load_suppressions(None, no_ignores=False),
     )
     if not diagnosis.report.is_conclusive:  # An area keeps its error to itself.
         ctx = click.get_current_context()

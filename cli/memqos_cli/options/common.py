@@ -216,12 +216,18 @@ cgroup_root_option = click.option(
 
 #: The key in click's `Context.meta` that --verbose sets.
 VERBOSE = "memqos.verbose"
+#: The key that --isolated sets.
+ISOLATED = "memqos.isolated"
 
 
 def _set_quiet(_ctx: click.Context, _param: Any, is_quiet: bool) -> None:
     QUIET.set(is_quiet)
     if is_quiet:
         disable_progress()
+
+
+def _set_isolated(ctx: click.Context, _param: Any, value: bool) -> None:
+    ctx.meta[ISOLATED] = value
 
 
 def _set_verbosity(ctx: click.Context, _param: Any, level: int) -> None:
@@ -259,6 +265,7 @@ verbosity_options = combine(
         "--isolated",
         is_flag=True,
         expose_value=False,
+        callback=_set_isolated,
         help="Ignore .memqos.yaml and the MEMQOS_* environment variables.",
     ),
     click.option(

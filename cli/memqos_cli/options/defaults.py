@@ -18,6 +18,7 @@ from memqos.adapters.fs.files import read_input
 from memqos.adapters.repository.boundary import repository_root, require_inside
 from memqos.errors import InputError
 from memqos.formats import fields
+from memqos_cli.options.common import ISOLATED
 from memqos_cli.options.source import find_source
 from memqos_cli.output.terminal import note
 
@@ -40,7 +41,6 @@ PRESETS = (
     "source-dir",
     "talos-version",
 )
-_ISOLATED = f"{__name__}.isolated"
 _PLUGIN_PRESETS = ("config", "output", "source-dir", "talos-version")
 
 
@@ -72,7 +72,7 @@ def apply_settings(
     probe = click.Context(command, parent=context, resilient_parsing=True)
     _, _, on_command_line = command.make_parser(probe).parse_args(list(arguments))
     is_isolated = any(param.name == "isolated" for param in on_command_line)
-    context.meta[_ISOLATED] = is_isolated
+    context.meta[ISOLATED] = is_isolated
     with context.scope(cleanup=False):  # The plugin has not entered its context yet.
         settings = read_settings()
     file_options = settings.options
@@ -119,7 +119,7 @@ def read_settings() -> CLIDefaults:
         InputError: The file is invalid, links to a file outside the repository, or another user
             could have planted it.
     """
-    if click.get_current_context().meta.get(_ISOLATED) or not os.path.lexists(SETTINGS_FILE):
+    if click.get_current_context().meta.get(ISOLATED) or not os.path.lexists(SETTINGS_FILE):
         return CLIDefaults()
     from memqos.formats.documents import parse_documents  # noqa: PLC0415  # slow to import
 

@@ -429,6 +429,33 @@ def test_finding_names_its_container_without_a_pod_list(command: str) -> None:
     assert subjects == {("Pod/shop/web-worker-1", "web")}
 
 
+def test_ignore_rules_apply_unless_isolated(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    rule = {"code": "min-equals-max", "object": "shop/db-*", "reason": "reads no files"}
+    (tmp_path / ".memqos.yaml").write_text(json.dumps({"ignore": [rule], "fail-on": "warning"}))
+    monkeypatch.chdir(tmp_path)
+    root = EXAMPLES / "worker-1/before.tar.gz"
+
+    result = run(root)
+
+    assert (result.code, problems(result)) == (0, [("stays-down", "warning")])
+    assert result.json["suppressed"]
+    assert ("min-equals-max", "warning") in problems(run(root, "--isolated"))
+
+
+def test_ignored_risk_is_still_the_cause_of_a_kill(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / ".memqos.yaml").write_text("ignore: [{code: min-equals-max, reason: accepted}]")
+    monkeypatch.chdir(tmp_path)
+    case = CASES / "doctor/oom-from-memory-min"
+
+    result = run(case / "node.tar.gz", "--kernel-log", case / "dmesg.txt")
+
+    assert "protected-page-cache" in dict(problems(result))
+
+
 def test_baseline_without_names_still_matches(tmp_path: Path) -> None:
     document = memqos("audit-cgroups", STALLED, "-o", "json").json
     for finding in document["findings"]:
