@@ -31,6 +31,8 @@ if TYPE_CHECKING:  # A healthy node without the Static policy needs few of these
 
 #: An OOM kill counts as a current problem for this long.
 RECENT_SECONDS = 3600
+#: A kubelet in a crash loop runs for a moment at each attempt. An older process has started.
+_STARTUP_SECONDS = 60
 _SECONDS = re.compile(r"[0-9]{1,12}\.[0-9]+")
 _FIRST_EPOCH_SECONDS = 1e9  # No uptime is this long.
 _SHORTAGES = (rules.THROTTLED, rules.PRESSURE, rules.EVICTION_HEADROOM)
@@ -165,6 +167,14 @@ def startup_area(validation: CheckpointValidation, *, is_running: bool | None) -
         for item in report.findings
     ]
     return Area(AreaName.STARTUP, summary, evolve(report, findings=findings))
+
+
+def with_process_age(startup: Area, seconds: int | None) -> Area:
+    """Say in the summary if kubelet's process is too young to show that kubelet has started."""
+    if seconds is None or seconds >= _STARTUP_SECONDS:
+        return startup
+    doubt = f"kubelet started only {counted(seconds, 'second')} ago, and may be in a crash loop"
+    return evolve(startup, summary=f"{startup.summary}; {doubt}")
 
 
 def stopped_area(startup: Area, *, unit: str | None, is_talos: bool) -> Area:

@@ -14,7 +14,10 @@ import re
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from memqos._util import parse_int
 
+
+_TICKS_PER_SECOND = 100  # USER_HZ on every architecture that Kubernetes supports
 #: Programs that embed kubelet, and the subcommands that start it.
 _SUBCOMMANDS = {"k3s": ("server", "agent"), "hyperkube": ("kubelet",), "microshift": ("run", "")}
 _PROGRAMS = ("kubelet", "kubelite", "k3s-server", "k3s-agent")
@@ -93,6 +96,17 @@ def identify_kubelet(processes: Sequence[Process]) -> KubeletProcesses:
         is_complete=shows_host and all(process.is_readable for process in system),
         has_unprivileged=any(map(_may_be_unprivileged_kubelet, processes)),
     )
+
+
+def start_time(stat: str) -> float | None:
+    """Return when a process started, in seconds since boot, or None if `stat` is malformed.
+
+    Source: field 22 of ``/proc/PID/stat`` in proc(5).
+    """
+    # The name in field 2 can contain spaces and parentheses.
+    fields = stat.rpartition(")")[2].split()
+    ticks = fields[19] if len(fields) > 19 else ""
+    return parse_int(ticks) / _TICKS_PER_SECOND if ticks.isascii() and ticks.isdigit() else None
 
 
 def is_untrusted(process: Process) -> bool:

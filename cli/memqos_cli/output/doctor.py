@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from functools import partial
-from textwrap import shorten, wrap
+from textwrap import wrap
 
 from attrs import evolve
 
@@ -73,9 +73,7 @@ def _status(area: Area, output: Output) -> str:
 def _summary_lines(area: Area, output: Output) -> list[str]:
     if output.verbose or output.is_wide:
         return [area.summary]
-    if area.report.failures([Severity.WARNING]):  # The findings below have the full text.
-        return [shorten(area.summary, _SUMMARY_WIDTH, placeholder="...")]
-    return wrap(area.summary, _SUMMARY_WIDTH)
+    return wrap(area.summary, _SUMMARY_WIDTH, max_lines=3, placeholder="...")
 
 
 def _describe(

@@ -4,14 +4,19 @@ from __future__ import annotations
 
 import re
 
+from memqos._util import parse_int
 from memqos.adapters.fs.host import Host, list_or_empty
+from memqos.adapters.node.capture_time import read_uptime
 from memqos.adapters.node.kubelet_flags import DISTRIBUTION_UNITS, UNIT_DIRECTORIES, find_root_dir
 from memqos.adapters.node.processes import find_kubelet
 from memqos.errors import MemqosError
+from memqos.kubelet.process import start_time
 
 
 #: The file in which a snapshot records the answer, as ``true`` or ``false``.
 RUNNING_RECORD = "memqos/kubelet-running"
+#: The file in which a snapshot records the age of kubelet's process, in whole seconds.
+AGE_RECORD = "memqos/kubelet-age"
 #: Marks a snapshot of a node that re-baselines before each start of kubelet.
 REBASELINED = "etc/systemd/system/kubelet.service.wants/memqos-rebaseline.service"
 _REBASELINE_LINE = re.compile(r"^ExecStartPre=.*\brebaseline-checkpoint\b.* --write", re.MULTILINE)
@@ -28,6 +33,18 @@ def is_kubelet_running(host: Host) -> bool | None:
         return False if host.exists(find_root_dir(host).lstrip("/")) else None
     except MemqosError:
         return None
+
+
+def read_kubelet_age(host: Host) -> int | None:
+    """Return how many seconds ago kubelet's process started, or None if that is unknown."""
+    if host.root != "/" and (recorded := host.find_text(AGE_RECORD).strip()):
+        return parse_int(recorded) if re.fullmatch("[0-9]{1,12}", recorded) else None
+    stats = (host.find_text(f"proc/{item.pid}/stat") for item in find_kubelet(host).candidates)
+    started = min((time for time in map(start_time, stats) if time is not None), default=None)
+    uptime = read_uptime(host)
+    if started is None or uptime is None or started > uptime:
+        return None
+    return int(uptime - started)
 
 
 def is_rebaselined(host: Host) -> bool:

@@ -554,6 +554,21 @@ def test_snapshot_records_whether_kubelet_runs(node: Path, names: list[str], cod
     assert memqos("validate-checkpoint", "--root", node).code == 0
 
 
+@pytest.mark.parametrize(("age", "is_young"), [(0, True), (59, True), (60, False), (-5, False)])
+def test_summary_says_if_kubelet_is_younger_than_a_minute(
+    node: Path, age: int, is_young: bool
+) -> None:
+    add_processes(node, "kubelet")
+    # The start time is field 22, in hundredths of a second.
+    (node / "proc/2/stat").write_text(f"2 (a) b) S {'0 ' * 18}100000 5 5\n")
+    (node / "proc/uptime").write_text(f"{1000 + age}.50 1.00\n")
+
+    for root in (node, snapshot_of(node)):
+        result = memqos("doctor", root)
+        assert result.code == 0
+        assert ("crash loop" in " ".join(result.out.split())) is is_young
+
+
 def test_unknown_process_list_does_not_rule_out_other_causes() -> None:
     assert "other causes" in run(PINNED).json["areas"][0]["summary"]
 
