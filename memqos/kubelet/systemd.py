@@ -10,11 +10,22 @@ import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
+from memqos._util import parse_int
 from memqos.errors import InputError
 from memqos.kubelet.flags import MAX_COMMAND_LENGTH, split_flags, split_words
 
 
 _SETTING: Final = r"([A-Za-z][\w-]*)\s*=(.*)"
+_ESCAPE: Final = r"""(?x)
+    \\ (?:
+        (?P<letter>[abfnrstv\\"'])
+      | (?P<hex> x(?!00)[0-9a-fA-F]{2} | u(?!0000)[0-9a-fA-F]{4}
+               | U(?!0{8})00(?:0[0-9a-fA-F]|10)[0-9a-fA-F]{4} )
+      | (?P<octal>(?!000)[0-3][0-7]{2})
+      | (?P<unknown>.)
+    ) | \0
+"""
+_ESCAPED_LETTERS: Final = dict(zip("abfnrstv", "\a\b\f\n\r \t\v"))
 _ENVIRONMENT_ENTRY: Final = r"""(?x)
     [ \t]* (?:
         (?P<export>export[ ]+)? (?P<name>\w+) [ \t]* = [ \t]*
@@ -68,7 +79,7 @@ def parse_unit(text: str, environment: str | None = None) -> Unit | None:
         return None
     variables = {}
     for assignments in settings["Environment"]:
-        for assignment in split_words(assignments):
+        for assignment in _split_escaped(assignments, keeps_unknown=False):
             name, _, value = assignment.partition("=")
             variables[name] = value
     variables.update(parse_environment(environment or ""))
@@ -77,7 +88,8 @@ def parse_unit(text: str, environment: str | None = None) -> Unit | None:
         if not has_value or variables.get(name) == value:
             variables[name] = ""
     files = tuple(path.removeprefix("-") for path in settings["EnvironmentFile"])
-    words = split_words(settings["ExecStart"][-1].lstrip("-+!")) if settings["ExecStart"] else []
+    command = settings["ExecStart"][-1] if settings["ExecStart"] else ""
+    words = list(_split_escaped(command.lstrip("-+!"), keeps_unknown=True))
     if words[1:-1] == ["-c"] and words[0].rpartition("/")[2] in ("sh", "bash"):
         words = split_words(words[-1])
     is_drop_in = _is_drop_in(text)
@@ -117,6 +129,29 @@ def split_flag_file(text: str) -> dict[str, list[str]]:
     """Return the flags in an environment file, or in a file with one flag per line."""
     lines = [line for line in text.splitlines() if line.lstrip().startswith("-")]
     return split_flags(" ".join(parse_environment(text).values() or lines))
+
+
+def _split_escaped(text: str, *, keeps_unknown: bool) -> Iterator[str]:
+    """Split a setting into words, and replace C escapes, also inside quotes.
+
+    ``ExecStart`` keeps an unknown escape. ``Environment`` drops its word and the rest of the line.
+    """
+    escapes = re.finditer(_ESCAPE, text)
+    # NUL stands in for each escape, so that an escaped space or quote does not end its word.
+    for masked in split_words(re.sub(_ESCAPE, "\0", text)):
+        start, *pieces = masked.split("\0")
+        pairs = list(zip(pieces, escapes))
+        if not keeps_unknown and any(escape["unknown"] for _, escape in pairs):
+            return
+        yield start + "".join(_unescape(escape) + piece for piece, escape in pairs)
+
+
+def _unescape(escape: re.Match[str]) -> str:
+    if escape["letter"]:
+        return _ESCAPED_LETTERS.get(escape["letter"], escape["letter"])
+    if escape["hex"]:
+        return chr(parse_int(escape["hex"][1:], 16))
+    return chr(parse_int(escape["octal"], 8)) if escape["octal"] else escape[0]
 
 
 def _is_drop_in(text: str) -> bool:
