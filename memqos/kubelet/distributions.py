@@ -355,7 +355,11 @@ def _k0s(document: Field) -> ConfigFragment | None:
 def _kind(document: Field) -> ConfigFragment | None:
     if not str(document.get("apiVersion").value).startswith("kind.x-k8s.io/"):
         return None
-    base = ConfigFragment(fields=_KIND_FIELDS, notes=(_NO_THRESHOLD_NOTE.format("kind"),))
+    gates = document.get("featureGates").value
+    base = ConfigFragment(
+        fields={**_KIND_FIELDS, "featureGates": gates} if gates else _KIND_FIELDS,
+        notes=(_NO_THRESHOLD_NOTE.format("kind"),),
+    )
     shared = merge_fragments([base, *_kind_patches(document)])
     nodes = document.get("nodes").elements()
     pools = [merge_fragments([shared, *_kind_patches(node)]) for node in nodes]

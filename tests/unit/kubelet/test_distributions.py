@@ -128,3 +128,10 @@ def test_object_with_ambiguous_settings_raises(document: dict[str, Any], problem
     """Settings are ambiguous if only some node pools have them, or if user data is set."""
     with pytest.raises(InputError, match=f"{problem}.*configz"):
         read(document)
+
+
+def test_kind_applies_its_patches_on_top_of_its_feature_gates() -> None:
+    patch = json.dumps({"kind": "KubeletConfiguration", "featureGates": {"NodeSwap": False}})
+    gates = {"MemoryQoS": True, "NodeSwap": True}
+    config = read({**KIND, "featureGates": gates, "kubeadmConfigPatches": [patch]})
+    assert config.feature_gates == {"MemoryQoS": True, "NodeSwap": False}
