@@ -33,6 +33,9 @@ _TYPES = {
 clusterDNS credentialProviderConfig defaultRuntimeSeccompProfileEnabled disableManifestsDirectory
 extraArgs extraConfig extraMounts image nodeIP registerWithFQDN skipNodeRegistration
 """,
+    "Talos KubeletConfig": """
+apiVersion clusterDNS config defaultRuntimeSeccompProfileEnabled extraArgs image kind
+""",
     # The flags that memqos.kubelet.flags does not parse, including removed ones.
     "kubelet's other flags": """
 add-dir-header address allow-privileged allowed-unsafe-sysctls alsologtostderr anonymous-auth

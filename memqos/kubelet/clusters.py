@@ -47,6 +47,7 @@ _VERSION_FIELDS: Final = {
     "Cluster": ("nodes.*.image",),
     "ClusterConfig": ("metadata.version",),
     "KubeadmControlPlane": ("spec.version",),
+    "KubeletConfig": ("image",),  # Talos
     # Talos and RKE
     "None": ("machine.kubelet.image", "spec.machine.kubelet.image", "kubernetes_version"),
 }

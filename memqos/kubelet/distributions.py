@@ -7,7 +7,7 @@ Each format keeps its settings at a fixed path. To add a format, write an extrac
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final, Optional
 
 from attrs import evolve, frozen
@@ -111,12 +111,26 @@ class Field:
 Extractor = Callable[[Field], Optional[ConfigFragment]]
 
 
-def extract(document: Field) -> ConfigFragment | None:
-    """Return the kubelet settings in a document, or None if it is unrelated to kubelet.
+def extract(documents: Sequence[Field]) -> Iterator[tuple[Field, ConfigFragment]]:
+    """Yield each document of a file that is related to kubelet, with its kubelet settings.
 
     Raises:
         InputError: The settings are invalid, differ between node pools, or may be overridden.
     """
+    machine = None
+    if any(map(_is_talos_kubelet_config, documents)):
+        machine = next(filter(_is_talos_machine_config, documents), None)
+    for document in documents:
+        try:
+            if _is_talos_kubelet_config(document):
+                yield document, _talos_kubelet_config(document, machine or Field(None))
+            elif document is not machine and (config := _extract_one(document)) is not None:
+                yield document, config
+        except InputError as error:
+            raise error.locate(line=document.locate(error.path or "$")) from None
+
+
+def _extract_one(document: Field) -> ConfigFragment | None:
     if not isinstance(document.value, dict):
         return None
     kind = document.value.get("kind")
@@ -228,8 +242,7 @@ def _eks_node_pool(tool: str, *pools: ConfigFragment) -> ConfigFragment:
 
 
 def _embedded_configs(*sources: Field) -> list[ConfigFragment]:
-    configs = (extract(document) for source in sources for document in source.documents())
-    return [config for config in configs if config is not None]
+    return [config for source in sources for _, config in extract(source.documents())]
 
 
 def _unknown_field_notes(type_name: str, field: Field) -> list[str]:
@@ -422,24 +435,58 @@ def _cluster_api_kubeadm(document: Field) -> ConfigFragment:
     return _node_pool("bootstrap config", *(pools or [ConfigFragment()]))
 
 
+def _is_talos_machine_config(document: Field) -> bool:
+    body = document.value
+    return isinstance(body, dict) and "machine" in body and "kind" not in body
+
+
+def _is_talos_kubelet_config(document: Field) -> bool:
+    """Return whether this is the KubeletConfig of Talos. OpenShift has the same kind."""
+    header = [fields.lookup(document.value, key) for key in ("apiVersion", "kind")]
+    return header == ["v1alpha1", "KubeletConfig"]
+
+
 def _talos_machine_config(document: Field) -> ConfigFragment | None:
     kubelet = document.get("machine", "kubelet")
-    is_complete = document.get("version").value == "v1alpha1"
-    if not is_complete and kubelet.value is None:
+    if document.get("version").value != "v1alpha1" and kubelet.value is None:
         return None
+    notes = _unknown_field_notes("machine.kubelet", kubelet)
+    return _talos(document, kubelet.get("extraConfig"), kubelet.get("extraArgs"), notes)
+
+
+def _talos_kubelet_config(document: Field, machine: Field) -> ConfigFragment:
+    """Read the document that replaces ``machine.kubelet`` since Talos 1.14.
+
+    Source: ``KubeletConfigV1Alpha1`` in pkg/machinery/config/types/k8s/kubelet.go of Talos.
+    """
+    if machine.get("machine", "kubelet").value not in (None, {"$patch": "delete"}):
+        raise InputError(
+            "Talos rejects a KubeletConfig document beside machine.kubelet; keep only one of them"
+        )
+    notes = _unknown_field_notes("Talos KubeletConfig", document)
+    return _talos(machine, document.get("config"), document.get("extraArgs"), notes)
+
+
+def _talos(document: Field, settings: Field, arguments: Field, notes: list[str]) -> ConfigFragment:
+    """Add the defaults of Talos for the machine in `document` to kubelet's settings.
+
+    Source: ``NewKubeletConfiguration`` in controllers/k8s/kubelet_spec.go of Talos.
+    """
     config = _config(
-        kubelet.get("extraConfig"),
-        flags=_flags(kubelet.get("extraArgs")).flags,
+        settings,
+        flags=_flags(arguments).flags,
         defaults={"failSwapOn": False},
-        notes=tuple(_unknown_field_notes("machine.kubelet", kubelet)),
-        is_partial=not is_complete,
+        notes=tuple(notes),
+        is_partial=document.get("version").value != "v1alpha1",
     )
     if machine_type := document.get("machine", "type").value:
         reserved = "512Mi" if machine_type in ("controlplane", "init") else "384Mi"
         note = f"if systemReserved is not set, memqos assumes the Talos default of {reserved}"
         defaults = {**config.defaults, "systemReserved": {"memory": reserved}}
         config = evolve(config, defaults=defaults, notes=(note, *config.notes))
-    elif not kubelet.get("extraConfig", "systemReserved").value:  # a patch fits either type
+        if settings.get("systemReserved").value == {}:  # the default also replaces an empty map
+            config = evolve(config, fields={**settings.value, "systemReserved": None})
+    elif not settings.get("systemReserved").value:  # a patch fits either type
         config = evolve(config, added_reservations=("systemReserved",))
     return evolve(reserialize(config), is_talos=True)
 

@@ -120,18 +120,17 @@ def _parse(data: bytes, source: str) -> ConfigFragment:
 
 def _extract_all(documents: Sequence[Document]) -> ConfigFragment | None:
     """Combine the settings in the documents of one file; None if there are none."""
-    by_kind: dict[str, list[ConfigFragment]] = {}
     objects: list[Field] = []
     for document in documents:
         if isinstance(document.data, str):  # a prompt or a script above a document separator
             return None
         try:
-            for item in _objects(document):
-                objects.append(item)
-                if (config := extract(item)) is not None:
-                    by_kind.setdefault(str(item.value.get("kind")), []).append(config)
+            objects += _objects(document)
         except InputError as error:
             raise error.locate(line=document.locate(error.path or "$")) from None
+    by_kind: dict[str, list[ConfigFragment]] = {}
+    for item, pool in extract(objects):
+        by_kind.setdefault(str(item.value.get("kind")), []).append(pool)
     configs = []
     for kind, pools in by_kind.items():
         if kind not in _INHERITING_KINDS or any(pool.fields for pool in pools):
@@ -188,12 +187,11 @@ def _extract_config_map(config_map: Field, keys: Sequence[str]) -> Iterator[Conf
             if key in _KUBELET_KEYS:
                 raise
             continue  # the configuration of another program
-        for document in documents:
-            is_typed = isinstance(document.value, dict) and "kind" in document.value
-            if is_typed and (config := extract(document)) is not None:
-                # kubeadm and k0s decode the text, and write a new file for kubelet.
-                is_rewritten = key in ("kubelet", "kubeletConfiguration")
-                yield reserialize(config) if is_rewritten else config
+        typed = [item for item in documents if fields.lookup(item.value, "kind")]
+        for _, config in extract(typed):
+            # kubeadm and k0s decode the text, and write a new file for kubelet.
+            is_rewritten = key in ("kubelet", "kubeletConfiguration")
+            yield reserialize(config) if is_rewritten else config
 
 
 def _combine(configs: Sequence[ConfigFragment]) -> ConfigFragment:

@@ -8,7 +8,7 @@ import pytest
 
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.loader import parse_fragment
+from memqos.kubelet.loader import parse_fragment, parse_kubelet
 from memqos.memory_manager import Machine, NUMANode
 from memqos.memory_manager.config import settings_from_config
 
@@ -135,3 +135,46 @@ def test_kind_applies_its_patches_on_top_of_its_feature_gates() -> None:
     gates = {"MemoryQoS": True, "NodeSwap": True}
     config = read({**KIND, "featureGates": gates, "kubeadmConfigPatches": [patch]})
     assert config.feature_gates == {"MemoryQoS": True, "NodeSwap": False}
+
+
+TALOS_KUBELET = """\
+apiVersion: v1alpha1
+kind: KubeletConfig
+image: ghcr.io/siderolabs/kubelet:v1.36.4
+config: {memoryManagerPolicy: Static, systemReserved: {}}
+extraArgs: {kube-reserved: [memory=1Gi, cpu=1]}
+"""
+TALOS_MACHINE = "version: v1alpha1\nmachine: {type: controlplane}\n"
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        f"{TALOS_MACHINE}---\n{TALOS_KUBELET}",
+        f"{TALOS_KUBELET}---\n{TALOS_MACHINE}",
+        json.dumps(
+            {
+                "metadata": {"type": "MachineConfigs.config.talos.dev"},
+                "spec": f"{TALOS_MACHINE}---\n{TALOS_KUBELET}",
+            }
+        ),
+    ],
+)
+def test_talos_kubelet_document_gets_the_defaults_of_its_machine(text: str) -> None:
+    config = parse_kubelet(text)
+    assert (config.memory_manager_policy, config.is_talos) == ("Static", True)
+    assert config.kube_reserved == {"memory": "1Gi", "cpu": "1"}
+    assert (config.system_reserved["memory"], config.is_partial) == ("512Mi", False)
+
+
+@pytest.mark.parametrize("machine", ["", "machine: {kubelet: {$patch: delete}}\n---\n"])
+def test_talos_kubelet_document_without_a_machine_type_is_a_patch(machine: str) -> None:
+    config = parse_kubelet(machine + TALOS_KUBELET)
+    assert (config.is_partial, config.unknown_reservations) == (True, ("systemReserved",))
+    assert config.minor_version == 36
+
+
+@pytest.mark.parametrize("kubelet", ["{}", "{extraConfig: {maxPods: 9}}"])
+def test_talos_kubelet_document_beside_machine_kubelet_raises(kubelet: str) -> None:
+    with pytest.raises(InputError, match=r"line 3: .*machine\.kubelet"):
+        parse_kubelet(f"machine: {{kubelet: {kubelet}}}\n---\n{TALOS_KUBELET}")
