@@ -106,6 +106,10 @@ class FileKind(Enum):
     CHECKPOINT = "a Memory Manager checkpoint"
 
 
+class UnreadSettingError(InputError):
+    """The input names a kubelet setting in a place that memqos does not read."""
+
+
 class WrongFileError(InputError):
     """A file was passed where a different kind of input is expected.
 

@@ -48,7 +48,7 @@ class NodeCollectors:
 
     def checkpoint(self) -> str:
         """Validate the Memory Manager checkpoint."""
-        inputs = read_node(**self.options)
+        inputs = read_node(**self.options, allow_unread=True)
         if inputs.validation is None:
             raise InputError("expected a checkpoint, not a log", source=inputs.checkpoint_path)
         scenarios = evaluate_scenarios(inputs.host, inputs.validation)
@@ -67,7 +67,9 @@ class NodeCollectors:
         host, version = self.options["host"], self.options["kubelet_version"]
         inputs = read_audit_input(
             host,
-            KubeletReader(host, self.options["kubelet_config"], version=version),
+            KubeletReader(
+                host, self.options["kubelet_config"], version=version, allow_unread=True
+            ),
             feature_gates=self.options["feature_gates"].get("featureGates"),
             events=True,
         )

@@ -75,7 +75,7 @@ def diagnose_node(
         HostIOError: The root does not exist.
     """
     host.check()
-    kubelet = KubeletReader(host, kubelet_config, version=kubelet_version)
+    kubelet = KubeletReader(host, kubelet_config, version=kubelet_version, allow_unread=True)
     is_running = is_kubelet_running(host)
     startup, reboot = _check_kubelet(host, kubelet, program, is_running=is_running)
     if is_running is False:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Final
@@ -77,13 +76,10 @@ def _strings_at(value: object, keys: Sequence[str]) -> Iterator[str]:
 
 
 def tool_defaults(objects: Sequence[Field]) -> ConfigFragment | None:
-    """Return a tool's defaults, if all objects belong to that tool and have no kubelet settings.
-
-    Return None if an object mentions kubelet or memory, because a setting may be misplaced.
-    """
+    """Return a tool's defaults, for objects without kubelet settings that all belong to it."""
     tools = {_tool(item) for item in objects}
     tool = tools.pop() if len(tools) == 1 else None
-    if tool is None or any(re.search("(?i)kubelet|memory", str(item.value)) for item in objects):
+    if tool is None:
         return None
     config = parse_rancher_arguments([]) if tool == "k3s or RKE2" else ConfigFragment()
     if tool in ("EKS", "eksctl", "Karpenter"):

@@ -50,6 +50,7 @@ FIELDS = (
     "failCgroupV1",
 )
 
+QOS_GATE = "MemoryQoS"
 #: The valid resources in ``systemReserved`` and ``kubeReserved``.
 RESERVABLE = ("cpu", "memory", "ephemeral-storage", "pid")
 #: The eviction signal for the memory that is left below the limit of kubepods.

@@ -26,6 +26,7 @@ from memqos.kubelet.flags import (
     split_words,
 )
 from memqos.kubelet.merge import API_VERSION, KIND, ConfigFragment, merge_fragments, reserialize
+from memqos.kubelet.unread import FIELDS_BY_FLAG
 
 
 #: EKS calculates kubeReserved from the instance type, and merges evictionHard with its own.
@@ -180,7 +181,7 @@ def extract_bottlerocket(document: Mapping[str, object]) -> ConfigFragment:
         Field(document).get("settings"), "bootstrap-containers", "bootstrap-commands"
     )
     settings = {
-        re.sub("-([a-z])", lambda match: match[1].upper(), key): value
+        FIELDS_BY_FLAG.get(key) or re.sub("-([a-z])", lambda match: match[1].upper(), key): value
         for key, value in fields.mapping(table.value, table.path).items()
     }
     nodes = table.get("memory-manager-reserved-memory")
@@ -190,10 +191,10 @@ def extract_bottlerocket(document: Mapping[str, object]) -> ConfigFragment:
         if limits.pop("enabled", True):
             node_id = parse_int(node) if re.fullmatch("[0-9]{1,9}", node) else node
             reservations.append({"numaNode": node_id, "limits": limits})
-    if nodes.value:
+    if nodes.value is not None:
         settings["reservedMemory"] = reservations
-    if "memorySwapBehavior" in settings:
-        settings["memorySwap"] = {"swapBehavior": settings["memorySwapBehavior"]}
+    if behavior := table.get("memory-swap-behavior").value:
+        settings["memorySwap"] = {"swapBehavior": behavior}
     return ConfigFragment(
         fields={
             name: value for name, value in settings.items() if has_known_field(KIND, {name: value})
@@ -373,10 +374,12 @@ def _kind(document: Field) -> ConfigFragment | None:
         fields={**_KIND_FIELDS, "featureGates": gates} if gates else _KIND_FIELDS,
         notes=(_NO_THRESHOLD_NOTE.format("kind"),),
     )
-    shared = merge_fragments([base, *_kind_patches(document)])
-    nodes = document.get("nodes").elements()
-    pools = [merge_fragments([shared, *_kind_patches(node)]) for node in nodes]
-    return evolve(reserialize(require_one_pool(pools or [shared])), is_partial=True)
+    shared = _kind_patches(document)
+    by_node = [_kind_patches(node) for node in document.get("nodes").elements()] or [[]]
+    pool = require_one_pool([merge_fragments([base, *shared, *patches]) for patches in by_node])
+    stated = (patch.stated_settings for patches in (shared, *by_node) for patch in patches)
+    generated = frozenset(_KIND_FIELDS).difference(*stated)
+    return evolve(reserialize(pool), generated_fields=generated, is_partial=True)
 
 
 def _kind_patches(owner: Field) -> list[ConfigFragment]:

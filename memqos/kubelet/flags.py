@@ -139,7 +139,7 @@ FLAGS: Final[Mapping[str, tuple[str, Callable[[str], Any]]]] = {
 }
 
 #: Fields that are often mistaken for flags. kubelet exits on an unknown flag.
-_CONFIG_ONLY_FIELDS: Final[Mapping[str, str]] = {
+CONFIG_ONLY_FIELDS: Final[Mapping[str, str]] = {
     "memory-reservation-policy": "memoryReservationPolicy",
     "memory-swap": "memorySwap",
     "memory-throttling-factor": "memoryThrottlingFactor",
@@ -321,9 +321,9 @@ def parse_flags(flags: Mapping[str, Iterable[str]]) -> dict[str, Any]:
         require_literal(name)
         if name and not is_field_name(name):
             raise InputError("invalid flag name; expected NAME=VALUE")
-        if name in _CONFIG_ONLY_FIELDS:
+        if name in CONFIG_ONLY_FIELDS:
             raise InputError(
-                f"kubelet has no flag --{name}; set {_CONFIG_ONLY_FIELDS[name]} "
+                f"kubelet has no flag --{name}; set {CONFIG_ONLY_FIELDS[name]} "
                 "in its configuration file"
             )
         if name not in FLAGS:

@@ -2,12 +2,14 @@
 
 The input is first parsed as YAML or JSON, and the `distributions` module extracts the kubelet
 settings. If that finds no settings, the `text_formats` module tries formats such as command lines
-and systemd units. Input that neither module recognizes is an error.
+and systemd units. Input that neither module recognizes is an error. The `unread` module
+then finds the settings that the input names in any other place.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from itertools import chain
 from typing import Any, Final
 
 from attrs import evolve
@@ -21,6 +23,7 @@ from memqos.kubelet.clusters import stated_version, tool_defaults
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.distributions import Field, extract, require_one_pool
 from memqos.kubelet.merge import CONFIGZ_HINT, KIND, ConfigFragment, merge_fragments, reserialize
+from memqos.kubelet.unread import settings_in_data
 
 
 _FLAGS_ONLY_NOTE: Final = "assuming kubelet's defaults for settings that the flags do not specify"
@@ -66,7 +69,8 @@ def parse_kubelet(config: str | Mapping[str, Any]) -> KubeletConfig:
         The effective configuration. Its `notes` list the assumptions.
 
     Raises:
-        InputError: The format is not supported, or a field is invalid.
+        InputError: The format is not supported, a field is invalid, or the input names a
+            setting in a place that memqos does not read.
         TypeError: The argument is neither a string nor a mapping.
     """
     if isinstance(config, str):
@@ -75,7 +79,8 @@ def parse_kubelet(config: str | Mapping[str, Any]) -> KubeletConfig:
     fragment = _extract_all([document])
     if fragment is None and "kind" in config:
         raise InputError(f"{_describe([document])}; {CONFIGZ_HINT}")
-    return (fragment or ConfigFragment(fields=document.data)).parse("mapping")
+    fragment = fragment or ConfigFragment(fields=document.data)
+    return _with_unread(fragment, [document]).parse("mapping")
 
 
 def parse_fragment(data: bytes, source: str) -> ConfigFragment:
@@ -96,6 +101,7 @@ def parse_fragment(data: bytes, source: str) -> ConfigFragment:
     except InputError as error:
         error.message += f"; {CONFIGZ_HINT}"
         raise error.locate(source=source) from None
+    config = evolve(config, unread=tuple(place._replace(source=source) for place in config.unread))
     if config.fields is None and not config.notes and not config.referenced_files:
         return evolve(config, notes=(_FLAGS_ONLY_NOTE,))
     return config
@@ -108,7 +114,7 @@ def _parse(data: bytes, source: str) -> ConfigFragment:
         failure = error
     else:
         if (config := _extract_all(documents)) is not None:
-            return config
+            return _with_unread(config, documents)
         failure = InputError(_describe(documents))
     from memqos.kubelet.text_formats import parse_text  # noqa: PLC0415 - slow to import
 
@@ -116,6 +122,12 @@ def _parse(data: bytes, source: str) -> ConfigFragment:
     if config is None:
         raise failure
     return config
+
+
+def _with_unread(config: ConfigFragment, documents: Sequence[Document]) -> ConfigFragment:
+    stated = config.stated_settings
+    places = (settings_in_data(item.data, item.locate, skip=stated) for item in documents)
+    return evolve(config, unread=tuple(chain.from_iterable(places)))
 
 
 def _extract_all(documents: Sequence[Document]) -> ConfigFragment | None:

@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import reduce
 from typing import Any, Final
 
 from attrs import Factory, evolve, frozen
 
-from memqos.errors import InputError
+from memqos.errors import InputError, UnreadSettingError
 from memqos.formats.api_fields import FieldValidation
 from memqos.formats.fields import mapping, require_literal
-from memqos.kubelet.config import FIELDS, KubeletConfig, parse_kubelet_config
+from memqos.kubelet.config import FIELDS, QOS_GATE, KubeletConfig, parse_kubelet_config
+from memqos.kubelet.unread import NamedSetting
 
 
 API_VERSION: Final = "kubelet.config.k8s.io/v1beta1"
@@ -48,6 +49,8 @@ class ConfigFragment:
         flags: The fields that flags set. A flag replaces an entire map or list.
         flags_setting: The distribution's setting that holds the flags, such as ``kubelet-arg``.
         defaults: The distribution's defaults for fields that are not set otherwise.
+        generated_fields: The `fields` that a tool sets, although the source does not state them.
+        unread: The settings that the source names, but that were not read. `parse` refuses them.
         added_reservations: See `KubeletConfig.added_reservations`.
         notes: Assumptions made during parsing.
         referenced_files: Other files that kubelet reads according to this source.
@@ -70,6 +73,8 @@ class ConfigFragment:
     flags: Mapping[str, Any] = Factory(dict)
     flags_setting: str | None = None
     defaults: Mapping[str, Any] = Factory(dict)
+    generated_fields: frozenset[str] = frozenset()
+    unread: tuple[NamedSetting, ...] = ()
     added_reservations: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
     referenced_files: tuple[str, ...] = ()
@@ -85,6 +90,25 @@ class ConfigFragment:
     shows_defaults: bool = False
     shows_flags: bool = False
     missing_config_dir: str | None = None
+
+    @property
+    def stated_settings(self) -> set[str]:
+        """The settings that the source was found to set; see `NamedSetting.setting`."""
+        names = {*(self.fields or ()), *self.flags}.intersection(FIELDS) - self.generated_fields
+        gates = self.document().get("featureGates")
+        return names | {QOS_GATE} if isinstance(gates, dict) and QOS_GATE in gates else names
+
+    def find_unread(self, named: Iterable[NamedSetting]) -> tuple[NamedSetting, ...]:
+        """Return those of the named settings that this configuration does not have."""
+        stated = self.stated_settings
+        return tuple(place for place in named if place.setting not in stated)
+
+    def require_all_read(self, source: str) -> None:
+        """Raise UnreadSettingError if a setting is `unread`. `source` is the default file name."""
+        if self.unread:
+            name, line, file = self.unread[0]
+            message = f"{name} is set in a place that memqos does not read; {CONFIGZ_HINT}"
+            raise UnreadSettingError(message, source=file or source, line=line)
 
     def document(self) -> dict[str, Any]:
         """Return the effective KubeletConfiguration as plain data."""
@@ -113,7 +137,9 @@ class ConfigFragment:
 
         Raises:
             InputError: A field has the wrong type, or contains a variable or template.
+            UnreadSettingError: The source names a setting that was not read.
         """
+        self.require_all_read(source)
         document = self.document()
         unspecified_fields = [
             name for name in _MANAGER_FIELDS if self.is_partial and name not in document
@@ -166,6 +192,7 @@ def apply_overlay(base: ConfigFragment, overlay: ConfigFragment) -> ConfigFragme
             flags={**base.flags, **overlay.flags},
             defaults={**base.defaults, **overlay.defaults},
             added_reservations=(*base.added_reservations, *overlay.added_reservations),
+            unread=(*base.unread, *overlay.unread),
             notes=(*base.notes, *overlay.notes),
             referenced_files=(*base.referenced_files, *overlay.referenced_files),
             root_dir=overlay.root_dir or base.root_dir,
@@ -177,6 +204,7 @@ def apply_overlay(base: ConfigFragment, overlay: ConfigFragment) -> ConfigFragme
         fields=_merge_patch(fields, overlay.fields),
         flags={**base.flags, **overlay.flags},
         added_reservations=(*base.added_reservations, *overlay.added_reservations),
+        unread=(*base.unread, *overlay.unread),
         notes=(*base.notes, *overlay.notes),
         referenced_files=(*base.referenced_files, *overlay.referenced_files),
         root_dir=overlay.root_dir or base.root_dir,

@@ -45,8 +45,11 @@ class Overrides(NamedTuple):
         merged = reduce(apply_overlay, parts if parts[0] is file else [_NO_CONFIG_FILE, *parts])
         if self.drop_ins is not None:  # kubelet merges even an empty directory
             merged = reserialize(merged)
+        unread = self.command.unread
+        for part in parts:
+            unread = part.find_unread(unread)
         return evolve(
-            apply_overlay(merged, self.command),
+            apply_overlay(merged, evolve(self.command, unread=unread)),
             node_files=tuple(path for part in parts for path in part.node_files),
             # k3s and RKE2 regenerate the earlier drop-ins, so advice must not edit them.
             fields_by_file=dict(
@@ -65,7 +68,8 @@ class Overrides(NamedTuple):
         if given.is_merged or given.referenced_files:
             node = Overrides(evolve(node.command, missing_config_dir=None))
         if given.shows_flags:
-            node = node._replace(command=evolve(node.command, flags={}, shows_flags=True))
+            command = evolve(node.command, flags={}, unread=(), shows_flags=True)
+            node = node._replace(command=command)
         if given.defaults:
             node = node._replace(command=evolve(node.command, defaults={}, notes=()))
         merged = node.merge(given)

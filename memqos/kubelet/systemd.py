@@ -45,6 +45,7 @@ class Unit(NamedTuple):
         variables: The environment of the service.
         environment_files: The paths in ``EnvironmentFile``.
         invalid_lines: The numbers of the lines that are not unit syntax. systemd skips them.
+        other_lines: The lines that set neither the command nor the environment.
         is_drop_in: Whether the text is a drop-in without its main unit.
     """
 
@@ -52,12 +53,18 @@ class Unit(NamedTuple):
     variables: Mapping[str, str]
     environment_files: tuple[str, ...]
     invalid_lines: tuple[int, ...]
+    other_lines: tuple[str, ...]
     is_drop_in: bool
 
     @property
     def text(self) -> str:
         """The command line, quoted for a shell."""
         return shlex.join(self.arguments)
+
+    @property
+    def active_text(self) -> str:
+        """The unit without its comments, and without what later lines override."""
+        return "\n".join([self.text, format_environment(self.variables), *self.other_lines])
 
 
 def parse_unit(text: str, environment: str | None = None) -> Unit | None:
@@ -74,7 +81,7 @@ def parse_unit(text: str, environment: str | None = None) -> Unit | None:
     Raises:
         InputError: A quote is not closed, or the command line is too long.
     """
-    settings, invalid_lines = _service_settings(text)
+    settings, invalid_lines, other_lines = _service_settings(text)
     if not any(settings.values()):
         return None
     variables = {}
@@ -95,7 +102,9 @@ def parse_unit(text: str, environment: str | None = None) -> Unit | None:
     is_drop_in = _is_drop_in(text)
     is_complete = environment is not None or not (files or is_drop_in)
     arguments = _expand(words, variables, is_complete=is_complete)
-    return Unit(tuple(arguments), variables, files, tuple(invalid_lines), is_drop_in)
+    return Unit(
+        tuple(arguments), variables, files, tuple(invalid_lines), tuple(other_lines), is_drop_in
+    )
 
 
 def parse_environment(text: str, *, strict: bool = False) -> dict[str, str]:
@@ -123,6 +132,11 @@ def parse_environment(text: str, *, strict: bool = False) -> dict[str, str]:
             unescaped = re.sub(r'\\(?:\n|(["\\$`]))', r"\1", escaped)
             variables[entry["name"]] = (entry["single"] or "") + unescaped
     return variables
+
+
+def format_environment(variables: Mapping[str, str]) -> str:
+    """Return a ``NAME=VALUE`` line for each variable."""
+    return "\n".join(f"{name}={shlex.quote(value)}" for name, value in variables.items())
 
 
 def split_flag_file(text: str) -> dict[str, list[str]]:
@@ -162,8 +176,8 @@ def _is_drop_in(text: str) -> bool:
     return False
 
 
-def _service_settings(text: str) -> tuple[dict[str, list[str]], list[int]]:
-    """Return a unit's command and environment settings, and the line numbers of invalid lines."""
+def _service_settings(text: str) -> tuple[dict[str, list[str]], list[int], list[str]]:
+    """Return the command and environment settings, `Unit.invalid_lines` and `Unit.other_lines`."""
     settings: dict[str, list[str]] = {
         "ExecStart": [],
         "Environment": [],
@@ -171,6 +185,7 @@ def _service_settings(text: str) -> tuple[dict[str, list[str]], list[int]]:
         "UnsetEnvironment": [],
     }
     invalid_lines = []
+    other_lines = []
     section = "[Service]"
     for number, line in _logical_lines(text):
         setting = re.fullmatch(_SETTING, line)
@@ -178,12 +193,15 @@ def _service_settings(text: str) -> tuple[dict[str, list[str]], list[int]]:
             section = line
         elif setting is None:
             invalid_lines.append(number)
+            other_lines.append(line)
         elif section == "[Service]" and setting[1] in settings:
             if value := setting[2].strip():
                 settings[setting[1]].append(value.replace("%%", "%"))
             else:
                 settings[setting[1]].clear()
-    return settings, invalid_lines
+        else:
+            other_lines.append(line)
+    return settings, invalid_lines, other_lines
 
 
 def _logical_lines(text: str) -> Iterator[tuple[int, str]]:

@@ -7,6 +7,7 @@ format. Shell scripts are rejected.
 from __future__ import annotations
 
 import re
+import shlex
 from collections.abc import Callable, Mapping, Sequence
 from itertools import dropwhile, takewhile
 from typing import Final
@@ -26,7 +27,8 @@ from memqos.kubelet.flags import (
     split_words,
 )
 from memqos.kubelet.merge import ConfigFragment
-from memqos.kubelet.systemd import parse_environment, parse_unit
+from memqos.kubelet.systemd import format_environment, parse_environment, parse_unit
+from memqos.kubelet.unread import settings_in_text
 
 
 #: Programs that run the rest of their command line unchanged.
@@ -50,7 +52,8 @@ def parse_text(text: str) -> ConfigFragment | None:
     if text.startswith("#!"):
         raise InputError("shell scripts are not supported")
     if "\0" in text:  # /proc/PID/cmdline
-        return _parse_arguments(text.rstrip("\0\n").split("\0"))
+        arguments = text.rstrip("\0\n").split("\0")
+        return _with_unread(_parse_arguments(arguments), shlex.join(arguments))
     text = text.replace("\r\n", "\n")
     first_line = next(iter(_content_lines(text)), "")
     for pattern, parse in _FORMATS:
@@ -59,13 +62,17 @@ def parse_text(text: str) -> ConfigFragment | None:
     return None
 
 
+def _with_unread(config: ConfigFragment, text: str, active: str | None = None) -> ConfigFragment:
+    return evolve(config, unread=config.find_unread(settings_in_text(text, active)))
+
+
 def _content_lines(text: str) -> list[str]:
     lines = (line.strip() for line in text.split("\n"))
     return [line for line in lines if line and not line.startswith(("#", ";"))]
 
 
 def _parse_command_line(text: str) -> ConfigFragment:
-    return _parse_arguments(split_command(text))
+    return _with_unread(_parse_arguments(split_command(text)), text)
 
 
 def _parse_arguments(arguments: Sequence[str]) -> ConfigFragment:
@@ -140,14 +147,15 @@ def _parse_unit(text: str) -> ConfigFragment:
         )
         config = evolve(config, notes=(*config.notes, note))
     return evolve(
-        config,
+        _with_unread(config, text, unit.active_text),
         referenced_files=(*config.referenced_files, *files),
         is_partial=config.is_partial or bool(unit.environment_files),
     )
 
 
 def _parse_env_file(text: str) -> ConfigFragment:
-    return _parse_variables(parse_environment(text, strict=True))
+    variables = parse_environment(text, strict=True)
+    return _with_unread(_parse_variables(variables), text, format_environment(variables))
 
 
 def _parse_variables(variables: Mapping[str, str]) -> ConfigFragment:
@@ -157,9 +165,8 @@ def _parse_variables(variables: Mapping[str, str]) -> ConfigFragment:
     memory_variables = set()
     for name, value in variables.items():
         if not re.fullmatch(_KUBELET_VARIABLE, name[:100]):
-            if any(f"--{flag}" in value for flag in FLAGS):
-                notes.append(f"ignored {name}, which is not a kubelet variable")
-        elif value.lstrip().startswith("-") or name.endswith(("ARGS", "OPTS", "FLAGS")):
+            continue
+        if value.lstrip().startswith("-") or name.endswith(("ARGS", "OPTS", "FLAGS")):
             for flag, values in group_literal_flags(split_words(value)).items():
                 # The unit decides the order of the variables.
                 if flags.setdefault(flag, values) != values and flag in FLAGS:
@@ -188,12 +195,13 @@ def _parse_process_list(text: str) -> ConfigFragment:
         raise InputError(f"the process list has {len(commands)} kubelets instead of one")
     if commands[0].endswith((">", "\u2026", "...")):
         raise InputError("the command line is truncated")
-    return _parse_arguments(commands[0].split())
+    return _with_unread(_parse_arguments(commands[0].split()), text, commands[0])
 
 
 def _parse_service_status(text: str) -> ConfigFragment:
     """Parse the process tree that ``systemctl status`` prints."""
-    rows = re.findall(r"(?m)^ +(?:[\u2514\u251c]\u2500|[`|]-)(.*)", text)
+    # The other lines become blank, which keeps the line numbers.
+    rows = re.findall(r"(?m)^(?: +(?:[\u2514\u251c]\u2500|[`|]-)(.*)|.*)", text)
     return _parse_process_list("\n".join(rows).replace('"', ""))
 
 
@@ -220,7 +228,7 @@ def _parse_bottlerocket(text: str) -> ConfigFragment:
         settings = tomllib.loads(text)
     except (ValueError, RecursionError) as error:
         raise InputError(f"not TOML: {error}") from None
-    return distributions.extract_bottlerocket(settings)
+    return _with_unread(distributions.extract_bottlerocket(settings), text)
 
 
 _LAUNCHERS: Final[Mapping[str, Callable[[Mapping[str, list[str]]], ConfigFragment]]] = {

@@ -16,6 +16,7 @@ from memqos.memory_manager.validate import (
     predict_startup,
     startup_doubt,
 )
+from memqos.results import MissingInput
 
 
 class Scenario(NamedTuple):
@@ -51,5 +52,8 @@ def _scenario(inputs: ValidationInput) -> Scenario:
         )  # the drift is known even without a verdict
     if not result.starts or startup_doubt(inputs) is None:
         return Scenario(result)
-    reason = UnknownReason.DROP_INS if inputs.config_gap else UnknownReason.KUBELET_VERSION
+    if inputs.config_gap is None:
+        return Scenario(result, UnknownReason.KUBELET_VERSION)
+    lacks_drop_ins = inputs.config_gap.needs is MissingInput.DROP_INS
+    reason = UnknownReason.DROP_INS if lacks_drop_ins else UnknownReason.UNREAD_SETTING
     return Scenario(result, reason)

@@ -1,12 +1,11 @@
 """Pass every input format to every file option, and compare with the table in docs/inputs.md."""
 
-import re
 from itertools import chain
 from pathlib import Path
 
 import pytest
 
-from tests.support.input_formats import INPUTS, ROOT
+from tests.support.input_formats import INPUTS, documented_formats
 from tests.support.program import memqos
 
 
@@ -47,20 +46,16 @@ def try_input(name: str, option: str, directory: Path) -> str:
     return "read"
 
 
-def table() -> dict[str, list[str]]:
-    """Return the documented input formats for each option."""
-    text = (ROOT / "docs" / "inputs.md").read_text(encoding="utf-8")
-    formats, _, _ = text.partition("\n## ")
-    _, _, *rows = re.findall(r"^\| (.*) \| (.*) \|$", formats, re.MULTILINE)
-    return {option: inputs.split(", ") for option, inputs in rows}
-
-
 def test_documented_table_lists_every_option_and_format() -> None:
-    assert set(table()) == {*OPTIONS, "`--root`"}
-    assert set(INPUTS) - set(chain.from_iterable(table().values())) == {"user data of a cloud"}
+    assert set(documented_formats()) == {*OPTIONS, "`--root`"}
+    assert set(INPUTS) - set(chain.from_iterable(documented_formats().values())) == {
+        "user data of a cloud"
+    }
 
 
 @pytest.mark.parametrize("option", OPTIONS)
 @pytest.mark.parametrize("name", INPUTS)
 def test_input_is_accepted_only_where_documented(name: str, option: str, tmp_path: Path) -> None:
-    assert try_input(name, option, tmp_path) == ("read" if name in table()[option] else "refused")
+    assert try_input(name, option, tmp_path) == (
+        "read" if name in documented_formats()[option] else "refused"
+    )

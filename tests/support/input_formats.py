@@ -1,6 +1,7 @@
 """A sample of each input format."""
 
 import json
+import re
 from pathlib import Path
 
 
@@ -68,4 +69,49 @@ INPUTS = {
     "Talos action records": (REPORTS / "oom" / "oomactions.yaml").read_text(),
     "/proc/iomem": "01000000-02ffffff : Kernel code\n",
     "empty file": "",
+}
+
+
+def documented_formats() -> dict[str, list[str]]:
+    """Return the documented input formats for each option."""
+    text = (ROOT / "docs" / "inputs.md").read_text(encoding="utf-8")
+    formats, _, _ = text.partition("\n## ")
+    _, _, *rows = re.findall(r"^\| (.*) \| (.*) \|$", formats, re.MULTILINE)
+    return {option: inputs.split(", ") for option, inputs in rows}
+
+
+FLAGS = dict(argument.split("=", 1) for argument in ARGUMENTS)
+JOIN = {"nodeRegistration": {"kubeletExtraArgs": FLAGS}}
+STATIC_MACHINE = {**MACHINE, "machine": {"type": "worker", "kubelet": {"extraConfig": CONFIG}}}
+_KUBELET_OBJECTS = {
+    "drop-ins or their directory": TYPED,
+    "kubeadm's Init/JoinConfiguration": {"kind": "JoinConfiguration", **JOIN},
+    "a Karpenter pool": {"kind": "EC2NodeClass", "spec": {"kubelet": CONFIG}},
+    "an eksctl pool": {"kind": "ClusterConfig", "nodeGroups": [{"kubeletExtraConfig": CONFIG}]},
+    "a kind cluster": {
+        "apiVersion": "kind.x-k8s.io/v1alpha4",
+        "kind": "Cluster",
+        "kubeadmConfigPatches": [json.dumps(TYPED)],
+    },
+    "a k0s profile": {"kind": "ClusterConfig", "spec": {"workerProfiles": [{"values": CONFIG}]}},
+    "a kubeadm pool of Cluster API": {
+        "kind": "KubeadmConfig",
+        "spec": {"joinConfiguration": JOIN},
+    },
+    "Talos machine configuration": STATIC_MACHINE,
+    "Talos' KubeletConfig": {"apiVersion": "v1alpha1", "kind": "KubeletConfig", "config": CONFIG},
+    "`talosctl get machineconfig`": {**FETCHED, "spec": json.dumps(STATIC_MACHINE)},
+    "MicroShift (`kubelet`)": {"kubelet": CONFIG},
+    "RKE (`services`)": {"services": {"kubelet": {"extra_args": FLAGS}}},
+}
+#: A sample of each format of --kubelet-config. All of them set the Static policy.
+KUBELET_FORMATS = {
+    **{
+        name: text
+        for name, text in INPUTS.items()
+        if name in documented_formats()["`--kubelet-config`"]
+    },
+    **{name: json.dumps(body) for name, body in _KUBELET_OBJECTS.items()},
+    "Bottlerocket settings": "[settings.kubernetes]\nmemory-manager-policy = 'Static'\n",
+    "environment file": "KUBELET_EXTRA_ARGS=--memory-manager-policy=Static\n",
 }

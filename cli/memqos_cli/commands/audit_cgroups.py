@@ -100,11 +100,13 @@ def command(
       memqos audit-cgroups -o tree --pod default/web
     """
     require_one_stdin(*selection.filenames, *kubelet_config, node.file, baseline)
+    needs_metrics = output.format == "prometheus" or textfile is not None
     kubelet = KubeletReader(
         host if cgroup_root is None else None,
         kubelet_config,
         version=node.kubelet_version,
         validate=validate,
+        allow_unread=needs_metrics,
     )
     inputs = read_audit_input(
         host,
@@ -113,7 +115,7 @@ def command(
         pods=selection.read_pods(),
         cgroup_root=cgroup_root,
         recursive=recursive,
-        events=output.format == "prometheus" or textfile is not None,
+        events=needs_metrics,
     )
     tree, names = inputs.tree, inputs.names
     audit = inputs.audit(

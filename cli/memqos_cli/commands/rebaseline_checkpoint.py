@@ -102,7 +102,7 @@ def command(
         raise click.UsageError("--write needs a file to replace, not standard input")
     if textfile is not None:
         textfile.discard_outdated()  # a crash must not leave the last boot's verdict
-    inputs = read_node(**options)
+    inputs = read_node(**options, allow_unread=True)
     inputs.require_validation()
     if do_write and inputs.checkpoint_file is None:
         raise click.UsageError(

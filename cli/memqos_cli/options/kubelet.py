@@ -183,6 +183,7 @@ def read_node(
     machine_info: str | None,
     iomem: str | None,
     kubelet_version: int | None,
+    allow_unread: bool,
     **flags: dict[str, Any],
 ) -> NodeInputs:
     """Read the node's checkpoint, configuration and topology, as the options specify."""
@@ -193,7 +194,9 @@ def read_node(
         fields = {}  # gates alone do not describe a kubelet
     return read_node_inputs(
         host,
-        KubeletReader(host, kubelet_config, flags=fields, version=kubelet_version),
+        KubeletReader(
+            host, kubelet_config, flags=fields, version=kubelet_version, allow_unread=allow_unread
+        ),
         drift_tolerance=drift_tolerance,
         feature_gates=gates,
         checkpoint=checkpoint,

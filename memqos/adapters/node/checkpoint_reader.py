@@ -43,7 +43,7 @@ from memqos.adapters.node.memory import (
 from memqos.adapters.node.node_name import read_node_name
 from memqos.adapters.node.processes import find_kubelet
 from memqos.adapters.node.swap import has_swap
-from memqos.errors import HostIOError, InputError
+from memqos.errors import HostIOError, InputError, UnreadSettingError
 from memqos.findings import Note
 from memqos.formats.documents import parse_documents
 from memqos.kubelet.config import KubeletConfig
@@ -257,10 +257,13 @@ def read_node_inputs(
     )
     if content != data:  # rewriting would discard the surrounding text
         inputs = inputs._replace(checkpoint_file=None)
-    if kubelet.files or content is None:
-        config, config_gap = _select_config(kubelet, origin), None
-    else:  # the checkpoint alone shows the drift
-        config, config_gap = kubelet.config_or_gap()
+    try:
+        if kubelet.files or content is None:
+            config, config_gap = _select_config(kubelet, origin), None
+        else:  # the checkpoint alone shows the drift
+            config, config_gap = kubelet.config_or_gap()
+    except UnreadSettingError as error:
+        config, config_gap = kubelet.skip_unread(error)
     machine, machine_warnings = _find_machine(
         host, machine_info, config, has_kubelet=origin.has_kubelet
     )

@@ -133,12 +133,15 @@ def validate_node(
 
 
 def read_root(
-    root: Root, kubelet_version: str | int | None, drift_tolerance: str | None
+    root: Root,
+    kubelet_version: str | int | None,
+    drift_tolerance: str | None,
+    *,
+    allow_unread: bool = False,
 ) -> NodeInputs:
-    """Read a node, given the arguments of `validate_node`."""
+    """Read a node, given the arguments of `validate_node` and of `KubeletReader`."""
     require_optional(drift_tolerance, str, "drift_tolerance")
     version = None if kubelet_version is None else parse_version_argument(kubelet_version)
     host = open_host(root)
-    return read_node_inputs(
-        host, KubeletReader(host, version=version), drift_tolerance=drift_tolerance
-    )
+    kubelet = KubeletReader(host, version=version, allow_unread=allow_unread)
+    return read_node_inputs(host, kubelet, drift_tolerance=drift_tolerance)

@@ -20,7 +20,7 @@ from memqos.adapters.node.kubelet_sources import (
     parse_file,
 )
 from memqos.adapters.node.kubelet_version import read_kubelet_version
-from memqos.errors import HostIOError, MemqosError
+from memqos.errors import HostIOError, MemqosError, UnreadSettingError
 from memqos.findings import Location, Note
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import KubeletConfig
@@ -43,6 +43,8 @@ class KubeletReader:
         flags: The fields that additional flags set; see `parse_flags`.
         version: The minor version, such as 37 for 1.37. None detects it.
         validate: How to treat unknown fields.
+        allow_unread: Whether a configuration with an unread setting counts as not found, instead
+            of as an error. Repairs, metrics and unrelated checks must not depend on it.
     """
 
     def __init__(
@@ -53,12 +55,14 @@ class KubeletReader:
         flags: Mapping[str, Any] | None = None,
         version: int | None = None,
         validate: FieldValidation = FieldValidation.WARN,
+        allow_unread: bool = False,
     ) -> None:
         self.host = host
         self.files = tuple(os.fspath(name) for name in files)
         self.flags = flags or {}
         self.requested_version = version
         self.validate = validate
+        self.allow_unread = allow_unread
 
     @cached_property
     def config(self) -> KubeletConfig | None:
@@ -85,10 +89,18 @@ class KubeletReader:
         """
         try:
             return self.config, None
+        except UnreadSettingError as error:
+            return self.skip_unread(error)
         except MissingInputError as error:
             if self.files or error.needs is not MissingInput.DROP_INS:
                 raise
             return self.given_config, Note.from_error(error)
+
+    def skip_unread(self, error: UnreadSettingError) -> tuple[KubeletConfig | None, Note]:
+        """Like `config_or_gap`, after reading raised `error`. Raise it unless `allow_unread`."""
+        if not self.allow_unread:
+            raise error
+        return self._parse("", None), Note(str(error), MissingInput.KUBELET_CONFIG)
 
     def with_version(self, version: int | None) -> KubeletReader:
         """Return a reader that requests `version`, and does not read the configuration again."""

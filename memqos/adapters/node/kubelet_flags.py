@@ -9,9 +9,16 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from memqos.adapters.fs.host import Host, list_or_empty
 from memqos.adapters.node.processes import find_kubelet
 from memqos.errors import HostIOError, InputError
-from memqos.formats.documents import parse_documents
+from memqos.formats.documents import Document, parse_documents
 from memqos.kubelet.flags import FLAGS, list_flags, split_flags
-from memqos.kubelet.systemd import Unit, parse_environment, parse_unit, split_flag_file
+from memqos.kubelet.systemd import (
+    Unit,
+    format_environment,
+    parse_environment,
+    parse_unit,
+    split_flag_file,
+)
+from memqos.kubelet.unread import NamedSetting, settings_in_data, settings_in_text
 from memqos.results import MissingInput, MissingInputError
 
 
@@ -31,9 +38,9 @@ UNIT_DIRECTORIES = (
     "etc/systemd/system",
 )
 RANCHER_UNITS = ("k3s", "k3s-agent", "rke2-server", "rke2-agent")
-_K0S_UNITS = ("k0sworker", "k0scontroller")
+K0S_UNITS = ("k0sworker", "k0scontroller")
 #: Units of distributions that embed or supervise kubelet.
-DISTRIBUTION_UNITS = (*RANCHER_UNITS, *_K0S_UNITS, "microshift", "snap.microk8s.daemon-kubelite")
+DISTRIBUTION_UNITS = (*RANCHER_UNITS, *K0S_UNITS, "microshift", "snap.microk8s.daemon-kubelite")
 #: Files with kubelet's flags, in order of increasing precedence.
 _KUBEADM_FLAG_FILES = (
     "var/lib/kubelet/kubeadm-flags.env",
@@ -92,6 +99,14 @@ def _read_units(host: Host, names: Iterable[str]) -> Iterator[tuple[str, Unit]]:
 def _read_unit(
     host: Host, name: str, directories: Sequence[str] = UNIT_DIRECTORIES
 ) -> Unit | None:
+    return _read_unit_files(host, name, directories)[0]
+
+
+def _read_unit_files(
+    host: Host, name: str, directories: Sequence[str] = UNIT_DIRECTORIES
+) -> tuple[Unit | None, dict[str, str]]:
+    """Return a unit, and the text of each of its files by path, in systemd's order."""
+
     def read(path: str) -> str:
         try:
             return host.read_text(path)
@@ -101,23 +116,47 @@ def _read_unit(
                 raise
             return ""
 
-    main_file = ""
+    texts: dict[str, str] = {}
     drop_ins: dict[str, str] = {}
     for directory in directories:
         path = f"{directory}/{name}.service"
-        main_file = read(path) or main_file
+        if main_file := read(path):
+            texts = {path: main_file}
         if host.exists(f"{path}.d"):
             for file in host.list(f"{path}.d"):
                 if file.endswith(".conf"):
-                    drop_ins[file] = read(f"{path}.d/{file}")
-    text = "\n".join([main_file, *(drop_ins[file] for file in sorted(drop_ins))])
+                    drop_ins[file] = f"{path}.d/{file}"
+    texts |= {drop_ins[file]: read(drop_ins[file]) for file in sorted(drop_ins)}
+    text = "\n".join(texts.values())
     try:
         unit = parse_unit(text, "")
-        files = unit.environment_files if unit else ()
-        environment = "\n".join(read(file.lstrip("/")) for file in files)
-        return parse_unit(text, environment)
+        files = [file.lstrip("/") for file in (unit.environment_files if unit else ())]
+        texts |= {file: read(file) for file in files}
+        return parse_unit(text, "\n".join(texts[file] for file in files)), texts
     except InputError as error:
         raise error.locate(source=_display_unit(host, name)) from None
+
+
+def read_unit_settings(host: Host, names: Iterable[str]) -> Iterator[NamedSetting]:
+    """Yield the kubelet settings that the units name anywhere; see `read_unit_flags`."""
+    for name in names:
+        unit, texts = _read_unit_files(host, name)
+        yield from _named_settings(host, texts, unit.active_text if unit else None)
+
+
+def read_kubeadm_settings(host: Host) -> Iterator[NamedSetting]:
+    """Yield the kubelet settings that the environment files of kubeadm's unit name anywhere."""
+    texts = {path: host.find_text(path) for path in _KUBEADM_FLAG_FILES}
+    variables = parse_environment("\n".join(texts.values()))
+    return _named_settings(host, texts, format_environment(variables))
+
+
+def _named_settings(
+    host: Host, texts: Mapping[str, str], active: str | None
+) -> Iterator[NamedSetting]:
+    for path, text in reversed(list(texts.items())):  # a later file overrides an earlier one
+        for place in settings_in_text(text, active):
+            yield place._replace(source=host.display(path))
 
 
 def find_rancher_config(host: Host, distribution: str) -> str:
@@ -145,22 +184,39 @@ def read_rancher_unit_arguments(host: Host) -> tuple[str, list[str]]:
 
 def read_rancher_file_arguments(host: Host, config_file: str) -> list[str]:
     """Return ``kubelet-arg`` from a k3s or RKE2 configuration file and its drop-ins."""
+    arguments: list[str] = []
+    for _, document in _read_rancher_documents(host, config_file):
+        data = document.data if isinstance(document.data, dict) else {}
+        if "kubelet-arg" in data:
+            arguments = _as_strings(data["kubelet-arg"])
+        arguments += _as_strings(data.get("kubelet-arg+"))
+    return arguments
+
+
+def read_rancher_file_settings(host: Host, config_file: str) -> Iterator[NamedSetting]:
+    """Yield the kubelet settings that those files name anywhere, except in overridden lists."""
+    is_overridden = False
+    for source, document in reversed(list(_read_rancher_documents(host, config_file))):
+        data = document.data
+        if isinstance(data, dict) and is_overridden:
+            data = {key: data[key] for key in data if key not in ("kubelet-arg", "kubelet-arg+")}
+        is_overridden |= isinstance(data, dict) and "kubelet-arg" in data
+        for place in settings_in_data(data, document.locate):
+            yield place._replace(source=source)
+
+
+def _read_rancher_documents(host: Host, config_file: str) -> Iterator[tuple[str, Document]]:
     paths = [config_file] if host.has_file(config_file) else []
     names = list_or_empty(host, f"{config_file}.d")
     paths += [f"{config_file}.d/{name}" for name in names if name.endswith((".yaml", ".yml"))]
-    arguments: list[str] = []
     for path in paths:
-        for document in parse_documents(host.read(path), host.display(path)):
-            data = document.data if isinstance(document.data, dict) else {}
-            if "kubelet-arg" in data:
-                arguments = _as_strings(data["kubelet-arg"])
-            arguments += _as_strings(data.get("kubelet-arg+"))
-    return arguments
+        source = host.display(path)
+        yield from ((source, document) for document in parse_documents(host.read(path), source))
 
 
 def read_k0s_flags(host: Host) -> Flags:
     """Return the flags in the k0s unit, including those in ``--kubelet-extra-args``."""
-    for _, unit in _read_units(host, _K0S_UNITS):
+    for _, unit in _read_units(host, K0S_UNITS):
         if flags := split_flags(unit.text):
             return flags
     return {}

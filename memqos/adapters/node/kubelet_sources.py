@@ -12,23 +12,28 @@ from attrs import evolve
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kubelet_flags import (
+    K0S_UNITS,
     MICROK8S_FLAG_FILE,
     RANCHER_UNITS,
     Flags,
     find_rancher_config,
     read_k0s_flags,
     read_kubeadm_flags,
+    read_kubeadm_settings,
     read_process_flags,
     read_rancher_file_arguments,
+    read_rancher_file_settings,
     read_rancher_unit_arguments,
     read_unit_flags,
     read_unit_programs,
+    read_unit_settings,
 )
 from memqos.errors import HostIOError
 from memqos.kubelet.flags import has_flag, parse_flags, split_flags
 from memqos.kubelet.loader import parse_fragment
 from memqos.kubelet.merge import ConfigFragment
 from memqos.kubelet.overrides import Overrides, decode_overrides
+from memqos.kubelet.unread import NamedSetting
 
 
 #: The default configuration file and drop-in directory of each distribution.
@@ -75,6 +80,12 @@ class _Sources(NamedTuple):
     is_merged: bool = False
     is_rancher: bool = False
 
+    def with_unread(self, *named: NamedSetting) -> _Sources:
+        """Record the settings that a unit or a distribution's file names, but the flags lack."""
+        command = self.overrides.command
+        command = evolve(command, unread=command.find_unread(named))
+        return self._replace(overrides=self.overrides._replace(command=command))
+
 
 def find_node_config(host: Host) -> tuple[str, ConfigFragment] | None:
     """Find kubelet's configuration on a node.
@@ -105,6 +116,7 @@ def find_node_config(host: Host) -> tuple[str, ConfigFragment] | None:
             node_files=config.node_files,
             flags={name: document[name] for name in command.flags},
             defaults=document,
+            unread=config.unread,
             notes=config.notes,
         )
     # The node has no other source.
@@ -135,13 +147,20 @@ def _find_sources(host: Host) -> _Sources | None:
     unit, arguments = read_rancher_unit_arguments(host)
     if arguments:  # they replace the arguments in the configuration file
         distribution = "rke2" if os.path.basename(unit).startswith("rke2") else "k3s"
-        return _rancher_sources(host, distribution, arguments, unit)
+        sources = _rancher_sources(host, distribution, arguments, unit)
+        return sources.with_unread(*read_unit_settings(host, RANCHER_UNITS))
     flags = read_unit_flags(host, "kubelet")
-    if "config" in flags and host.exists(flags["config"][-1].lstrip("/")):
-        return _command_sources(host, flags)
-    if "config" not in flags and "memory-manager-policy" in flags:
-        return _command_sources(host, flags)
+    has_file = "config" in flags and host.exists(flags["config"][-1].lstrip("/"))
+    if has_file or ("config" not in flags and "memory-manager-policy" in flags):
+        return _command_sources(host, flags).with_unread(*_kubelet_unit_settings(host))
     return _guess_sources(host, flags)
+
+
+def _kubelet_unit_settings(host: Host) -> list[NamedSetting]:
+    """Return the settings that kubelet's unit names. Without a unit, kubeadm's is assumed."""
+    named = list(read_unit_settings(host, ["kubelet"]))
+    has_unit = has_flag(read_unit_flags(host, "kubelet"))
+    return named if has_unit else [*named, *read_kubeadm_settings(host)]
 
 
 def _process_sources(host: Host, flags: Flags) -> _Sources:
@@ -163,13 +182,15 @@ def _guess_sources(host: Host, unit_flags: Flags) -> _Sources | None:
         flags = {"config": [kubeadm_file], **flags}
         if has_unit and not host.exists(flags["config"][-1].lstrip("/")):
             flags["config"] = [kubeadm_file]
-        return _command_sources(host, flags, shows_flags=has_unit)
-    if sources := _default_sources(host):
-        return sources
+        sources = _command_sources(host, flags, shows_flags=has_unit)
+        return sources.with_unread(*_kubelet_unit_settings(host))
+    if default_sources := _default_sources(host):
+        return default_sources
     if not has_flag(flags):
         return None
     sources = _command_sources(host, flags, shows_flags=has_unit)
-    return sources._replace(lacks_file="config" in flags or not has_unit)
+    sources = sources._replace(lacks_file="config" in flags or not has_unit)
+    return sources.with_unread(*_kubelet_unit_settings(host))
 
 
 def _default_sources(host: Host) -> _Sources | None:
@@ -190,11 +211,14 @@ def _default_sources(host: Host) -> _Sources | None:
 
 def _file_sources(host: Host, file: str, directory: str) -> _Sources:
     if file == MICROK8S_FLAG_FILE:
-        command = evolve(_read_file(host, file), shows_flags=True)
+        command = parse_file(host.read(file), host.display(file))
+        command = evolve(command, node_files=(file,), shows_flags=True)
         return _Sources(host.display(file), None, Overrides(command))
     command = _k0s_arguments(host) if "k0s" in file else ConfigFragment()
     drop_ins = [_read_file(host, path) for path in _list_drop_ins(host, directory)]
-    return _Sources(host.display(file), file, Overrides(command, drop_ins or None))
+    named = read_unit_settings(host, K0S_UNITS) if "k0s" in file else _kubelet_unit_settings(host)
+    sources = _Sources(host.display(file), file, Overrides(command, drop_ins or None))
+    return sources.with_unread(*named)
 
 
 def _command_sources(host: Host, flags: Flags, *, shows_flags: bool = True) -> _Sources:
@@ -246,6 +270,7 @@ def _rancher_sources(
     document = {"kubelet-arg": _as_arguments(other_flags)}
     command = evolve(
         parse_fragment(json.dumps(document).encode(), name),
+        unread=(),
         shows_flags=shows_flags,
         missing_config_dir=_missing_directory(host, flags.get("config-dir", [""])[-1]),
     )
@@ -289,7 +314,10 @@ def _installed_rancher_sources(host: Host, distribution: str, file: str) -> _Sou
         return None
     has_unit = any(read_unit_programs(host, RANCHER_UNITS))
     name = host.display(file)
-    return _rancher_sources(host, distribution, arguments, name, shows_flags=has_unit)
+    sources = _rancher_sources(host, distribution, arguments, name, shows_flags=has_unit)
+    return sources.with_unread(
+        *read_rancher_file_settings(host, file), *read_unit_settings(host, RANCHER_UNITS)
+    )
 
 
 def _list_drop_ins(host: Host, directory: str) -> list[str]:
@@ -317,7 +345,8 @@ def _list_if_directory(host: Host, path: str) -> list[str] | None:
 
 
 def _read_file(host: Host, path: str) -> ConfigFragment:
-    return evolve(parse_file(host.read(path), host.display(path)), node_files=(path,))
+    # kubelet reads this file itself, and no more of it than memqos does.
+    return evolve(parse_file(host.read(path), host.display(path)), node_files=(path,), unread=())
 
 
 def parse_file(data: bytes, name: str) -> ConfigFragment:

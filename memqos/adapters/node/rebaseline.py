@@ -63,7 +63,7 @@ def rebaseline_node(
     require_booleans(write=write)
     if not isinstance(backup_dir, os.PathLike):
         require_optional(backup_dir, str, "backup_dir")
-    inputs = read_root(root, kubelet_version, drift_tolerance)
+    inputs = read_root(root, kubelet_version, drift_tolerance, allow_unread=True)
     return rebaseline_inputs(inputs, write=write, backup_dir=os.fspath(backup_dir or ""))
 
 

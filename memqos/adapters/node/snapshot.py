@@ -68,7 +68,7 @@ from memqos.adapters.node.memory import (
 from memqos.adapters.node.node_name import NODE_NAME_RECORD, read_node_name
 from memqos.adapters.node.page_size import SMAPS, read_page_size
 from memqos.adapters.node.swap import SWAPS
-from memqos.errors import HostIOError, InputError, MemqosError
+from memqos.errors import HostIOError, InputError, MemqosError, UnreadSettingError
 from memqos.findings import Note, Report
 from memqos.kubelet.distributions import OPENSHIFT_CA
 from memqos.kubelet.overrides import encode_overrides, used_fields
@@ -251,6 +251,9 @@ def _add_kubelet(host: Host, snapshot: Snapshot) -> None:
             )
         else:
             snapshot.files[KUBELET_CONFIG] = config
+    except UnreadSettingError as error:
+        snapshot.files.pop(OVERRIDES_RECORD, None)  # it would claim to hold all flags
+        snapshot.missing.append(str(error))
     except MemqosError as error:
         snapshot.needed.append(str(error))
         if host.has_file(KUBELET_CONFIG):
@@ -319,7 +322,9 @@ def _reduced_config(host: Host) -> bytes | None:
     node_config = find_node_config(host)
     if node_config is None:
         return None
-    document = node_config[1].document()
+    source, config = node_config
+    config.require_all_read(source)
+    document = config.document()
     fields = used_fields(document)
     if OPENSHIFT_CA in str(document.get("authentication")):  # a missing reservation is not zero
         fields["authentication"] = {"x509": {"clientCAFile": OPENSHIFT_CA}}

@@ -439,11 +439,10 @@ SUPPORTED = {
     "command comments": f"# it's {OTHER} \\\n{KUBELET} # {OTHER}\n",
     "reassigned": f"KUBELET_EXTRA_ARGS={OTHER}\nexport {EXTRA} # {OTHER}\n",
     "emptied": f"KUBELET_ARGS='{OTHER}'\n{EXTRA}\nKUBELET_ARGS=\n",
-    "unrelated variable": f"{EXTRA}\nOLD='{OTHER}'\n",
     "multi-line variable": 'KUBELET_ARGS="--v=2 \\\n--kube-reserved=memory=1Gi"\n',
     "unit semicolon": f"[Service]\nExecStart={KUBELET} \\\n ; {OTHER} \\\n --v=2\n",
     "unit comment continues": f"[Service]\n# {OTHER} \\\nExecStart = {KUBELET}\n",
-    "unit section": f"[Service]\nExecStart={KUBELET}\n[X-Old]\nExecStart=kubelet {OTHER}\n",
+    "unit section": f"[Service]\nExecStart={KUBELET}\n[X-Old]\nExecStart=kubelet --v=2\n",
     "unit unset variables": f"[Service]\nExecStart={KUBELET} $A ${{B}} --system-reserved=${{C}}",
     "unit unset": f"[Service]\nEnvironment=A={OTHER}\nUnsetEnvironment=A\nExecStart={KUBELET} $A",
     "NUMA separator": f"{KUBELET} --reserved-memory=0:memory=1Gi;1:memory=1Gi",
@@ -451,7 +450,7 @@ SUPPORTED = {
     "unrelated list": f"{TEXT}---\nkind: AllowList\nitems: a\n",
     "unrelated ConfigMap": (
         "kubelet-arg: [kube-reserved=memory=1Gi]\n---\nkind: ConfigMap\n"
-        "data: {config: '{kind: KubeletConfiguration, systemReserved: {memory: 8Gi}}'}"
+        "data: {config: '{kind: KubeletConfiguration, kubeReserved: {memory: 8Gi}}'}"
     ),
     "unit percent": f"[Service]\nExecStart={KUBELET} --eviction-hard=memory.available<5%%",
     "unit drop-in": f"[Service]\nEnvironment={EXTRA}\n",

@@ -1,0 +1,201 @@
+"""Find the kubelet settings that an input names, wherever they are.
+
+memqos cannot know every way to configure kubelet, but it can tell that an input names a setting
+that no extractor returned. Comments, labels and the arguments of other components do not count.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
+from typing import Final, NamedTuple, Union
+
+from memqos.errors import InputError
+from memqos.formats.documents import parse_documents
+from memqos.formats.fields import member
+from memqos.kubelet.config import FIELDS, QOS_GATE
+from memqos.kubelet.flags import CONFIG_ONLY_FIELDS, FLAGS
+
+
+#: The field that each name in flag style stands for.
+FIELDS_BY_FLAG: Final[Mapping[str, str]] = {
+    **{flag: field for flag, (field, _) in FLAGS.items()},
+    **CONFIG_ONLY_FIELDS,
+    # Bottlerocket
+    "memory-manager-reserved-memory": "reservedMemory",
+    "memory-swap-behavior": "memorySwap",
+}
+#: Every component has featureGates, so only the gate that decides the cgroup values counts.
+_SETTINGS: Final = {
+    name: setting
+    for name, setting in {**{field: field for field in FIELDS}, **FIELDS_BY_FLAG}.items()
+    if setting not in ("apiVersion", "kind", "featureGates")
+} | {QOS_GATE: QOS_GATE}
+
+_COMPONENT: Final = r"api-?server|controller[-_]?manager|scheduler|proxy|etcd"
+#: A key, kind, name or path segment whose object is not about kubelet.
+_UNRELATED_NAME: Final = rf"""(?ix)
+    (?:kube-?)? (?:cloud-)? (?:{_COMPONENT}) (?:-?(?:extra-?)?args?\+?|config(?:uration)?|\.yaml)?
+    | kube-api | kube-controller | (?:match|node-?)?labels?\+? | nodeSelector | tags
+    | managedFields | last-applied-configuration
+"""
+_WORD: Final = r"""(?:"[^"]{0,9999}"|'[^']{0,9999}'|[^\s'"]){1,9999}"""
+#: Comments, and the options and variables that hold labels or the arguments of other components.
+_UNRELATED_TEXT: Final = rf"""(?imx)
+    (?<!\S)\#.* | ^[ \t]*;.* | --node-labels?[= ]{_WORD}
+    | (?:{_COMPONENT})[-_](?:extra[-_])?(?:args?|opts|options)[= ]{_WORD}
+"""
+_OTHER_PROGRAM: Final = r"(?<![\w-])kube-(?:apiserver|controller-manager|scheduler|proxy)(?![\w-])"
+
+_Keys = tuple[Union[str, int], ...]
+
+
+class NamedSetting(NamedTuple):
+    """A place where an input names a setting that memqos models.
+
+    Attributes:
+        name: The field, flag or gate, as it is written.
+        line: The 1-based line, if known.
+        source: The name of the file, if known.
+    """
+
+    name: str
+    line: int | None
+    source: str | None = None
+
+    @property
+    def setting(self) -> str:
+        """The KubeletConfiguration field, or `QOS_GATE`."""
+        return _SETTINGS[self.name]
+
+
+def settings_in_text(text: str, active: str | None = None) -> list[NamedSetting]:
+    """Return the last place where a command line, unit, script or TOML file names each setting.
+
+    Args:
+        text: The file.
+        active: The part of it that is in effect, if some lines are overridden.
+    """
+    places = {name: NamedSetting(name, line) for name, line in _scan(text)}
+    names = places if active is None else {name for name, _ in _scan(active)}
+    return [place for name, place in places.items() if name in names]
+
+
+def settings_in_data(
+    value: object,
+    locate: Callable[[str], int | None],
+    path: str = "$",
+    *,
+    skip: Container[str] = (),
+) -> list[NamedSetting]:
+    """Return the first place where plain data names each setting, in a key or inside a string.
+
+    Args:
+        value: The data.
+        locate: Returns the line number of a JSON path.
+        path: The JSON path of `value`.
+        skip: The settings to leave out; see `NamedSetting.setting`.
+    """
+    return _locate(_walk(value, (), skip, parses_strings=True), locate, path)
+
+
+def _locate(
+    places: Iterator[tuple[str, _Keys]], locate: Callable[[str], int | None], root: str
+) -> list[NamedSetting]:
+    found: dict[str, NamedSetting] = {}
+    for name, keys in places:
+        if name not in found:
+            path = root
+            for key in keys:
+                path = f"{path}[{key}]" if isinstance(key, int) else member(path, key)
+            found[name] = NamedSetting(name, locate(path))
+    return list(found.values())
+
+
+def _walk(
+    value: object, keys: _Keys, skip: Container[str], *, parses_strings: bool
+) -> Iterator[tuple[str, _Keys]]:
+    """Yield each name with the keys that lead to it. In a string, the last key is its line."""
+    children: Iterable[tuple[str | int, object]] = ()
+    if isinstance(value, str):
+        for name, line in _scan_string(value, skip, parses=parses_strings):
+            yield name, (*keys, line)
+    elif isinstance(value, list) and not _is_unrelated(*value[:1]):  # it may be a command
+        children = enumerate(value)
+    elif isinstance(value, dict) and not _is_unrelated(*map(value.get, ("kind", "name", "path"))):
+        if "value" in value and "name" in value:  # an argument of kubeadm, or a variable
+            value = {**value, "name": f"{value['name']}="}
+        children = [
+            (str(key), child)
+            for key, child in value.items()
+            if child is not None and not _is_unrelated(key)
+        ]
+    for key, child in children:
+        if isinstance(key, str):
+            names = (name for name, _ in _scan(f"{key}=") if _SETTINGS[name] not in skip)
+            yield from ((name, (*keys, key)) for name in names)
+        yield from _walk(child, (*keys, key), skip, parses_strings=parses_strings)
+
+
+def _is_unrelated(*names: object) -> bool:
+    segments = (part for name in names if isinstance(name, str) for part in name.split("/"))
+    return any(re.fullmatch(_UNRELATED_NAME, segment) for segment in segments)
+
+
+def _scan_string(text: str, skip: Container[str], *, parses: bool) -> list[tuple[str, int]]:
+    """Like `_scan`. If the string holds YAML, its structure shows which names are unrelated."""
+    places = [(name, line) for name, line in _scan(text) if _SETTINGS[name] not in skip]
+    if not places or not parses:
+        return places
+    try:
+        documents = parse_documents(text.encode("utf-8", "replace"), "")
+    except InputError:
+        return places
+    if not all(isinstance(document.data, (dict, list)) for document in documents):
+        return places
+    return [
+        (place.name, place.line or 1)
+        for document in documents
+        for place in _locate(
+            _walk(document.data, (), skip, parses_strings=False), document.locate, "$"
+        )
+    ]
+
+
+def _scan(text: str) -> Iterator[tuple[str, int]]:
+    """Yield each name of a setting in a text, with its line."""
+    text = re.sub(r"\\x20|\\[nst]", " ", text)  # escaped white space separates words too
+    if not any(_names(text)):  # most strings; this avoids compiling the other patterns
+        return
+    text = re.sub(_UNRELATED_TEXT, _line_breaks, text)
+    text = re.sub(r"(?:.*\\\r?\n)*.*", _without_other_program, text)
+    line, position = 1, 0
+    for name, start in _names(text):
+        line += text.count("\n", position, start)
+        position = start
+        yield name, line
+
+
+def _names(text: str) -> Iterator[tuple[str, int]]:
+    """Yield each name of a setting, with its offset."""
+    for word in re.finditer(r"(?<![\w-])(-*)(\w[\w-]*)", text):
+        name = word[2].replace("_", "-") if word[1] else word[2]
+        if name not in _SETTINGS:
+            continue
+        # A name in flag style is also common as a value, as in enforceNodeAllocatable.
+        is_set = (
+            word[1]
+            or text.endswith(("kubernetes.", "Args/"), 0, word.start())
+            or re.match(r"""["']?(?: *[=:]|,?\s+["']?value)""", text[word.end() : word.end() + 99])
+        )
+        if is_set or name not in FIELDS_BY_FLAG:
+            yield name, word.start()
+
+
+def _line_breaks(match: re.Match[str]) -> str:
+    return "\n" * match[0].count("\n")
+
+
+def _without_other_program(command: re.Match[str]) -> str:
+    is_other = re.search(_OTHER_PROGRAM, command[0]) and "kubelet" not in command[0]
+    return _line_breaks(command) if is_other else command[0]

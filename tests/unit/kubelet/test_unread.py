@@ -1,0 +1,98 @@
+"""Tests for refusing a kubelet setting in a place that memqos does not read."""
+
+import pytest
+
+from memqos.errors import UnreadSettingError
+from memqos.kubelet.loader import parse_kubelet
+
+
+CONFIG = "kind: KubeletConfiguration\nmaxPods: 9\n"
+OTHER = f"{CONFIG}---\nkind: Other\n"
+KIND = "apiVersion: kind.x-k8s.io/v1alpha4\nkind: Cluster\nkubeadmConfigPatches:\n- |\n"
+UNIT = "[Service]\nExecStart=/usr/bin/kubelet --v=2\n"
+K3S = "k3s server --kubelet-arg=max-pods=9"
+GATE = "feature-gates=MemoryQoS=true"
+FLAG = "--kube-reserved=memory=1Gi"
+
+
+@pytest.mark.parametrize(
+    ("text", "name", "line"),
+    [
+        (f"{CONFIG}spec:\n  reservedMemory: []", "reservedMemory", 4),
+        (f"{CONFIG}featureGates: {{A: true}}\nMemoryQoS: true", "MemoryQoS", 4),
+        (f"{OTHER}args:\n- --v=2\n- --kube_reserved\n- memory=1Gi", "kube-reserved", 7),
+        (f"{OTHER}args:\n- name: reserved-cpus\n  value: '0'", "reserved-cpus", 6),
+        (f"{OTHER}path: /kubeletExtraArgs/eviction-hard", "eviction-hard", 5),
+        (
+            f"{OTHER}template: |\n  - name: kube-reserved\n    value: {{{{ x }}}}",
+            "kube-reserved",
+            6,
+        ),
+        (f"{OTHER}script: |\n  set -e\n  kubelet {FLAG}\n", "kube-reserved", 7),
+        (f"{OTHER}toml: '[settings.kubernetes.kube-reserved]'", "kube-reserved", 5),
+        ('{"kubeletconfig": {"maxPods": 9},\n "failSwapOn": false}', "failSwapOn", 2),
+        (f"cluster-init: true\nkubelet-args: [{GATE}]", "MemoryQoS", 2),
+        # A default of the tool is not the value that the file states.
+        ("kubelet-arg: [max-pods=9]\neviction-hard: memory.available<1Gi", "eviction-hard", 2),
+        ("version: v1alpha1\nmachine: {type: worker, systemReserved: {}}", "systemReserved", 2),
+        (f"{KIND}  kind: ClusterConfiguration\n  evictionHard: {{}}", "evictionHard", 6),
+        (f"{K3S} \\\n  {FLAG}", "kube-reserved", 2),
+        (f"{K3S} {FLAG}".replace(" ", "\0"), "kube-reserved", 1),
+        (f"root 1 init\nroot 7 {K3S} {FLAG}", "kube-reserved", 2),
+        (f"KUBELET_ARGS=--max-pods=9\nMORE='{FLAG}'", "kube-reserved", 2),
+        (f"{UNIT}Environment=MORE=--v=2\\x20{FLAG}", "kube-reserved", 3),
+        (f"{UNIT}ExecStartPre=/bin/yq -i .failSwapOn=false /k.yaml", "failSwapOn", 3),
+        (f"{UNIT}[Install]\nExecStart=kubelet {FLAG}", "kube-reserved", 4),
+        ("[settings.kubernetes]\nmax-pods = 9\n[a]\nreserved-cpus = '0'", "reserved-cpus", 4),
+    ],
+)
+def test_unread_setting_is_refused_with_its_name_and_line(text: str, name: str, line: int) -> None:
+    with pytest.raises(UnreadSettingError) as caught:
+        parse_kubelet(text)
+    assert (caught.value.message.split()[0], caught.value.line) == (name, line)
+
+
+def test_unread_setting_in_a_mapping_is_refused() -> None:
+    with pytest.raises(UnreadSettingError):
+        parse_kubelet({"maxPods": 9, "spec": {"memoryManagerPolicy": "Static"}})
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        f"{CONFIG}# memoryManagerPolicy: Static\n",
+        f"{CONFIG}enforceNodeAllocatable: [kube-reserved]\nkubeReservedCgroup: /kube-reserved",
+        f"{CONFIG}failSwapOn: false\n---\nkind: Other\nfailSwapOn: false",
+        f"{OTHER}featureGates: {{A: true}}\nsystemReserved: null",
+        f"{OTHER}metadata: {{name: cpu-manager-policy, labels: {{cpu-manager-policy: static}}}}",
+        f"{OTHER}script: |\n  # {FLAG}\n  echo hello  # {FLAG}\n",
+        f"{OTHER}script: sed -i s/a/--{GATE}/ /etc/kubernetes/manifests/kube-apiserver.yaml",
+        f"{OTHER}apiServer: {{extraArgs: [{{name: feature-gates, value: MemoryQoS=true}}]}}",
+        f"{OTHER}patch: {{path: /spec/scheduler/extraArgs/feature-gates, value: MemoryQoS=true}}",
+        f"{OTHER}command: [kube-controller-manager, --{GATE}]",
+        f"{CONFIG}---\nkind: KubeProxyConfiguration\nfeatureGates: {{MemoryQoS: true}}",
+        f"{CONFIG}---\nkind: KubeAPIServerConfig\nextraArgs: {{feature-gates: MemoryQoS=true}}",
+        f"{KIND}  kind: ClusterConfiguration\n  scheduler:\n    extraArgs: [{GATE}]",
+        f"{KIND}  kind: KubeletConfiguration\n  failSwapOn: false",
+        f"kubelet-arg: [max-pods=9]\nkube-apiserver-arg: [{GATE}]",
+        "cluster-init: true\nkube-apiserver-arg: [kubelet-certificate-authority=/ca.crt]",
+        f"{K3S} --kube-apiserver-arg={GATE} --kube-scheduler-arg '{GATE}'",
+        "kubelet --max-pods=9 --node-labels=cpu-manager-policy=static",
+        f"KUBELET_ARGS=--max-pods=9\nKUBE_PROXY_ARGS='--v=2 --{GATE}'",
+        f"[Service]\nExecStart=kubelet {FLAG}\nExecStart=\n{UNIT}",
+        f"{UNIT}Environment=A={FLAG}\nEnvironment=A=--v=2",
+        f"{UNIT}Environment=A={FLAG}\nEnvironment=",
+    ],
+)
+def test_name_that_does_not_configure_kubelet_is_accepted(text: str) -> None:
+    config = parse_kubelet(text)
+    assert (config.kube_reserved, config.feature_gates) == ({}, {})
+
+
+def test_bottlerocket_names_that_differ_from_their_fields_are_read() -> None:
+    config = parse_kubelet(
+        "[settings.kubernetes]\nreserved-cpus = '0-1'\nsingle-process-oom-kill = true\n"
+        "memory-swap-behavior = 'LimitedSwap'"
+    )
+    assert (config.reserved_system_cpus, config.single_process_oom_kill) == ("0-1", True)
+    assert config.swap_behavior == "LimitedSwap"
