@@ -26,7 +26,7 @@ from memqos.kubelet.flags import (
     split_words,
 )
 from memqos.kubelet.merge import API_VERSION, KIND, ConfigFragment, merge_fragments, reserialize
-from memqos.kubelet.unread import FIELDS_BY_FLAG
+from memqos.kubelet.unread import FIELDS_BY_FLAG, settings_in_data
 
 
 #: EKS calculates kubeReserved from the instance type, and merges evictionHard with its own.
@@ -50,10 +50,15 @@ _KIND_FIELDS: Final = {
     },
     "failSwapOn": False,
 }
-#: A blank line, a comment or a plain echo. Any other line of user data could change kubelet.
-_INERT_LINE: Final = r"(?:#.*|echo(?: [\w .,!'\"-]*)?)?"
-#: Files and units that can change the configuration of kubelet.
-_KUBELET_PATH: Final = r"kubelet|kubeadm|rancher|node-sizing"
+#: Files and units that can replace the configuration of kubelet.
+_KUBELET_PATH: Final = r"(?!/etc/sysctl\.d/).*(?:kubelet|kubeadm[\w-]{0,20}\.ya?ml|node-sizing)"
+#: A line of user data that brings in content that memqos cannot see, or may replace that
+#: configuration. An edit in place shows which settings it changes.
+_OPAQUE_USER_DATA: Final = r"""(?mx)
+    \#include | bootstrap-containers | Content-Transfer-Encoding:\ *base64
+    | path:\ *\S{0,200}kubelet
+    | ^(?![ ]*\#|.*\b(?:jq|yq|sed)\b) .* kubelet(?:[/-]config\.(?:json|ya?ml)|\.conf\.d)
+"""
 #: The ``GROUP/KIND`` of objects that configure kubelet, and so cannot be skipped as unrelated.
 _UNSUPPORTED_KINDS: Final = (
     r"(?:kops|kops\.k8s\.io|k0sctl\.k0sproject\.io|provisioning\.cattle\.io)/Cluster"
@@ -177,9 +182,8 @@ def extract_bottlerocket(document: Mapping[str, object]) -> ConfigFragment:
     table = Field(document).get("settings", "kubernetes")
     if not table.value:
         raise InputError("missing table", path=table.path)
-    _reject_user_data(
-        Field(document).get("settings"), "bootstrap-containers", "bootstrap-commands"
-    )
+    _reject_opaque(Field(document).get("settings", "bootstrap-containers"))
+    _check_user_data(Field(document).get("settings"), "bootstrap-commands")
     settings = {
         FIELDS_BY_FLAG.get(key) or re.sub("-([a-z])", lambda match: match[1].upper(), key): value
         for key, value in fields.mapping(table.value, table.path).items()
@@ -252,23 +256,34 @@ def _unknown_field_notes(type_name: str, field: Field) -> list[str]:
     return [str(error) for error in unknown_fields(type_name, field.value, field.path)]
 
 
-def _user_data_error(field: Field) -> InputError:
-    message = "user data is not supported, and may override the kubelet settings"
+def _opaque_error(field: Field) -> InputError:
+    message = "memqos cannot see into this, and it may override the kubelet settings"
     return InputError(message, path=field.path)
 
 
-def _reject_user_data(owner: Field, *keys: str) -> None:
-    for field in map(owner.get, keys):
-        scripts = field.value if isinstance(field.value, list) else [field.value or ""]
-        lines = (line.strip() for script in scripts for line in str(script).split("\n"))
-        if not all(re.fullmatch(_INERT_LINE, line) and "#include" not in line for line in lines):
-            raise _user_data_error(field)
+def _reject_opaque(field: Field) -> None:
+    if field.value:
+        raise _opaque_error(field)
 
 
 def _reject_kubelet_files(files: Field, key: str = "path") -> None:
     for file in files.elements():
-        if re.search(_KUBELET_PATH, str(file.get(key).value)):
-            raise _user_data_error(file)
+        if re.match(_KUBELET_PATH, str(file.get(key).value)):
+            raise _opaque_error(file)
+
+
+def _check_user_data(owner: Field, *keys: str) -> None:
+    """Raise InputError if user data names a setting. It may override even one that was read."""
+    for field in map(owner.get, keys):
+        scripts = field.value if isinstance(field.value, list) else [field.value]
+        text = "\n".join(map(str, scripts))
+        if named := settings_in_data(field.value, field.locate, field.path):
+            message = f"{named[0].name} is set in user data, which memqos does not read"
+            if "NodeConfig" in text:
+                message += "; its NodeConfig can be passed by itself"
+            raise InputError(message, line=named[0].line, path=field.path)
+        if re.search(_OPAQUE_USER_DATA, text):
+            raise _opaque_error(field)
 
 
 def _kubelet_configuration(document: Field) -> ConfigFragment:
@@ -290,7 +305,7 @@ def _served_config(config: Field) -> ConfigFragment:
 
 
 def _kubeadm(document: Field) -> ConfigFragment | None:
-    _reject_user_data(document, "patches")
+    _reject_opaque(document.get("patches"))
     arguments = document.get("nodeRegistration", "kubeletExtraArgs")
     return None if arguments.value is None else _flags(arguments)
 
@@ -338,7 +353,7 @@ def _eks_node_config(document: Field) -> ConfigFragment | None:
 
 
 def _karpenter_node_class(document: Field) -> ConfigFragment:
-    _reject_user_data(document.get("spec"), "userData")
+    _check_user_data(document.get("spec"), "userData")
     return _eks_node_pool("EC2NodeClass", _config(document.get("spec", "kubelet")))
 
 
@@ -350,11 +365,9 @@ def _eksctl(document: Field) -> ConfigFragment | None:
     pools = []
     for key in ("nodeGroups", "managedNodeGroups"):
         for group in document.get(key).elements():
-            _reject_user_data(
-                group, "overrideBootstrapCommand", "preBootstrapCommands", "launchTemplate"
-            )
-            _reject_user_data(
-                group.get("bottlerocket", "settings"), "kubernetes", "bootstrap-containers"
+            _reject_opaque(group.get("launchTemplate"))
+            _check_user_data(
+                group, "overrideBootstrapCommand", "preBootstrapCommands", "bottlerocket"
             )
             pools.append(_config(group.get("kubeletExtraConfig")))
     return _eks_node_pool("node group", *pools) if pools else None
@@ -387,9 +400,7 @@ def _kind_patches(owner: Field) -> list[ConfigFragment]:
     # InitConfiguration and JoinConfiguration apply to different nodes.
     if flag_patches := [patch for patch in patches if patch.fields is None]:
         require_one_pool(flag_patches)
-    for patch in owner.get("kubeadmConfigPatchesJSON6902").elements():
-        if patch.get("kind").value != "ClusterConfiguration":
-            raise InputError("JSON patches are not supported", path=patch.path)
+    _check_user_data(owner, "kubeadmConfigPatchesJSON6902")
     return patches
 
 
@@ -429,10 +440,10 @@ def _cluster_api_kubeadm(document: Field) -> ConfigFragment:
         spec = spec.get("template", "spec")
     if spec.get("kubeadmConfigSpec").value:
         spec = spec.get("kubeadmConfigSpec")
-    _reject_user_data(
-        spec, "bootCommands", "preKubeadmCommands", "postKubeadmCommands", "ignition"
-    )
     _reject_kubelet_files(spec.get("files"))
+    _check_user_data(
+        spec, "bootCommands", "preKubeadmCommands", "postKubeadmCommands", "files", "ignition"
+    )
     phases = (spec.get("initConfiguration"), spec.get("joinConfiguration"))
     pools = [_kubeadm(phase) or ConfigFragment() for phase in phases if phase.value]
     return _node_pool("bootstrap config", *(pools or [ConfigFragment()]))

@@ -72,6 +72,19 @@ def typed(kind: str, **spec: Any) -> dict[str, Any]:
 
 JOIN = {"nodeRegistration": {"kubeletExtraArgs": FLAGS}}
 KIND = {"kind": "Cluster", "apiVersion": "kind.x-k8s.io/v1alpha4"}
+HARMLESS = """\
+#!/bin/sh
+# --kube-reserved is in kubelet-config.json
+hostnamectl hostname a
+sed -i s/110/58/ /etc/kubernetes/kubelet/kubelet-config.json
+"""
+OPAQUE = [
+    "#include\nhttps://example.com/user-data",
+    "[settings.bootstrap-containers.a]\nmode = 'once'",
+    "Content-Transfer-Encoding: base64\n\nZWNobwo=",
+    "#cloud-config\nwrite_files:\n- {path: /etc/sysconfig/kubelet, encoding: b64, content: Cg==}",
+    "curl -o /etc/kubernetes/kubelet/config.json https://example.com/a",
+]
 GROUP = {"kubeletExtraConfig": CONFIG}
 POOL = typed("NodePool", template={"spec": {"kubelet": CONFIG}})
 
@@ -83,7 +96,13 @@ POOL = typed("NodePool", template={"spec": {"kubelet": CONFIG}})
         typed("KubeadmConfigTemplate", template={"spec": {"joinConfiguration": JOIN}}),
         typed("KubeadmControlPlane", kubeadmConfigSpec={"joinConfiguration": JOIN}),
         {"kind": "ClusterConfig", "nodeGroups": [GROUP]},
-        typed("EC2NodeClass", kubelet=CONFIG, userData="#!/bin/sh\necho hello\n"),
+        typed("EC2NodeClass", kubelet=CONFIG, userData=HARMLESS),
+        {"nodeGroups": [{**GROUP, "preBootstrapCommands": HARMLESS.splitlines()}]},
+        typed(
+            "KubeadmConfig",
+            joinConfiguration=JOIN,
+            files=[{"path": "/etc/pre-kubeadm/a.sh"}, {"path": "/etc/sysctl.d/99-kubelet.conf"}],
+        ),
         POOL,
         {"kind": "List", "items": [POOL, typed("EC2NodeClass")]},
         {"kind": "List", "items": [typed("NodePool"), typed("EC2NodeClass", kubelet=CONFIG)]},
@@ -106,12 +125,23 @@ def test_settings_at_a_fixed_path_are_read(document: dict[str, Any]) -> None:
         ({"kind": "ConfigMap", "data": {"kubelet": f"{TEXT}}}"}}, "not YAML"),
         (typed("EC2NodeClass"), "kind 'EC2NodeClass'"),
         (typed("EC2NodeClass", kubelet=CONFIG, userData=SCRIPT), "user data"),
-        (typed("EC2NodeClass", kubelet=CONFIG, userData="curl example.com | sh"), "user data"),
+        (typed("EC2NodeClass", userData=f"kind: NodeConfig\nspec: {CONFIG}"), "NodeConfig can be"),
+        (
+            {"nodeGroups": [{**GROUP, "bottlerocket": {"settings": {"kubernetes": FLAGS}}}]},
+            "user data",
+        ),
+        (typed("KubeadmConfig", joinConfiguration=JOIN, files=[{"content": SCRIPT}]), "user data"),
+        (
+            {**KIND, "kubeadmConfigPatchesJSON6902": [{"patch": "- path: /evictionHard"}]},
+            "user data",
+        ),
+        *((typed("EC2NodeClass", kubelet=CONFIG, userData=text), "cannot see") for text in OPAQUE),
+        ({"nodeGroups": [{**GROUP, "launchTemplate": {"id": "lt-1"}}]}, "cannot see"),
         ({"nodeGroups": [{**GROUP, "overrideBootstrapCommand": SCRIPT}]}, "user data"),
-        ({"kind": "JoinConfiguration", **JOIN, "patches": {"directory": "/p"}}, "user data"),
+        ({"kind": "JoinConfiguration", **JOIN, "patches": {"directory": "/p"}}, "cannot see"),
         (
             typed("KubeadmConfig", joinConfiguration=JOIN, files=[{"path": "/etc/kubelet"}]),
-            "user data",
+            "cannot see",
         ),
         ({"nodeGroups": [GROUP], "managedNodeGroups": [{}]}, "pools"),
         ({**KIND, "nodes": [{}, {"kubeadmConfigPatches": [TEXT]}]}, "pools"),
@@ -125,7 +155,7 @@ def test_settings_at_a_fixed_path_are_read(document: dict[str, Any]) -> None:
     ],
 )
 def test_object_with_ambiguous_settings_raises(document: dict[str, Any], problem: str) -> None:
-    """Settings are ambiguous if only some node pools have them, or if user data is set."""
+    """Settings are ambiguous if only some node pools have them, or if user data may set them."""
     with pytest.raises(InputError, match=f"{problem}.*configz"):
         read(document)
 
