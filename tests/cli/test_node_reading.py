@@ -94,7 +94,7 @@ def test_commands_get_the_same_configuration_and_version(
     found = readings("--root", root, *options)
 
     config, version = found["doctor startup"]
-    assert list(found.values()) == [(config, version)] * 7
+    assert list(found.values()) == [(config, version)] * 6
     assert (version, config.kube_reserved) == (35, {"memory": "512Mi"})
     own = None if name == "flags only" else "1Gi"
     assert config.system_reserved.get("memory") == ("2Gi" if replaces_file else own)
