@@ -156,7 +156,8 @@ class StandaloneNode(GuestNode):
             phases = {pod["status"].get("phase", "Pending") for pod in pods.values()}
             if set(pods) != names or "Pending" in phases:
                 return False
-            cgroups = self.shell(f"find {MOUNT} -maxdepth 3 -type d -name 'pod*'")
+            # find fails if a cgroup disappears meanwhile.
+            cgroups = self.shell(f"find {MOUNT} -maxdepth 3 -type d -name 'pod*' || true")
             return len(cgroups.split()) <= len(names)
 
         wait(f"the pods {names}", are_settled)
