@@ -90,7 +90,6 @@ class UnknownReason(StrEnum):
     HUGEPAGES = "hugepages-not-collected"
     KUBELET_VERSION = "kubelet-version-unknown"
     DROP_INS = "drop-ins-not-found"
-    UNREAD_SETTING = "setting-not-read"
 
 
 @frozen

@@ -37,6 +37,8 @@ def what_if(inputs: ValidationInput) -> Mapping[str, Scenario]:
     Raises:
         InputError: The kubelet configuration is incomplete or cannot be parsed.
     """
+    if inputs.config_gap and inputs.config_gap.needs is MissingInput.KUBELET_CONFIG:
+        inputs = evolve(inputs, config_gap=None)  # as if no configuration had been found
     options = {"configured": inputs.drift_tolerance, "off": "off", "auto": "auto"}
     return {
         name: _scenario(evolve(inputs, drift_tolerance=option)) for name, option in options.items()
@@ -52,8 +54,5 @@ def _scenario(inputs: ValidationInput) -> Scenario:
         )  # the drift is known even without a verdict
     if not result.starts or startup_doubt(inputs) is None:
         return Scenario(result)
-    if inputs.config_gap is None:
-        return Scenario(result, UnknownReason.KUBELET_VERSION)
-    lacks_drop_ins = inputs.config_gap.needs is MissingInput.DROP_INS
-    reason = UnknownReason.DROP_INS if lacks_drop_ins else UnknownReason.UNREAD_SETTING
+    reason = UnknownReason.DROP_INS if inputs.config_gap else UnknownReason.KUBELET_VERSION
     return Scenario(result, reason)

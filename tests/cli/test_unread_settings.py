@@ -3,6 +3,7 @@
 import json
 import re
 import shutil
+import tarfile
 from pathlib import Path
 
 import pytest
@@ -123,10 +124,22 @@ def test_unread_setting_blocks_neither_repair_nor_metrics(is_named: bool, tmp_pa
 
     assert checkpoint.read_bytes() != drifted
     metrics = memqos("validate-checkpoint", *options, "-o", "prometheus").out
-    assert 'reason="setting-not-read"' in metrics
+    assert "memqos_kubelet_starts 1.0" in metrics
     diagnosis = memqos("doctor", *options, "-o", "json")
     assert diagnosis.code != 0
     assert "topology-manager-policy" in diagnosis.out
+
+
+def test_unread_setting_does_not_block_the_cgroup_checks(tmp_path: Path) -> None:
+    root = make_node(tmp_path, NODES["kubelet unit"])
+    with tarfile.open(ROOT / "examples" / "memory-qos.tar.gz") as archive:
+        archive.extractall(root, filter="data")
+
+    areas = memqos("doctor", "--root", root, "-o", "json").json["areas"]
+
+    assert {area["name"]: area["status"] for area in areas}["cgroups"] == "OK"
+    assert memqos("audit-cgroups", root, "-o", "prometheus").code == 0
+    assert memqos("audit-cgroups", root).code == 3
 
 
 def test_snapshot_leaves_out_a_configuration_with_an_unread_setting(tmp_path: Path) -> None:

@@ -201,7 +201,11 @@ def read_audit_input(
         facts = evolve(facts, kubelet_version=f"v1.{kubelet.version}")
     if config is not None and feature_gates:
         config = config.with_fields({"featureGates": {**config.feature_gates, **feature_gates}})
-    assignments, unchecked = None, [gap] if gap else []
+    assignments, unchecked = None, []
+    if gap and gap.needs is MissingInput.DROP_INS:
+        unchecked.append(gap)
+    elif gap:  # as if no configuration had been found
+        notes = (*notes, gap)
     try:
         assignments = _read_assignments(host, config, facts) if has_node else None
     except MemqosError as error:
