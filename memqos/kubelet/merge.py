@@ -98,11 +98,6 @@ class ConfigFragment:
         gates = self.document().get("featureGates")
         return names | {QOS_GATE} if isinstance(gates, dict) and QOS_GATE in gates else names
 
-    def find_unread(self, named: Iterable[NamedSetting]) -> tuple[NamedSetting, ...]:
-        """Return those of the named settings that this configuration does not have."""
-        stated = self.stated_settings
-        return tuple(place for place in named if place.setting not in stated)
-
     def require_all_read(self, source: str) -> None:
         """Raise UnreadSettingError if a setting is `unread`. `source` is the default file name."""
         if self.unread:
@@ -179,6 +174,14 @@ class ConfigFragment:
         # Without evictionHard, the tools have the same threshold as kubelet.
         names = dict.fromkeys(self.added_reservations)
         return tuple(name for name in names if name != "evictionHard" or name in document)
+
+
+def find_unread(
+    named: Iterable[NamedSetting], *fragments: ConfigFragment
+) -> tuple[NamedSetting, ...]:
+    """Return those of the named settings that none of the fragments has."""
+    stated = {setting for fragment in fragments for setting in fragment.stated_settings}
+    return tuple(place for place in named if place.setting not in stated)
 
 
 def apply_overlay(base: ConfigFragment, overlay: ConfigFragment) -> ConfigFragment:

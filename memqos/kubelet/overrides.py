@@ -16,7 +16,7 @@ from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.formats.documents import parse_documents
 from memqos.kubelet.config import FIELDS, parse_kubelet_config
-from memqos.kubelet.merge import ConfigFragment, apply_overlay, reserialize
+from memqos.kubelet.merge import ConfigFragment, apply_overlay, find_unread, reserialize
 
 
 _MAX_DROP_INS: Final = 1000
@@ -45,9 +45,7 @@ class Overrides(NamedTuple):
         merged = reduce(apply_overlay, parts if parts[0] is file else [_NO_CONFIG_FILE, *parts])
         if self.drop_ins is not None:  # kubelet merges even an empty directory
             merged = reserialize(merged)
-        unread = self.command.unread
-        for part in parts:
-            unread = part.find_unread(unread)
+        unread = find_unread(self.command.unread, *parts)
         return evolve(
             apply_overlay(merged, evolve(self.command, unread=unread)),
             node_files=tuple(path for part in parts for path in part.node_files),

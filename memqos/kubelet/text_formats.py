@@ -26,7 +26,7 @@ from memqos.kubelet.flags import (
     split_command,
     split_words,
 )
-from memqos.kubelet.merge import ConfigFragment
+from memqos.kubelet.merge import ConfigFragment, find_unread
 from memqos.kubelet.systemd import format_environment, parse_environment, parse_unit
 from memqos.kubelet.unread import settings_in_text
 
@@ -63,7 +63,7 @@ def parse_text(text: str) -> ConfigFragment | None:
 
 
 def _with_unread(config: ConfigFragment, text: str, active: str | None = None) -> ConfigFragment:
-    return evolve(config, unread=config.find_unread(settings_in_text(text, active)))
+    return evolve(config, unread=find_unread(settings_in_text(text, active), config))
 
 
 def _content_lines(text: str) -> list[str]:

@@ -36,7 +36,7 @@ _COMPONENT: Final = r"api-?server|controller[-_]?manager|scheduler|proxy|etcd"
 #: A key, kind, name or path segment whose object is not about kubelet.
 _UNRELATED_NAME: Final = rf"""(?ix)
     (?:kube-?)? (?:cloud-)? (?:{_COMPONENT}) (?:-?(?:extra-?)?args?\+?|config(?:uration)?|\.yaml)?
-    | kube-api | kube-controller | (?:match|node-?)?labels?\+? | nodeSelector | tags
+    | (?:kube-)?api | kube-controller | (?:match|node-?)?labels?\+? | nodeSelector | tags
     | managedFields | last-applied-configuration
 """
 _WORD: Final = r"""(?:"[^"]{0,9999}"|'[^']{0,9999}'|[^\s'"]){1,9999}"""

@@ -193,3 +193,13 @@ def test_setting_that_is_read_overridden_or_in_another_source_is_accepted(
     root = make_node(tmp_path, NODES[name] | files)
     result = memqos("validate-checkpoint", "--root", root)
     assert result.code == 1, result
+
+
+def test_setting_that_another_named_file_has_is_accepted(tmp_path: Path) -> None:
+    """Guides often add this variable to kubeadm's unit, whose command does not use it."""
+    unit, config = tmp_path / "kubelet.service", tmp_path / "config.yaml"
+    unit.write_text("Environment=CGROUP=--cgroup-driver=systemd\nExecStart=kubelet --max-pods=9")
+    config.write_text(f"{CONFIG}cgroupDriver: systemd")
+    options = ("plan-cgroups", "--kubelet-config", unit)
+    assert memqos(*options).code == 3
+    assert memqos(*options, "--kubelet-config", config).code == 0

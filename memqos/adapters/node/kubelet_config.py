@@ -25,7 +25,7 @@ from memqos.findings import Location, Note
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.flags import flag_name
-from memqos.kubelet.merge import ConfigFragment, apply_overlay
+from memqos.kubelet.merge import ConfigFragment, apply_overlay, find_unread
 from memqos.results import MissingInput, MissingInputError
 
 
@@ -209,6 +209,7 @@ def _read_files(paths: Sequence[str]) -> tuple[str, ConfigFragment] | None:
     )
     return " and ".join(files), evolve(
         config,
+        unread=find_unread(config.unread, *parts),
         referenced_files=tuple(missing),
         fields_by_file=dict(item for part in parts for item in part.fields_by_file.items()),
         shows_flags=any(

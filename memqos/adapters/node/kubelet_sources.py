@@ -31,7 +31,7 @@ from memqos.adapters.node.kubelet_flags import (
 from memqos.errors import HostIOError
 from memqos.kubelet.flags import has_flag, parse_flags, split_flags
 from memqos.kubelet.loader import parse_fragment
-from memqos.kubelet.merge import ConfigFragment
+from memqos.kubelet.merge import ConfigFragment, find_unread
 from memqos.kubelet.overrides import Overrides, decode_overrides
 from memqos.kubelet.unread import NamedSetting
 
@@ -83,7 +83,7 @@ class _Sources(NamedTuple):
     def with_unread(self, *named: NamedSetting) -> _Sources:
         """Record the settings that a unit or a distribution's file names, but the flags lack."""
         command = self.overrides.command
-        command = evolve(command, unread=command.find_unread(named))
+        command = evolve(command, unread=find_unread(named, command))
         return self._replace(overrides=self.overrides._replace(command=command))
 
 

@@ -69,6 +69,7 @@ def test_unread_setting_in_a_mapping_is_refused() -> None:
         f"{OTHER}script: sed -i s/a/--{GATE}/ /etc/kubernetes/manifests/kube-apiserver.yaml",
         f"{OTHER}apiServer: {{extraArgs: [{{name: feature-gates, value: MemoryQoS=true}}]}}",
         f"{OTHER}patch: {{path: /spec/scheduler/extraArgs/feature-gates, value: MemoryQoS=true}}",
+        f"{OTHER}spec: {{api: {{extraArgs: {{feature-gates: MemoryQoS=true}}}}}}",  # k0s
         f"{OTHER}command: [kube-controller-manager, --{GATE}]",
         f"{CONFIG}---\nkind: KubeProxyConfiguration\nfeatureGates: {{MemoryQoS: true}}",
         f"{CONFIG}---\nkind: KubeAPIServerConfig\nextraArgs: {{feature-gates: MemoryQoS=true}}",
