@@ -60,7 +60,8 @@ _POD_SPECS = {
     "Pod": ("spec",),
 }
 _REMOTE = re.compile(
-    r"(?i)\s*(?:https?:|git::|[a-z][a-z0-9+.-]*://|github\.com[/:]|[a-z][a-z0-9-]*@[^/]*[.:][^/]*/)"
+    r"(?i)\s*(?:https?:|git::|[a-z][a-z0-9+.-]*://|github\.com[/:]"
+    r"|[a-z][a-z0-9-]*@[^/.:]*[.:][^/]*/)"
 )
 
 

@@ -9,6 +9,7 @@ import pytest
 
 from memqos.adapters.repository.kustomize import KustomizationLoader
 from memqos.kubelet import parse_kubelet
+from memqos.manifests.kustomization import is_remote
 from memqos.manifests.manifest_set import with_unique_paths
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.reader import read_argument
@@ -384,3 +385,9 @@ def test_file_cannot_hide_a_workload_that_kubectl_reads(text: str, code: int) ->
     write_files({"kustomization.yaml": "", "a.yaml": text, "web.yaml": deployment(name="ok")})
 
     assert plan().code == code
+
+
+def test_long_reference_is_matched_in_linear_time() -> None:
+    host = "a@" + "." * 3_000_000  # A quadratic pattern takes hours.
+
+    assert (is_remote(host), is_remote(f"{host}/repo")) == (False, True)
