@@ -22,6 +22,7 @@ from memqos.adapters.fs.files import (
 )
 from memqos.errors import HostIOError, InputError, WrongFileError
 from memqos.findings import Note, Report
+from memqos.formats.compression import GZIP_MAGIC
 from memqos.formats.documents import Document, Stream, iterate_documents, parse_documents
 from memqos.manifests.amounts import MEMORY_KEY
 from memqos.manifests.clients import FORMAT_HINT
@@ -178,8 +179,7 @@ def found_entries(
         HostIOError: The file cannot be read.
         InputError: The file looks like a manifest, but cannot be parsed.
     """
-    with _open_stream(path) as stream:
-        content = _read_all(stream)
+    content = read_found(path)
     has_manifests = False
     try:
         for document in iterate_documents(BytesIO(content), path, hint=FORMAT_HINT):
@@ -204,8 +204,20 @@ def documents_with_memory(path: str) -> list[Document]:
     Raises:
         HostIOError: The file cannot be read.
     """
-    with _open_stream(path) as stream:
-        return _parse_if_memory(_read_all(stream), path)
+    return _parse_if_memory(read_found(path), path)
+
+
+def read_found(path: str) -> bytes:
+    """Return the content of a file that the user did not name. It is never decompressed.
+
+    Raises:
+        HostIOError: The file cannot be read, or exceeds `MAX_STREAM_BYTES`.
+    """
+    with open_file(path) as file:
+        content = _read_all(_BoundedStream(partial(os.read, file.fileno()), path))
+    if content.startswith(GZIP_MAGIC):
+        return content
+    return decode_input(content, path, limit=MAX_STREAM_BYTES)
 
 
 def _parse_if_memory(content: bytes, path: str) -> list[Document]:

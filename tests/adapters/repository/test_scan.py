@@ -1,5 +1,6 @@
 """Tests for searching a repository, which need neither Helm nor Kustomize."""
 
+import gzip
 import json
 import os
 import textwrap
@@ -391,3 +392,15 @@ def test_long_reference_is_matched_in_linear_time() -> None:
     host = "a@" + "." * 3_000_000  # A quadratic pattern takes hours.
 
     assert (is_remote(host), is_remote(f"{host}/repo")) == (False, True)
+
+
+def test_compressed_file_is_read_only_if_it_is_named() -> None:
+    write_files({"web.yaml": deployment()})
+    Path("db.yaml").write_bytes(gzip.compress(FAILING.encode()))
+    Path("job.yaml").write_text(deployment(name="job"), encoding="utf-16")
+
+    result = plan()
+
+    assert (result.code, limits(result)) == (0, {"job": 200, "web": 200})
+    assert any("db.yaml" in note["message"] for note in result.json["notes"])
+    assert memqos("plan-cgroups", "db.yaml").code == 1
