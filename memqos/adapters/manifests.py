@@ -24,7 +24,7 @@ from memqos.errors import HostIOError, InputError, WrongFileError
 from memqos.findings import Note, Report
 from memqos.formats.compression import GZIP_MAGIC
 from memqos.formats.documents import Document, Stream, iterate_documents, parse_documents
-from memqos.manifests.amounts import MEMORY_KEY
+from memqos.manifests.amounts import MEMORY_KEY, is_compose
 from memqos.manifests.clients import FORMAT_HINT
 from memqos.manifests.kinds import resembles_manifest
 from memqos.manifests.kustomization import KUSTOMIZATIONS
@@ -181,6 +181,7 @@ def found_entries(
     """
     content = read_found(path)
     has_manifests = False
+    others = []
     try:
         for document in iterate_documents(BytesIO(content), path, hint=FORMAT_HINT):
             if strict or is_manifest(document.data):
@@ -188,14 +189,20 @@ def found_entries(
                 yield Entry(document, path, role)
             else:
                 omissions.documents.append(path)
-                yield Entry(document, path, Role.AMOUNTS)
+                others.append(document)
     except InputError:
         if strict or has_manifests or resembles_manifest(content):
+            yield from amount_entries(others, path)
             raise
         omissions.files.append(path)
-        if path not in omissions.documents[-1:]:  # Helm accepts a repeated key in values.
-            for document in _parse_if_memory(content, path):
-                yield Entry(document, path, Role.AMOUNTS)
+        others = _parse_if_memory(content, path) or others  # Helm accepts a repeated key.
+    yield from amount_entries(others, path)
+
+
+def amount_entries(documents: Sequence[Document], path: str) -> Iterator[Entry]:
+    """Yield the documents of a file for their amounts, unless it is a Compose file."""
+    if not is_compose(documents, path):
+        yield from (Entry(document, path, Role.AMOUNTS) for document in documents)
 
 
 def documents_with_memory(path: str) -> list[Document]:

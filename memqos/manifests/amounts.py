@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import lru_cache, partial
 from itertools import product
@@ -14,7 +14,7 @@ from attrs import evolve, frozen
 from memqos._util import nearest
 from memqos.errors import InputError
 from memqos.formats import fields
-from memqos.formats.documents import parse_documents
+from memqos.formats.documents import Document, parse_documents
 from memqos.manifests.names import is_object_name
 from memqos.manifests.pod import Pod
 
@@ -87,7 +87,7 @@ class StatedResources:
 def find_resources(
     data: Any, locate: _Locator, source: str, *, string_nesting: int = _MAX_STRING_NESTING
 ) -> Iterator[StatedResources]:
-    """Yield each mapping that states a memory request or limit, except in schemas and Compose.
+    """Yield each mapping that states a memory request or limit, except in schemas.
 
     Args:
         data: A document, or an object in one.
@@ -95,8 +95,6 @@ def find_resources(
         source: The name of the file.
         string_nesting: How many levels of YAML inside strings to search.
     """
-    if isinstance(data, dict) and "services" in data and "kind" not in data:
-        return  # In a Compose file, 512m means 512Mi.
     anchors: dict[int, str] = {}
     for path, value, container in _search(data):
         if isinstance(value, dict):
@@ -109,6 +107,22 @@ def find_resources(
             )
         elif string_nesting:
             yield from _in_string(value, path, locate, source, string_nesting - 1)
+
+
+def is_compose(documents: Iterable[Document], name: str) -> bool:
+    """Return whether the documents of a file are for Docker Compose, where 512m means 512Mi.
+
+    Helm values can have ``services`` too, so the key alone does not decide.
+    """
+    for document in documents:
+        data = document.data
+        if isinstance(data, dict) and "services" in data and "kind" not in data:
+            services = data["services"].values() if isinstance(data["services"], dict) else ()
+            if "compose" in name.rpartition("/")[2].lower() or any(
+                fields.lookup(service, "deploy", "resources") is not None for service in services
+            ):
+                return True
+    return False
 
 
 def _search(data: object) -> Iterator[tuple[str, Any, str | None]]:
@@ -182,7 +196,8 @@ def _in_string(
 
     content = text.encode("utf-8", "replace")
     with suppress(InputError):  # Most strings are not YAML.
-        for document in parse_documents(content, source, allow_repeated_keys=True):
+        documents = parse_documents(content, source, allow_repeated_keys=True)
+        for document in () if is_compose(documents, path) else documents:
             locator = partial(locate_inside, document.locate)
             for item in find_resources(
                 document.data, locator, source, string_nesting=string_nesting

@@ -22,6 +22,7 @@ from memqos.adapters.fs.files import host_io_error, read_file
 from memqos.adapters.manifests import (
     EXTENSIONS,
     Omissions,
+    amount_entries,
     documents_with_memory,
     found_entries,
     named_entries,
@@ -323,9 +324,9 @@ class Scan:
                     require_inside(file, root)
                     self.documents[file] = documents_with_memory(file)
         stated = read_manifests(
-            Entry(document, file, Role.AMOUNTS)
+            entry
             for file, documents in self.documents.items()
-            for document in documents
+            for entry in amount_entries(documents, file)
         )
         self.targets[""] = evolve(self.plain, amounts=self.plain.amounts + stated.amounts)
 

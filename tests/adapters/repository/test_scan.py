@@ -404,3 +404,24 @@ def test_compressed_file_is_read_only_if_it_is_named() -> None:
     assert (result.code, limits(result)) == (0, {"job": 200, "web": 200})
     assert any("db.yaml" in note["message"] for note in result.json["notes"])
     assert memqos("plan-cgroups", "db.yaml").code == 1
+
+
+LIMIT = "{limits: {memory: 512m}}"
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "code"),
+    [
+        ("values.yaml", f"services: {{api: {{resources: {LIMIT}}}}}", 1),
+        ("compose/values.yaml", f"services: [api]\nresources: {LIMIT}", 1),
+        ("compose-values.yaml", f"resources: {LIMIT}", 1),
+        ("docker-compose.yml", f"x-size: {LIMIT}\nservices: {{api: {{}}}}", 0),
+        ("stack.yaml", f"services: {{api: {{deploy: {{resources: {LIMIT}}}}}}}", 0),
+        ("stack.yaml", f"x-a: {LIMIT}\n---\nservices: {{a: {{deploy: {{resources: {{}}}}}}}}", 0),
+        ("map.yaml", f"{CONFIG_MAP}data: {{compose.yaml: '{{services: , x-a: {LIMIT}}}'}}", 0),
+    ],
+)
+def test_only_a_compose_file_may_use_its_units(name: str, text: str, code: int) -> None:
+    write_files({name: text, "web.yaml": deployment()})
+
+    assert plan().code == code
