@@ -102,9 +102,9 @@ def load_manifests(
     def entries() -> Iterator[Entry]:
         for name in names:
             if directories and name != "-" and os.path.isdir(name):
-                yield from _directory_entries(name, omissions, strict=options.strict)
+                yield from _directory_entries(name, omissions, options)
             else:
-                yield from named_entries(name)
+                yield from named_entries(name, options)
 
     manifests = read_manifests(entries(), options)
     require_used(names, manifests, in_use)
@@ -131,7 +131,9 @@ def require_used(names: Iterable[str], manifests: ManifestSet, in_use: Iterable[
             raise WrongFileError(kind, source=name)
 
 
-def named_entries(name: str, *, allow_empty: bool = False) -> Iterator[Entry]:
+def named_entries(
+    name: str, options: ReadOptions, *, allow_empty: bool = False
+) -> Iterator[Entry]:
     """Yield the documents of a file that the user named.
 
     A file without any document is an error unless `allow_empty` is set.
@@ -142,11 +144,12 @@ def named_entries(name: str, *, allow_empty: bool = False) -> Iterator[Entry]:
             "'kustomize build'",
             source=name,
         )
+    has_sources = options.has_sources or name == "-" or not os.path.isfile(name)  # a pipe
     is_empty = True
     with _open_stream(name) as stream:
         for document in iterate_documents(stream, name, hint=FORMAT_HINT):
             is_empty = False
-            yield Entry(document, name)
+            yield Entry(document if has_sources else _without_source(document), name)
     if is_empty and not allow_empty:
         raise InputError(
             "empty; expected Kubernetes objects, such as the rendered output of 'helm template'",
@@ -154,7 +157,9 @@ def named_entries(name: str, *, allow_empty: bool = False) -> Iterator[Entry]:
         )
 
 
-def _directory_entries(directory: str, omissions: Omissions, *, strict: bool) -> Iterator[Entry]:
+def _directory_entries(
+    directory: str, omissions: Omissions, options: ReadOptions
+) -> Iterator[Entry]:
     paths = list(files_below(directory, ("",)))
     if not any(path.endswith(EXTENSIONS) for path in paths):
         raise HostIOError(directory, f"no manifest files ({', '.join(EXTENSIONS)})")
@@ -162,17 +167,17 @@ def _directory_entries(directory: str, omissions: Omissions, *, strict: bool) ->
         if os.path.basename(path) in KUSTOMIZATIONS:
             omissions.kustomizations.append(path)
         elif path.endswith(EXTENSIONS):
-            yield from found_entries(path, omissions, Role.OBJECTS, strict=strict)
+            yield from found_entries(path, omissions, Role.OBJECTS, options)
         elif "/." not in path.removeprefix(directory.rstrip("/")):  # do not count files in .git
             omissions.files.append(path)
 
 
 def found_entries(
-    path: str, omissions: Omissions, role: Role, *, strict: bool = False
+    path: str, omissions: Omissions, role: Role, options: ReadOptions = DEFAULT_OPTIONS
 ) -> Iterator[Entry]:
     """Yield the documents of a file that was found by searching a directory.
 
-    Manifests have the given `role`. Unless `strict` is set, other content is counted in
+    Manifests have the given `role`. Unless the options are strict, other content is counted in
     `omissions`, and only its amounts are read.
 
     Raises:
@@ -184,14 +189,16 @@ def found_entries(
     others = []
     try:
         for document in iterate_documents(BytesIO(content), path, hint=FORMAT_HINT):
-            if strict or is_manifest(document.data):
+            if options.strict or is_manifest(document.data):
                 has_manifests = True
-                yield Entry(document, path, role)
+                yield Entry(
+                    document if options.has_sources else _without_source(document), path, role
+                )
             else:
                 omissions.documents.append(path)
                 others.append(document)
     except InputError:
-        if strict or has_manifests or resembles_manifest(content):
+        if options.strict or has_manifests or resembles_manifest(content):
             yield from amount_entries(others, path)
             raise
         omissions.files.append(path)
@@ -202,7 +209,12 @@ def found_entries(
 def amount_entries(documents: Sequence[Document], path: str) -> Iterator[Entry]:
     """Yield the documents of a file for their amounts, unless it is a Compose file."""
     if not is_compose(documents, path):
-        yield from (Entry(document, path, Role.AMOUNTS) for document in documents)
+        yield from (Entry(_without_source(item), path, Role.AMOUNTS) for item in documents)
+
+
+def _without_source(document: Document) -> Document:
+    """Drop Helm's ``# Source:`` comment. In committed output, the file itself is what to edit."""
+    return document if document.template is None else evolve(document, template=None)
 
 
 def documents_with_memory(path: str) -> list[Document]:

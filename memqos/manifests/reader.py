@@ -118,12 +118,15 @@ class ReadOptions:
         validate: How to handle unknown fields.
         lines: Record the line of each container's resources.
         keep_pods: Fill `ManifestSet.pod_objects`.
+        has_sources: Whether files on disk are the output of a chart that the caller can locate.
+            Otherwise, the adapters drop their ``# Source:`` comments.
     """
 
     strict: bool = False
     validate: FieldValidation = FieldValidation.WARN
     lines: bool = False
     keep_pods: bool = False
+    has_sources: bool = False
 
 
 DEFAULT_OPTIONS = ReadOptions()

@@ -85,10 +85,9 @@ _DIFF_NOTE = Note("--diff replaces the whole configuration; omitted fields use d
 @click.option(
     "--source-dir",
     type=click.Path(),
-    default=".",
     metavar="DIR",
-    help="The Helm chart or kustomization directory that produced piped manifests. Findings "
-    "then point to the source files in that directory.",
+    help="The Helm chart or kustomization directory that produced the manifests. Findings "
+    "then point to the source files in that directory.  [default: . for piped manifests]",
 )
 @validate_option
 @report_options([PLAN, REJECTED], "wide", "tree", "table", *CI_FORMATS)
@@ -107,7 +106,7 @@ def command(
     plot: str | None,
     baseline: str | None,
     no_ignores: bool,
-    source_dir: str,
+    source_dir: str | None,
     validate: FieldValidation,
     output: Output,
     source: Source,
@@ -138,7 +137,12 @@ def command(
     require_one_stdin(*manifests.names, *kubelet_config, node.file, diff, baseline, root)
 
     has_locations = output.format in CI_FORMATS or source.has_files
-    scan = manifests.read(validate=validate, lines=has_locations, verbose=output.verbose)
+    scan = manifests.read(
+        validate=validate,
+        lines=has_locations,
+        has_sources=source_dir is not None,
+        verbose=output.verbose,
+    )
     start_stage("Planning")
     inputs = read_plan_input(
         scan,
@@ -158,7 +162,7 @@ def command(
         suppressions=load_suppressions(baseline, no_ignores=no_ignores),
         hidden_pods=source.hidden_pods,
     )
-    sources = inputs.sources(plan, source_dir)
+    sources = inputs.sources(plan, source_dir or ".")
     notes = [_DIFF_NOTE] if diff else []
     notes += exclusion_notes(scan.exclusions)
     notes += sources.notes() if output.format in CI_FORMATS else ()

@@ -34,9 +34,13 @@ class ManifestOptions:
         """The files and directories, whether they were passed as arguments or with -f."""
         return (*self.paths, *self.filenames)
 
-    def read(self, *, validate: FieldValidation, lines: bool, verbose: bool) -> Scan:
+    def read(
+        self, *, validate: FieldValidation, lines: bool, has_sources: bool, verbose: bool
+    ) -> Scan:
         """Read and render the manifests, with a progress bar. See `ReadOptions` and `Scan`."""
-        options = ReadOptions(strict=self.strict, validate=validate, lines=lines)
+        options = ReadOptions(
+            strict=self.strict, validate=validate, lines=lines, has_sources=has_sources
+        )
         settings = read_settings()
         scan = Scan(options, (*settings.exclude, *self.exclude), settings.charts, verbose)
         track = partial(progress, label="Reading manifests", waits=False)

@@ -181,7 +181,7 @@ class Scan:
             if name != "-" and os.path.isdir(name):
                 yield from self._search(name)
             else:
-                yield from named_entries(name, allow_empty=allow_empty)
+                yield from named_entries(name, self.options, allow_empty=allow_empty)
         used = set().union(*(item.paths for item in self._kustomizations.values()))
         for component in self._components:
             self._unplanned.add(component.directory)  # Kustomize can also build it by itself.
@@ -293,8 +293,7 @@ class Scan:
             self._chart_parts[file] = root
             return
         may_be_patch = bool(self._claimed) and not self._claimed.isdisjoint(_parents(real))
-        strict = self.options.strict
-        for entry in found_entries(file, self._omissions, Role.DESIRED_STATE, strict=strict):
+        for entry in found_entries(file, self._omissions, Role.DESIRED_STATE, self.options):
             is_object = entry.role is Role.DESIRED_STATE
             if is_object and may_be_patch and is_leftover_patch(entry.document.data):
                 self._skip("unused patch document", file)

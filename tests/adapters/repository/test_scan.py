@@ -425,3 +425,33 @@ def test_only_a_compose_file_may_use_its_units(name: str, text: str, code: int) 
     write_files({name: text, "web.yaml": deployment()})
 
     assert plan().code == code
+
+
+@pytest.mark.parametrize(
+    ("arguments", "location"),
+    [
+        (["out"], ("out/db.yaml", 12)),
+        (["out/db.yaml"], ("out/db.yaml", 12)),
+        (["out/db.yaml", "--source-dir", "."], ("shop/templates/db.yaml", 11)),
+        (["out", "--source-dir", "."], ("shop/templates/db.yaml", 11)),
+        (["-"], ("shop/templates/db.yaml", 11)),
+    ],
+)
+def test_source_comment_locates_only_in_a_pipe_or_with_source_dir(
+    arguments: list[str], location: tuple[str, int]
+) -> None:
+    output = f"# Source: shop/templates/db.yaml\n{FAILING}"
+    write_files({"out/db.yaml": output, "shop/templates/db.yaml": FAILING})
+    stdin = output.encode() if "-" in arguments else b""
+
+    result = memqos("plan-cgroups", *arguments, "-o", "json", stdin=stdin)
+
+    assert errors(result) == [("limit-below-page", *location)]
+
+
+def test_new_file_with_the_same_source_comment_keeps_the_baseline_valid() -> None:
+    comment = "# Source: shop/templates/db.yaml\n"
+    write_files({"b.yaml": comment + FAILING, "c.yaml": comment + FAILING})
+    write_files({".baseline": plan().out, "a.yaml": comment + deployment(name="db")})
+
+    assert (plan().code, plan("--baseline", ".baseline").code) == (1, 0)
