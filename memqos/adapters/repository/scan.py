@@ -33,7 +33,7 @@ from memqos.adapters.repository.kustomize import Kustomization, KustomizationLoa
 from memqos.errors import InputError, MemqosError, YAMLSyntaxError, redact_urls
 from memqos.findings import Note, Report
 from memqos.formats.documents import Document
-from memqos.formats.fields import HELM_HINT
+from memqos.formats.fields import HELM_HINT, lookup
 from memqos.manifests.kustomization import (
     KUSTOMIZATIONS,
     is_component,
@@ -85,6 +85,7 @@ class Scan:
     # Each file that was found, with the real path of its repository.
     _files: dict[str, str] = Factory(dict)
     _chart_parts: dict[str, str] = Factory(dict)
+    _names: dict[str, str] = Factory(dict)  # the name that a file is reported under, by real path
     _inputs: dict[str, str] = Factory(dict)  # the `_files` that a kustomization refers to
     _charts: list[Chart] = Factory(list)
     _subcharts: list[Chart] = Factory(list)
@@ -180,13 +181,15 @@ class Scan:
         for name in names:
             if name != "-" and os.path.isdir(name):
                 yield from self._search(name)
-            else:
+            elif self._name_of(name) == name:
                 yield from named_entries(name, self.options, allow_empty=allow_empty)
         used = set().union(*(item.paths for item in self._kustomizations.values()))
         for component in self._components:
             self._unplanned.add(component.directory)  # Kustomize can also build it by itself.
             if os.path.realpath(component.directory) not in used:
                 self._skip("unused component", component.directory)
+        for file in sorted([*self._files, *self._chart_parts], key=os.path.islink):
+            self._name_of(file)  # A file's own name comes before those of links to it.
         for file, root in self._files.items():
             try:
                 yield from self._file_entries(file, root)
@@ -293,6 +296,9 @@ class Scan:
             self._chart_parts[file] = root
             return
         may_be_patch = bool(self._claimed) and not self._claimed.isdisjoint(_parents(real))
+        if self._name_of(file) != file:
+            yield from self._policy_entries(file)
+            return
         for entry in found_entries(file, self._omissions, Role.DESIRED_STATE, self.options):
             is_object = entry.role is Role.DESIRED_STATE
             if is_object and may_be_patch and is_leftover_patch(entry.document.data):
@@ -300,6 +306,17 @@ class Scan:
                 yield entry._replace(role=Role.AMOUNTS)
             else:
                 yield entry
+
+    def _name_of(self, file: str) -> str:
+        """Return the one name of a file that several paths lead to: the first that was seen."""
+        return file if file == "-" else self._names.setdefault(os.path.realpath(file), file)
+
+    def _policy_entries(self, link: str) -> Iterator[Entry]:
+        """Yield the objects in a repeated file that also apply to the directory of the link."""
+        with suppress(MemqosError):  # It is reported under the name of the file.
+            for entry in found_entries(link, Omissions(), Role.DESIRED_STATE):
+                if lookup(entry.document.data, "kind") in ("LimitRange", "RuntimeClass"):
+                    yield entry
 
     def _read_amounts(self, accounted: Container[str]) -> None:
         """Add the requests and limits in values files, bases, patches and generator inputs."""
@@ -316,12 +333,16 @@ class Scan:
         for target in targets:
             inputs |= dict.fromkeys(self._inputs_of(target), target.root)
         for file, root in sorted(inputs.items()):
-            is_plain = file in self._files and file not in self._inputs
-            is_read = is_plain or os.path.basename(file) in KUSTOMIZATIONS
-            if file.endswith(EXTENSIONS) and not is_read and not self._is_left_out(file):
+            if not file.endswith(EXTENSIONS) or self._is_left_out(file):
+                continue
+            name = self._name_of(file)
+            is_plain = name in self._files and name not in self._inputs
+            if not (
+                is_plain or name in self.documents or os.path.basename(name) in KUSTOMIZATIONS
+            ):
                 with suppress(MemqosError):  # The target that needs the file reports this.
                     require_inside(file, root)
-                    self.documents[file] = documents_with_memory(file)
+                    self.documents[name] = documents_with_memory(file)
         stated = read_manifests(
             entry
             for file, documents in self.documents.items()
@@ -409,7 +430,10 @@ class Scan:
 
         try:
             rendered = read_manifests(
-                entries(), self.options, source_files=source_files, on_error=on_error
+                entries(),
+                self.options,
+                source_files=map(self._name_of, source_files),
+                on_error=on_error,
             )
         except MemqosError as error:
             self._fail(target.file, f"target {name} was not rendered: {error}")

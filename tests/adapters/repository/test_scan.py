@@ -455,3 +455,25 @@ def test_new_file_with_the_same_source_comment_keeps_the_baseline_valid() -> Non
     write_files({".baseline": plan().out, "a.yaml": comment + deployment(name="db")})
 
     assert (plan().code, plan("--baseline", ".baseline").code) == (1, 0)
+
+
+def test_file_that_several_links_lead_to_is_reported_once() -> None:
+    write_files({"z/db.yaml": FAILING, "z/values.yaml": f"resources: {LIMIT}"})
+    write_files({"z/broken.yaml": "kind: Pod\nspec: [", "a/Chart.yaml": CHART, "b/README": ""})
+    for directory in "ab":
+        for name in ("db.yaml", "values.yaml", "broken.yaml"):
+            Path(directory, name).symlink_to(f"../z/{name}")
+
+    result = plan()
+
+    assert sorted(file for _, file, _ in errors(result)) == ["z/db.yaml", "z/values.yaml"]
+    assert sum("broken.yaml" in reason for reason in unchecked(result)) == 1
+    assert len(errors(memqos("plan-cgroups", "a/db.yaml", "b/db.yaml", "-o", "json"))) == 1
+
+
+def test_linked_limit_range_applies_in_the_environment_of_the_link() -> None:
+    write_files({f"{name}/web.yaml": deployment(None) for name in "ab"})
+    write_files({"a/limits.yaml": limit_range("64Mi")})
+    Path("b/limits.yaml").symlink_to("../a/limits.yaml")
+
+    assert limits(plan()) == {"web@a/web.yaml": 64, "web@b/web.yaml": 64}
