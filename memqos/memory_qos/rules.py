@@ -273,10 +273,11 @@ REQUEST_ABOVE_ALLOCATABLE = PLAN.add(
 )
 REQUEST_BELOW_PAGE = PLAN.add(
     "request-below-page",
-    severity=Severity.WARNING,
+    severity=Severity.ERROR,
     summary="A memory request is smaller than a page, so it protects nothing.",
-    cause="The quantity probably lacks a unit.",
-    fix="Add a unit, such as `Mi`.",
+    cause="The quantity lacks a unit, or uses `m`, which means millibytes. For a pod that is "
+    "already running, this is a warning.",
+    fix="Use a unit such as `Mi`.",
     example="`requests: {memory: 512}`, which is 512 bytes",
     correction="`requests: {memory: 512Mi}`",
     source="https://docs.kernel.org/admin-guide/cgroup-v2.html",

@@ -262,15 +262,15 @@ CASES: list[Any] = [
     ),
     (
         "request-below-page",
-        "warning",
+        "error",
         (TIERED, {"pods": [pod(resources("4095"))]}),
         (TIERED, {"pods": [pod(resources("4096"))]}),
     ),
     (
         "request-below-page",
-        "warning",
+        "error",
         (TIERED, {"pods": [pod(resources("4096"))], "page_size": 65536}),
-        ({}, {"pods": [pod(resources("4095"))]}),
+        ({}, {"pods": [pod(resources("65536"))], "page_size": 65536}),
     ),
     (
         "empty-pod-resources",

@@ -231,15 +231,20 @@ def _check_units(
     plan: Plan, pod: Pod, container: Container, cgroup: PlannedCgroup
 ) -> Iterator[Finding]:
     limit = to_bytes(container.limits.memory)
-    protected = _size(cgroup, "memory.min") or _size(cgroup, "memory.low")
+    request = to_bytes(container.requests.memory)
+    is_running = pod.uid is not None
+    if is_running:  # It is too late to stop the typo, so only its effect on protection counts.
+        request = _size(cgroup, "memory.min") or _size(cgroup, "memory.low")
     if 0 < limit < plan.node.page_size:
         rule, message = below_page("limits", limit)
-    elif 0 < protected < plan.node.page_size:
-        rule, message = below_page("requests", protected)
+    elif 0 < request < plan.node.page_size:
+        rule, message = below_page("requests", request)
     else:
         return
+    is_warning = is_running and rule is rules.REQUEST_BELOW_PAGE
     yield Finding(
         rule=rule,
+        severity=Severity.WARNING if is_warning else rule.severity,
         message=message,
         pod=pod.path,
         container=container.name,

@@ -477,3 +477,18 @@ def test_linked_limit_range_applies_in_the_environment_of_the_link() -> None:
     Path("b/limits.yaml").symlink_to("../a/limits.yaml")
 
     assert limits(plan()) == {"web@a/web.yaml": 64, "web@b/web.yaml": 64}
+
+
+@pytest.mark.parametrize(("uid", "severity", "code"), [(None, "error", 1), ("1", "warning", 0)])
+def test_tiny_request_is_an_error_unless_the_pod_runs(
+    uid: str | None, severity: str, code: int
+) -> None:
+    spec = {"containers": [{"name": "app", "resources": {"requests": {"memory": "512m"}}}]}
+    pod = {"kind": "Pod", "metadata": {"name": "web", "uid": uid}, "spec": spec}
+    config = "{kind: KubeletConfiguration, memoryReservationPolicy: TieredReservation}"
+    write_files({"pod.json": json.dumps(pod), "kubelet.yaml": config})
+
+    result = memqos("plan-cgroups", "pod.json", "--kubelet-config", "kubelet.yaml", "-o", "json")
+
+    found = [item for item in result.json["findings"] if item["code"] == "request-below-page"]
+    assert (result.code, [item["severity"] for item in found]) == (code, [severity])

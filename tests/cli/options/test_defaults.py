@@ -24,7 +24,7 @@ KUBELET = "kind: KubeletConfiguration\nmemoryReservationPolicy: TieredReservatio
 
 @pytest.fixture
 def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """Create a project whose pod triggers the request-below-page warning."""
+    """Create a project whose pod triggers the request-below-page error."""
     (tmp_path / "pod.yaml").write_text(POD.format(name="web", ignore=""))
     (tmp_path / "kubelet.yaml").write_text(KUBELET)
     (tmp_path / ".memqos.yaml").write_text("kubelet-config: kubelet.yaml\ncapacity: memory=4Gi\n")
@@ -288,7 +288,7 @@ def test_quiet_still_names_settings_and_counts_suppressions(
     ]
 
 
-@pytest.mark.parametrize(("target", "exit_code"), [("../secret.yaml", 3), ("shared.yaml", 0)])
+@pytest.mark.parametrize(("target", "exit_code"), [("../secret.yaml", 3), ("shared.yaml", 1)])
 def test_settings_link_must_stay_in_the_repository(
     directory: Path, monkeypatch: pytest.MonkeyPatch, target: str, exit_code: int
 ) -> None:

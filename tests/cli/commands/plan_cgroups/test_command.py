@@ -109,7 +109,7 @@ NOT_ADMITTED = ("pod-level-request-overrides", "unit-qos-pod-level")
 NOT_STARTED = ("allocatable-zero", "pod-level-gate-off")
 # These vectors have values, but fail the check. The swap vectors leave failSwapOn at its default.
 VECTOR_ERRORS = {
-    "tiny-container-floor-zero": ["limit-below-page"],
+    "tiny-container-floor-zero": ["limit-below-page", "request-below-page"],
     "unit-qos-aggregate-1.36": ["burstable-protection-void"],
     "unit-swap-one-guaranteed-container": ["swap-refused"],
     "unit-swap-critical": ["swap-refused"],
