@@ -189,7 +189,7 @@ class Finding:
             Defaults to the rule's summary.
         advice: The fix or workaround. Defaults to the rule's fix.
         pod: The pod or workload, as ``Kind/namespace/name``. For an amount outside of a workload,
-            its object or else its file.
+            its object or else its file. For a target that was not rendered, its path.
         container: The container's name, or the field that has such an amount.
         path: The cgroup's path.
         setting: The configuration field, such as ``memoryThrottlingFactor`` or

@@ -17,12 +17,14 @@ jobs:
     - uses: actions/setup-python@v6
       with:
         python-version: "3.13"
-    - name: Install memqos  # Build the wheel with "pip wheel --no-deps ." and commit it.
-      run: pip install ./memqos-0.2.0-py3-none-any.whl
+    - name: Install memqos  # From a pinned commit of your copy of its repository.
+      run: pip install git+https://github.com/OWNER/memqos@COMMIT
+    # To fail if a target stops rendering, save a baseline with -o json, and add:
+    #   --baseline baseline.json --fail-on not-rendered
     - name: Plan the cgroups
       run: >-
         memqos plan-cgroups . --kubelet-config node/kubelet.yaml --kubelet-version 1.37
-        --capacity 64Gi --fail-on warning -o sarif > memory-qos.sarif
+        --capacity 64Gi -o sarif > memory-qos.sarif
     - name: Show the findings in the pull request
       if: always() && hashFiles('memory-qos.sarif') != ''
       uses: github/codeql-action/upload-sarif@v4

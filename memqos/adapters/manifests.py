@@ -20,7 +20,7 @@ from memqos.adapters.fs.files import (
     open_file,
     standard_input,
 )
-from memqos.errors import HostIOError, InputError, WrongFileError
+from memqos.errors import HostIOError, InputError, MemqosError, WrongFileError
 from memqos.findings import Note, Report
 from memqos.formats.compression import GZIP_MAGIC
 from memqos.formats.documents import Document, Stream, iterate_documents, parse_documents
@@ -31,6 +31,7 @@ from memqos.manifests.kustomization import KUSTOMIZATIONS
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.objects import is_manifest
 from memqos.manifests.reader import DEFAULT_OPTIONS, Entry, ReadOptions, Role, read_manifests
+from memqos.manifests.rendering import Cause, RenderError, is_template_error
 from memqos.results import MissingInput, SkippedCheck
 
 
@@ -182,9 +183,10 @@ def found_entries(
 
     Raises:
         HostIOError: The file cannot be read.
+        RenderError: The file is the template of a manifest.
         InputError: The file looks like a manifest, but cannot be parsed.
     """
-    content = read_found(path)
+    content = _read_found(path)
     has_manifests = False
     others = []
     try:
@@ -197,9 +199,11 @@ def found_entries(
             else:
                 omissions.documents.append(path)
                 others.append(document)
-    except InputError:
+    except InputError as error:
         if options.strict or has_manifests or resembles_manifest(content):
             yield from amount_entries(others, path)
+            if is_template_error(error, content):
+                raise RenderError(str(error), Cause.TEMPLATE) from None
             raise
         omissions.files.append(path)
         others = _parse_if_memory(content, path) or others  # Helm accepts a repeated key.
@@ -223,10 +227,24 @@ def documents_with_memory(path: str) -> list[Document]:
     Raises:
         HostIOError: The file cannot be read.
     """
-    return _parse_if_memory(read_found(path), path)
+    return _parse_if_memory(_read_found(path), path)
 
 
-def read_found(path: str) -> bytes:
+def syntax_error(path: str, *, allow_repeated_keys: bool) -> MemqosError | None:
+    """Return why a file cannot be read or parsed, or None if it can or is a template."""
+    content = b""
+    try:
+        content = _read_found(path)
+        for _ in iterate_documents(
+            BytesIO(content), path, allow_repeated_keys=allow_repeated_keys
+        ):
+            pass
+    except MemqosError as error:
+        return None if is_template_error(error, content) else error
+    return None
+
+
+def _read_found(path: str) -> bytes:
     """Return the content of a file that the user did not name. It is never decompressed.
 
     Raises:

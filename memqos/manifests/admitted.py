@@ -88,7 +88,7 @@ def admit(
             is_same = pod is workload.pod and count == workload.replicas
             workloads.append(workload if is_same else evolve(workload, pod=pod, replicas=count))
     has_pods = any(workload.replicas for workload in workloads)
-    has_amounts = any(not item.is_workload for item in manifests.amounts)
+    has_content = has_pods or errors or manifests.amounts
     report = Report(
         findings=_findings(manifests.definitions, errors),
         skipped=_skipped_checks(manifests, node.name),
@@ -98,7 +98,7 @@ def admit(
             *(_total_notes(manifests.pod_nodes) if has_totals and node.name is None else ()),
             *map(Note, _admission_notes(manifests, runtime_classes)),
         ),
-        unchecked=() if has_pods or errors or has_amounts else [_no_pods(manifests, node.name)],
+        unchecked=() if has_content else [_no_pods(manifests, node.name)],
     )
     return Admitted(tuple(workloads), report, errors)
 

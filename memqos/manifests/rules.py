@@ -1,4 +1,4 @@
-"""The rules about workloads that are invalid on any node. Their codes are public."""
+"""The rules about manifests that do not depend on a node. Their codes are public."""
 
 from memqos.findings import Rule, Severity
 
@@ -33,4 +33,17 @@ INVALID_IGNORE = Rule(
     example='`memqos/ignore: "min-equals-max"`',
     correction='`memqos/ignore: "min-equals-max: writes no files"`',
     source="https://kubernetes.io/docs/concepts/overview/working-with-objects/annotations/",
+)
+NOT_RENDERED = Rule(
+    code="not-rendered",
+    severity=Severity.WARNING,
+    summary="A target was not rendered, so its pods were not checked.",
+    cause="A chart or kustomization that memqos found in a directory needs a download or values, "
+    "or its tool reports another error. A file that is a template has the same effect. Amounts "
+    "are still checked in values files and plain YAML, but not in templates.",
+    fix="Run `helm dependency build`, list the chart's values files in `.memqos.yaml`, or pipe "
+    "the rendered output to `memqos plan-cgroups -`.",
+    example="A kustomization with `helmCharts`",
+    correction="`kustomize build --enable-helm DIR | memqos plan-cgroups -`",
+    source="memqos",
 )

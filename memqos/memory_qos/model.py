@@ -318,7 +318,8 @@ class Plan:
     @property
     def mapping_count(self) -> int:
         """The number of mappings with requests or limits that were checked besides the pods."""
-        return sum(not (item.is_workload or item.is_rendered) for item in self.amounts)
+        stated = [item for item in self.amounts if not item.is_rendered]
+        return sum(not item.is_workload for item in stated) if self.pods else len(stated)
 
     @property
     def objects(self) -> tuple[Pod, ...]:

@@ -2,7 +2,12 @@
 
 from memqos.findings import RuleGroup, Severity
 from memqos.kubelet.rules import REJECTED
-from memqos.manifests.rules import INVALID_IGNORE, INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD
+from memqos.manifests.rules import (
+    INVALID_IGNORE,
+    INVALID_WORKLOAD,
+    NOT_RENDERED,
+    UNKNOWN_RESOURCES_FIELD,
+)
 
 
 PLAN = RuleGroup(
@@ -12,7 +17,7 @@ PLAN = RuleGroup(
     "codes. `memqos audit-cgroups` also reports `cgroup-v1`, `kernel-livelock`, "
     "`protection-exceeds-allocatable`, `min-equals-max` and unfinished resizes.",
 )
-PLAN.include(INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD, INVALID_IGNORE)
+PLAN.include(INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD, INVALID_IGNORE, NOT_RENDERED)
 
 CGROUP_V1 = PLAN.add(
     "cgroup-v1",

@@ -67,11 +67,11 @@ def test_documented_settings_list_values_and_exclude_a_directory(repository: Pat
 
 @pytest.mark.tools
 @pytest.mark.usefixtures("renderers")
-def test_github_workflow_fails_on_a_warning_and_uploads_it(repository: Path) -> None:
+def test_github_workflow_passes_with_a_warning_and_uploads_it(repository: Path) -> None:
     (workflow,) = documents(CI / "github-workflow.yaml")
     *_, plan, upload = workflow["jobs"]["plan-cgroups"]["steps"]
 
-    run_shell(plan["run"], repository, exit_code=1)
+    run_shell(plan["run"], repository)
 
     (run,) = json.loads((repository / upload["with"]["sarif_file"]).read_text())["runs"]
     assert "min-equals-max" in {result["ruleId"] for result in run["results"]}
@@ -82,14 +82,16 @@ def test_github_workflow_fails_on_a_warning_and_uploads_it(repository: Path) -> 
 
 @pytest.mark.tools
 @pytest.mark.usefixtures("renderers")
-def test_gitlab_job_fails_on_a_warning_and_reports_it(repository: Path) -> None:
+def test_gitlab_job_fails_on_a_wrong_amount_and_reports_it(repository: Path) -> None:
     (job,) = yaml.safe_load(snippet("docs/ci.md", "artifacts:")).values()
     build_here(repository)
 
+    run_shell("\n".join(job["script"]), repository)
+    (repository / "values.yaml").write_text("resources: {requests: {memory: 512m}}")
     run_shell("\n".join(job["script"]), repository, exit_code=1)
 
     report = (repository / job["artifacts"]["reports"]["junit"]).read_text()
-    assert re.search(r"<failure [^>]*min-equals-max", report)
+    assert re.search(r"<failure [^>]*request-below-page", report)
 
 
 def test_documented_annotation_ignores_the_finding(repository: Path) -> None:

@@ -75,7 +75,7 @@ def unchecked(result: CommandResult) -> list[str]:
     return [item["message"] for item in result.json["notes"] if item["unchecked"]]
 
 
-def accept_exclusions() -> None:
-    """Plan the working directory, and copy the printed exclusions to the settings file."""
-    screen = memqos("plan-cgroups", ".").out
-    Path(".memqos.yaml").write_text(screen[screen.index("exclude:\n") :].partition("\n\n")[0])
+def unrendered(result: CommandResult) -> dict[str, str]:
+    """Return the reason of each ``not-rendered`` finding, by target."""
+    findings = (item for item in result.json["findings"] if item["code"] == "not-rendered")
+    return {item["pod"]: item["evidence"]["reason"] for item in findings}

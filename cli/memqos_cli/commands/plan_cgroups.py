@@ -27,7 +27,6 @@ from memqos_cli.options.suppressions import (
     load_suppressions,
     suppression_options,
 )
-from memqos_cli.output.exclusions import exclusion_notes, with_exclusions
 from memqos_cli.output.memory_qos.plan import PLAN_HINTS, note_plan_state, plan_screen
 from memqos_cli.output.memory_qos.usage_plot import draw_usage
 from memqos_cli.output.plot import plot_option
@@ -164,7 +163,6 @@ def command(
     )
     sources = inputs.sources(plan, source_dir or ".")
     notes = [_DIFF_NOTE] if diff else []
-    notes += exclusion_notes(scan.exclusions)
     notes += sources.notes() if output.format in CI_FORMATS else ()
     report = sources.add_locations(plan.report) if has_locations else plan.report
     plan = evolve(plan, report=report + Report(notes=notes))
@@ -174,9 +172,8 @@ def command(
     finish(
         plan,
         output,
-        lambda: with_exclusions(
-            plan_screen(plan, output, has_config=inputs.kubelet.config is not None),
-            scan.exclusions,
+        lambda: plan_screen(
+            plan, output, has_config=inputs.kubelet.config is not None, shortfall=scan.shortfall
         ),
         hints=PLAN_HINTS,
         subjects=lambda: sources.locate_subjects(cgroup.pod for cgroup in plan.cgroups),

@@ -108,6 +108,7 @@ class Screen:
 
     Attributes:
         headline: The text after the verdict. By default, it names the most severe problem.
+        caveat: A sentence after the headline, about what the verdict does not cover.
         assumed: An assumed version that decides the verdict, such as ``kubelet 1.37``.
         header: Lines directly below the verdict.
         body: Tables and other sections, above the findings.
@@ -129,6 +130,7 @@ class Screen:
     """
 
     headline: str | None = None
+    caveat: str = ""
     assumed: str = ""
     header: str = ""
     body: str = ""
@@ -247,6 +249,8 @@ def report_text(
     findings = report.findings if screen.findings is None else screen.findings
     visible = _visible(findings, output, screen.always_shown)
     headline = screen.headline or _headline(report, output.fail_on, screen.describe)
+    if screen.caveat:
+        headline += f" {screen.caveat}"
     if screen.assumed:
         headline += f" Assumed: {screen.assumed}."
     status = report.status(output.fail_on)

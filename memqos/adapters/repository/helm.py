@@ -69,7 +69,8 @@ class Chart:
         """Return the output of ``helm template`` for a copy of the chart.
 
         Raises:
-            MemqosError: The chart is unsafe or invalid, Helm is missing, or `stop` was set.
+            RenderError: Helm rejects the chart.
+            MemqosError: The chart is unsafe, Helm is missing, or `stop` was set.
         """
         with open_workspace(self.root, stop) as workspace:
             arguments = [self._copy_chart(workspace)]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from io import BytesIO
 from threading import Event
 from typing import Any, NamedTuple
@@ -16,7 +16,7 @@ from memqos.adapters.fs.files import read_file
 from memqos.adapters.repository.boundary import is_file_inside, is_inside, require_inside
 from memqos.adapters.repository.tools import find_tool, run_tool
 from memqos.adapters.repository.workspace import COPY, Workspace, open_workspace
-from memqos.errors import InputError, MemqosError
+from memqos.errors import InputError, MemqosError, redact_urls
 from memqos.findings import Location
 from memqos.formats.documents import Document, iterate_documents, parse_documents
 from memqos.manifests.kustomization import (
@@ -32,12 +32,11 @@ from memqos.manifests.kustomization import (
     plugin_references,
     references,
 )
+from memqos.manifests.rendering import Cause, RenderError, build_command, is_template_error
 from memqos.manifests.workload import pop_origin
-from memqos.results import Command
 
 
 _MAX_DEPTH = 50
-_PLAN_STDIN = ("memqos", "plan-cgroups", "-")
 # memqos can drop a byte order mark, and Kustomize takes the others for line breaks even in JSON.
 _AMBIGUOUS_CHARACTER = "[\ufeff\x85\u2028\u2029]"
 # An error of Kustomize repeats this for each base on the way to its cause.
@@ -75,7 +74,9 @@ class Kustomization:
         files: The real path of each file that Kustomize needs, by the path that it opens.
         linked_bases: The bases that Kustomize reaches through a link, by the path that it opens.
         patches: Its patches and those of its bases, in the order in which they are applied.
-        problems: Why it must not be rendered.
+        manifests: The real paths of the resources and patches among its files.
+        problems: Why it must not be rendered. A problem has a cause unless it is a fault or a
+            threat.
         changes_resources: Whether it or a base does more than list resources.
     """
 
@@ -88,7 +89,8 @@ class Kustomization:
     files: dict[str, str] = Factory(dict)
     linked_bases: dict[str, Kustomization] = Factory(dict)
     patches: dict[Location, Patch] = Factory(dict)
-    problems: dict[str, None] = Factory(dict)
+    manifests: set[str] = Factory(set)
+    problems: dict[str, Cause | None] = Factory(dict)
     changes_resources: bool = False
 
     @property
@@ -100,6 +102,7 @@ class Kustomization:
         """Return the output of ``kustomize build`` for a copy, with the origin of each object.
 
         Raises:
+            RenderError: It needs a download or is a template, or Kustomize rejects it.
             MemqosError: The kustomization is unsafe or invalid, Kustomize is missing, or `stop`
                 was set.
         """
@@ -110,7 +113,7 @@ class Kustomization:
             directory = self._copy(workspace)
             # Kustomize can still follow ".." and URLs, so check the files that it will see.
             problems = KustomizationLoader(workspace.copy).load(directory).problems
-            self._refuse(text.replace(workspace.copy + os.sep, "") for text in problems)
+            self._refuse({text.replace(workspace.copy + os.sep, ""): None for text in problems})
             # An overlay outside the copy requests the origins, so that no file changes.
             base = os.path.relpath(directory, workspace.scratch)
             wrapper = {"resources": [base], "buildMetadata": ["originAnnotations"]}
@@ -122,12 +125,13 @@ class Kustomization:
             noise = f"{_ACCUMULATING}|{re.escape(workspace.copy + os.sep)}"
             return run_tool([program, verb, "."], workspace.scratch, stop, noise=noise)
 
-    def _refuse(self, problems: Iterable[str]) -> None:
-        """Raise InputError for the first problem, if there is one."""
-        if problem := next(iter(problems), None):
-            directory = f"./{self.directory}" if self.directory[0] == "-" else self.directory
-            build = Command(("kustomize", "build", directory), pipe_to=_PLAN_STDIN)
-            raise InputError(f"{problem}; run {build} if you trust it")
+    def _refuse(self, problems: Mapping[str, Cause | None]) -> None:
+        """Raise an error for the first of the most serious problems, if there is one."""
+        if problems:
+            problem = min(problems, key=lambda text: problems[text] is not None)
+            message = f"{problem}; run {build_command(self.directory)} if you trust it"
+            cause = problems[problem]
+            raise InputError(message) if cause is None else RenderError(message, cause)
 
     def _copy(self, workspace: Workspace) -> str:
         """Copy the files that it refers to, and return its directory in the copy."""
@@ -184,7 +188,14 @@ class KustomizationLoader:
     def _read(self, item: Kustomization) -> None:
         real = require_inside(item.file, self.root)
         item.files[os.path.join(self._loading[-1], os.path.basename(item.file))] = real
-        documents = _parse(read_file(real), item.file)
+        content = read_file(real)
+        try:
+            documents = _parse(content, item.file)
+        except InputError as error:
+            item.problems[str(error)] = (
+                Cause.TEMPLATE if is_template_error(error, content) else None
+            )
+            return
         if len(documents) > 1:
             item.problems[f"{item.file} has several documents"] = None
         for document in documents:
@@ -213,7 +224,10 @@ class KustomizationLoader:
             if use is not Use.RESOURCE and is_inline(location) and not exists:
                 return
             if is_remote(location):
-                raise InputError(f"{item.file} refers to {location}, which is remote")
+                problem = redact_urls(f"{item.file} refers to {location}, which is remote")
+                is_local = "file://" in location.lower()  # It leaves the repository.
+                item.problems[problem] = None if is_local else Cause.REMOTE
+                return
             shown = item.shown(path)
             if not is_inside(path, self.root):
                 raise InputError(f"{shown} leads outside the repository")
@@ -223,6 +237,8 @@ class KustomizationLoader:
             item.paths.add(real)
             if not os.path.isdir(real):
                 item.files[path] = real
+                if use in (Use.RESOURCE, Use.PATCH):
+                    item.manifests.add(real)
                 if use is Use.PLUGIN:
                     self._add_plugins(item, read_file(real), shown)
                 elif use is Use.PATCH:
@@ -240,6 +256,7 @@ class KustomizationLoader:
             item.linked_bases[path] = base
         item.paths |= base.paths
         item.files |= base.files
+        item.manifests |= base.manifests
         item.linked_bases |= base.linked_bases
         item.patches |= base.patches
         item.problems |= base.problems

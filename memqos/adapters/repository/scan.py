@@ -1,12 +1,10 @@
 """Read the targets to plan: plain manifests, top-level kustomizations and Helm charts.
 
-Every manifest, chart and kustomization that is found is planned, is part of a target that is
-planned, or is listed with the reason. The output of a tool decides what is part of its target.
+The output of a tool decides what is part of its target.
 """
 
 from __future__ import annotations
 
-import glob
 import os
 from collections import Counter
 from collections.abc import Callable, Container, Generator, Iterable, Iterator, Mapping, Sequence
@@ -26,14 +24,15 @@ from memqos.adapters.manifests import (
     documents_with_memory,
     found_entries,
     named_entries,
+    syntax_error,
 )
-from memqos.adapters.repository.boundary import repository_root, require_inside
+from memqos.adapters.repository.boundary import is_file_inside, repository_root, require_inside
 from memqos.adapters.repository.helm import CHART_FILE, CHART_PARTS, Chart
 from memqos.adapters.repository.kustomize import Kustomization, KustomizationLoader, Patch
 from memqos.errors import InputError, MemqosError, YAMLSyntaxError, redact_urls
-from memqos.findings import Note, Report
+from memqos.findings import Finding, Note, Report
 from memqos.formats.documents import Document
-from memqos.formats.fields import HELM_HINT, lookup
+from memqos.formats.fields import lookup
 from memqos.manifests.kustomization import (
     KUSTOMIZATIONS,
     is_component,
@@ -43,6 +42,7 @@ from memqos.manifests.kustomization import (
 from memqos.manifests.manifest_set import ManifestSet, with_unique_paths
 from memqos.manifests.objects import is_manifest
 from memqos.manifests.reader import Entry, ReadOptions, Role, read_manifests
+from memqos.manifests.rendering import Cause, RenderError, is_template_error, not_rendered
 
 
 #: Directories with these names, and hidden ones, are read only if they are named as a path.
@@ -69,8 +69,6 @@ class Scan:
         targets: The manifests of each target, by name. The name of the plain manifests is empty.
         patches: The patches of each rendered target.
         documents: The content of each input of a target that may state memory, by file.
-        has_paths: Whether any file or directory was named.
-        exclusions: The patterns that would exclude everything that could not be checked.
     """
 
     options: ReadOptions
@@ -80,8 +78,7 @@ class Scan:
     targets: dict[str, ManifestSet] = Factory(dict)
     patches: dict[str, tuple[Patch, ...]] = Factory(dict)
     documents: dict[str, list[Document]] = Factory(dict)
-    has_paths: bool = False
-    exclusions: list[str] = Factory(list)
+    _paths: Sequence[str] = ()  # as the user named them
     # Each file that was found, with the real path of its repository.
     _files: dict[str, str] = Factory(dict)
     _chart_parts: dict[str, str] = Factory(dict)
@@ -98,6 +95,10 @@ class Scan:
     # What a target uses or refers to, and is therefore not planned by itself.
     _unplanned: set[str] = Factory(set)
     _excluded: set[str] = Factory(set)  # absolute paths, with the directories of excluded charts
+    _unrendered: set[str] = Factory(set)  # the names of targets and templates
+    _unrendered_files: set[str] = Factory(set)  # what those targets are made from
+    _warnings: dict[str, Finding] = Factory(dict)  # about `_unrendered`, by name
+    _syntax_errors: dict[str, MemqosError | None] = Factory(dict)
     _unchecked: list[Note] = Factory(list)
     _skipped: dict[str, list[str]] = Factory(dict)
     _omissions: Omissions = Factory(Omissions)
@@ -123,9 +124,9 @@ class Scan:
         def on_error(entry: Entry, error: InputError) -> None:
             if entry.role is Role.OBJECTS:  # The user named the file.
                 raise error from None
-            self._fail(entry.source, str(error))
+            self._fail_file(entry.source, error)
 
-        self.has_paths = bool(names)
+        self._paths = names
         entries = track(self._plain_entries(names, allow_empty=allow_empty))
         plain = read_manifests(entries, self.options, on_error=on_error)
         self.targets[""] = evolve(plain, omitted=self._omissions.report)
@@ -153,6 +154,20 @@ class Scan:
         self.targets[""] = evolve(self.plain, config_files=ignored)
 
     @property
+    def has_paths(self) -> bool:
+        """Whether any file or directory was named."""
+        return bool(self._paths)
+
+    @property
+    def shortfall(self) -> Note | None:
+        """The note in `report` that counts the targets that were not rendered, if any."""
+        if not self._unrendered:
+            return None
+        total = counted(len((self.targets.keys() - {""}) | self._unrendered), "target")
+        verb = "was" if len(self._unrendered) == 1 else "were"
+        return Note(f"{len(self._unrendered)} of {total} {verb} not rendered", is_essential=True)
+
+    @property
     def plain(self) -> ManifestSet:
         """The manifests that needed no rendering."""
         return self.targets[""]
@@ -164,7 +179,7 @@ class Scan:
 
     @property
     def report(self) -> Report:
-        """What could not be checked, and what was skipped."""
+        """What was not rendered, what could not be checked, and what was skipped."""
         notes = [
             Note(f"skipped {counted(len(paths), noun)}: {format_names(paths)}")
             for noun, paths in self._skipped.items()
@@ -175,7 +190,9 @@ class Scan:
             names = format_names(paths[start : start + size], _NAMES_PER_NOTE)
             message = f"bases and inputs not planned by themselves: {names}"
             notes.append(Note(message, is_essential=True))
-        return Report(notes=notes, unchecked=self._unchecked)
+        notes += filter(None, [self.shortfall])
+        findings = (self._warnings[name] for name in sorted(self._warnings))
+        return Report(findings=findings, notes=notes, unchecked=self._unchecked)
 
     def _plain_entries(self, names: Iterable[str], *, allow_empty: bool) -> Iterator[Entry]:
         for name in names:
@@ -194,7 +211,7 @@ class Scan:
             try:
                 yield from self._file_entries(file, root)
             except MemqosError as error:
-                self._fail(file, str(error))
+                self._fail_file(file, error)
 
     def _search(self, top: str) -> Iterator[Entry]:
         """Find the files and targets in a directory, and yield each kustomization file."""
@@ -207,7 +224,7 @@ class Scan:
             try:
                 entries = {entry.name: entry for entry in os.scandir(directory)}
             except OSError as error:
-                self._fail(directory, str(host_io_error(directory, error)))
+                self._fail(str(host_io_error(directory, error)))
                 continue
             if CHART_FILE in entries:
                 self._add_chart(directory, root)
@@ -309,7 +326,9 @@ class Scan:
 
     def _name_of(self, file: str) -> str:
         """Return the one name of a file that several paths lead to: the first that was seen."""
-        return file if file == "-" else self._names.setdefault(os.path.realpath(file), file)
+        if file == "-" or "\0" in file:  # Neither is the name of a file.
+            return file
+        return self._names.setdefault(os.path.realpath(file), file)
 
     def _policy_entries(self, link: str) -> Iterator[Entry]:
         """Yield the objects in a repeated file that also apply to the directory of the link."""
@@ -323,7 +342,9 @@ class Scan:
         inputs = {
             file: root
             for file, root in self._chart_parts.items()
-            if os.path.basename(file) == "values.yaml" or os.path.realpath(file) in accounted
+            if os.path.basename(file) == "values.yaml"
+            or file in self._unrendered_files
+            or os.path.realpath(file) in accounted
         }
         targets: list[_Renderable] = [
             *self._charts,
@@ -377,7 +398,8 @@ class Scan:
                     return True
         except MemqosError as error:
             # The values can turn off a template. kubectl accepts what else memqos rejects.
-            is_template = isinstance(error, YAMLSyntaxError) or HELM_HINT in str(error)
+            is_invalid_yaml = isinstance(error, (RenderError, YAMLSyntaxError))
+            is_template = is_invalid_yaml or is_template_error(error)
             return not is_template or file not in self._chart_parts
         return False
 
@@ -415,7 +437,7 @@ class Scan:
             source_files |= {file for file in self._chart_parts if file.startswith(top)}
         name = target.name
         # A chart and a kustomization can share a directory. A file must not pass for a target.
-        if name in self.targets or os.path.isfile(name):
+        if name in self.targets or name in self._unrendered or os.path.isfile(name):
             name = target.file
         sources = set()
 
@@ -426,7 +448,10 @@ class Scan:
 
         def on_error(entry: Entry, error: InputError) -> None:
             where = f"{entry.document.template}, rendered for {name}: {error.path or '$'}"
-            self._fail(target.file, f"{where}: {error.message}")
+            if is_template_error(error) and not self._is_requested(target):
+                self._add_template(entry.document.template or name, f"{where}: {error.message}")
+            else:
+                self._fail(f"{where}: {error.message}")
 
         try:
             rendered = read_manifests(
@@ -436,7 +461,8 @@ class Scan:
                 on_error=on_error,
             )
         except MemqosError as error:
-            self._fail(target.file, f"target {name} was not rendered: {error}")
+            self._fail_target(target, name, error)
+            self._unrendered_files |= source_files
             return False
         self._accounted |= sources
         # One note then lists the unknown kinds of all targets.
@@ -447,12 +473,51 @@ class Scan:
         self.patches[name] = () if isinstance(target, Chart) else tuple(target.patches.values())
         return True
 
-    def _fail(self, path: str, message: str) -> None:
+    def _fail_target(self, target: _Renderable, name: str, error: MemqosError) -> None:
+        """Record why a target did not render. That is a warning only if the search found it."""
+        self._unrendered.add(name)
+        if isinstance(error, RenderError) and not self._is_requested(target):
+            broken = self._syntax_error(target)
+            if broken is None:
+                self._warnings[name] = not_rendered(name, target.file, error)
+                return
+            error = broken
+        self._fail(f"target {name} was not rendered: {error}")
+
+    def _is_requested(self, target: _Renderable) -> bool:
+        """Return whether the user named the directory of a target, or listed it as a chart."""
+        listed = self.chart_values if isinstance(target, Chart) else ()
+        requested = map(os.path.realpath, (*self._paths, *listed))
+        return os.path.realpath(target.directory) in requested
+
+    def _syntax_error(self, target: _Renderable) -> MemqosError | None:
+        """Return the error of a resource, patch or values file whose amounts cannot be checked."""
+        is_chart = isinstance(target, Chart)
+        if isinstance(target, Chart):
+            files = [os.path.normpath(os.path.join(target.directory, "values.yaml"))]
+        else:
+            files = sorted(map(target.shown, target.manifests))
+        for file in files:
+            if file not in self._syntax_errors and is_file_inside(file, target.root):
+                self._syntax_errors[file] = syntax_error(file, allow_repeated_keys=is_chart)
+            if self._syntax_errors.get(file) and not self._is_left_out(file):
+                return self._syntax_errors[file]
+        return None
+
+    def _fail_file(self, file: str, error: MemqosError) -> None:
+        """Record why a file that the search found, or one of its documents, was not read."""
+        if isinstance(error, RenderError) or is_template_error(error):
+            self._add_template(file, str(error))
+        else:
+            self._fail(str(error))
+
+    def _add_template(self, file: str, message: str) -> None:
+        self._unrendered.add(file)
+        error = RenderError(message, Cause.TEMPLATE)
+        self._warnings.setdefault(file, not_rendered(file, file, error))
+
+    def _fail(self, message: str) -> None:
         self._unchecked.append(Note(redact_urls(message)))
-        pattern = glob.escape(path if "/" in path else f"./{path}")
-        pattern = "".join(char if char.isprintable() else "?" for char in pattern)
-        if pattern not in self.exclusions:
-            self.exclusions.append(pattern)
 
     def _skip(self, noun: str, path: str) -> None:
         self._skipped.setdefault(noun, []).append(path)

@@ -14,6 +14,7 @@ from contextlib import suppress
 from threading import Event
 
 from memqos.errors import InputError, MissingDependencyError
+from memqos.manifests.rendering import tool_error
 
 
 MAX_SECONDS = 120
@@ -25,6 +26,9 @@ _UNREACHABLE_PROXY = "http://127.0.0.1:0"
 _POLL_SECONDS = 0.1
 _MAX_ERROR_LENGTH = 20_000
 _MAX_REASON_LENGTH = 600
+# How the tools reject their input. Running out of memory is a "fatal error", and an unknown flag
+# means that the tool is too old.
+_REJECTION = rb"(?m)^(?:[Ee]rror|panic): (?!unknown flag)"
 
 
 def find_tool(*names: str) -> str:
@@ -51,7 +55,8 @@ def run_tool(argv: Sequence[str], scratch: str, stop: Event, *, noise: str = "")
         noise: A regular expression for text to remove from its error message.
 
     Raises:
-        InputError: The program failed, exceeded a limit, or was stopped.
+        RenderError: The program rejected its input.
+        InputError: The program failed otherwise, exceeded a limit, or was stopped.
     """
     name = os.path.basename(argv[0])
     environment = {
@@ -82,6 +87,8 @@ def run_tool(argv: Sequence[str], scratch: str, stop: Event, *, noise: str = "")
             process.kill()
     if process.returncode:
         reason = _reason(errors, noise) or f"status {process.returncode}"
+        if process.returncode > 0 and re.search(_REJECTION, errors):
+            raise tool_error(name, reason)
         raise InputError(f"{name} failed: {reason}")
     return output
 

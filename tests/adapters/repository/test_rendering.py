@@ -13,13 +13,13 @@ from tests.support.control_plane import VERSION
 from tests.support.program import memqos
 from tests.support.repositories import (
     CHART,
-    accept_exclusions,
     deployment,
     errors,
     limit_range,
     limits,
     plan,
     unchecked,
+    unrendered,
     write_files,
 )
 from tests.support.tools import conda_program
@@ -130,23 +130,56 @@ def test_annotation_in_one_overlay_does_not_apply_to_another() -> None:
     assert errors(plan()) == [("limit-below-page", "base/web.yaml", 11)]
 
 
-def test_printed_exclusions_give_a_verdict_in_the_second_run() -> None:
+REQUIRES = {"chart/Chart.yaml": CHART, "chart/templates/a.yaml": '{{ required "a" .Values.a }}'}
+
+
+def test_each_target_that_does_not_render_is_a_warning_with_its_cause() -> None:
     write_files(
         {
             "app/kustomization.yaml": "resources: [../middle]",
             "middle/kustomization.yaml": "resources: [../base, missing.yaml]",
             **BASE,
-            "chart/Chart.yaml": CHART,
-            "chart/templates/a.yaml": '{{ required "set a" .Values.a }}',
+            **REQUIRES,
+            "chart/kustomization.yaml": "helmCharts: [{name: a}]",
+            "parent/Chart.yaml": parent_of_db("alias: db"),
+            "flux/kustomization.yaml": "resources: [a.yaml]",
+            "flux/a.yaml": deployment("'${LIMIT}'", "a"),
         }
     )
 
-    first = plan()
-    accept_exclusions()
-    second = plan()
+    result = plan()
 
-    assert (first.code, len(unchecked(first)), limits(first)) == (3, 3, {"web": 200})
-    assert (second.code, limits(second)) == (0, {"web": 200})
+    assert (result.code, limits(result)) == (0, {"web": 200})
+    assert unrendered(result) == {
+        "app": "kustomize-error",
+        "middle": "kustomize-error",
+        "chart": "helm-error",
+        "chart/kustomization.yaml": "helm-charts",
+        "parent": "missing-dependency",
+        "flux/a.yaml": "template",
+    }
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {".memqos.yaml": "charts: [{path: chart}]"},
+        {"chart/values.yaml": "a: ["},
+        {"base/web.yaml": "kind: Deployment\nspec: ["},
+    ],
+)
+def test_listed_chart_or_unparsable_input_exits_3(files: dict[str, str]) -> None:
+    write_files({**BASE, **REQUIRES, "db.yaml": deployment(name="db"), **files})
+
+    result = plan()
+
+    assert (result.code, len(unchecked(result))) == (3, 1)
+
+
+def test_plain_yaml_of_a_chart_that_does_not_render_is_checked() -> None:
+    write_files({**REQUIRES, "chart/templates/web.yaml": deployment("512m")})
+
+    assert errors(plan()) == [("limit-below-page", "chart/templates/web.yaml", 11)]
 
 
 def test_chart_is_rendered_once_for_each_entry_in_the_settings() -> None:
@@ -248,7 +281,8 @@ def test_hostile_kustomization_runs_and_fetches_nothing(url: str, work_tree: Pat
 
     result = plan("--allow-empty")
 
-    assert (result.code, len(unchecked(result)), limits(result)) == (3, len(hostile), {})
+    assert (result.code, len(unchecked(result)), limits(result)) == (3, 1, {})
+    assert unrendered(result).keys() == hostile.keys() - {"outside"}
     assert contents() == before
 
 
@@ -361,7 +395,7 @@ def test_one_line_names_what_was_not_planned_by_itself(
     ("options", "path"),
     [("condition: db.x", "."), ("condition: db.x", "charts"), ("alias: db", ".")],
 )
-def test_subchart_that_does_not_render_exits_3_unless_excluded(options: str, path: str) -> None:
+def test_subchart_that_does_not_render_alone_is_a_warning(options: str, path: str) -> None:
     write_files(
         {
             **DB_CHART,
@@ -371,11 +405,10 @@ def test_subchart_that_does_not_render_exits_3_unless_excluded(options: str, pat
         }
     )
 
-    result = memqos("plan-cgroups", path, "--allow-empty")
+    result = memqos("plan-cgroups", path, "--allow-empty", "-o", "json")
 
-    assert (result.code, "charts/db" in result.out + result.err) == (3, True)
-    if options.startswith("condition") and path == ".":
-        assert memqos("plan-cgroups", path, "--allow-empty", "--exclude", "charts/db").code == 0
+    assert unrendered(result) == {"charts/db": "helm-error"}
+    assert result.code == (3 if options == "alias: db" else 0)  # It breaks the named chart.
 
 
 def test_subchart_can_load_a_template_from_its_files() -> None:

@@ -18,13 +18,13 @@ from memqos.memory_qos.plan.targets import plan_targets
 from tests.support.program import memqos
 from tests.support.repositories import (
     CHART,
-    accept_exclusions,
     deployment,
     errors,
     limit_range,
     limits,
     plan,
     unchecked,
+    unrendered,
     write_files,
 )
 
@@ -65,26 +65,22 @@ def test_exclude_matches_a_name_or_a_path(pattern: str, is_excluded: bool) -> No
     assert plan("--exclude", pattern).code == (0 if is_excluded else 1)
 
 
-def test_one_run_lists_every_problem_and_the_exclusions_accept_them() -> None:
+def test_one_run_lists_every_unparsable_file_and_missing_tool() -> None:
     write_files(
         {
             "a[1]\N{ROCKET}\n.yaml": "kind: Deployment\nspec: [",
             "chart/Chart.yaml": CHART,
-            "chart/templates/web.yaml": deployment("512m", "template"),
+            "chart/templates/web.yaml": deployment(name="template"),
             "kustomization.yaml": "resources: [base.yaml]",
             "base.yaml": deployment(name="base"),
             "z/web.yaml": deployment(),
         }
     )
 
-    first = plan()
-    accept_exclusions()
-    second = plan()
+    result = plan()
 
-    assert (first.code, len(unchecked(first)), limits(first)) == (3, 3, {"web": 200})
-    assert "helm is not on PATH" in unchecked(first)[1]
-    assert (second.code, limits(second)) == (0, {"web": 200})
-    assert plan("--isolated").code == 3
+    assert (result.code, len(unchecked(result)), limits(result)) == (3, 3, {"web": 200})
+    assert "helm is not on PATH" in unchecked(result)[1]
 
 
 def test_error_fails_the_run_although_another_file_cannot_be_parsed() -> None:
@@ -197,7 +193,7 @@ def test_kustomization_that_leaves_the_repository_is_not_rendered(fields: object
     )
     Path("app/link.yaml").symlink_to("/etc/passwd")
 
-    result = plan()
+    result = plan("app")
 
     (reason,) = (text for text in unchecked(result) if text.startswith("target app "))
     assert "kustomize build app | memqos plan-cgroups -" in reason
@@ -492,3 +488,117 @@ def test_tiny_request_is_an_error_unless_the_pod_runs(
 
     found = [item for item in result.json["findings"] if item["code"] == "request-below-page"]
     assert (result.code, [item["severity"] for item in found]) == (code, [severity])
+
+
+REMOTE = {
+    "app/kustomization.yaml": f"resources: [{URL}, db.yaml]",
+    "app/db.yaml": deployment(name="db"),
+    "web.yaml": deployment(),
+}
+
+
+def test_target_with_a_remote_base_is_a_warning_unless_it_is_named() -> None:
+    write_files(REMOTE)
+
+    result = plan()
+
+    assert (result.code, unrendered(result)) == (0, {"app": "remote-base"})
+    assert (plan("./app/").code, plan("--fail-on", "not-rendered").code) == (3, 1)
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"app/db.yaml": "kind: Deployment\nspec: ["},
+        {"app/kustomization.yaml": "resources: ["},
+        {"app/kustomization.yaml": f"resources: [{URL}, ../..]"},
+        {"app/kustomization.yaml": "resources: ['file:///srv/repo']"},
+        {
+            "app/kustomization.yaml": f"{{resources: [{URL}], patches: [{{path: a}}]}}",
+            "app/a": "[",
+        },
+    ],
+)
+def test_remote_base_does_not_excuse_a_broken_or_unsafe_target(files: dict[str, str]) -> None:
+    write_files(REMOTE | files)
+
+    result = plan()
+
+    assert (result.code, unrendered(result), len(unchecked(result))) == (3, {}, 1)
+
+
+def test_ignored_target_is_still_counted_and_its_amounts_are_checked() -> None:
+    rule = "ignore: [{code: not-rendered, object: app, reason: a test}]"
+    write_files({**REMOTE, ".memqos.yaml": rule})
+    correct = memqos("plan-cgroups", ".", "--fail-on", "warning")
+    write_files({"app/db.yaml": FAILING})
+
+    assert (correct.code, "1 of 1 target" in correct.out.splitlines()[0]) == (0, True)
+    assert errors(plan()) == [("limit-below-page", "app/db.yaml", 11)]
+
+
+def test_baseline_accepts_only_the_targets_that_it_lists() -> None:
+    write_files(REMOTE)
+    write_files({".baseline": plan().out})
+    options = ("--baseline", ".baseline", "--fail-on", "not-rendered")
+    before = plan(*options)
+    write_files({"new/kustomization.yaml": f"resources: [{URL}]"})
+
+    after = plan(*options)
+
+    assert (before.code, after.code, list(unrendered(after))) == (0, 1, ["new"])
+
+
+def test_text_has_one_entry_for_each_cause_and_the_details_only_with_verbose() -> None:
+    write_files({f"app{n}/kustomization.yaml": f"resources: [{URL}]" for n in range(30)})
+    write_files({"web.yaml": deployment(), "a.yaml": deployment(name="'${NAME}'")})
+
+    brief, verbose = (memqos("plan-cgroups", ".", *options).out for options in ([], ["-v"]))
+
+    assert "31 of 31 targets" in brief.splitlines()[0]
+    assert (brief.count("[not-rendered]"), brief.count(URL)) == (2, 0)
+    assert (verbose.count("[not-rendered]"), verbose.count(URL)) == (31, 30)
+    assert "31 of 31 targets" in memqos("plan-cgroups", ".", "-o", "table", "-q").err
+
+
+def test_run_exits_3_if_no_target_renders_and_none_states_an_amount() -> None:
+    write_files({"app/kustomization.yaml": REMOTE["app/kustomization.yaml"]})
+    assert plan().code == 3
+
+    write_files({"app/db.yaml": deployment()})
+    assert plan().code == 0
+
+
+@pytest.mark.parametrize(
+    ("text", "is_template"),
+    [
+        (f"{{{{- if .Values.enabled }}}}\n{FAILING}{{{{- end }}}}", True),
+        (f"{{% if enabled %}}\n{FAILING}{{% endif %}}", True),
+        (deployment(name="{{ name }}"), True),
+        (deployment("'${LIMIT}'"), True),
+        (f"{CONFIG_MAP}data:\n  a: {{{{ a }}}}\n  b: c\n", True),
+        (f"{CONFIG_MAP}data:\n  a: b\n  ${{MORE}}\n\n  c: d\n", True),
+        (f"{CONFIG_MAP}data:\n  $MORE\n  c: d\n", True),
+        (f"{CONFIG_MAP}data:\n  a: '{{{{ $labels.pod }}}}'\n  b: c\n d: e\n", False),
+        (f"{CONFIG_MAP}data:\n  a: |\n    ${{HOME}}\n  b: c\n  d: e: f\n", False),
+        ("kind: Deployment\nmetadata: {name: a}\nspec: {template: {spec: {}}}", False),
+    ],
+)
+def test_found_template_is_a_warning_but_a_broken_manifest_is_not(
+    text: str, is_template: bool
+) -> None:
+    write_files({"a.yaml": text, "web.yaml": deployment(name="ok")})
+
+    result = plan()
+
+    expected = (0, {"a.yaml": "template"}) if is_template else (3, {})
+    assert (result.code, unrendered(result)) == expected
+    assert memqos("plan-cgroups", "a.yaml", "web.yaml").code == 3
+
+
+def test_kustomization_that_is_a_template_is_a_warning() -> None:
+    write_files({"app/kustomization.yaml": "namespace: {{ name }}", "web.yaml": deployment()})
+
+    result = plan()
+
+    assert (result.code, unrendered(result)) == (0, {"app": "template"})

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
+from attrs import evolve
+
+from memqos._util import format_names
 from memqos.findings import Finding
+from memqos.manifests.rules import NOT_RENDERED
 from memqos.memory_qos import rules
 from memqos_cli.output.memory_qos.labels import DisplayName, short_path, short_text
 
@@ -22,6 +26,7 @@ ALWAYS_SHOWN = frozenset(
         rules.SETTING_IGNORED,
     )
 )
+_TARGETS_PER_CAUSE = 3
 
 
 def describe_finding(
@@ -39,3 +44,21 @@ def describe_finding(
     if wide:
         return finding.path, message
     return str(names.get(finding.path) or short_path(finding.path)), message
+
+
+def group_unrendered(findings: Iterable[Finding]) -> list[Finding]:
+    """Replace the ``not-rendered`` findings with one for each cause, without the tools' messages.
+
+    It names the first few targets, and has the advice for the first.
+    """
+    shown = []
+    causes: dict[str, list[Finding]] = {}
+    for finding in findings:
+        if finding.rule is NOT_RENDERED:
+            causes.setdefault(finding.message, []).append(finding)
+        else:
+            shown.append(finding)
+    for group in causes.values():
+        names = format_names([item.subject for item in group], _TARGETS_PER_CAUSE)
+        shown.append(evolve(group[0], pod=names, location=None, evidence={}))
+    return shown

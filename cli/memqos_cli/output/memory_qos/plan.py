@@ -10,8 +10,9 @@ from operator import attrgetter
 
 from attrs import evolve
 
-from memqos._util import counted, parse_int
-from memqos.findings import Severity
+from memqos._util import counted, parse_int, sentence
+from memqos.findings import Note, Severity, Status
+from memqos.manifests.rules import NOT_RENDERED
 from memqos.memory_qos import Plan, PlannedCgroup
 from memqos.memory_qos.model import PlanChange
 from memqos.memory_qos.plan.planner import depends_on_version
@@ -19,7 +20,7 @@ from memqos.memory_qos.rules import THROTTLED_WITHOUT_SWAP
 from memqos.memory_qos.updates import When, describe_event
 from memqos.qos import QOSClass
 from memqos.results import MissingInput
-from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN, describe_finding
+from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN, describe_finding, group_unrendered
 from memqos_cli.output.memory_qos.labels import value_cell
 from memqos_cli.output.memory_qos.preview import (
     behavior_text,
@@ -46,8 +47,28 @@ _SWAP_FILE = "memory.swap.max"
 _ALL_FILES = (*_MAIN_FILES, _SWAP_FILE, "memory.oom.group")
 
 
-def plan_screen(plan: Plan, output: Output, *, has_config: bool) -> Screen | str:
-    """Format a plan as ``text``, ``wide``, ``tree`` or ``table``."""
+def plan_screen(
+    plan: Plan, output: Output, *, has_config: bool, shortfall: Note | None = None
+) -> Screen | str:
+    """Format a plan as ``text``, ``wide``, ``tree`` or ``table``. See `Scan.shortfall`."""
+    screen = _values_screen(plan, output, has_config=has_config)
+    if shortfall is None or isinstance(screen, str):
+        return screen
+    report = plan.report
+    problems = report.failures([Severity.WARNING])
+    is_ok = report.status(output.fail_on) is Status.OK
+    is_only_problem = is_ok and all(item.rule is NOT_RENDERED for item in problems)
+    return evolve(
+        screen,
+        headline=f"no errors in {screen.scope}." if is_only_problem else screen.headline,
+        caveat=sentence(shortfall.message),
+        findings=None if output.verbose else group_unrendered(report.findings),
+        always_shown={*screen.always_shown, NOT_RENDERED.code},  # Each cause has its own entry.
+        shown_notes=(*screen.shown_notes, shortfall),
+    )
+
+
+def _values_screen(plan: Plan, output: Output, *, has_config: bool) -> Screen | str:
     is_decisive = plan.report.is_conclusive and depends_on_version(plan)
     screen = Screen(
         assumed=f"kubelet 1.{plan.config.minor_version}" if is_decisive else "",

@@ -199,7 +199,7 @@ def test_every_plan_code_has_a_test_case() -> None:
     refused = {code for _, codes in REFUSED for code in codes}
     measured = {"would-stall", "near-memory-high", "cache-above-high"}  # in test_usage.py
     workload_codes = {"invalid-workload", "unknown-resources-field"}  # See test_workloads.py.
-    workload_codes.add("invalid-ignore")  # in tests/adapters/repository/test_scan.py
+    workload_codes |= {"invalid-ignore", "not-rendered"}  # in tests/adapters/repository
     assert {case[0] for case in (*CASES, *CHANGES)} | refused | workload_codes | measured >= {
         rule.code for rule in PLAN
     }

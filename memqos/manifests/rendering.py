@@ -1,0 +1,125 @@
+"""Decide why a target does not render, and describe it as a finding."""
+
+from __future__ import annotations
+
+import re
+
+from memqos._util import StrEnum, sentence
+from memqos.errors import InputError, MemqosError, UnrenderedError, YAMLSyntaxError
+from memqos.findings import Finding, Location
+from memqos.formats.fields import HELM_HINT
+from memqos.manifests.rules import NOT_RENDERED
+from memqos.results import Advice, Command, Step, fix
+
+
+_PLAN_STDIN = ("memqos", "plan-cgroups", "-")
+# An action or a variable in Go template, Jinja, ERB, Terraform or shell syntax.
+_ACTION = rb"\{[{%#]|<%|[%$]\{|^[ \t]*\$\w"
+_ACTION_STARTS_LINE = rb"(?m)^(?:\{[{%#]|<%|[%$]\{)"
+
+
+class Cause(StrEnum):
+    """A reason why a target of a correct repository may not render."""
+
+    REMOTE = "remote-base"
+    HELM_CHARTS = "helm-charts"
+    DEPENDENCY = "missing-dependency"
+    HELM = "helm-error"
+    KUSTOMIZE = "kustomize-error"
+    TEMPLATE = "template"
+
+
+_REASONS = {
+    Cause.REMOTE: "a remote base or file",
+    Cause.HELM_CHARTS: "helmCharts, which needs a download",
+    Cause.DEPENDENCY: "a missing chart dependency",
+    Cause.HELM: "a required value or another Helm error",
+    Cause.KUSTOMIZE: "an error from Kustomize",
+    Cause.TEMPLATE: "template syntax or a variable",
+}
+
+
+class RenderError(InputError):
+    """A target does not render, although it is safe and its tool works.
+
+    Attributes:
+        cause: Why it does not render.
+    """
+
+    def __init__(self, message: str, cause: Cause) -> None:
+        super().__init__(message)
+        self.cause = cause
+
+
+def tool_error(tool: str, reason: str) -> RenderError:
+    """Return the error for a target that ``helm``, ``kustomize`` or ``kubectl`` has rejected."""
+    if tool == "helm":
+        cause = Cause.DEPENDENCY if "missing in charts/ directory" in reason else Cause.HELM
+    else:
+        cause = Cause.HELM_CHARTS if "must specify --enable-helm" in reason else Cause.KUSTOMIZE
+    return RenderError(f"{tool} failed: {reason}", cause)
+
+
+def is_template_error(error: MemqosError, content: bytes = b"") -> bool:
+    """Return whether an error is due to template syntax, given the content of its file.
+
+    A broken manifest can have ``{{`` in a string, as alerting rules do. An action therefore counts
+    only at the error, or at the start of a line, where no string continues.
+    """
+    if isinstance(error, UnrenderedError):
+        return HELM_HINT in error.message  # Otherwise, it is a patch.
+    if not isinstance(error, InputError):
+        return False
+    if not isinstance(error, YAMLSyntaxError) and HELM_HINT not in error.message:
+        return False
+    # The parser can notice the problem only on the next line that has content.
+    lines = (line.strip() for line in content.split(b"\n")[: error.line or 0])
+    nearest = [line for line in lines if line and not line.startswith(b"#")][-2:]
+    is_at_error = any(re.search(_ACTION, line) for line in nearest)
+    return is_at_error or re.search(_ACTION_STARTS_LINE, content) is not None
+
+
+def build_command(directory: str, *options: str) -> Command:
+    """Return the command that renders a kustomization and plans the output."""
+    return Command(("kustomize", "build", *options, _argument(directory)), pipe_to=_PLAN_STDIN)
+
+
+def not_rendered(name: str, file: str, error: RenderError) -> Finding:
+    """Return the warning about a target.
+
+    Args:
+        name: The path that identifies the target.
+        file: Its ``Chart.yaml`` or kustomization file, or the template itself.
+        error: Why it does not render.
+    """
+    return Finding(
+        rule=NOT_RENDERED,
+        message=f"Not rendered because of {_REASONS[error.cause]}. Amounts are checked in values "
+        "files and plain YAML, but not in templates.",
+        advice=_advice(error.cause, file.rpartition("/")[0] or "."),
+        pod=name,
+        location=Location(file),
+        evidence={"reason": error.cause, "diagnosis": sentence(str(error))},
+    )
+
+
+def _advice(cause: Cause, directory: str) -> Advice:
+    if cause is Cause.TEMPLATE:
+        return fix("To check the pods, pipe the rendered output to 'memqos plan-cgroups -'.")
+    if cause is Cause.HELM:
+        return fix(
+            "To check the pods, list the chart with its values files under charts in "
+            ".memqos.yaml. -v shows the error."
+        )
+    if cause is Cause.DEPENDENCY:
+        download = Command(("helm", "dependency", "build", _argument(directory)))
+        return fix("To check the pods, first download the dependencies.", Step(command=download))
+    build = build_command(directory, *(["--enable-helm"] if cause is Cause.HELM_CHARTS else []))
+    if cause is Cause.KUSTOMIZE:
+        explanation = "Correct the error that -v shows, or add the options that the build needs."
+        return fix(explanation, Step(command=build))
+    return fix("To check the pods of a target that you trust, render it.", Step(command=build))
+
+
+def _argument(path: str) -> str:
+    return f"./{path}" if path.startswith("-") else path
