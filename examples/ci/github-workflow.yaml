@@ -10,6 +10,7 @@ permissions:
 jobs:
   plan-cgroups:
     runs-on: ubuntu-24.04
+    timeout-minutes: 10  # memqos limits only each run of Helm or Kustomize.
     steps:
     - uses: actions/checkout@v5
       with:
