@@ -232,12 +232,16 @@ class Archive(Host):
 
     @staticmethod
     def _check_end(tar: tarfile.TarFile, file: _ForwardReader) -> None:
-        """Verify that the archive has its end marker, because tarfile ignores truncation."""
+        """Verify that the archive has its end marker, and only padding after it.
+
+        tarfile ignores truncation, and takes any block of zeros for the end.
+        """
         file.seek(tar.offset)
         if file.read(_BLOCK) != bytes(_BLOCK):
             raise EOFError
-        while file.read(_CHUNK_BYTES):  # a compressed file has its checksum at the end
-            pass
+        while padding := file.read(_CHUNK_BYTES):  # a compressed file has its checksum at the end
+            if padding != bytes(len(padding)):
+                raise ValueError("data after the end marker")
 
     def display(self, path: str) -> str:
         """Return the path to show in messages.

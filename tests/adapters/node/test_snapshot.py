@@ -231,6 +231,18 @@ def test_truncated_archive_is_rejected(tmp_path: Path, name: str) -> None:
             Archive(str(path))
 
 
+@pytest.mark.parametrize("padding", [0, 3 << 20])
+def test_archive_with_data_after_its_end_marker_is_rejected(tmp_path: Path, padding: int) -> None:
+    path = tmp_path / "x.tar"
+    make_tar(path, ("a/b", b"1"))
+    padded = path.read_bytes() + bytes(padding)
+    path.write_bytes(padded)
+    assert Archive(str(path)).read("a/b") == b"1"
+    path.write_bytes(padded + b"x")
+    with pytest.raises(HostIOError, match="damaged or incomplete"):
+        Archive(str(path))
+
+
 @pytest.mark.parametrize("ending", ["tar.gz", "tar.bz2", "tar.xz"])
 def test_archive_with_a_bad_checksum_is_rejected(tmp_path: Path, ending: str) -> None:
     path = tmp_path / f"x.{ending}"
