@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 
 from memqos._util import parse_int
@@ -28,12 +29,13 @@ def read_kubelet_version(host: Host) -> tuple[int, str] | None:
     """Return kubelet's minor version and a description of its source, or None if unknown.
 
     Runs the program of kubelet's unit, or one at a standard path, but never that of a process.
-    Programs under a root other than ``/`` are untrusted, and are never executed.
+    Programs under a root other than ``/``, and those that a user other than root can change, are
+    untrusted, and are never executed.
     """
     if host.root != "/":
         minor_version = _parse(host.find_text(VERSION_RECORD))
         return None if minor_version is None else (minor_version, "from the snapshot")
-    for program in dict.fromkeys((*_unit_programs(host), *_PROGRAMS)):
+    for program in dict.fromkeys((*_unit_programs(host), *filter(_is_trusted, _PROGRAMS))):
         minor_version = query_version(program)
         if minor_version is not None:
             return minor_version, f"from {program}"
@@ -43,30 +45,39 @@ def read_kubelet_version(host: Host) -> tuple[int, str] | None:
 def _unit_programs(host: Host) -> list[str]:
     """List the programs that systemd starts as kubelet, if they are safe to run."""
     try:
-        return list(filter(_is_trusted, read_unit_programs(host, ("kubelet", *RANCHER_UNITS))))
+        programs = read_unit_programs(host, ("kubelet", *RANCHER_UNITS))
+        return [program for program in programs if _is_trusted(program) and _is_kubelet(program)]
     except MemqosError:  # reading the configuration reports this
         return []
 
 
 def _is_trusted(program: str) -> bool:
-    """Return whether a program is kubelet itself, and only root can change it.
-
-    A wrapper script might ignore ``--version``, and start a second kubelet.
-    """
+    """Return whether a program exists, and only root can change it."""
     from pathlib import Path  # noqa: PLC0415  # not needed for a snapshot
 
     from memqos.adapters.fs.ownership import is_replaceable, traverse  # noqa: PLC0415  # likewise
 
     path = Path(program)
-    if not path.is_absolute() or path.name not in _NAMES:
+    try:
+        if not path.is_absolute() or not path.is_file():
+            return False
+        # Below /proc, a link such as exe or root leads to files that a pod chooses.
+        return not any(
+            entry == Path("/proc") or is_replaceable(entry.lstat()) for entry in traverse(path)
+        )
+    except OSError:
+        return False
+
+
+def _is_kubelet(program: str) -> bool:
+    """Return whether a program is kubelet itself.
+
+    A wrapper script might ignore ``--version``, and start a second kubelet.
+    """
+    if os.path.basename(program) not in _NAMES:
         return False
     try:
-        # Below /proc, a link such as exe or root leads to files that a pod chooses.
-        if not path.is_file() or any(
-            entry == Path("/proc") or is_replaceable(entry.lstat()) for entry in traverse(path)
-        ):
-            return False
-        with path.open("rb") as file:
+        with open(program, "rb") as file:
             return file.read(len(_ELF_MAGIC)) == _ELF_MAGIC
     except OSError:
         return False

@@ -45,7 +45,7 @@ def test_recorded_version_is_read_and_saved_again(tmp_path: Path) -> None:
     assert take_snapshot(Host(str(tmp_path))).files[VERSION_RECORD] == b"Kubernetes v1.36.0\n"
 
 
-def test_only_fixed_paths_of_the_live_node_are_executed(
+def test_program_under_another_root_is_never_run(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     run = Mock(side_effect=FileNotFoundError)
@@ -54,11 +54,35 @@ def test_only_fixed_paths_of_the_live_node_are_executed(
     (tmp_path / "usr/bin/kubelet").touch(0o755)
 
     read_kubelet_version(Host(str(tmp_path)))
+
     run.assert_not_called()
 
-    read_kubelet_version(Host("/"))
-    directories = {str(Path(call.args[0][0]).parent) for call in run.call_args_list}
-    assert directories == {"/usr/bin", "/usr/local/bin", "/opt/bin"}
+
+@pytest.mark.parametrize("program", ["/usr/bin/kubelet", "/usr/local/bin/k3s", "/opt/bin/kubelet"])
+@pytest.mark.parametrize("target", ["file", "directory"])
+@pytest.mark.parametrize(("owner", "mode"), [(1000, 0o755), (0, 0o775), (0, 0o757)])
+def test_program_at_a_fixed_path_is_run_only_if_only_root_can_change_it(
+    program: str,
+    target: str,
+    owner: int,
+    mode: int,
+    fs: FakeFilesystem,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    query = Mock(return_value=34)
+    monkeypatch.setattr(kubelet_version, "query_version", query)
+    fs.create_file(program)
+    for path in (Path(program), *Path(program).parents):
+        path.chmod(0o755)
+        os.chown(path, 0, 0)
+    assert read_kubelet_version(Host("/")) == (34, f"from {program}")
+
+    changed = Path(program) if target == "file" else Path(program).parent
+    changed.chmod(mode)
+    os.chown(changed, owner, 0)
+
+    assert read_kubelet_version(Host("/")) is None
+    query.assert_called_once()
 
 
 @pytest.mark.parametrize(
