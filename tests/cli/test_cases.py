@@ -42,7 +42,7 @@ def test_case(name: str, monkeypatch: pytest.MonkeyPatch, request: pytest.Fixtur
         request.getfixturevalue("renderers")
     monkeypatch.chdir(CASES / name)
     for step in json.loads(Path("case.json").read_text(encoding="utf-8"))["steps"]:
-        stdin = Path(step["stdin"]).read_bytes() if "stdin" in step else b""
+        stdin = Path(step["stdin"]) if "stdin" in step else b""
         result = memqos(*step["run"], stdin=stdin)
         text = result.out + result.err
 

@@ -44,13 +44,14 @@ def validator(kind: str) -> Draft202012Validator:
     return Draft202012Validator(schema)
 
 
-def memqos(*arguments: str | Path, stdin: bytes = b"") -> CommandResult:
-    """Run memqos in this process."""
+def memqos(*arguments: str | Path, stdin: bytes | Path = b"") -> CommandResult:
+    """Run memqos in this process. Only with a path does standard input have a descriptor."""
     out, err = (io.TextIOWrapper(io.BytesIO(), encoding="utf-8") for _ in range(2))
     original_stdin = sys.stdin
-    sys.stdin = io.TextIOWrapper(io.BytesIO(stdin), encoding="utf-8")
+    stream = stdin.open("rb") if isinstance(stdin, Path) else io.BytesIO(stdin)
+    sys.stdin = io.TextIOWrapper(stream, encoding="utf-8")
     try:
-        with redirect_stdout(out), redirect_stderr(err):
+        with sys.stdin, redirect_stdout(out), redirect_stderr(err):
             code = run([str(argument) for argument in arguments])
             out.flush()
             err.flush()

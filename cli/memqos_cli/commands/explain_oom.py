@@ -12,6 +12,7 @@ from memqos.oom.postmortem.report import explain_oom
 from memqos.oom.postmortem.rules import CAUSES
 from memqos_cli.options.common import (
     filenames_option,
+    refuse_unread_input,
     require_one_stdin,
     verbosity_options,
 )
@@ -50,10 +51,13 @@ def command(log: str | None, filenames: tuple[str, ...], output: Output) -> None
     """
     require_one_stdin(log, *filenames)
     if log is None:
+        refuse_unread_input(*filenames)
         note("reading the kernel log of this machine; to read standard input, pass -")
         log, text = f"/{KMSG}", read_kernel_log(Host())
+        subject = "this machine's kernel log"
     else:
         text = decode_log(read_input(log, limit=MAX_LOG_BYTES), log)
+        subject = "standard input" if log == "-" else log
     pods, pod_objects = load_pods(filenames, keep_objects=True)
     try:
         analysis = explain_oom(text, pods, source=log, pod_objects=pod_objects)
@@ -62,6 +66,6 @@ def command(log: str | None, filenames: tuple[str, ...], output: Output) -> None
     finish(
         analysis,
         output,
-        lambda: analysis_screen(analysis, log, is_wide=output.is_wide),
+        lambda: analysis_screen(analysis, log, subject=subject, is_wide=output.is_wide),
         hints=LOG_HINTS,
     )

@@ -15,6 +15,7 @@ from memqos_cli.options.common import (
     KubeletVersion,
     file_option,
     kubelet_config_option,
+    refuse_unread_input,
     require_one_stdin,
     validate_option,
     verbosity_options,
@@ -126,6 +127,9 @@ def command(
       memqos plan-cgroups --root node.tar.gz --diff-version 1.38
       memqos plan-cgroups pods.json --root / --diff kubelet-next.yaml
     """
+    if not manifests.names and not manifests.allow_empty and root is None:
+        # Helm may not have written anything yet.
+        refuse_unread_input(*kubelet_config, node.file, diff, baseline, includes_idle=True)
     if not manifests.names and not kubelet_config and root is None:
         raise click.UsageError(
             "nothing to plan; pass manifests with -f, a configuration with --kubelet-config, "

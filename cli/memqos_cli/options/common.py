@@ -13,6 +13,7 @@ from typing import Any, TypeVar
 import click
 
 from memqos._util import did_you_mean
+from memqos.adapters.fs.files import has_unread_input
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.metrics_file import MetricsFile
 from memqos.adapters.fs.roots import open_host
@@ -304,6 +305,18 @@ def require_one_stdin(*names: str | None) -> None:
     roots = [value.root for value in values if isinstance(value, Host)]
     if [*names, *roots].count("-") > 1:
         raise click.UsageError("only one input can be '-' (standard input)")
+
+
+def refuse_unread_input(*names: str | None, includes_idle: bool = False) -> None:
+    """Check that standard input has no data that the inputs `names` leave unread.
+
+    Raises:
+        click.UsageError: It has. See `has_unread_input`.
+    """
+    if has_unread_input(names, includes_idle=includes_idle):
+        raise click.UsageError(
+            "no argument reads standard input; add - to read it, or </dev/null to ignore it"
+        )
 
 
 def require_rereadable(*names: str | None) -> None:

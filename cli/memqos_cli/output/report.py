@@ -108,6 +108,7 @@ class Screen:
 
     Attributes:
         headline: The text after the verdict. By default, it names the most severe problem.
+        subject: What was checked, for a default headline that says OK.
         caveat: A sentence after the headline, about what the verdict does not cover.
         assumed: An assumed version that decides the verdict, such as ``kubelet 1.37``.
         header: Lines directly below the verdict.
@@ -130,6 +131,7 @@ class Screen:
     """
 
     headline: str | None = None
+    subject: str = ""
     caveat: str = ""
     assumed: str = ""
     header: str = ""
@@ -248,7 +250,7 @@ def report_text(
     """Format the verdict, the command's own sections, the findings and the summary."""
     findings = report.findings if screen.findings is None else screen.findings
     visible = _visible(findings, output, screen.always_shown)
-    headline = screen.headline or _headline(report, output.fail_on, screen.describe)
+    headline = screen.headline or _headline(report, output.fail_on, screen)
     if screen.caveat:
         headline += f" {screen.caveat}"
     if screen.assumed:
@@ -308,17 +310,19 @@ def problem_headline(
     return f"{text}; {counted(len(others), 'more problem')}." if others else f"{text}."
 
 
-def _headline(report: Report, fail_on: Collection[str], describe: Describe) -> str:
+def _headline(report: Report, fail_on: Collection[str], screen: Screen) -> str:
     failures = report.failures(fail_on)
     if startup := [finding for finding in failures if finding.prevents_startup]:
         return f"kubelet does not start with this configuration: {startup[0].summary}."
     if failures:
-        return problem_headline(failures, describe)
+        return problem_headline(failures, screen.describe)
     if report.status(fail_on) is Status.UNKNOWN:
         return "the check is incomplete."
+    place = f" in {screen.subject}" if screen.subject else ""
     if warnings := sum(finding.severity is Severity.WARNING for finding in report.findings):
-        return f"no errors, but {counted(warnings, 'warning')} (use --fail-on warning to fail)."
-    return "no errors or warnings."
+        count = counted(warnings, "warning")
+        return f"no errors{place}, but {count} (use --fail-on warning to fail)."
+    return f"no errors or warnings{place}."
 
 
 def _findings_text(findings: Sequence[Finding], screen: Screen, *, verbose: bool) -> str:

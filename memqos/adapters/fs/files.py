@@ -7,7 +7,7 @@ import errno
 import os
 import stat
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from typing import BinaryIO
 
@@ -94,6 +94,38 @@ def standard_input() -> BinaryIO:
     with suppress(OSError):  # a replaced sys.stdin may have no descriptor
         os.set_blocking(sys.stdin.fileno(), True)
     return sys.stdin.buffer
+
+
+def has_unread_input(names: Iterable[str | None], *, includes_idle: bool) -> bool:
+    """Return whether standard input has data that none of the files `names` would read.
+
+    Neither waits nor reads, because the data may be the rest of a shell script.
+
+    Args:
+        names: The inputs of a command. ``-`` and a path such as ``/dev/stdin`` are standard input.
+        includes_idle: Whether an empty pipe counts while it is open, as that of a slow writer is.
+    """
+    import fcntl  # noqa: PLC0415  # most commands do not need it
+    import select  # noqa: PLC0415  # likewise
+    import termios  # noqa: PLC0415  # likewise
+
+    if sys.stdin is None or sys.stdin.isatty():
+        return False
+    try:
+        status = os.fstat(sys.stdin.fileno())
+        if any(_is_standard_input(name, status) for name in filter(None, names)):
+            return False
+        # A pipe is ready if it has data or is closed. The count tells these apart.
+        is_ready = bool(select.select([sys.stdin], [], [], 0)[0])
+        if includes_idle and stat.S_ISFIFO(status.st_mode) and not is_ready:
+            return True
+        return any(fcntl.ioctl(sys.stdin, termios.FIONREAD, bytes(4)))
+    except OSError:  # /dev/null has no count, and a replaced sys.stdin may have no descriptor
+        return False
+
+
+def _is_standard_input(name: str, status: os.stat_result) -> bool:
+    return name == "-" or (os.path.exists(name) and os.path.samestat(os.stat(name), status))
 
 
 def read_state_file(path: str) -> bytes:

@@ -71,6 +71,7 @@ def plan_screen(
 def _values_screen(plan: Plan, output: Output, *, has_config: bool) -> Screen | str:
     is_decisive = plan.report.is_conclusive and depends_on_version(plan)
     screen = Screen(
+        subject=_subject(plan, has_config=has_config),
         assumed=f"kubelet 1.{plan.config.minor_version}" if is_decisive else "",
         always_shown=ALWAYS_SHOWN | ({THROTTLED_WITHOUT_SWAP.code} if output.is_wide else set()),
         describe=partial(describe_finding, names={}, wide=False),
@@ -146,10 +147,22 @@ def _usage(plan: Plan, *, wide: bool) -> str:
     )
 
 
+def _subject(plan: Plan, *, has_config: bool) -> str:
+    """Name what was checked. A plan without pods must not pass for a check of workloads."""
+    if pods := _pod_count(plan):
+        return counted(pods, "pod")
+    if plan.mapping_count:
+        return counted(plan.mapping_count, "resources mapping")
+    return "the kubelet configuration" if has_config else "0 pods"
+
+
+def _pod_count(plan: Plan) -> int:
+    return sum(cgroup.pod is not None and cgroup.container is None for cgroup in plan.cgroups)
+
+
 def _scope(plan: Plan) -> str:
     containers = sum(cgroup.container is not None for cgroup in plan.cgroups)
-    pods = sum(cgroup.pod is not None for cgroup in plan.cgroups) - containers
-    scope = f"{counted(pods, 'pod')}, {counted(containers, 'container')}"
+    scope = f"{counted(_pod_count(plan), 'pod')}, {counted(containers, 'container')}"
     if mappings := plan.mapping_count:
         scope += f", {counted(mappings, 'other resources mapping')}"
     return scope

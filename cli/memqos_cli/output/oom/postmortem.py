@@ -55,15 +55,17 @@ _NODE_KINDS = (
 _DAY_AND_TIME = re.compile(r"([0-9]{2}-[0-9]{2}|[\w.]{3,5} +[0-9]{1,2}|[0-9]{4})[T ]([0-9:]{8})")
 
 
-def analysis_screen(analysis: OOMAnalysis, log: str, *, is_wide: bool) -> Screen:
-    """Build the text output. `log` is the input's name."""
+def analysis_screen(analysis: OOMAnalysis, log: str, *, subject: str, is_wide: bool) -> Screen:
+    """Build the text output. `log` is the input's file name, and `subject` describes it."""
     events, groups = analysis.events, analysis.groups
     if not events and analysis.node_findings:
-        return Screen(headline="found no OOM kill, but the Talos OOM handler is not working.")
+        return Screen(
+            headline=f"found no OOM kill in {subject}, but the Talos OOM handler is not working."
+        )
     if not events and PRESSURE_WITHOUT_EVICTION in analysis.report.unchecked:
-        return Screen(headline="found memory pressure, but no OOM kill or eviction in the input.")
+        return Screen(headline=f"found memory pressure, but no OOM kill or eviction in {subject}.")
     if not events:
-        return Screen(headline="found no OOM kill or eviction in the input.")
+        return Screen(headline=f"found no OOM kill or eviction in {subject}.")
     if is_wide:
         details = [_event_text(item, log) for item in events]
     elif len(groups) > 1 and len(events) >= _STORM_EVENTS:

@@ -359,7 +359,7 @@ def test_text_output_has_verdict_findings_and_summary(write: Any) -> None:
     )
 
     assert result.code == 0
-    assert result.out.startswith("OK: no errors, but 1 warning")
+    assert result.out.startswith("OK: no errors in 1 pod, but 1 warning")
     assert re.findall(r"k.json:1:\s+warning\[(.+)\]", result.out) == ["kernel-livelock"]
     assert result.out.splitlines()[-1].startswith(
         "1 pod, 1 container, 0 errors, 1 warning, 1 info"

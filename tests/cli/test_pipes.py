@@ -1,0 +1,122 @@
+"""A pipe that no argument reads is a usage error, in plan-cgroups and explain-oom only."""
+
+import json
+import os
+import shlex
+import shutil
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from memqos_cli.run import run
+from tests.support.cases import CASES
+from tests.support.program import PROGRAM, memqos, run_program
+
+
+EXAMPLES = Path(__file__).parents[2] / "examples"
+CASE = CASES / "plan-cgroups" / "piped-manifests-without-dash"
+CONFIG = CASE / "kubelet.yaml"
+MANIFESTS = (CASE / "rendered.txt").read_bytes()
+PLAN = ("plan-cgroups", "--kubelet-config", CONFIG)
+USAGE_ERROR = 2
+
+
+@contextmanager
+def pipe(data: bytes = b"", *, is_open: bool) -> Iterator[int]:
+    """Yield the read end of a pipe that holds `data`, and whose writer may still be there."""
+    read_end, write_end = os.pipe()
+    with os.fdopen(read_end, "rb"), os.fdopen(write_end, "wb", buffering=0) as writer:
+        writer.write(data)
+        if not is_open:
+            writer.close()
+        yield read_end
+
+
+@pytest.fixture
+def quiet_kernel(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Give this machine a kernel log without a kill."""
+    log = "[    0.000000] Linux version 6.12.0\n"
+    monkeypatch.setattr("memqos_cli.commands.explain_oom.read_kernel_log", lambda _host: log)
+
+
+@pytest.mark.parametrize("command", [PLAN, ("explain-oom",)], ids=["plan", "explain"])
+@pytest.mark.parametrize("is_open", [False, True])
+def test_waiting_data_is_refused_and_left_in_the_pipe(
+    command: tuple[str, ...], *, is_open: bool
+) -> None:
+    with pipe(MANIFESTS, is_open=is_open) as stdin:
+        result = run_program(*command, stdin=stdin)
+
+        assert (result.returncode, result.stdout) == (USAGE_ERROR, "")
+        assert "add - " in result.stderr
+        assert "</dev/null" in result.stderr
+        assert os.read(stdin, 1 << 16) == MANIFESTS
+
+
+def test_plan_does_not_wait_for_a_slow_writer() -> None:
+    # cat writes nothing until its own input ends, which is after memqos has exited.
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as writer:
+        assert run_program(*PLAN, stdin=writer.stdout).returncode == USAGE_ERROR
+
+
+def test_plan_ignores_a_closed_empty_pipe_and_names_what_it_checked() -> None:
+    with pipe(is_open=False) as closed:
+        for stdin in (closed, subprocess.DEVNULL):
+            result = run_program(*PLAN, stdin=stdin)
+
+            assert result.returncode == 0
+            assert result.stdout.startswith("OK:")
+            assert "the kubelet configuration" in result.stdout.splitlines()[0]
+
+
+@pytest.mark.usefixtures("quiet_kernel")
+@pytest.mark.parametrize("is_open", [False, True], ids=["closed", "idle"])
+def test_explain_oom_ignores_an_empty_pipe_and_names_what_it_checked(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], *, is_open: bool
+) -> None:
+    with pipe(is_open=is_open) as stdin, open(stdin, encoding="utf-8", closefd=False) as stream:
+        monkeypatch.setattr("sys.stdin", stream)
+        assert run(["explain-oom"]) == 0
+
+    assert "this machine's kernel log" in capsys.readouterr().out.splitlines()[0]
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [["--allow-empty"], [EXAMPLES / "ci/pods.yaml"], ["--root", EXAMPLES / "nodes/drifted"]],
+    ids=["allow-empty", "manifests", "root"],
+)
+def test_plan_ignores_the_pipe_if_its_arguments_say_what_to_plan(arguments: list[str]) -> None:
+    with pipe(MANIFESTS, is_open=True) as stdin:
+        result = run_program(*PLAN, *arguments, stdin=stdin)
+
+    assert result.returncode == memqos(*PLAN, *arguments).code != USAGE_ERROR
+
+
+@pytest.mark.parametrize("name", ["-", "/dev/stdin"])
+def test_plan_accepts_a_pipe_that_an_option_reads(name: str) -> None:
+    with pipe(CONFIG.read_bytes(), is_open=False) as stdin:
+        assert run_program("plan-cgroups", "--kubelet-config", name, stdin=stdin).returncode == 0
+
+
+def test_script_that_is_piped_to_sh_can_repair_and_diagnose_a_node(tmp_path: Path) -> None:
+    root = shutil.copytree(EXAMPLES / "nodes/drifted", tmp_path / "node")
+    program = shlex.quote(str(PROGRAM))
+    script = (
+        f"{program} rebaseline-checkpoint --root node --write --force -o json >repair.json\n"
+        f"{program} doctor --root node -o json >doctor.json\n"
+        # More than a shell reads ahead, so that both commands find data in the pipe.
+        + "# padding\n" * 4000
+        + "echo done\n"
+    )
+
+    result = subprocess.run(
+        ["/bin/sh"], input=script, cwd=root.parent, capture_output=True, text=True, check=True
+    )
+
+    assert result.stdout == "done\n"
+    assert json.loads((tmp_path / "repair.json").read_text())["written"]
+    assert json.loads((tmp_path / "doctor.json").read_text())["areas"]
