@@ -22,6 +22,21 @@ class FieldValidation(StrEnum):
     IGNORE = "ignore"
 
 
+class UnknownFieldError(InputError):
+    """An object has a field that its type lacks.
+
+    Attributes:
+        name: The name of the field.
+        similar: The known field that it resembles, or None.
+    """
+
+    def __init__(self, path: str, name: str, similar: str | None) -> None:
+        hint = f"; did you mean {similar}?" if similar else ""
+        super().__init__(f"unknown field{hint}", path=path)
+        self.name = name
+        self.similar = similar
+
+
 # Types without a Kubernetes OpenAPI schema, in the notation of `API_TYPES`.
 _TYPES = {
     **API_TYPES,
@@ -107,7 +122,7 @@ def require_known(type_name: str, body: Mapping[str, object], path: str = "$") -
         raise InputError(f"the object has no {type_name} fields{example}", path=path)
 
 
-def unknown_fields(type_name: str, body: object, path: str = "$") -> Iterator[InputError]:
+def unknown_fields(type_name: str, body: object, path: str = "$") -> Iterator[UnknownFieldError]:
     """Yield an error for each unknown field of the object at `path`, recursively."""
     if isinstance(body, list):
         for index, item in enumerate(body):
@@ -120,7 +135,5 @@ def unknown_fields(type_name: str, body: object, path: str = "$") -> Iterator[In
         if field_type:
             yield from unknown_fields(field_type, value, member(path, field))
         elif field_type is None:
-            similar = nearest(str(field), known, 0.8)
-            hint = f"; did you mean {similar}?" if similar else ""
             field_path = member(path, str(field)) if is_field_name(str(field)) else path
-            yield InputError(f"unknown field{hint}", path=field_path)
+            yield UnknownFieldError(field_path, str(field), nearest(str(field), known, 0.8))

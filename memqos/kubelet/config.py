@@ -68,6 +68,8 @@ EVICTION_SIGNALS = (
     ALLOCATABLE_AVAILABLE,
 )
 
+#: The settings in `FIELDS`, and the fields nested in them.
+_SETTINGS = (*FIELDS[2:], "numaNode", "limits", "swapBehavior")
 _KIND = "KubeletConfiguration"
 _MAX_INT32 = 2**31 - 1
 _DEFAULT_EVICTION_HARD = "100Mi"
@@ -120,6 +122,8 @@ class KubeletConfig:
         minor_version: The kubelet version that the source states, such as 34, or None.
         is_flags_only: Whether the source has only flags, and no configuration file.
         notes: Assumptions made and input skipped during parsing.
+        misspelled_fields: The unknown fields that resemble a setting in `FIELDS`. Maps each name
+            to the one that it resembles.
         is_partial: Whether kubelet may have settings that the input does not show.
         is_talos: Whether the source is a Talos machine configuration or resource.
         shows_defaults: Whether the source lists kubelet's defaults as if they were set, as
@@ -167,6 +171,7 @@ class KubeletConfig:
     minor_version: int | None = field(default=None, eq=False)
     is_flags_only: bool = field(default=False, eq=False)
     notes: tuple[str, ...] = ()
+    misspelled_fields: Mapping[str, str] = Factory(dict)
     unspecified_fields: tuple[str, ...] = ()
     added_reservations: tuple[str, ...] = ()
     is_partial: bool = False
@@ -215,7 +220,12 @@ class KubeletConfig:
         parsed = parse_kubelet_config(dict(fields))
         changed = [_attribute(name) for name in FIELDS[2:] if name in fields]
         values = {name: getattr(parsed, name) for name in changed}
-        return evolve(self, notes=(*self.notes, *parsed.notes), **values)
+        return evolve(
+            self,
+            notes=(*self.notes, *parsed.notes),
+            misspelled_fields={**self.misspelled_fields, **parsed.misspelled_fields},
+            **values,
+        )
 
 
 def _attribute(name: str) -> str:
@@ -238,7 +248,8 @@ def parse_kubelet_config(
     Args:
         document: The object, as plain data.
         notes: Earlier assumptions to include in the result.
-        validate: How to handle unknown fields. By default, each one adds a note.
+        validate: How to handle unknown fields. By default, each one adds a note or an entry in
+            `KubeletConfig.misspelled_fields`.
 
     Raises:
         InputError: The object is not a KubeletConfiguration, or a field has the wrong type.
@@ -254,6 +265,7 @@ def parse_kubelet_config(
         raise unknown[0]
     if validate is FieldValidation.IGNORE:
         unknown = []
+    others = [error for error in unknown if error.similar not in _SETTINGS]
     driver = _string(config, "cgroupDriver")
     if driver not in ("", "systemd", "cgroupfs"):
         raise InputError("expected systemd or cgroupfs", path="$.cgroupDriver")
@@ -313,8 +325,18 @@ def parse_kubelet_config(
         ),
         fail_swap_on=_boolean(config, "failSwapOn") is not False,
         fail_cgroup_v1=_boolean(config, "failCgroupV1"),
-        notes=(*notes, *(str(error.locate(source=_KIND)) for error in unknown)),
+        notes=(*notes, *(str(error.locate(source=_KIND)) for error in others)),
+        misspelled_fields=find_misspelled_fields(config) if unknown else {},
     )
+
+
+def find_misspelled_fields(config: Mapping[str, object]) -> dict[str, str]:
+    """Return the `KubeletConfig.misspelled_fields` of a decoded KubeletConfiguration."""
+    return {
+        fields.redact(error.name): error.similar
+        for error in unknown_fields(_KIND, dict(config))
+        if error.similar in _SETTINGS
+    }
 
 
 def _string(config: Mapping[str, object], name: str) -> str:

@@ -7,7 +7,8 @@ REJECTED = RuleGroup(
     page="kubelet-config",
     title="Kubelet: rejected configurations",
     introduction="kubelet does not start with these configurations. `memqos plan-cgroups` and "
-    "`memqos validate-checkpoint` report them and exit 1.",
+    "`memqos validate-checkpoint` report them and exit 1. The exception is "
+    "`unknown-kubelet-field`, which is a warning.",
 )
 
 RESERVATION_EXCEEDS_CAPACITY = REJECTED.add(
@@ -290,6 +291,16 @@ CGROUP_V1_REFUSED = REJECTED.add(
     correction="`systemd.unified_cgroup_hierarchy=1` on the kernel's command line",
     source="https://kubernetes.io/docs/concepts/architecture/cgroups/",
     stops_kubelet=True,
+)
+UNKNOWN_KUBELET_FIELD = REJECTED.add(
+    "unknown-kubelet-field",
+    severity=Severity.WARNING,
+    summary="kubelet ignores a misspelled field of its configuration.",
+    cause="kubelet only logs an unknown field, and starts without the intended setting.",
+    fix="Correct the field's name.",
+    example="`memoryThrotlingFactor: 0.9` beside `maxPods: 110`",
+    correction="`memoryThrottlingFactor: 0.9` beside `maxPods: 110`",
+    source="https://kubernetes.io/docs/reference/config-api/kubelet-config.v1beta1/",
 )
 
 PROCESS = RuleGroup(

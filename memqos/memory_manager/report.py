@@ -11,6 +11,7 @@ from attrs import evolve, field, frozen
 from memqos._util import sentence
 from memqos.findings import Finding, Location, Note, Report
 from memqos.kubelet.rules import CONFIG_DIR_MISSING
+from memqos.kubelet.validation import misspellings
 from memqos.memory_manager import rules
 from memqos.memory_manager.checkpoint.encoder import machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
@@ -230,6 +231,8 @@ def report_validation(
         location = None if failure.advice.edits else node.state_location(CPU_CHECKPOINT)
         finding = evolve(failure, message=sentence(failure.message), location=location)
         findings.append(node.with_remedy(finding, fix, explains=False))  # it quotes the failure
+    if inputs.config is not None:
+        findings += misspellings(inputs.config)
     notes = [*inputs.notes, *node.notes, *result.notes]
     if result.assumption:
         notes.append(result.assumption.note)

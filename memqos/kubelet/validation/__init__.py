@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from memqos.findings import Finding
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
-from memqos.kubelet.rules import CONFIG_DIR_MISSING
+from memqos.kubelet.rules import CONFIG_DIR_MISSING, UNKNOWN_KUBELET_FIELD
 from memqos.kubelet.validation.allocatable import (
     enforce_errors,
     qos_reserved_errors,
@@ -22,7 +22,7 @@ from memqos.kubelet.validation.policy_options import policy_option_errors
 from memqos.kubelet.validation.topology import numa_limit_error, topology_errors
 
 
-__all__ = ["cpu_and_topology_errors", "manager_errors", "validate_config"]
+__all__ = ["cpu_and_topology_errors", "manager_errors", "misspellings", "validate_config"]
 
 
 def validate_config(
@@ -58,6 +58,14 @@ def _config_dir_errors(config: KubeletConfig) -> Iterator[Finding]:
     if (directory := config.missing_config_dir) is not None:
         message = f"the directory {directory} in kubelet's --config-dir does not exist"
         yield Finding(rule=CONFIG_DIR_MISSING, message=message)
+
+
+def misspellings(config: KubeletConfig) -> Iterator[Finding]:
+    """Yield a warning for each of the `KubeletConfig.misspelled_fields`."""
+    for name, similar in config.misspelled_fields.items():
+        summary = f"kubelet ignores the unknown field {name}"
+        message = f"{summary}; did you mean {similar}?"
+        yield Finding(rule=UNKNOWN_KUBELET_FIELD, message=message, summary=summary, setting=name)
 
 
 def manager_errors(

@@ -12,7 +12,7 @@ from memqos.findings import Finding, Note, Report
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.reservations import unknown_total
-from memqos.kubelet.validation import validate_config
+from memqos.kubelet.validation import misspellings, validate_config
 from memqos.memory_manager import rules
 from memqos.memory_manager.admission import Admission, admit_container
 from memqos.memory_manager.allocation import Allocation, summarize_allocation
@@ -229,7 +229,9 @@ def _findings(reservation: Reservation, admission: Admission | None) -> Iterator
 
 def _notes(inputs: ValidationInput, reservation: Reservation) -> Iterator[Note]:
     config = inputs.config
-    yield from map(Note, config.notes if config else ())
+    if config is not None:
+        yield from map(Note, config.notes)
+        yield from (Note(finding.message) for finding in misspellings(config))
     if warning := kubelet_warning(inputs.minor_version):
         yield Note(warning)
     if doubt := startup_doubt(inputs):

@@ -16,6 +16,7 @@ from memqos.errors import InputError, require_booleans, require_optional, requir
 from memqos.findings import Finding, Note, Report, Severity, expand_findings
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
 from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.validation import misspellings
 from memqos.manifests import NodeFacts
 from memqos.manifests.clients import NodeInput, as_node
 from memqos.manifests.node import merge_node_facts
@@ -373,7 +374,7 @@ def audit_cgroups(
     notes = (*source_notes(settings.kubelet, node.minor_version), *audit.config.notes)
     return evolve(
         audit,
-        report=Report(notes=notes) + report,
+        report=Report(notes=notes) + report + Report(findings=misspellings(settings.kubelet)),
         reclaim_root=reclaim_root,
         page_size=node.page_size,
         cgroup_version=tree.version,

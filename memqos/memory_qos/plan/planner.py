@@ -14,6 +14,7 @@ from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.edits import redirect_to_flags
 from memqos.kubelet.reservations import unknown_total
 from memqos.kubelet.rules import SWAP_REFUSED
+from memqos.kubelet.validation import misspellings
 from memqos.kubelet.validation.error import doubtful_refusal
 from memqos.manifests import NodeFacts
 from memqos.manifests.clients import NodeInput
@@ -112,7 +113,7 @@ def plan_cgroups(
         )
     findings = tuple(
         _name_version(_preview_fix(item, plan, active, colocated=colocated), settings)
-        for item in plan.report.findings
+        for item in (*plan.report.findings, *misspellings(kubelet))
     )
     if kubelet.flag_fields:
         findings = tuple(
@@ -345,7 +346,12 @@ def compare_plans(current: Plan, proposed: Plan) -> Plan:
         message = "nothing was compared, because the current kubelet version is unknown"
         unknown = Report(unchecked=[Note(message, MissingInput.KUBELET_VERSION)])
         return evolve(proposed, report=proposed.report + unknown)
-    report = Report(notes=current.report.notes) + proposed.report
+    replaced = (
+        Note(f"with the current configuration, {finding.message}")
+        for finding in misspellings(old.kubelet)
+        if finding not in proposed.report.findings
+    )
+    report = Report(notes=(*current.report.notes, *replaced)) + proposed.report
     if not current.has_values:
         errors = (
             evolve(
@@ -354,6 +360,7 @@ def compare_plans(current: Plan, proposed: Plan) -> Plan:
                 evidence={**finding.evidence, "config": "current"},
             )
             for finding in current.report.findings
+            if finding.rule is not kubelet_rules.UNKNOWN_KUBELET_FIELD
         )
         return evolve(proposed, report=evolve(report, findings=(*errors, *report.findings)))
     if not proposed.has_values:

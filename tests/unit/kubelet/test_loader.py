@@ -250,11 +250,10 @@ def test_error_in_a_nested_config_has_the_line_of_the_file() -> None:
 def test_unknown_field_follows_the_validation_mode() -> None:
     text = "kind: KubeletConfiguration\nmemoryThrotlingFactor: 0.9\nmaxPods: 5\n"
     fragment = parse_fragment(text.encode(), "f")
-    (note,) = fragment.parse("f").notes
-    assert note.endswith(
-        "$.memoryThrotlingFactor: unknown field; did you mean memoryThrottlingFactor?"
-    )
-    assert fragment.parse("f", FieldValidation.IGNORE).notes == ()
+    assert fragment.parse("f").misspelled_fields == {
+        "memoryThrotlingFactor": "memoryThrottlingFactor"
+    }
+    assert fragment.parse("f", FieldValidation.IGNORE).misspelled_fields == {}
     with pytest.raises(InputError, match=r"^f: line 2: \$\.memoryThrotlingFactor: unknown"):
         fragment.parse("f", FieldValidation.STRICT)
 

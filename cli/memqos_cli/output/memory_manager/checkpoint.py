@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 from memqos._util import counted
 from memqos.adapters.node.checkpoint_reader import NodeInputs
 from memqos.memory_manager import (
@@ -57,7 +59,7 @@ def validation_screen(
     allocation = validation.allocation if wide else None
     is_settled = validation.report.is_conclusive and not validation.report.findings
     return Screen(
-        headline=_headline(validation),
+        headline=_headline(validation, output.fail_on),
         assumed=_decisive_version(validation),
         header=assumption_text(result.assumption),
         body=sections(
@@ -132,8 +134,11 @@ def _decisive_version(validation: CheckpointValidation) -> str:
     return f"kubelet 1.{inputs.minor_version}" if depends_on_version(inputs, result) else ""
 
 
-def _headline(validation: CheckpointValidation) -> str:
+def _headline(validation: CheckpointValidation, fail_on: Collection[str]) -> str:
     result, inputs = validation.result, validation.inputs
+    failures = validation.report.failures(fail_on)
+    if result.starts and failures and not result.order_dependent:
+        return f"{failures[0].summary}."
     if result.starts and (unchecked := validation.report.unchecked):
         return doubt_headline(unchecked[0])
     if result.starts and inputs is not None and inputs.config is None:

@@ -875,7 +875,7 @@ def test_validate_option_controls_unknown_fields(
 ) -> None:
     manifest = pod()
     manifest["spec"]["containers"][0]["imag"] = "app"
-    config = write("k.json", {"memoryReservationPolcy": "None", "maxPods": 5})
+    config = write("k.json", {"podsPerCores": 1, "maxPods": 5})
 
     result = plan(stream(manifest), "--kubelet-config", config, "--validate", validate)
 

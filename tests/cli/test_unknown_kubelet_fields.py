@@ -1,0 +1,85 @@
+"""An unknown field of a kubelet configuration is a warning if it resembles a modeled one."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from tests.support.cases import CASES
+from tests.support.program import memqos
+
+
+pytestmark = pytest.mark.usefixtures("workstation")
+
+CODE = "unknown-kubelet-field"
+HEADER = "kind: KubeletConfiguration\nmaxPods: 110\n"
+NODE = CASES / "audit-cgroups" / "audit-past-oom-kills" / "node"
+
+
+@pytest.fixture
+def config(tmp_path: Path) -> Path:
+    """Return a configuration whose third line is misspelled."""
+    path = tmp_path / "kubelet.yaml"
+    path.write_text(HEADER + "memoryThrotlingFactor: 0.8\n")
+    return path
+
+
+@pytest.mark.parametrize("command", ["plan-cgroups", "validate-checkpoint"])
+@pytest.mark.parametrize(
+    ("line", "setting"),
+    [
+        ("memoryThrotlingFactor: 0.8", "memoryThrotlingFactor"),
+        ("MemoryManagerPolicy: Static", "MemoryManagerPolicy"),
+        ("systemReserve: {memory: 1Gi}", "systemReserve"),
+        ("memorySwap: {swapBehaviour: NoSwap}", "swapBehaviour"),
+    ],
+)
+def test_misspelled_setting_is_a_warning_at_its_line(
+    command: str, line: str, setting: str, config: Path
+) -> None:
+    config.write_text(f"{HEADER}{line}\n")
+
+    result = memqos(command, "--kubelet-config", config, "-o", "json")
+    gate = memqos(command, "--kubelet-config", config, "--fail-on", "warning")
+
+    (finding,) = result.json["findings"]
+    assert (result.code, finding["code"], finding["setting"]) == (0, CODE, setting)
+    assert finding["location"]["line"] == 3
+    assert gate.code == 1
+    assert setting in gate.out.splitlines()[0]
+
+
+@pytest.mark.parametrize("command", ["plan-cgroups", "validate-checkpoint"])
+@pytest.mark.parametrize("name", ["podsPerCores", "fieldOfANewerKubelet"])
+def test_other_unknown_field_is_a_note(command: str, name: str, config: Path) -> None:
+    config.write_text(f"{HEADER}{name}: 1\n")
+
+    result = memqos(command, "--kubelet-config", config, "--fail-on", "warning")
+
+    assert result.code == 0
+    assert name in result.err
+
+
+def test_preview_warns_about_the_proposed_file_only(config: Path) -> None:
+    fixed = config.with_name("fixed.yaml")
+    fixed.write_text(HEADER)
+
+    def preview(current: Path, proposed: Path) -> int:
+        result = memqos(
+            "plan-cgroups", "--kubelet-config", current, "--diff", proposed, "--fail-on", CODE
+        )
+        assert "memoryThrotlingFactor" in result.out + result.err
+        return result.code
+
+    assert (preview(config, fixed), preview(fixed, config)) == (0, 1)
+
+
+@pytest.mark.parametrize("command", ["audit-cgroups", "doctor"])
+def test_node_command_warns_once(command: str, config: Path) -> None:
+    root = shutil.copytree(NODE, config.with_name("node"), symlinks=True)
+    (root / "var/lib/kubelet").mkdir(parents=True)
+    config.rename(root / "var/lib/kubelet/config.yaml")
+
+    findings = memqos(command, "--root", root, "-o", "json").json["findings"]
+
+    assert [finding["code"] for finding in findings].count(CODE) == 1
