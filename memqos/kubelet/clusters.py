@@ -85,7 +85,8 @@ def tool_defaults(objects: Sequence[Field]) -> ConfigFragment | None:
     if tool in ("EKS", "eksctl", "Karpenter"):
         config = ConfigFragment(added_reservations=EKS_RESERVATIONS)
     note = f"the {tool} configuration has no kubelet settings, so the defaults are assumed"
-    return evolve(config, fields={}, notes=(note, *config.notes), is_partial=True)
+    is_pool = tool not in ("kubeadm", "Cluster API")
+    return evolve(config, fields={}, notes=(note, *config.notes), is_partial=True, is_pool=is_pool)
 
 
 def _tool(item: Field) -> str | None:

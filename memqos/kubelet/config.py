@@ -131,7 +131,11 @@ class KubeletConfig:
         shows_flags: Whether kubelet's flags were seen: in its process, in its unit or in the
             input itself.
         missing_config_dir: The path in ``--config-dir``, if that directory does not exist.
-        unspecified_fields: The Memory Manager fields that a partial input does not specify.
+        is_pool: Whether the source describes a whole node pool. Its provisioning tool sets neither
+            the Memory Manager's policy nor ``reservedMemory`` by itself.
+        states_policy: Whether the input sets ``memoryManagerPolicy``.
+        missing_files: The files that kubelet reads according to a pool or a piece, but that were
+            not supplied.
         added_reservations: The fields among ``systemReserved``, ``kubeReserved`` and
             ``evictionHard`` that come from a provisioning tool or a missing file, unless stated.
     """
@@ -172,7 +176,9 @@ class KubeletConfig:
     is_flags_only: bool = field(default=False, eq=False)
     notes: tuple[str, ...] = ()
     misspelled_fields: Mapping[str, str] = Factory(dict)
-    unspecified_fields: tuple[str, ...] = ()
+    is_pool: bool = field(default=False, eq=False)
+    states_policy: bool = field(default=False, eq=False)
+    missing_files: tuple[str, ...] = ()
     added_reservations: tuple[str, ...] = ()
     is_partial: bool = False
     is_talos: bool = field(default=False, eq=False)
@@ -193,6 +199,11 @@ class KubeletConfig:
         """Whether the hard eviction threshold depends on the node's capacity."""
         threshold = self.memory_available or ""
         return threshold.endswith("%") and threshold not in ("0%", "100%")
+
+    @property
+    def is_piece(self) -> bool:
+        """Whether the input is meant to be merged with others, as flags and patches are."""
+        return self.is_partial and not self.is_pool
 
     @property
     def unknown_reservations(self) -> tuple[str, ...]:

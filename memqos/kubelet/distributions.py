@@ -206,6 +206,7 @@ def extract_bottlerocket(document: Mapping[str, object]) -> ConfigFragment:
         added_reservations=("kubeReserved",),
         notes=(_BOTTLEROCKET_NOTE,) if "memoryManagerPolicy" in settings else (),
         is_partial=True,
+        is_pool=True,
     )
 
 
@@ -239,7 +240,8 @@ def _node_pool(tool: str, *pools: ConfigFragment) -> ConfigFragment:
     """
     pool = require_one_pool(pools)
     note = f"assuming kubelet's defaults for fields that the {tool} does not set"
-    return evolve(pool, fields=pool.fields or {}, notes=(*pool.notes, note), is_partial=True)
+    notes = (*pool.notes, note)
+    return evolve(pool, fields=pool.fields or {}, notes=notes, is_partial=True, is_pool=True)
 
 
 def _eks_node_pool(tool: str, *pools: ConfigFragment) -> ConfigFragment:
@@ -349,7 +351,7 @@ def _eks_node_config(document: Field) -> ConfigFragment | None:
     words = split_words(" ".join(fields.strings(arguments.value, arguments.path)))
     flags = parse_flags(group_literal_flags(words))
     config = _config(kubelet.get("config"), flags=flags, notes=notes, is_partial=True)
-    return evolve(config, added_reservations=EKS_RESERVATIONS)
+    return evolve(config, added_reservations=EKS_RESERVATIONS, is_pool=True)
 
 
 def _karpenter_node_class(document: Field) -> ConfigFragment:
@@ -392,7 +394,7 @@ def _kind(document: Field) -> ConfigFragment | None:
     pool = require_one_pool([merge_fragments([base, *shared, *patches]) for patches in by_node])
     stated = (patch.stated_settings for patches in (shared, *by_node) for patch in patches)
     generated = frozenset(_KIND_FIELDS).difference(*stated)
-    return evolve(reserialize(pool), generated_fields=generated, is_partial=True)
+    return evolve(reserialize(pool), generated_fields=generated, is_partial=True, is_pool=True)
 
 
 def _kind_patches(owner: Field) -> list[ConfigFragment]:
@@ -414,7 +416,10 @@ def _k3s(document: Field) -> ConfigFragment | None:
             raise InputError("expected a list of NAME=VALUE, not an object", path=field.path)
         if field.value:
             arguments += field.value if isinstance(field.value, list) else [field.value]
-    return parse_rancher_arguments(arguments)
+    config = parse_rancher_arguments(arguments)
+    if lists[0].value is None:  # a drop-in, which appends to the list of another file
+        return evolve(config, is_partial=True)
+    return evolve(config, is_pool=True)
 
 
 def _rke(document: Field) -> ConfigFragment | None:
@@ -446,7 +451,8 @@ def _cluster_api_kubeadm(document: Field) -> ConfigFragment:
     )
     phases = (spec.get("initConfiguration"), spec.get("joinConfiguration"))
     pools = [_kubeadm(phase) or ConfigFragment() for phase in phases if phase.value]
-    return _node_pool("bootstrap config", *(pools or [ConfigFragment()]))
+    # kubeadm adds these flags to the cluster's KubeletConfiguration.
+    return evolve(_node_pool("bootstrap config", *(pools or [ConfigFragment()])), is_pool=False)
 
 
 def _is_talos_machine_config(document: Field) -> bool:
@@ -502,7 +508,7 @@ def _talos(document: Field, settings: Field, arguments: Field, notes: list[str])
             config = evolve(config, fields={**settings.value, "systemReserved": None})
     elif not settings.get("systemReserved").value:  # a patch fits either type
         config = evolve(config, added_reservations=("systemReserved",))
-    return evolve(reserialize(config), is_talos=True)
+    return evolve(reserialize(config), is_talos=True, is_pool=not config.is_partial)
 
 
 def _talos_resource(document: Field) -> ConfigFragment | None:

@@ -23,13 +23,6 @@ CONFIGZ_HINT: Final = (
 )
 #: Merging takes quadratic time. Real files have only a few fragments.
 _MAX_FRAGMENTS: Final = 100
-#: The fields that determine whether the Memory Manager starts.
-_MANAGER_FIELDS: Final = (
-    "memoryManagerPolicy",
-    "reservedMemory",
-    "systemReserved",
-    "kubeReserved",
-)
 #: kubelet's default for ``evictionHard``.
 DEFAULT_EVICTION_HARD: Final = {
     "memory.available": "100Mi",
@@ -62,6 +55,7 @@ class ConfigFragment:
         locate: Returns the line of a JSON path such as ``$.evictionHard``.
         is_merged: Whether drop-ins have been applied.
         is_partial: Whether kubelet may have settings that the source does not show.
+        is_pool: See `KubeletConfig`.
         extends_file: Whether these flags go with a configuration file that they do not name.
         is_talos: Whether the source is a Talos machine configuration or resource.
         shows_defaults: Whether the source lists kubelet's defaults as if they were set.
@@ -85,6 +79,7 @@ class ConfigFragment:
     locate: Callable[[str], int | None] | None = None
     is_merged: bool = False
     is_partial: bool = False
+    is_pool: bool = False
     extends_file: bool = False
     is_talos: bool = False
     shows_defaults: bool = False
@@ -136,9 +131,6 @@ class ConfigFragment:
         """
         self.require_all_read(source)
         document = self.document()
-        unspecified_fields = [
-            name for name in _MANAGER_FIELDS if self.is_partial and name not in document
-        ]
         missing = (
             f"kubelet also reads {file}, which was not provided; pass that file too"
             for file in self.referenced_files
@@ -151,7 +143,9 @@ class ConfigFragment:
             config = parse_kubelet_config(document, notes=notes, validate=validate)
             return evolve(
                 config,
-                unspecified_fields=tuple(unspecified_fields),
+                is_pool=self.is_pool,
+                states_policy="memoryManagerPolicy" in document,
+                missing_files=self.referenced_files if self.is_partial or self.is_pool else (),
                 added_reservations=self._outside_reservations(document),
                 root_dir=self.root_dir,
                 minor_version=self.minor_version,
@@ -200,6 +194,7 @@ def apply_overlay(base: ConfigFragment, overlay: ConfigFragment) -> ConfigFragme
             referenced_files=(*base.referenced_files, *overlay.referenced_files),
             root_dir=overlay.root_dir or base.root_dir,
             minor_version=overlay.minor_version or base.minor_version,
+            is_pool=base.is_pool or overlay.is_pool,
         )
     fields = base.fields if base.is_merged else _serialized(base.fields)
     return evolve(
@@ -215,6 +210,7 @@ def apply_overlay(base: ConfigFragment, overlay: ConfigFragment) -> ConfigFragme
         locate=None,
         is_merged=True,
         is_partial=base.is_partial and overlay.is_partial,
+        is_pool=base.is_pool or overlay.is_pool,
         shows_defaults=base.shows_defaults or overlay.shows_defaults,
     )
 

@@ -12,12 +12,14 @@ from memqos._util import sentence
 from memqos.findings import Finding, Location, Note, Report
 from memqos.kubelet.rules import CONFIG_DIR_MISSING
 from memqos.kubelet.validation import misspellings
+from memqos.kubelet.validation.memory_manager import POOL_ASSUMPTION
 from memqos.memory_manager import rules
 from memqos.memory_manager.checkpoint.encoder import machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
 from memqos.memory_manager.config import ToleranceSource
 from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.other_managers import CPU_CHECKPOINT
+from memqos.memory_manager.reasons import Reason
 from memqos.memory_manager.remediation.advice import (
     Action,
     Remedy,
@@ -42,6 +44,9 @@ from memqos.serialize import document, pick
 if TYPE_CHECKING:
     from memqos.memory_manager.allocation import Allocation
     from memqos.memory_manager.kubelet_log import LogDiagnosis
+
+
+_WRONG_TOTAL = (Reason.RESERVED_MEMORY_MISMATCH, Reason.NO_SYSTEM_RESERVED_MEMORY)
 
 
 @frozen(kw_only=True)
@@ -224,6 +229,10 @@ def report_validation(
     if risk and remedy.action is Action.NONE:
         remedy = evolve(remedy, explanation=f"{remedy.explanation} {risk.message}")
     findings = list(_memory_findings(result, remedy, node))
+    if inputs.config and inputs.config.is_pool and result.reason in _WRONG_TOTAL:
+        findings = [
+            evolve(item, message=f"{item.message}; {POOL_ASSUMPTION}") for item in findings
+        ]
     if hidden:
         findings += _memory_findings(hidden, remedy, node)
     for failure in result.other_failures:

@@ -23,10 +23,9 @@ from memqos.findings import Finding, Note
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
 from memqos.kubelet.loader import parse_kubelet
-from memqos.kubelet.reservations import unknown_total
 from memqos.kubelet.rules import NUMA_NODE_LIMIT
 from memqos.kubelet.validation.error import doubtful_refusal
-from memqos.kubelet.validation.memory_manager import policy_error
+from memqos.kubelet.validation.memory_manager import policy_error, static_policy_doubt
 from memqos.kubelet.validation.policy_options import option_error
 from memqos.memory_manager.assignments import (
     Assignment,
@@ -685,32 +684,32 @@ def _require_complete_config(inputs: ValidationInput) -> None:
     config = inputs.config
     if config is None:
         return
-    is_static = config.memory_manager_policy == "Static"
-    if is_static and (error := unknown_total(config)) and not inputs.settings.config_rejection:
-        raise error
-    if not config.unspecified_fields:
+    if doubt := _reservation_doubt(inputs, config):
+        raise doubt
+    if config.states_policy or not config.is_partial:
         return
     needs = MissingInput.COMPLETE_KUBELET_CONFIG
-    prefix = "the kubelet configuration does not specify"
-    policy = config.memory_manager_policy
-    if "memoryManagerPolicy" in config.unspecified_fields:
-        loaded = inputs.loaded
-        if loaded is None:
-            raise MissingInputError(
-                needs, f"{prefix} memoryManagerPolicy, and there is no checkpoint"
-            )
-        if isinstance(loaded, LoadedCheckpoint) and loaded.policy_name != policy:
-            message = f"{prefix} memoryManagerPolicy, and the checkpoint uses {loaded.policy_name}"
-            raise MissingInputError(needs, message)
-    reserved = inputs.settings.system_reserved
-    sum_errors = (Reason.RESERVED_MEMORY_MISMATCH, Reason.NO_SYSTEM_RESERVED_MEMORY)
-    has_wrong_sum = isinstance(reserved, ConfigRejection) and reserved.reason in sum_errors
-    if is_static and has_wrong_sum:
-        names = " and ".join(config.unspecified_fields)
-        raise MissingInputError(
-            needs,
-            f"{prefix} {names}, and reservedMemory does not add up to the known reservations",
-        )
+    prefix = "the kubelet configuration does not specify memoryManagerPolicy"
+    loaded = inputs.loaded
+    # A whole pool has the policy None, but an existing node may have been given another file.
+    if loaded is None and (config.is_piece or config.missing_files or inputs.is_node):
+        raise MissingInputError(needs, f"{prefix}, and there is no checkpoint")
+    if isinstance(loaded, LoadedCheckpoint) and loaded.policy_name != config.memory_manager_policy:
+        raise MissingInputError(needs, f"{prefix}, and the checkpoint uses {loaded.policy_name}")
+
+
+def _reservation_doubt(inputs: ValidationInput, config: KubeletConfig) -> MissingInputError | None:
+    """Return the `static_policy_doubt`, unless kubelet fails before it compares the totals."""
+    settings, machine = inputs.settings, inputs.machine
+    reserved = settings.system_reserved
+    if settings.config_rejection or (
+        isinstance(reserved, ConfigRejection)
+        and reserved.reason is Reason.RESERVED_MEMORY_UNKNOWN_NODE
+        and not config.unknown_reservations
+    ):
+        return None
+    capacity_bytes = machine.capacity_bytes if inputs.machine_known else None
+    return static_policy_doubt(config, capacity_bytes, machine.hugepages_bytes)
 
 
 def require_matching_machine(inputs: ValidationInput) -> None:

@@ -141,10 +141,9 @@ class KubeletReader:
         if not self.flags:
             return None if config is None else config.parse(source, self.validate)
         # Flags that include the policy are taken as the Memory Manager's complete configuration.
-        is_partial = "memoryManagerPolicy" not in self.flags
-        base = config or ConfigFragment(notes=(_NO_CONFIG,), is_partial=is_partial)
-        merged = apply_overlay(base, ConfigFragment(flags=self.flags)).parse(source, self.validate)
-        return merged if config else evolve(merged, is_partial=True)
+        is_pool = "memoryManagerPolicy" in self.flags
+        base = config or ConfigFragment(notes=(_NO_CONFIG,), is_partial=True, is_pool=is_pool)
+        return apply_overlay(base, ConfigFragment(flags=self.flags)).parse(source, self.validate)
 
 
 def _replace_file(host: Host, given: ConfigFragment) -> ConfigFragment:
@@ -202,7 +201,14 @@ def _read_files(paths: Sequence[str]) -> tuple[str, ConfigFragment] | None:
     if not files:
         return None
     parts = [parse_file(read_input(file), file) for file in files]
-    config = reduce(apply_overlay, parts)
+    referenced = [file for part in parts for file in part.referenced_files]
+    config = reduce(
+        apply_overlay,
+        (
+            evolve(part, is_partial=True) if _is_drop_in(file, referenced) else part
+            for file, part in zip(files, parts)
+        ),
+    )
     base_names = {os.path.basename(os.path.normpath(name)) for name in paths}
     missing = (
         file for file in config.referenced_files if os.path.basename(file) not in base_names
@@ -216,6 +222,12 @@ def _read_files(paths: Sequence[str]) -> tuple[str, ConfigFragment] | None:
             part.flags or part.fields is None or part.shows_defaults for part in parts
         ),
     )
+
+
+def _is_drop_in(file: str, referenced: Iterable[str]) -> bool:
+    """Return whether a file is named like a drop-in, and not known to be kubelet's main file."""
+    main_files = {"kubelet.conf", *map(os.path.basename, referenced)}  # the first is OpenShift's
+    return file.endswith(DROP_IN_SUFFIX) and os.path.basename(file) not in main_files
 
 
 def _files(name: str) -> Iterator[str]:

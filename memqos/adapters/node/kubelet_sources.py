@@ -120,7 +120,8 @@ def find_node_config(host: Host) -> tuple[str, ConfigFragment] | None:
             notes=config.notes,
         )
     # The node has no other source.
-    return sources.name, evolve(config, notes=(*sources.notes, *config.notes), is_partial=False)
+    notes = (*sources.notes, *config.notes)
+    return sources.name, evolve(config, notes=notes, is_partial=False, is_pool=False)
 
 
 def find_overrides(host: Host) -> Overrides | None:
@@ -271,6 +272,7 @@ def _rancher_sources(
     command = evolve(
         parse_fragment(json.dumps(document).encode(), name),
         unread=(),
+        is_pool=False,
         shows_flags=shows_flags,
         missing_config_dir=_missing_directory(host, flags.get("config-dir", [""])[-1]),
     )

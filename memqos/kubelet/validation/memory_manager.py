@@ -13,11 +13,14 @@ from memqos.kubelet.config import (
     MemoryReservation,
     eviction_threshold_bytes,
 )
-from memqos.kubelet.reservations import allocatable_reservation, split_evenly
+from memqos.kubelet.reservations import allocatable_reservation, split_evenly, unknown_total
 from memqos.kubelet.validation.error import ManagerError, reject
 from memqos.quantity import Quantity, bytes_quantity, is_hugepages, parse_quantity
+from memqos.results import MissingInput, MissingInputError
 
 
+#: What an error in the total of a node pool's ``reservedMemory`` rests on.
+POOL_ASSUMPTION = "this assumes that no other file configures kubelet"
 _MEMORY = "memory"
 _INVALIDATES_CHECKPOINT = (
     "If a node's Memory Manager checkpoint was written with different settings, drain the "
@@ -94,14 +97,50 @@ def _fraction_error(reserved_memory: Sequence[MemoryReservation]) -> str | None:
     return None
 
 
+def static_policy_doubt(
+    config: KubeletConfig, capacity_bytes: int | None, hugepages: Collection[str] | None = None
+) -> MissingInputError | None:
+    """Return why the input does not show whether the Static policy accepts ``reservedMemory``.
+
+    Return None if it does, or if the policy is not Static. A total that does not match is an error
+    in a complete configuration or a whole node pool, but another file may correct it in a piece.
+    The arguments are those of `memory_manager_errors`.
+    """
+    if config.memory_manager_policy != "Static":
+        return None
+    if error := unknown_total(config):
+        return error
+    if config.missing_files:
+        return MissingInputError(
+            MissingInput.COMPLETE_KUBELET_CONFIG,
+            f"reservedMemory cannot be checked without {' and '.join(config.missing_files)}",
+        )
+    if not config.is_piece:
+        return None
+    if capacity_bytes is None and config.has_relative_threshold:
+        problem = "the total of its reservedMemory depends on the node's memory"
+    else:
+        reservation = allocatable_reservation(config, capacity_bytes or 0, hugepages)
+        if reservation and not _totals_error(config.reserved_memory, reservation):
+            return None
+        problem = (
+            "its reservedMemory does not match the reservations that it shows "
+            f"({reservation.get(_MEMORY, 'none')})"
+        )
+    return MissingInputError(
+        MissingInput.COMPLETE_KUBELET_CONFIG,
+        f"the input is only a part of kubelet's configuration, and {problem}",
+    )
+
+
 def memory_manager_errors(
     config: KubeletConfig, capacity_bytes: int | None, hugepages: Collection[str] | None = None
 ) -> Iterator[Finding]:
     """Validate the Memory Manager settings that do not depend on the node's NUMA topology.
 
-    The ``reservedMemory`` totals are not checked if a partial configuration omits a Memory Manager
-    field or a reservation. They are also not checked if the hard eviction threshold is a
-    percentage and the node's capacity is unknown.
+    The ``reservedMemory`` totals are not checked if there is a `static_policy_doubt`. They are
+    also not checked if the hard eviction threshold is a percentage and the node's capacity is
+    unknown.
 
     Args:
         config: A configuration that `validate_config` accepts.
@@ -117,7 +156,7 @@ def memory_manager_errors(
             side_effects=(_INVALIDATES_CHECKPOINT,),
         )
     is_relative = config.has_relative_threshold
-    if policy != "Static" or config.unspecified_fields or config.unknown_reservations:
+    if policy != "Static" or static_policy_doubt(config, capacity_bytes, hugepages):
         return
     capacity = capacity_bytes or 0
     reservation = allocatable_reservation(config, capacity, hugepages)
@@ -135,7 +174,7 @@ def memory_manager_errors(
     reservation = allocatable_reservation(config.with_fields(fields), capacity, hugepages)
     yield reject(
         rules.RESERVED_MEMORY_INVALID,
-        f"reservedMemory: {error.message}",
+        f"reservedMemory: {error.message}" + (f"; {POOL_ASSUMPTION}" if config.is_pool else ""),
         {**fields, "reservedMemory": _matching_entries(config.reserved_memory, reservation)},
         "Make reservedMemory add up to the sum of systemReserved, kubeReserved and evictionHard.",
         (_INVALIDATES_CHECKPOINT,),

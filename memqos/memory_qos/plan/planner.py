@@ -12,10 +12,10 @@ from memqos.findings import Finding, Note, Report
 from memqos.kubelet import rules as kubelet_rules
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.edits import redirect_to_flags
-from memqos.kubelet.reservations import unknown_total
 from memqos.kubelet.rules import SWAP_REFUSED
 from memqos.kubelet.validation import misspellings
 from memqos.kubelet.validation.error import doubtful_refusal
+from memqos.kubelet.validation.memory_manager import static_policy_doubt
 from memqos.manifests import NodeFacts
 from memqos.manifests.clients import NodeInput
 from memqos.manifests.pod import Pod
@@ -156,8 +156,8 @@ def _checked_plan(
         return plan
     findings = (*node_findings(plan, pods, colocated=colocated), *_check_pods(plan, pods))
     skipped = _skipped_checks(plan, pods, colocated=colocated)
-    is_static = config.kubelet.memory_manager_policy == "Static"
-    error = unknown_total(config.kubelet) if is_static else None
+    hugepages = dict(node.hugepages_by_size or ()) or None
+    error = static_policy_doubt(config.kubelet, node.capacity_bytes, hugepages)
     unchecked = [Note.from_error(error)] if error else []
     return evolve(plan, report=Report(findings=findings, skipped=skipped, unchecked=unchecked))
 
@@ -291,9 +291,7 @@ def _skipped_checks(plan: Plan, pods: Sequence[Pod], *, colocated: bool) -> Iter
     yield from _skipped_swap_checks(config, node)
     if config.kubelet.memory_manager_policy == "Static":
         yield SkippedCheck("reservation-fits-machine", MissingInput.NUMA_TOPOLOGY)
-        if config.kubelet.unspecified_fields:
-            yield SkippedCheck("reserved-memory-total", MissingInput.KUBELET_CONFIG)
-        elif config.kubelet.has_relative_threshold and node.capacity_bytes is None:
+        if config.kubelet.has_relative_threshold and node.capacity_bytes is None:
             yield SkippedCheck("reserved-memory-total", MissingInput.NODE_CAPACITY)
     has_unbound_pods = any(not pod.node and pod.kind != "DaemonSet" for pod in pods)
     if config.protects and has_unbound_pods and not colocated:

@@ -162,7 +162,7 @@ def test_bottlerocket_settings_map_to_kubelet_fields() -> None:
     (reserved,) = config.reserved_memory
     assert (reserved.numa_node, str(reserved.limits["memory"])) == (0, "1124Mi")
     assert config.memory_throttling_factor == 0.8
-    assert config.unspecified_fields == ("systemReserved",)
+    assert config.is_pool
 
 
 OPENSHIFT_UNIT = """[Service]
@@ -190,11 +190,11 @@ def test_unrelated_objects_are_ignored() -> None:
 
 
 @pytest.mark.parametrize("flags", ["$KUBELET_ARGS", "--node-ip=${IP}"])
-def test_unread_environment_file_is_named_and_leaves_fields_unspecified(flags: str) -> None:
+def test_unread_environment_file_is_named_and_leaves_a_piece(flags: str) -> None:
     unit = f"[Service]\nEnvironmentFile=/etc/k.env\nExecStart=/usr/bin/kubelet {flags}\n"
     config = parse_fragment(unit.encode(), "f").parse("f")
     assert "/etc/k.env" in " ".join(config.notes)
-    assert {"memoryManagerPolicy", "systemReserved"} <= {*config.unspecified_fields}
+    assert (config.is_piece, config.missing_files) == (True, ("/etc/k.env",))
 
 
 def test_empty_feature_gates_flag_keeps_the_gates_of_the_file() -> None:
@@ -293,14 +293,13 @@ def test_process_list_needs_exactly_one_kubelet() -> None:
         parse_fragment(f"{kubelet}\n{kubelet}\n".encode(), "f")
 
 
-def test_only_bare_flags_leave_fields_unspecified() -> None:
+def test_only_bare_flags_are_a_piece() -> None:
     flags = parse_fragment(b"--kube-reserved=memory=1Gi", "f")
-    unspecified_fields = ("memoryManagerPolicy", "reservedMemory", "systemReserved")
-    assert flags.parse("f").unspecified_fields == unspecified_fields
+    assert flags.parse("f").is_piece
     command = parse_fragment(b"/usr/bin/kubelet --kube-reserved=memory=1Gi", "f")
-    assert command.parse("f").unspecified_fields == ()
+    assert not command.parse("f").is_piece
     complete = parse_fragment(json.dumps({"kubeletconfig": {"maxPods": 5}}).encode(), "f")
-    assert apply_overlay(complete, flags).parse("f").unspecified_fields == ()
+    assert not apply_overlay(complete, flags).parse("f").is_piece
 
 
 def test_k3s_plus_key_appends_to_kubelet_arg() -> None:

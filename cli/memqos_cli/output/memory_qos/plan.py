@@ -39,6 +39,8 @@ PLAN_HINTS = HINTS | {
     MissingInput.PODS: "Pass manifests with -f.",
     MissingInput.NUMA_TOPOLOGY: "Run validate-checkpoint on a node.",
     MissingInput.KUBELET_CONFIG: "Pass the complete configuration with --kubelet-config.",
+    MissingInput.COMPLETE_KUBELET_CONFIG: "Pass the other files with --kubelet-config too, or "
+    "pass the node's configz.",
 }
 
 _MAIN_FILES = ("memory.min", "memory.low", "memory.high", "memory.max")

@@ -152,7 +152,7 @@ PINNED = (
             "gets its systemReserved and kubeReserved",
         ),
         (OPENSHIFT, "gets its systemReserved from"),
-        ("--memory-manager-policy=Static", "does not specify reservedMemory and systemReserved"),
+        ("--memory-manager-policy=Static", "only a part of kubelet's configuration"),
     ],
 )
 def test_partial_configuration_exits_3_and_lists_missing_fields(

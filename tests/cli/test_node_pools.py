@@ -1,0 +1,173 @@
+"""plan-cgroups and validate-checkpoint give the same verdict on node pools and their pieces."""
+
+import json
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from memqos.kubelet.flags import format_flag
+from tests.support.program import CommandResult, memqos
+
+
+pytestmark = pytest.mark.usefixtures("workstation")
+
+Settings = dict[str, Any]
+COMMANDS = ("plan-cgroups", "validate-checkpoint")
+NODE = Path(__file__).parents[2] / "examples" / "nodes" / "drifted"
+OK, FAIL, UNKNOWN = 0, 1, 3
+RESERVATIONS = {
+    "systemReserved": {"memory": "512Mi"},
+    "kubeReserved": {"memory": "256Mi"},
+    "evictionHard": {"memory.available": "256Mi"},
+}
+STATIC = {"memoryManagerPolicy": "Static", **RESERVATIONS}
+
+
+def reserved(amount: str) -> Settings:
+    """Return the setting that reserves `amount` on NUMA node 0."""
+    return {"reservedMemory": [{"numaNode": 0, "limits": {"memory": amount}}]}
+
+
+def arguments(settings: Settings) -> list[str]:
+    """Spell settings as flags, without the dashes."""
+    return [format_flag(name, value) for name, value in settings.items()]
+
+
+def flag_map(settings: Settings) -> dict[str, str]:
+    """Spell settings as a mapping of flags."""
+    return dict(argument.split("=", 1) for argument in arguments(settings))
+
+
+def registration(settings: Settings) -> Settings:
+    """Return the part of a kubeadm object that has kubelet's flags."""
+    return {"nodeRegistration": {"kubeletExtraArgs": flag_map(settings)}}
+
+
+def talos(settings: Settings) -> Settings:
+    """Return a Talos patch for a worker."""
+    return {"machine": {"type": "worker", "kubelet": {"extraConfig": settings}}}
+
+
+POOLS: dict[str, Callable[[Settings], object]] = {
+    "nodeconfig": lambda s: {"kind": "NodeConfig", "spec": {"kubelet": {"config": s}}},
+    "eksctl": lambda s: {"kind": "ClusterConfig", "nodeGroups": [{"kubeletExtraConfig": s}]},
+    "karpenter-class": lambda s: {"kind": "EC2NodeClass", "spec": {"kubelet": s}},
+    "karpenter-pool": lambda s: {
+        "kind": "NodePool",
+        "spec": {"template": {"spec": {"kubelet": s}}},
+    },
+    "k0s": lambda s: {"kind": "ClusterConfig", "spec": {"workerProfiles": [{"values": s}]}},
+    "kind": lambda s: {
+        "kind": "Cluster",
+        "apiVersion": "kind.x-k8s.io/v1alpha4",
+        "kubeadmConfigPatches": [json.dumps({"kind": "KubeletConfiguration", **s})],
+    },
+    "k3s": lambda s: {"kubelet-arg": arguments(s)},
+    "rke": lambda s: {"services": {"kubelet": {"extra_args": flag_map(s)}}},
+    "microshift": lambda s: {"kubelet": s},
+    "openshift": lambda s: {"kind": "KubeletConfig", "spec": {"kubeletConfig": s}},
+    "talos": lambda s: {"version": "v1alpha1", **talos(s)},
+}
+PIECES: dict[str, Callable[[Settings], object]] = {
+    "flags": lambda s: " ".join(f"--{argument}" for argument in arguments(s)),
+    "10-drop-in.conf": lambda s: {"kind": "KubeletConfiguration", **s},
+    "k3s-drop-in": lambda s: {"kubelet-arg+": arguments(s)},
+    "talos-patch": talos,
+    "init": lambda s: {"kind": "InitConfiguration", **registration(s)},
+    "join": lambda s: {"kind": "JoinConfiguration", **registration(s)},
+    "cluster-api": lambda s: {
+        "kind": "KubeadmConfig",
+        "spec": {"joinConfiguration": registration(s)},
+    },
+}
+FORMATS = POOLS | PIECES
+#: The pools whose tool reserves memory and CPU by itself.
+ADDING = ("nodeconfig", "eksctl", "karpenter-class", "karpenter-pool", "openshift")
+
+
+@pytest.fixture(autouse=True)
+def _in_empty_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+
+
+def write(name: str, settings: Settings) -> str:
+    """Write settings in a format, and return the name of the file."""
+    content = FORMATS[name](settings)
+    Path(name).write_text(content if isinstance(content, str) else json.dumps(content, indent=1))
+    return name
+
+
+def check(*files: str) -> list[CommandResult]:
+    """Run both commands on the files."""
+    options = [option for file in files for option in ("--kubelet-config", file)]
+    return [memqos(command, *options, "-o", "json") for command in COMMANDS]
+
+
+def codes(*files: str) -> list[int]:
+    """Return the exit codes of both commands."""
+    return [result.code for result in check(*files)]
+
+
+@pytest.mark.parametrize("name", FORMATS)
+def test_matching_total_is_ok(name: str) -> None:
+    assert codes(write(name, STATIC | reserved("1Gi"))) == [OK, OK]
+
+
+@pytest.mark.parametrize("settings", [{}, reserved("3Gi")], ids=["missing", "wrong"])
+@pytest.mark.parametrize("name", POOLS)
+def test_pool_with_another_total_fails_with_the_total(name: str, settings: Settings) -> None:
+    for result in check(write(name, STATIC | settings)):
+        (finding,) = result.json["findings"]
+        assert (result.code, finding["code"]) == (FAIL, "reserved-memory-invalid")
+        assert '"1Gi"' in finding["message"]
+        assert "no other file" in finding["message"]
+
+
+@pytest.mark.parametrize("settings", [{}, reserved("3Gi")], ids=["missing", "wrong"])
+@pytest.mark.parametrize("name", PIECES)
+def test_piece_with_another_total_is_unknown(name: str, settings: Settings) -> None:
+    assert codes(write(name, STATIC | settings)) == [UNKNOWN, UNKNOWN]
+
+
+@pytest.mark.parametrize("name", ADDING)
+def test_pool_without_the_amount_that_its_tool_adds_is_unknown(name: str) -> None:
+    settings = {"memoryManagerPolicy": "Static", **reserved("100Mi")}
+
+    assert codes(write(name, settings)) == [UNKNOWN, UNKNOWN]
+
+
+@pytest.mark.parametrize("amount", ["1Gi", "3Gi"])
+def test_pool_that_names_a_missing_file_is_unknown_until_it_is_passed(amount: str) -> None:
+    pool = {"kubelet-arg": ["config=/etc/main.conf", *arguments(STATIC | reserved(amount))]}
+    Path("pool").write_text(json.dumps(pool))
+    Path("main.conf").write_text("kind: KubeletConfiguration\n")
+
+    assert codes("pool") == [UNKNOWN, UNKNOWN]
+    assert codes("pool", "main.conf") == [OK if amount == "1Gi" else FAIL] * 2
+
+
+@pytest.mark.parametrize("name", ["flags", "10-drop-in.conf", "init"])
+@pytest.mark.parametrize("main", ["config.yaml", "kubelet.conf"])
+def test_piece_fails_together_with_the_main_file(name: str, main: str) -> None:
+    Path(main).write_text("kind: KubeletConfiguration\n")
+
+    assert codes(main, write(name, STATIC)) == [FAIL, FAIL]
+
+
+@pytest.mark.parametrize("name", ["talos-patch", "10-drop-in.conf"])
+def test_piece_with_an_invalid_setting_fails_whatever_its_total(name: str) -> None:
+    assert codes(write(name, STATIC | {"memoryThrottlingFactor": 90})) == [FAIL, FAIL]
+
+
+@pytest.mark.parametrize("name", FORMATS)
+def test_only_a_pool_without_a_policy_has_the_policy_none(name: str) -> None:
+    assert codes(write(name, RESERVATIONS)) == [OK, OK if name in POOLS else UNKNOWN]
+
+
+@pytest.mark.parametrize("name", ["nodeconfig", "k3s", "kind"])
+def test_pool_without_a_policy_is_unknown_beside_a_static_checkpoint(name: str) -> None:
+    file = write(name, RESERVATIONS)
+
+    assert memqos("validate-checkpoint", "--root", NODE, "--kubelet-config", file).code == UNKNOWN
