@@ -26,6 +26,7 @@ from memqos.kubelet.flags import (
     split_words,
 )
 from memqos.kubelet.merge import API_VERSION, KIND, ConfigFragment, merge_fragments, reserialize
+from memqos.kubelet.reservations import TALOS_MEMORY, TALOS_RESERVED
 from memqos.kubelet.unread import FIELDS_BY_FLAG, settings_in_data
 
 
@@ -495,17 +496,18 @@ def _talos(document: Field, settings: Field, arguments: Field, notes: list[str])
     config = _config(
         settings,
         flags=_flags(arguments).flags,
-        defaults={"failSwapOn": False},
+        defaults={"failSwapOn": False, "systemReserved": TALOS_RESERVED},
         notes=tuple(notes),
         is_partial=document.get("version").value != "v1alpha1",
     )
+    if settings.get("systemReserved").value == {}:  # the default also replaces an empty map
+        config = evolve(config, fields={**settings.value, "systemReserved": None})
     if machine_type := document.get("machine", "type").value:
-        reserved = "512Mi" if machine_type in ("controlplane", "init") else "384Mi"
+        is_control_plane = machine_type in ("controlplane", "init")
+        reserved = TALOS_MEMORY["controlplane" if is_control_plane else "worker"]
         note = f"if systemReserved is not set, memqos assumes the Talos default of {reserved}"
-        defaults = {**config.defaults, "systemReserved": {"memory": reserved}}
+        defaults = {**config.defaults, "systemReserved": {**TALOS_RESERVED, "memory": reserved}}
         config = evolve(config, defaults=defaults, notes=(note, *config.notes))
-        if settings.get("systemReserved").value == {}:  # the default also replaces an empty map
-            config = evolve(config, fields={**settings.value, "systemReserved": None})
     elif not settings.get("systemReserved").value:  # a patch fits either type
         config = evolve(config, added_reservations=("systemReserved",))
     return evolve(reserialize(config), is_talos=True, is_pool=not config.is_partial)

@@ -6,6 +6,7 @@ Source: parseResourceList in kubelet's server.go.
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
+from typing import Final
 
 from attrs import evolve
 
@@ -20,10 +21,18 @@ from memqos.quantity import (
     nearest_quantity,
     parse_quantity,
 )
-from memqos.results import MissingInput, MissingInputError
+from memqos.results import Advice, MissingInput, MissingInputError
 from memqos.versions import Feature, first_kubelet, kubelet_has
 
 
+#: What Talos reserves while ``systemReserved`` has no entries, besides memory.
+TALOS_RESERVED: Final = {"cpu": "50m", "ephemeral-storage": "256Mi", "pid": "100"}
+#: The memory that it then reserves, by machine type.
+TALOS_MEMORY: Final = {"controlplane": "512Mi", "worker": "384Mi"}
+_TALOS_CAUTION = (
+    "Talos reserves cpu: 50m, ephemeral-storage: 256Mi and pid: 100 only while systemReserved is "
+    "empty. If you add the first entry, add these too."
+)
 _HUGEPAGES = "hugepages-"
 _MIB = 1024 * 1024
 
@@ -136,6 +145,13 @@ def unknown_total(config: KubeletConfig) -> MissingInputError | None:
         "the total of reservedMemory is unknown, because the node gets its "
         f"{' and '.join(config.unknown_reservations)} from outside this configuration",
     )
+
+
+def with_talos_caution(advice: Advice) -> Advice:
+    """Add what Talos stops reserving, if advice without an exact edit names ``systemReserved``."""
+    if advice.edits or "systemReserved" not in advice.explanation:
+        return advice
+    return evolve(advice, side_effects=(*advice.side_effects, _TALOS_CAUTION))
 
 
 def split_evenly(required: int, headroom: Mapping[int, int]) -> dict[int, int]:

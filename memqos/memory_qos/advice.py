@@ -8,6 +8,7 @@ from attrs import evolve
 
 from memqos.cgroup.paths import MOUNT
 from memqos.findings import Report, expand_findings
+from memqos.kubelet.reservations import with_talos_caution
 from memqos.manifests.names import is_object_name, node_argument
 from memqos.memory_qos.model import KERNEL_DEFAULTS
 from memqos.results import (
@@ -112,15 +113,15 @@ def for_talos(report: Report) -> Report:
     """Replace the commands that need a shell on the node, because Talos has none."""
     findings = expand_findings(report.findings)
     return evolve(
-        report, findings=(evolve(item, advice=_without_shell(item.advice)) for item in findings)
+        report, findings=(evolve(item, advice=_talos_advice(item.advice)) for item in findings)
     )
 
 
-def _without_shell(advice: Advice) -> Advice:
+def _talos_advice(advice: Advice) -> Advice:
     steps = tuple(map(_talos_step, advice.steps))
     needs_root = any(command.needs_root for command in advice.commands)
     effects = (*advice.side_effects, _TALOS_FILES) if needs_root else advice.side_effects
-    return evolve(advice, steps=steps, side_effects=effects)
+    return with_talos_caution(evolve(advice, steps=steps, side_effects=effects))
 
 
 def _talos_step(step: Step) -> Step:

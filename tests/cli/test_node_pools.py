@@ -22,6 +22,8 @@ RESERVATIONS = {
     "kubeReserved": {"memory": "256Mi"},
     "evictionHard": {"memory.available": "256Mi"},
 }
+#: The KubeletSystemReserved constants of Talos.
+TALOS = {"cpu": "50m", "ephemeral-storage": "256Mi", "pid": "100"}
 STATIC = {"memoryManagerPolicy": "Static", **RESERVATIONS}
 
 
@@ -171,3 +173,26 @@ def test_pool_without_a_policy_is_unknown_beside_a_static_checkpoint(name: str) 
     file = write(name, RESERVATIONS)
 
     assert memqos("validate-checkpoint", "--root", NODE, "--kubelet-config", file).code == UNKNOWN
+
+
+def advised_fields(result: CommandResult) -> Settings:
+    """Return the settings that the only finding advises."""
+    (finding,) = result.json["findings"]
+    edits = [step["fields"] for step in finding["advice"]["steps"] if step["fields"]]
+    return {name: value for edit in edits for name, value in edit.items()}
+
+
+@pytest.mark.parametrize("machine", [{}, {"type": "worker"}], ids=["any-type", "worker"])
+@pytest.mark.parametrize("config", [{}, {"systemReserved": {}}], ids=["absent", "empty"])
+def test_new_reservation_keeps_the_other_defaults_of_talos(
+    machine: Settings, config: Settings
+) -> None:
+    kubelet = {"extraConfig": {"cpuManagerPolicy": "static", **config}}
+    Path("patch").write_text(json.dumps({"machine": {**machine, "kubelet": kubelet}}))
+
+    result = memqos(
+        *("reserve-memory", "--kubelet-config", "patch", "--numa-node", "0"),
+        *("--system-reserved", "memory=1Gi", "-o", "json"),
+    )
+
+    assert result.json["kubeletConfiguration"]["systemReserved"] == {**TALOS, "memory": "1Gi"}

@@ -6,6 +6,7 @@ import re
 
 from attrs import evolve
 
+from memqos.kubelet.reservations import with_talos_caution
 from memqos.oom.postmortem.events import CONTAINER_ID, KillCause, OOMEvent
 from memqos.oom.postmortem.incident import Incident
 from memqos.qos import QOSClass
@@ -43,7 +44,7 @@ def talosctl(node: str, *arguments: str) -> tuple[str, ...]:
 
 
 def for_node(advice: Advice, event: OOMEvent) -> Advice:
-    """Replace the commands that the event's node cannot run."""
+    """Replace the commands that the event's node cannot run, and add the cautions for Talos."""
 
     def adapt(step: Step) -> Step:
         arguments = _TALOS_COMMANDS.get(step.command.argv[0]) if step.command else None
@@ -51,7 +52,9 @@ def for_node(advice: Advice, event: OOMEvent) -> Advice:
             return step
         return evolve(step, command=Command(talosctl(event.node, *arguments)))
 
-    return evolve(advice, steps=tuple(map(adapt, advice.steps))) if event.is_talos else advice
+    if not event.is_talos:
+        return advice
+    return with_talos_caution(evolve(advice, steps=tuple(map(adapt, advice.steps))))
 
 
 KERNEL_MEMORY = fix(
