@@ -12,7 +12,12 @@ from attrs import evolve
 
 from memqos._util import nearest
 from memqos.errors import InputError, QuantityError
-from memqos.kubelet.config import RESERVABLE, KubeletConfig, eviction_threshold_bytes
+from memqos.kubelet.config import (
+    RESERVABLE,
+    KubeletConfig,
+    eviction_threshold_bytes,
+    reservation_bytes,
+)
 from memqos.quantity import (
     Quantity,
     QuantityFormat,
@@ -144,6 +149,39 @@ def unknown_total(config: KubeletConfig) -> MissingInputError | None:
         MissingInput.RESERVATIONS,
         "the total of reservedMemory is unknown, because the node gets its "
         f"{' and '.join(config.unknown_reservations)} from outside this configuration",
+    )
+
+
+def matching_reservations(
+    config: KubeletConfig, capacity_bytes: int | None
+) -> dict[str, dict[str, str]]:
+    """Return the ``systemReserved`` that makes up the total of a stated ``reservedMemory``.
+
+    The result is empty if the input states a reservation of memory or may get one from elsewhere,
+    if the total already matches, or if no amount can match. `capacity_bytes` is None if unknown.
+    """
+    if _states_reservation(config) or config.unknown_reservations:
+        return {}
+    limits = (item.limits for item in config.reserved_memory)
+    total = sum(amounts["memory"].value for amounts in limits if "memory" in amounts)
+    threshold = eviction_threshold_bytes(config.memory_available, capacity_bytes or 0)
+    if config.has_relative_threshold:  # the advice replaces it with whole MiB
+        threshold = -(-threshold // _MIB) * _MIB
+    amount = total - threshold
+    fits = capacity_bytes is None or total < capacity_bytes
+    if amount <= 0 or amount == reservation_bytes(config.system_reserved) or not fits:
+        return {}
+    return {"systemReserved": {**config.system_reserved, "memory": str(bytes_quantity(amount))}}
+
+
+def _states_reservation(config: KubeletConfig) -> bool:
+    """Return whether memory is reserved, other than by the default of Talos."""
+    is_default = config.is_talos and any(
+        config.system_reserved == {**TALOS_RESERVED, "memory": amount}
+        for amount in TALOS_MEMORY.values()
+    )
+    return "memory" in config.kube_reserved or (
+        "memory" in config.system_reserved and not is_default
     )
 
 

@@ -196,3 +196,38 @@ def test_new_reservation_keeps_the_other_defaults_of_talos(
     )
 
     assert result.json["kubeletConfiguration"]["systemReserved"] == {**TALOS, "memory": "1Gi"}
+
+
+@pytest.mark.parametrize(
+    ("name", "settings", "expected"),
+    [
+        ("k0s", {}, {"memory": "924Mi"}),
+        ("k0s", {"systemReserved": {"cpu": "1"}}, {"cpu": "1", "memory": "924Mi"}),
+        ("k0s", {"evictionHard": {"memory.available": "512Mi"}}, {"memory": "512Mi"}),
+        ("k3s", {}, {"memory": "1Gi"}),  # no eviction threshold
+        ("talos", {"cpuManagerPolicy": "static"}, {**TALOS, "memory": "924Mi"}),
+    ],
+)
+def test_reserved_memory_without_reservations_gets_matching_ones(
+    name: str, settings: Settings, expected: Settings
+) -> None:
+    settings = {"memoryManagerPolicy": "Static", **reserved("1Gi"), **settings}
+    file = write(name, settings)
+    plan = memqos("reserve-memory", "--kubelet-config", file, "-o", "json")
+
+    for fields in (*map(advised_fields, check(file)), plan.json["kubeletConfiguration"]):
+        assert settings | fields == settings | {"systemReserved": expected}
+    assert codes(write(name, settings | {"systemReserved": expected})) == [OK, OK]
+
+
+@pytest.mark.parametrize(
+    ("settings", "total"),
+    [
+        (reserved("50Mi"), "100Mi"),
+        (reserved("1Gi") | {"kubeReserved": {"memory": "28Mi"}}, "128Mi"),
+    ],
+    ids=["below-threshold", "stated-reservation"],
+)
+def test_reserved_memory_is_replaced_otherwise(settings: Settings, total: str) -> None:
+    for result in check(write("k0s", {"memoryManagerPolicy": "Static", **settings})):
+        assert advised_fields(result) == reserved(total)

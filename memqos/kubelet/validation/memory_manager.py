@@ -13,7 +13,12 @@ from memqos.kubelet.config import (
     MemoryReservation,
     eviction_threshold_bytes,
 )
-from memqos.kubelet.reservations import allocatable_reservation, split_evenly, unknown_total
+from memqos.kubelet.reservations import (
+    allocatable_reservation,
+    matching_reservations,
+    split_evenly,
+    unknown_total,
+)
 from memqos.kubelet.validation.error import ManagerError, reject
 from memqos.quantity import Quantity, bytes_quantity, is_hugepages, parse_quantity
 from memqos.results import MissingInput, MissingInputError
@@ -165,17 +170,21 @@ def memory_manager_errors(
     if error is None:
         return
     fields = whole_reservations(config)
-    if _MEMORY not in reservation and not is_relative:
-        fields["systemReserved"] = {**config.system_reserved, _MEMORY: "100Mi"}
     if is_relative:  # A percentage changes with MemTotal, so no fixed total keeps matching it.
         threshold_bytes = eviction_threshold_bytes(config.memory_available, capacity)
         threshold = bytes_quantity(threshold_bytes) if threshold_bytes else "100Mi"
         fields["evictionHard"] = {**(config.eviction_hard or {}), MEMORY_AVAILABLE: str(threshold)}
+    if matching := matching_reservations(config.with_fields(fields), capacity_bytes):
+        fields |= matching
+    elif _MEMORY not in reservation and not is_relative:
+        fields["systemReserved"] = {**config.system_reserved, _MEMORY: "100Mi"}
     reservation = allocatable_reservation(config.with_fields(fields), capacity, hugepages)
+    if static_policy_error(config.reserved_memory, reservation):
+        fields["reservedMemory"] = _matching_entries(config.reserved_memory, reservation)
     yield reject(
         rules.RESERVED_MEMORY_INVALID,
         f"reservedMemory: {error.message}" + (f"; {POOL_ASSUMPTION}" if config.is_pool else ""),
-        {**fields, "reservedMemory": _matching_entries(config.reserved_memory, reservation)},
+        fields,
         "Make reservedMemory add up to the sum of systemReserved, kubeReserved and evictionHard.",
         (_INVALIDATES_CHECKPOINT,),
         setting="reservedMemory",

@@ -399,6 +399,8 @@ def _configure(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     )
     if decision.reason is Reason.RESERVED_MEMORY_MISMATCH and inputs.config and is_sum_known:
         explanation = explain_reservation(inputs.config, inputs.machine)
+        if "systemReserved" in fields and "reservedMemory" not in fields:
+            explanation += ". To keep reservedMemory as it is, change systemReserved"
         if any(item.has_fraction for item in inputs.config.reserved_memory):
             explanation = f"kubelet rejects amounts such as 1.5Gi in reservedMemory. {explanation}"
     elif decision.reason is Reason.UNKNOWN_POLICY and policy:

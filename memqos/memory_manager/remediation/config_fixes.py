@@ -14,7 +14,11 @@ from memqos.kubelet.config import (
     smaller_reservations,
 )
 from memqos.kubelet.edits import edited_fields
-from memqos.kubelet.reservations import reserved_hugepages, without_reservation
+from memqos.kubelet.reservations import (
+    matching_reservations,
+    reserved_hugepages,
+    without_reservation,
+)
 from memqos.kubelet.validation import validate_config
 from memqos.kubelet.validation.memory_manager import memory_manager_errors, whole_reservations
 from memqos.kubelet.validation.policy_options import repair_options
@@ -24,7 +28,7 @@ from memqos.memory_manager.config import (
     recorded_reservations,
     settings_from_config,
 )
-from memqos.memory_manager.machine import Machine
+from memqos.memory_manager.machine import Machine, SystemReserved
 from memqos.memory_manager.reasons import ConfigRejection, Reason
 from memqos.memory_manager.remediation.numa_split import image_headroom, split_reservation
 from memqos.memory_manager.state import MEMORY
@@ -113,7 +117,8 @@ def _fix_options(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfi
 def _fix_reservations(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
     """Reduce or remove reservations that exceed the machine's capacity.
 
-    If the policy is Static and no memory is reserved, add a default amount to ``systemReserved``.
+    If the policy is Static and no memory is reserved, add an amount to ``systemReserved``: one
+    that matches ``reservedMemory``, or else a default.
     """
     hugepages = reserved_hugepages(config)
     for resource, capacity in (inputs.machine.hugepages_bytes or {}).items():
@@ -135,12 +140,31 @@ def _fix_reservations(inputs: ValidationInput, config: KubeletConfig) -> Kubelet
         )
     if config.memory_manager_policy == "Static":
         config = config.with_fields(whole_reservations(config))
+        # Without the node's memory, `_fix_reserved_memory` first replaces a percentage.
+        if inputs.machine_known or not config.has_relative_threshold:
+            config = config.with_fields(
+                keep_reserved_memory(config, inputs.machine, recorded_reservations(inputs.loaded))
+            )
     reserves_memory = MEMORY in node_reservation(config, inputs.machine)
     if config.memory_manager_policy == "Static" and not reserves_memory:
         config = evolve(
             config, system_reserved={**config.system_reserved, MEMORY: _DEFAULT_RESERVATION}
         )
     return config
+
+
+def keep_reserved_memory(
+    config: KubeletConfig, machine: Machine, recorded: SystemReserved
+) -> dict[str, dict[str, str]]:
+    """Return the `matching_reservations`, unless the checkpoint matches the current ones.
+
+    Restoring the ``reservedMemory`` that the checkpoint records then avoids a drain.
+    """
+    total = sum(amounts.get(MEMORY, 0) for amounts in recorded.values())
+    current = node_reservation(config, machine).get(MEMORY)
+    if current is not None and current.value == total:
+        return {}
+    return matching_reservations(config, machine.capacity_bytes)
 
 
 def _fix_hugepages(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:

@@ -27,7 +27,10 @@ from memqos.memory_manager.remediation.advice import (
     complete_remedy,
     reset_needs_drain,
 )
-from memqos.memory_manager.remediation.config_fixes import explain_reservation
+from memqos.memory_manager.remediation.config_fixes import (
+    explain_reservation,
+    keep_reserved_memory,
+)
 from memqos.memory_manager.remediation.numa_split import (
     DEFAULT_IMAGE_BYTES,
     configured_reservations,
@@ -147,6 +150,8 @@ def reserve_memory(
         config: The source of ``systemReserved``, ``kubeReserved`` and ``evictionHard``.
         machine: The NUMA topology.
         reservations: Overrides for those fields, such as ``{"kubeReserved": {"memory": "1Gi"}}``.
+            Without any, a ``reservedMemory`` that `config` states without reservations gets a
+            matching ``systemReserved``.
         recorded: The reservations in the checkpoint.
         image_bytes: The headroom for the kernel image on each NUMA node. Defaults to 128Mi.
         numa_nodes: The NUMA nodes to reserve on. See `split_reservation` for the default.
@@ -171,7 +176,9 @@ def reserve_memory(
                 f"there is no NUMA node {numa_node}; "
                 f"the machine has only {', '.join(map(str, node_ids))}"
             )
-    fields = changed_fields(config, reservations)
+    fields = changed_fields(
+        config, reservations or keep_reserved_memory(config, machine, recorded)
+    )
     config = config.with_fields(fields)
     proposed = split_reservation(config, machine, recorded, image_bytes, numa_nodes)
     if proposed.eviction_hard != config.eviction_hard:

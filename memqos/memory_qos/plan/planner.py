@@ -11,7 +11,7 @@ from memqos.errors import InputError, require_booleans
 from memqos.findings import Finding, Note, Report
 from memqos.kubelet import rules as kubelet_rules
 from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.edits import redirect_to_flags
+from memqos.kubelet.edits import fields_to_set_as_flags, redirect_to_flags
 from memqos.kubelet.rules import SWAP_REFUSED
 from memqos.kubelet.validation import misspellings
 from memqos.kubelet.validation.error import doubtful_refusal
@@ -115,10 +115,9 @@ def plan_cgroups(
         _name_version(_preview_fix(item, plan, active, colocated=colocated), settings)
         for item in (*plan.report.findings, *misspellings(kubelet))
     )
-    if kubelet.flag_fields:
+    if flag_fields := fields_to_set_as_flags(kubelet):
         findings = tuple(
-            evolve(item, advice=redirect_to_flags(item.advice, kubelet.flag_fields))
-            for item in findings
+            evolve(item, advice=redirect_to_flags(item.advice, flag_fields)) for item in findings
         )
     notes = (
         *settings.notes,
