@@ -130,6 +130,7 @@ class KubeletConfig:
             ``/configz`` does.
         shows_flags: Whether kubelet's flags were seen: in its process, in its unit or in the
             input itself.
+        hides_flags: Whether the configuration is that of a node whose flags were not seen.
         missing_config_dir: The path in ``--config-dir``, if that directory does not exist.
         is_pool: Whether the source describes a whole node pool. Its provisioning tool sets neither
             the Memory Manager's policy nor ``reservedMemory`` by itself.
@@ -184,6 +185,7 @@ class KubeletConfig:
     is_talos: bool = field(default=False, eq=False)
     shows_defaults: bool = field(default=False, eq=False)
     shows_flags: bool = field(default=False, eq=False)
+    hides_flags: bool = field(default=False, eq=False)
     missing_config_dir: str | None = None
 
     @property

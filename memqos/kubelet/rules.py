@@ -213,8 +213,9 @@ RESERVATION_INVALID = REJECTED.add(
     summary="kubelet rejects `systemReserved`, `kubeReserved` or `qosReserved`.",
     cause="An amount is malformed or negative, or its resource cannot be reserved. Hugepages "
     "require kubelet 1.38 and whole pages. `reservedSystemCPUs` cannot be combined with a "
-    "reserved cgroup.",
-    fix="Use a quantity such as `512Mi`, or a percentage for `qosReserved`.",
+    "reserved cgroup. The static CPU policy requires reserved CPU.",
+    fix="Use a quantity such as `512Mi`, or a percentage for `qosReserved`. For the static CPU "
+    "policy, add `cpu` to `kubeReserved`.",
     example="`systemReserved: {memory: 512MB}`",
     correction="`systemReserved: {memory: 512Mi}`",
     source="https://kubernetes.io/docs/reference/kubernetes-api/common-definitions/quantity/",

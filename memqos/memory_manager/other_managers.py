@@ -16,7 +16,11 @@ from memqos.findings import Finding
 from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.rules import CGROUP_V1_REFUSED, NUMA_NODE_LIMIT, SWAP_REFUSED
-from memqos.kubelet.validation.cpu_manager import cpu_manager_error
+from memqos.kubelet.validation.cpu_manager import (
+    cpu_manager_error,
+    reserved_cpu_count,
+    unreserved_cpu_error,
+)
 from memqos.kubelet.validation.error import describe_changes, reject
 from memqos.kubelet.validation.node import (
     active_swap_error,
@@ -27,7 +31,6 @@ from memqos.kubelet.validation.node import (
 from memqos.kubelet.validation.topology import DEFAULT_NUMA_LIMIT, numa_limit_error
 from memqos.memory_manager.checkpoint.cpu import CPUState, is_first_format, parse_cpu_state
 from memqos.memory_manager.rules import CPU_MANAGER_STATE
-from memqos.quantity import Quantity, parse_quantity
 from memqos.results import MissingInput, SkippedCheck, fix
 from memqos.versions import Feature, first_kubelet
 
@@ -117,6 +120,8 @@ def check_cpu_state(
 ) -> Finding | SkippedCheck | None:
     """Check that ``cpu_manager_state`` is intact and matches the policy and the online CPUs."""
     if config is not None and (error := cpu_manager_error(config, online_cpus)):
+        return error
+    if config is not None and checkpoint is None and (error := unreserved_cpu_error(config)):
         return error
     # Text before the JSON comes from the tool that copied the file.
     if checkpoint is None or (b"\n{" in checkpoint and checkpoint.lstrip()[:1] != b"{"):
@@ -210,7 +215,7 @@ def _compare_cpu_count(
     """
     recorded = state.shared | state.assigned
     try:
-        count = _reserved_cpu_count(config)
+        count = reserved_cpu_count(config)
     except InputError:
         return SkippedCheck(CPU_MANAGER_STATE.code, MissingInput.VALID_KUBELET_CONFIG)
     if _is_strict(config):
@@ -240,12 +245,6 @@ def _lacks_reserved_cpus(config: KubeletConfig) -> bool:
 def _is_strict(config: KubeletConfig) -> bool:
     option = config.cpu_manager_policy_options.get("strict-cpu-reservation", "")
     return option.lower() in ("1", "t", "true")
-
-
-def _reserved_cpu_count(config: KubeletConfig) -> int:
-    reservations = (config.system_reserved, config.kube_reserved)
-    nanos = sum(parse_quantity(amounts.get("cpu", "0")).nanos for amounts in reservations)
-    return Quantity(nanos).value  # rounds up, as kubelet does
 
 
 def _changed_cpus(recorded: Iterable[int], available: Iterable[int]) -> Finding:

@@ -231,3 +231,48 @@ def test_reserved_memory_without_reservations_gets_matching_ones(
 def test_reserved_memory_is_replaced_otherwise(settings: Settings, total: str) -> None:
     for result in check(write("k0s", {"memoryManagerPolicy": "Static", **settings})):
         assert advised_fields(result) == reserved(total)
+
+
+@pytest.mark.parametrize("name", FORMATS)
+def test_static_cpu_policy_without_reserved_cpu_fails_a_pool_that_adds_none(name: str) -> None:
+    settings = {"cpuManagerPolicy": "static", "memoryManagerPolicy": "None", **RESERVATIONS}
+    fails = name in POOLS and name not in ADDING
+
+    results = check(write(name, settings))
+
+    assert [result.code for result in results] == [FAIL if fails else OK] * 2
+    for result in results if fails else ():
+        assert codes(write(name, settings | advised_fields(result))) == [OK, OK]
+
+
+@pytest.mark.parametrize(
+    ("name", "settings", "code"),
+    [
+        ("k0s", {"kubeReserved": {"cpu": "10m"}}, OK),
+        ("k0s", {"reservedSystemCPUs": "0"}, OK),
+        ("k0s", {"systemReserved": {"cpu": "0"}}, FAIL),
+        ("talos", {}, OK),
+    ],
+)
+def test_static_cpu_policy_accepts_any_amount_above_zero(
+    name: str, settings: Settings, code: int
+) -> None:
+    assert codes(write(name, {"cpuManagerPolicy": "static", **settings})) == [code, code]
+
+
+@pytest.mark.parametrize("has_unit", [False, True])
+def test_static_cpu_policy_is_checked_on_a_node_only_if_its_flags_are_visible(
+    *, has_unit: bool
+) -> None:
+    config = Path("node/var/lib/kubelet/config.yaml")
+    config.parent.mkdir(parents=True)
+    config.write_text("kind: KubeletConfiguration\ncpuManagerPolicy: static\n")
+    if has_unit:
+        unit = Path("node/etc/systemd/system/kubelet.service")
+        unit.parent.mkdir(parents=True)
+        unit.write_text("[Service]\nExecStart=/kubelet --config=/var/lib/kubelet/config.yaml\n")
+
+    result = memqos("validate-checkpoint", "--root", "node", "--first-start", "-o", "json")
+
+    found = [finding["code"] for finding in result.json["findings"]]
+    assert found == (["reservation-invalid"] if has_unit else [])

@@ -79,7 +79,8 @@ class KubeletReader:
                 f"kubelet's --config-dir {config.missing_config_dir} was not found; "
                 "if it does not exist on the node either, kubelet exits",
             )
-        return self._parse(source, config)
+        parsed = self._parse(source, config)
+        return parsed and evolve(parsed, hides_flags=not parsed.shows_flags)
 
     def config_or_gap(self) -> tuple[KubeletConfig | None, Note | None]:
         """Return `config`, for checks that also work without one.

@@ -8,6 +8,7 @@ from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
 from memqos.kubelet import rules
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.validation.error import reject
+from memqos.quantity import Quantity, parse_quantity
 
 
 def cpu_manager_error(
@@ -43,6 +44,43 @@ def cpu_manager_error(
             {"reservedSystemCPUs": format_cpu_list(reserved & online_cpus or [min(online_cpus)])},
         )
     return None
+
+
+def unreserved_cpu_error(config: KubeletConfig) -> Finding | None:
+    """Return an error if the static policy has no reserved CPU, or None.
+
+    Nothing is reported if a tool, another file or an unseen flag may reserve one.
+
+    Source: ``NewManager`` in kubelet's ``cpu_manager.go``.
+    """
+    if config.cpu_manager_policy != "static" or config.reserved_system_cpus:
+        return None
+    if config.is_piece or config.missing_files or config.added_reservations or config.hides_flags:
+        return None
+    try:
+        if reserved_cpu_count(config):
+            return None
+    except InputError:  # another check reports the amount
+        return None
+    return reject(
+        rules.RESERVATION_INVALID,
+        "cpuManagerPolicy static requires reservedSystemCPUs, or cpu in systemReserved or "
+        "kubeReserved",
+        # Not systemReserved, which the fix for reservedMemory may replace at the same time.
+        {"kubeReserved": {**config.kube_reserved, "cpu": "1"}},
+        setting="cpuManagerPolicy",
+    )
+
+
+def reserved_cpu_count(config: KubeletConfig) -> int:
+    """Return the CPUs in ``systemReserved`` and ``kubeReserved``, rounded up as kubelet does.
+
+    Raises:
+        InputError: An amount is not a quantity.
+    """
+    reservations = (config.system_reserved, config.kube_reserved)
+    nanos = sum(parse_quantity(amounts.get("cpu", "0")).nanos for amounts in reservations)
+    return Quantity(nanos).value
 
 
 def _nearest_cpu_list(text: str) -> str:

@@ -12,6 +12,7 @@ from memqos.findings import Finding, Rule, Severity
 from memqos.kubelet import rules as kubelet_rules
 from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.validation import cpu_and_topology_errors, manager_errors
+from memqos.kubelet.validation.cpu_manager import unreserved_cpu_error
 from memqos.kubelet.validation.features import DRA_GATE
 from memqos.kubelet.validation.node import (
     active_swap_error,
@@ -62,7 +63,7 @@ def startup_errors(plan: Plan, *, is_running: bool) -> Iterator[Finding]:
     """Yield the reasons why kubelet does not start on this node.
 
     `swap_rejection` checks swap separately. If kubelet is running, it has already accepted
-    memoryManagerPolicyOptions, so that field is not checked.
+    memoryManagerPolicyOptions and the reserved CPUs, so these are not checked.
     """
     config, node = plan.config, plan.node
     if config.errors:
@@ -76,6 +77,8 @@ def startup_errors(plan: Plan, *, is_running: bool) -> Iterator[Finding]:
             hugepages=dict(node.hugepages_by_size or ()) or None,
             kep_6232=config.may_have_kep_6232 and not is_running,
         )
+    if not is_running and (error := unreserved_cpu_error(config.kubelet)):
+        yield error
     if node.cgroup_version == 1 and requires_cgroup_v2(config.kubelet, config.minor_version):
         yield _finding(
             kubelet_rules.CGROUP_V1_REFUSED,
