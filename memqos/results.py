@@ -215,6 +215,7 @@ class MissingInput(StrEnum):
     KUBELET_VERSION = "kubelet-version"
     NODE_CAPACITY = "node-capacity"
     NODE_MEMORY = "node-memory"
+    NUMA_NODES = "numa-nodes"
     NODE_NAME = "node-name"
     NODE_ROOT = "node-root"
     NUMA_ASSIGNMENTS = "numa-assignments"

@@ -74,6 +74,8 @@ HINTS: Final = {
     "/sys/devices/system/node.",
     MissingInput.NODE_MEMORY: "Needs the node's /sys/devices/system/node, on the node or in a "
     "snapshot. Its memory_manager_state or --machine-info also works.",
+    MissingInput.NUMA_NODES: "List them with --numa-node. Or pass the node's snapshot, its "
+    "memory_manager_state or --machine-info.",
     MissingInput.NODE_ROOT: "Run memqos on the node, or point --root at its root directory.",
     MissingInput.OOM_CONFIG: "To use the node's trigger, pass --config or --talos-version.",
     MissingInput.PAGE_SIZE: "Override it with --page-size.",

@@ -33,6 +33,7 @@ from memqos.adapters.node.kubelet_flags import (
 from memqos.adapters.node.memory import (
     CHECKPOINT,
     IOMEM,
+    has_topology,
     locate_checkpoint,
     read_checkpoint,
     read_image,
@@ -524,7 +525,9 @@ def read_reservation_input(
         except HostIOError:
             if needs_checkpoint:
                 raise
-    machine = _read_machine(host, machine_info)[0] if is_node or machine_info else None
+    # A copy of a node may lack /sys. The caller can then name the NUMA nodes instead.
+    is_readable = is_node and (content is not None or has_topology(host))
+    machine = _read_machine(host, machine_info)[0] if is_readable or machine_info else None
     inputs = ValidationInput(
         machine=machine or placeholder_machine(config),
         checkpoint=content,

@@ -137,6 +137,11 @@ def read_image_file(name: str) -> KernelImage:
     return image
 
 
+def has_topology(host: Host) -> bool:
+    """Return whether the root has the directory that `read_machine` reads."""
+    return host.exists(_NODES)
+
+
 def read_machine(host: Host) -> tuple[Machine, tuple[str, ...]]:
     """Read the NUMA nodes as cAdvisor does; return the machine and any warnings.
 

@@ -201,8 +201,7 @@ def _without_sizes(
         message = f"{subject} depends on the node's memory, which is unknown"
         raise MissingInputError(MissingInput.NODE_MEMORY, message)
     if not numa_nodes and not config.reserved_memory:
-        message = "the node's NUMA nodes are unknown, and no kubelet has run here"
-        raise MissingInputError(MissingInput.NODE_MEMORY, message)
+        raise MissingInputError(MissingInput.NUMA_NODES, "the node's NUMA nodes are unknown")
     return evolve(inputs, machine=placeholder_machine(config, numa_nodes))
 
 

@@ -208,3 +208,18 @@ def test_reservation_that_eks_adds_can_be_passed_as_an_option() -> None:
     assert known.json["kubeletConfiguration"]["reservedMemory"] == [
         {"numaNode": 0, "limits": {"memory": "8462Mi"}}
     ]
+
+
+@pytest.mark.usefixtures("workstation")
+@pytest.mark.parametrize("has_root", [False, True])
+def test_error_without_a_topology_names_the_option_that_replaces_it(
+    tmp_path: Path, *, has_root: bool
+) -> None:
+    command = ["reserve-memory", "--system-reserved", "memory=1Gi"]
+    command += ["--root", str(tmp_path)] if has_root else []
+
+    result = memqos(*command)
+
+    assert result.code == 3
+    assert "--numa-node" in result.err
+    assert memqos(*command, "--numa-node", "0").code == 0
