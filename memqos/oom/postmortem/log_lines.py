@@ -144,7 +144,11 @@ def _join_continuations(raw_lines: Iterable[tuple[int, str]]) -> Iterator[LogLin
         # An indented line may imitate a prefix: a probe's output or an executable's name can.
         # A kernel message with less indentation than a prefix was only pasted unevenly.
         is_past_prefix = indent >= message_indent + _MIN_PREFIX_WIDTH
-        if is_past_prefix or (is_indented and (lacks_prefix or not message.may_be_kernel)):
+        # talosctl keeps the kernel's own indentation of statistics, which is at most one space.
+        is_unwrapped = indent > message_indent or message.is_talos
+        is_counters = lacks_prefix and is_unwrapped and _continues_statistics(message, raw)
+        is_further_line = is_indented and (lacks_prefix or not message.may_be_kernel)
+        if is_past_prefix or is_further_line or is_counters:
             continuations.append(f"\n{raw.strip()}")
         elif lacks_prefix and previous_width >= _MIN_WRAP_COLUMN:
             continuations.append(raw.rstrip("\r"))
@@ -155,6 +159,10 @@ def _join_continuations(raw_lines: Iterable[tuple[int, str]]) -> Iterator[LogLin
             message, message_indent, continuations = line, indent, []
         previous_width = len(raw)
     yield from _complete(message, continuations)
+
+
+def _continues_statistics(message: LogLine, raw: str) -> bool:
+    return bool(_STATISTICS.match(message.text) and _COUNTERS.fullmatch(raw.strip()))
 
 
 def _complete(message: LogLine, continuations: list[str]) -> Iterator[LogLine]:

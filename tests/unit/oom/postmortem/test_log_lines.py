@@ -198,3 +198,26 @@ def test_executable_name_cannot_forge_a_kill(
 )
 def test_kernel_message_from_userspace_is_ignored(line: str) -> None:
     assert_no_event(line)
+
+
+TALOS_KERNEL = "10.0.0.1: kern: warning: [2026-01-12T20:27:31.9Z]: "
+
+
+@pytest.mark.parametrize("prefix", [TALOS_KERNEL, "Mar  5 10:12:13 node-a kernel: "])
+def test_mem_info_with_a_prefix_on_its_first_line_is_complete(prefix: str) -> None:
+    report = node_report(shmem=7500)
+    report[2] = (
+        report[2].replace(" ", " isolated_anon:0\n ", 1).replace(" slab", " x:0\n mapped:0 slab")
+    )
+
+    (kill,) = explain(*report, prefix=prefix)
+
+    assert (kill.event.node_pages["shmem"], certain_causes(kill)) == (7500 * 256, ["tmpfs"])
+
+
+def test_cgroup_statistics_with_a_prefix_on_their_first_line_are_complete() -> None:
+    report = cgroup_report(anon=9, file=500, shmem=500)
+
+    (kill,) = explain(*report[:4], "\n".join(report[4:7]), *report[7:], prefix=TALOS_KERNEL)
+
+    assert certain_causes(kill) == ["tmpfs"]
