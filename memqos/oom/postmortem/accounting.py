@@ -50,6 +50,7 @@ class Consumer:
         rss_bytes: The logged RSS of the largest one.
         swap_bytes: Its memory in swap.
         anon_bytes: The anonymous part of its RSS. Before Linux 6.8, only a victim's is logged.
+        shmem_bytes: The shared memory in its RSS, which is logged like `anon_bytes`.
     """
 
     name: str
@@ -58,6 +59,7 @@ class Consumer:
     rss_bytes: int
     swap_bytes: int = 0
     anon_bytes: int | None = None
+    shmem_bytes: int | None = None
 
     @property
     def size_bytes(self) -> int:
@@ -175,6 +177,7 @@ def _group_tasks(event: OOMEvent, page_size: int) -> tuple[tuple[Consumer, ...],
             rss_bytes=task.rss_pages * page_size,
             swap_bytes=task.swap_pages * page_size,
             anon_bytes=task.anon_pages and task.anon_pages * page_size,
+            shmem_bytes=task.shmem_pages and task.shmem_pages * page_size,
         )
         for task in event.tasks
     }
@@ -186,7 +189,12 @@ def _group_tasks(event: OOMEvent, page_size: int) -> tuple[tuple[Consumer, ...],
     own = processes.get(victim.pid) if victim else None
     if victim and victim.rss_bytes:
         row = own or Consumer(name=victim.name, oom_score_adj=victim.oom_score_adj, rss_bytes=0)
-        own = evolve(row, rss_bytes=victim.rss_bytes, anon_bytes=victim.anon_bytes)
+        own = evolve(
+            row,
+            rss_bytes=victim.rss_bytes,
+            anon_bytes=victim.anon_bytes,
+            shmem_bytes=victim.shmem_bytes,
+        )
         processes[victim.pid] = own
     # Equal names with different scores belong to different containers.
     groups: dict[tuple[str, int | None], list[Consumer]] = defaultdict(list)

@@ -81,7 +81,7 @@ class KilledProcess:
 
 @frozen
 class Task:
-    """A row of the kernel's task table. `anon_pages` is None before Linux 6.8."""
+    """A row of the kernel's task table. Linux 6.8 added the anonymous and shmem pages."""
 
     pid: int
     name: str
@@ -89,6 +89,7 @@ class Task:
     rss_pages: int
     oom_score_adj: int
     anon_pages: int | None = None
+    shmem_pages: int | None = None
     swap_pages: int = 0
 
 

@@ -330,6 +330,7 @@ class KernelLogParser:
                 rss_pages=max(values["rss"], 0),
                 oom_score_adj=parse_int(cells[-1]),
                 anon_pages=values.get("rss_anon"),
+                shmem_pages=values.get("rss_shmem"),
                 swap_pages=max(values.get("swapents", 0), 0),
             )
             report.tasks.append(task)

@@ -27,6 +27,8 @@ from memqos.results import Advice, AdviceType, MissingInput, SkippedCheck
 #: The shares of the memory above which a consumer is the cause, or a possible cause.
 CERTAIN_SHARE = 0.5
 POSSIBLE_SHARE = 0.3
+# A process that maps this share of all shared memory is its user.
+_MAPPED_SHARE = 0.9
 # A victim is a bystander if another process was at least this many times larger.
 _BYSTANDER_RATIO = 2
 # Without statistics, only a process of this size is suspected of exhausting a node.
@@ -165,11 +167,40 @@ def _kernel_memory(incident: Incident) -> Finding | None:
 
 def _tmpfs(incident: Incident) -> Finding | None:
     size = incident.memory.size_of(MemoryKind.SHMEM)
-    if not incident.memory.breakdown and incident.event.victim:
+    if _lacks_statistics(incident) and incident.event.victim:
         size = incident.event.victim.shmem_bytes or 0
+    if user := _shared_memory_user(incident, size):
+        advice = remedies.shrink_shared_memory(incident, user.name)
+        detail = f"Process {user.name} ({format_bytes(user.rss_bytes)} RSS) maps most of it."
+        finding = _by_share(incident, rules.TMPFS, size, "Shared memory", advice, detail)
+        return finding and evolve(
+            finding, summary=f"the shared memory of {user.name} used the memory"
+        )
     advice = remedies.POD_TMPFS if incident.pod and not incident.is_shared else remedies.HOST_TMPFS
     detail = "Files in tmpfs survive the kill and container restarts."
     return _by_share(incident, rules.TMPFS, size, "tmpfs and shared memory", advice, detail)
+
+
+def _lacks_statistics(incident: Incident) -> bool:
+    """Return whether the log omits the counters of user memory. cgroup v1 logs kmem apart."""
+    kinds = MemoryKind.ANON, MemoryKind.CACHE, MemoryKind.DIRTY, MemoryKind.SHMEM
+    return not incident.memory.size_of(*kinds)
+
+
+def _shared_memory_user(incident: Incident, shared_bytes: int) -> Consumer | None:
+    """Return the process that maps nearly all shared memory, as a virtual machine does."""
+    memory = incident.memory
+    other_bytes = memory.size_of(
+        MemoryKind.ANON, MemoryKind.CACHE, MemoryKind.DIRTY, MemoryKind.UNEVICTABLE
+    )
+    for process in filter(None, (*memory.consumers, memory.victim)):
+        mapped = process.shmem_bytes
+        # Without that column, the RSS counts if other kinds of memory cannot explain most of it.
+        if mapped is None and process.rss_bytes > 2 * other_bytes > 0:
+            mapped = process.rss_bytes
+        if mapped and mapped >= _MAPPED_SHARE * shared_bytes:
+            return process
+    return None
 
 
 def _dirty_pages(incident: Incident) -> Finding | None:
@@ -263,7 +294,22 @@ def _own_limit(incident: Incident) -> Finding | None:
         return None
     rule, advice, largest = rules.PROCESS_MEMORY, remedies.resize(incident), _suspect(incident)
     finding = _by_share(incident, rule, _process_bytes(incident), "Its processes", advice)
-    return finding or (_by_process(incident, rule, largest, advice) if largest else None)
+    if not finding and largest:
+        finding = _by_process(incident, rule, largest, advice)
+    return _victim_filled_limit(incident) or finding
+
+
+def _victim_filled_limit(incident: Incident) -> Finding | None:
+    """Detect a victim whose anonymous and shared memory fill the limit only together."""
+    victim, share = incident.event.victim, incident.memory.share
+    if victim is None or not _lacks_statistics(incident):
+        return None
+    sizes = victim.anon_bytes or 0, victim.shmem_bytes or 0
+    if not share(max(sizes)) <= CERTAIN_SHARE < share(sum(sizes)):
+        return None
+    holder, detail = f"Process {victim.name}", "This is its anonymous and shared memory."
+    advice = remedies.resize(incident)
+    return _by_share(incident, rules.PROCESS_MEMORY, sum(sizes), holder, advice, detail)
 
 
 def _victim_filled_node(incident: Incident) -> Finding | None:

@@ -145,6 +145,17 @@ def limit_other_process(incident: Incident, name: str, oom_score_adj: int | None
     return fix(f"Reduce or limit the memory of {name}. Use {settings}.")
 
 
+def shrink_shared_memory(incident: Incident, name: str) -> Advice:
+    """Return advice for a process that maps nearly all shared memory."""
+    more = "add memory" if incident.is_shared else "raise the limit"
+    if incident.cause in (KillCause.CONTAINER_LIMIT, KillCause.POD_LIMIT):
+        more = f"raise {_limit_field(incident)}"
+    return fix(
+        f"Reduce the shared memory of {name}, such as the RAM of a virtual machine or the shared "
+        f"buffers of a database, or {more}."
+    )
+
+
 def stop_unkillable(name: str) -> Advice:
     """Return advice for a process that used up the memory, and that the kernel cannot kill."""
     return fix(

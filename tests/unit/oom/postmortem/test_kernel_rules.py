@@ -137,6 +137,11 @@ CASES = {
     "mapped-shmem": (
         node_report(5, [("db", 7500)], shmem=7500, active_anon=7600),
         "tmpfs",
+        "shared memory of db",
+    ),
+    "partly-mapped-shmem": (
+        node_report(5, [("db", 3000)], shmem=7500, active_anon=7600),
+        "tmpfs",
         "size=",
     ),
     "java-with-tmpfs": (
@@ -421,3 +426,31 @@ def test_reused_pid_is_another_kill() -> None:
     kills = explain(f"[ 1.0] {killed_line()}", f"[ 900.0] {killed_line(mib=499)}", prefix="")
 
     assert len(kills) == 2
+
+
+def test_anonymous_memory_of_the_same_size_is_not_mapped_shared_memory() -> None:
+    (kill,) = explain(*node_report(5, [("db", 3900)], shmem=4050))
+
+    assert kill.diagnoses[0].code == "tmpfs"
+    assert "db" not in kill.diagnoses[0].message
+
+
+@pytest.mark.parametrize("kmem", [[], ["kmem: usage 6120kB, limit 9007199254740988kB"]])
+@pytest.mark.parametrize(
+    ("anon", "shmem", "causes"),
+    [
+        (500, 0, ["process-memory"]),
+        (9, 490, ["tmpfs"]),
+        (250, 250, ["process-memory"]),
+        (9, 9, []),
+    ],
+)
+def test_victim_that_fills_the_limit_is_the_cause_without_statistics(
+    kmem: list[str], anon: int, shmem: int, causes: list[str]
+) -> None:
+    report = cgroup_report(anon=anon)
+    killed = report[-1].replace("shmem-rss:0kB", f"shmem-rss:{shmem << 10}kB")
+
+    (kill,) = explain(report[1], *kmem, report[-2], killed)
+
+    assert certain_causes(kill) == causes
