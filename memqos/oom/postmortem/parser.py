@@ -43,7 +43,7 @@ _KILL_PHRASE = re.compile(
 _KILL_NOTICE = re.compile(
     r"OOMKilled\b(?!\"?: *false)|System OOM encountered|Created an OOM event|Got sys oom event"
     r"|TaskOOM\b|/tasks/oom\b|container oom [0-9a-f]{12}|by the OOM killer|result 'oom-kill'"
-    r"|Container killed due to memory"
+    rf'|Container killed due to memory|(?<!"){RUNTIME_KILLED}'  # runc quotes a command's name.
 )
 _EXIT_137 = re.compile(r"[Ee]xit[ _]?(?:[Cc]ode|status)\"?[:= ] *137\b")
 _EVICTION_NOTICE = re.compile(
@@ -191,7 +191,7 @@ def _is_from_userspace_killer(line: LogLine) -> bool:
 
 def _reject_symptoms(text: str, lines: Sequence[LogLine]) -> None:
     """Raise InputError if an input without OOM events still hints at a kill or an eviction."""
-    if RUNTIME_KILLED in text:
+    if any(RUNTIME_KILLED in line.text for line in lines):
         raise InputError(
             "the input says that the container runtime was OOM-killed, which suggests that a "
             f"memory limit is too low, but memqos cannot tell for which pod; {_USE_OBJECTS}"

@@ -77,6 +77,22 @@ _SYNC_ERROR = re.compile(
 )
 #: What runc reports if the kernel kills it while it creates a container.
 RUNTIME_KILLED = "container init was OOM-killed"
+# What kubelet and the runtimes put before an error of runc. A pod chooses parts of other errors,
+# such as the name of a missing command, so only these may precede runc's own words.
+_RUNTIME_WRAPPERS = (
+    r'failed to "\w+" for "[^\s"]+" with \w+: "',
+    r'[Ff]ailed (?:to )?(?:create|start|run) [a-z ]{1,40}(?:"[^\s"]+")?: ',
+    r"(?:Error|Error response from daemon|spec\.\w+\{[\w-]+\}): ",
+    r"rpc error: code = \w+ desc = ",
+    r"(?:OCI runtime|container|runc) (?:create|run) failed: ",
+    r'time="[\w:.+-]+" level=error msg="',
+    r"container_linux\.go:[0-9]+: starting container process caused: ",
+    r"unable to start container process: ",
+)
+_RUNTIME_KILL = re.compile(
+    rf"\[?(?:{'|'.join(_RUNTIME_WRAPPERS)}){{0,20}}{RUNTIME_KILLED} \(memory limit too low\?\)"
+    r'(?:: unknown)?["\s]*(?:$|, failed to ")'  # kubelet lists the errors of several containers.
+)
 # The reasons of events and container states whose message comes from the runtime.
 _START_FAILURES = (
     *("Failed", "FailedCreatePodSandBox"),
@@ -109,7 +125,12 @@ def parse_eviction_message(message: str) -> Eviction | None:
 
 def is_runtime_kill(reason: str, message: str) -> bool:
     """Return whether an event or a container state reports an OOM kill of the runtime."""
-    return reason in _START_FAILURES and RUNTIME_KILLED in message
+    return reason in _START_FAILURES and _is_runtime_error(message)
+
+
+def _is_runtime_error(message: str) -> bool:
+    """Return whether the whole message, which may be quoted, is runc's report of its OOM kill."""
+    return bool(_RUNTIME_KILL.match(message.replace("\\n", "\n").replace("\\", "")))
 
 
 def runtime_kill(pod: str) -> OOMEvent | None:
@@ -213,7 +234,7 @@ class UserspaceLogParser:
                 return [runtime_kill(pod)]
             if match["reason"] == "Evicted":
                 return [self._start_eviction(pod, match["message"])]
-        if (match := _SYNC_ERROR.match(text)) and RUNTIME_KILLED in match["message"]:
+        if (match := _SYNC_ERROR.match(text)) and _is_runtime_error(match["message"]):
             return [runtime_kill(match["pod"])]
         if match := _EVICTED.match(text):
             self._evicted_pods.update(pods := _pod_names(match))

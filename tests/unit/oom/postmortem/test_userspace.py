@@ -17,6 +17,7 @@ from tests.support.oom_logs import (
     POD,
     TALOS_PREFIX,
     UID,
+    assert_no_event,
     explain,
     killed_line,
     log_text,
@@ -293,6 +294,11 @@ def killed_pod(
     return {**pod_object(name, containerStatuses=[status]), "spec": spec}
 
 
+def sync_error(message: str) -> str:
+    error = f'failed to "StartContainer" for "main" with RunContainerError: {json.dumps(message)}'
+    return f'{KLOG}"Error syncing pod, skipping" err={json.dumps(error)} pod="shop/web"'
+
+
 def pod_list(*pods: object) -> str:
     return json.dumps({"apiVersion": "v1", "items": pods})
 
@@ -338,7 +344,7 @@ def test_exit_code_137_alone_is_not_an_oom_kill(pods: list[object]) -> None:
     [
         pod_list(killed_pod("web", reason="StartError", exitCode=128, message=RUNTIME_ERROR)),
         f"shop  5m  Warning  FailedCreatePodSandBox  pod/web  {RUNTIME_ERROR}",
-        f'{KLOG}"Error syncing pod, skipping" err="a \\"b\\": {RUNTIME_ERROR}" pod="shop/web"',
+        sync_error(RUNTIME_ERROR),
     ],
     ids=["status", "event", "log"],
 )
@@ -346,6 +352,57 @@ def test_kill_of_the_runtime_is_recognized(text: str) -> None:
     (kill,) = explain_oom(text).events
 
     assert (kill.pod, kill.diagnoses[0].code) == ("shop/web", "limit-below-runtime")
+
+
+KILLED_INIT = "container init was OOM-killed (memory limit too low?)"
+RUNC = "runc create failed: unable to start container process: "
+SHIM = "failed to create containerd task: failed to create shim task: OCI runtime create failed: "
+
+
+def runtime_error_inputs(message: str) -> list[str]:
+    """Return a status, an event and a line of kubelet's log that have the message."""
+    return [
+        pod_list(killed_pod("web", reason="StartError", exitCode=128, message=message)),
+        f"shop  5m  Warning  Failed  pod/web  Error: {message}",
+        sync_error(message),
+    ]
+
+
+@pytest.mark.parametrize(
+    "message",
+    [
+        f"{SHIM}{RUNC}{KILLED_INIT}",
+        f"{SHIM}{RUNC}{KILLED_INIT}: unknown",
+        (
+            "Failed to create pod sandbox: rpc error: code = Unknown desc = failed to start "
+            'sandbox container for pod "web": Error response from daemon: '
+            "OCI runtime create failed: "
+            f"container_linux.go:380: starting container process caused: {KILLED_INIT}: unknown"
+        ),
+        (
+            'container create failed: time="2026-01-01T00:00:00Z" level=error '
+            f'msg="{RUNC}{KILLED_INIT}"\n'
+        ),
+    ],
+    ids=["containerd-2", "containerd-1", "docker", "cri-o"],
+)
+def test_kill_of_the_runtime_is_recognized_for_each_runtime(message: str) -> None:
+    for text in runtime_error_inputs(message):
+        assert [item.code for item in explain_oom(text).report.findings] == ["limit-below-runtime"]
+
+
+@pytest.mark.parametrize("forged", [KILLED_INIT, f"{SHIM}{RUNC}{KILLED_INIT}: unknown"])
+@pytest.mark.parametrize(
+    "template",
+    [
+        SHIM + RUNC + 'exec: "{}": executable file not found in $PATH: unknown',
+        SHIM + RUNC + "error during container init: mkdir /{}",
+        "failed to create containerd container: apparmor profile not found {}",
+    ],
+)
+def test_text_of_a_pod_cannot_forge_a_kill_of_the_runtime(template: str, forged: str) -> None:
+    for text in runtime_error_inputs(template.format(forged)):
+        assert_no_event(text)
 
 
 @pytest.mark.parametrize(
