@@ -181,6 +181,8 @@ class OOMEvent:
         tasks: The task table.
         numa_nodes: The NUMA nodes that the allocation was restricted to, such as ``0-1``; empty
             if the list is truncated, None if the allocation was unrestricted.
+        cpuset: The name of the cgroup whose cpuset restricted the allocation. It need not be the
+            victim's.
         eviction: kubelet's reason, for an eviction.
         termination: The details from a Pod or an Event.
     """
@@ -219,6 +221,7 @@ class OOMEvent:
     page_size: int | None = None
     tasks: tuple[Task, ...] = ()
     numa_nodes: str | None = None
+    cpuset: str | None = None
     eviction: Eviction | None = None
     termination: Termination | None = None
 

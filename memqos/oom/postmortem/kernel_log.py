@@ -95,6 +95,7 @@ _SUMMARY_NUMA_NODES = {
     "CPUSET": re.compile(r",mems_allowed=([0-9,-]+),(?:oom_memcg|global_oom)"),
     "MEMORY_POLICY": re.compile(r",nodemask=([0-9,-]+),cpuset="),
 }
+_SUMMARY_CPUSET = re.compile(r"[^,]+_CPUSET,nodemask=[^=]+,cpuset=([\w.:@-]{1,255}),mems_allowed=")
 _PROCESS_SIZE = re.compile(rf"\b(total-vm|anon-rss|file-rss|shmem-rss):{_NUMBER}kB")
 _SCORE_ADJ = re.compile(r"oom_score_adj:(-?[0-9]{1,4})")
 _INTEGER = re.compile(r"-?[0-9]{1,18}")
@@ -470,6 +471,8 @@ def _apply_summary(event: OOMEvent, constraint: str, text: str) -> OOMEvent:
     if constraint in _SUMMARY_NUMA_NODES:
         nodes = _SUMMARY_NUMA_NODES[constraint].search(text)
         event = evolve(event, numa_nodes=nodes[1] if nodes else "")
+    if cpuset := _SUMMARY_CPUSET.match(text):
+        event = evolve(event, cpuset=cpuset[1])
     return event
 
 

@@ -139,11 +139,13 @@ def _talos_service(incident: Incident) -> Finding | None:
 def _numa_exhausted(incident: Incident) -> Finding | None:
     if incident.event.numa_nodes is None:
         return None
+    binding = (
+        f"The cpuset of {incident.pinned}" if incident.pinned else "A cpuset or memory policy"
+    )
     return diagnosis(
         rules.NUMA_EXHAUSTED,
-        "A cpuset or memory policy prevented the use of other NUMA nodes, which may "
-        "have had free memory.",
-        remedies.NUMA,
+        f"{binding} prevented the use of other NUMA nodes, which may have had free memory.",
+        remedies.free_numa_nodes(incident),
     )
 
 

@@ -101,10 +101,6 @@ LOWER_REQUEST = fix(
     "Set the pod's memory request below its limit.",
     side_effects=["The pod can be throttled. A Guaranteed pod loses CPU and NUMA pinning."],
 )
-NUMA = fix(
-    "Free memory on those NUMA nodes, or widen the process's cpuset or memory policy.",
-    run("", "numastat", "-m"),
-)
 JVM_HEAP = fix(
     "Keep the heap near 75% of the memory limit, with -Xmx or -XX:MaxRAMPercentage. If the JDK "
     "does not detect the limit, update the JDK.",
@@ -154,6 +150,22 @@ def shrink_shared_memory(incident: Incident, name: str) -> Advice:
         f"Reduce the shared memory of {name}, such as the RAM of a virtual machine or the shared "
         f"buffers of a database, or {more}."
     )
+
+
+def free_numa_nodes(incident: Incident) -> Advice:
+    """Return advice for the process that needed memory on full NUMA nodes, not for the victim."""
+    if incident.pinned is None:
+        remedy = (
+            ", or widen the cpuset or memory policy of the process that invoked the OOM killer"
+        )
+    elif CONTAINER_ID.search(incident.event.cpuset or ""):  # kubelet owns a container's cpuset.
+        remedy = (
+            f" for {incident.pinned}. Workloads that are not pinned can fill any NUMA node, so "
+            "limit their memory or run them on another node"
+        )
+    else:
+        remedy = f", or widen the cpuset of {incident.pinned}"
+    return fix(f"Free memory on those NUMA nodes{remedy}.", run("", "numastat", "-m"))
 
 
 def stop_unkillable(name: str) -> Advice:

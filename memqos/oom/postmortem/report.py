@@ -290,9 +290,22 @@ def _build_incident(
         pod=f"{manifest.namespace}/{manifest.name}" if manifest else pod,
         container=container,
         manifest=manifest,
+        pinned=event.cpuset and _describe_cpuset(event.cpuset, pods.values()),
         min_equals_max=min_equals_max,
         next_kills=tuple(later for later in later_events if _is_same_shortage(event, later)),
     )
+
+
+def _describe_cpuset(name: str, pods: Iterable[Pod]) -> str:
+    """Name the container of a cgroup, whose path the kernel does not log for a cpuset."""
+    identifier = CONTAINER_ID.search(name)
+    if identifier is None:
+        return f"cgroup {name}"
+    for pod in pods:
+        for container, known_id in (*pod.container_ids, *pod.ended_ids):
+            if known_id == identifier[0]:
+                return f"container {container} in pod {pod.namespace}/{pod.name}"
+    return f"container {identifier[0][:_SHORT_ID_LENGTH]}"
 
 
 def _is_same_shortage(event: OOMEvent, later: OOMEvent) -> bool:

@@ -118,8 +118,9 @@ NUMA_EXHAUSTED = CAUSES.add(
     "numa-exhausted",
     severity=Severity.ERROR,
     summary="The NUMA nodes that a process may use ran out of memory.",
-    cause="A cpuset or memory policy excludes the other NUMA nodes.",
-    fix="Free memory on those NUMA nodes, or widen the cpuset.",
+    cause="A cpuset or memory policy excludes the other NUMA nodes. The victim can be any "
+    "process that may use the full ones, even if it is not pinned.",
+    fix="Free memory on those NUMA nodes, or widen the cpuset that the log names.",
     example="`constraint=CONSTRAINT_CPUSET`",
     correction="a cpuset that includes a NUMA node with free memory",
     source="https://github.com/torvalds/linux/blob/master/mm/oom_kill.c",

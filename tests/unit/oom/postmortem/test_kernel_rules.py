@@ -454,3 +454,26 @@ def test_victim_that_fills_the_limit_is_the_cause_without_statistics(
     (kill,) = explain(report[1], *kmem, report[-2], killed)
 
     assert certain_causes(kill) == causes
+
+
+PINNED_ID = "abcd" * 16
+
+
+@pytest.mark.parametrize(
+    ("cpuset", "has_pods", "name"),
+    [
+        (f"cri-containerd-{PINNED_ID}.scope", True, "container db in pod shop/pinned"),
+        (PINNED_ID, True, "container db in pod shop/pinned"),
+        (PINNED_ID, False, "container abcdabcdabcd"),
+        ("db.service", True, "cgroup db.service"),
+    ],
+)
+def test_numa_kill_names_the_owner_of_the_cpuset(cpuset: str, has_pods: bool, name: str) -> None:
+    pod = Pod(kind="Pod", namespace="shop", name="pinned", container_ids=(("db", PINNED_ID),))
+    log = log_text(node_report(constraint="CPUSET", free=7000))
+
+    (kill,) = explain_oom(log.replace("cpuset=x", f"cpuset={cpuset}"), [pod] * has_pods).events
+
+    assert name in kill.diagnoses[0].message
+    assert name in kill.diagnoses[0].advice.explanation
+    assert ("widen" in kill.diagnoses[0].advice.explanation) is name.startswith("cgroup")
