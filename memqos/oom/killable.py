@@ -32,6 +32,7 @@ from memqos.results import fix
 from memqos.serialize import document, pick
 
 
+_SET_LIMIT = "set a memory limit"
 _CLASSES = {
     QOSClass.BEST_EFFORT: OOMClass.BESTEFFORT,
     QOSClass.BURSTABLE: OOMClass.BURSTABLE,
@@ -158,11 +159,12 @@ def kill_order(pod: KillablePod) -> tuple[bool, bool, int, str]:
 
 def _finding(pod: KillablePod, *, is_protected: bool) -> Finding:
     remedy = pod.remedy or ""
+    cautions = [rules.LIMIT_MOVES_KILL] if remedy.startswith(_SET_LIMIT) else []
     return Finding(
         rule=rules.PROTECTED_POD_KILLABLE if is_protected else rules.KILLABLE_POD,
         pod=pod.pod,
         message=f"The pod {'can' if pod.eligible else 'might'} be killed: {pod.reason}.",
-        advice=fix(f"{remedy[:1].upper()}{remedy[1:]}."),
+        advice=fix(f"{remedy[:1].upper()}{remedy[1:]}.", side_effects=cautions),
     )
 
 
@@ -268,7 +270,7 @@ def _remedy(pod: Pod, config: OOMConfig, candidate: Candidate) -> str:
     limited = score_candidate(evolve(candidate, memory_max=2 * LARGE_BYTES), config)
     if limited.score is not None and not limited.is_positive:
         missing = ", ".join(_without_limit(pod))
-        steps = [f"set a memory limit on {missing or 'the pod'}"]
+        steps = [f"{_SET_LIMIT} on {missing or 'the pod'}"]
         if candidate.oom_class is OOMClass.BESTEFFORT and _has_container_limit(pod):
             removal = "remove spec.resources and " if pod.has_empty_resources else ""
             steps = [*(steps if missing else ()), f"{removal}recreate the pod"]

@@ -266,13 +266,16 @@ KILLABLE = RuleGroup(
     "handler can kill.",
 )
 
+#: What list-killable and explain-oom both say about a memory limit.
+LIMIT_MOVES_KILL = "A limit protects this pod from Talos, and moves the kill to another pod."
 KILLABLE_POD = KILLABLE.add(
     "killable-pod",
     severity=Severity.WARNING,
     summary="The OOM handler can kill this pod.",
     cause="The ranking scores the pod above 0. By default, this applies to pods without a memory "
     "limit.",
-    fix="Set a memory limit on every container and init container, or change the ranking.",
+    fix="Set a memory limit on every container and init container, or change the ranking. "
+    f"{LIMIT_MOVES_KILL}",
     example="`resources: {requests: {memory: 1Gi}}`",
     correction="`resources: {requests: {memory: 1Gi}, limits: {memory: 2Gi}}`",
     source="https://docs.siderolabs.com/talos/v1.13/configure-your-talos-cluster/system-configuration/oom",
@@ -282,7 +285,8 @@ PROTECTED_POD_KILLABLE = KILLABLE.add(
     severity=Severity.ERROR,
     summary="The OOM handler could kill a pod that must be protected.",
     cause="The pod is listed as protected, but the ranking does not exempt it or fails for it.",
-    fix="Set a memory limit on every container and init container, or change the ranking.",
+    fix="Set a memory limit on every container and init container, or change the ranking. "
+    f"{LIMIT_MOVES_KILL}",
     example="`resources: {requests: {memory: 1Gi}}`",
     correction="`resources: {requests: {memory: 1Gi}, limits: {memory: 2Gi}}`",
     source="https://docs.siderolabs.com/talos/v1.13/configure-your-talos-cluster/system-configuration/oom",

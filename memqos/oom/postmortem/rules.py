@@ -1,6 +1,7 @@
 """The causes of OOM kills and evictions. Their codes are public."""
 
 from memqos.findings import RuleGroup, Severity
+from memqos.oom.rules import LIMIT_MOVES_KILL
 
 
 CAUSES = RuleGroup(
@@ -163,8 +164,7 @@ TALOS_PRESSURE = CAUSES.add(
     summary="The Talos OOM handler killed a pod because of memory pressure.",
     cause="The trigger fired, and the pod ranked highest. The default trigger reacts to stalls, "
     "even if the node has free memory.",
-    fix="Find what caused the pressure, and reduce that load or add memory. A memory limit on the "
-    "victim only moves the kill to another pod.",
+    fix=f"Find what caused the pressure, and reduce that load or add memory. {LIMIT_MOVES_KILL}",
     example="kube-proxy is killed again and again on a control plane node that is too small",
     correction="a node with more memory",
     source="https://docs.siderolabs.com/talos/v1.13/configure-your-talos-cluster/system-configuration/oom",

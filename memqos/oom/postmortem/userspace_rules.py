@@ -19,6 +19,7 @@ from memqos.oom.postmortem.events import Eviction, HandlerFailure, Killer, KillO
 from memqos.oom.postmortem.incident import Incident, diagnosis
 from memqos.oom.postmortem.log_lines import seconds_between
 from memqos.oom.postmortem.remedies import fit_pod_to_node, run, talosctl
+from memqos.oom.rules import LIMIT_MOVES_KILL
 from memqos.qos import QOSClass
 from memqos.results import Advice, Command, MissingInput, SkippedCheck, Step, fix
 
@@ -238,8 +239,8 @@ def _choice_by_manifest(pod: Pod) -> str:
 
 def _relieve_pressure(node: str) -> Advice:
     return fix(
-        "Find what caused the pressure (often not the victim), and reduce it or add memory. A "
-        "limit on the victim only moves the kill to another pod.",
+        "Find what caused the pressure (often another pod). Reduce it or add RAM. "
+        f"{LIMIT_MOVES_KILL}",
         run("", *talosctl(node, "cgroups", "--preset=psi")),
         run("", *talosctl(node, "cgroups", "--preset=memory")),
         _replay_step(node),

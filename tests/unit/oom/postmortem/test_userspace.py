@@ -9,6 +9,8 @@ import yaml
 
 from memqos.errors import InputError, MissingDependencyError
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
+from memqos.oom.config import parse_config
+from memqos.oom.killable import check_killable
 from memqos.oom.postmortem.report import PRESSURE_WITHOUT_EVICTION, explain_oom
 from memqos.quantity import NANO
 from memqos.results import Advice
@@ -458,3 +460,14 @@ def test_advice_for_an_evicted_pod_keeps_its_class(qos: str, sets_request: bool)
 
     assert ("resources.requests.memory" in advice.explanation) == sets_request
     assert "QoS class" not in str(advice.side_effects)
+
+
+def test_list_killable_and_explain_oom_agree_about_a_limit() -> None:
+    containers = (Container("main", ContainerRole.APP),)
+    pod = Pod(kind="Pod", namespace="shop", name="web", uid=UID, containers=containers)
+
+    (killable,) = check_killable(parse_config(), [pod]).report.findings
+    (killed,) = explain_oom(TALOS_PREFIX + talos_kill_line(), [pod]).report.findings
+
+    (caution,) = killable.advice.side_effects
+    assert caution in killed.advice.explanation
