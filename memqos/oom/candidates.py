@@ -26,7 +26,7 @@ from memqos.oom.layout import (
     expand_selectors,
     missing_cgroup_warnings,
 )
-from memqos.oom.lint_names import lint_variables
+from memqos.oom.lint_names import lint_peak, lint_variables
 from memqos.oom.victim import Candidate, ScoredCandidate, Selection, select_victim
 from memqos.quantity import MAX_INT64, format_bytes
 
@@ -208,7 +208,9 @@ def select_victim_in_tree(
     if unknown := _unknown_usage(tree, selection.scored):
         (unchecked if "memory_current" in config.ranking.names else notes).append(unknown)
     # The trigger is not evaluated here.
-    findings = (item for item in lint_variables(config) if item.setting == RANKING_FIELD)
+    findings = [item for item in lint_variables(config) if item.setting == RANKING_FIELD]
+    if has_real_paths:  # A talosctl table may omit the column, but Talos has the file.
+        findings += lint_peak(config, (item.candidate for item in selection.scored))
     report = selection.report + Report(findings=findings, notes=notes, unchecked=unchecked)
     return evolve(selection, layout=node_layout.name, report=report)
 

@@ -267,9 +267,6 @@ def _lint_ranking(config: OOMConfig) -> Iterator[Finding]:
         else:
             yield _ranking_warning(rules.KILLS_NOTHING, message)
     yield from _lint_scores(scores)
-    if "memory_peak" in ranking.names and "memory_current" not in ranking.names:
-        message = "The ranking depends on memory.peak, which requires Linux 5.19 or later."
-        yield _ranking_warning(rules.PEAK_ONLY, message)
 
 
 def _lint_scores(scores: Sequence[ScoredCandidate]) -> Iterator[Finding]:

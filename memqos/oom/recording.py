@@ -36,6 +36,7 @@ from memqos.oom.layout import (
     detect_layout,
     missing_cgroup_warnings,
 )
+from memqos.oom.lint_names import peak_warnings
 from memqos.oom.victim import Candidate, ScoredCandidate, Selection
 from memqos.results import MissingInput
 
@@ -88,7 +89,7 @@ class Step:
         total_bytes: MemTotal, if recorded.
         layout: The assignment of cgroups to classes.
         sources: The cgroups that were read for each class.
-        warnings: Warnings about missing cgroups.
+        warnings: Warnings about missing cgroups and files.
         is_psi_missing: Whether the trigger needs PSI, but no cgroup provides it.
         has_mglru: Whether the multi-generational LRU is enabled, if recorded.
     """
@@ -295,7 +296,10 @@ def _redetect_layout(
         if before is None:
             raise
         layout = before.layout
-    warnings = tuple(missing_cgroup_warnings(layout, tree, config.trigger.keys))
+    warnings = (
+        *missing_cgroup_warnings(layout, tree, config.trigger.keys),
+        *peak_warnings(config, guarded_candidates(tree, layout, NO_GUARDS)),
+    )
     return _DetectedLayout(tree.keys(), layout, class_sources(layout, tree), warnings)
 
 

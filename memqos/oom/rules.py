@@ -194,8 +194,9 @@ KILLS_SYSTEM = LINT.add(
 PEAK_ONLY = LINT.add(
     "peak-only",
     severity=Severity.WARNING,
-    summary="The ranking depends on `memory.peak`, which requires Linux 5.19 or later.",
-    cause="Older kernels do not have the file, so no pod would be killed.",
+    summary="The ranking depends on `memory.peak`, which the node lacks.",
+    cause="Kernels before Linux 5.19 do not have the file, so no pod would be killed. Every "
+    "Talos kernel has it, so only the commands that read a node report this.",
     fix="Write `memory_peak.or(memory_current)`.",
     example="`cgroupRankingExpression: double(memory_peak.orValue(0u))`",
     correction="`cgroupRankingExpression: double(memory_peak.or(memory_current).orValue(0u))`",

@@ -41,6 +41,7 @@ from memqos.oom.handler import (
     run_cycle,
 )
 from memqos.oom.layout import CgroupSelector, Layout, missing_cgroup_warnings
+from memqos.oom.lint_names import peak_warnings
 from memqos.oom.variables import trigger_inputs
 from memqos.oom.victim import Candidate, ScoredCandidate, Selection, select_victim
 
@@ -127,11 +128,12 @@ class Watcher:
     def startup_warnings(self) -> Iterator[Note]:
         """Yield warnings about OOM handler settings that will not work on this node.
 
-        This covers the trigger expression and the rules in `guards`.
+        This covers the expressions and the rules in `guards`.
         """
         tree = {path: {"": ""} for path in list_layout_cgroups(self.mount)}
         yield from missing_cgroup_warnings(self.layout, tree, self.config.trigger.keys)
         yield from mglru_warnings(self.config, self._read_proc(MGLRU).get(MGLRU, ""))
+        yield from peak_warnings(self.config, self._candidates())
         if self.guards.available_bytes is not None and self._available_bytes() is None:
             yield Note("cannot read MemAvailable; the available-memory threshold is ignored")
         if self.guards.protected:

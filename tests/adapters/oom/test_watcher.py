@@ -284,3 +284,10 @@ def test_explicit_layout_ignores_the_other_driver(node: Path) -> None:
     (node / "kubepods.slice").mkdir()
     watcher.observe()
     assert watcher.layout.name == "cgroupfs"
+
+
+def test_ranking_by_peak_warns_at_startup_without_the_file(mount: Path) -> None:
+    watcher = make_watcher(mount, ranking="double(memory_peak.orValue(0u))")
+    assert "memory.peak" in str(list(watcher.startup_warnings()))
+    (mount / LARGE / "memory.peak").write_text("9\n")
+    assert "memory.peak" not in str(list(watcher.startup_warnings()))

@@ -96,7 +96,7 @@ UNLIMITED = f"memory_max.hasValue() ? 0.0 : {BEST_EFFORT}"
         ("memory_max.hasValue() ? 0.0 : double(memory_current.orValue(0u))", {"kills-system"}),
         (f"{BEST_EFFORT} * double(memory_current.orValue(0u))", {"kills-limited"}),
         (f"{UNLIMITED} * double(memory_current.value())", {"ranking-fails"}),
-        (f"{UNLIMITED} * double(memory_peak.orValue(0u))", {"peak-only"}),
+        (f"{UNLIMITED} * double(memory_peak.orValue(0u))", set()),
         ("memory_max != null ? 0.0 : 1.0", {"kills-nothing"}),
         ("path.startsWith('/kubepods') ? 1.0 : 0.0", {"kills-nothing"}),
         (f"memory_current.orValue(0u) > 8u * GiB ? ({UNLIMITED}) : 0.0", set()),

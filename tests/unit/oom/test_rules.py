@@ -7,6 +7,7 @@ import pytest
 from memqos.findings import Rule
 from memqos.manifests import parse_manifests
 from memqos.oom import parse_config, rules
+from memqos.oom.candidates import select_victim_in_tree
 from memqos.oom.config_check import check_config
 from memqos.oom.killable import check_killable
 
@@ -25,7 +26,16 @@ def config_codes(example: str) -> set[str]:
     return {finding.code for finding in check.report.findings}
 
 
-@pytest.mark.parametrize("rule", list(rules.LINT), ids=repr)
+def test_peak_example_and_correction() -> None:
+    rule, tree = rules.PEAK_ONLY, {"kubepods/besteffort/pod1": {"memory.current": "9"}}
+    for example, expected in ((rule.example, [rule]), (rule.correction, [])):
+        selection = select_victim_in_tree(parse_config(HEADER + example.strip("`")), tree)
+        assert [finding.rule for finding in selection.report.findings] == expected
+
+
+@pytest.mark.parametrize(
+    "rule", [rule for rule in rules.LINT if rule is not rules.PEAK_ONLY], ids=repr
+)
 def test_config_example_and_correction(rule: Rule) -> None:
     assert rule.code in config_codes(rule.example)
     unusable = {rules.INVALID_CONFIG.code, rules.UNSUPPORTED_EXPRESSION.code}

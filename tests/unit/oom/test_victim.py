@@ -286,3 +286,19 @@ def test_candidate_rejects_wrong_type_or_range(
 ) -> None:
     with pytest.raises(error, match=message):
         Candidate(*arguments)
+
+
+@pytest.mark.parametrize(
+    ("usage", "files", "codes"),
+    [
+        ("memory_peak", {}, ["peak-only"]),
+        ("memory_peak", {"memory.peak": "9"}, []),
+        ("memory_peak.or(memory_current)", {}, []),
+    ],
+)
+def test_ranking_by_peak_warns_only_on_a_node_without_the_file(
+    usage: str, files: dict[str, str], codes: list[str]
+) -> None:
+    config = parse_config(ranking=f"double({usage}.orValue(0u))")
+    selection = select_victim_in_tree(config, {LARGE: {"memory.current": "9", **files}})
+    assert [finding.code for finding in selection.report.findings] == codes
