@@ -37,6 +37,7 @@ from memqos.oom.layout import (
     missing_cgroup_warnings,
 )
 from memqos.oom.lint_names import peak_warnings
+from memqos.oom.variables import needs_psi
 from memqos.oom.victim import Candidate, ScoredCandidate, Selection
 from memqos.results import MissingInput
 
@@ -423,7 +424,7 @@ def summarize(steps: Iterable[Step]) -> ReplaySummary:
         report = Report(notes=[*failures, *notes], unchecked=[NO_PRESSURE])
     else:  # Talos also skips a sample that it cannot evaluate.
         if starved and not fires and not step.warnings:
-            notes.append(_quiet_note(starved, has_mglru=step.has_mglru))
+            notes.append(_quiet_note(starved, step))
         report = Report(notes=[*failures, *notes])
     return ReplaySummary(
         steps=sum(outcomes.values()),
@@ -436,11 +437,18 @@ def summarize(steps: Iterable[Step]) -> ReplaySummary:
     )
 
 
-def _quiet_note(starved: int, *, has_mglru: bool | None) -> Note:
+def _quiet_note(starved: int, step: Step) -> Note:
+    if step.trigger.constant is False:
+        reason, needs = "it is always false", None
+    elif not needs_psi(step.trigger.names):
+        reason, needs = "its conditions were not met", MissingInput.TRIGGER_VALUES
+    else:
+        reason = _QUIET_REASONS[step.has_mglru]
+        needs = MissingInput.TRIGGER_VALUES if step.has_mglru is False else None
     return Note(
         f"almost no memory is available in {counted(starved, 'sample')}, but the trigger never "
-        f"fires: {_QUIET_REASONS[has_mglru]}",
-        MissingInput.TRIGGER_VALUES if has_mglru is False else None,
+        f"fires: {reason}",
+        needs,
     )
 
 

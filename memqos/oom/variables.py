@@ -130,11 +130,12 @@ def trigger_inputs(
 
 def is_psi_missing(names: frozenset[str], tree: TreeFiles) -> bool:
     """Return whether the trigger needs PSI, but no cgroup has a ``memory.pressure`` file."""
-    return _needs_psi(names) and not any(_PRESSURE in files for files in tree.values())
+    return needs_psi(names) and not any(_PRESSURE in files for files in tree.values())
 
 
 @lru_cache
-def _needs_psi(names: frozenset[str]) -> bool:
+def needs_psi(names: frozenset[str]) -> bool:
+    """Return whether any of the named variables is a pressure."""
     return any("_some_" in name or "_full_" in name for name in names)
 
 

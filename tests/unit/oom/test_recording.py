@@ -77,6 +77,21 @@ def test_starved_node_without_a_trigger_gets_a_note() -> None:
     assert summarize(run("quiet")).report.notes == ()
 
 
+@pytest.mark.parametrize(
+    ("trigger", "blames_kernel"),
+    [
+        ("false", False),
+        ("qos_memory_current[System] < 0.0", False),
+        ("memory_full_avg10 > 100.0", True),
+    ],
+)
+def test_kernel_is_blamed_only_if_the_trigger_reads_pressure(
+    trigger: str, blames_kernel: bool
+) -> None:
+    (note,) = summarize(run("mglru-silent", trigger=trigger)).report.notes
+    assert ("MGLRU" in note.message) is blames_kernel
+
+
 def test_failed_cycles_do_not_count_as_missed_shortages() -> None:
     failing = "1 / int(memory_full_avg300 * 0.0) > 0"
     assert summarize(run("mglru-silent", trigger=failing)).report.notes == ()
@@ -180,7 +195,7 @@ def test_layout_is_redetected_unless_it_becomes_ambiguous() -> None:
     ("files", "trigger", "expected"),
     [
         ({"memory.current": "1\n"}, None, "PSI is off"),
-        ({"memory.current": "1\n"}, "qos_memory_current[System] < 0.0", "MGLRU"),
+        ({"memory.current": "1\n"}, "qos_memory_current[System] < 0.0", "conditions were not met"),
         ({"memory.pressure": "garbled"}, None, "MGLRU"),
     ],
 )
