@@ -325,6 +325,7 @@ def oom_area(
         parts.append("evictions not checked")
     is_skipped = NO_KERNEL_LOG in gaps.skipped and not report.findings
     omission = Omission.SKIPPED if is_skipped else None
+    report += Report(findings=analysis.exits if analysis else ())
     return Area(AreaName.OOM_KILLS, "; ".join(parts), report, omission)
 
 

@@ -6,9 +6,7 @@ termination message of a container that has run, are never read, because a pod c
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
-from itertools import chain
 from typing import Any
 
 from attrs import evolve
@@ -16,7 +14,7 @@ from attrs import evolve
 from memqos.errors import InputError
 from memqos.formats.timestamps import parse_timestamp
 from memqos.manifests.names import is_object_name, is_pod_reference
-from memqos.manifests.owners import owner_name, workload_name
+from memqos.manifests.owners import owner_name
 from memqos.manifests.pod import to_bytes
 from memqos.oom.action_log import ActionOutcome, parse_action
 from memqos.oom.postmortem.events import Killer, KillOutcome, OOMEvent, Termination
@@ -38,9 +36,6 @@ _STATUS_LISTS = {
 }
 _QOS_CLASSES = {qos.value: qos for qos in QOSClass}
 _SIGKILL_EXIT_CODE = 137
-# SIGKILLs suggest an OOM handler if they hit this many workloads, at most this far apart.
-_BURST_WORKLOADS = 3
-_BURST_GAP_SECONDS = 10
 _MAX_PROGRAMS = 3
 _MAX_PROGRAM_LENGTH = 32
 
@@ -53,7 +48,7 @@ def is_api_object(document: object) -> bool:
 
 
 def parse_api_objects(documents: Iterable[Mapping[str, Any]]) -> list[OOMEvent]:
-    """Return the OOM kills and evictions in the objects, without duplicates.
+    """Return the OOM kills, evictions and exits with code 137 in the objects, without duplicates.
 
     Raises:
         InputError: An OOMAction is malformed.
@@ -69,8 +64,7 @@ def parse_api_objects(documents: Iterable[Mapping[str, Any]]) -> list[OOMEvent]:
             from_pods += _parse_pod(item)
     known = {(event.pod, event.killer) for event in from_pods}
     events = [
-        *(event for event in from_pods if event.killer is not Killer.UNKNOWN),
-        *_find_bursts(event for event in from_pods if event.killer is Killer.UNKNOWN),
+        *from_pods,
         *(event for event in from_events if (event.pod, event.killer) not in known),
     ]
     return sorted(events, key=lambda event: event.when)
@@ -167,24 +161,6 @@ def _parse_states(
             yield kill
         elif reason == "Error" and state.get("exitCode") == _SIGKILL_EXIT_CODE:
             yield evolve(kill, killer=Killer.UNKNOWN)
-
-
-def _find_bursts(kills: Iterable[OOMEvent]) -> Iterator[OOMEvent]:
-    """Yield the SIGKILLs that hit several unrelated workloads of one node within seconds."""
-    bursts: dict[str, list[list[OOMEvent]]] = defaultdict(list)
-    latest: dict[str, float] = {}
-    timed = [(time, kill) for kill in kills if kill.node and (time := parse_timestamp(kill.when))]
-    for time, kill in sorted(timed, key=lambda pair: pair[0]):
-        if kill.node not in latest or time - latest[kill.node] > _BURST_GAP_SECONDS:
-            bursts[kill.node].append([])
-        bursts[kill.node][-1].append(kill)
-        latest[kill.node] = time
-    for burst in chain.from_iterable(bursts.values()):
-        if len({workload_name(kill.pod or "", kill.owner) for kill in burst}) >= _BURST_WORKLOADS:
-            count = len({kill.pod for kill in burst})
-            for kill in burst:
-                termination = evolve(kill.termination or Termination(), killed_together=count)
-                yield evolve(kill, termination=termination)
 
 
 def _parse_talos_action(resource: Mapping[str, Any]) -> OOMEvent:

@@ -16,7 +16,7 @@ CONTAINER_ID = re.compile(r"[0-9a-f]{64}")
 
 
 class Killer(StrEnum):
-    """The component that killed or evicted the victim."""
+    """The component that killed or evicted the victim. It is `UNKNOWN` for exit code 137 alone."""
 
     KERNEL = "kernel"
     KUBELET = "kubelet"
@@ -104,7 +104,6 @@ class Termination:
         restarts: The container's restart count.
         lifetime_seconds: How long the container ran.
         is_during_start: Whether the runtime was killed while it created the container or sandbox.
-        killed_together: For exit code 137, how many pods of the node ended within seconds.
     """
 
     has_limit: bool | None = None
@@ -113,7 +112,6 @@ class Termination:
     restarts: int | None = None
     lifetime_seconds: int | None = None
     is_during_start: bool = False
-    killed_together: int | None = None
 
 
 @frozen

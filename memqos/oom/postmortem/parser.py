@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
-from attrs import evolve, frozen
+from attrs import evolve, field, frozen
 
 from memqos.errors import InputError
 from memqos.formats.terminal import strip_colors
 from memqos.manifests.names import is_object_name
 from memqos.oom.postmortem.api_objects import has_pod_history, is_api_object, parse_api_objects
-from memqos.oom.postmortem.events import HandlerFailure, OOMEvent
+from memqos.oom.postmortem.events import HandlerFailure, Killer, OOMEvent
 from memqos.oom.postmortem.kernel_log import KILLED_PROCESS, KernelLogParser
 from memqos.oom.postmortem.log_lines import KLOG_HEADER, LogLine, parse_text_log, seconds_between
 from memqos.oom.postmortem.log_records import extract_messages, parse_records
@@ -72,6 +72,12 @@ class ParsedLog:
     has_pressure: bool = False
     #: The hosts that the log's lines name.
     hosts: frozenset[str] = frozenset()
+    #: The containers that exited with code 137 without a known cause. They are not OOM events.
+    exits: tuple[OOMEvent, ...] = ()
+    #: The timestamp of the first kernel message, by host.
+    kernel_starts: Mapping[str, str] = field(factory=dict)
+    #: Whether any line is from Talos.
+    is_talos: bool = False
 
 
 def parse_log(text: str) -> ParsedLog:
@@ -92,8 +98,13 @@ def parse_log(text: str) -> ParsedLog:
         lines.reverse()
     log = _parse_lines(lines)
     objects = list(filter(is_api_object, documents))
-    events = (*parse_api_objects(objects), *log.events)
-    log = evolve(log, events=events, has_pressure=bool(_PRESSURE_NOTICE.search(text)))
+    statuses = parse_api_objects(objects)
+    log = evolve(
+        log,
+        events=(*(item for item in statuses if item.killer is not Killer.UNKNOWN), *log.events),
+        exits=tuple(item for item in statuses if item.killer is Killer.UNKNOWN),
+        has_pressure=bool(_PRESSURE_NOTICE.search(text)),
+    )
     if log.events or log.failures:
         return log
     if described := _DESCRIBE_OUTPUT.findall(text):
@@ -103,10 +114,11 @@ def parse_log(text: str) -> ParsedLog:
         )
     if log.unparsed_lines:
         raise InputError(f"the input mentions a kill in an unsupported format; {_USE_KERNEL_LOG}")
-    _reject_symptoms(text, lines)
-    if any(map(_is_from_kernel, lines)):
+    if not log.exits:
+        _reject_symptoms(text, lines)
+    if log.kernel_starts:
         return log
-    if any(map(_is_from_userspace_killer, lines)) or has_pod_history(objects):
+    if any(map(_is_from_userspace_killer, lines)) or has_pod_history(objects) or log.exits:
         return evolve(log, skipped=(SkippedCheck("kernel-kills", MissingInput.KERNEL_LOG),))
     if log.has_pressure:
         raise InputError(f"the input reports memory pressure but no eviction; {_USE_KERNEL_LOG}")
@@ -156,8 +168,14 @@ def _parse_lines(lines: Sequence[LogLine]) -> ParsedLog:
         for event in events
     )
     failures = (failure for parser in userspace.values() for failure in parser.failures)
-    hosts = frozenset(filter(None, kernel))
-    return ParsedLog(tuple(located), unparsed_lines, failures=tuple(failures), hosts=hosts)
+    return ParsedLog(
+        tuple(located),
+        unparsed_lines,
+        failures=tuple(failures),
+        hosts=frozenset(filter(None, kernel)),
+        kernel_starts={line.node: line.when for line in reversed(lines) if _is_from_kernel(line)},
+        is_talos=bool(talos_nodes),
+    )
 
 
 def _is_newest_first(lines: Sequence[LogLine]) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
@@ -16,6 +17,7 @@ from memqos.oom.postmortem.parser import ParsedLog
 from memqos.results import MissingInput, SkippedCheck
 
 
+_ADDRESS = re.compile(r"[0-9.]+|[0-9a-f]*:[0-9a-f:]+")
 #: Pod objects as the API server returns them, by the name of their file.
 PodObjects = Mapping[str, Sequence[Mapping[str, Any]]]
 
@@ -24,7 +26,7 @@ def nodes_of_log(log: ParsedLog, pods: Sequence[Pod]) -> set[str]:
     """Return the nodes that a log is from, by their ``spec.nodeName``.
 
     The log identifies a node by its host name or by a victim. A log without host names is taken to
-    be from the pods' node, if they all have the same.
+    be from the pods' node, if they all have the same. talosctl prints an address instead.
     """
     nodes = {pod.node for pod in pods if pod.node}
     names = _names_by_uid(pods)
@@ -32,7 +34,8 @@ def nodes_of_log(log: ParsedLog, pods: Sequence[Pod]) -> set[str]:
     # A host name often lacks the domain that the node's name has.
     identified = {node for node in nodes if {node, node.partition(".")[0]} & log.hosts}
     identified.update(pod.node for pod in pods if pod.node and names[pod.uid] in victims)
-    return nodes if len(nodes) == 1 and not log.hosts else identified
+    has_names = not all(map(_ADDRESS.fullmatch, log.hosts))
+    return nodes if len(nodes) == 1 and not has_names else identified
 
 
 def add_statuses(
@@ -44,6 +47,7 @@ def add_statuses(
     """
     names = _names_by_uid(pods)
     events, skipped = list(log.events), list(log.skipped)
+    exits = {(item.pod, item.container, item.when): item for item in log.exits}
     logged = defaultdict(list)
     for index, event in enumerate(events):
         logged[_pod_of(event, names)].append(index)
@@ -56,10 +60,13 @@ def add_statuses(
             same = [index for index in logged[status.pod] if _is_same(events[index], status)]
             if same:
                 events[same[-1]] = evolve(events[same[-1]], status_time=status.when)
+            elif status.killer is Killer.UNKNOWN:
+                key = status.pod, status.container, status.when
+                exits.setdefault(key, evolve(status, source=source))
             else:
                 logged[status.pod].append(len(events))  # Several files can list the pod.
                 events.append(evolve(status, source=source))
-    return evolve(log, events=tuple(events), skipped=tuple(skipped))
+    return evolve(log, events=tuple(events), exits=tuple(exits.values()), skipped=tuple(skipped))
 
 
 def _names_by_uid(pods: Sequence[Pod]) -> Mapping[str | None, str]:

@@ -22,6 +22,7 @@ from memqos.oom.postmortem.events import (
     OOMEvent,
     classify_trigger,
 )
+from memqos.oom.postmortem.exits import describe_exit, unchecked_exits
 from memqos.oom.postmortem.incident import Incident, is_certain, uncertainty_label
 from memqos.oom.postmortem.kernel_rules import (
     diagnose_kernel_kill,
@@ -111,13 +112,15 @@ class OOMAnalysis:
         events: Every event, oldest first, including those that found no victim.
         groups: The events by workload and cause, most frequent first.
         node_findings: The problems of a node's OOM handler that no single event shows.
-        report: `node_findings`, and the causes of each group. The main cause is an error, so the
-            status is OK only for a log without events.
+        exits: The containers that exited with code 137 without an OOM event, as information.
+        report: `node_findings`, `exits` and the causes of each group. The main cause is an error,
+            so the status is OK only for a log without events.
     """
 
     events: tuple[KillExplanation, ...]
     groups: tuple[KillGroup, ...]
     node_findings: tuple[Finding, ...] = ()
+    exits: tuple[Finding, ...] = ()
     report: Report
 
     def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
@@ -158,7 +161,9 @@ def explain_oom(
             evictions in the statuses of the log's nodes are added, unless the log has them.
 
     Returns:
-        Every event with its diagnosis, and the events grouped by workload and cause.
+        Every event with its diagnosis, and the events grouped by workload and cause. Without
+        events, the report is UNKNOWN if a container exited with code 137 on Talos, or at a time
+        that no kernel log covers.
 
     Raises:
         InputError: The format is unsupported, or the input cannot show whether a kill occurred.
@@ -167,7 +172,13 @@ def explain_oom(
     log, pods = parse_log(text), tuple(pods)
     if pod_objects:
         log = add_statuses(log, pods, pod_objects, nodes_of_log(log, pods))
-    return explain_log(log, pods, source=source, is_talos=is_talos, min_equals_max=min_equals_max)
+    analysis = explain_log(
+        log, pods, source=source, is_talos=is_talos, min_equals_max=min_equals_max
+    )
+    if analysis.report.failures():
+        return analysis
+    gaps = Report(unchecked=unchecked_exits(log, is_talos=is_talos or log.is_talos))
+    return evolve(analysis, report=analysis.report + gaps)
 
 
 def explain_log(
@@ -207,14 +218,15 @@ def explain_log(
     skipped += [check for report in reports for check in report.skipped]
     causes = [finding for group in groups for finding in group.findings]
     node_findings = tuple(diagnose_talos_nodes(log.events, log.failures, source))
+    exits = tuple(describe_exit(event, source) for event in log.exits)
     report = Report(
-        findings=[*causes, *node_findings],
+        findings=[*causes, *node_findings, *exits],
         skipped=[*log.skipped, *skipped],
         notes=notes,
         unchecked=unchecked,
     )
     return OOMAnalysis(
-        events=explanations, groups=groups, node_findings=node_findings, report=report
+        events=explanations, groups=groups, node_findings=node_findings, exits=exits, report=report
     )
 
 

@@ -245,6 +245,18 @@ EVICTION = CAUSES.add(
     correction="`requests.memory` at the pod's real usage",
     source="https://kubernetes.io/docs/concepts/scheduling-eviction/node-pressure-eviction/",
 )
+EXIT_137 = CAUSES.add(
+    "exit-137",
+    severity=Severity.INFO,
+    summary="A container exited with code 137, and the input has no OOM kill for it.",
+    cause="Any SIGKILL gives this code: kubelet's after a failed probe, or that of a userspace "
+    "OOM handler. A program can also exit with it.",
+    fix="If this was unexpected, check the pod's events for a failed probe. An OOM kill is in the "
+    "node's journal or, on Talos, in `talosctl get oomactions`.",
+    example="`lastState: {terminated: {exitCode: 137, reason: Error}}`",
+    correction="a liveness probe that the container passes",
+    source="https://kubernetes.io/docs/concepts/workloads/pods/pod-lifecycle/",
+)
 UNDETERMINED = CAUSES.add(
     "undetermined",
     severity=Severity.ERROR,

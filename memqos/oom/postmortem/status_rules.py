@@ -49,11 +49,12 @@ def diagnose_termination(incident: Incident) -> Finding | None:
     return evolve(finding, advice=evolve(finding.advice, steps=(_KERNEL_LOG,)))
 
 
-def describe_termination(subject: str, termination: Termination) -> str:
+def describe_termination(
+    subject: str, termination: Termination, end: str = "was OOMKilled"
+) -> str:
     """Describe a container's end in complete sentences. `subject` names the container."""
     if termination.is_during_start:
         return f"The container runtime was OOM-killed while it started {subject}."
-    end = "exited with code 137" if termination.killed_together else "was OOMKilled"
     if termination.lifetime_seconds is not None:
         end += f" after {_format_lifetime(termination.lifetime_seconds)}"
     text = f"{subject[:1].upper()}{subject[1:]} {end}."

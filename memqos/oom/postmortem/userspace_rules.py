@@ -50,8 +50,6 @@ def diagnose_userspace_kill(incident: Incident) -> Report:
         return Report(findings=[_eviction(incident, event.eviction)])
     if event.killer is Killer.TALOS:
         return _talos(incident)
-    if event.termination and event.termination.killed_together:
-        return Report(findings=[_unknown_handler(event.node, event.termination.killed_together)])
     evidence = (
         f"{event.killer} acted because its own thresholds were reached. "
         "This was not a kernel OOM kill."
@@ -103,24 +101,6 @@ def diagnose_talos_nodes(
 def _is_early(kill: OOMEvent, later: OOMEvent) -> bool:
     elapsed = seconds_between(kill.when, later.when)
     return elapsed is not None and 0 <= elapsed < _TALOS_WAIT_SECONDS
-
-
-def _unknown_handler(node: str, pod_count: int) -> Finding:
-    return diagnosis(
-        rules.OOM_HANDLER,
-        f"A userspace OOM handler killed it: {pod_count} pods of unrelated workloads on this node "
-        "got SIGKILL within seconds. Kubernetes does not report such kills as OOMKilled.",
-        fix(
-            "Pass the handler's records to memqos explain-oom.",
-            run("On Talos:", *talosctl(node, "get", "oomactions", "-o", "yaml")),
-            run(
-                "On other nodes:",
-                *("journalctl", "-u", "systemd-oomd", "-u", "earlyoom", "-u", "nohang"),
-                needs_root=True,
-            ),
-        ),
-        certain=False,
-    )
 
 
 def _eviction(incident: Incident, eviction: Eviction) -> Finding:

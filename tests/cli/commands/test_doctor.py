@@ -713,3 +713,12 @@ def test_stall_comes_before_a_mere_risk(node: Path) -> None:
     codes = [code for code, severity in problems(run(node)) if severity == "warning"]
 
     assert codes.index("pressure") == 0 < codes.index("min-equals-max")
+
+
+def test_exit_code_137_is_information() -> None:
+    case = DATA / "reports/doctor/exit-137-fails-healthy-node"
+
+    result = run(case / "node.tar.gz", "-f", case / "pods.json")
+
+    exits = [item["severity"] for item in result.json["findings"] if item["code"] == "exit-137"]
+    assert (result.code, exits) == (0, ["info"] * 3)

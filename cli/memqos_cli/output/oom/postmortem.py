@@ -64,6 +64,13 @@ def analysis_screen(analysis: OOMAnalysis, log: str, *, subject: str, is_wide: b
         )
     if not events and PRESSURE_WITHOUT_EVICTION in analysis.report.unchecked:
         return Screen(headline=f"found memory pressure, but no OOM kill or eviction in {subject}.")
+    if not events and analysis.exits:
+        exits = counted(len(analysis.exits), "exit")
+        return Screen(
+            headline=f"found no OOM kill or eviction in {subject}, but {exits} with code 137.",
+            body=_exit_table(analysis.exits),
+            findings=(),
+        )
     if not events:
         return Screen(headline=f"found no OOM kill or eviction in {subject}.")
     if is_wide:
@@ -75,7 +82,7 @@ def analysis_screen(analysis: OOMAnalysis, log: str, *, subject: str, is_wide: b
     return Screen(
         headline=_headline(analysis),
         body=sections(_group_table(groups), *details),
-        findings=analysis.node_findings,
+        findings=(*analysis.node_findings, *analysis.exits),
         scope=counted(len(events), "event"),
     )
 
@@ -117,6 +124,18 @@ def _group_table(groups: Sequence[KillGroup]) -> str:
         header = (*header[:3], f"FIRST ({day})", "LAST")
         rows = [(*row[:3], row[3].split()[-1], row[4].split()[-1]) for row in rows]
     return table(header, rows, align_right=(1,))
+
+
+def _exit_table(exits: Sequence[Finding]) -> str:
+    rows = [
+        (
+            item.subject.removeprefix("Pod/"),
+            item.evidence["node"] or "-",
+            item.evidence["time"] or "-",
+        )
+        for item in exits
+    ]
+    return table(("CONTAINER", "NODE", "EXITED"), rows)
 
 
 def _cause_cell(item: KillExplanation) -> str:

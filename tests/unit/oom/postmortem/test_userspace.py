@@ -7,11 +7,11 @@ from unittest.mock import Mock
 import pytest
 import yaml
 
-from memqos.errors import InputError, MissingDependencyError
+from memqos.errors import MissingDependencyError
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
 from memqos.oom.config import parse_config
 from memqos.oom.killable import check_killable
-from memqos.oom.postmortem.report import PRESSURE_WITHOUT_EVICTION, explain_oom
+from memqos.oom.postmortem.report import PRESSURE_WITHOUT_EVICTION, OOMAnalysis, explain_oom
 from memqos.quantity import NANO
 from memqos.results import Advice
 from tests.support.oom_logs import (
@@ -328,17 +328,56 @@ def test_oomkilled_container_has_a_likely_cause(
 @pytest.mark.parametrize(
     "pods",
     [
-        [killed_pod("a"), killed_pod("b")],
-        [killed_pod(name, node=name) for name in "abc"],
-        [killed_pod(name, second=20 * index) for index, name in enumerate("abc")],
-        [killed_pod(f"db-{index}") for index in range(3)],
+        [killed_pod(name) for name in "abc"],
         [killed_pod("a", message=RUNTIME_ERROR)],
     ],
-    ids=["two-pods", "three-nodes", "far-apart", "one-workload", "forged-message"],
+    ids=["same-second", "forged-message"],
 )
 def test_exit_code_137_alone_is_not_an_oom_kill(pods: list[object]) -> None:
-    with pytest.raises(InputError):
-        explain_oom(pod_list(*pods))
+    analysis = explain_oom(pod_list(*pods))
+
+    assert (analysis.events, analysis.report.status()) == ((), "UNKNOWN")
+    assert [item.code for item in analysis.report.findings] == ["exit-137"] * len(pods)
+
+
+def explain_exit(log: str) -> OOMAnalysis:
+    """Explain a log of node a, whose pod exited with code 137 at 2026-01-01T00:00:14Z."""
+    pod = Pod(kind="Pod", namespace="shop", name="web", uid=UID, node="a")
+    return explain_oom(log, [pod], pod_objects=dict.fromkeys("xy", (killed_pod("web"),)))
+
+
+@pytest.mark.parametrize(
+    ("prefix", "source"),
+    [
+        ("[    0.000000] ", None),
+        ("[ 1283.241630] ", "journalctl"),
+        ("2026-01-01T00:30:00+0100 a kernel: ", None),
+        ("2025-12-31T23:30:00-01:00 a kernel: ", "journalctl"),
+        ("Dec 31 23:00:00 a kernel: ", None),
+        ("Jan  1 00:01:00 a kernel: ", "journalctl"),
+        ("[Wed Dec 31 23:00:00 2025] ", None),
+        ("[Thu Dec 31 23:00:00 2026] ", "journalctl"),
+        ("1767225600.000000 a kernel: ", None),
+        ("Dec 31 23:00:00 a kubelet[1]: ", "journalctl"),
+        ("a: kern: info: [2025-12-31T00:00:00.1Z]: ", "talosctl -n a get oomactions"),
+        ("10.0.0.1: kern: info: [2025-12-31T00:00:00.1Z]: ", "talosctl -n a get oomactions"),
+    ],
+)
+def test_exit_code_137_is_unknown_unless_a_kernel_log_rules_out_a_kill(
+    prefix: str, source: str | None
+) -> None:
+    report = explain_exit(f"{prefix}eth0: link up\n").report
+
+    assert [(item.code, item.severity) for item in report.findings] == [("exit-137", "info")]
+    assert report.status() == ("UNKNOWN" if source else "OK")
+    assert all(str(source) in note.message for note in report.unchecked)
+
+
+@pytest.mark.parametrize(("cgroup", "exits"), [(POD, 0), ("/kubepods/besteffort/podx", 1)])
+def test_exit_code_137_is_listed_unless_the_log_has_its_kill(cgroup: str, exits: int) -> None:
+    analysis = explain_exit(TALOS_PREFIX + talos_kill_line(cgroup))
+
+    assert (len(analysis.events), len(analysis.exits), analysis.report.unchecked) == (1, exits, ())
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,103 @@
+"""List the containers that exited with code 137, and check whether a log could show why."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Iterator
+
+from memqos._util import format_names, parse_int
+from memqos.findings import Finding, Location, Note
+from memqos.formats.timestamps import parse_timestamp
+from memqos.oom.postmortem import rules
+from memqos.oom.postmortem.events import OOMEvent, Termination
+from memqos.oom.postmortem.parser import ParsedLog
+from memqos.oom.postmortem.remedies import talosctl
+from memqos.oom.postmortem.status_rules import describe_termination
+
+
+_BOOT = re.compile(r"0\.[0-9]+")
+_EPOCH = re.compile(r"[0-9]{10}\.[0-9]+")
+_ISO_TIME = re.compile(
+    r"(?P<date>[0-9-]{10})[T ](?P<clock>[0-9:]{8})[.,0-9]*"
+    r"(?:(?P<hours>[+-][0-9]{2}):?(?P<minutes>[0-9]{2}))?"
+)
+_MONTHS = ("Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec")
+# The formats of syslog, journalctl and dmesg -T.
+_SYSLOG_TIME = re.compile(
+    rf"(?P<month>{'|'.join(_MONTHS)}) +(?P<day>[0-9]{{1,2}}) (?P<clock>[0-9:]{{8}})"
+    r"(?:.* (?P<year>[0-9]{4}))?"
+)
+
+
+def describe_exit(event: OOMEvent, source: str) -> Finding:
+    """Report an exit with code 137, without a cause. `source` is the name of the log."""
+    end = f"exited with code 137 at {event.when}" if event.when else "exited with code 137"
+    return Finding(
+        rule=rules.EXIT_137,
+        message=describe_termination(
+            f"container {event.container}", event.termination or Termination(), end
+        ),
+        pod=f"Pod/{event.pod}",
+        container=event.container,
+        location=Location(event.source or source),
+        evidence={"node": event.node, "time": event.when},
+    )
+
+
+def unchecked_exits(log: ParsedLog, *, is_talos: bool) -> Iterator[Note]:
+    """Name the next source for each node with exits that an OOM kill could still explain.
+
+    On Talos, only the action records rule out the OOM handler, whose messages can be dropped.
+    """
+    pods: dict[str, set[str]] = defaultdict(set)
+    for event in log.exits:
+        if is_talos or not _is_covered(event, log):
+            pods[event.node].add(event.pod or "")
+    for node, names in pods.items():
+        actions = " ".join(talosctl(node, "get", "oomactions", "-o", "yaml"))
+        if is_talos:
+            source = f"to rule out the Talos OOM handler, pass the output of '{actions}'"
+        else:
+            source = (
+                "no kernel log is known to cover that time, so pass the output of "
+                f"'journalctl _TRANSPORT=kernel -o short-iso' on {node or 'the node'}"
+            )
+            source += "" if log.kernel_starts else f" or, on Talos, '{actions}'"
+        yield Note(f"why {format_names(names, 3)} exited with code 137; {source}")
+
+
+def _is_covered(event: OOMEvent, log: ParsedLog) -> bool:
+    """Return whether the node's kernel log starts at boot, or before an exit.
+
+    Its last message says nothing about when it was saved, because a healthy kernel is silent.
+    """
+    hosts = event.node, event.node.partition(".")[0], ""
+    start = next((log.kernel_starts[host] for host in hosts if host in log.kernel_starts), "")
+    if _BOOT.fullmatch(start):
+        return True
+    end = parse_timestamp(event.when)
+    if end is None:
+        return False
+    begin = _wall_time(start, event.when[:4], end)
+    return begin is not None and begin <= end
+
+
+def _wall_time(when: str, year: str, near: float) -> float | None:
+    """Return a log's time in seconds since the epoch, or None for a time since boot.
+
+    A time without a zone is read as UTC. One without a year is the closest to `near`, whose year
+    is `year`.
+    """
+    if _EPOCH.fullmatch(when):
+        return float(when)
+    if iso := _ISO_TIME.search(when):
+        zone = f"{iso['hours']}:{iso['minutes']}" if iso["hours"] else "Z"
+        return parse_timestamp(f"{iso['date']}T{iso['clock']}{zone}")
+    syslog = _SYSLOG_TIME.search(when)
+    if syslog is None:
+        return None
+    rest = f"{_MONTHS.index(syslog['month']) + 1:02}-{syslog['day']:0>2}T{syslog['clock']}Z"
+    years = [syslog["year"]] if syslog["year"] else [parse_int(year) + n for n in (-1, 0, 1)]
+    times = filter(None, (parse_timestamp(f"{candidate}-{rest}") for candidate in years))
+    return min(times, key=lambda time: abs(time - near), default=None)
