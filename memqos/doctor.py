@@ -11,15 +11,17 @@ from typing import TYPE_CHECKING, Any
 from attrs import evolve, field, frozen
 
 from memqos._util import StrEnum, counted
-from memqos.cgroup.paths import parent_of
+from memqos.cgroup.paths import find_pod, parent_of
 from memqos.findings import Finding, Note, Report, Rule, Severity, Status, expand_findings
 from memqos.formats.timestamps import parse_timestamp
 from memqos.kubelet.config import ALLOCATABLE_AVAILABLE, MEMORY_AVAILABLE
 from memqos.kubelet.rules import NOT_RUNNING
 from memqos.memory_manager.rules import STAYS_DOWN
 from memqos.memory_qos import rules
+from memqos.memory_qos.calculator import request_protection
+from memqos.qos import QOSClass
 from memqos.quantity import format_bytes
-from memqos.results import Advice, Command, MissingInput, SkippedCheck, Step
+from memqos.results import Advice, Command, MissingInput, SkippedCheck, Step, fix
 from memqos.serialize import document, pick
 
 
@@ -305,12 +307,19 @@ def oom_area(
         uptime: The same time in seconds since boot; None if unknown.
     """
     report = gaps
+    has_pods = {NO_PODS, NO_PODS_OF_NODE}.isdisjoint(gaps.skipped)
     if analysis is not None:
         findings = _kill_findings(analysis, audit, now, uptime)
-        report += evolve(analysis.report, findings=findings)
+        # A pod that the node's pod list lacks is gone, and no other list has it.
+        skipped = [
+            item
+            for item in analysis.report.skipped
+            if not (has_pods and item.needs is MissingInput.PODS)
+        ]
+        report += evolve(analysis.report, findings=findings, skipped=skipped)
     sources = {
         "kernel log": gaps.is_conclusive and NO_KERNEL_LOG not in gaps.skipped,
-        "pod list": {NO_PODS, NO_PODS_OF_NODE}.isdisjoint(gaps.skipped),
+        "pod list": has_pods,
     }
     parts = []
     if analysis and report.findings:
@@ -351,7 +360,7 @@ def _kill_findings(
             for item in group.findings
         )
         for finding in (_with_cause_from_cgroups(main, kill, audit), *others):
-            yield _with_age(finding, age, group)
+            yield _with_age(_without_outdated_advice(finding, kill, audit), age, group)
     has_recent = any(_is_recent(age) for age, _ in ages)
     for finding in analysis.node_findings:  # These have no time of their own.
         yield finding if has_recent else _as_warning(finding)
@@ -368,6 +377,30 @@ def _with_cause_from_cgroups(
                 finding, summary=counter.summary, advice=counter.advice, cause=counter.cause
             )
     return finding
+
+
+def _without_outdated_advice(
+    finding: Finding, kill: KillExplanation, audit: Audit | None
+) -> Finding:
+    """Do not advise against a memory.min that went with its pod, and that no new pod gets."""
+    if finding.code != "protected-page-cache" or audit is None:
+        return finding
+    if kill.event.limited_cgroup in audit.protected or _sets_memory_min(audit, kill.qos):
+        return finding
+    advice = fix(
+        "The node does not set memory.min for such a pod now, so keep its request. If a new pod "
+        "is killed too, run memqos doctor while it exists."
+    )
+    return evolve(finding, advice=advice)
+
+
+def _sets_memory_min(audit: Audit, qos: QOSClass | None) -> bool:
+    """Return whether a new pod of a QoS class can get memory.min."""
+    config = audit.config
+    if not audit.has_config or qos is None:
+        return any(item.cgroup.min for path, item in audit.protected.items() if find_pod(path))
+    protection = request_protection(1, config.policy, qos, config.minor_version)
+    return config.enabled and "memory.min" in protection
 
 
 def _latest(ages: Iterable[float | None]) -> float | None:

@@ -722,3 +722,20 @@ def test_exit_code_137_is_information() -> None:
 
     exits = [item["severity"] for item in result.json["findings"] if item["code"] == "exit-137"]
     assert (result.code, exits) == (0, ["info"] * 3)
+
+
+@pytest.mark.parametrize(("policy", "lowers_request"), [("Soft", False), ("Hard", True)])
+def test_kill_of_a_deleted_pod_gets_advice_for_the_current_policy(
+    policy: str, lowers_request: bool, tmp_path: Path
+) -> None:
+    case = DATA / "reports/doctor/old-kill-after-soft-fix"
+    with tarfile.open(case / "node.tar.gz") as archive:
+        archive.extractall(tmp_path, filter="data")
+    config = tmp_path / "var/lib/kubelet/config.yaml"
+    config.write_text(config.read_text().replace("Soft", policy))
+
+    result = run(tmp_path, "-f", case / "pods.json", "--kernel-log", case / "dmesg.txt")
+
+    (kill,) = (item for item in result.json["findings"] if item["code"] == "protected-page-cache")
+    assert ("request below" in kill["advice"]["explanation"]) is lowers_request
+    assert "pods" not in [item["needs"] for item in result.json["skippedChecks"]]
