@@ -141,7 +141,6 @@ def test_only_audited_modules_write_files() -> None:
         "checkpoint_writer.py",  # keeps owner, mode and attributes of the checkpoint
         "snapshot.py",  # fills a directory that only memqos can write to
         "kill.py",  # cgroup.kill
-        "process.py",  # oom_score_adj
         "run.py",  # /dev/null in place of a closed output
         "inputs.py",  # a private temporary directory
         "kustomize.py",  # a private temporary directory
