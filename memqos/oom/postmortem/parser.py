@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
 from attrs import evolve, field, frozen
 
@@ -90,10 +90,8 @@ def parse_log(text: str) -> ParsedLog:
     documents, remainder = parse_records(text)
     record_lines = text.removesuffix(remainder).count("\n") + 1
     remainder = _QUOTED_OBJECT.sub(lambda match: "\n" * match[0].count("\n"), remainder)
-    lines = [
-        *_record_messages(documents, record_lines),
-        *parse_text_log(remainder, first_line=record_lines),
-    ]
+    messages, unread = _record_messages(documents, record_lines)
+    lines = [*messages, *parse_text_log(remainder, first_line=record_lines)]
     if _is_newest_first(lines):
         lines.reverse()
     log = _parse_lines(lines)
@@ -103,6 +101,7 @@ def parse_log(text: str) -> ParsedLog:
         log,
         events=(*(item for item in statuses if item.killer is not Killer.UNKNOWN), *log.events),
         exits=tuple(item for item in statuses if item.killer is Killer.UNKNOWN),
+        unparsed_lines=log.unparsed_lines + _count_kill_phrases(unread),
         has_pressure=bool(_PRESSURE_NOTICE.search(text)),
     )
     if log.events or log.failures:
@@ -136,13 +135,36 @@ def _get_arguments(described: Sequence[tuple[str, str, str]]) -> str:
     return "pods -A"
 
 
-def _record_messages(documents: Sequence[object], line_count: int) -> Iterator[LogLine]:
-    """Yield the messages of structured records. Only JSON Lines records get line numbers."""
+def _record_messages(
+    documents: Sequence[object], line_count: int
+) -> tuple[list[LogLine], list[object]]:
+    """Return the messages of structured records, and the documents in which none was found.
+
+    Only JSON Lines records get line numbers.
+    """
     is_one_per_line = len(documents) == line_count
+    lines: list[LogLine] = []
+    unread = []
     for number, document in enumerate(documents, start=1):
-        if not is_api_object(document):
-            for message in extract_messages(document):
-                yield evolve(message, number=number if is_one_per_line else None)
+        if is_api_object(document):
+            continue
+        messages = list(extract_messages(document))
+        lines += (evolve(item, number=number if is_one_per_line else None) for item in messages)
+        if not messages:
+            unread.append(document)
+    return lines, unread
+
+
+def _count_kill_phrases(documents: Sequence[object]) -> int:
+    """Count the strings that mention a kill, at any depth."""
+    count, pending = 0, list(documents)
+    while pending:
+        value = pending.pop()
+        if isinstance(value, (dict, list)):
+            pending += value.values() if isinstance(value, dict) else value
+        elif isinstance(value, str) and _KILL_PHRASE.search(value):
+            count += 1
+    return count
 
 
 def _parse_lines(lines: Sequence[LogLine]) -> ParsedLog:

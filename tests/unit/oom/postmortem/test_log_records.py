@@ -81,9 +81,17 @@ def test_json_records_keep_their_node_and_time(form: str, indent: int | None) ->
         [{"message": json.dumps({"message": f"kernel: [ 1.000000] {killed_line(7)}"})}],
     ],
 )
-def test_unsupported_export_is_refused(document: object) -> None:
-    with pytest.raises(InputError, match="journalctl -k"):
-        explain_oom(json.dumps(document))
+@pytest.mark.parametrize(
+    "other_log",
+    [
+        "",
+        "[    0.000000] Linux version 6.12.0\n",
+        '{"SYSLOG_IDENTIFIER": "kernel", "MESSAGE": "Linux version 6.12.0"}\n',
+    ],
+)
+def test_unsupported_export_is_refused(document: object, other_log: str) -> None:
+    with pytest.raises(InputError, match=r"a kill in an unsupported format.*journalctl -k"):
+        explain_oom(f"{json.dumps(document)}\n{other_log}")
 
 
 def test_records_in_an_api_response_are_found() -> None:
