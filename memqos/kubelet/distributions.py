@@ -62,7 +62,7 @@ _OPAQUE_USER_DATA: Final = r"""(?mx)
 """
 #: The ``GROUP/KIND`` of objects that configure kubelet, and so cannot be skipped as unrelated.
 _UNSUPPORTED_KINDS: Final = (
-    r"(?:kops|kops\.k8s\.io|k0sctl\.k0sproject\.io|provisioning\.cattle\.io)/Cluster"
+    r"(?:kops|kops\.k8s\.io|provisioning\.cattle\.io)/Cluster|k0sctl\.k0sproject\.io/.*"
     r"|[^/]*/(?:InstanceGroup|(?:RKE2|KThrees|EKS)(?:Config|ControlPlane)(?:Template)?)"
 )
 

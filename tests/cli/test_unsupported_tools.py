@@ -26,6 +26,7 @@ OBJECTS = [
         "Cluster",
         {"hosts": [{"installFlags": [f"--kubelet-extra-args=--{ARGUMENTS[0]}"]}]},
     ),
+    ("k0sctl.k0sproject.io/v1beta1", "ClusterConfig", {"hosts": [{"role": "worker"}]}),
     (BOOTSTRAP, "RKE2Config", {"agentConfig": {"kubelet": {"extraArgs": ARGUMENTS}}}),
     (BOOTSTRAP, "KThreesConfig", {"agentConfig": {"kubeletArgs": ARGUMENTS}}),
     (BOOTSTRAP, "EKSConfig", {"kubeletExtraArgs": {"memory-manager-policy": "Static"}}),
