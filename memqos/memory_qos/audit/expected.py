@@ -152,7 +152,12 @@ class AuditedNode:
         """Return whether the memory.min of a cgroup's children adds up to its limit."""
         limit = cgroup.sizes["memory.max"]
         applies = cgroup.kind in ("pod", "container") or cgroup.sizes["memory.min"] == limit
-        return applies and 0 < limit < MAX and self.claims[cgroup.path, "memory.min"] >= limit
+        if not (applies and 0 < limit < MAX):
+            return False
+        # The kernel rounds each value down, so the sum can lose a page for each further child.
+        terms = sum(child.sizes["memory.min"] > 0 for child in self.children.get(cgroup.path, ()))
+        rounding = max(terms - 1, 0) * self.plan.node.page_size
+        return self.claims[cgroup.path, "memory.min"] + rounding >= limit
 
     def is_filled_by_itself(self, cgroup: AuditedCgroup) -> bool:
         """Return whether memory.min equals the limit of a cgroup whose children are unknown."""

@@ -103,6 +103,22 @@ def test_leftovers_that_fill_the_limit_only_together_are_all_active(tmp_path: Pa
     assert {item["container"] for item in active} == {"gua", "single", "lim", "eq"}
 
 
+@pytest.mark.parametrize(("spare_pages", "is_active"), [(0, True), (1, False)])
+def test_rounding_to_pages_does_not_hide_leftovers_that_fill_the_limit(
+    spare_pages: int, is_active: bool, tmp_path: Path
+) -> None:
+    """Two containers of 1G protect one page less than their pod's limit of 2G."""
+    (pod,) = unpack(ROLLED_BACK, tmp_path).rglob("*pod186d2a5c*.slice")
+    (pod / "memory.max").write_text(f"{(2 * 10**9 // 4096 + spare_pages) * 4096}\n")
+    for file in pod.glob("*.scope/memory.min"):
+        if int(file.read_text()):
+            file.write_text(f"{10**9 // 4096 * 4096}\n")
+
+    active = with_code("stale-protection-effective", tmp_path, "--rollback")
+
+    assert ({"lim", "eq"} <= {item["container"] for item in active}) == is_active
+
+
 @pytest.mark.parametrize("has_pods", [True, False])
 @pytest.mark.parametrize("has_config", [True, False])
 def test_unprotected_totals_are_first_checked_again_after_a_minute(
