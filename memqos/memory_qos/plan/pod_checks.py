@@ -97,6 +97,7 @@ def use_soft_policy(plan: Plan) -> Advice | None:
         "class and any pinning.",
         f"The feature gate {POLICY_GATE} is alpha.",
         "The kernel can then reclaim the requests of all pods on the node as a last resort.",
+        "Running pods get their memory.low only when they are recreated.",
         memoryReservationPolicy=str(Policy.SOFT),
         featureGates={**plan.config.kubelet.feature_gates, POLICY_GATE: True},
     )

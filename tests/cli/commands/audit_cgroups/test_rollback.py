@@ -203,7 +203,7 @@ def test_warning_about_oom_group_names_both_causes(tmp_path: Path) -> None:
     ("version", "order"),
     [
         ("1.37", ["below the limit", "requests.memory", "QoS class", "whole node", "--rollback"]),
-        ("1.38", ["Soft policy", '"Soft"', "--rollback", "is alpha", "below the limit"]),
+        ("1.38", ["Soft policy", '"Soft"', "--rollback", "is alpha", "recreated", "below the"]),
     ],
 )
 def test_each_remedy_of_min_equals_max_is_followed_by_its_own_steps(
