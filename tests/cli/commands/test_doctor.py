@@ -98,6 +98,8 @@ HEALTHY = [
     CASES / "audit-cgroups/runtime-drops-values/node",
     CASES / "audit-cgroups/systemd-driver-rollback/healthy.tar.gz",
     CASES / "audit-cgroups/systemd-driver-rollback/rolled-back.tar.gz",
+    CASES / "doctor/command-name-forges-oom-kill/node.tar.gz",
+    CASES / "doctor/exit-137-fails-healthy-node/node.tar.gz",
     CASES / "doctor/healthy-pods-just-ended/node.tar.gz",
     CASES / "doctor/older-pod-is-no-failure/node.tar.gz",
     CASES / "doctor/systemd-resets-oom-group/node.tar.gz",
