@@ -555,7 +555,7 @@ def test_text_has_one_entry_for_each_cause_and_the_details_only_with_verbose() -
 
     brief, verbose = (memqos("plan-cgroups", ".", *options).out for options in ([], ["-v"]))
 
-    assert "31 of 31 targets" in brief.splitlines()[0]
+    assert brief.splitlines()[0] == "OK: no errors in 1 pod. 31 of 31 targets were not rendered."
     assert (brief.count("[not-rendered]"), brief.count(URL)) == (2, 0)
     assert (verbose.count("[not-rendered]"), verbose.count(URL)) == (31, 30)
     assert "31 of 31 targets" in memqos("plan-cgroups", ".", "-o", "table", "-q").err

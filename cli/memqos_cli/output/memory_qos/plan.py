@@ -62,7 +62,7 @@ def plan_screen(
     is_only_problem = is_ok and all(item.rule is NOT_RENDERED for item in problems)
     return evolve(
         screen,
-        headline=f"no errors in {screen.scope}." if is_only_problem else screen.headline,
+        headline=f"no errors in {screen.subject}." if is_only_problem else screen.headline,
         caveat=sentence(shortfall.message),
         findings=None if output.verbose else group_unrendered(report.findings),
         always_shown={*screen.always_shown, NOT_RENDERED.code},  # Each cause has its own entry.
