@@ -527,6 +527,28 @@ def test_remote_base_does_not_excuse_a_broken_or_unsafe_target(files: dict[str, 
     assert (result.code, unrendered(result), len(unchecked(result))) == (3, {}, 1)
 
 
+@pytest.mark.parametrize(
+    ("script", "code", "warnings"),
+    [
+        ("echo 'Error: a value is required' >&2; exit 1", 0, {"chart": "helm-error"}),
+        ("echo 'Error: unknown flag: --skip-schema-validation' >&2; exit 1", 3, {}),  # before 3.16
+        ("echo 'fatal error: out of memory' >&2; exit 2", 3, {}),
+        ("kill -KILL $$", 3, {}),
+    ],
+)
+def test_helm_failure_is_a_warning_only_if_helm_rejects_the_chart(
+    script: str, code: int, warnings: dict[str, str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    write_files({"chart/Chart.yaml": CHART, "web.yaml": deployment()})
+    write_files({"../bin/helm": f"#!/bin/sh\n{script}\n"})
+    Path("../bin/helm").chmod(0o755)
+    monkeypatch.setenv("PATH", str(Path("../bin").resolve()))
+
+    result = plan()
+
+    assert (result.code, unrendered(result)) == (code, warnings)
+
+
 def test_ignored_target_is_still_counted_and_its_amounts_are_checked() -> None:
     rule = "ignore: [{code: not-rendered, object: app, reason: a test}]"
     write_files({**REMOTE, ".memqos.yaml": rule})
