@@ -59,7 +59,7 @@ def pod_findings(plan: Plan, pod: Pod, cgroups: Sequence[PlannedCgroup]) -> Iter
         yield from _check_pod_cgroup(plan, pod, cgroups[0])
         yield from _check_init_peak(plan, pod)
     for container, cgroup in zip(pod.containers, cgroups[1:]):
-        yield from _check_units(plan, pod, container, cgroup)
+        yield from _check_units(plan, pod, container)
         yield from container_swap_findings(plan, pod, container, cgroup)
         if has_qos and plan.config.throttles:
             yield from _check_throttling(plan, pod, container, cgroup)
@@ -228,21 +228,17 @@ def _check_init_peak(plan: Plan, pod: Pod) -> Iterator[Finding]:
     )
 
 
-def _check_units(
-    plan: Plan, pod: Pod, container: Container, cgroup: PlannedCgroup
-) -> Iterator[Finding]:
+def _check_units(plan: Plan, pod: Pod, container: Container) -> Iterator[Finding]:
     limit = to_bytes(container.limits.memory)
     request = to_bytes(container.requests.memory)
-    is_running = pod.uid is not None
-    if is_running:  # It is too late to stop the typo, so only its effect on protection counts.
-        request = _size(cgroup, "memory.min") or _size(cgroup, "memory.low")
     if 0 < limit < plan.node.page_size:
         rule, message = below_page("limits", limit)
     elif 0 < request < plan.node.page_size:
         rule, message = below_page("requests", request)
     else:
         return
-    is_warning = is_running and rule is rules.REQUEST_BELOW_PAGE
+    # A pod can run with such a request, and must not fail the check of a healthy cluster.
+    is_warning = pod.uid is not None and rule is rules.REQUEST_BELOW_PAGE
     yield Finding(
         rule=rule,
         severity=Severity.WARNING if is_warning else rule.severity,

@@ -475,13 +475,14 @@ def test_linked_limit_range_applies_in_the_environment_of_the_link() -> None:
     assert limits(plan()) == {"web@a/web.yaml": 64, "web@b/web.yaml": 64}
 
 
+@pytest.mark.parametrize("policy", ["None", "TieredReservation"])
 @pytest.mark.parametrize(("uid", "severity", "code"), [(None, "error", 1), ("1", "warning", 0)])
 def test_tiny_request_is_an_error_unless_the_pod_runs(
-    uid: str | None, severity: str, code: int
+    uid: str | None, severity: str, code: int, policy: str
 ) -> None:
     spec = {"containers": [{"name": "app", "resources": {"requests": {"memory": "512m"}}}]}
     pod = {"kind": "Pod", "metadata": {"name": "web", "uid": uid}, "spec": spec}
-    config = "{kind: KubeletConfiguration, memoryReservationPolicy: TieredReservation}"
+    config = f"{{kind: KubeletConfiguration, memoryReservationPolicy: {policy}}}"
     write_files({"pod.json": json.dumps(pod), "kubelet.yaml": config})
 
     result = memqos("plan-cgroups", "pod.json", "--kubelet-config", "kubelet.yaml", "-o", "json")
