@@ -39,11 +39,12 @@ _KILL_PHRASE = re.compile(
     r"Kill(?:ed)? process [0-9]|invoked oom-killer|oom-kill:constraint|Sending SIGKILL to cgroup"
     r"|is evicted successfully"
 )
+_RUNTIME_NOTICE = re.compile(f'(?<!"){RUNTIME_KILLED}')  # runc quotes a command's name.
 # What Kubernetes, container runtimes and systemd report after the kernel has killed a process.
 _KILL_NOTICE = re.compile(
     r"OOMKilled\b(?!\"?: *false)|System OOM encountered|Created an OOM event|Got sys oom event"
     r"|TaskOOM\b|/tasks/oom\b|container oom [0-9a-f]{12}|by the OOM killer|result 'oom-kill'"
-    rf'|Container killed due to memory|(?<!"){RUNTIME_KILLED}'  # runc quotes a command's name.
+    rf"|Container killed due to memory|{_RUNTIME_NOTICE.pattern}"
 )
 _EXIT_137 = re.compile(r"[Ee]xit[ _]?(?:[Cc]ode|status)\"?[:= ] *137\b")
 _EVICTION_NOTICE = re.compile(
@@ -231,7 +232,7 @@ def _is_from_userspace_killer(line: LogLine) -> bool:
 
 def _reject_symptoms(text: str, lines: Sequence[LogLine]) -> None:
     """Raise InputError if an input without OOM events still hints at a kill or an eviction."""
-    if any(RUNTIME_KILLED in line.text for line in lines):
+    if any(_RUNTIME_NOTICE.search(line.text) for line in lines):
         raise InputError(
             "the input says that the container runtime was OOM-killed, which suggests that a "
             f"memory limit is too low, but memqos cannot tell for which pod; {_USE_OBJECTS}"

@@ -80,18 +80,22 @@ RUNTIME_KILLED = "container init was OOM-killed"
 # What kubelet and the runtimes put before an error of runc. A pod chooses parts of other errors,
 # such as the name of a missing command, so only these may precede runc's own words.
 _RUNTIME_WRAPPERS = (
+    r"\(combined from similar events\): ",
+    r'failed to "\w+" for "[\w-]+" with CrashLoopBackOff: "back-off [\w =.()-]+", ',
     r'failed to "\w+" for "[^\s"]+" with \w+: "',
     r'[Ff]ailed (?:to )?(?:create|start|run) [a-z ]{1,40}(?:"[^\s"]+")?: ',
     r"(?:Error|Error response from daemon|spec\.\w+\{[\w-]+\}): ",
     r"rpc error: code = \w+ desc = ",
     r"(?:OCI runtime|container|runc) (?:create|run) failed: ",
+    r'time="[\w:.+-]+" level=warning msg="[\w ]+"(?: error="[\w :]+")?\s',
     r'time="[\w:.+-]+" level=error msg="',
     r"container_linux\.go:[0-9]+: starting container process caused: ",
     r"unable to start container process: ",
 )
 _RUNTIME_KILL = re.compile(
     rf"\[?(?:{'|'.join(_RUNTIME_WRAPPERS)}){{0,20}}{RUNTIME_KILLED} \(memory limit too low\?\)"
-    r'(?:: unknown)?["\s]*(?:$|, failed to ")'  # kubelet lists the errors of several containers.
+    # kubelet lists the errors of several containers.
+    r'(?:: unknown)?["\s]*(?:\]?$|, failed to ")'
 )
 # The reasons of events and container states whose message comes from the runtime.
 _START_FAILURES = (

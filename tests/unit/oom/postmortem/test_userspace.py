@@ -424,12 +424,38 @@ def runtime_error_inputs(message: str) -> list[str]:
             'container create failed: time="2026-01-01T00:00:00Z" level=error '
             f'msg="{RUNC}{KILLED_INIT}"\n'
         ),
+        (
+            'container create failed: time="2026-01-01T00:00:00Z" level=warning '
+            'msg="unable to terminate initProcess" error="exit status 1" '
+            f'time="2026-01-01T00:00:00Z" level=error msg="{RUNC}{KILLED_INIT}"'
+        ),
+        (
+            "(combined from similar events): Failed to create pod sandbox: rpc error: "
+            f'code = Unknown desc = failed to start sandbox "ab12": {SHIM}{RUNC}{KILLED_INIT}'
+        ),
     ],
-    ids=["containerd-2", "containerd-1", "docker", "cri-o"],
+    ids=["containerd-2", "containerd-1", "docker", "cri-o", "cri-o-warning", "combined"],
 )
 def test_kill_of_the_runtime_is_recognized_for_each_runtime(message: str) -> None:
     for text in runtime_error_inputs(message):
         assert [item.code for item in explain_oom(text).report.findings] == ["limit-below-runtime"]
+
+
+def test_kill_of_the_runtime_is_recognized_after_the_back_off_of_another_container() -> None:
+    error = (
+        '[failed to "StartContainer" for "a" with CrashLoopBackOff: "back-off 1m20s restarting '
+        f'failed container=a pod=web_shop({UID})", failed to "StartContainer" for "b" with '
+        f'RunContainerError: "{SHIM}{RUNC}{KILLED_INIT}"]'
+    )
+    line = f'{KLOG}"Error syncing pod, skipping" err={json.dumps(error)} pod="shop/web"'
+
+    assert [item.code for item in explain_oom(line).report.findings] == ["limit-below-runtime"]
+
+
+def test_name_of_a_missing_command_does_not_make_the_log_of_kubelet_an_error() -> None:
+    log = sync_error(f'{SHIM}{RUNC}exec: "{KILLED_INIT}": executable file not found in $PATH')
+
+    assert explain_oom(log).report.status() == "OK"
 
 
 @pytest.mark.parametrize("forged", [KILLED_INIT, f"{SHIM}{RUNC}{KILLED_INIT}: unknown"])
