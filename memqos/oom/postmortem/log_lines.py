@@ -66,7 +66,7 @@ _DMESG_PREFIX = re.compile(
 )
 _JOURNAL_PREFIX = re.compile(rf"(?:(?P<node>{_HOST}): )??{_FACILITY}(?P<when>{_JOURNAL_TIME})\s")
 _TALOS_PREFIX = re.compile(rf"(?:{_HOST}:)? *[a-z]{{3,8}}: +[a-z]{{3,7}}: \[{_ISO_TIME}\]: ")
-_KMSG_PREFIX = re.compile(r"([0-9]{1,9}),[0-9]{1,20},([0-9]{1,14})([0-9]{6}),[^;]{1,99};")
+_KMSG_PREFIX = re.compile(r"([0-9]{1,9}),[0-9]{1,20},([0-9]{1,20}),[^;]{1,99};")
 _FIRST_USERSPACE_PRIORITY = 8
 _PROGRAM = re.compile(
     r"(?:(?P<node>[\w.*<>-]{1,253}) )?(?:kern\.[a-z]{3,7} )?"  # BusyBox adds the priority.
@@ -176,9 +176,9 @@ def _parse_line(raw: str, number: int) -> LogLine:
     if kmsg := _KMSG_PREFIX.match(raw):
         is_kernel = parse_int(kmsg[1]) < _FIRST_USERSPACE_PRIORITY
         program = "kernel" if is_kernel else "user"
-        return LogLine(
-            raw[kmsg.end() :], when=f"{kmsg[2]}.{kmsg[3]}", program=program, number=number
-        )
+        microseconds = kmsg[2].zfill(7)
+        when = f"{microseconds[:-6]}.{microseconds[-6:]}"
+        return LogLine(raw[kmsg.end() :], when=when, program=program, number=number)
     node = when = program = ""
     text = _DECORATION.sub("", raw, count=1)
     is_talos = _TALOS_PREFIX.match(text) is not None

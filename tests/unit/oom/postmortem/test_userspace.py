@@ -351,6 +351,8 @@ def explain_exit(log: str) -> OOMAnalysis:
     [
         ("[    0.000000] ", None),
         ("[ 1283.241630] ", "journalctl"),
+        ("5,0,0,-;", None),
+        ("6,900,1283241630,-;", "journalctl"),
         ("2026-01-01T00:30:00+0100 a kernel: ", None),
         ("2025-12-31T23:30:00-01:00 a kernel: ", "journalctl"),
         ("Dec 31 23:00:00 a kernel: ", None),
