@@ -78,6 +78,15 @@ def has_pod_history(documents: Iterable[Mapping[str, Any]]) -> bool:
     )
 
 
+def nodes_by_address(documents: Iterable[Mapping[str, Any]]) -> Iterator[tuple[str, str]]:
+    """Yield each IP address of each pod's node, with the node's name."""
+    for item in _items(documents):
+        status, node = _mapping(item, "status"), _text(_mapping(item, "spec"), "nodeName")
+        others = (_text(entry, "ip") for entry in _mappings(status, "hostIPs"))
+        for address in filter(None, (_text(status, "hostIP"), *others)):
+            yield address, node
+
+
 def _items(documents: Iterable[Mapping[str, Any]]) -> Iterator[Mapping[str, Any]]:
     for document in documents:
         yield from _mappings(document, "items") or [document]

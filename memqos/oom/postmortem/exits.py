@@ -12,6 +12,7 @@ from memqos.formats.timestamps import parse_timestamp
 from memqos.oom.postmortem import rules
 from memqos.oom.postmortem.events import OOMEvent, Termination
 from memqos.oom.postmortem.parser import ParsedLog
+from memqos.oom.postmortem.pod_statuses import is_host_of
 from memqos.oom.postmortem.remedies import talosctl
 from memqos.oom.postmortem.status_rules import describe_termination
 
@@ -72,7 +73,7 @@ def _is_covered(event: OOMEvent, log: ParsedLog) -> bool:
 
     Its last message says nothing about when it was saved, because a healthy kernel is silent.
     """
-    hosts = event.node, event.node.partition(".")[0], ""
+    hosts = (*(host for host in log.kernel_starts if is_host_of(host, event.node)), "")
     start = next((log.kernel_starts[host] for host in hosts if host in log.kernel_starts), "")
     if _BOOT.fullmatch(start):
         return True

@@ -11,7 +11,7 @@ from attrs import evolve
 
 from memqos.cgroup.paths import find_pod
 from memqos.manifests.pod import Pod
-from memqos.oom.postmortem.api_objects import parse_api_objects
+from memqos.oom.postmortem.api_objects import nodes_by_address, parse_api_objects
 from memqos.oom.postmortem.events import CONTAINER_ID, Killer, OOMEvent
 from memqos.oom.postmortem.parser import ParsedLog
 from memqos.results import MissingInput, SkippedCheck
@@ -22,17 +22,25 @@ _ADDRESS = re.compile(r"[0-9.]+|[0-9a-f]*:[0-9a-f:]+")
 PodObjects = Mapping[str, Sequence[Mapping[str, Any]]]
 
 
-def nodes_of_log(log: ParsedLog, pods: Sequence[Pod]) -> set[str]:
+def is_host_of(host: str, node: str) -> bool:
+    """Return whether a host name is a node's. Either can lack the domain that the other has."""
+    host = host.lower()  # As kubelet does.
+    return host in (node, node.partition(".")[0]) or host.partition(".")[0] == node
+
+
+def nodes_of_log(log: ParsedLog, pods: Sequence[Pod], objects: PodObjects) -> set[str]:
     """Return the nodes that a log is from, by their ``spec.nodeName``.
 
-    The log identifies a node by its host name or by a victim. A log without host names is taken to
-    be from the pods' node, if they all have the same. talosctl prints an address instead.
+    The log identifies a node by its host name, by the address that talosctl prints instead, or by
+    a victim. A log without host names is taken to be from the pods' node, if they all have the
+    same: a node can have more addresses than its pods list.
     """
     nodes = {pod.node for pod in pods if pod.node}
     names = _names_by_uid(pods)
     victims = {_pod_of(event, names) for event in log.events}
-    # A host name often lacks the domain that the node's name has.
-    identified = {node for node in nodes if {node, node.partition(".")[0]} & log.hosts}
+    identified = {node for node in nodes if any(is_host_of(host, node) for host in log.hosts)}
+    for items in objects.values():
+        identified.update(node for host, node in nodes_by_address(items) if host in log.hosts)
     identified.update(pod.node for pod in pods if pod.node and names[pod.uid] in victims)
     has_names = not all(map(_ADDRESS.fullmatch, log.hosts))
     return nodes if len(nodes) == 1 and not has_names else identified

@@ -171,7 +171,7 @@ def explain_oom(
     require_type(text, str, "text")
     log, pods = parse_log(text), tuple(pods)
     if pod_objects:
-        log = add_statuses(log, pods, pod_objects, nodes_of_log(log, pods))
+        log = add_statuses(log, pods, pod_objects, nodes_of_log(log, pods, pod_objects))
     analysis = explain_log(
         log, pods, source=source, is_talos=is_talos, min_equals_max=min_equals_max
     )

@@ -375,6 +375,30 @@ def test_exit_code_137_is_unknown_unless_a_kernel_log_rules_out_a_kill(
     assert all(str(source) in note.message for note in report.unchecked)
 
 
+@pytest.mark.parametrize(
+    ("prefix", "node", "status"),
+    [
+        ("10.0.0.1: kern: info: [2025-12-31T00:00:00.1Z]: ", "a", "UNKNOWN"),
+        ("2001:db8::2: kern: info: [2025-12-31T00:00:00.1Z]: ", "b", "UNKNOWN"),
+        ("Dec 31 23:00:00 B.example.com kernel: ", "b", "OK"),
+        ("Jan  1 00:01:00 b.example.com kernel: ", "b", "UNKNOWN"),
+    ],
+)
+def test_exits_of_the_logs_node_are_found_among_the_pods_of_a_cluster(
+    prefix: str, node: str, status: str
+) -> None:
+    addresses = {"a": {"hostIP": "10.0.0.1"}, "b": {"hostIPs": [{"ip": "2001:db8::2"}]}}
+    pods = [Pod(kind="Pod", namespace="shop", name=name, uid=name, node=name) for name in "ab"]
+    objects: list[Any] = [killed_pod(name, node=name) for name in "ab"]
+    for item, address in zip(objects, addresses.values(), strict=True):
+        item["status"].update(address)
+
+    analysis = explain_oom(f"{prefix}eth0: link up\n", pods, pod_objects={"x": objects})
+
+    assert [item.evidence["node"] for item in analysis.exits] == [node]
+    assert analysis.report.status() == status
+
+
 @pytest.mark.parametrize(("cgroup", "exits"), [(POD, 0), ("/kubepods/besteffort/podx", 1)])
 def test_exit_code_137_is_listed_unless_the_log_has_its_kill(cgroup: str, exits: int) -> None:
     analysis = explain_exit(TALOS_PREFIX + talos_kill_line(cgroup))
