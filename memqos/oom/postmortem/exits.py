@@ -23,6 +23,8 @@ _ISO_TIME = re.compile(
     r"(?P<date>[0-9-]{10})[T ](?P<clock>[0-9:]{8})[.,0-9]*"
     r"(?:(?P<hours>[+-][0-9]{2}):?(?P<minutes>[0-9]{2}))?"
 )
+_ZONE = re.compile(r"(?:Z|[+-][0-9]{2}:?[0-9]{2})$")
+_MAX_SECONDS_BEHIND_UTC = 12 * 3600
 _MONTHS = ("Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec")
 # The formats of syslog, journalctl and dmesg -T.
 _SYSLOG_TIME = re.compile(
@@ -69,19 +71,21 @@ def unchecked_exits(log: ParsedLog, *, is_talos: bool) -> Iterator[Note]:
 
 
 def _is_covered(event: OOMEvent, log: ParsedLog) -> bool:
-    """Return whether the node's kernel log starts at boot, or before an exit.
+    """Return whether the node's kernel log starts before an exit, and may have been saved after.
 
-    Its last message says nothing about when it was saved, because a healthy kernel is silent.
+    A log that starts at a boot of unknown time counts. A healthy kernel is silent, so only a log
+    that includes kubelet's shows when it was saved.
     """
-    hosts = (*(host for host in log.kernel_starts if is_host_of(host, event.node)), "")
-    start = next((log.kernel_starts[host] for host in hosts if host in log.kernel_starts), "")
+    host = next((host for host in log.kernel_starts if is_host_of(host, event.node)), "")
+    start, end = log.kernel_starts.get(host, ""), log.kubelet_ends.get(host, "")
     if _BOOT.fullmatch(start):
         return True
-    end = parse_timestamp(event.when)
-    if end is None:
+    moment = parse_timestamp(event.when)
+    if moment is None:
         return False
-    begin = _wall_time(start, event.when[:4], end)
-    return begin is not None and begin <= end
+    first, last = (_wall_time(when, event.when[:4], moment) for when in (start, end))
+    margin = 0 if _ZONE.search(end) else _MAX_SECONDS_BEHIND_UTC
+    return first is not None and first <= moment and (last is None or moment <= last + margin)
 
 
 def _wall_time(when: str, year: str, near: float) -> float | None:

@@ -57,6 +57,12 @@ _PRESSURE_NOTICE = re.compile(
 _RUNTIME_ERROR = re.compile(r"MemoryError\b|heap out of memory|runtime: out of memory")
 # The timestamps of dmesg, dmesg -T and dmesg -H. Any program may write the ISO format.
 _KERNEL_TIME = re.compile(r"[0-9]{1,9}\.[0-9]+|.* [0-9]{4}|[A-Z][a-z]{2} ?[0-9]+ [0-9:]{5}")
+# Kernel messages that have the time since the epoch.
+_CLOCK_MESSAGE = re.compile(
+    r"(?:audit: type=[0-9]+ audit|\S+ \S+: setting system clock to [0-9: T-]+UTC )"
+    r"\(([0-9]{10})[.)]"
+)
+_UPTIME = re.compile(r"[0-9]{1,9}\.[0-9]+")
 _USERSPACE_KILLER = re.compile(r"(?:kubelet|earlyoom|nohang|systemd-oomd|memqos)\b")
 
 
@@ -75,8 +81,11 @@ class ParsedLog:
     hosts: frozenset[str] = frozenset()
     #: The containers that exited with code 137 without a known cause. They are not OOM events.
     exits: tuple[OOMEvent, ...] = ()
-    #: The timestamp of the first kernel message, by host.
+    #: The timestamp of the first kernel message, by host. A time since boot is converted to
+    #: seconds since the epoch if the log allows it.
     kernel_starts: Mapping[str, str] = field(factory=dict)
+    #: The timestamp of the last message, for each host whose log includes kubelet's.
+    kubelet_ends: Mapping[str, str] = field(factory=dict)
     #: Whether any line is from Talos.
     is_talos: bool = False
 
@@ -191,14 +200,26 @@ def _parse_lines(lines: Sequence[LogLine]) -> ParsedLog:
         for event in events
     )
     failures = (failure for parser in userspace.values() for failure in parser.failures)
+    kubelet_nodes = {line.node for line in lines if line.program.startswith("kubelet")}
     return ParsedLog(
         tuple(located),
         unparsed_lines,
         failures=tuple(failures),
         hosts=frozenset(filter(None, kernel)),
-        kernel_starts={line.node: line.when for line in reversed(lines) if _is_from_kernel(line)},
+        kernel_starts=_kernel_starts(list(filter(_is_from_kernel, lines))),
+        kubelet_ends={line.node: line.when for line in lines if line.node in kubelet_nodes},
         is_talos=bool(talos_nodes),
     )
+
+
+def _kernel_starts(lines: Sequence[LogLine]) -> dict[str, str]:
+    starts = {line.node: line.when for line in reversed(lines)}
+    for line in lines:
+        clock = _CLOCK_MESSAGE.match(line.text)
+        if clock and all(map(_UPTIME.fullmatch, (starts[line.node], line.when))):
+            elapsed = float(line.when) - float(starts[line.node])
+            starts[line.node] = f"{float(clock[1]) - elapsed:.6f}"
+    return starts
 
 
 def _is_newest_first(lines: Sequence[LogLine]) -> bool:

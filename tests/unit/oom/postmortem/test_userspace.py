@@ -375,6 +375,35 @@ def test_exit_code_137_is_unknown_unless_a_kernel_log_rules_out_a_kill(
     assert all(str(source) in note.message for note in report.unchecked)
 
 
+BOOT = "[    0.000000] Linux version 6.12.0\n"
+KERNEL_LINE = "2025-12-01T00:00:00+0000 a kernel: eth0: link up\n"
+
+
+@pytest.mark.parametrize(
+    ("log", "status"),
+    [
+        (BOOT + "[    0.143330] audit: type=2000 audit(1767225000.192:1): res=1", "OK"),
+        (BOOT + "[    0.143330] audit: type=2000 audit(1767229000.192:1): res=1", "UNKNOWN"),
+        (
+            BOOT + "[    1.000000] rtc_cmos 00:00: setting system clock to 2026-01-01T00:56:40 "
+            "UTC (1767229000)",
+            "UNKNOWN",
+        ),
+        ("[ 5000.0] eth0: up\n[ 9000.0] audit: type=1400 audit(1767229000.192:9): x", "OK"),
+        ("[ 6000.0] eth0: up\n[ 9000.0] audit: type=1400 audit(1767229000.192:9): x", "UNKNOWN"),
+        (KERNEL_LINE + "2025-12-31T23:00:00+0000 a kubelet[1]: x", "UNKNOWN"),
+        (KERNEL_LINE + "2026-01-01T00:00:14+0000 a kubelet[1]: x", "OK"),
+        (KERNEL_LINE + "2025-12-01T00:00:01+0000 a systemd[1]: x", "OK"),
+        (KERNEL_LINE + "Dec 31 16:00:15 a kubelet[1]: x", "OK"),
+        (KERNEL_LINE + "Dec 30 16:00:15 a kubelet[1]: x", "UNKNOWN"),
+    ],
+)
+def test_log_of_another_boot_or_saved_too_early_does_not_cover_an_exit(
+    log: str, status: str
+) -> None:
+    assert explain_exit(log).report.status() == status
+
+
 @pytest.mark.parametrize(
     ("prefix", "node", "status"),
     [
