@@ -79,12 +79,14 @@ class MemoryAccount:
             is unknown and the log contradicts 4Ki.
         victim: The victim's entry in `consumers`, or else its size in the "Killed process" line.
             None if the log has neither.
+        mapped_bytes: The page cache and shared memory that any process maps; 0 if not logged.
     """
 
     total_bytes: int | None
     breakdown: Mapping[MemoryKind, int]
     consumers: tuple[Consumer, ...]
     victim: Consumer | None
+    mapped_bytes: int = 0
 
     def size_of(self, *kinds: MemoryKind) -> int:
         """Return the combined size of some kinds of memory, in bytes."""
@@ -108,11 +110,13 @@ def account_memory(event: OOMEvent) -> MemoryAccount:
     if event.by_limit:
         total = event.usage_bytes or 0
         breakdown = _cgroup_breakdown(event.cgroup_stats)
+        mapped = event.cgroup_stats.get("file_mapped", 0)
         is_complete = {"anon", "file"} <= event.cgroup_stats.keys()
     else:
         sizes = {name: pages * page_size for name, pages in event.node_pages.items()}
         total = sizes.get("RAM", 0) - sizes.get("reserved", 0)
         breakdown = {**_node_breakdown(sizes), MemoryKind.HUGEPAGES: event.hugepages_bytes}
+        mapped = sizes.get("mapped", 0)
         is_complete = sizes.keys() >= _REQUIRED_COUNTERS
     breakdown = {kind: size for kind, size in breakdown.items() if size > 0}
     if 0 < total < (counted := sum(breakdown.values())):  # The kernel updates counters lazily.
@@ -127,6 +131,7 @@ def account_memory(event: OOMEvent) -> MemoryAccount:
         breakdown={**breakdown, MemoryKind.SWAP: swap} if swap and breakdown else breakdown,
         consumers=consumers,
         victim=victim,
+        mapped_bytes=mapped,
     )
 
 

@@ -192,13 +192,15 @@ def _lacks_statistics(incident: Incident) -> bool:
 def _shared_memory_user(incident: Incident, shared_bytes: int) -> Consumer | None:
     """Return the process that maps nearly all shared memory, as a virtual machine does."""
     memory = incident.memory
-    other_bytes = memory.size_of(
-        MemoryKind.ANON, MemoryKind.CACHE, MemoryKind.DIRTY, MemoryKind.UNEVICTABLE
-    )
+    cache_bytes = memory.size_of(MemoryKind.CACHE, MemoryKind.DIRTY)
+    other_bytes = cache_bytes + memory.size_of(MemoryKind.ANON, MemoryKind.UNEVICTABLE)
+    # Before Linux 6.8, the task table has only the RSS. It counts if other kinds of memory cannot
+    # explain most of it or, if nearly all shared memory is mapped, all of it.
+    is_mapped = memory.mapped_bytes - cache_bytes >= _MAPPED_SHARE * shared_bytes
+    min_rss_bytes = other_bytes if is_mapped else 2 * other_bytes
     for process in filter(None, (*memory.consumers, memory.victim)):
         mapped = process.shmem_bytes
-        # Without that column, the RSS counts if other kinds of memory cannot explain most of it.
-        if mapped is None and process.rss_bytes > 2 * other_bytes > 0:
+        if mapped is None and process.rss_bytes > min_rss_bytes > 0:
             mapped = process.rss_bytes
         if mapped and mapped >= _MAPPED_SHARE * shared_bytes:
             return process

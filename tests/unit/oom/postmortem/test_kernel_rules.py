@@ -428,6 +428,13 @@ def test_reused_pid_is_another_kill() -> None:
     assert len(kills) == 2
 
 
+@pytest.mark.parametrize(("mapped", "advice"), [(4800, "shared memory of vm"), (1400, "size=")])
+def test_mapped_counter_identifies_the_user_of_shared_memory(mapped: int, advice: str) -> None:
+    (kill,) = explain(*node_report(5, [("vm", 4800)], shmem=4750, active_anon=7750, mapped=mapped))
+
+    assert advice in kill.diagnoses[0].advice.explanation
+
+
 def test_anonymous_memory_of_the_same_size_is_not_mapped_shared_memory() -> None:
     (kill,) = explain(*node_report(5, [("db", 3900)], shmem=4050))
 
