@@ -95,7 +95,10 @@ _SUMMARY_NUMA_NODES = {
     "CPUSET": re.compile(r",mems_allowed=([0-9,-]+),(?:oom_memcg|global_oom)"),
     "MEMORY_POLICY": re.compile(r",nodemask=([0-9,-]+),cpuset="),
 }
-_SUMMARY_CPUSET = re.compile(r"[^,]+_CPUSET,nodemask=[^=]+,cpuset=([\w.:@-]{1,255}),mems_allowed=")
+# crun runs every container in a child cgroup named "container", which identifies none.
+_SUMMARY_CPUSET = re.compile(
+    r"[^,]+_CPUSET,nodemask=[^=]+,cpuset=(?!container,)([\w.:@-]{1,255}),mems_allowed="
+)
 _PROCESS_SIZE = re.compile(rf"\b(total-vm|anon-rss|file-rss|shmem-rss):{_NUMBER}kB")
 _SCORE_ADJ = re.compile(r"oom_score_adj:(-?[0-9]{1,4})")
 _INTEGER = re.compile(r"-?[0-9]{1,18}")

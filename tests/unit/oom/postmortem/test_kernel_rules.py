@@ -484,3 +484,12 @@ def test_numa_kill_names_the_owner_of_the_cpuset(cpuset: str, has_pods: bool, na
     assert name in kill.diagnoses[0].message
     assert name in kill.diagnoses[0].advice.explanation
     assert ("widen" in kill.diagnoses[0].advice.explanation) is name.startswith("cgroup")
+
+
+@pytest.mark.parametrize("cpuset", ["container", "/"])
+def test_numa_kill_names_no_owner_if_the_cpuset_identifies_none(cpuset: str) -> None:
+    log = log_text(node_report(constraint="CPUSET", free=7000))
+
+    (kill,) = explain_oom(log.replace("cpuset=x", f"cpuset={cpuset}")).events
+
+    assert (kill.diagnoses[0].code, kill.event.cpuset) == ("numa-exhausted", None)
