@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from attrs import evolve
 
 from memqos.cgroup.paths import MOUNT
 from memqos.errors import InputError
@@ -255,3 +256,14 @@ def test_interval_mismatch_warns_if_the_trigger_uses_derivatives(
     config = parse_config([{"apiVersion": "v1alpha1", "kind": "OOMConfig", **fields}])
     notes = summarize(replay(config, [Sample(n / 2, tree, {}) for n in range(5)])).report.notes
     assert [str(factor) in note.message for note in notes] == ([] if factor is None else [True])
+
+
+@pytest.mark.parametrize("has_peak", [True, False])
+def test_ranking_by_peak_gets_a_note_only_if_the_node_lacks_the_file(has_peak: bool) -> None:
+    files = {"memory.current": "1\n", **({"memory.peak": "2\n"} if has_peak else {})}
+    sample = evolve(samples("quiet")[0], tree={"kubepods/besteffort/poda": files})
+    config = parse_config(ranking="double(memory_peak.orValue(0u))")
+
+    notes = summarize(replay(config, [sample], layout=lambda _: TALOS)).report.notes
+
+    assert any("memory.peak" in note.message for note in notes) is not has_peak
