@@ -36,16 +36,21 @@ _COMPONENT: Final = r"api-?server|controller[-_]?manager|scheduler|proxy|etcd"
 #: A key, kind, name or path segment whose object is not about kubelet.
 _UNRELATED_NAME: Final = rf"""(?ix)
     (?:kube-?)? (?:cloud-)? (?:{_COMPONENT}) (?:-?(?:extra-?)?args?\+?|config(?:uration)?|\.yaml)?
-    | (?:kube-)?api | kube-controller | (?:match|node-?)?labels?\+? | nodeSelector | tags
-    | managedFields | last-applied-configuration
+    | (?:kube-)?api | kube-(?:cloud-)?controller(?:-arg\+?)?
+    | (?:match|node-?)?(?:label|taint)s?\+? | nodeSelector | tags
+    | description | managedFields | last-applied-configuration
 """
-_WORD: Final = r"""(?:"[^"]{0,9999}"|'[^']{0,9999}'|[^\s'"]){1,9999}"""
+_QUOTED: Final = r"""(?:"(?:\\\n|[^"\n]){0,9999}"|'(?:\\\n|[^'\n]){0,9999}')"""
 #: Comments, and the options and variables that hold labels or the arguments of other components.
+#: A quote ends an unquoted value, because it may close an enclosing string.
 _UNRELATED_TEXT: Final = rf"""(?imx)
-    (?<!\S)\#.* | ^[ \t]*;.* | --node-labels?[= ]{_WORD}
-    | (?:{_COMPONENT})[-_](?:extra[-_])?(?:args?|opts|options)[= ]{_WORD}
+    (?<!\S)\#.* | ^[ \t]*;.* | ^Description=.*
+    | (?:--|node[-_]|with-)(?:label|taint)s?[= ](?:{_QUOTED}|[^\s'"\\]+)
+    | (?:{_COMPONENT})[-_](?:extra[-_])?(?:args?|opts|options)[= ](?:{_QUOTED}|[^\s'"]+)
 """
 _OTHER_PROGRAM: Final = r"(?<![\w-])kube-(?:apiserver|controller-manager|scheduler|proxy)(?![\w-])"
+#: What follows a name that is set: a value, also after a dotted key of TOML or in a ``value`` key.
+_ASSIGNMENT: Final = r"""["']?(?: *[=:]|\.[\w."'-]+ *=|,?\s+["']?value)"""
 
 _Keys = tuple[Union[str, int], ...]
 
@@ -120,9 +125,9 @@ def _walk(
     if isinstance(value, str):
         for name, line in _scan_string(value, skip, parses=parses_strings):
             yield name, (*keys, line)
-    elif isinstance(value, list) and not _is_unrelated(*value[:1]):  # it may be a command
+    elif isinstance(value, list) and not _is_other_command(value):
         children = enumerate(value)
-    elif isinstance(value, dict) and not _is_unrelated(*map(value.get, ("kind", "name", "path"))):
+    elif isinstance(value, dict) and not _is_unrelated_object(value):
         if "value" in value and "name" in value:  # an argument of kubeadm, or a variable
             value = {**value, "name": f"{value['name']}="}
         children = [
@@ -135,6 +140,17 @@ def _walk(
             names = (name for name, _ in _scan(f"{key}=") if _SETTINGS[name] not in skip)
             yield from ((name, (*keys, key)) for name in names)
         yield from _walk(child, (*keys, key), skip, parses_strings=parses_strings)
+
+
+def _is_other_command(words: list[object]) -> bool:
+    program = words[0] if words and isinstance(words[0], str) else ""
+    return bool(re.fullmatch(rf"[\w/]*{_OTHER_PROGRAM}", program))
+
+
+def _is_unrelated_object(value: Mapping[str, object]) -> bool:
+    # The name of a container or a variable says what it is for. A node pool can have any name.
+    name = None if value.keys().isdisjoint(("args", "command", "value")) else value.get("name")
+    return _is_unrelated(value.get("kind"), value.get("path"), name)
 
 
 def _is_unrelated(*names: object) -> bool:
@@ -164,10 +180,11 @@ def _scan_string(text: str, skip: Container[str], *, parses: bool) -> list[tuple
 
 def _scan(text: str) -> Iterator[tuple[str, int]]:
     """Yield each name of a setting in a text, with its line."""
-    text = re.sub(r"\\x20|\\[nst]", " ", text)  # escaped white space separates words too
-    if not any(_names(text)):  # most strings; this avoids compiling the other patterns
+    text = re.sub(r"\\[nst]", " ", text)  # escaped white space separates words too
+    if not any(_names(text.replace(r"\x20", " "))):  # most strings; this avoids the other patterns
         return
-    text = re.sub(_UNRELATED_TEXT, _line_breaks, text)
+    # k0s joins the arguments of each component with \x20.
+    text = re.sub(_UNRELATED_TEXT, _line_breaks, text).replace(r"\x20", " ")
     text = re.sub(r"(?:.*\\\r?\n)*.*", _without_other_program, text)
     line, position = 1, 0
     for name, start in _names(text):
@@ -185,8 +202,8 @@ def _names(text: str) -> Iterator[tuple[str, int]]:
         # A name in flag style is also common as a value, as in enforceNodeAllocatable.
         is_set = (
             word[1]
-            or text.endswith(("kubernetes.", "Args/"), 0, word.start())
-            or re.match(r"""["']?(?: *[=:]|,?\s+["']?value)""", text[word.end() : word.end() + 99])
+            or text.endswith(("kubernetes.", 'kubernetes."', "Args/"), 0, word.start())
+            or re.match(_ASSIGNMENT, text[word.end() : word.end() + 99])
         )
         if is_set or name not in FIELDS_BY_FLAG:
             yield name, word.start()

@@ -43,6 +43,14 @@ FLAG = "--kube-reserved=memory=1Gi"
         (f"{UNIT}Environment=MORE=--v=2\\x20{FLAG}", "kube-reserved", 3),
         (f"{UNIT}ExecStartPre=/bin/yq -i .failSwapOn=false /k.yaml", "failSwapOn", 3),
         (f"{UNIT}[Install]\nExecStart=kubelet {FLAG}", "kube-reserved", 4),
+        # An unrelated option, command or name does not hide what follows it.
+        (f'KUBELET_ARGS="--node-labels=a=b"\nMORE="{FLAG}"', "kube-reserved", 2),
+        (f"{K3S} '--kube-apiserver-arg=v=2' \\\n '{FLAG}'", "kube-reserved", 2),
+        (f"{UNIT}Environment=MORE=--node-labels=a=b\\x20{FLAG}", "kube-reserved", 3),
+        (f"{OTHER}run:\n- curl 169.254.169.254/latest/api/token\n- a {FLAG}", "kube-reserved", 7),
+        (f"{OTHER}pools:\n- name: api\n  kubeReserved: {{}}", "kubeReserved", 7),
+        (f"{OTHER}toml: kube-reserved.memory = '1Gi'", "kube-reserved", 5),
+        (f"{OTHER}toml: '[settings.kubernetes.\"eviction-hard\"]'", "eviction-hard", 5),
         ("[settings.kubernetes]\nmax-pods = 9\n[a]\nreserved-cpus = '0'", "reserved-cpus", 4),
     ],
 )
@@ -79,6 +87,16 @@ def test_unread_setting_in_a_mapping_is_refused() -> None:
         "cluster-init: true\nkube-apiserver-arg: [kubelet-certificate-authority=/ca.crt]",
         f"{K3S} --kube-apiserver-arg={GATE} --kube-scheduler-arg '{GATE}'",
         "kubelet --max-pods=9 --node-labels=cpu-manager-policy=static",
+        "kubelet-arg: [node-labels=cpu-manager-policy=static]",
+        "kubelet-arg: [max-pods=9]\nnode-taint: ['cpu-manager-policy=static:NoSchedule']",
+        f"kubelet-arg: [max-pods=9]\nkube-controller-arg: [{GATE}]",
+        (
+            "ExecStart=k0s controller --labels=cpu-manager-policy=a --kubelet-extra-args=--v=2 "
+            f"--kube-controller-manager-extra-args=--v=2\\x20--{GATE}"
+        ),
+        f"{OTHER}annotations: {{kubernetes.io/description: Sets no kubeReserved}}",
+        f"[Unit]\nDescription=kubelet without kubeReserved\n{UNIT}",
+        f"{OTHER}containers: [{{name: kube-scheduler, args: [--{GATE}]}}]",
         f"KUBELET_ARGS=--max-pods=9\nKUBE_PROXY_ARGS='--v=2 --{GATE}'",
         f"[Service]\nExecStart=kubelet {FLAG}\nExecStart=\n{UNIT}",
         f"{UNIT}Environment=A={FLAG}\nEnvironment=A=--v=2",
