@@ -45,6 +45,10 @@ NODES = {
         f"{UNITS}/k3s.service": "[Service]\nExecStart=/bin/k3s server {} "
         + " ".join(f"--kubelet-arg={argument}" for argument in ARGUMENTS),
     },
+    "k3s file beside a unit": {
+        "etc/rancher/k3s/config.yaml": f"kubelet-arg: {json.dumps(ARGUMENTS)}\nmore: [{{}}]",
+        f"{UNITS}/k3s.service": "[Service]\nExecStart=/bin/k3s server --kubelet-arg=max-pods=250",
+    },
     "RKE2 file": {
         "etc/rancher/rke2/config.yaml": f"kubelet-arg: {json.dumps(ARGUMENTS)}\nmore: [{{}}]",
     },

@@ -174,12 +174,22 @@ def find_rancher_config(host: Host, distribution: str) -> str:
     return f"etc/rancher/{distribution}/config.yaml"
 
 
-def read_rancher_unit_arguments(host: Host) -> tuple[str, list[str]]:
-    """Find ``--kubelet-arg`` in a k3s or RKE2 unit. Return the unit's path and the values."""
+def read_rancher_unit_arguments(host: Host) -> tuple[str, str, list[str]]:
+    """Find ``--kubelet-arg`` in a unit. Return "k3s" or "rke2", the unit's path and the values."""
     for name, unit in _read_units(host, RANCHER_UNITS):
         if arguments := split_flags(unit.text).get("kubelet-arg"):
-            return _display_unit(host, name), arguments
-    return "", []
+            return name.partition("-")[0], _display_unit(host, name), arguments
+    return "", "", []
+
+
+def add_rancher_file_arguments(host: Host, distribution: str, given: Iterable[str]) -> list[str]:
+    """Return all of ``kubelet-arg``, given the values on the command line of k3s or RKE2.
+
+    These are appended to the list in the file, although the documentation says they replace it.
+
+    Source: ``Parse`` in pkg/configfilearg/parser.go of k3s.
+    """
+    return [*read_rancher_file_arguments(host, find_rancher_config(host, distribution)), *given]
 
 
 def read_rancher_file_arguments(host: Host, config_file: str) -> list[str]:
@@ -262,9 +272,9 @@ def read_recorded_root_dir(host: Host) -> str | None:
 
 def _read_start_flags(host: Host) -> Flags:
     """Read kubelet's flags from systemd units or from the distribution's configuration files."""
-    _, arguments = read_rancher_unit_arguments(host)
+    distribution, _, arguments = read_rancher_unit_arguments(host)
     if arguments:
-        return list_flags(arguments)
+        return list_flags(add_rancher_file_arguments(host, distribution, arguments))
     if flags := read_unit_flags(host, "kubelet"):
         return flags
     for name in ("rke2", "k3s"):
@@ -282,7 +292,7 @@ def _read_start_flags(host: Host) -> Flags:
 def _resolve_root_dir(host: Host, process_flags: Flags) -> str:
     flags = process_flags or _read_start_flags(host)
     if "kubelet-arg" in flags:
-        flags = list_flags(flags["kubelet-arg"])
+        flags = list_flags(add_rancher_file_arguments(host, "k3s", flags["kubelet-arg"]))
     directory = flags.get("root-dir", [DEFAULT_ROOT_DIR])[-1]
     directory = directory.replace("${SNAP_COMMON}", "/var/snap/microk8s/common")
     if not directory.startswith("/") or "$" in directory:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import errno
 import json
-import os
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
@@ -16,6 +15,7 @@ from memqos.adapters.node.kubelet_flags import (
     MICROK8S_FLAG_FILE,
     RANCHER_UNITS,
     Flags,
+    add_rancher_file_arguments,
     find_rancher_config,
     read_k0s_flags,
     read_kubeadm_flags,
@@ -29,7 +29,7 @@ from memqos.adapters.node.kubelet_flags import (
     read_unit_settings,
 )
 from memqos.errors import HostIOError
-from memqos.kubelet.flags import has_flag, parse_flags, split_flags
+from memqos.kubelet.flags import FLAGS, has_flag, list_flags, parse_flags, split_flags
 from memqos.kubelet.loader import parse_fragment
 from memqos.kubelet.merge import ConfigFragment, find_unread
 from memqos.kubelet.overrides import Overrides, decode_overrides
@@ -83,7 +83,7 @@ class _Sources(NamedTuple):
     def with_unread(self, *named: NamedSetting) -> _Sources:
         """Record the settings that a unit or a distribution's file names, but the flags lack."""
         command = self.overrides.command
-        command = evolve(command, unread=find_unread(named, command))
+        command = evolve(command, unread=(*command.unread, *find_unread(named, command)))
         return self._replace(overrides=self.overrides._replace(command=command))
 
 
@@ -145,10 +145,9 @@ def _find_sources(host: Host) -> _Sources | None:
         )
     if flags := read_process_flags(host):
         return _process_sources(host, flags)
-    unit, arguments = read_rancher_unit_arguments(host)
-    if arguments:  # they replace the arguments in the configuration file
-        distribution = "rke2" if os.path.basename(unit).startswith("rke2") else "k3s"
-        sources = _rancher_sources(host, distribution, arguments, unit)
+    distribution, unit, arguments = read_rancher_unit_arguments(host)
+    if arguments:
+        sources = _rancher_command_sources(host, distribution, arguments, unit)
         return sources.with_unread(*read_unit_settings(host, RANCHER_UNITS))
     flags = read_unit_flags(host, "kubelet")
     has_file = "config" in flags and host.exists(flags["config"][-1].lstrip("/"))
@@ -166,7 +165,7 @@ def _kubelet_unit_settings(host: Host) -> list[NamedSetting]:
 
 def _process_sources(host: Host, flags: Flags) -> _Sources:
     if "kubelet-arg" in flags:
-        return _rancher_sources(host, "k3s", flags["kubelet-arg"], "k3s")
+        return _rancher_command_sources(host, "k3s", flags["kubelet-arg"], "k3s")
     if flags.get("config-dir") == [f"/{_RANCHER_DROP_INS.format('rke2')}"]:
         # RKE2 regenerates these flags and files, so advice must point to its own configuration.
         name = host.display(find_rancher_config(host, "rke2"))
@@ -255,6 +254,18 @@ def _k0s_arguments(host: Host) -> ConfigFragment:
     return ConfigFragment(
         flags=parse_flags(flags) if has_extra_flags else {}, shows_flags=bool(flags)
     )
+
+
+def _rancher_command_sources(
+    host: Host, distribution: str, given: list[str], name: str
+) -> _Sources:
+    """Like `_rancher_sources`, for a command line that adds to the configuration file."""
+    file = find_rancher_config(host, distribution)
+    arguments = add_rancher_file_arguments(host, distribution, given)
+    if arguments != given and FLAGS.keys().isdisjoint(list_flags(given)):
+        name = host.display(file)  # advice must edit the place that has the settings
+    sources = _rancher_sources(host, distribution, arguments, name)
+    return sources.with_unread(*read_rancher_file_settings(host, file))
 
 
 def _rancher_sources(

@@ -144,17 +144,17 @@ def read_config(fs: FakeFilesystem, files: dict[str, str]) -> KubeletConfig:
 
 
 @pytest.mark.parametrize("location", ["proc/7/cmdline", "etc/systemd/system/k3s-agent.service"])
-def test_discovery_prefers_k3s_arguments_to_its_config_file(
+def test_discovery_appends_k3s_arguments_to_those_of_its_config_file(
     location: str, fs: FakeFilesystem
 ) -> None:
     command = "/bin/k3s agent --kubelet-arg=memory-manager-policy=Static"
     is_unit = location.endswith(".service")
     text = f"[Service]\nExecStart={command}\n" if is_unit else command.replace(" ", "\0")
-    file = "kubelet-arg: [kube-reserved=memory=1]"
+    file = "kubelet-arg: [kube-reserved=memory=1, memory-manager-policy=None]"
 
     config = read_config(fs, {location: text, "etc/rancher/k3s/config.yaml": file})
 
-    assert (config.memory_manager_policy, dict(config.kube_reserved)) == ("Static", {})
+    assert (config.memory_manager_policy, config.kube_reserved["memory"]) == ("Static", "1")
 
 
 def test_discovery_applies_k0s_unit_arguments_over_the_file(fs: FakeFilesystem) -> None:

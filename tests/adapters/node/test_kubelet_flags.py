@@ -40,8 +40,12 @@ START = "[Service]\nExecStart="
             "/etc/env": "RKE2_CONFIG_FILE=/etc/custom.yaml",
             "/etc/custom.yaml": "kubelet-arg: [root-dir=/data/kubelet]",
         },
+        {
+            f"{UNITS}/k3s.service": f"{START}/bin/k3s server --kubelet-arg=max-pods=250",
+            "/etc/rancher/k3s/config.yaml": "kubelet-arg: [root-dir=/data/kubelet]",
+        },
     ],
-    ids=["unit", "drop-in", "k3s", "rke2", "k0s", "kubeadm", "k3s-custom", "rke2-custom"],
+    ids=["unit", "drop-in", "k3s", "rke2", "k0s", "kubeadm", "k3s-custom", "rke2-custom", "both"],
 )
 def test_root_dir_of_stopped_kubelet_comes_from_files(
     files: dict[str, str], fs: FakeFilesystem
