@@ -52,7 +52,9 @@ _KIND_FIELDS: Final = {
     "failSwapOn": False,
 }
 #: Files and units that can replace the configuration of kubelet.
-_KUBELET_PATH: Final = r"(?!/etc/sysctl\.d/).*(?:kubelet|kubeadm[\w-]{0,20}\.ya?ml|node-sizing)"
+_KUBELET_PATH: Final = r"kubelet|kubeadm[\w-]{0,20}\.ya?ml|node-sizing"
+#: Files that only seem to: kernel parameters, and the credentials for image registries.
+_UNRELATED_PATH: Final = r"/etc/sysctl\.d/[\w.-]*|/var/lib/kubelet/config\.json"
 #: A line of user data that brings in content that memqos cannot see, or may replace that
 #: configuration. An edit in place shows which settings it changes.
 _OPAQUE_USER_DATA: Final = r"""(?mx)
@@ -271,7 +273,7 @@ def _reject_opaque(field: Field) -> None:
 
 def _reject_kubelet_files(files: Field, key: str = "path") -> None:
     for file in files.elements():
-        if re.match(_KUBELET_PATH, str(file.get(key).value)):
+        if re.search(_KUBELET_PATH, re.sub(_UNRELATED_PATH, "", str(file.get(key).value))):
             raise _opaque_error(file)
 
 
@@ -285,7 +287,7 @@ def _check_user_data(owner: Field, *keys: str) -> None:
             if "NodeConfig" in text:
                 message += "; its NodeConfig can be passed by itself"
             raise InputError(message, line=named[0].line, path=field.path)
-        if re.search(_OPAQUE_USER_DATA, text):
+        if re.search(_OPAQUE_USER_DATA, re.sub(_UNRELATED_PATH, "", text)):
             raise _opaque_error(field)
 
 

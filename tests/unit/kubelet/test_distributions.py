@@ -76,8 +76,10 @@ HARMLESS = """\
 #!/bin/sh
 # --kube-reserved is in kubelet-config.json
 hostnamectl hostname a
+cp /root/.docker/config.json /var/lib/kubelet/config.json
 sed -i s/110/58/ /etc/kubernetes/kubelet/kubelet-config.json
 """
+CREDENTIALS = "/var/lib/kubelet/config.json"
 OPAQUE = [
     "#include\nhttps://example.com/user-data",
     "[settings.bootstrap-containers.a]\nmode = 'once'",
@@ -103,6 +105,7 @@ POOL = typed("NodePool", template={"spec": {"kubelet": CONFIG}})
             joinConfiguration=JOIN,
             files=[{"path": "/etc/pre-kubeadm/a.sh"}, {"path": "/etc/sysctl.d/99-kubelet.conf"}],
         ),
+        typed("KubeadmConfig", joinConfiguration=JOIN, files=[{"path": CREDENTIALS}]),
         POOL,
         {"kind": "List", "items": [POOL, typed("EC2NodeClass")]},
         {"kind": "List", "items": [typed("NodePool"), typed("EC2NodeClass", kubelet=CONFIG)]},
