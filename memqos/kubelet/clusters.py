@@ -77,7 +77,8 @@ def _strings_at(value: object, keys: Sequence[str]) -> Iterator[str]:
 
 def tool_defaults(objects: Sequence[Field]) -> ConfigFragment | None:
     """Return a tool's defaults, for objects without kubelet settings that all belong to it."""
-    tools = {_tool(item) for item in objects}
+    # A NodePool of Karpenter leaves the defaults to its node class, which names the cloud.
+    tools = {_tool(item) for item in objects if _group(item) != "karpenter.sh"}
     tool = tools.pop() if len(tools) == 1 else None
     if tool is None:
         return None
@@ -89,10 +90,14 @@ def tool_defaults(objects: Sequence[Field]) -> ConfigFragment | None:
     return evolve(config, fields={}, notes=(note, *config.notes), is_partial=True, is_pool=is_pool)
 
 
+def _group(item: Field) -> str:
+    return str(item.value.get("apiVersion")).partition("/")[0]
+
+
 def _tool(item: Field) -> str | None:
     body = item.value
     if "kind" in body:
-        tool = _TOOLS.get(str(body.get("apiVersion")).partition("/")[0])
+        tool = _TOOLS.get(_group(item))
         # The other providers of Cluster API share these groups, and have their own defaults.
         is_other_provider = tool == "Cluster API" and not str(body["kind"]).startswith("Kubeadm")
         return None if is_other_provider else tool

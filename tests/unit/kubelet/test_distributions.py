@@ -211,3 +211,14 @@ def test_talos_kubelet_document_without_a_machine_type_is_a_patch(machine: str) 
 def test_talos_kubelet_document_beside_machine_kubelet_raises(kubelet: str) -> None:
     with pytest.raises(InputError, match=r"line 3: .*machine\.kubelet"):
         parse_kubelet(f"machine: {{kubelet: {kubelet}}}\n---\n{TALOS_KUBELET}")
+
+
+def test_karpenter_pool_without_settings_has_the_defaults_of_its_node_class() -> None:
+    pool = {"apiVersion": "karpenter.sh/v1", **typed("NodePool")}
+    node_class = {"apiVersion": "karpenter.k8s.aws/v1", **typed("EC2NodeClass", userData=HARMLESS)}
+
+    config = read({"kind": "List", "items": [pool, node_class]})
+
+    assert (config.memory_manager_policy, config.added_reservations) == ("None", ("kubeReserved",))
+    with pytest.raises(InputError):
+        read(pool)
