@@ -25,7 +25,14 @@ from memqos.kubelet.flags import (
     root_dir_flag,
     split_words,
 )
-from memqos.kubelet.merge import API_VERSION, KIND, ConfigFragment, merge_fragments, reserialize
+from memqos.kubelet.merge import (
+    API_VERSION,
+    KIND,
+    TALOS_CONFLICT,
+    ConfigFragment,
+    merge_fragments,
+    reserialize,
+)
 from memqos.kubelet.reservations import TALOS_MEMORY, TALOS_RESERVED
 from memqos.kubelet.unread import FIELDS_BY_FLAG, settings_in_data
 
@@ -474,7 +481,9 @@ def _talos_machine_config(document: Field) -> ConfigFragment | None:
     if document.get("version").value != "v1alpha1" and kubelet.value is None:
         return None
     notes = _unknown_field_notes("machine.kubelet", kubelet)
-    return _talos(document, kubelet.get("extraConfig"), kubelet.get("extraArgs"), notes)
+    config = _talos(document, kubelet.get("extraConfig"), kubelet.get("extraArgs"), notes)
+    sections = () if kubelet.value is None else ("machine.kubelet",)
+    return evolve(config, talos_sections=frozenset(sections))
 
 
 def _talos_kubelet_config(document: Field, machine: Field) -> ConfigFragment:
@@ -483,11 +492,10 @@ def _talos_kubelet_config(document: Field, machine: Field) -> ConfigFragment:
     Source: ``KubeletConfigV1Alpha1`` in pkg/machinery/config/types/k8s/kubelet.go of Talos.
     """
     if machine.get("machine", "kubelet").value not in (None, {"$patch": "delete"}):
-        raise InputError(
-            "Talos rejects a KubeletConfig document beside machine.kubelet; keep only one of them"
-        )
+        raise InputError(TALOS_CONFLICT)
     notes = _unknown_field_notes("Talos KubeletConfig", document)
-    return _talos(machine, document.get("config"), document.get("extraArgs"), notes)
+    config = _talos(machine, document.get("config"), document.get("extraArgs"), notes)
+    return evolve(config, talos_sections=frozenset({"KubeletConfig"}))
 
 
 def _talos(document: Field, settings: Field, arguments: Field, notes: list[str]) -> ConfigFragment:

@@ -21,6 +21,9 @@ CONFIGZ_HINT: Final = (
     "expected a KubeletConfiguration, as printed by "
     "'kubectl get --raw /api/v1/nodes/NODE/proxy/configz'"
 )
+TALOS_CONFLICT: Final = (
+    "Talos rejects a KubeletConfig document beside machine.kubelet; keep only one of them"
+)
 #: Merging takes quadratic time. Real files have only a few fragments.
 _MAX_FRAGMENTS: Final = 100
 #: kubelet's default for ``evictionHard``.
@@ -58,6 +61,7 @@ class ConfigFragment:
         is_pool: See `KubeletConfig`.
         extends_file: Whether these flags go with a configuration file that they do not name.
         is_talos: Whether the source is a Talos machine configuration or resource.
+        talos_sections: Which of Talos' two places for kubelet's settings the source has.
         shows_defaults: Whether the source lists kubelet's defaults as if they were set.
         shows_flags: See `KubeletConfig`.
         missing_config_dir: See `KubeletConfig`.
@@ -82,6 +86,7 @@ class ConfigFragment:
     is_pool: bool = False
     extends_file: bool = False
     is_talos: bool = False
+    talos_sections: frozenset[str] = frozenset()
     shows_defaults: bool = False
     shows_flags: bool = False
     missing_config_dir: str | None = None
@@ -130,6 +135,8 @@ class ConfigFragment:
             UnreadSettingError: The source names a setting that was not read.
         """
         self.require_all_read(source)
+        if len(self.talos_sections) > 1:
+            raise InputError(f"{TALOS_CONFLICT}, or pass the patched configuration", source=source)
         document = self.document()
         missing = (
             f"kubelet also reads {file}, which was not provided; pass that file too"
@@ -211,6 +218,7 @@ def apply_overlay(base: ConfigFragment, overlay: ConfigFragment) -> ConfigFragme
         is_merged=True,
         is_partial=base.is_partial and overlay.is_partial,
         is_pool=base.is_pool or overlay.is_pool,
+        talos_sections=base.talos_sections | overlay.talos_sections,
         shows_defaults=base.shows_defaults or overlay.shows_defaults,
     )
 

@@ -207,3 +207,13 @@ def test_setting_that_another_named_file_has_is_accepted(tmp_path: Path) -> None
     options = ("plan-cgroups", "--kubelet-config", unit)
     assert memqos(*options).code == 3
     assert memqos(*options, "--kubelet-config", config).code == 0
+
+
+@pytest.mark.parametrize(("section", "code"), [("", 0), (", kubelet: {}", 3)])
+def test_talos_patch_must_not_add_a_second_place_for_settings(
+    section: str, code: int, tmp_path: Path
+) -> None:
+    base, patch = tmp_path / "worker.yaml", tmp_path / "patch.yaml"
+    base.write_text(f"version: v1alpha1\nmachine: {{type: worker{section}}}")
+    patch.write_text("apiVersion: v1alpha1\nkind: KubeletConfig\nconfig: {maxPods: 9}")
+    assert memqos("plan-cgroups", "--kubelet-config", base, "--kubelet-config", patch).code == code
