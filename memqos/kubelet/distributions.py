@@ -68,6 +68,8 @@ _OPAQUE_USER_DATA: Final = r"""(?mx)
     \#include | bootstrap-containers | Content-Transfer-Encoding:\ *base64
     | path:\ *\S{0,200}kubelet
     | ^(?![ ]*\#|.*\b(?:jq|yq|sed)\b) .* kubelet(?:[/-]config\.(?:json|ya?ml)|\.conf\.d)
+    | ^[ -]*(?:sudo\ )?(?:aws\ s3\ cp|cp|mv|curl|wget)\ .*
+      (?:(?:default|sysconfig)/kubelet | kubelet\.service\.d/(?!10-kubeadm))
 """
 #: The ``GROUP/KIND`` of objects that configure kubelet, and so cannot be skipped as unrelated.
 _UNSUPPORTED_KINDS: Final = (

@@ -76,6 +76,8 @@ HARMLESS = """\
 #!/bin/sh
 # --kube-reserved is in kubelet-config.json
 hostnamectl hostname a
+echo "KUBELET_EXTRA_ARGS=--node-ip=$(curl 169.254.169.254)" > /etc/default/kubelet
+curl -o /etc/systemd/system/kubelet.service.d/10-kubeadm.conf https://example.com/a
 cp /root/.docker/config.json /var/lib/kubelet/config.json
 sed -i s/110/58/ /etc/kubernetes/kubelet/kubelet-config.json
 """
@@ -86,6 +88,8 @@ OPAQUE = [
     "Content-Transfer-Encoding: base64\n\nZWNobwo=",
     "#cloud-config\nwrite_files:\n- {path: /etc/sysconfig/kubelet, encoding: b64, content: Cg==}",
     "curl -o /etc/kubernetes/kubelet/config.json https://example.com/a",
+    "aws s3 cp s3://bucket/flags /etc/default/kubelet",
+    "cp /opt/a.conf /etc/systemd/system/kubelet.service.d/",
 ]
 GROUP = {"kubeletExtraConfig": CONFIG}
 POOL = typed("NodePool", template={"spec": {"kubelet": CONFIG}})
