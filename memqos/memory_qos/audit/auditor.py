@@ -79,7 +79,7 @@ from memqos.memory_qos.plan.planner import (
 )
 from memqos.memory_qos.plan.resize_checks import resize_findings
 from memqos.memory_qos.protection import EffectiveProtection, effective_protection
-from memqos.results import MissingInput, MissingInputError, SkippedCheck, fix, no_action
+from memqos.results import MissingInput, MissingInputError, SkippedCheck, fix
 from memqos.serialize import document, pick
 
 
@@ -296,10 +296,9 @@ def audit_cgroups(
             assume node-wide pressure.
         rollback: Report only the values that the configuration no longer sets, with the commands
             that reset them. Without a configuration, the MemoryQoS feature gate is assumed to be
-            off. A value that still throttles or protects is an error, and a skipped check makes
-            the status UNKNOWN. If there are no such values and Memory QoS is still on, preview
-            what turning it off would leave, without commands. The previewed values are
-            informational, but ``min-equals-max`` is an error.
+            off. If there are no such values and Memory QoS is still on, preview what turning it
+            off would leave, without commands. A value that still throttles or protects is an
+            error, and a skipped check makes the status UNKNOWN.
         reread: A function that reads the tree again. If it is given, ineffective protection is
             reported only if both readings show it. This avoids false findings caused by usage that
             changes while the tree is being read.
@@ -650,39 +649,25 @@ def _rollback_notes(
 
 def _rollback_findings(node: AuditedNode, *, is_preview: bool) -> Iterator[Finding]:
     """Report each stale value separately. A value that is in effect is an error."""
-    for found in _run_checks(node):
-        is_value = found.rule in rules.STALE
-        if found.cause != LEFTOVERS or not (is_value or found.severity > Severity.INFO):
+    for finding in _run_checks(node):
+        is_value = finding.rule in rules.STALE
+        if finding.cause != LEFTOVERS or not (is_value or finding.severity > Severity.INFO):
             continue
-        finding = evolve(found, cause=(found.path or "/", found.evidence["file"]))
+        message = finding.message
         if is_preview:
-            yield _previewed(finding)
+            message = f"After a rollback: {message}"
+            advice = fix("Change nothing yet. After the rollback, audit again for the resets.")
         elif is_value:
-            severity = Severity.ERROR if finding.rule in rules.ACTIVE_STALE else finding.severity
-            yield evolve(finding, severity=severity, advice=reset_advice(finding, node))
+            advice = reset_advice(finding, node)
         else:
             advice = fix("Reset the stale memory.min of the containers, or restart them.")
-            yield evolve(finding, advice=advice)
-
-
-def _previewed(finding: Finding) -> Finding:
-    """Restate a finding for a node whose configuration still sets the value.
-
-    A finished rollback of only one feature looks like this too, so the value itself is no problem.
-    A memory.min that can cause an OOM kill is one, before and after a rollback.
-    """
-    if finding.rule in rules.STALE:
-        return evolve(
+        yield evolve(
             finding,
-            severity=Severity.INFO,
-            message=f"After a complete rollback: {finding.message}",
-            advice=no_action("The current configuration sets this value, so do not reset it."),
+            severity=Severity.ERROR if finding.rule in rules.ACTIVE_STALE else finding.severity,
+            message=message,
+            advice=advice,
+            cause=(finding.path or "/", finding.evidence["file"]),
         )
-    advice = fix(
-        "The configuration still sets this memory.min. Change the configuration and restart "
-        "kubelet, then audit again for the resets."
-    )
-    return evolve(finding, severity=Severity.ERROR, advice=advice)
 
 
 def _pod_notes(

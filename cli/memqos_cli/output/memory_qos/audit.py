@@ -68,24 +68,19 @@ def _rollback_screen(
     listed = audit.report
     if stale and not output.verbose:
         listed = listed.select(lambda finding: finding.rule not in rules.STALE)
-    if stale and audit.is_preview:
-        preview = (
-            "Turning Memory QoS off would leave these values. The configuration sets them now, so "
-            "do not reset them."
-        )
-        body = sections(labeled("Preview", preview, width=0), body)
-    elif stale and not output.verbose:
         fix = "Clear the values as shown under CLEARED BY. Pass -v for the commands."
+        if audit.is_preview:
+            fix = (
+                "Change nothing yet. After the rollback, run this command again for the resets. "
+                "If Memory QoS is meant to stay on, audit with -f and without --rollback."
+            )
         body = sections(body, labeled("Fix", fix, width=0))
-    count = f"Found {counted(len(stale), 'stale value')} ({active} active)"
-    if audit.is_preview:
-        count = f"Previewed {counted(len(stale), 'value')}"
     return evolve(
         screen,
         headline=_rollback_headline(audit, output, active),
         body=body,
         findings=listed.findings,
-        scope=f"{count} in {screen.scope}",
+        scope=f"Found {counted(len(stale), 'stale value')} ({active} active) in {screen.scope}",
     )
 
 
@@ -93,14 +88,15 @@ def _rollback_headline(audit: Audit, output: Output, active: int) -> str | None:
     if audit.report.status(output.fail_on) is Status.UNKNOWN:
         return "the rollback could not be verified."
     values = counted(active, "stale value")
-    if audit.is_preview and audit.report.status(output.fail_on) is Status.OK:
-        return "no value is stale. The configuration still enables Memory QoS."
     if active and audit.is_preview:
+        # A finished rollback of only one feature also looks like this.
         return f"a rollback would leave {values} in effect. None is stale now."
     if active:
         return f"the rollback left {values} in effect."
     if audit.report.failures([Severity.WARNING, *output.fail_on]):
         return None
+    if audit.is_preview:
+        return "a rollback would leave no stale throttling or protection in effect."
     return "no stale value still throttles or protects a cgroup."
 
 

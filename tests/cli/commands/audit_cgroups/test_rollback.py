@@ -69,28 +69,12 @@ def test_rollback_passes_once_the_containers_are_reset(
     assert memqos("audit-cgroups", tmp_path, "--rollback").code == code
 
 
-def test_rollback_of_protection_alone_passes_after_every_reset(tmp_path: Path) -> None:
-    for file in unpack(ROLLED_BACK, tmp_path).rglob("memory.min"):
-        file.write_text("0\n")
+def test_preview_does_not_pass_the_throttling_of_an_earlier_factor(tmp_path: Path) -> None:
+    root = unpack(CASES.parent / "inputs/real-kubelet/1.38/soft/node.tar.gz", tmp_path)
+    (file,) = root.rglob("*-6a21a821*.scope/memory.high")  # The factor of 0.9 gives 118.4Mi.
+    file.write_text(f"{70 << 20}\n")
 
-    result = memqos("audit-cgroups", tmp_path, "--rollback", "-v")
-
-    assert (result.code, result.out.partition(".")[0]) == (0, "OK: no value is stale")
-
-
-@pytest.mark.parametrize(("policy", "killed"), [("soft", set()), ("hard", {"gua", "single"})])
-def test_preview_fails_only_while_a_container_can_be_killed(policy: str, killed: set[str]) -> None:
-    node = CASES.parent / "inputs/real-kubelet/1.38" / policy / "node.tar.gz"
-
-    result = memqos("audit-cgroups", node, "--rollback", "-o", "json")
-
-    findings = result.json["findings"]
-    assert result.code == (1 if killed else 0)
-    assert {(item["code"], item["pod"]) for item in findings if item["severity"] != "info"} == {
-        ("min-equals-max", f"Pod/default/{name}-node") for name in killed
-    }
-    assert sum(item["code"] == "stale-high" for item in findings) == 4
-    assert not any(item["advice"]["steps"] for item in findings)
+    assert memqos("audit-cgroups", tmp_path, "--rollback").code == 1
 
 
 def test_leftovers_that_fill_the_limit_only_together_are_all_active(tmp_path: Path) -> None:
