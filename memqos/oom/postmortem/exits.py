@@ -77,15 +77,20 @@ def _is_covered(event: OOMEvent, log: ParsedLog) -> bool:
     that includes kubelet's shows when it was saved.
     """
     host = next((host for host in log.kernel_starts if is_host_of(host, event.node)), "")
-    start, end = log.kernel_starts.get(host, ""), log.kubelet_ends.get(host, "")
+    start = log.kernel_starts.get(host, "")
     if _BOOT.fullmatch(start):
         return True
     moment = parse_timestamp(event.when)
     if moment is None:
         return False
-    first, last = (_wall_time(when, event.when[:4], moment) for when in (start, end))
-    margin = 0 if _ZONE.search(end) else _MAX_SECONDS_BEHIND_UTC
-    return first is not None and first <= moment and (last is None or moment <= last + margin)
+    year = event.when[:4]
+    first = _wall_time(start, year, moment)
+    ends = [
+        last + (0 if _ZONE.search(end) else _MAX_SECONDS_BEHIND_UTC)
+        for end in log.kubelet_ends.get(host, ())
+        if (last := _wall_time(end, year, moment)) is not None
+    ]
+    return first is not None and first <= moment <= max(ends, default=moment)
 
 
 def _wall_time(when: str, year: str, near: float) -> float | None:

@@ -84,8 +84,9 @@ class ParsedLog:
     #: The timestamp of the first kernel message, by host. A time since boot is converted to
     #: seconds since the epoch if the log allows it.
     kernel_starts: Mapping[str, str] = field(factory=dict)
-    #: The timestamp of the last message, for each host whose log includes kubelet's.
-    kubelet_ends: Mapping[str, str] = field(factory=dict)
+    #: The timestamps of kubelet's last message and of the last line, for each host whose log
+    #: includes kubelet's. Either can be later, because logs can be concatenated.
+    kubelet_ends: Mapping[str, tuple[str, str]] = field(factory=dict)
     #: Whether any line is from Talos.
     is_talos: bool = False
 
@@ -200,14 +201,18 @@ def _parse_lines(lines: Sequence[LogLine]) -> ParsedLog:
         for event in events
     )
     failures = (failure for parser in userspace.values() for failure in parser.failures)
-    kubelet_nodes = {line.node for line in lines if line.program.startswith("kubelet")}
+    ends = {line.node: line.when for line in lines}
     return ParsedLog(
         tuple(located),
         unparsed_lines,
         failures=tuple(failures),
         hosts=frozenset(filter(None, kernel)),
         kernel_starts=_kernel_starts(list(filter(_is_from_kernel, lines))),
-        kubelet_ends={line.node: line.when for line in lines if line.node in kubelet_nodes},
+        kubelet_ends={
+            line.node: (line.when, ends[line.node])
+            for line in lines
+            if line.program.startswith("kubelet")
+        },
         is_talos=bool(talos_nodes),
     )
 

@@ -394,6 +394,8 @@ KERNEL_LINE = "2025-12-01T00:00:00+0000 a kernel: eth0: link up\n"
         (KERNEL_LINE + "2025-12-31T23:00:00+0000 a kubelet[1]: x", "UNKNOWN"),
         (KERNEL_LINE + "2026-01-01T00:00:14+0000 a kubelet[1]: x", "OK"),
         (KERNEL_LINE + "2025-12-01T00:00:01+0000 a systemd[1]: x", "OK"),
+        ("2026-01-01T01:00:00+0000 a kubelet[1]: x\n" + KERNEL_LINE, "OK"),
+        (KERNEL_LINE + "Dec 30 16:00:15 a kubelet[1]: x\nJan  1 01:00:00 a kernel: x", "OK"),
         (KERNEL_LINE + "Dec 31 16:00:15 a kubelet[1]: x", "OK"),
         (KERNEL_LINE + "Dec 30 16:00:15 a kubelet[1]: x", "UNKNOWN"),
     ],
