@@ -102,6 +102,14 @@ def test_plan_accepts_a_pipe_that_an_option_reads(name: str) -> None:
         assert run_program("plan-cgroups", "--kubelet-config", name, stdin=stdin).returncode == 0
 
 
+def test_plan_runs_in_a_loop_that_reads_a_file(tmp_path: Path) -> None:
+    (tmp_path / "list").write_text(f"{CONFIG}\n" * 2)
+    plan = f'{shlex.quote(str(PROGRAM))} plan-cgroups --kubelet-config "$file"'
+    script = f"while read -r file; do {plan} >/dev/null; echo $?; done <list"
+
+    assert subprocess.check_output(["/bin/sh", "-c", script], cwd=tmp_path) == b"0\n0\n"
+
+
 def test_script_that_is_piped_to_sh_can_repair_and_diagnose_a_node(tmp_path: Path) -> None:
     root = shutil.copytree(EXAMPLES / "nodes/drifted", tmp_path / "node")
     program = shlex.quote(str(PROGRAM))

@@ -2,12 +2,13 @@
 
 import io
 import json
+import os
 import subprocess
 import sys
 from contextlib import redirect_stderr, redirect_stdout
 from functools import cache
 from pathlib import Path
-from typing import Any
+from typing import Any, BinaryIO
 
 from attrs import frozen
 from jsonschema import Draft202012Validator
@@ -45,10 +46,10 @@ def validator(kind: str) -> Draft202012Validator:
 
 
 def memqos(*arguments: str | Path, stdin: bytes | Path = b"") -> CommandResult:
-    """Run memqos in this process. Only with a path does standard input have a descriptor."""
+    """Run memqos in this process. With a path, standard input is a real pipe with its content."""
     out, err = (io.TextIOWrapper(io.BytesIO(), encoding="utf-8") for _ in range(2))
     original_stdin = sys.stdin
-    stream = stdin.open("rb") if isinstance(stdin, Path) else io.BytesIO(stdin)
+    stream = _filled_pipe(stdin) if isinstance(stdin, Path) else io.BytesIO(stdin)
     sys.stdin = io.TextIOWrapper(stream, encoding="utf-8")
     try:
         with sys.stdin, redirect_stdout(out), redirect_stderr(err):
@@ -59,6 +60,16 @@ def memqos(*arguments: str | Path, stdin: bytes | Path = b"") -> CommandResult:
         sys.stdin = original_stdin
     outputs = [stream.buffer.getvalue().decode() for stream in (out, err)]
     return CommandResult(code, outputs[0], outputs[1])
+
+
+def _filled_pipe(path: Path) -> BinaryIO:
+    data = path.read_bytes()
+    read_end, write_end = os.pipe()
+    os.set_blocking(write_end, False)
+    written = os.write(write_end, data)
+    os.close(write_end)
+    assert written == len(data), f"{path} does not fit in a pipe"
+    return os.fdopen(read_end, "rb")
 
 
 def run_program(*arguments: str | Path, **options: Any) -> subprocess.CompletedProcess[str]:
