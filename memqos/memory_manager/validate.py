@@ -686,13 +686,14 @@ def _require_complete_config(inputs: ValidationInput) -> None:
         return
     if doubt := _reservation_doubt(inputs, config):
         raise doubt
-    if config.states_policy or not config.is_partial:
+    if config.states_policy or not (config.is_partial or config.is_pool):
         return
     needs = MissingInput.COMPLETE_KUBELET_CONFIG
     prefix = "the kubelet configuration does not specify memoryManagerPolicy"
     loaded = inputs.loaded
     # A whole pool has the policy None, but an existing node may have been given another file.
-    if loaded is None and (config.is_piece or config.missing_files or inputs.is_node):
+    is_open = config.is_piece or config.missing_files or (config.is_partial and inputs.is_node)
+    if loaded is None and is_open:
         raise MissingInputError(needs, f"{prefix}, and there is no checkpoint")
     if isinstance(loaded, LoadedCheckpoint) and loaded.policy_name != config.memory_manager_policy:
         raise MissingInputError(needs, f"{prefix}, and the checkpoint uses {loaded.policy_name}")

@@ -168,11 +168,18 @@ def test_only_a_pool_without_a_policy_has_the_policy_none(name: str) -> None:
     assert codes(write(name, RESERVATIONS)) == [OK, OK if name in POOLS else UNKNOWN]
 
 
-@pytest.mark.parametrize("name", ["nodeconfig", "k3s", "kind"])
-def test_pool_without_a_policy_is_unknown_beside_a_static_checkpoint(name: str) -> None:
-    file = write(name, RESERVATIONS)
+@pytest.mark.parametrize(
+    ("settings", "code"),
+    [({}, UNKNOWN), (reserved("1Gi"), UNKNOWN), ({"memoryManagerPolicy": "None"}, FAIL)],
+    ids=["no-policy", "only-reserved-memory", "stated-policy"],
+)
+@pytest.mark.parametrize("name", POOLS)
+def test_pool_fails_beside_a_static_checkpoint_only_if_it_states_another_policy(
+    name: str, settings: Settings, code: int
+) -> None:
+    file = write(name, RESERVATIONS | settings)
 
-    assert memqos("validate-checkpoint", "--root", NODE, "--kubelet-config", file).code == UNKNOWN
+    assert memqos("validate-checkpoint", "--root", NODE, "--kubelet-config", file).code == code
 
 
 def advised_fields(result: CommandResult) -> Settings:

@@ -78,7 +78,9 @@ def test_advice_for_talos_has_no_shell_command_or_unit(node: Path, evidence: str
     if evidence == "kernel":
         (node / "proc/sys/kernel/osrelease").write_text("6.18.1-talos\n")
     else:
-        (node / "talos.yaml").write_text(TALOS)
+        (node / "talos.yaml").write_text(
+            TALOS + "  kubelet: {extraConfig: {memoryManagerPolicy: None}}\n"
+        )
         options = ["--kubelet-config", node / "talos.yaml"]
 
     findings = memqos("validate-checkpoint", node, *options, "-o", "json").json["findings"]
