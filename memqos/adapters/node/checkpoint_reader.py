@@ -499,8 +499,8 @@ def read_reservation_input(
 ) -> tuple[ValidationInput, str]:
     """Read the inputs of `plan_reservation`, and name the source of their NUMA topology.
 
-    This machine counts as the node only if it has kubelet's root directory. Otherwise, the
-    topology is the one that `checkpoint` records, or a placeholder. Only root can read the node's
+    This machine counts as the node only if it has kubelet's root directory. Without its /sys,
+    the topology is what the checkpoint records, or a placeholder. Only root can read the node's
     own checkpoint, so a failure is an error only if `needs_checkpoint` is set. The other arguments
     and the errors are the same as for `read_node_inputs`.
     """
@@ -525,8 +525,8 @@ def read_reservation_input(
         except HostIOError:
             if needs_checkpoint:
                 raise
-    # A copy of a node may lack /sys. The caller can then name the NUMA nodes instead.
-    is_readable = is_node and (content is not None or has_topology(host))
+    # A copy of a node may lack /sys. Its checkpoint or the caller then names the NUMA nodes.
+    is_readable = is_node and has_topology(host)
     machine = _read_machine(host, machine_info)[0] if is_readable or machine_info else None
     inputs = ValidationInput(
         machine=machine or placeholder_machine(config),
@@ -544,10 +544,9 @@ def read_reservation_input(
     inputs = choose_version(inputs)
     if machine is not None:
         return inputs, _machine_source(host, machine_info)
-    if checkpoint is not None and inputs.stored_state:
-        return evolve(inputs, machine=recorded_machine(inputs.stored_state)), _machine_source(
-            host, checkpoint
-        )
+    if inputs.stored_state:
+        source = _machine_source(host, checkpoint or host.display(locate_checkpoint(root_dir)))
+        return evolve(inputs, machine=recorded_machine(inputs.stored_state)), source
     return inputs, ""
 
 

@@ -223,3 +223,15 @@ def test_error_without_a_topology_names_the_option_that_replaces_it(
     assert result.code == 3
     assert "--numa-node" in result.err
     assert memqos(*command, "--numa-node", "0").code == 0
+
+
+@pytest.mark.usefixtures("workstation")
+def test_root_without_sys_has_the_numa_nodes_of_its_checkpoint(tmp_path: Path) -> None:
+    shutil.copytree(EXAMPLES / "nodes/drifted/var", tmp_path / "var")
+
+    result = memqos("reserve-memory", "--root", tmp_path, "--kube-reserved=memory=200Mi", "-ojson")
+
+    assert result.code == 0
+    assert result.json["kubeletConfiguration"]["reservedMemory"] == [
+        {"numaNode": node_id, "limits": {"memory": "200Mi"}} for node_id in (0, 1)
+    ]
