@@ -10,7 +10,12 @@ from attrs import Factory, evolve, field, frozen
 
 from memqos.errors import InputError, QuantityError
 from memqos.formats import fields
-from memqos.formats.api_fields import FieldValidation, require_known, unknown_fields
+from memqos.formats.api_fields import (
+    FieldValidation,
+    has_known_field,
+    require_known,
+    unknown_fields,
+)
 from memqos.quantity import Quantity, bytes_quantity, parse_quantity
 
 
@@ -272,7 +277,7 @@ def parse_kubelet_config(
     config = fields.mapping(document, "$")
     if config.get("kind", _KIND) != _KIND:
         raise InputError(f"expected {_KIND}", path="$.kind")
-    require_known(_KIND, config)
+    require_kubelet_fields(config)
     unknown = list(unknown_fields(_KIND, config))
     if validate is FieldValidation.STRICT and unknown:
         raise unknown[0]
@@ -341,6 +346,12 @@ def parse_kubelet_config(
         notes=(*notes, *(str(error.locate(source=_KIND)) for error in others)),
         misspelled_fields=find_misspelled_fields(config) if unknown else {},
     )
+
+
+def require_kubelet_fields(config: Mapping[str, object], path: str = "$") -> None:
+    """Raise InputError unless an object is empty, or has a known or misspelled kubelet field."""
+    if not has_known_field(_KIND, config) and not find_misspelled_fields(config):
+        require_known(_KIND, config, path)
 
 
 def find_misspelled_fields(config: Mapping[str, object]) -> dict[str, str]:

@@ -17,6 +17,7 @@ from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.formats.api_fields import has_known_field, require_known, unknown_fields
 from memqos.formats.documents import parse_documents
+from memqos.kubelet.config import require_kubelet_fields
 from memqos.kubelet.flags import (
     config_paths,
     group_literal_flags,
@@ -227,7 +228,7 @@ def _config(field: Field, **attributes: Any) -> ConfigFragment:
     body = fields.mapping(field.value, field.path)
     if body.get("kind", KIND) != KIND:
         raise InputError(f"expected {KIND}", path=f"{field.path}.kind")
-    require_known(KIND, body, field.path)
+    require_kubelet_fields(body, field.path)
     return ConfigFragment(
         fields=body,
         locate=lambda path: field.locate(field.path + path.removeprefix("$")),
