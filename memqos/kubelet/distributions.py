@@ -506,16 +506,18 @@ def _talos(document: Field, settings: Field, arguments: Field, notes: list[str])
 
     Source: ``NewKubeletConfiguration`` in controllers/k8s/kubelet_spec.go of Talos.
     """
+    machine_type = document.get("machine", "type").value
     config = _config(
         settings,
         flags=_flags(arguments).flags,
         defaults={"failSwapOn": False, "systemReserved": TALOS_RESERVED},
         notes=tuple(notes),
-        is_partial=document.get("version").value != "v1alpha1",
+        # Some patches repeat the version.
+        is_partial=document.get("version").value != "v1alpha1" or not machine_type,
     )
     if settings.get("systemReserved").value == {}:  # the default also replaces an empty map
         config = evolve(config, fields={**settings.value, "systemReserved": None})
-    if machine_type := document.get("machine", "type").value:
+    if machine_type:
         is_control_plane = machine_type in ("controlplane", "init")
         reserved = TALOS_MEMORY["controlplane" if is_control_plane else "worker"]
         note = f"if systemReserved is not set, memqos assumes the Talos default of {reserved}"

@@ -77,6 +77,10 @@ PIECES: dict[str, Callable[[Settings], object]] = {
     "10-drop-in.conf": lambda s: {"kind": "KubeletConfiguration", **s},
     "k3s-drop-in": lambda s: {"kubelet-arg+": arguments(s)},
     "talos-patch": talos,
+    "talos-patch-with-version": lambda s: {
+        "version": "v1alpha1",
+        "machine": {"kubelet": {"extraConfig": s}},
+    },
     "init": lambda s: {"kind": "InitConfiguration", **registration(s)},
     "join": lambda s: {"kind": "JoinConfiguration", **registration(s)},
     "cluster-api": lambda s: {
