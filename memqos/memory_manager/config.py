@@ -12,8 +12,8 @@ from memqos.findings import Note
 from memqos.kubelet.config import KubeletConfig, MemoryReservation
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
 from memqos.kubelet.reservations import allocatable_reservation
-from memqos.kubelet.validation import validate_config
-from memqos.kubelet.validation.memory_manager import static_policy_error
+from memqos.kubelet.validation import cpu_and_topology_errors, validate_config
+from memqos.kubelet.validation.memory_manager import static_policy_doubt, static_policy_error
 from memqos.kubelet.validation.node import capacity_errors
 from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE, option_error
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
@@ -22,7 +22,7 @@ from memqos.memory_manager.machine import Hugepages, Machine, NUMANode, SystemRe
 from memqos.memory_manager.reasons import ConfigRejection, Reason
 from memqos.memory_manager.state import MEMORY, MachineState, memory_map
 from memqos.quantity import Quantity, is_hugepages, parse_quantity
-from memqos.results import MissingInput
+from memqos.results import MissingInput, MissingInputError
 from memqos.versions import DEFAULT_KUBELET, NEWEST_KUBELET, may_have_kep_6232
 
 
@@ -125,7 +125,11 @@ def settings_from_config(
     reserved: SystemReserved | ConfigRejection
     rejection = None
     try:
-        if errors := validate_config(config, minor_version, kep_6232=kep_6232):
+        errors = validate_config(config, minor_version, kep_6232=kep_6232)
+        if not errors and reservation_doubt(config, machine, machine_known=machine_known):
+            # These stop kubelet whatever the total of reservedMemory is.
+            errors = tuple(cpu_and_topology_errors(config, minor_version))
+        if errors:
             rejection = ConfigRejection(Reason.CONFIG_INVALID, errors[0].message, errors)
         is_sum_known = machine_known or not config.has_relative_threshold
         is_sum_known = is_sum_known and not config.unknown_reservations
@@ -143,6 +147,14 @@ def settings_from_config(
         config_rejection=rejection,
         minor_version=minor_version,
     )
+
+
+def reservation_doubt(
+    config: KubeletConfig, machine: Machine, *, machine_known: bool
+) -> MissingInputError | None:
+    """Return the `static_policy_doubt` on a machine, which may be a placeholder."""
+    capacity_bytes = machine.capacity_bytes if machine_known else None
+    return static_policy_doubt(config, capacity_bytes, machine.hugepages_bytes)
 
 
 def placeholder_machine(config: KubeletConfig | None, numa_nodes: Iterable[int] = ()) -> Machine:

@@ -105,3 +105,7 @@ class ConfigRejection:
     reason: Reason
     message: str
     findings: tuple[Finding, ...] = ()
+
+
+#: The reasons that mean that ``reservedMemory`` does not add up to the reservations.
+WRONG_TOTAL = (Reason.RESERVED_MEMORY_MISMATCH, Reason.NO_SYSTEM_RESERVED_MEMORY)

@@ -19,7 +19,7 @@ from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailur
 from memqos.memory_manager.config import ToleranceSource
 from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.other_managers import CPU_CHECKPOINT
-from memqos.memory_manager.reasons import Reason
+from memqos.memory_manager.reasons import WRONG_TOTAL
 from memqos.memory_manager.remediation.advice import (
     Action,
     Remedy,
@@ -44,9 +44,6 @@ from memqos.serialize import document, pick
 if TYPE_CHECKING:
     from memqos.memory_manager.allocation import Allocation
     from memqos.memory_manager.kubelet_log import LogDiagnosis
-
-
-_WRONG_TOTAL = (Reason.RESERVED_MEMORY_MISMATCH, Reason.NO_SYSTEM_RESERVED_MEMORY)
 
 
 @frozen(kw_only=True)
@@ -229,7 +226,7 @@ def report_validation(
     if risk and remedy.action is Action.NONE:
         remedy = evolve(remedy, explanation=f"{remedy.explanation} {risk.message}")
     findings = list(_memory_findings(result, remedy, node))
-    if inputs.config and inputs.config.is_pool and result.reason in _WRONG_TOTAL:
+    if inputs.config and inputs.config.is_pool and result.reason in WRONG_TOTAL:
         findings = [
             evolve(item, message=f"{item.message}; {POOL_ASSUMPTION}") for item in findings
         ]

@@ -25,7 +25,7 @@ from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
 from memqos.kubelet.loader import parse_kubelet
 from memqos.kubelet.rules import NUMA_NODE_LIMIT
 from memqos.kubelet.validation.error import doubtful_refusal
-from memqos.kubelet.validation.memory_manager import policy_error, static_policy_doubt
+from memqos.kubelet.validation.memory_manager import policy_error
 from memqos.kubelet.validation.policy_options import option_error
 from memqos.memory_manager.assignments import (
     Assignment,
@@ -46,6 +46,7 @@ from memqos.memory_manager.config import (
     configured_assumption,
     excess_reservation,
     recorded_reservations,
+    reservation_doubt,
     resolve_tolerance,
     settings_from_config,
 )
@@ -391,9 +392,11 @@ def evaluate(
         check_reserved_cgroups(inputs.config),
     )
     other_skipped = [check for check in other_checks if isinstance(check, SkippedCheck)]
+    reported = settings.config_rejection.findings if settings.config_rejection else ()
+    failures = (check for check in other_checks if isinstance(check, Finding))
     result = evolve(
         result,
-        other_failures=tuple(check for check in other_checks if isinstance(check, Finding)),
+        other_failures=tuple(failure for failure in failures if failure not in reported),
         skipped=(*_skipped_checks(inputs, result), *other_skipped),
         assumption=assumption,
     )
@@ -700,8 +703,8 @@ def _require_complete_config(inputs: ValidationInput) -> None:
 
 
 def _reservation_doubt(inputs: ValidationInput, config: KubeletConfig) -> MissingInputError | None:
-    """Return the `static_policy_doubt`, unless kubelet fails before it compares the totals."""
-    settings, machine = inputs.settings, inputs.machine
+    """Return the `reservation_doubt`, unless kubelet fails before it compares the totals."""
+    settings = inputs.settings
     reserved = settings.system_reserved
     if settings.config_rejection or (
         isinstance(reserved, ConfigRejection)
@@ -709,8 +712,7 @@ def _reservation_doubt(inputs: ValidationInput, config: KubeletConfig) -> Missin
         and not config.unknown_reservations
     ):
         return None
-    capacity_bytes = machine.capacity_bytes if inputs.machine_known else None
-    return static_policy_doubt(config, capacity_bytes, machine.hugepages_bytes)
+    return reservation_doubt(config, inputs.machine, machine_known=inputs.machine_known)
 
 
 def require_matching_machine(inputs: ValidationInput) -> None:

@@ -294,3 +294,15 @@ def test_misspelled_field_is_a_warning_even_if_it_is_the_only_field(name: str) -
     plan, _ = check(write(name, {"memoryThrotlingFactor": 0.8}))
 
     assert [finding["code"] for finding in plan.json["findings"]] == ["unknown-kubelet-field"]
+
+
+@pytest.mark.parametrize(
+    ("field", "typo", "correction"),
+    [("cpuManagerPolicy", "Static", "static"), ("topologyManagerPolicy", "None", "none")],
+)
+@pytest.mark.parametrize("name", ["nodeconfig", "talos-patch", "flags"])
+def test_invalid_policy_fails_beside_an_unknown_total_and_is_the_only_fix(
+    name: str, field: str, typo: str, correction: str
+) -> None:
+    for result in check(write(name, {"memoryManagerPolicy": "Static", field: typo})):
+        assert (result.code, advised_fields(result)) == (FAIL, {field: correction})

@@ -16,7 +16,7 @@ from memqos.kubelet.validation.error import UNPINNED, describe_changes
 from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE
 from memqos.memory_manager.assignments import AssignmentFailure
 from memqos.memory_manager.checkpoint.loader import LoadFailure
-from memqos.memory_manager.config import POD_LEVEL_GATE
+from memqos.memory_manager.config import POD_LEVEL_GATE, reservation_doubt
 from memqos.memory_manager.drift_cause import explain_drift, is_crash_kernel_loss
 from memqos.memory_manager.iomem import ImageStatus, KernelImage
 from memqos.memory_manager.other_managers import CPU_CHECKPOINT
@@ -24,6 +24,7 @@ from memqos.memory_manager.reasons import (
     OPTION_ERRORS,
     POLICY_ERRORS,
     RESERVATION_ERRORS,
+    WRONG_TOTAL,
     Reason,
     Verdict,
 )
@@ -227,7 +228,12 @@ def complete_remedy(inputs: ValidationInput, remedy: Remedy) -> Remedy:
 def _remaining_remedies(inputs: ValidationInput) -> list[Remedy]:
     """Return a remedy for each failed check, without regard to the other checks."""
     decision = evaluate(inputs)
-    remedies = [_choose_remedy(inputs, decision)]
+    is_doubtful = (  # Another file may make up the total.
+        decision.reason in WRONG_TOTAL
+        and inputs.config is not None
+        and reservation_doubt(inputs.config, inputs.machine, machine_known=inputs.machine_known)
+    )
+    remedies = [] if is_doubtful else [_choose_remedy(inputs, decision)]
     remedies += (_resolve_failure(inputs, failure) for failure in decision.other_failures)
     return [remedy for remedy in remedies if remedy.action is not Action.NONE]
 

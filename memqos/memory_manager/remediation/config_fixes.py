@@ -19,13 +19,14 @@ from memqos.kubelet.reservations import (
     reserved_hugepages,
     without_reservation,
 )
-from memqos.kubelet.validation import validate_config
+from memqos.kubelet.validation import cpu_and_topology_errors, validate_config
 from memqos.kubelet.validation.memory_manager import memory_manager_errors, whole_reservations
 from memqos.kubelet.validation.policy_options import repair_options
 from memqos.memory_manager.config import (
     excess_reservation,
     node_reservation,
     recorded_reservations,
+    reservation_doubt,
     settings_from_config,
 )
 from memqos.memory_manager.machine import Machine, SystemReserved
@@ -65,6 +66,12 @@ def repair_config(inputs: ValidationInput) -> dict[str, object]:
         for error in validate_config(fixed, inputs.minor_version, kep_6232=has_kep):
             corrections.update(edited_fields(error.advice))
         fixed = fixed.with_fields(corrections)
+    rejection = inputs.settings.config_rejection
+    if rejection and reservation_doubt(fixed, inputs.machine, machine_known=inputs.machine_known):
+        # A reservedMemory for the amounts in this input could replace a correct one.
+        for error in cpu_and_topology_errors(fixed, inputs.minor_version):
+            corrections.update(edited_fields(error.advice))
+        return corrections
     for repair in (
         _fix_policy,
         _fix_options,
