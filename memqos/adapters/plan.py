@@ -3,23 +3,30 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
+from contextlib import suppress
 
 from attrs import evolve, frozen
 
 from memqos._util import format_names
 from memqos.adapters.fs.roots import Root, open_host
+from memqos.adapters.node.cpus import read_cpu_checkpoint
 from memqos.adapters.node.kubelet_config import (
     KubeletReader,
     read_config_texts,
     read_kubelet_config,
 )
+from memqos.adapters.node.kubelet_flags import find_root_dir
 from memqos.adapters.node.startup_fixes import complete_fixes
 from memqos.adapters.node.usage import read_usage
 from memqos.adapters.repository.scan import Scan
 from memqos.adapters.source_map import SourceMap
+from memqos.errors import HostIOError, InputError
 from memqos.findings import Note, Report
 from memqos.formats.api_fields import FieldValidation
+from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.validation.cpu_manager import unreserved_cpu_error
 from memqos.manifests.node import NodeChoice, NodeFacts
+from memqos.memory_manager.checkpoint.cpu import parse_cpu_state
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.planner import doubt_refusal
@@ -27,6 +34,7 @@ from memqos.memory_qos.plan.targets import ProposedChange, plan_targets, suppres
 from memqos.memory_qos.plan.usage import NodeUsage
 from memqos.results import MissingInput, MissingInputError
 from memqos.suppressions import ANNOTATIONS, Suppressions
+from memqos.versions import DEFAULT_KUBELET
 
 
 @frozen(kw_only=True)
@@ -64,7 +72,7 @@ class PlanInput:
     ) -> Plan:
         """Run `plan_targets` and `suppress_plan`, which describe the arguments."""
         plan = plan_targets(
-            self.kubelet.config,
+            _current_config(self.kubelet),
             self.node,
             self.scan.targets if self.scan.has_paths else {},
             kubelet_version=kubelet_version,
@@ -102,6 +110,18 @@ class PlanInput:
             root=directory,
             documents={file: items for file, items in self.scan.documents.items() if items},
         )
+
+
+def _current_config(kubelet: KubeletReader) -> KubeletConfig | None:
+    """Return the configuration, with what the node's ``cpu_manager_state`` says about it."""
+    config, host = kubelet.config, kubelet.host
+    if config is None or host is None or not unreserved_cpu_error(config):
+        return config
+    with suppress(HostIOError, InputError):  # only root can read it, and it may be damaged
+        data = read_cpu_checkpoint(host, find_root_dir(host, kubelet.given_root_dir))
+        if data and parse_cpu_state(data, kubelet.version or DEFAULT_KUBELET).policy == "static":
+            return evolve(config, may_hide_reserved_cpu=True)
+    return config
 
 
 def read_plan_input(

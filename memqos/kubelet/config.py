@@ -135,7 +135,8 @@ class KubeletConfig:
             ``/configz`` does.
         shows_flags: Whether kubelet's flags were seen: in its process, in its unit or in the
             input itself.
-        hides_flags: Whether the configuration is that of a node whose flags were not seen.
+        may_hide_reserved_cpu: Whether a node may reserve CPU in a place that was not seen. Its
+            flags are not visible, or its CPU Manager has already run with the static policy.
         missing_config_dir: The path in ``--config-dir``, if that directory does not exist.
         is_pool: Whether the source describes a whole node pool. Its provisioning tool sets neither
             the Memory Manager's policy nor ``reservedMemory`` by itself.
@@ -190,7 +191,7 @@ class KubeletConfig:
     is_talos: bool = field(default=False, eq=False)
     shows_defaults: bool = field(default=False, eq=False)
     shows_flags: bool = field(default=False, eq=False)
-    hides_flags: bool = field(default=False, eq=False)
+    may_hide_reserved_cpu: bool = field(default=False, eq=False)
     missing_config_dir: str | None = None
 
     @property

@@ -1,6 +1,7 @@
 """plan-cgroups and validate-checkpoint give the same verdict on node pools and their pieces."""
 
 import json
+import tarfile
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -306,3 +307,23 @@ def test_invalid_policy_fails_beside_an_unknown_total_and_is_the_only_fix(
 ) -> None:
     for result in check(write(name, {"memoryManagerPolicy": "Static", field: typo})):
         assert (result.code, advised_fields(result)) == (FAIL, {field: correction})
+
+
+@pytest.mark.parametrize(("policy", "fails"), [(None, True), ("none", True), ("static", False)])
+def test_plan_trusts_a_node_whose_cpu_state_has_the_static_policy(
+    policy: str | None, *, fails: bool
+) -> None:
+    with tarfile.open(Path(__file__).parents[1] / "data/usage/node.tar.gz") as archive:
+        archive.extractall("node", filter="data")
+    state = Path("node/var/lib/kubelet/cpu_manager_state")
+    state.unlink(missing_ok=True)
+    if policy:
+        state.write_text(json.dumps({"policyName": policy, "defaultCpuSet": "0", "checksum": 0}))
+    file = write("k3s", {"cpuManagerPolicy": "static"})
+
+    def is_refused(option: str) -> bool:
+        result = memqos("plan-cgroups", "--root", "node", option, file, "-o", "json")
+        return "reservation-invalid" in [finding["code"] for finding in result.json["findings"]]
+
+    assert is_refused("--kubelet-config") == fails
+    assert is_refused("--diff")

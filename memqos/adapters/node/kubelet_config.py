@@ -80,7 +80,7 @@ class KubeletReader:
                 "if it does not exist on the node either, kubelet exits",
             )
         parsed = self._parse(source, config)
-        return parsed and evolve(parsed, hides_flags=not parsed.shows_flags)
+        return parsed and evolve(parsed, may_hide_reserved_cpu=not parsed.shows_flags)
 
     def config_or_gap(self) -> tuple[KubeletConfig | None, Note | None]:
         """Return `config`, for checks that also work without one.

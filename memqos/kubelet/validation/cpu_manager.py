@@ -55,7 +55,8 @@ def unreserved_cpu_error(config: KubeletConfig) -> Finding | None:
     """
     if config.cpu_manager_policy != "static" or config.reserved_system_cpus:
         return None
-    if config.is_piece or config.missing_files or config.added_reservations or config.hides_flags:
+    is_incomplete = config.is_piece or config.missing_files or config.added_reservations
+    if is_incomplete or config.may_hide_reserved_cpu:
         return None
     try:
         if reserved_cpu_count(config):
