@@ -19,7 +19,7 @@ from memqos.adapters.node.checkpoint_reader import find_unit, is_talos, read_nod
 from memqos.adapters.node.checkpoint_report import report_node
 from memqos.adapters.node.kernel_log import KMSG, has_kernel_log, read_kernel_log
 from memqos.adapters.node.kubelet_config import KubeletReader
-from memqos.adapters.node.kubelet_state import is_kubelet_running, is_rebaselined, read_kubelet_age
+from memqos.adapters.node.kubelet_state import is_rebaselined, read_kubelet_state
 from memqos.adapters.node.node_name import read_node_name
 from memqos.doctor import Area, AreaName, NodeDiagnosis
 from memqos.errors import InputError, MemqosError
@@ -76,12 +76,12 @@ def diagnose_node(
     """
     host.check()
     kubelet = KubeletReader(host, kubelet_config, version=kubelet_version, allow_unread=True)
-    is_running = is_kubelet_running(host)
+    is_running, age = read_kubelet_state(host)
     startup, reboot = _check_kubelet(host, kubelet, program, is_running=is_running)
     if is_running is False:
         startup = doctor.stopped_area(startup, unit=find_unit(host), is_talos=is_talos(host, None))
     elif is_running:
-        startup = doctor.with_process_age(startup, read_kubelet_age(host))
+        startup = doctor.with_process_age(startup, age)
     audit = names = None
     try:
         inputs = _read_cgroups(host, kubelet, pods)

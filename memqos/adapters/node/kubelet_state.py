@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
+from typing import NamedTuple
 
 from memqos._util import parse_int
 from memqos.adapters.fs.host import Host, list_or_empty
@@ -10,7 +12,7 @@ from memqos.adapters.node.capture_time import read_uptime
 from memqos.adapters.node.kubelet_flags import DISTRIBUTION_UNITS, UNIT_DIRECTORIES, find_root_dir
 from memqos.adapters.node.processes import find_kubelet
 from memqos.errors import MemqosError
-from memqos.kubelet.process import start_time
+from memqos.kubelet.process import Process, start_time
 
 
 #: The file in which a snapshot records the answer, as ``true`` or ``false``.
@@ -22,24 +24,37 @@ REBASELINED = "etc/systemd/system/kubelet.service.wants/memqos-rebaseline.servic
 _REBASELINE_LINE = re.compile(r"^ExecStartPre=.*\brebaseline-checkpoint\b.* --write", re.MULTILINE)
 
 
-def is_kubelet_running(host: Host) -> bool | None:
-    """Return whether kubelet runs; None if that is unknown, or if kubelet has never run here."""
+class KubeletState(NamedTuple):
+    """The state of kubelet's process.
+
+    Attributes:
+        is_running: None if that is unknown, or if kubelet has never run here.
+        age: How many seconds ago the process started, or None if that is unknown.
+    """
+
+    is_running: bool | None
+    age: int | None = None
+
+
+def read_kubelet_state(host: Host) -> KubeletState:
+    """Read the state at one moment, because a kubelet in a crash loop is soon gone again."""
     if host.root != "/" and (recorded := host.find_text(RUNNING_RECORD).strip()):
-        return {"true": True, "false": False}.get(recorded)
-    is_running = find_kubelet(host).is_running
-    if is_running is not False:
-        return is_running
+        age = host.find_text(AGE_RECORD).strip()
+        return KubeletState(
+            {"true": True, "false": False}.get(recorded),
+            parse_int(age) if re.fullmatch("[0-9]{1,12}", age) else None,
+        )
+    processes = find_kubelet(host)
+    if processes.is_running is not False:
+        return KubeletState(processes.is_running, _read_age(host, processes.candidates))
     try:
-        return False if host.exists(find_root_dir(host).lstrip("/")) else None
+        return KubeletState(False if host.exists(find_root_dir(host).lstrip("/")) else None)
     except MemqosError:
-        return None
+        return KubeletState(None)
 
 
-def read_kubelet_age(host: Host) -> int | None:
-    """Return how many seconds ago kubelet's process started, or None if that is unknown."""
-    if host.root != "/" and (recorded := host.find_text(AGE_RECORD).strip()):
-        return parse_int(recorded) if re.fullmatch("[0-9]{1,12}", recorded) else None
-    stats = (host.find_text(f"proc/{item.pid}/stat") for item in find_kubelet(host).candidates)
+def _read_age(host: Host, processes: Iterable[Process]) -> int | None:
+    stats = (host.find_text(f"proc/{item.pid}/stat") for item in processes)
     started = min((time for time in map(start_time, stats) if time is not None), default=None)
     uptime = read_uptime(host)
     if started is None or uptime is None or started > uptime:

@@ -49,9 +49,8 @@ from memqos.adapters.node.kubelet_state import (
     AGE_RECORD,
     REBASELINED,
     RUNNING_RECORD,
-    is_kubelet_running,
     is_rebaselined,
-    read_kubelet_age,
+    read_kubelet_state,
 )
 from memqos.adapters.node.kubelet_version import VERSION_RECORD, read_kubelet_version
 from memqos.adapters.node.memory import (
@@ -175,9 +174,10 @@ def take_snapshot(host: Host, *, cgroups: bool = True, iomem: bytes | None = Non
     recorder.find_text(SWAPS)
     if node_name := read_node_name(host):
         snapshot.files[NODE_NAME_RECORD] = f"{node_name}\n".encode()
-    if (is_running := is_kubelet_running(host)) is not None:
+    is_running, age = read_kubelet_state(host)
+    if is_running is not None:
         snapshot.files[RUNNING_RECORD] = f"{json.dumps(is_running)}\n".encode()
-    if is_running and (age := read_kubelet_age(host)) is not None:
+    if age is not None:
         snapshot.files[AGE_RECORD] = f"{age}\n".encode()
     if page_size := read_page_size(host):
         snapshot.files[SMAPS] = f"KernelPageSize: {page_size // 1024} kB\n".encode()

@@ -15,6 +15,7 @@ import pytest
 from memqos.adapters import doctor
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node import audit, kernel_log
+from memqos.adapters.node.checkpoint_reader import read_node_inputs
 from memqos.cgroup.tree import CgroupTree
 from tests.support.cases import CASES
 from tests.support.examples import EXAMPLES
@@ -569,6 +570,22 @@ def test_summary_says_if_kubelet_is_younger_than_a_minute(
         result = memqos("doctor", root)
         assert result.code == 0
         assert ("crash loop" in " ".join(result.out.split())) is is_young
+
+
+def test_kubelet_that_crashes_during_the_checks_is_still_young(
+    node: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    add_processes(node, "kubelet")
+    (node / "proc/2/stat").write_text(f"2 (kubelet) S {'0 ' * 18}100000 5 5\n")
+    (node / "proc/uptime").write_text("1000.50 1.00\n")
+
+    def crash_and_read(*arguments: Any) -> Any:
+        shutil.rmtree(node / "proc/2")
+        return read_node_inputs(*arguments)
+
+    monkeypatch.setattr(doctor, "read_node_inputs", crash_and_read)
+
+    assert "crash loop" in run(node).json["areas"][0]["summary"]
 
 
 def test_unknown_process_list_does_not_rule_out_other_causes() -> None:
