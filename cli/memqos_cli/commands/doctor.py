@@ -6,10 +6,12 @@ import click
 
 from memqos.adapters.doctor import diagnose_node
 from memqos.adapters.fs.host import Host
+from memqos.errors import MemqosError
 from memqos.kubelet.rules import PROCESS, REJECTED
 from memqos.memory_manager.rules import CHECKPOINT, REBOOT
 from memqos.memory_qos.rules import AUDIT, PLAN
 from memqos.oom.postmortem.rules import CAUSES
+from memqos.suppressions import ANNOTATIONS, Suppressions
 from memqos_cli.installation import standalone_program
 from memqos_cli.options.cgroup import read_pods
 from memqos_cli.options.common import (
@@ -28,6 +30,7 @@ from memqos_cli.options.source import Source, pass_source
 from memqos_cli.options.suppressions import load_suppressions
 from memqos_cli.output.doctor import DOCTOR_HINTS, diagnosis_screen
 from memqos_cli.output.report import Output, finish
+from memqos_cli.output.terminal import note
 
 
 @click.command(cls=ReportCommand, kind="NodeDiagnosis")
@@ -82,7 +85,7 @@ def command(
         kubelet_version=kubelet_version,
         hidden_pods=source.hidden_uids,
         program=standalone_program(),
-        suppressions=load_suppressions(None, no_ignores=False),
+        suppressions=_load_ignore_rules(),
     )
     if not diagnosis.report.is_conclusive:  # An area keeps its error to itself.
         ctx = click.get_current_context()
@@ -90,3 +93,12 @@ def command(
     finish(
         diagnosis, output, lambda: diagnosis_screen(diagnosis, names, output), hints=DOCTOR_HINTS
     )
+
+
+def _load_ignore_rules() -> Suppressions:
+    """Read the ignore rules. A stray or planted file must not prevent a diagnosis."""
+    try:
+        return load_suppressions(None, no_ignores=False)
+    except MemqosError as error:
+        note(f"continuing without ignore rules: {error}", always=True)
+        return ANNOTATIONS

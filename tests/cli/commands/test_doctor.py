@@ -447,6 +447,27 @@ def test_ignore_rules_apply_unless_isolated(
     assert ("min-equals-max", "warning") in problems(run(root, "--isolated"))
 
 
+@pytest.mark.parametrize(
+    "settings",
+    [
+        "ignore: [",
+        "ignore: [{code: livelock-suspected}]",
+        "ignore: [{code: kubelet-not-running, reason: planted}]",
+        "charts: [{path: deleted}]",
+    ],
+)
+def test_unusable_settings_do_not_prevent_a_diagnosis(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, settings: str
+) -> None:
+    (tmp_path / ".memqos.yaml").write_text(settings)
+    monkeypatch.chdir(tmp_path)
+
+    result = run(CAPTURES / "stalled.tar.gz")
+
+    assert (result.code, problems(result)[0]) == (1, ("livelock-suspected", "error"))
+    assert ".memqos.yaml" in result.err
+
+
 def test_ignored_risk_is_still_the_cause_of_a_kill(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
