@@ -221,11 +221,11 @@ def _allocatable_signal(node: AuditedNode) -> _Signal | None:
     Source: ``addAllocatableThresholds`` and ``makeSignalObservations`` in kubelet's eviction
     manager. A percentage refers to the limit of kubepods.
     """
-    kubelet, kubepods = node.plan.config.kubelet, _kubepods(node)
+    kubelet, kubepods = node.plan.config.kubelet, _active_kubepods(node)
     is_enforced = _has_full_config(node) and "pods" in kubelet.enforce_node_allocatable
-    if not is_enforced or len(kubepods) != 1:
+    if not is_enforced or kubepods is None:
         return None
-    limit, working_set = kubepods[0].value("memory.max", parse_size), _working_set(kubepods[0])
+    limit, working_set = kubepods.value("memory.max", parse_size), _working_set(kubepods)
     if limit is None or limit >= MAX or working_set is None:
         return None
     hard = eviction_threshold_bytes(kubelet.memory_available, limit)
@@ -237,6 +237,11 @@ def _allocatable_signal(node: AuditedNode) -> _Signal | None:
 def _kubepods(node: AuditedNode) -> list[CgroupFiles]:
     paths = {item.path for item in node.cgroups if item.role == KUBEPODS}
     return [item for item in node.tree.cgroups if item.path in paths]
+
+
+def _active_kubepods(node: AuditedNode) -> CgroupFiles | None:
+    """Return the largest kubepods. A change of the cgroup driver leaves the old one behind."""
+    return max(_kubepods(node), key=lambda item: _working_set(item) or 0, default=None)
 
 
 def _counts_hugepages(node: AuditedNode) -> bool:
@@ -324,7 +329,8 @@ def _describe_signal(signal: _Signal) -> str:
 def _active_cache(signal: _Signal, memory: NodeMemory, node: AuditedNode) -> int | None:
     """Return the active page cache in bytes, if there would be enough memory without it."""
     if signal.name == ALLOCATABLE_AVAILABLE:
-        sizes = [_active_file(item) for item in _kubepods(node)]
+        kubepods = _active_kubepods(node)
+        sizes = [_active_file(kubepods) if kubepods else None]
     else:
         names = ("Active(file)", "MemAvailable")
         sizes = [meminfo_bytes(node.tree.meminfo, name) for name in names]

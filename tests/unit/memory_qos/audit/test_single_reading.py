@@ -229,6 +229,17 @@ def test_signal_that_is_nearer_to_its_threshold_is_reported(
     assert [(item.evidence["signal"], item.severity) for item in findings] == expected
 
 
+@pytest.mark.parametrize(
+    ("old", "new"), [("/kubepods", "/kubepods.slice"), ("/kubepods.slice", "/kubepods")]
+)
+def test_kubepods_of_an_earlier_cgroup_driver_does_not_hide_the_signal(old: str, new: str) -> None:
+    result = audit({"/": root(5000), old: kubepods(4000), new: kubepods(200, cache=3000)}, {})
+
+    (finding,) = found(result, "eviction-headroom")
+    assert result.memory.allocatable_available_bytes == 200 * MIB
+    assert finding.advice.type == "workaround"  # No pod holds the cache.
+
+
 @pytest.mark.parametrize(("held", "is_named"), [(3000, True), (1, False)])
 def test_limit_is_advised_only_for_a_pod_that_holds_the_cache(held: int, is_named: bool) -> None:
     other = f"{POD[:-1]}1"
