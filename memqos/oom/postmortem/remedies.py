@@ -73,9 +73,13 @@ HUGEPAGES = fix(
     "Shrink the hugepage pool to what the pods request.",
     Step("Drain the node."),
     Step("Lower vm.nr_hugepages, or hugepages= on the kernel command line."),
+    Step(
+        "With the Static memory manager policy, stop kubelet, and move memory_manager_state in "
+        "its root directory aside."
+    ),
     Step("Reboot the node or restart kubelet to update the node's reported capacity."),
     Step("Uncordon the node."),
-    side_effects=["With the Static memory manager policy, kubelet rejects its old checkpoint."],
+    side_effects=["With the Static policy, kubelet does not start with its old checkpoint."],
 )
 POD_TMPFS = fix(
     "For a database, shrink its shared buffers or raise the limit. Otherwise, keep the total size "

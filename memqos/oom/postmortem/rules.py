@@ -67,7 +67,8 @@ HUGEPAGES = CAUSES.add(
     severity=Severity.ERROR,
     summary="The hugepage pool left too little regular memory.",
     cause="Preallocated hugepages are unavailable to other allocations, even when idle.",
-    fix="Shrink the pool to what the pods request.",
+    fix="Shrink the pool to what the pods request. Under the Static policy, first drain the node, "
+    "and move the checkpoint aside while kubelet is stopped.",
     example="`hugepages_total=160 hugepages_free=160`",
     correction="a pool of the size that the pods request",
     source="https://docs.kernel.org/admin-guide/mm/hugetlbpage.html",

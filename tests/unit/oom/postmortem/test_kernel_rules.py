@@ -493,3 +493,11 @@ def test_numa_kill_names_no_owner_if_the_cpuset_identifies_none(cpuset: str) -> 
     (kill,) = explain_oom(log.replace("cpuset=x", f"cpuset={cpuset}")).events
 
     assert (kill.diagnoses[0].code, kill.event.cpuset) == ("numa-exhausted", None)
+
+
+def test_smaller_hugepage_pool_comes_with_the_step_for_the_checkpoint() -> None:
+    findings = explain_oom((REAL_LOGS / "hugepages.log").read_text()).report.findings
+
+    advice = next(item.advice for item in findings if item.code == "hugepages")
+    steps = " ".join(step.description for step in advice.steps)
+    assert steps.index("Drain") < steps.index("memory_manager_state") < steps.index("Reboot")
