@@ -515,8 +515,6 @@ def _talos(document: Field, settings: Field, arguments: Field, notes: list[str])
         # Some patches repeat the version.
         is_partial=document.get("version").value != "v1alpha1" or not machine_type,
     )
-    if settings.get("systemReserved").value == {}:  # the default also replaces an empty map
-        config = evolve(config, fields={**settings.value, "systemReserved": None})
     if machine_type:
         is_control_plane = machine_type in ("controlplane", "init")
         reserved = TALOS_MEMORY["controlplane" if is_control_plane else "worker"]

@@ -112,6 +112,8 @@ class ConfigFragment:
             for name, value in (self.fields or {}).items()
             if value is not None or name not in self.defaults
         }
+        if self.is_talos and set_fields.get("systemReserved") == {}:
+            del set_fields["systemReserved"]  # Talos' default applies if it is empty after patches
         document = {**self.defaults, **set_fields, **self.flags}
         if self.is_merged or "evictionHard" in self.flags:
             # kubelet merges the default thresholds before it applies drop-ins and flags.

@@ -217,3 +217,16 @@ def test_talos_patch_must_not_add_a_second_place_for_settings(
     base.write_text(f"version: v1alpha1\nmachine: {{type: worker{section}}}")
     patch.write_text("apiVersion: v1alpha1\nkind: KubeletConfig\nconfig: {maxPods: 9}")
     assert memqos("plan-cgroups", "--kubelet-config", base, "--kubelet-config", patch).code == code
+
+
+def test_empty_map_in_a_talos_patch_keeps_the_reservation_of_the_base(tmp_path: Path) -> None:
+    base, patch = tmp_path / "worker.yaml", tmp_path / "patch.yaml"
+    config = {
+        "memoryManagerPolicy": "Static",
+        "systemReserved": {"memory": "1Gi"},
+        "reservedMemory": [{"numaNode": 0, "limits": {"memory": "1124Mi"}}],
+    }
+    machine = {"type": "worker", "kubelet": {"extraConfig": config}}
+    base.write_text(json.dumps({"version": "v1alpha1", "machine": machine}))
+    patch.write_text("machine: {kubelet: {extraConfig: {systemReserved: {}}}}")
+    assert memqos("plan-cgroups", "--kubelet-config", base, "--kubelet-config", patch).code == 0
