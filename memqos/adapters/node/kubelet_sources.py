@@ -262,8 +262,10 @@ def _rancher_command_sources(
     """Like `_rancher_sources`, for a command line that adds to the configuration file."""
     file = find_rancher_config(host, distribution)
     arguments = add_rancher_file_arguments(host, distribution, given)
-    if arguments != given and FLAGS.keys().isdisjoint(list_flags(given)):
-        name = host.display(file)  # advice must edit the place that has the settings
+    in_file = list_flags(arguments[: -len(given)])
+    # Advice must edit the place that has the settings. A second reserved-memory adds to the first.
+    if "reserved-memory" in in_file or (in_file and FLAGS.keys().isdisjoint(list_flags(given))):
+        name = host.display(file)
     sources = _rancher_sources(host, distribution, arguments, name)
     return sources.with_unread(*read_rancher_file_settings(host, file))
 

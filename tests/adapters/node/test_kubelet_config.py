@@ -9,6 +9,7 @@ from pyfakefs.fake_filesystem import FakeFilesystem
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kubelet_config import read_kubelet_config
+from memqos.adapters.node.kubelet_sources import find_node_config
 from memqos.errors import HostIOError
 from memqos.kubelet.config import KubeletConfig
 from tests.support.processes import add_process
@@ -155,6 +156,27 @@ def test_discovery_appends_k3s_arguments_to_those_of_its_config_file(
     config = read_config(fs, {location: text, "etc/rancher/k3s/config.yaml": file})
 
     assert (config.memory_manager_policy, config.kube_reserved["memory"]) == ("Static", "1")
+
+
+@pytest.mark.parametrize(
+    ("in_file", "in_unit", "source"),
+    [
+        ("kube-reserved=memory=1", "max-pods=9", "config.yaml"),
+        ("reserved-memory=0:memory=1", "fail-swap-on=false", "config.yaml"),
+        ("fail-swap-on=false", "reserved-memory=0:memory=1", "k3s.service"),
+    ],
+)
+def test_source_of_k3s_is_the_place_that_advice_must_edit(
+    in_file: str, in_unit: str, source: str, fs: FakeFilesystem
+) -> None:
+    unit = f"[Service]\nExecStart=/bin/k3s server --kubelet-arg={in_unit}"
+    fs.create_file("/etc/systemd/system/k3s.service", contents=unit)
+    fs.create_file("/etc/rancher/k3s/config.yaml", contents=f"kubelet-arg: ['{in_file}']")
+
+    found = find_node_config(Host())
+
+    assert found is not None
+    assert Path(found[0]).name == source
 
 
 def test_discovery_applies_k0s_unit_arguments_over_the_file(fs: FakeFilesystem) -> None:
