@@ -46,7 +46,8 @@ _QUOTED: Final = r"""(?:"(?:\\\n|[^"\n]){0,9999}"|'(?:\\\n|[^'\n]){0,9999}')"""
 _UNRELATED_TEXT: Final = rf"""(?imx)
     (?<!\S)\#.* | ^[ \t]*;.* | ^Description=.*
     | (?:--|node[-_]|with-)(?:label|taint)s?[= ](?:{_QUOTED}|[^\s'"\\]+)
-    | (?:{_COMPONENT})[-_](?:extra[-_])?(?:args?|opts|options)[= ](?:{_QUOTED}|[^\s'"]+)
+    | (?:{_COMPONENT}|kube-controller)[-_](?:extra[-_])?(?:args?|opts|options)[= ]
+      (?:(?:[\w-]+=)?{_QUOTED}|[^\s'"]+)
 """
 _OTHER_PROGRAM: Final = r"(?<![\w-])kube-(?:apiserver|controller-manager|scheduler|proxy)(?![\w-])"
 #: What follows a name that is set: a value, also after a dotted key of TOML or in a ``value`` key.

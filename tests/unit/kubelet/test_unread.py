@@ -86,6 +86,8 @@ def test_unread_setting_in_a_mapping_is_refused() -> None:
         f"kubelet-arg: [max-pods=9]\nkube-apiserver-arg: [{GATE}]",
         "cluster-init: true\nkube-apiserver-arg: [kubelet-certificate-authority=/ca.crt]",
         f"{K3S} --kube-apiserver-arg={GATE} --kube-scheduler-arg '{GATE}'",
+        f"{K3S} --kube-controller-arg={GATE}",
+        f'{K3S} --kube-apiserver-arg=feature-gates="MemoryQoS=true"',
         "kubelet --max-pods=9 --node-labels=cpu-manager-policy=static",
         "kubelet-arg: [node-labels=cpu-manager-policy=static]",
         "kubelet-arg: [max-pods=9]\nnode-taint: ['cpu-manager-policy=static:NoSchedule']",
