@@ -4,6 +4,7 @@ import json
 import os
 import shlex
 import shutil
+import socket
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -54,6 +55,21 @@ def test_waiting_data_is_refused_and_left_in_the_pipe(
         assert "add - " in result.stderr
         assert "</dev/null" in result.stderr
         assert os.read(stdin, 1 << 16) == MANIFESTS
+
+
+@pytest.mark.parametrize("command", [PLAN, ("explain-oom",)], ids=["plan", "explain"])
+def test_redirected_file_is_refused(command: tuple[str, ...]) -> None:
+    with (CASE / "rendered.txt").open("rb") as stdin:
+        assert run_program(*command, stdin=stdin).returncode == USAGE_ERROR
+
+
+def test_plan_refuses_data_in_a_socket() -> None:
+    # ksh and Node.js connect processes with sockets instead of pipes.
+    writer, stdin = socket.socketpair()
+    with writer, stdin:
+        assert run_program(*PLAN, stdin=stdin).returncode == 0
+        writer.sendall(MANIFESTS)
+        assert run_program(*PLAN, stdin=stdin).returncode == USAGE_ERROR
 
 
 def test_plan_does_not_wait_for_a_slow_writer() -> None:

@@ -97,10 +97,10 @@ def standard_input() -> BinaryIO:
 
 
 def has_unread_input(names: Iterable[str | None], *, includes_idle: bool) -> bool:
-    """Return whether standard input is a pipe with data that none of the files `names` would read.
+    """Return whether standard input has data that none of the files `names` would read.
 
     Neither waits nor reads, because the data may be the rest of a shell script. A redirected file
-    does not count, because commands inherit it from a loop such as ``while read ... done <list``.
+    does not count once it is partly read, as in a loop such as ``while read ... done <list``.
 
     Args:
         names: The inputs of a command. ``-`` and a path such as ``/dev/stdin`` are standard input.
@@ -110,20 +110,20 @@ def has_unread_input(names: Iterable[str | None], *, includes_idle: bool) -> boo
     import select  # noqa: PLC0415  # likewise
     import termios  # noqa: PLC0415  # likewise
 
-    if sys.stdin is None:
+    if sys.stdin is None or sys.stdin.isatty():
         return False
     try:
         status = os.fstat(sys.stdin.fileno())
-        if not stat.S_ISFIFO(status.st_mode):
+        if stat.S_ISREG(status.st_mode) and os.lseek(sys.stdin.fileno(), 0, os.SEEK_CUR):
             return False
         if any(_is_standard_input(name, status) for name in filter(None, names)):
             return False
         # A pipe is ready if it has data or is closed. The count tells these apart.
         is_ready = bool(select.select([sys.stdin], [], [], 0)[0])
-        if includes_idle and not is_ready:
+        if includes_idle and stat.S_ISFIFO(status.st_mode) and not is_ready:
             return True
         return any(fcntl.ioctl(sys.stdin, termios.FIONREAD, bytes(4)))
-    except OSError:  # a replaced sys.stdin may have no descriptor
+    except OSError:  # /dev/null has no count, and a replaced sys.stdin may have no descriptor
         return False
 
 
