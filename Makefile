@@ -45,6 +45,7 @@ conformance: $(STAMP) ## Compare with real kubelets (the first build takes an ho
 	$(BIN)/python -m tests.conformance.admission_cases
 	$(BIN)/python -m tests.conformance.resize_cases
 	$(BIN)/python -m tests.conformance.cpu_loader_cases
+	$(BIN)/python -m pytest -m source_build tests/guest/test_real_kubelet.py
 
 coverage: $(STAMP) ## Report test coverage
 	$(BIN)/python -m pytest -m "not tools and not guest and not cluster" --cov $(PYTEST_ARGS)

@@ -17,7 +17,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from memqos.versions import DEFAULT_KUBELET, VERIFIED_KUBELETS
+from memqos.versions import DEFAULT_KUBELET, NEWEST_KUBELET, VERIFIED_KUBELETS
 
 
 HERE = Path(__file__).parent
@@ -27,6 +27,9 @@ CACHE = HERE.parents[1] / ".cache" / "oracle"
 _TOOLCHAIN = "go1.27.3"
 # Optimization and debug information only slow down the build.
 _BUILD = ("build", "-trimpath", "-gcflags=all=-N -l -dwarf=false")
+
+#: The versions that tests/guest/test_real_kubelet.py runs from a source build.
+BUILT_KUBELETS = sorted({DEFAULT_KUBELET, NEWEST_KUBELET})
 
 #: Release of Talos whose expressions are compared.
 TALOS = "1.13.0"
@@ -161,23 +164,29 @@ def build_talos() -> Path:
     return program
 
 
-def kubelet_program() -> Path:
-    """Return the path of the binary that `build_kubelet` builds."""
-    return CACHE / VERIFIED_KUBELETS[DEFAULT_KUBELET] / "kubelet-program"
+def kubelet_program(minor: int) -> Path:
+    """Return the path of the binary that `build_kubelet` builds for a kubelet minor version."""
+    release = VERIFIED_KUBELETS[minor]
+    # The name has the version, so that a binary that was built without one is not reused.
+    return CACHE / release / f"kubelet-v{release}"
 
 
-def build_kubelet() -> None:
-    """Build the default kubelet version if needed.
+def build_kubelet(minor: int) -> None:
+    """Build a kubelet minor version if needed.
 
     Raises:
         UnavailableError: Go or a required module is missing.
     """
-    program = kubelet_program()
+    release = VERIFIED_KUBELETS[minor]
+    program = kubelet_program(minor)
     if not program.exists():
-        print(f"building kubelet {program.parent.name}", flush=True)
+        print(f"building kubelet {release}", flush=True)
+        # Without this, kubelet reports v0.0.0-master.
+        version = f"-ldflags=-X k8s.io/component-base/version.gitVersion=v{release}"
         with _locked(program.parent):
-            make_module(program.parent.name, program.parent)
-            _go(program.parent, *_BUILD, "-o", str(program), "k8s.io/kubernetes/cmd/kubelet")
+            make_module(release, program.parent)
+            package = "k8s.io/kubernetes/cmd/kubelet"
+            _go(program.parent, *_BUILD, version, "-o", str(program), package)
 
 
 def make_module(release: str, directory: Path) -> Path:

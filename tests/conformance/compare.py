@@ -29,6 +29,7 @@ from memqos.versions import VERIFIED_KUBELETS
 from tests.conformance import manager_cases
 from tests.conformance.advice import memory_manager_advice, memory_qos_advice
 from tests.conformance.build import (
+    BUILT_KUBELETS,
     UnavailableError,
     build,
     build_kubelet,
@@ -209,7 +210,8 @@ def main() -> None:
             for check in (compare, check_advice)
         ]
         differences.append(compare_expressions(options.seed))
-        build_kubelet()  # for tests/guest/test_real_kubelet.py
+        for minor in BUILT_KUBELETS:
+            build_kubelet(minor)
     except UnavailableError as error:
         print(f"skipped: kubelet cannot be built here: {error}")
         return

@@ -1,8 +1,8 @@
 """Compare memqos' predictions with released kubelets on a real kernel.
 
-The guest runs a standalone kubelet with containerd and static pods of each QoS class. The newest
-kubelet is built by `make conformance`; older ones come from conda-forge. 1.31 is the last version
-that compares each NUMA node separately.
+The guest runs a standalone kubelet with containerd and static pods of each QoS class. The default
+and the newest kubelet are built by `make conformance`; older ones come from conda-forge. 1.31 is
+the last version that compares each NUMA node separately.
 """
 
 import json
@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from tests.conformance.build import kubelet_program
+from tests.conformance.build import BUILT_KUBELETS, kubelet_program
 from tests.support.guest import Guest
 from tests.support.tools import conda_program
 
@@ -21,17 +21,20 @@ SCRIPT = Path(__file__).parent / "scripts" / "real_kubelet.py"
 MIB = 1 << 20
 # KASLR places the kernel image at random, so consecutive boots rarely have the same totals.
 MAX_BOOTS = 8
-NEWEST = pytest.param("newest", marks=pytest.mark.source_build)
+BUILT = [
+    pytest.param(minor, id=f"1.{minor}", marks=pytest.mark.source_build)
+    for minor in BUILT_KUBELETS
+]
 # memqos supports Memory QoS for kubelet 1.34 and later.
-with_qos = pytest.mark.parametrize("kubelet", [NEWEST, "1.34.3"], indirect=True, scope="module")
+with_qos = pytest.mark.parametrize("kubelet", [*BUILT, "1.34.3"], indirect=True, scope="module")
 
 
-@pytest.fixture(scope="module", params=[NEWEST, "1.34.3", "1.31.4"])
+@pytest.fixture(scope="module", params=[*BUILT, "1.34.3", "1.31.4"])
 def kubelet(request: pytest.FixtureRequest) -> bytes:
-    """Return the kubelet binary."""
-    if request.param != "newest":
+    """Return the kubelet binary of a conda-forge release, or of a minor version that was built."""
+    if isinstance(request.param, str):
         return conda_program("kubelet", f"kubernetes-node={request.param}").read_bytes()
-    program = kubelet_program()
+    program = kubelet_program(request.param)
     if not program.exists():
         pytest.skip(f"no kubelet in {program}: make conformance builds it")
     return program.read_bytes()
