@@ -35,11 +35,11 @@ def test_plan_takes_pods_and_node_from_plain_data(config: Any, manifests: Any) -
     assert plan_cgroups(config, pods=manifests).cgroups[-1].files["memory.high"] == str(4 << 30)
 
 
-def test_plan_notes_a_misspelled_field() -> None:
-    assert (
-        "memoryThrotlingFactor"
-        in plan_cgroups(CONFIG | {"memoryThrotlingFactor": 0.5}).report.notes[0].message
-    )
+def test_plan_warns_about_a_misspelled_field() -> None:
+    findings = plan_cgroups(CONFIG | {"memoryThrotlingFactor": 0.5}).report.findings
+
+    settings = {finding.code: finding.setting for finding in findings}
+    assert settings["unknown-kubelet-field"] == "memoryThrotlingFactor"
 
 
 def test_plan_with_two_equal_nodes_uses_the_first_and_says_so() -> None:
