@@ -22,7 +22,10 @@ CONFIG = {
 }
 ARGUMENTS = ["memory-manager-policy=Static", "reserved-memory=0:memory=1Gi"]
 TYPED = {"kind": "KubeletConfiguration", **CONFIG}
-MACHINE = {"version": "v1alpha1", "machine": {"type": "worker"}}
+MACHINE = {
+    "version": "v1alpha1",
+    "machine": {"type": "worker", "kubelet": {"extraConfig": CONFIG}},
+}
 OOM_CONFIG = {"apiVersion": "v1alpha1", "kind": "OOMConfig", "triggerExpression": "false"}
 MACHINE_INFO = {
     "memory_capacity": 1 << 34,
@@ -82,7 +85,6 @@ def documented_formats() -> dict[str, list[str]]:
 
 FLAGS = dict(argument.split("=", 1) for argument in ARGUMENTS)
 JOIN = {"nodeRegistration": {"kubeletExtraArgs": FLAGS}}
-STATIC_MACHINE = {**MACHINE, "machine": {"type": "worker", "kubelet": {"extraConfig": CONFIG}}}
 _KUBELET_OBJECTS = {
     "drop-ins or their directory": TYPED,
     "kubeadm's Init/JoinConfiguration": {"kind": "JoinConfiguration", **JOIN},
@@ -98,9 +100,7 @@ _KUBELET_OBJECTS = {
         "kind": "KubeadmConfig",
         "spec": {"joinConfiguration": JOIN},
     },
-    "Talos machine configuration": STATIC_MACHINE,
     "Talos' KubeletConfig": {"apiVersion": "v1alpha1", "kind": "KubeletConfig", "config": CONFIG},
-    "`talosctl get machineconfig`": {**FETCHED, "spec": json.dumps(STATIC_MACHINE)},
     "MicroShift (`kubelet`)": {"kubelet": CONFIG},
     "RKE (`services`)": {"services": {"kubelet": {"extra_args": FLAGS}}},
 }
