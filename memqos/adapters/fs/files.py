@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import codecs
 import errno
+import fcntl
 import os
+import select
 import stat
 import sys
+import termios
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from typing import BinaryIO
@@ -106,10 +109,6 @@ def has_unread_input(names: Iterable[str | None], *, includes_idle: bool) -> boo
         names: The inputs of a command. ``-`` and a path such as ``/dev/stdin`` are standard input.
         includes_idle: Whether an empty pipe counts while it is open, as that of a slow writer is.
     """
-    import fcntl  # noqa: PLC0415  # most commands do not need it
-    import select  # noqa: PLC0415  # likewise
-    import termios  # noqa: PLC0415  # likewise
-
     if sys.stdin is None or sys.stdin.isatty():
         return False
     try:
