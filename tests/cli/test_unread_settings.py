@@ -146,6 +146,17 @@ def test_unread_setting_does_not_block_the_cgroup_checks(tmp_path: Path) -> None
     assert memqos("audit-cgroups", root).code == 3
 
 
+def test_audit_writes_metrics_but_is_not_ok_without_the_named_file(tmp_path: Path) -> None:
+    file, metrics = tmp_path / "named.yaml", tmp_path / "audit.prom"
+    file.write_text(f"{CONFIG}maxPods: 9\nmore: {UNREAD}", encoding="utf-8")
+    node = ROOT / "examples" / "memory-qos.tar.gz"
+
+    result = memqos("audit-cgroups", node, "--kubelet-config", file, "--textfile", metrics)
+
+    assert result.code == 3
+    assert "memqos_" in metrics.read_text(encoding="utf-8")
+
+
 def test_snapshot_leaves_out_a_configuration_with_an_unread_setting(tmp_path: Path) -> None:
     root = make_node(tmp_path, NODES["kubelet unit"])
     memqos("rebaseline-checkpoint", "--root", root, "--write")

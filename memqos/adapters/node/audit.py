@@ -202,7 +202,7 @@ def read_audit_input(
     if config is not None and feature_gates:
         config = config.with_fields({"featureGates": {**config.feature_gates, **feature_gates}})
     assignments, unchecked = None, []
-    if gap and gap.needs is MissingInput.DROP_INS:
+    if gap and (kubelet.files or gap.needs is MissingInput.DROP_INS):
         unchecked.append(gap)
     elif gap:  # as if no configuration had been found
         notes = (*notes, gap)
