@@ -86,6 +86,7 @@ from memqos.serialize import document, pick
 _GATE_OFF = KubeletConfig(feature_gates={"MemoryQoS": False})
 # The files that each check needs from every cgroup.
 _AUDIT_NEEDS = {
+    rules.EVICTION_HEADROOM.code: ("memory.max", "memory.current", "memory.stat"),
     "cgroup-values": (*SIZES, "memory.oom.group"),
     "stalls": ("memory.pressure",),
     rules.THROTTLED.code: ("memory.current", "memory.high", "memory.stat"),

@@ -414,6 +414,15 @@ def test_stall_without_its_files_skips_the_throttling_check(node: Path, name: st
     assert {"check": "throttled", "needs": "cgroup-files"} in run(node).json["skippedChecks"]
 
 
+@pytest.mark.parametrize("name", ["memory.max", "memory.current", "memory.stat"])
+def test_kubepods_without_a_file_skips_the_eviction_check(node: Path, name: str) -> None:
+    (node / "sys/fs/cgroup/kubepods" / name).unlink()
+
+    skipped = run(node).json["skippedChecks"]
+
+    assert {"check": "eviction-headroom", "needs": "cgroup-files"} in skipped
+
+
 def test_measurement_without_counters_skips_their_checks(node: Path) -> None:
     (node / KILLED_POD / "memory.events").unlink()
 
