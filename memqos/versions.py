@@ -162,7 +162,7 @@ def may_have_kep_6232(minor: int | None) -> bool:
 def kubelet_warning(minor: int) -> str | None:
     """Return a warning if the version is older or newer than any verified one."""
     if minor < min(VERIFIED_KUBELETS):
-        return f"kubelet 1.{minor} is older than any verified version; accepting all feature gates"
+        return f"kubelet 1.{minor} is older than any verified version; accepting unknown gates"
     if minor <= NEWEST_KUBELET:
         return None
     return (

@@ -76,7 +76,7 @@ def _resolve_gates(
 def unverified_gates(configured: Mapping[str, bool], minor_version: int) -> tuple[Note, ...]:
     """Return a note if the gates are accepted only because the version predates `KNOWN_GATES`."""
     errors = resolve_gates(configured, _OLDEST).errors if minor_version < _OLDEST else ()
-    if not errors:
+    if not errors or resolve_gates(configured, minor_version).errors:
         return ()
     message = (
         f"featureGates is not checked for kubelet 1.{minor_version}, "
@@ -110,7 +110,10 @@ def _may_exist(name: str, minor_version: int) -> bool:
         return may_have_kep_6232(minor_version)
     if minor_version > _NEWEST:
         return not _versions_with(name)  # Removed gates do not come back.
-    return minor_version not in KNOWN_GATES
+    # A removed gate can be one letter from a known one, as KMSv2 is. None differs only in case.
+    known = _nearest(name) or name
+    is_miscased = known != name and known.lower() == name.lower()
+    return minor_version not in KNOWN_GATES and not is_miscased
 
 
 def _dependency_errors(on: frozenset[str], known: Mapping[str, str]) -> Iterator[str]:

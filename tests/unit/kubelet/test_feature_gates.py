@@ -28,3 +28,11 @@ def test_older_version_accepts_a_value_that_was_locked_later(gates: dict[str, bo
 
     assert not resolved.errors
     assert resolved.on.isdisjoint(gates)
+
+
+@pytest.mark.parametrize(
+    ("name", "is_rejected"), [("MemoryQOS", True), ("KMSv2", False), ("DevicePlugins", False)]
+)
+def test_older_version_rejects_only_a_gate_in_the_wrong_case(name: str, is_rejected: bool) -> None:
+    """1.27 has KMSv2, which is one letter from KMSv1, and DevicePlugins. Both were removed."""
+    assert bool(resolve_gates({name: True}, 27).errors) is is_rejected

@@ -305,7 +305,7 @@ def test_stated_version_does_not_outlive_its_configuration() -> None:
 
 @pytest.mark.parametrize("command", ["validate-checkpoint", "plan-cgroups"])
 @pytest.mark.parametrize(
-    ("gate", "is_named"), [("SidecarContainers", True), ("MemoryQOS", True), ("MemoryQoS", False)]
+    ("gate", "is_named"), [("SidecarContainers", True), ("KMSv2", True), ("MemoryQoS", False)]
 )
 def test_quiet_output_names_a_gate_that_an_older_kubelet_may_reject(
     command: str, gate: str, is_named: bool, tmp_path: Path
