@@ -114,7 +114,7 @@ def _defaults_screen(screen: Screen, plan: Plan, output: Output) -> Screen:
     return evolve(
         screen,
         header=paragraph(
-            f"Memory QoS is off by default in {version}. To see its values, pass a "
+            f"Memory QoS is inactive by default in {version}. To see its values, pass a "
             "configuration that enables it with --kubelet-config. Of a pod's amounts, only "
             "requests and limits are checked."
         ),

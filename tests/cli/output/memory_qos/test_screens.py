@@ -139,6 +139,6 @@ def test_rollback_without_kubepods_is_unknown(tmp_path: Path) -> None:
 def test_plan_without_a_configuration_has_no_empty_columns_and_one_hint() -> None:
     result = memqos("plan-cgroups", EXAMPLES / "pods.yaml")
 
-    assert result.out.startswith("OK: no errors or warnings in 3 pods.\nMemory QoS is off")
+    assert result.out.startswith("OK: no errors or warnings in 3 pods.\nMemory QoS is inactive")
     assert ["WORKLOAD", "CONTAINER", "QOS", "MAX"] in map(str.split, result.out.splitlines())
     assert (result.out + result.err).count("--kubelet-config") == 1
