@@ -303,7 +303,8 @@ LIMIT_BELOW_PAGE = PLAN.add(
     "limit-below-page",
     severity=Severity.ERROR,
     summary="A container's memory limit is less than a page, so it cannot start.",
-    cause="The quantity lacks a unit, or uses `m`, which means millibytes.",
+    cause="The quantity lacks a unit, or uses `m`, which means millibytes. A limit of a page or "
+    "more is not reported, although the runtime needs several MiB to start a container.",
     fix="Use a unit such as `Mi`.",
     example="`limits: {memory: 512m}`, which is one byte",
     correction="`limits: {memory: 512Mi}`",
