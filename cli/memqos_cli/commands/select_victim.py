@@ -73,6 +73,7 @@ def command(
         selection,
         pod_names,
         talos=talos_label(config.talos.version),
+        can_fire=config.trigger.constant is not False,
         is_wide=output.is_wide,
     )
     finish(selection, output, screen)

@@ -266,3 +266,17 @@ def test_notes_of_the_configuration_appear_once_and_in_json(tree: Path, tmp_path
     assert unwrap(text.out + text.err).count("kills nothing") == 1
     assert document.err.count("kills nothing") == 1
     assert "kills nothing" in document.json["notes"][0]["message"]
+
+
+def test_headline_does_not_single_out_a_tied_candidate(tree: Path) -> None:
+    cgroup(tree / "kubepods/besteffort/pod4", memory_current="100", memory_max="max")
+    result = memqos("select-victim", "--cgroup-root", tree)
+    assert result.out.startswith("OK: the victim would be one of 2 tied candidates, such as pod1.")
+
+
+def test_headline_says_that_the_trigger_never_fires(tree: Path) -> None:
+    disabled = b"{apiVersion: v1alpha1, kind: OOMConfig, triggerExpression: 'false'}"
+    result = memqos("select-victim", "--cgroup-root", tree, "--config", "-", stdin=disabled)
+    assert result.out.startswith(
+        "OK: the trigger never fires. If it did, the victim would be pod1"
+    )

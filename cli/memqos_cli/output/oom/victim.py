@@ -30,11 +30,16 @@ _STATUS = {
 
 
 def selection_screen(
-    selection: Selection, pod_names: Mapping[str, str], *, talos: str, is_wide: bool
+    selection: Selection,
+    pod_names: Mapping[str, str],
+    *,
+    talos: str,
+    can_fire: bool,
+    is_wide: bool,
 ) -> Screen:
     """Lay out the OOM victim and the candidates, and explain why the victim was chosen.
 
-    `pod_names` maps pod UIDs to pod names.
+    `pod_names` maps pod UIDs to pod names. `can_fire` is false if the trigger is always false.
     """
     eligible = sum(item.eligible for item in selection.scored)
     summary = f"{talos}, {counted(len(selection.scored), 'candidate')}, {eligible} eligible"
@@ -43,7 +48,11 @@ def selection_screen(
         verdict = "the ranking could not be evaluated."
     reason = ""
     if victim := selection.victim:
-        verdict = f"the victim would be {cgroup_label(victim.path, pod_names, full_uid=True)}."
+        name = cgroup_label(victim.path, pod_names, full_uid=True)
+        if selection.tied:
+            name = f"one of {len(selection.tied) + 1} tied candidates, such as {name}"
+        condition = "" if can_fire else "the trigger never fires. If it did, "
+        verdict = f"{condition}the victim would be {name}."
         reason = paragraph(_reason(selection))
     notes = selection.report.notes
     return Screen(
