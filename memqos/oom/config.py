@@ -105,6 +105,7 @@ class OOMConfig:
         reset_fields: The expression fields that a patch reset by omitting them.
         ignored_field: The expression field that this Talos version accepts but does not apply.
         is_disabled: Whether the configured trigger is always false, which turns the handler off.
+        has_document: Whether the input has an OOMConfig document after its patches are applied.
     """
 
     trigger: CompiledExpression
@@ -117,6 +118,7 @@ class OOMConfig:
     reset_fields: tuple[str, ...] = ()
     ignored_field: str | None = None
     is_disabled: bool = False
+    has_document: bool = True
 
     def __attrs_post_init__(self) -> None:
         if not all(isinstance(item, CompiledExpression) for item in (self.trigger, self.ranking)):
@@ -203,7 +205,7 @@ def parse_config(
     problems = []
     if len(documents) > 1:
         problems.append(_invalid(None, f"A duplicate {KIND} document is not allowed."))
-    if source is not None and not documents:
+    if source is not None and not documents and not document:
         notes.insert(0, f"no {KIND} in this machine configuration: Talos' defaults apply")
     notes += rules.notes()
     problems += _validate_fields(document)
@@ -230,6 +232,7 @@ def parse_config(
         default_fields=tuple(name for name in EXPRESSIONS if not sources[name]),
         reset_fields=tuple(name for name in reset_fields if not sources[name]),
         is_disabled=expressions[TRIGGER_FIELD].constant is False,
+        has_document=bool(document),
     )
     configured = set_expressions(document)
     if len(configured) != 1 or trigger or ranking:

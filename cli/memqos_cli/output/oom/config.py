@@ -19,6 +19,9 @@ def config_screen(check: ConfigCheck, fail_on: Collection[str], *, talos: str) -
         headline = "an expression uses CEL that memqos does not support."
     elif not check.is_valid:
         headline = f"the OOMConfig is invalid. Talos will reject {failures[0].setting or 'it'}."
+    elif check.config and not check.config.has_document:
+        outcome = f"and {failures[0].summary}" if failures else "so Talos' defaults apply"
+        headline = f"there is no OOMConfig, {outcome}."
     elif failures:
         headline = f"Talos accepts the OOMConfig, but {failures[0].summary}."
     else:

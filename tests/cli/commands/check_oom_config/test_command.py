@@ -219,3 +219,16 @@ def test_reported_config_gets_the_expected_verdict(name: str, code: int, text: s
     result = memqos("check-oom-config", REPORTS / name)
     assert result.code == code
     assert text in " ".join(f"{result.out}{result.err}".split())
+
+
+def test_absent_config_is_not_called_valid(tmp_path: Path) -> None:
+    machine = b"version: v1alpha1\nmachine: {type: worker}\n"
+    result = memqos("check-oom-config", "-", stdin=machine)
+    assert result.out.startswith("OK: there is no OOMConfig, so Talos' defaults apply.")
+    strict = ("--talos-version", "1.13.9", "--fail-on", "root-pressure")
+    result = memqos("check-oom-config", "-", *strict, stdin=machine)
+    assert result.out.startswith("FAIL: there is no OOMConfig, and ")
+    patch = config_file(tmp_path, sampleInterval="1s")
+    result = memqos("check-oom-config", "-", "--config-patch", patch, stdin=machine)
+    assert result.out.startswith("OK: the OOMConfig is valid.")
+    assert "defaults apply" not in result.err
