@@ -41,12 +41,14 @@ def test_journal_is_explained_from_standard_input() -> None:
 def test_files_read_with_talosctl_are_enough_to_explain_drift(tmp_path: Path) -> None:
     talos = shutil.copytree(NODE / "rebooted", tmp_path / "talos")
     os.renames(talos / "var/lib/kubelet/config.yaml", talos / "etc/kubernetes/kubelet.yaml")
+    (talos / "proc/sys/kernel/osrelease").write_text("6.18.1-talos\n")
     talosctl = 'talosctl() { [ "$3" = read ] && cat "talos$4"; }\n'
 
     output = run_shell(talosctl + snippet("docs/any-node.md", "talosctl"), tmp_path, exit_code=1)
 
     assert "error[total-differs]" in output
     assert "A moved kernel image explains the drift" in output
+    assert "talosctl service kubelet restart" in output
 
 
 def test_talos_troubleshooting_reads_the_policy_the_kills_and_the_cgroups(tmp_path: Path) -> None:

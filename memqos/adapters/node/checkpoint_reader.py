@@ -391,9 +391,7 @@ def is_talos(host: Host, config: KubeletConfig | None) -> bool:
     """Return whether a node, or the configuration that was passed for it, is that of Talos."""
     if config is not None and config.is_talos:
         return True
-    if kernel := read_kernel(host):
-        return kernel.endswith("-talos")
-    return host.exists("etc/kubernetes/kubelet.yaml")  # files that were read with talosctl
+    return (read_kernel(host) or "").endswith("-talos")
 
 
 def _read_cpu_checkpoint(host: Host, root_dir: str, checkpoint: str | None) -> bytes | None:
