@@ -17,6 +17,8 @@ from memqos.errors import InputError
 class Feature(Enum):
     """A kubelet behavior that depends on the version. Some also need a feature gate."""
 
+    NUMA_SEPARATOR = "--reserved-memory accepts several NUMA nodes, separated by ';'"
+    THRESHOLDS_NEED_FILE = "the default eviction thresholds apply only with --config"
     OOM_GROUP = "containers get memory.oom.group"
     NO_UNLIMITED_SWAP = "swapBehavior UnlimitedSwap is rejected"
     SWAP_NEEDS_CGROUP_V2 = "LimitedSwap is rejected on cgroup v1 with the default feature gates"
@@ -52,6 +54,8 @@ class _Row(NamedTuple):
 
 
 _KUBELET_VERSIONS = {
+    24: _Row(None, (Feature.NUMA_SEPARATOR,)),  # kubernetes/kubernetes#106840
+    26: _Row(None, (Feature.THRESHOLDS_NEED_FILE,)),
     28: _Row(None, (Feature.OOM_GROUP,)),  # kubernetes/kubernetes#117793
     30: _Row(None, (Feature.NO_UNLIMITED_SWAP, Feature.SWAP_NEEDS_CGROUP_V2)),
     31: _Row(None, (Feature.NUMA_LIMIT_OPTION, Feature.UNIQUE_ENFORCEMENT)),

@@ -29,6 +29,7 @@ from memqos.kubelet.flags import (
 from memqos.kubelet.merge import (
     API_VERSION,
     KIND,
+    NO_FILE_DEFAULTS,
     TALOS_CONFLICT,
     ConfigFragment,
     merge_fragments,
@@ -46,8 +47,12 @@ _NO_THRESHOLD_NOTE: Final = (
     "unless you set one, memqos assumes no eviction threshold for memory: the default of {}"
 )
 _BOTTLEROCKET_NOTE: Final = (
-    "on Bottlerocket, set reservedMemory in the table memory-manager-reserved-memory.NODE, "
-    "and add enabled = true to that table"
+    "Bottlerocket ignores memory-manager-policy, so the policy is None, until you set "
+    "reservedMemory in a table memory-manager-reserved-memory.NODE with enabled = true"
+)
+_OPENSHIFT_NOTE: Final = (
+    "OpenShift rolls out a changed KubeletConfig and resets the state files by itself; "
+    "do not stop kubelet for it"
 )
 _KIND_FIELDS: Final = {
     "cgroupDriver": "systemd",
@@ -191,7 +196,10 @@ def parse_rancher_arguments(arguments: object) -> ConfigFragment:
 
 
 def extract_bottlerocket(document: Mapping[str, object]) -> ConfigFragment:
-    """Convert Bottlerocket's ``settings.kubernetes`` table to KubeletConfiguration fields."""
+    """Convert Bottlerocket's ``settings.kubernetes`` table to KubeletConfiguration fields.
+
+    Source: the template packages/kubernetes-1.34/kubelet-config of bottlerocket-core-kit.
+    """
     table = Field(document).get("settings", "kubernetes")
     if not table.value:
         raise InputError("missing table", path=table.path)
@@ -203,26 +211,24 @@ def extract_bottlerocket(document: Mapping[str, object]) -> ConfigFragment:
     }
     nodes = table.get("memory-manager-reserved-memory")
     reservations = []
-    enabled = []
     for node, amounts in fields.mapping(nodes.value, nodes.path).items():
         limits = dict(fields.mapping(amounts, nodes.get(node).path))
-        enabled.append(limits.get("enabled"))
-        if limits.pop("enabled", True):
+        if limits.pop("enabled", False):
             node_id = parse_int(node) if re.fullmatch("[0-9]{1,9}", node) else node
             reservations.append({"numaNode": node_id, "limits": limits})
     if nodes.value is not None:
         settings["reservedMemory"] = reservations
     if behavior := table.get("memory-swap-behavior").value:
         settings["memorySwap"] = {"swapBehavior": behavior}
-    has_tables = any(enabled) and None not in enabled
+    is_ignored = settings.get("memoryManagerPolicy") == "Static" and not reservations
+    if is_ignored:
+        settings["memoryManagerPolicy"] = "None"
     return ConfigFragment(
         fields={
             name: value for name, value in settings.items() if has_known_field(KIND, {name: value})
         },
         added_reservations=("kubeReserved",),
-        notes=(_BOTTLEROCKET_NOTE,)
-        if "memoryManagerPolicy" in settings and not has_tables
-        else (),
+        notes=(_BOTTLEROCKET_NOTE,) if is_ignored else (),
         is_partial=True,
         is_pool=True,
     )
@@ -345,6 +351,8 @@ def _openshift(document: Field) -> ConfigFragment | None:
         return None
     # OpenShift sets systemReserved by default, or by node size with autoSizingReserved.
     pool = _config(config, added_reservations=("systemReserved",))
+    if config.get("memoryManagerPolicy").value == "Static":
+        pool = evolve(pool, notes=(_OPENSHIFT_NOTE,))
     return _node_pool("KubeletConfig", reserialize(pool))
 
 
@@ -450,10 +458,10 @@ def _rke(document: Field) -> ConfigFragment | None:
     arguments = document.get("services", "kubelet", "extra_args")
     if not arguments.value:
         return None
-    # RKE passes no --config, and kubelet's default thresholds apply only to that file.
-    notes = (_NO_THRESHOLD_NOTE.format("RKE"),)
+    # RKE passes no --config.
+    notes = (f"for kubelet 1.26 or later, {_NO_THRESHOLD_NOTE.format('RKE')}",)
     config = _flags(arguments, ".services.kubelet.extra_args")
-    return _node_pool("file", evolve(config, defaults={"evictionHard": {}}, notes=notes))
+    return _node_pool("file", evolve(config, defaults=NO_FILE_DEFAULTS, notes=notes))
 
 
 def _cluster_config(document: Field) -> ConfigFragment | None:

@@ -85,6 +85,10 @@ def _gates(text: str) -> dict[str, bool]:
     return {name: _BOOLEANS[value] for name, value in gates.items()}
 
 
+class JoinedEntry(dict[str, Any]):
+    """A ``reservedMemory`` entry from a flag that separates several NUMA nodes with ``;``."""
+
+
 def _reservations(text: str) -> list[dict[str, Any]]:
     """Parse the value of kubelet's ``--reserved-memory`` flag.
 
@@ -98,7 +102,10 @@ def _reservations(text: str) -> list[dict[str, Any]]:
         if not colon or not re.fullmatch("[0-9]{1,10}", node) or parse_int(node) > _MAX_INT32:
             raise InputError(f"an item is not of the form {form}")
         if re.search(r",[0-9]+:", limits):
-            raise InputError("separate NUMA nodes with ';', not ','")
+            raise InputError(
+                "kubelet rejects ',' between NUMA nodes; repeat the flag for each one, "
+                "or use ';' with kubelet 1.24 or later"
+            )
         amounts: dict[str, str] = {}
         for limit in limits.split(","):
             name, equals, amount = limit.partition("=")
@@ -107,7 +114,7 @@ def _reservations(text: str) -> list[dict[str, Any]]:
             parse_quantity(amount)
             amounts[name] = amount
         reservations.append({"numaNode": parse_int(node), "limits": amounts})
-    return reservations
+    return list(map(JoinedEntry, reservations)) if ";" in text else reservations
 
 
 #: The field that each flag sets, and the parser for its value.

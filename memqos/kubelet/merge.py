@@ -12,6 +12,7 @@ from memqos.errors import InputError, UnreadSettingError
 from memqos.formats.api_fields import FieldValidation
 from memqos.formats.fields import mapping, require_literal
 from memqos.kubelet.config import FIELDS, QOS_GATE, KubeletConfig, parse_kubelet_config
+from memqos.kubelet.flags import JoinedEntry
 from memqos.kubelet.unread import NamedSetting
 
 
@@ -34,6 +35,8 @@ DEFAULT_EVICTION_HARD: Final = {
     "imagefs.available": "15%",
     "imagefs.inodesFree": "5%",
 }
+#: The `ConfigFragment.defaults` of a kubelet without ``--config``; see `config_for_version`.
+NO_FILE_DEFAULTS: Final[Mapping[str, Any]] = {"evictionHard": {}}
 
 
 @frozen(kw_only=True)
@@ -100,6 +103,11 @@ class ConfigFragment:
         gates = self.document().get("featureGates")
         return names | {QOS_GATE} if isinstance(gates, dict) and QOS_GATE in gates else names
 
+    @property
+    def has_no_file_default(self) -> bool:
+        """See `KubeletConfig`."""
+        return self.defaults == NO_FILE_DEFAULTS and "evictionHard" not in self.stated_settings
+
     def require_all_read(self, source: str) -> None:
         """Raise UnreadSettingError if a setting is `unread`. `source` is the default file name."""
         if self.unread:
@@ -162,6 +170,11 @@ class ConfigFragment:
                 minor_version=self.minor_version,
                 flag_fields=frozenset(self.flags),
                 is_flags_only=self.fields is None,
+                has_no_file_default=self.has_no_file_default,
+                joins_numa_nodes=any(
+                    isinstance(entry, JoinedEntry)
+                    for entry in self.flags.get("reservedMemory") or ()
+                ),
                 is_partial=self.is_partial,
                 is_talos=self.is_talos,
                 shows_defaults=self.shows_defaults,

@@ -20,7 +20,7 @@ from memqos.errors import (
     require_type,
 )
 from memqos.findings import Finding, Note
-from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.config import KubeletConfig, config_for_version
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates, unverified_gates
 from memqos.kubelet.loader import parse_kubelet
 from memqos.kubelet.rules import NUMA_NODE_LIMIT
@@ -192,6 +192,9 @@ class ValidationInput:
         for name, enabled in self.feature_gates.items():
             require_type(name, str, "a key of feature_gates")
             require_type(enabled, bool, f"feature_gates[{name!r}]")
+        if self.config is not None and self._known_version is not None:
+            config = config_for_version(self.config, self._known_version)
+            object.__setattr__(self, "config", config)  # a converter cannot see the version
 
     @property
     def _known_version(self) -> int | None:

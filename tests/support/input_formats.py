@@ -112,6 +112,9 @@ KUBELET_FORMATS = {
         if name in documented_formats()["`--kubelet-config`"]
     },
     **{name: json.dumps(body) for name, body in _KUBELET_OBJECTS.items()},
-    "Bottlerocket settings": "[settings.kubernetes]\nmemory-manager-policy = 'Static'\n",
+    "Bottlerocket settings": (
+        "[settings.kubernetes]\nmemory-manager-policy = 'Static'\n"
+        "memory-manager-reserved-memory.0 = {enabled = true, memory = '1Gi'}\n"
+    ),
     "environment file": "KUBELET_EXTRA_ARGS=--memory-manager-policy=Static\n",
 }

@@ -233,7 +233,7 @@ def _files(name: str) -> Iterator[str]:
     if not drop_ins:
         raise HostIOError(
             name,
-            f"directory has no drop-ins; kubelet only reads files that end in {DROP_IN_SUFFIX}",
+            f"directory has no kubelet drop-ins (*{DROP_IN_SUFFIX}); pass other files by name",
         )
     yield from sorted(drop_ins, key=lambda path: path.split("/"))  # as Go's filepath.WalkDir
 

@@ -31,7 +31,7 @@ from memqos.adapters.node.kubelet_flags import (
 from memqos.errors import HostIOError
 from memqos.kubelet.flags import file_has_settings, has_flag, list_flags, parse_flags, split_flags
 from memqos.kubelet.loader import parse_fragment
-from memqos.kubelet.merge import ConfigFragment, find_unread
+from memqos.kubelet.merge import NO_FILE_DEFAULTS, ConfigFragment, find_unread
 from memqos.kubelet.overrides import DROP_IN_SUFFIX, Overrides, decode_overrides
 from memqos.kubelet.unread import NamedSetting
 
@@ -109,7 +109,7 @@ def find_node_config(host: Host) -> tuple[str, ConfigFragment] | None:
         file = _read_file(host, sources.file, is_drop_in=sources.is_rancher)
     config = overrides.merge(file)
     if config.fields is None and not config.referenced_files and not config.defaults:
-        config = evolve(config, defaults={"evictionHard": {}})  # the default without --config
+        config = evolve(config, defaults=NO_FILE_DEFAULTS)
     if sources.is_rancher and config.fields is not None:
         # Advice must edit the arguments, because they override the files.
         document = config.document()
@@ -206,6 +206,8 @@ def _default_sources(host: Host) -> _Sources | None:
             path = file
             sources = _file_sources(host, file, directory) if host.has_file(file) else None
         if sources is not None:
+            if not host.has_file(path) and host.exists(f"{path}.d"):
+                path += ".d"
             note = f"kubelet's configuration was read from /{path}"
             return sources._replace(notes=() if path == KUBELET_CONFIGS[0][0] else (note,))
     return None

@@ -74,6 +74,7 @@ from memqos.kubelet.overrides import encode_overrides, used_fields
 from memqos.memory_manager import parse_iomem
 from memqos.memory_manager.other_managers import CPU_CHECKPOINT
 from memqos.serialize import document
+from memqos.versions import Feature, kubelet_has
 
 
 _STAGING_PREFIX = ".memqos-"
@@ -326,6 +327,9 @@ def _reduced_config(host: Host) -> bytes | None:
     config.require_all_read(source)
     document = config.document()
     fields = used_fields(document)
+    detected = read_kubelet_version(host) if config.has_no_file_default else None
+    if detected and not kubelet_has(detected[0], Feature.THRESHOLDS_NEED_FILE):
+        del fields["evictionHard"]
     if OPENSHIFT_CA in str(document.get("authentication")):  # a missing reservation is not zero
         fields["authentication"] = {"x509": {"clientCAFile": OPENSHIFT_CA}}
     return json.dumps(fields, indent=2).encode() + b"\n"

@@ -123,7 +123,7 @@ def plan_cgroups(
         )
     notes = (
         *settings.notes,
-        *source_notes(kubelet, None if requested_version else node.minor_version),
+        *source_notes(settings.kubelet, None if requested_version else node.minor_version),
     )
     if not has_config:
         notes += (Note("kubelet's defaults are assumed", MissingInput.KUBELET_CONFIG),)

@@ -237,3 +237,10 @@ def test_karpenter_pool_without_settings_has_the_defaults_of_its_node_class() ->
     assert (config.memory_manager_policy, config.added_reservations) == ("None", ("kubeReserved",))
     with pytest.raises(InputError):
         read(pool)
+
+
+@pytest.mark.parametrize("policy", ["Static", "None"])
+def test_openshift_resets_the_state_of_the_static_policy_itself(policy: str) -> None:
+    spec = {"kubeletConfig": {"memoryManagerPolicy": policy}}
+    config = read({"kind": "KubeletConfig", "spec": spec})
+    assert ("do not stop kubelet" in str(config.notes)) is (policy == "Static")

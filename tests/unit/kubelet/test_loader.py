@@ -166,10 +166,18 @@ def test_bottlerocket_settings_map_to_kubelet_fields() -> None:
 
 
 @pytest.mark.parametrize(
-    ("line", "notes"), [("enabled = true", 0), ("enabled = false", 1), ("", 1)]
+    ("text", "policy", "notes"),
+    [
+        (BOTTLEROCKET, "Static", 0),
+        (BOTTLEROCKET.replace("enabled = true", "enabled = false"), "None", 1),
+        (BOTTLEROCKET.replace("enabled = true", ""), "None", 1),
+        ("[settings.kubernetes]\nmemory-manager-policy = 'Static'", "None", 1),
+    ],
+    ids=["enabled", "disabled", "not enabled", "no table"],
 )
-def test_bottlerocket_note_appears_unless_a_table_is_enabled(line: str, notes: int) -> None:
-    assert len(parse_kubelet(BOTTLEROCKET.replace("enabled = true", line)).notes) == notes
+def test_bottlerocket_policy_needs_an_enabled_table(text: str, policy: str, notes: int) -> None:
+    config = parse_kubelet(text)
+    assert (config.memory_manager_policy, len(config.notes)) == (policy, notes)
 
 
 OPENSHIFT_UNIT = """[Service]

@@ -1,5 +1,6 @@
 """Tests that ``memqos validate-checkpoint`` combines flags, files and drop-ins as kubelet does."""
 
+import json
 import re
 import shutil
 from pathlib import Path
@@ -316,3 +317,97 @@ def test_quiet_output_names_a_gate_that_an_older_kubelet_may_reject(
     result = memqos(command, "--kubelet-config", file, "--kubelet-version=1.33", "-q")
 
     assert (result.code, gate in result.err) == (0, is_named)
+
+
+def rke_file(directory: Path, version: str, **flags: str) -> Path:
+    flags = {"memory-manager-policy": "Static", "reserved-memory": "0:memory=100Mi", **flags}
+    cluster = {"kubernetes_version": version, "services": {"kubelet": {"extra_args": flags}}}
+    (directory / "cluster.yml").write_text(json.dumps(cluster))
+    return directory / "cluster.yml"
+
+
+@pytest.mark.parametrize("command", ["validate-checkpoint", "plan-cgroups"])
+@pytest.mark.parametrize(
+    ("stated", "options", "flags", "code"),
+    [
+        ("v1.25.16", (), {}, 0),
+        ("v1.26.0", (), {}, 1),
+        ("v1.25.16", ("--kubelet-version=1.34",), {}, 1),
+        ("", ("--kubelet-version=1.25",), {}, 0),
+        ("v1.25.16", (), {"system-reserved": "memory=100Mi"}, 1),
+        ("v1.25.16", (), {"eviction-hard": ""}, 1),
+    ],
+)
+def test_rke_has_the_default_threshold_before_kubelet_1_26(
+    command: str,
+    stated: str,
+    options: tuple[str, ...],
+    flags: dict[str, str],
+    code: int,
+    tmp_path: Path,
+) -> None:
+    file = rke_file(tmp_path, stated, **flags)
+    assert memqos(command, "--kubelet-config", file, *options).code == code
+
+
+@pytest.mark.parametrize(("version", "mebibytes"), [("1.25.16", 1124), ("1.26.0", 1024)])
+def test_node_without_a_file_has_the_default_threshold_before_kubelet_1_26(
+    version: str, mebibytes: int, tmp_path: Path
+) -> None:
+    root = copy_node("cpu-state", tmp_path)
+    shutil.rmtree(root / KUBELET)
+    command = "/bin/kubelet --memory-manager-policy=Static --kube-reserved=memory=1Gi"
+    files = {
+        "etc/systemd/system/kubelet.service": f"[Service]\nExecStart={command}\n",
+        "memqos/kubelet-release": f"Kubernetes v{version}\n",
+        f"{KUBELET}/pods/.keep": "",
+    }
+    write_files(root, files)
+    memqos("snapshot", tmp_path / "copy", "--root", root)
+
+    for node in (root, tmp_path / "copy"):
+        nodes = memqos("reserve-memory", "--root", node, "-ojson").json["numaNodes"]
+        assert sum(item["reservedBytes"] for item in nodes) == mebibytes << 20
+
+
+@pytest.mark.parametrize("command", ["validate-checkpoint", "reserve-memory", "plan-cgroups"])
+@pytest.mark.parametrize(
+    ("version", "separator", "code"),
+    [("1.23", ";", 3), ("1.24", ";", 0), ("1.23", " --reserved-memory=", 0)],
+)
+def test_semicolon_needs_kubelet_1_24(
+    command: str, version: str, separator: str, code: int, tmp_path: Path
+) -> None:
+    file = tmp_path / "flags"
+    file.write_text(
+        "kubelet --memory-manager-policy=Static "
+        f"--reserved-memory=0:memory=50Mi{separator}1:memory=50Mi"
+    )
+
+    result = memqos(command, "--kubelet-config", file, "--kubelet-version", version)
+
+    assert result.code == code
+    assert result.err.count("repeat the flag") == (version == "1.23")
+
+
+def test_rke2_with_only_drop_ins_is_described_correctly(tmp_path: Path) -> None:
+    root = copy_node("cpu-state", tmp_path)
+    (root / KUBELET / "config.yaml").unlink()
+    directory = "etc/rancher/rke2/config.yaml.d"
+    write_files(root, {f"{directory}/90-agent.yaml": "kubelet-arg+: [max-pods=200]\n"})
+
+    assert f"read from /{directory}\n" in memqos("validate-checkpoint", "--root", root).err
+    assert "by name" in memqos("validate-checkpoint", "--kubelet-config", root / directory).err
+
+
+@pytest.mark.parametrize("kernel", ["", "6.18.1-talos"])
+def test_path_of_the_configuration_does_not_identify_talos(kernel: str, tmp_path: Path) -> None:
+    root = copy_node("cpu-state", tmp_path)
+    config = root / KUBELET / "config.yaml"
+    write_files(root, {"etc/kubernetes/kubelet.yaml": config.read_text()})
+    config.unlink()
+    write_files(root, {"proc/sys/kernel/osrelease": kernel, f"{KUBELET}/cpu_manager_state": "{"})
+
+    result = memqos("validate-checkpoint", "--root", root)
+
+    assert (result.code, "talosctl" in result.out) == (1, bool(kernel))
