@@ -67,7 +67,7 @@ def add_statuses(
                 continue
             same = [index for index in logged[status.pod] if _is_same(events[index], status)]
             if same:
-                events[same[-1]] = evolve(events[same[-1]], status_time=status.when)
+                events[same[-1]] = _with_status(events[same[-1]], status)
             elif status.killer is Killer.UNKNOWN:
                 key = status.pod, status.container, status.when
                 exits.setdefault(key, evolve(status, source=source))
@@ -75,6 +75,13 @@ def add_statuses(
                 logged[status.pod].append(len(events))  # Several files can list the pod.
                 events.append(evolve(status, source=source))
     return evolve(log, events=tuple(events), exits=tuple(exits.values()), skipped=tuple(skipped))
+
+
+def _with_status(logged: OOMEvent, status: OOMEvent) -> OOMEvent:
+    """Complete a logged event. kubelet's log can omit the containers above their requests."""
+    if status.eviction and logged.eviction == evolve(status.eviction, containers=()):
+        logged = evolve(logged, eviction=status.eviction)
+    return evolve(logged, status_time=status.when)
 
 
 def _names_by_uid(pods: Sequence[Pod]) -> Mapping[str | None, str]:

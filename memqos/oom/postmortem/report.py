@@ -393,7 +393,9 @@ def _group_key(kill: KillExplanation) -> Hashable:
         identity = kill.pod
     # The limits of a single-container pod and its container are equal, and either can trigger.
     trigger = KillCause.POD_LIMIT if kill.cause is KillCause.CONTAINER_LIMIT else kill.cause
-    reason = (event.eviction.resource, event.eviction.reason) if event.eviction else None
+    eviction = event.eviction
+    # A pod above its request needs other advice than one within it.
+    reason = eviction and (eviction.resource, eviction.reason, bool(eviction.containers))
     return kill.workload, identity, event.killer, trigger, reason, kill.diagnoses[0].code
 
 

@@ -597,6 +597,29 @@ def test_only_an_evicted_pod_above_its_request_is_told_to_set_it(
     assert "QoS class" not in str(advice.side_effects)
 
 
+@pytest.mark.parametrize("messages", [(MESSAGE, WITHIN_REQUEST), (WITHIN_REQUEST, MESSAGE)])
+def test_replica_within_its_request_does_not_hide_one_above_it(messages: tuple[str, str]) -> None:
+    pods = [
+        pod_object(f"web-7774f88b4b-{suffix}", reason="Evicted", message=message)
+        for suffix, message in zip(("bbbbb", "ccccc"), messages, strict=True)
+    ]
+
+    analysis = explain_oom(json.dumps({"apiVersion": "v1", "kind": "List", "items": pods}))
+
+    assert {group.example.workload for group in analysis.groups} == {"shop/web"}
+    assert {finding.container for finding in analysis.report.findings} == {"web", None}
+
+
+def test_status_adds_the_usage_to_a_logged_eviction() -> None:
+    log = log_text([RECLAIMING, EVICTED], prefix=KLOG)
+    pod = pod_object("web", reason="Evicted", message=MESSAGE)
+
+    (kill,) = explain_oom(log, pod_objects={"pods.json": [pod]}).events
+
+    assert "3180Mi" in kill.diagnoses[0].message
+    assert "resources.requests.memory" in kill.diagnoses[0].advice.explanation
+
+
 def test_rejected_pods_are_not_called_evictions() -> None:
     message = "Pod was rejected: The node had condition: [MemoryPressure]. "
     pods = [pod_object(name, reason="Evicted", message=message) for name in ("a", "b")]
