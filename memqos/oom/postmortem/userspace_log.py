@@ -106,6 +106,8 @@ _LOW_ON_RESOURCE = re.compile(r"The node was low on resource: \[?([\w-]+)")
 _CONTAINER_USAGE = re.compile(
     r"Container ([a-z0-9-]{1,63}) was using (\w+), .{0,30}?request (?:is|of) (\w+)"
 )
+# Older kubelets put only "Pod " before the reason.
+_REJECTION_PREFIX = re.compile(r"^Pod (?:was rejected: |(?=The node had condition))")
 _OTHER_REASON = re.compile(
     r"The node had condition: \[[\w ]{1,99}\]"
     r"|Usage of EmptyDir volume .{1,99}? exceeds the limit [^.]{1,99}"
@@ -122,7 +124,7 @@ def parse_eviction_message(message: str) -> Eviction | None:
         containers = tuple(ContainerUsage(*usage) for usage in _CONTAINER_USAGE.findall(message))
         resource = _CONDITION_RESOURCES.get(match[1], match[1])
         return Eviction(resource=resource, containers=containers)
-    if match := _OTHER_REASON.match(message.removeprefix("Pod was rejected: ")):
+    if match := _OTHER_REASON.match(_REJECTION_PREFIX.sub("", message)):
         return Eviction(reason=match[0].replace("\\", ""))
     return None
 

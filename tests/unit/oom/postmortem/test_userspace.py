@@ -620,8 +620,9 @@ def test_status_adds_the_usage_to_a_logged_eviction() -> None:
     assert "resources.requests.memory" in kill.diagnoses[0].advice.explanation
 
 
-def test_rejected_pods_are_not_called_evictions() -> None:
-    message = "Pod was rejected: The node had condition: [MemoryPressure]. "
+@pytest.mark.parametrize("prefix", ["Pod was rejected: ", "Pod "])
+def test_rejected_pods_are_not_called_evictions(prefix: str) -> None:
+    message = f"{prefix}The node had condition: [MemoryPressure]. "
     pods = [pod_object(name, reason="Evicted", message=message) for name in ("a", "b")]
     pods.append(pod_object("c", reason="Evicted", message=MESSAGE))
 
