@@ -391,7 +391,11 @@ def is_talos(host: Host, config: KubeletConfig | None) -> bool:
     """Return whether a node, or the configuration that was passed for it, is that of Talos."""
     if config is not None and config.is_talos:
         return True
-    return (read_kernel(host) or "").endswith("-talos")
+    if kernel := read_kernel(host):
+        return kernel.endswith("-talos")
+    # Files that were read with talosctl. Other distributions use this path too.
+    release = host.find_text("etc/os-release")
+    return host.exists("etc/kubernetes/kubelet.yaml") and (not release or "talos" in release)
 
 
 def _read_cpu_checkpoint(host: Host, root_dir: str, checkpoint: str | None) -> bytes | None:

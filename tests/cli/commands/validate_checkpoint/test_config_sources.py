@@ -400,14 +400,26 @@ def test_rke2_with_only_drop_ins_is_described_correctly(tmp_path: Path) -> None:
     assert "by name" in memqos("validate-checkpoint", "--kubelet-config", root / directory).err
 
 
-@pytest.mark.parametrize("kernel", ["", "6.18.1-talos"])
-def test_path_of_the_configuration_does_not_identify_talos(kernel: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    ("kernel", "release", "is_talos"),
+    [
+        ("6.18.1-talos", "", True),
+        ("6.18.1", "", False),
+        ("", "", True),
+        ("", "ID=talos\n", True),
+        ("", "ID=flatcar\n", False),
+    ],
+)
+def test_path_of_the_configuration_identifies_talos_unless_the_node_names_another_system(
+    kernel: str, release: str, is_talos: bool, tmp_path: Path
+) -> None:
     root = copy_node("cpu-state", tmp_path)
     config = root / KUBELET / "config.yaml"
     write_files(root, {"etc/kubernetes/kubelet.yaml": config.read_text()})
+    write_files(root, {"etc/os-release": release})
     config.unlink()
     write_files(root, {"proc/sys/kernel/osrelease": kernel, f"{KUBELET}/cpu_manager_state": "{"})
 
     result = memqos("validate-checkpoint", "--root", root)
 
-    assert (result.code, "talosctl" in result.out) == (1, bool(kernel))
+    assert (result.code, "talosctl" in result.out) == (1, is_talos)
