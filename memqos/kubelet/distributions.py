@@ -46,10 +46,6 @@ OPENSHIFT_CA: Final = "/etc/kubernetes/kubelet-ca.crt"
 _NO_THRESHOLD_NOTE: Final = (
     "unless you set one, memqos assumes no eviction threshold for memory: the default of {}"
 )
-_BOTTLEROCKET_NOTE: Final = (
-    "Bottlerocket ignores memory-manager-policy, so the policy is None, until you set "
-    "reservedMemory in a table memory-manager-reserved-memory.NODE with enabled = true"
-)
 _OPENSHIFT_NOTE: Final = (
     "OpenShift rolls out a changed KubeletConfig and resets the state files by itself; "
     "do not stop kubelet for it"
@@ -220,17 +216,14 @@ def extract_bottlerocket(document: Mapping[str, object]) -> ConfigFragment:
         settings["reservedMemory"] = reservations
     if behavior := table.get("memory-swap-behavior").value:
         settings["memorySwap"] = {"swapBehavior": behavior}
-    is_ignored = settings.get("memoryManagerPolicy") == "Static" and not reservations
-    if is_ignored:
-        settings["memoryManagerPolicy"] = "None"
     return ConfigFragment(
         fields={
             name: value for name, value in settings.items() if has_known_field(KIND, {name: value})
         },
         added_reservations=("kubeReserved",),
-        notes=(_BOTTLEROCKET_NOTE,) if is_ignored else (),
         is_partial=True,
         is_pool=True,
+        is_bottlerocket=True,
     )
 
 

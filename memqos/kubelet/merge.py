@@ -37,6 +37,10 @@ DEFAULT_EVICTION_HARD: Final = {
 }
 #: The `ConfigFragment.defaults` of a kubelet without ``--config``; see `config_for_version`.
 NO_FILE_DEFAULTS: Final[Mapping[str, Any]] = {"evictionHard": {}}
+_BOTTLEROCKET_NOTE: Final = (
+    "Bottlerocket ignores memory-manager-policy, so the policy is None, until you set "
+    "reservedMemory in a table memory-manager-reserved-memory.NODE with enabled = true"
+)
 
 
 @frozen(kw_only=True)
@@ -64,6 +68,7 @@ class ConfigFragment:
         is_partial: Whether kubelet may have settings that the source does not show.
         is_pool: See `KubeletConfig`.
         extends_file: Whether these flags go with a configuration file that they do not name.
+        is_bottlerocket: Whether the source is Bottlerocket's settings.
         is_talos: Whether the source is a Talos machine configuration or resource.
         talos_sections: Which of Talos' two places for kubelet's settings the source has.
         shows_defaults: Whether the source lists kubelet's defaults as if they were set.
@@ -90,6 +95,7 @@ class ConfigFragment:
     is_partial: bool = False
     is_pool: bool = False
     extends_file: bool = False
+    is_bottlerocket: bool = False
     is_talos: bool = False
     talos_sections: frozenset[str] = frozenset()
     shows_defaults: bool = False
@@ -155,6 +161,11 @@ class ConfigFragment:
             for file in self.referenced_files
         )
         notes = dict.fromkeys([*self.notes, *missing])
+        is_static = document.get("memoryManagerPolicy") == "Static"
+        if self.is_bottlerocket and is_static and not document.get("reservedMemory"):
+            # Decided after merging, because another file may have the reservation.
+            document["memoryManagerPolicy"] = "None"
+            notes[_BOTTLEROCKET_NOTE] = None
         try:
             for name in FIELDS:
                 if name in document:

@@ -423,3 +423,22 @@ def test_path_of_the_configuration_identifies_talos_unless_the_node_names_anothe
     result = memqos("validate-checkpoint", "--root", root)
 
     assert (result.code, "talosctl" in result.out) == (1, is_talos)
+
+
+@pytest.mark.parametrize("order", [1, -1])
+@pytest.mark.parametrize(("memory", "code"), [("1124Mi", 0), ("1Gi", 1)])
+def test_bottlerocket_reservation_in_another_file_activates_the_policy(
+    order: int, memory: str, code: int, tmp_path: Path
+) -> None:
+    files = {
+        "policy.toml": "[settings.kubernetes]\nmemory-manager-policy = 'Static'\n"
+        "kube-reserved = {memory = '1Gi'}\n",
+        "table.toml": "[settings.kubernetes.memory-manager-reserved-memory.0]\n"
+        f"enabled = true\nmemory = '{memory}'\n",
+    }
+    write_files(tmp_path, files)
+    options = [f"--kubelet-config={tmp_path / name}" for name in files][::order]
+
+    result = memqos("validate-checkpoint", *options)
+
+    assert (result.code, "policy Static" in result.out) == (code, True)
