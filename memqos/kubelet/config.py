@@ -130,8 +130,8 @@ class KubeletConfig:
             configuration file has no effect.
         minor_version: The kubelet version that the source states, such as 34, or None.
         is_flags_only: Whether the source has only flags, and no configuration file.
-        has_no_file_default: Whether `eviction_hard` is empty only because kubelet runs without
-            ``--config``. Before 1.26, such a kubelet has the default thresholds instead.
+        has_no_file_default: Whether kubelet runs without ``--config`` and ``--eviction-hard``.
+            It then has no thresholds, or the default ones before 1.26.
         joins_numa_nodes: Whether a ``--reserved-memory`` flag separates NUMA nodes with ``;``.
         notes: Assumptions made and input skipped during parsing.
         misspelled_fields: The unknown fields that resemble a setting in `FIELDS`. Maps each name

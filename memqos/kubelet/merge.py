@@ -112,7 +112,14 @@ class ConfigFragment:
     @property
     def has_no_file_default(self) -> bool:
         """See `KubeletConfig`."""
-        return self.defaults == NO_FILE_DEFAULTS and "evictionHard" not in self.stated_settings
+        return self.defaults == NO_FILE_DEFAULTS and "evictionHard" not in self.flags
+
+    @property
+    def joins_numa_nodes(self) -> bool:
+        """See `KubeletConfig`."""
+        return any(
+            isinstance(item, JoinedEntry) for item in self.flags.get("reservedMemory") or ()
+        )
 
     def require_all_read(self, source: str) -> None:
         """Raise UnreadSettingError if a setting is `unread`. `source` is the default file name."""
@@ -182,10 +189,7 @@ class ConfigFragment:
                 flag_fields=frozenset(self.flags),
                 is_flags_only=self.fields is None,
                 has_no_file_default=self.has_no_file_default,
-                joins_numa_nodes=any(
-                    isinstance(entry, JoinedEntry)
-                    for entry in self.flags.get("reservedMemory") or ()
-                ),
+                joins_numa_nodes=self.joins_numa_nodes,
                 is_partial=self.is_partial,
                 is_talos=self.is_talos,
                 shows_defaults=self.shows_defaults,

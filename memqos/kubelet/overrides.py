@@ -17,6 +17,7 @@ from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.formats.documents import parse_documents
 from memqos.kubelet.config import FIELDS, parse_kubelet_config
+from memqos.kubelet.flags import JoinedEntry
 from memqos.kubelet.merge import ConfigFragment, apply_overlay, find_unread, reserialize
 
 
@@ -70,7 +71,7 @@ class Overrides(NamedTuple):
         if given.shows_flags:
             command = evolve(node.command, flags={}, unread=(), shows_flags=True)
             node = node._replace(command=command)
-        if given.defaults:
+        if given.defaults or node.command.has_no_file_default:
             node = node._replace(command=evolve(node.command, defaults={}, notes=()))
         merged = node.merge(given)
         before, after = given.document(), merged.document()
@@ -106,6 +107,7 @@ def encode_overrides(overrides: Overrides) -> bytes:
         "defaults": used_fields(command.defaults),
         "dropIns": None if drop_ins is None else [used_fields(part.fields) for part in drop_ins],
         "earlierDropIns": [used_fields(part.fields) for part in earlier],
+        "joinsNumaNodes": command.joins_numa_nodes,
         "showsFlags": command.shows_flags,
         "missingConfigDir": command.missing_config_dir,
     }
@@ -122,8 +124,12 @@ def decode_overrides(data: bytes, source: str) -> Overrides:
         documents = parse_documents(data, source)
         record = fields.mapping(documents[0].data if documents else None, "$")
         directory, drop_ins = record.get("missingConfigDir"), record.get("dropIns")
+        flags = _settings(record.get("flags"), "$.flags")
+        if record.get("joinsNumaNodes") and "reservedMemory" in flags:
+            entries = [JoinedEntry(item or {}) for item in flags["reservedMemory"]]
+            flags = {**flags, "reservedMemory": entries}
         command = ConfigFragment(
-            flags=_settings(record.get("flags"), "$.flags"),
+            flags=flags,
             defaults=_settings(record.get("defaults"), "$.defaults"),
             shows_flags=fields.boolean(record.get("showsFlags"), "$.showsFlags"),
             missing_config_dir=(

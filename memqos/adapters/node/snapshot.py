@@ -21,7 +21,7 @@ from shutil import rmtree
 from tempfile import mkdtemp
 from typing import Any, BinaryIO
 
-from attrs import define, field, frozen
+from attrs import define, evolve, field, frozen
 
 from memqos.adapters.fs.archive import ArchiveLimits, TooLargeError
 from memqos.adapters.fs.files import MAX_INPUT_BYTES, atomic_writer, host_io_error
@@ -70,11 +70,11 @@ from memqos.adapters.node.swap import SWAPS
 from memqos.errors import HostIOError, InputError, MemqosError, UnreadSettingError
 from memqos.findings import Note, Report
 from memqos.kubelet.distributions import OPENSHIFT_CA
-from memqos.kubelet.overrides import encode_overrides, used_fields
+from memqos.kubelet.merge import ConfigFragment
+from memqos.kubelet.overrides import Overrides, encode_overrides, used_fields
 from memqos.memory_manager import parse_iomem
 from memqos.memory_manager.other_managers import CPU_CHECKPOINT
 from memqos.serialize import document
-from memqos.versions import Feature, kubelet_has
 
 
 _STAGING_PREFIX = ".memqos-"
@@ -245,13 +245,18 @@ def _add_kubelet(host: Host, snapshot: Snapshot) -> None:
         overrides = find_overrides(host)
         if overrides is not None:
             snapshot.files[OVERRIDES_RECORD] = encode_overrides(overrides)
-        config = _reduced_config(host)
-        if config is None:
+        node_config = find_node_config(host)
+        if node_config is None:
             snapshot.missing.append(
                 f"{host.display(KUBELET_CONFIG)}: no kubelet configuration found"
             )
         else:
-            snapshot.files[KUBELET_CONFIG] = config
+            source, config = node_config
+            snapshot.files[KUBELET_CONFIG] = _reduced_config(source, config)
+            if overrides is not None and config.has_no_file_default:
+                # The saved file does not show that the thresholds depend on kubelet's version.
+                command = evolve(overrides.command, defaults=config.defaults)
+                snapshot.files[OVERRIDES_RECORD] = encode_overrides(Overrides(command))
     except UnreadSettingError as error:
         snapshot.files.pop(OVERRIDES_RECORD, None)  # it would claim to hold all flags
         snapshot.missing.append(str(error))
@@ -318,18 +323,11 @@ def _add_tree(host: Host, snapshot: Snapshot) -> None:
         snapshot.needed.append(f"{problems[0]}{suffix}")
 
 
-def _reduced_config(host: Host) -> bytes | None:
+def _reduced_config(source: str, config: ConfigFragment) -> bytes:
     """Strip the configuration down to the fields that memqos uses, to keep secrets out."""
-    node_config = find_node_config(host)
-    if node_config is None:
-        return None
-    source, config = node_config
     config.require_all_read(source)
     document = config.document()
     fields = used_fields(document)
-    detected = read_kubelet_version(host) if config.has_no_file_default else None
-    if detected and not kubelet_has(detected[0], Feature.THRESHOLDS_NEED_FILE):
-        del fields["evictionHard"]
     if OPENSHIFT_CA in str(document.get("authentication")):  # a missing reservation is not zero
         fields["authentication"] = {"x509": {"clientCAFile": OPENSHIFT_CA}}
     return json.dumps(fields, indent=2).encode() + b"\n"

@@ -350,24 +350,54 @@ def test_rke_has_the_default_threshold_before_kubelet_1_26(
     assert memqos(command, "--kubelet-config", file, *options).code == code
 
 
-@pytest.mark.parametrize(("version", "mebibytes"), [("1.25.16", 1124), ("1.26.0", 1024)])
-def test_node_without_a_file_has_the_default_threshold_before_kubelet_1_26(
-    version: str, mebibytes: int, tmp_path: Path
-) -> None:
-    root = copy_node("cpu-state", tmp_path)
+def node_without_a_file(directory: Path, version: str, flags: str) -> tuple[Path, Path]:
+    """Return a node whose kubelet has only flags, and its snapshot."""
+    root = copy_node("cpu-state", directory)
     shutil.rmtree(root / KUBELET)
-    command = "/bin/kubelet --memory-manager-policy=Static --kube-reserved=memory=1Gi"
+    command = f"/bin/kubelet --memory-manager-policy=Static {flags}"
     files = {
         "etc/systemd/system/kubelet.service": f"[Service]\nExecStart={command}\n",
         "memqos/kubelet-release": f"Kubernetes v{version}\n",
         f"{KUBELET}/pods/.keep": "",
     }
     write_files(root, files)
-    memqos("snapshot", tmp_path / "copy", "--root", root)
+    memqos("snapshot", directory / "copy", "--root", root)
+    return root, directory / "copy"
 
-    for node in (root, tmp_path / "copy"):
-        nodes = memqos("reserve-memory", "--root", node, "-ojson").json["numaNodes"]
+
+@pytest.mark.parametrize(
+    ("version", "options", "mebibytes"),
+    [
+        ("1.25.16", (), 1124),
+        ("1.26.0", (), 1024),
+        ("1.25.16", ("--kubelet-version=1.26",), 1024),
+        ("1.26.0", ("--kubelet-version=1.25",), 1124),
+        ("1.26.0", ("--kubelet-config=config.yaml",), 1124),
+    ],
+)
+def test_node_without_a_file_has_the_default_threshold_before_kubelet_1_26(
+    version: str,
+    options: tuple[str, ...],
+    mebibytes: int,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    Path("config.yaml").write_text(
+        "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\n"
+    )
+
+    for node in node_without_a_file(tmp_path, version, "--kube-reserved=memory=1Gi"):
+        nodes = memqos("reserve-memory", "--root", node, *options, "-ojson").json["numaNodes"]
         assert sum(item["reservedBytes"] for item in nodes) == mebibytes << 20
+
+
+@pytest.mark.parametrize(("version", "is_refused"), [("1.23.17", True), ("1.24.0", False)])
+def test_snapshot_keeps_the_semicolon(version: str, is_refused: bool, tmp_path: Path) -> None:
+    flags = "--reserved-memory=0:memory=50Mi;1:memory=50Mi"
+    for node in node_without_a_file(tmp_path, version, flags):
+        result = memqos("validate-checkpoint", "--root", node, "--first-start")
+        assert (result.code == 3) is is_refused
 
 
 @pytest.mark.parametrize("command", ["validate-checkpoint", "reserve-memory", "plan-cgroups"])
