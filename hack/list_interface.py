@@ -17,8 +17,8 @@ import click
 from memqos.adapters.package_data import code_texts
 from memqos.catalog import RULES
 from memqos_cli.main import COMMANDS, cli
+from memqos_cli.options.plugin import PLUGIN_OPTIONS
 from memqos_cli.plugin import status
-from memqos_cli.plugin.arguments import PLUGIN_OPTIONS
 
 
 ROOT = Path(__file__).parents[1]

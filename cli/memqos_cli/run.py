@@ -79,8 +79,10 @@ def _run(arguments: list[str], name: str, dispatch: Callable[[list[str], str], i
             sys.stderr.write(f"{error.ctx.get_help()}\n")
             return USAGE
         text = _suggest_choice(" ".join(error.format_message().split()))
-        if isinstance(error, click.NoSuchOption):
-            text = _suggest_option(error, command) or text
+        if isinstance(error, click.NoSuchOption) and error.ctx is not None:
+            from memqos_cli.suggestions import explain_unknown_option  # noqa: PLC0415 - slow
+
+            text = explain_unknown_option(error.option_name, error.ctx)
         return _fail(f"{command}: {text.removesuffix('.')} (see {command} --help)", USAGE)
     except (click.Abort, KeyboardInterrupt):
         return INTERRUPTED
@@ -102,17 +104,6 @@ def _run(arguments: list[str], name: str, dispatch: Callable[[list[str], str], i
             UNKNOWN,
         )
     return code
-
-
-def _suggest_option(error: click.NoSuchOption, command: str) -> str | None:
-    """Return what to use instead of an option that users know from other tools."""
-    name = error.option_name
-    if name in ("-k", "--kustomize"):
-        return f"-k is not supported; use 'kubectl kustomize DIR | {command} -f -'"
-    params = error.ctx.command.params if error.ctx else []
-    if name in ("--json", "--yaml") and any("-o" in param.opts for param in params):
-        return f"{name} is not supported; use '-o {name.removeprefix('--')}'"
-    return None
 
 
 def _suggest_choice(message: str) -> str:

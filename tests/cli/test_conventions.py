@@ -32,7 +32,9 @@ OPTIONS = {
             ["plan-cgroups", "-f", "x", "--fail-on", "min-equal-max"],
             "did you mean min-equals-max?",
         ),
-        (["plan-cgroups", "--kubelet-confg", "x"], "Did you mean one of: '--kubelet-config'"),
+        (["plan-cgroups", "--kubelet-confg", "x"], "did you mean --kubelet-config?"),
+        (["plan-cgroups", "--config", "x"], "did you mean --kubelet-config?"),
+        (["rebaseline-checkpoint", "--wirte"], "did you mean --write?"),
         (
             ["rebaseline-checkpoint", "--print-unit", "--drift-tolerance", "0"],
             "0 is not auto, off or a positive quantity",
@@ -54,6 +56,46 @@ def test_typo_exits_2_and_suggests_the_closest_match(arguments: list[str], near:
 
     assert (result.code, result.out, result.err.count("\n")) == (2, "", 1)
     assert near in result.err
+
+
+@pytest.mark.parametrize(
+    ("command", "named"),
+    [
+        ("doctor --node worker-7", ["doctor"]),
+        ("plan-cgroups -n shop", ["plan-cgroups"]),
+        ("validate-checkpoint --write", ["rebaseline-checkpoint"]),
+        ("audit-cgroups --plot usage.svg", ["plan-cgroups", "replay-oom"]),
+        ("plan-cgroups --set a=b", []),
+        ("watch-oom --before-kill hook", []),
+        ("watch-oom --no-kill", []),
+    ],
+)
+def test_option_that_is_no_typo_gets_only_the_commands_that_have_it(
+    command: str, named: list[str]
+) -> None:
+    result = memqos(*command.split())
+
+    message = result.err.partition(": ")[2].partition(" (see ")[0]
+    assert result.code == 2
+    assert re.findall(r"(?<![-\w])-[-\w]+", message) == [command.split()[1]]
+    assert [word for word in re.findall(r"[-\w]+", message) if word in COMMANDS] == named
+
+
+@pytest.mark.parametrize(
+    ("command", "argument", "instead"),
+    [
+        ("doctor", "worker-7", "kubectl memqos doctor --node NAME"),
+        ("explain-oom", "pod/web", "| memqos explain-oom -"),
+        ("explain-oom", ".", "| memqos explain-oom -"),
+    ],
+)
+def test_argument_that_is_no_file_gets_what_the_command_takes(
+    command: str, argument: str, instead: str
+) -> None:
+    result = memqos(command, argument)
+
+    assert (result.code, result.out) == (3, "")
+    assert instead in " ".join(result.err.split())
 
 
 def test_missing_command_prints_help_and_exits_2() -> None:

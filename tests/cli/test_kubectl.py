@@ -18,8 +18,7 @@ from memqos.errors import HostIOError
 from memqos.manifests.node import parse_node
 from memqos.memory_qos.cluster import Proposal, cluster_status
 from memqos_cli import kubectl
-from memqos_cli.plugin.arguments import CONNECTION_OPTIONS, parse_arguments
-from memqos_cli.plugin.inputs import COMMAND_INPUTS
+from memqos_cli.options.plugin import COMMAND_INPUTS, CONNECTION_OPTIONS, parse_arguments
 from tests.support.cluster import TIERED, node_object, pod_object
 from tests.support.program import CommandResult, memqos
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import stat
 import sys
@@ -17,7 +18,7 @@ from memqos.adapters.fs.files import has_unread_input
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.metrics_file import MetricsFile
 from memqos.adapters.fs.roots import open_host
-from memqos.errors import InputError
+from memqos.errors import HostIOError, InputError
 from memqos.formats.api_fields import FieldValidation
 from memqos.formats.duration import parse_duration
 from memqos.quantity import parse_quantity
@@ -62,6 +63,13 @@ def combine(*options: Callable[[Any], Any]) -> Callable[[Command], Command]:
         return command
 
     return add
+
+
+def explain_argument(error: HostIOError, hint: str) -> HostIOError:
+    """Add `hint` to the error if an argument turned out not to be a file."""
+    if error.errno not in (errno.ENOENT, errno.EISDIR):
+        return error
+    return HostIOError(error.path, f"{error.message}. {hint}", error.errno)
 
 
 class _HostType(click.ParamType):  # type: ignore[type-arg]  # not generic in click 8.1
@@ -151,11 +159,25 @@ def snapshot_options(command: Callable[..., None]) -> Callable[..., None]:
     def wrapper(*, snapshot: Host | None, host: Host, **options: Any) -> None:
         if snapshot is not None and host.root != "/":
             raise click.UsageError("--root and SNAPSHOT cannot be used together")
+        if snapshot is not None:
+            _check_snapshot(snapshot)
         host = snapshot or host
         click.get_current_context().params["host"] = host  # for helpers such as require_one_stdin
         command(host=host, **options)
 
     return wrapper
+
+
+def _check_snapshot(snapshot: Host) -> None:
+    try:
+        snapshot.check()
+    except HostIOError as error:
+        command = click.get_current_context().info_name
+        hint = (
+            "SNAPSHOT is a file from 'memqos snapshot', not the name of a node or pod. Omit it "
+            f"on the node itself, or run 'kubectl memqos {command} --node NAME'"
+        )
+        raise explain_argument(error, hint) from None
 
 
 def live_root_option(instead: str = "") -> Callable[[Command], Command]:

@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import Any, Final
 
 import click
-from attrs import frozen
 
 from memqos._util import counted
 from memqos.adapters.cluster.kubectl import Kubectl
@@ -25,53 +24,18 @@ from memqos.kubelet.configz import parse_configz
 from memqos.kubelet.merge import ConfigFragment
 from memqos.manifests import NodeFacts
 from memqos.manifests.node import parse_node
+from memqos_cli.options.plugin import (
+    COMMAND_INPUTS,
+    CONNECTION_OPTIONS,
+    SELECTORS,
+    CommandInputs,
+    PluginArguments,
+)
 from memqos_cli.options.source import Source
 from memqos_cli.output.progress import start_stage
 from memqos_cli.output.terminal import note
-from memqos_cli.plugin.arguments import CONNECTION_OPTIONS, SELECTORS, PluginArguments
 
 
-@frozen(kw_only=True)
-class CommandInputs:
-    """The names of the options through which the plugin passes cluster data to a command.
-
-    An attribute is None if the plugin does not pass that input to the command.
-    """
-
-    pods: str | None = None
-    node: str | None = None
-    config: str | None = None
-    version: str | None = None
-    snapshot: str | None = None
-    reads_cgroups: bool = False
-
-    @property
-    def options(self) -> list[str]:
-        """The options that the plugin supplies."""
-        return list(filter(None, (self.pods, self.node, self.config, self.version, self.snapshot)))
-
-
-# The checkpoint commands read the configuration on disk, which applies at kubelet's next start.
-COMMAND_INPUTS: Final = {
-    "doctor": CommandInputs(
-        pods="--filename", version="--kubelet-version", snapshot="--root", reads_cgroups=True
-    ),
-    "audit-cgroups": CommandInputs(
-        pods="--filename",
-        node="--node-file",
-        config="--kubelet-config",
-        snapshot="--root",
-        reads_cgroups=True,
-    ),
-    "derive-tolerance": CommandInputs(snapshot="--root"),
-    "list-killable": CommandInputs(pods="--filename"),
-    "plan-cgroups": CommandInputs(
-        pods="--filename", node="--node-file", config="--kubelet-config"
-    ),
-    "reserve-memory": CommandInputs(version="--kubelet-version", snapshot="--root"),
-    "select-victim": CommandInputs(pods="--filename", snapshot="--root", reads_cgroups=True),
-    "validate-checkpoint": CommandInputs(version="--kubelet-version", snapshot="--root"),
-}
 _CONFIGZ_TIMEOUT_SECONDS: Final = 60
 
 

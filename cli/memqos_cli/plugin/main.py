@@ -13,19 +13,20 @@ from memqos.adapters.node.readings import is_snapshot
 from memqos.adapters.process import exit_on_signals
 from memqos_cli.exit_codes import OK
 from memqos_cli.main import COMMANDS, cli
-from memqos_cli.options.source import Source
-from memqos_cli.output.help import GroupedCommand
-from memqos_cli.output.progress import disable_progress, start_stage
-from memqos_cli.output.terminal import write
-from memqos_cli.plugin import status
-from memqos_cli.plugin.arguments import (
+from memqos_cli.options.plugin import (
+    COMMAND_INPUTS,
     CONNECTION_OPTIONS,
     NODE_OPTIONS,
     SELECTORS,
     PluginArguments,
     parse_arguments,
 )
-from memqos_cli.plugin.inputs import COMMAND_INPUTS, fetch_inputs
+from memqos_cli.options.source import Source
+from memqos_cli.output.help import GroupedCommand
+from memqos_cli.output.progress import disable_progress, start_stage
+from memqos_cli.output.terminal import write
+from memqos_cli.plugin import status
+from memqos_cli.plugin.inputs import fetch_inputs
 from memqos_cli.run import invoke, run
 
 

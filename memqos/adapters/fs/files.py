@@ -195,7 +195,7 @@ def _open(path: str, *, pipes: bool = False) -> int:
     if not stat.S_ISREG(mode):
         os.close(descriptor)
         if stat.S_ISDIR(mode):
-            raise HostIOError(path, "is a directory")
+            raise HostIOError(path, "is a directory", errno.EISDIR)
         raise HostIOError(path, "is not a regular file; to read standard input, pass '-'")
     return descriptor
 

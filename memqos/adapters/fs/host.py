@@ -36,7 +36,7 @@ class Host:
         """Raise HostIOError if the root is not a directory."""
         if not os.path.isdir(self.root):
             code = errno.ENOTDIR if os.path.lexists(self.root) else errno.ENOENT
-            raise HostIOError(self.root, os.strerror(code))
+            raise HostIOError(self.root, os.strerror(code), code)
 
     def read(self, path: str, *, limit: int = MAX_INPUT_BYTES) -> bytes:
         """Read a regular file of at most `limit` bytes.

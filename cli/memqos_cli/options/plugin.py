@@ -1,6 +1,6 @@
-"""Separate the kubectl plugin's own options from the options of the memqos command.
+"""The kubectl plugin's own options, and the options that it supplies to a memqos command.
 
-This needs a custom parser, because click would read the last letter of ``-ojson`` as ``-n``.
+It needs a custom parser, because click would read the last letter of ``-ojson`` as ``-n``.
 """
 
 from __future__ import annotations
@@ -48,6 +48,49 @@ _SHORT_NAMES: Final = {
 }
 
 
+@frozen(kw_only=True)
+class CommandInputs:
+    """The names of the options through which the plugin passes cluster data to a command.
+
+    An attribute is None if the plugin does not pass that input to the command.
+    """
+
+    pods: str | None = None
+    node: str | None = None
+    config: str | None = None
+    version: str | None = None
+    snapshot: str | None = None
+    reads_cgroups: bool = False
+
+    @property
+    def options(self) -> list[str]:
+        """The options that the plugin supplies."""
+        return list(filter(None, (self.pods, self.node, self.config, self.version, self.snapshot)))
+
+
+# The checkpoint commands read the configuration on disk, which applies at kubelet's next start.
+COMMAND_INPUTS: Final = {
+    "doctor": CommandInputs(
+        pods="--filename", version="--kubelet-version", snapshot="--root", reads_cgroups=True
+    ),
+    "audit-cgroups": CommandInputs(
+        pods="--filename",
+        node="--node-file",
+        config="--kubelet-config",
+        snapshot="--root",
+        reads_cgroups=True,
+    ),
+    "derive-tolerance": CommandInputs(snapshot="--root"),
+    "list-killable": CommandInputs(pods="--filename"),
+    "plan-cgroups": CommandInputs(
+        pods="--filename", node="--node-file", config="--kubelet-config"
+    ),
+    "reserve-memory": CommandInputs(version="--kubelet-version", snapshot="--root"),
+    "select-victim": CommandInputs(pods="--filename", snapshot="--root", reads_cgroups=True),
+    "validate-checkpoint": CommandInputs(version="--kubelet-version", snapshot="--root"),
+}
+
+
 @frozen
 class PluginArguments:
     """A command line of the plugin.
@@ -82,6 +125,11 @@ class PluginArguments:
             raise click.UsageError(f"--pod-running-timeout: {error}") from None
 
 
+def long_name(option: str) -> str:
+    """Return the long name of one of the plugin's options. Other words are unchanged."""
+    return _SHORT_NAMES.get(option, option)
+
+
 def parse_arguments(arguments: Sequence[str]) -> PluginArguments:
     """Extract the plugin's options, in any of the spellings that kubectl accepts.
 
@@ -93,7 +141,7 @@ def parse_arguments(arguments: Sequence[str]) -> PluginArguments:
     words = iter(arguments)
     for word in words:
         name, equals, value = re.sub("^(-[lns])(?=[^=])", r"\1=", word).partition("=")
-        name = _SHORT_NAMES.get(name, name)
+        name = long_name(name)
         if name not in PLUGIN_OPTIONS:
             rest.append(word)
             continue

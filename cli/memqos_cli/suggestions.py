@@ -1,0 +1,49 @@
+"""Say what to use instead of an option that a command does not have."""
+
+from __future__ import annotations
+
+import click
+
+from memqos._util import did_you_mean, format_names, nearest
+from memqos_cli.main import COMMANDS, cli
+from memqos_cli.options.plugin import COMMAND_INPUTS, PLUGIN_OPTIONS, long_name
+
+
+#: The similarity of a typo. Click's 0.6 takes --node for --debug, and --no-kill for --kill.
+_TYPO_SIMILARITY = 0.75
+_LISTED_COMMANDS = 3
+
+
+def explain_unknown_option(name: str, ctx: click.Context) -> str:
+    """Return the error message for the option `name`, with the user's most likely intent."""
+    options = _options(ctx.command, ctx)
+    if name in ("-k", "--kustomize"):
+        return f"-k is not supported; use 'kubectl kustomize DIR | {ctx.command_path} -f -'"
+    if name in ("--json", "--yaml") and "-o" in options:
+        return f"{name} is not supported; use '-o {name.removeprefix('--')}'"
+    if long_name(name) in PLUGIN_OPTIONS and ctx.info_name in COMMAND_INPUTS:
+        return f"{name} is an option of 'kubectl memqos {ctx.info_name}'"
+    hint = _suggest_spelling(name, options) or _name_other_commands(name, ctx)
+    return f"No such option {name!r}; {hint}".removesuffix("; ")
+
+
+def _options(command: click.Command, ctx: click.Context) -> list[str]:
+    params = (param for param in command.get_params(ctx) if isinstance(param, click.Option))
+    return [name for param in params for name in (*param.opts, *param.secondary_opts)]
+
+
+def _suggest_spelling(name: str, options: list[str]) -> str:
+    """Suggest the options that `name` abbreviates, or the one that it misspells."""
+    word = name.lstrip("-")
+    longer = [option for option in options if f"-{word}" in option]
+    if len(word) > 2 and longer:
+        return did_you_mean(word, longer)
+    # The dashes that all options start with would make any two short names similar.
+    match = nearest(word, (item[2:] for item in options if item[1] == "-"), _TYPO_SIMILARITY)
+    return f"did you mean --{match}?" if match else ""
+
+
+def _name_other_commands(name: str, ctx: click.Context) -> str:
+    commands = {other: cli.get_command(ctx, other) for other in COMMANDS}
+    owners = [other for other, item in commands.items() if item and name in _options(item, ctx)]
+    return f"it belongs to {format_names(owners, _LISTED_COMMANDS)}" if owners else ""
