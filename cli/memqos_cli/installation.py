@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shlex
 import sys
+from importlib.util import find_spec
 
 import memqos
 
@@ -42,3 +43,16 @@ def installation_command() -> str:
     program = standalone_program()
     source = program[-1] if program and program[-1] != DEFAULT_EXECUTABLE else "memqos.pyz"
     return shlex.join(("sudo", "install", source, DEFAULT_EXECUTABLE))
+
+
+def plot_installation() -> str:
+    """Say how to add matplotlib to this installation."""
+    if standalone_program():
+        return "in a clone of memqos, run: pipx install '.[plot]'"
+    if os.path.exists(os.path.join(sys.prefix, "pipx_metadata.json")):
+        command = ["pipx", "inject", os.path.basename(sys.prefix)]
+    elif find_spec("pip"):
+        command = [sys.executable, "-m", "pip", "install"]
+    else:  # uv creates environments without pip.
+        command = ["uv", "pip", "install", "--python", sys.executable]
+    return f"run: {shlex.join([*command, 'matplotlib'])}"

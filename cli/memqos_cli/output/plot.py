@@ -17,6 +17,7 @@ import click
 
 from memqos.adapters.fs.files import write_atomically
 from memqos.errors import MemqosError
+from memqos_cli.installation import plot_installation
 from memqos_cli.output.terminal import note_replaced
 
 
@@ -100,7 +101,7 @@ class PlotFile(click.ParamType):  # type: ignore[type-arg]  # not generic in cli
                 ctx,
             )
         if find_spec("matplotlib") is None:
-            raise click.UsageError("--plot needs matplotlib: pip install matplotlib", ctx)
+            raise click.UsageError(f"--plot needs matplotlib; {plot_installation()}", ctx)
         return text
 
 

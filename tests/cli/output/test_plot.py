@@ -205,3 +205,28 @@ def test_usage_without_a_limit_is_a_share_of_allocatable_memory(
 
     bars = [patch for patch in figure.axes[0].patches if isinstance(patch, Rectangle)]
     assert [bar.get_width() for bar in bars] == [0.5, 0.5, 0.01, 0.01]
+
+
+@pytest.mark.parametrize(
+    ("files", "has_pip", "command"),
+    [
+        (["pipx_metadata.json"], True, "pipx inject memqos matplotlib"),
+        ([], True, f"{sys.executable} -m pip install matplotlib"),
+        ([], False, f"uv pip install --python {sys.executable} matplotlib"),
+    ],
+)
+def test_missing_matplotlib_gets_the_command_for_this_environment(
+    files: list[str], has_pip: bool, command: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    prefix = tmp_path / "memqos"
+    prefix.mkdir()
+    for name in files:
+        (prefix / name).touch()
+    monkeypatch.setattr(sys, "prefix", str(prefix))
+    for module in ["matplotlib"] if has_pip else ["matplotlib", "pip"]:
+        monkeypatch.setitem(sys.modules, module, None)
+
+    with pytest.raises(click.UsageError) as error:
+        PlotFile().convert("p.svg", None, None)
+
+    assert error.value.message.endswith(command)
