@@ -81,8 +81,9 @@ screens: $(STAMP) ## Update the command output and the picture in the README and
 	UPDATE_SCREENS=1 $(BIN)/python -m pytest -k screens_match \
 		tests/examples/test_docs.py tests/cluster/test_plugin.py
 
-interface: $(STAMP) ## Update the listing of the public interface
+interface: $(STAMP) ## Update the listing of the public interface, and the reference pages
 	$(BIN)/python -m hack.list_interface tests/data/interface.txt
+	$(BIN)/python -m hack.generate_references
 
 bench: $(STAMP) ## Run the benchmarks
 	$(BIN)/python -m tests.benchmarks.commands

@@ -12,7 +12,7 @@ import click
 from hack.list_interface import PUBLIC_MODULES
 from memqos import __version__
 from memqos.catalog import RULE_GROUPS
-from memqos_cli.main import COMMAND_GROUPS, COMMANDS, cli
+from memqos_cli.main import COMMANDS, cli
 
 
 HERE = Path(__file__).parent
@@ -47,25 +47,19 @@ napoleon_use_ivar = True
 
 
 def write_commands(directory: Path) -> None:
-    """Write a page with the help of each command, and an index by group."""
+    """Write a page with the help of each command."""
     directory.mkdir(parents=True)
     context = click.Context(cli, info_name="memqos", **cli.context_settings)
-    index = []
-    for group, summaries in COMMAND_GROUPS.items():
-        index += ["", f"## {group}", ""]
-        for name, summary in summaries.items():
-            command = cli.get_command(context, name)
-            assert command is not None  # noqa: S101  # The names come from the CLI itself.
-            # Leave space for the indentation of a man page.
-            text = command.get_help(click.Context(command, context, name, terminal_width=72))
-            (directory / f"{name}.md").write_text(f"# {name}\n\n```text\n{text}\n```\n")
-            index.append(f"- [{name}](generated/commands/{name}.md): {summary}")
-    (directory.parent / "commands.txt").write_text("\n".join(index))
+    for name in COMMANDS:
+        command = cli.get_command(context, name)
+        assert command is not None  # noqa: S101  # The names come from the CLI itself.
+        # Leave space for the indentation of a man page.
+        text = command.get_help(click.Context(command, context, name, terminal_width=72))
+        (directory / f"{name}.md").write_text(f"# {name}\n\n```text\n{text}\n```\n")
 
 
 def write_rules(directory: Path) -> None:
-    """Write a page for each group of rules, and one table of all rules."""
-    rows = {}
+    """Write a page for each group of rules."""
     for group in RULE_GROUPS:
         sections = [f"# {group.title}\n\n{group.introduction}\n"]
         for rule in group:
@@ -75,12 +69,7 @@ def write_rules(directory: Path) -> None:
                 f"- Cause: {rule.cause}\n- Fix: {rule.fix}\n- Example: {rule.example}\n"
                 f"- Correction: {rule.correction}\n- Source: {source}\n"
             )
-            link = f"[`{rule.code}`](generated/codes/{group.page}.md#{rule.code})"
-            summary = rule.summary.replace("|", r"\|")
-            rows[rule.code] = f"| {link} | {rule.severity} | {summary} |"
         (directory / f"{group.page}.md").write_text("\n".join(sections))
-    table = ["| Code | Severity | Summary |", "| --- | --- | --- |", *map(rows.get, sorted(rows))]
-    (directory.parent / "rules.txt").write_text("\n".join(table))
 
 
 def write_root_pages(directory: Path) -> None:
@@ -126,10 +115,18 @@ def link_root_pages(_app: Any, name: str, source: list[str]) -> None:
             source[0] = source[0].replace(f"](../{page}", f"](generated/{page}")
 
 
+def list_details(_app: Any, name: str, source: list[str]) -> None:
+    """Add the pages that only the site has to the table that a clone has."""
+    if name in ("api", "codes", "commands"):
+        toctree = f"```{{toctree}}\n:maxdepth: 1\n:glob:\n\ngenerated/{name}/*\n```"
+        source[0] += f"\n## Details\n\n{toctree}\n"
+
+
 def setup(app: Any) -> None:
     """Register the Sphinx event handlers."""
     app.connect("autodoc-process-docstring", keep_summary_intact, priority=0)
     app.connect("source-read", link_root_pages)
+    app.connect("source-read", list_details)
 
 
 shutil.rmtree(GENERATED, ignore_errors=True)

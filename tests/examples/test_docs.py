@@ -19,6 +19,7 @@ import pytest
 from rich.console import Console
 from rich.text import Text
 
+from hack import generate_references
 from memqos_cli.main import COMMANDS, cli
 from memqos_cli.run import run
 from tests.support.examples import EXAMPLES
@@ -52,7 +53,9 @@ PROSE_INPUTS = {
     "derive-tolerance": ["--root=before.tar.gz"],
     "doctor": ["--root=before.tar.gz"],
     "explain-oom": ["../quiet.log"],
+    "plan-cgroups": ["pods.json"],
     "rebaseline-checkpoint": ["--root=rebooted"],
+    "replay-oom": [str(EXAMPLES / "recordings/calm.jsonl.gz")],
     "validate-checkpoint": ["--root=before.tar.gz"],
 }
 DAEMONS = ("serve-metrics", "watch-oom")
@@ -155,7 +158,8 @@ def test_commands_named_in_prose_exist_with_their_options(page: Path) -> None:
 def commands_in_prose() -> list[str]:
     """Return the inline commands of the README and the guides, without the program name."""
     pages = [ROOT / "README.md", *ROOT.glob("docs/*.md"), *ROOT.glob("examples/*.md")]
-    text = "".join(page.read_text(encoding="utf-8") for page in pages)
+    # api.md quotes docstrings, which only name commands.
+    text = "".join(page.read_text(encoding="utf-8") for page in pages if page.name != "api.md")
     pattern = rf"(?<!`)`(?:(?:sudo )?memqos\s|(?=(?:{'|'.join(COMMANDS)})\s-))([^`]+)`"
     return sorted({" ".join(command.split()) for command in re.findall(pattern, text)})
 
@@ -208,6 +212,13 @@ def test_relative_links_resolve(page: Path) -> None:
     links = re.findall(r"\]\((?!https?:|#)([^)#]+)", page.read_text(encoding="utf-8"))
 
     assert [link for link in links if not (page.parent / link).exists()] == []
+
+
+@pytest.mark.parametrize("page", generate_references.PAGES)
+def test_generated_reference_is_current(page: str) -> None:
+    text = (ROOT / "docs" / page).read_text(encoding="utf-8")
+
+    assert text == generate_references.PAGES[page](), "Run `make interface`."
 
 
 def test_demo_shows_all_three_subsystems() -> None:
