@@ -8,7 +8,8 @@
 Sizes are in bytes. Invalid input raises `memqos.errors.InputError`. Use
 `memqos.adapters.read_validation_input` to read the inputs from a node or a snapshot.
 
->>> node = NUMANode(0, memory_bytes=8 << 30, hugepages=())
+>>> pools = (Hugepages(2048, pages=0), Hugepages(1048576, pages=0))
+>>> node = NUMANode(0, memory_bytes=8 << 30, hugepages=pools)
 >>> machine = Machine((node,), capacity_bytes=8 << 30)
 >>> inputs = ValidationInput(machine=machine, checkpoint=None, kernel_image=None, config=None)
 >>> validate_checkpoint(inputs, first_start=True).result.message

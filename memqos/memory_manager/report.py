@@ -185,7 +185,9 @@ def validate_checkpoint(
         MissingInputError: The verdict or the advice depends on unknown configuration fields or
             node data, or there is nothing to validate.
 
-    >>> node = NUMANode(0, memory_bytes=8 << 30, hugepages=())
+    >>> from memqos.memory_manager import Hugepages
+    >>> pools = (Hugepages(2048, pages=0), Hugepages(1048576, pages=0))
+    >>> node = NUMANode(0, memory_bytes=8 << 30, hugepages=pools)
     >>> machine = Machine((node,), capacity_bytes=8 << 30)
     >>> inputs = ValidationInput(machine=machine, checkpoint=b"{", kernel_image=None, config=None)
     >>> validation = validate_checkpoint(inputs)

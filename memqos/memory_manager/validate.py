@@ -135,7 +135,7 @@ class ValidationInput:
         kernel_image: The result of `parse_iomem`, or None if unknown.
         config: The kubelet configuration: a KubeletConfig, a mapping or text. If None, the policy
             and reservations are taken from the checkpoint.
-        config_gap: Why the node's own configuration could not be used, if that is known.
+        config_gap: Set by the adapters. Why the node's own configuration could not be used.
         feature_gates: Overrides for the configuration's feature gates.
         kubelet_version: Such as ``"1.37"``; stored as the minor version. If None, the version
             that `config` states is used, or else the default is assumed.
@@ -144,13 +144,17 @@ class ValidationInput:
         online_cpus: The IDs of the online CPUs, or None if unknown.
         has_swap: Whether the node has active swap. If None, the swap check is reported as skipped.
         cgroup_version: 1 or 2. If None, the cgroup version check is reported as skipped.
-        may_run_guaranteed_pods: False only if it is known that no Guaranteed pod is running.
-        machine_known: False if `machine` is a placeholder for checking a configuration alone.
-        missing_inputs: The inputs that were assumed because the snapshot or copied directory lacks
-            them. If there are any, `advise` never recommends removing the checkpoint.
-        is_node: Whether the data describes an existing node, rather than files to check. Its
-            report is never OK without `config`.
-        assumed_version: The minor version whose rules apply if the version is unknown.
+        may_run_guaranteed_pods: Set by the adapters. False only if it is known that no Guaranteed
+            pod is running.
+        machine_known: Set by the adapters. False if `machine` is a placeholder for checking a
+            configuration alone.
+        missing_inputs: Set by the adapters. The inputs that were assumed because the snapshot or
+            copied directory lacks them. If there are any, `advise` never recommends removing the
+            checkpoint.
+        is_node: Set by the adapters. Whether the data describes an existing node, rather than
+            files to check. Its report is never OK without `config`.
+        assumed_version: Set by memqos. The minor version whose rules apply if the version is
+            unknown.
     """
 
     machine: Machine

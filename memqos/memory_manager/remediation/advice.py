@@ -149,7 +149,9 @@ def advise(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     Raises:
         MissingInputError: The remedy depends on unknown configuration fields or node data.
 
-    >>> node = NUMANode(0, memory_bytes=8 << 30, hugepages=())
+    >>> from memqos.memory_manager import Hugepages
+    >>> pools = (Hugepages(2048, pages=0), Hugepages(1048576, pages=0))
+    >>> node = NUMANode(0, memory_bytes=8 << 30, hugepages=pools)
     >>> machine = Machine((node,), capacity_bytes=8 << 30)
     >>> inputs = ValidationInput(machine=machine, checkpoint=b"{", kernel_image=None, config=None)
     >>> advise(inputs, validate_checkpoint(inputs).result).action
