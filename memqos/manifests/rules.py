@@ -40,7 +40,10 @@ NOT_RENDERED = Rule(
     summary="A target was not rendered, so its pods were not checked.",
     cause="A chart or kustomization that memqos found in a directory needs a download or values, "
     "or its tool reports another error. A file that is a template has the same effect. Amounts "
-    "are still checked in values files and plain YAML, but not in templates.",
+    "are still checked in values files and plain YAML, but not in templates. The command exits 3 "
+    "instead if you named the target or listed it in `charts`, if Helm or Kustomize is missing, "
+    "if a manifest, patch or `values.yaml` cannot be parsed, or if the target leaves the "
+    "repository or exceeds a limit.",
     fix="Run `helm dependency build`, list the chart's values files in `.memqos.yaml`, or pipe "
     "the rendered output to `memqos plan-cgroups -`.",
     example="A kustomization with `helmCharts`",

@@ -38,6 +38,24 @@ def test_journal_is_explained_from_standard_input() -> None:
     assert "error[bystander]" in output
 
 
+def test_audit_of_a_process_shows_only_its_container(tmp_path: Path) -> None:
+    shutil.unpack_archive(NODE / "before.tar.gz", tmp_path, filter="data")
+    cgroups = tmp_path / "sys/fs/cgroup"
+    (limit,) = (
+        file
+        for file in cgroups.glob("kubepods/burstable/*/*/memory.max")
+        if file.read_text() == f"{256 << 20}\n"
+    )
+    (tmp_path / "proc/4242").mkdir()
+    (tmp_path / "proc/4242/cgroup").write_text(f"0::/{limit.parent.relative_to(cgroups)}\n")
+    sudo = 'sudo() { "$@" --root .; }\n'
+
+    output = run_shell(sudo + snippet("docs/memory-qos.md", "--pid"), tmp_path)
+
+    assert "243.2Mi" in output  # 128Mi + 0.9 * (256Mi - 128Mi)
+    assert "shop/db" not in output
+
+
 def test_files_read_with_talosctl_are_enough_to_explain_drift(tmp_path: Path) -> None:
     talos = shutil.copytree(NODE / "rebooted", tmp_path / "talos")
     os.renames(talos / "var/lib/kubelet/config.yaml", talos / "etc/kubernetes/kubelet.yaml")
