@@ -308,6 +308,12 @@ def test_oversized_pod_points_to_its_largest_container(tmp_path: Path) -> None:
             ["shop/db", "OOM"],
         ),
         (f"explain-oom {DATA}/inputs/oom/dmesg-pod-limit", ["OOM kill", "used the memory"]),
+        ("explain-oom dmesg.txt", ["2 OOM kills", "Victim"]),
+        ("replay-oom recordings/storm.jsonl.gz -f recordings/pods.yaml", ["shop/report"]),
+        ("reserve-memory worker-1/before.tar.gz --pod-size 30Gi", ["exceeds the allocatable"]),
+        ("reserve-memory worker-1/before.tar.gz --kube-reserved memory=30Gi", ["30.2Gi"]),
+        ("doctor worker-1/before.tar.gz", ["OK: no errors", "2 warnings", "shop/db"]),
+        ("plan-cgroups library", ["UNKNOWN", "no pods"]),
     ],
 )
 def test_first_line_about_one_problem_names_its_subject_and_cause(

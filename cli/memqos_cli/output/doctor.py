@@ -8,6 +8,7 @@ from textwrap import wrap
 
 from attrs import evolve
 
+from memqos._util import counted
 from memqos.cgroup.paths import parent_of
 from memqos.doctor import Area, NodeDiagnosis
 from memqos.findings import Finding, Severity, Status
@@ -47,7 +48,8 @@ def diagnosis_screen(
     if status is Status.FAIL:
         headline = problem_headline(problems, describe, output.fail_on)
     elif status is Status.OK and problems:
-        headline = f"warning: {problem_headline(problems, describe)}"
+        count = counted(len(problems), "warning")
+        headline = f"no errors, but {count}. {problem_headline(problems[:1], describe)}"
     return Screen(
         headline=headline,
         body=table(("AREA", "STATUS", "SUMMARY"), rows),

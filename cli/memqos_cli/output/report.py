@@ -317,7 +317,10 @@ def _headline(report: Report, fail_on: Collection[str], screen: Screen) -> str:
     if failures:
         return problem_headline(failures, screen.describe)
     if report.status(fail_on) is Status.UNKNOWN:
-        return "the check is incomplete."
+        first, *others = report.unchecked
+        reason = first.message.partition("\n")[0].partition(". ")[0].rstrip(".:")
+        more = f"; {len(others)} more not checked" if others else ""
+        return f"the check is incomplete: {reason}{more}."
     place = f" in {screen.subject}" if screen.subject else ""
     if warnings := sum(finding.severity is Severity.WARNING for finding in report.findings):
         count = counted(warnings, "warning")

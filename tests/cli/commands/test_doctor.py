@@ -703,7 +703,7 @@ def test_first_line_has_the_cause_even_after_a_long_name(
 
     first = memqos("doctor", node, "-f", write_pods(node, pod)).out.splitlines()[0]
 
-    assert all(part in first for part in ("x2k4p", cause, "1 more problem"))
+    assert all(part in first for part in ("x2k4p", cause, "2 warnings"))
 
 
 def test_warning_next_to_an_error_keeps_its_cause(node: Path) -> None:

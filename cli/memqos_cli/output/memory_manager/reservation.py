@@ -49,10 +49,13 @@ def reservation_screen(plan: ReservationPlan, machine_source: str, *, wide: bool
 
 def _headline(plan: ReservationPlan) -> str:
     if admission := plan.admission:
-        outcome = "admitted" if admission.admitted else f"rejected with {admission.rejection}"
-        return f"the pod is {outcome}."
+        if admission.admitted:
+            return "the pod is admitted."
+        reason = sentence(admission.message.partition(". ")[0])
+        return f"the pod is rejected with {admission.rejection}. {reason}"
     if plan.reservation.refusal is not None:
-        return "kubelet would reject this reservation under the Static policy."
+        reason = sentence(plan.reservation.refusal)
+        return f"kubelet would reject this reservation under the Static policy. {reason}"
     if not plan.reservation.fields:
         return "the policy None needs no reservedMemory. For Static, pass --system-reserved."
     sizes = [node.reserved_bytes for node in plan.reservation.nodes if node.reserved_bytes]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
+from memqos._util import format_names
 from memqos.cgroup.paths import MOUNT, pod_uid
 from memqos.findings import Note
 from memqos.oom import OOMClass
@@ -14,6 +15,7 @@ from memqos_cli.output.screen import paragraph
 
 
 _SHORT_UID_LENGTH = 13
+_LISTED_VICTIMS = 2
 
 
 def notes_text(notes: Iterable[Note]) -> str:
@@ -42,6 +44,15 @@ def cgroup_label(path: str, pod_names: Mapping[str, str], *, full_uid: bool = Fa
         # A tree from talosctl has namespace_name in place of the UID.
         return name.replace("_", "/") if name.count("_") == 1 else name
     return path.removeprefix(f"{MOUNT}/")
+
+
+def victims_text(names: Iterable[str], qualifier: str = "") -> str:
+    """Format a sentence that names the victims, after a space. It is empty if there are none."""
+    victims = set(names)
+    if not victims:
+        return ""
+    noun = "Victim" if len(victims) == 1 else "Victims"
+    return f" {noun}{qualifier}: {format_names(victims, _LISTED_VICTIMS)}."
 
 
 def score_label(score: float | None, *, exact: bool = False) -> str:

@@ -10,7 +10,7 @@ from attrs import evolve
 from memqos._util import counted
 from memqos.findings import Finding
 from memqos.oom.postmortem.accounting import Consumer, MemoryKind
-from memqos.oom.postmortem.events import KillCause
+from memqos.oom.postmortem.events import KillCause, KillOutcome
 from memqos.oom.postmortem.incident import is_certain, uncertainty_label
 from memqos.oom.postmortem.report import (
     LISTED_CONSUMERS,
@@ -21,6 +21,7 @@ from memqos.oom.postmortem.report import (
 )
 from memqos.quantity import format_bytes
 from memqos.results import Advice, MissingInput
+from memqos_cli.output.oom.labels import victims_text
 from memqos_cli.output.report import Screen
 from memqos_cli.output.results import (
     HINTS,
@@ -94,9 +95,14 @@ def _headline(analysis: OOMAnalysis) -> str:
         cause = example.diagnoses[0]
         doubt = "" if is_certain(cause) else " (uncertain)"
         return f"found {events}. {example.workload}: {cause.summary}{doubt}."
+    victims = victims_text(
+        item.workload
+        for item in analysis.events
+        if item.event.outcome is KillOutcome.KILLED and not item.event.is_rejection
+    )
     if all(is_certain(group.example.diagnoses[0]) for group in analysis.groups):
-        return f"found {events}."
-    return f"found {events}; at least one cause is uncertain."
+        return f"found {events}.{victims}"
+    return f"found {events}; at least one cause is uncertain.{victims}"
 
 
 def _group_table(groups: Sequence[KillGroup]) -> str:

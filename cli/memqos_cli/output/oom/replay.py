@@ -9,7 +9,7 @@ from memqos._util import counted
 from memqos.cgroup.paths import pod_uid
 from memqos.findings import Note
 from memqos.oom import OOMClass
-from memqos.oom.action_log import ActionRecord
+from memqos.oom.action_log import ActionOutcome, ActionRecord
 from memqos.oom.handler import Cycle, CycleOutcome
 from memqos.oom.recording import Step
 from memqos.oom.replay_results import ActionsResult, RecordingResult, Replay
@@ -20,6 +20,7 @@ from memqos_cli.output.oom.labels import (
     class_label,
     notes_text,
     score_label,
+    victims_text,
 )
 from memqos_cli.output.report import Screen
 from memqos_cli.output.screen import paragraph, sections
@@ -38,16 +39,21 @@ def replay_screen(
     replays = result.replays
     counts = [counted(len(replay.summary.fires), "time") for replay in replays]
     verdict = f"the trigger would fire {counts[0]}"
-    titles = [""]
+    titles, qualifiers = [""], [""]
     if len(replays) > 1:
         verdict += f" (current) and {counts[1]} (proposed)"
         titles = ["Current configuration (A):\n", "Proposed configuration (B):\n"]
+        qualifiers = [" (current)", " (proposed)"]
     if not any(replay.summary.report.is_conclusive for replay in replays):
         verdict = "the trigger could not be evaluated for any sample"
     elif not all(replay.summary.report.is_conclusive for replay in replays):
         verdict = "one of the triggers could not be evaluated for any sample"
     elif any(step.error for replay in replays for step in replay.steps):
         verdict += ", but some samples were skipped"
+    victims = "".join(
+        victims_text((cgroup_label(path, pod_names) for path in replay.summary.victims), qualifier)
+        for qualifier, replay in zip(qualifiers, replays)
+    )
     sources = replays[0].summary.sources
     cgroups = [
         f"{', '.join(sources[oom_class]) or 'none'} ({oom_class.label})"
@@ -60,7 +66,7 @@ def replay_screen(
     cut = [note for note in result.report.notes if note == result.truncation]
     scope = paragraph(f"{talos}. Cgroups: {'; '.join(cgroups)}", hanging=2)
     return Screen(
-        headline=f"{verdict}.",
+        headline=f"{verdict}.{victims}",
         assumed=assumed,
         body=sections(*bodies),
         footer=notes_text(cut) + scope,
@@ -147,6 +153,12 @@ def actions_screen(result: ActionsResult, pod_names: Mapping[str, str], *, assum
         verdict = "the trigger could not be evaluated for any logged action."
     elif failures:
         verdict += f" Evaluation failed for {counted(failures, 'action')}."
+    killed = (
+        _logged_victim(action, pod_names)
+        for action in actions
+        if action.outcome == ActionOutcome.KILLED
+    )
+    verdict += victims_text(filter(None, killed), " in the log")
     details = (_action_text(action, cycles, pod_names) for action, cycles in zip(actions, results))
     notes = result.report.notes
     return Screen(
@@ -159,12 +171,16 @@ def actions_screen(result: ActionsResult, pod_names: Mapping[str, str], *, assum
     )
 
 
+def _logged_victim(action: ActionRecord, pod_names: Mapping[str, str]) -> str:
+    if action.path:
+        return cgroup_label(action.path, pod_names, full_uid=True)
+    return ", ".join(action.processes[:3])
+
+
 def _action_text(
     action: ActionRecord, cycles: Sequence[Cycle], pod_names: Mapping[str, str]
 ) -> str:
-    victim = ", ".join(action.processes[:3]) or "no process"
-    if action.path:
-        victim = cgroup_label(action.path, pod_names, full_uid=True)
+    victim = _logged_victim(action, pod_names) or "no process"
     outcome = "no eligible pod" if action.outcome == "none" else f"{action.outcome} {victim}"
     if action.outcome == "empty" and not action.path:
         outcome = "chose a cgroup that was already empty"

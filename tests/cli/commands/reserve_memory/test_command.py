@@ -15,7 +15,7 @@ from tests.support.nodes import configure
 from tests.support.program import memqos
 
 
-REJECTED = "FAIL: kubelet would reject this reservation under the Static policy.\n"
+REJECTED = "FAIL: kubelet would reject this reservation under the Static policy. "
 MACHINE = Path(__file__).parents[3] / "data/inputs/memory-manager/machine.json"
 
 
