@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import click
 
 from memqos._util import did_you_mean, format_names, nearest
@@ -9,7 +11,7 @@ from memqos_cli.main import COMMANDS, cli
 from memqos_cli.options.plugin import COMMAND_INPUTS, PLUGIN_OPTIONS, long_name
 
 
-#: The similarity of a typo. Click's 0.6 takes --node for --debug, and --no-kill for --kill.
+#: The similarity of a typo. Click's 0.6 takes --node for --debug.
 _TYPO_SIMILARITY = 0.75
 _LISTED_COMMANDS = 3
 
@@ -35,6 +37,8 @@ def _options(command: click.Command, ctx: click.Context) -> list[str]:
 def _suggest_spelling(name: str, options: list[str]) -> str:
     """Suggest the options that `name` abbreviates, or the one that it misspells."""
     word = name.lstrip("-")
+    # --no-write is spelled almost like --write, but asks for the opposite.
+    options = [option for option in options if not _is_opposite(word, option.lstrip("-"))]
     longer = [option for option in options if f"-{word}" in option]
     if len(word) > 2 and longer:
         return did_you_mean(word, longer)
@@ -43,7 +47,18 @@ def _suggest_spelling(name: str, options: list[str]) -> str:
     return f"did you mean --{match}?" if match else ""
 
 
+def _is_opposite(word: str, option: str) -> bool:
+    """Return whether only one of two names is negated, as in no-kill, nokill or dont-kill."""
+    if option.startswith("no-"):
+        return not word.startswith("no")
+    return re.match(f"(no|not|dont|un)-?{option[:3]}", word) is not None
+
+
 def _name_other_commands(name: str, ctx: click.Context) -> str:
     commands = {other: cli.get_command(ctx, other) for other in COMMANDS}
     owners = [other for other, item in commands.items() if item and name in _options(item, ctx)]
-    return f"it belongs to {format_names(owners, _LISTED_COMMANDS)}" if owners else ""
+    if not owners:
+        return ""
+    if ctx.command is cli:
+        return "put it after the command"
+    return f"it belongs to {format_names(owners, _LISTED_COMMANDS)}"

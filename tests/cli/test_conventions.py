@@ -35,6 +35,9 @@ OPTIONS = {
         (["plan-cgroups", "--kubelet-confg", "x"], "did you mean --kubelet-config?"),
         (["plan-cgroups", "--config", "x"], "did you mean --kubelet-config?"),
         (["rebaseline-checkpoint", "--wirte"], "did you mean --write?"),
+        (["plan-cgroups", "--no-ignore"], "did you mean --no-ignores?"),
+        (["plan-cgroups", "--noed", "x"], "did you mean --node?"),
+        (["--verbose", "doctor"], "put it after the command"),
         (
             ["rebaseline-checkpoint", "--print-unit", "--drift-tolerance", "0"],
             "0 is not auto, off or a positive quantity",
@@ -68,6 +71,10 @@ def test_typo_exits_2_and_suggests_the_closest_match(arguments: list[str], near:
         ("plan-cgroups --set a=b", []),
         ("watch-oom --before-kill hook", []),
         ("watch-oom --no-kill", []),
+        ("watch-oom --nokill", []),
+        ("rebaseline-checkpoint --no-write", []),
+        ("plan-cgroups --ignore min-equals-max", []),
+        ("plan-cgroups --no-baseline", []),
     ],
 )
 def test_option_that_is_no_typo_gets_only_the_commands_that_have_it(
