@@ -27,6 +27,7 @@ from memqos.serialize import plain
 KEPT_ACTIONS = 50
 # Limits a record's size, because a pod can have thousands of processes.
 _MAX_PROCESS_LIST_LENGTH = 64 * 1024
+_MAX_PROGRAM_LENGTH = 32
 _NON_FINITE_SCORES = ("NaN", "Infinity", "-Infinity")
 _REQUIRED_FIELDS = {"id", "outcome", "triggerContext"}
 
@@ -84,6 +85,15 @@ class ActionRecord:
     processes: tuple[str, ...] = ()
     error: str | None = None
     node: str | None = None
+
+    @property
+    def programs(self) -> tuple[str, ...]:
+        """The distinct programs other than pause, without arguments, which can hold secrets."""
+        names = (
+            command.partition(" ")[0].rpartition("/")[2].rstrip(":")[:_MAX_PROGRAM_LENGTH]
+            for command in self.processes
+        )
+        return tuple(name for name in dict.fromkeys(names) if name not in ("", "pause"))
 
 
 def trigger_context(values: Mapping[str, Any], trigger: CompiledExpression) -> str:

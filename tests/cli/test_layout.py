@@ -54,6 +54,7 @@ SCREENS = {
 WITHOUT_VERDICT = {"completion", "explain", "help", "schema", "serve-metrics", "version"}
 COMMAND_TO_COPY = re.compile(r" {4,}(sudo|kubectl|memqos|mv|echo|systemctl) ")
 CHECKPOINT = "var/lib/kubelet/memory_manager_state"
+MANY_KILLS = DATA / "reports/explain-oom/many-kills"
 
 
 @pytest.fixture(scope="module")
@@ -314,6 +315,18 @@ def test_oversized_pod_points_to_its_largest_container(tmp_path: Path) -> None:
         ("reserve-memory worker-1/before.tar.gz --kube-reserved memory=30Gi", ["30.2Gi"]),
         ("doctor worker-1/before.tar.gz", ["OK: no errors", "2 warnings", "shop/db"]),
         ("plan-cgroups library", ["UNKNOWN", "no pods"]),
+        (
+            f"audit-cgroups {DATA}/reports/validate-checkpoint/kubectl-debug-capture/capture",
+            ["UNKNOWN", "no cgroups"],
+        ),
+        (
+            f"explain-oom {MANY_KILLS}/log.txt -f {MANY_KILLS}/pods.json",
+            ["apps/model-server, apps/scheduler and 1 more"],
+        ),
+        (
+            f"replay-oom {DATA}/reports/replay-oom/talos-empty-victim/actions.yaml",
+            [": cilium-agent."],
+        ),
     ],
 )
 def test_first_line_about_one_problem_names_its_subject_and_cause(

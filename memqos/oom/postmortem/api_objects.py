@@ -37,7 +37,6 @@ _STATUS_LISTS = {
 _QOS_CLASSES = {qos.value: qos for qos in QOSClass}
 _SIGKILL_EXIT_CODE = 137
 _MAX_PROGRAMS = 3
-_MAX_PROGRAM_LENGTH = 32
 
 
 def is_api_object(document: object) -> bool:
@@ -174,19 +173,13 @@ def _parse_states(
 
 def _parse_talos_action(resource: Mapping[str, Any]) -> OOMEvent:
     action = parse_action(resource)
-    # Arguments can hold secrets, so only the names of the programs are kept.
-    names = (
-        command.partition(" ")[0].rpartition("/")[2].rstrip(":")[:_MAX_PROGRAM_LENGTH]
-        for command in action.processes
-    )
-    programs = [name for name in dict.fromkeys(names) if name not in ("", "pause")]
     return OOMEvent(
         killer=Killer.TALOS,
         outcome=KillOutcome.KILLED if action.processes else KillOutcome.NO_VICTIM,
         node=action.node or "",
         is_talos=True,
         when=_text(_mapping(resource, "metadata"), "created"),
-        programs=tuple(programs[:_MAX_PROGRAMS]),
+        programs=action.programs[:_MAX_PROGRAMS],
         was_empty=action.outcome == ActionOutcome.EMPTY,
     )
 

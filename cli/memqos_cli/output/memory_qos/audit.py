@@ -40,8 +40,9 @@ _CLEARED_BY = {
 
 def audit_screen(audit: Audit, names: Mapping[str, DisplayName], output: Output) -> Screen:
     """Format the values of each container, the protection tree, or a rollback's stale values."""
+    has_result = audit.protected or audit.report.findings or audit.report.unchecked
     screen = Screen(
-        headline=None if audit.protected or audit.report.findings else "nothing was checked.",
+        headline=None if has_result else "nothing was checked.",
         header=_state(audit),
         always_shown=ALWAYS_SHOWN,
         shared_cautions=[CLEARS_OOM_GROUP],

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Mapping
 
-from memqos._util import format_names
 from memqos.cgroup.paths import MOUNT, pod_uid
 from memqos.findings import Note
 from memqos.oom import OOMClass
@@ -47,12 +47,14 @@ def cgroup_label(path: str, pod_names: Mapping[str, str], *, full_uid: bool = Fa
 
 
 def victims_text(names: Iterable[str], qualifier: str = "") -> str:
-    """Format a sentence that names the victims, after a space. It is empty if there are none."""
-    victims = set(names)
+    """Format a sentence that names the most frequent victims, after a space, or return ""."""
+    victims = [name for name, _ in Counter(names).most_common()]
     if not victims:
         return ""
     noun = "Victim" if len(victims) == 1 else "Victims"
-    return f" {noun}{qualifier}: {format_names(victims, _LISTED_VICTIMS)}."
+    omitted = len(victims) - _LISTED_VICTIMS
+    more = f" and {omitted} more" if omitted > 0 else ""
+    return f" {noun}{qualifier}: {', '.join(victims[:_LISTED_VICTIMS])}{more}."
 
 
 def score_label(score: float | None, *, exact: bool = False) -> str:

@@ -27,6 +27,9 @@ from memqos_cli.output.screen import paragraph, sections
 from memqos_cli.output.terminal import table, utc
 
 
+_WITH_VICTIM = (ActionOutcome.KILLED, ActionOutcome.PARTLY_KILLED, ActionOutcome.DRY_RUN)
+
+
 def replay_screen(
     result: RecordingResult,
     pod_names: Mapping[str, str],
@@ -153,12 +156,8 @@ def actions_screen(result: ActionsResult, pod_names: Mapping[str, str], *, assum
         verdict = "the trigger could not be evaluated for any logged action."
     elif failures:
         verdict += f" Evaluation failed for {counted(failures, 'action')}."
-    killed = (
-        _logged_victim(action, pod_names)
-        for action in actions
-        if action.outcome == ActionOutcome.KILLED
-    )
-    verdict += victims_text(filter(None, killed), " in the log")
+    victims = (_victim_name(item, pod_names) for item in actions if item.outcome in _WITH_VICTIM)
+    verdict += victims_text(filter(None, victims), " in the log")
     details = (_action_text(action, cycles, pod_names) for action, cycles in zip(actions, results))
     notes = result.report.notes
     return Screen(
@@ -171,16 +170,19 @@ def actions_screen(result: ActionsResult, pod_names: Mapping[str, str], *, assum
     )
 
 
-def _logged_victim(action: ActionRecord, pod_names: Mapping[str, str]) -> str:
+def _victim_name(action: ActionRecord, pod_names: Mapping[str, str]) -> str:
+    """Name the victim's cgroup, or else its first program. Talos logs only command lines."""
     if action.path:
-        return cgroup_label(action.path, pod_names, full_uid=True)
-    return ", ".join(action.processes[:3])
+        return cgroup_label(action.path, pod_names)
+    return next(iter(action.programs), "")
 
 
 def _action_text(
     action: ActionRecord, cycles: Sequence[Cycle], pod_names: Mapping[str, str]
 ) -> str:
-    victim = _logged_victim(action, pod_names) or "no process"
+    victim = ", ".join(action.processes[:3]) or "no process"
+    if action.path:
+        victim = cgroup_label(action.path, pod_names, full_uid=True)
     outcome = "no eligible pod" if action.outcome == "none" else f"{action.outcome} {victim}"
     if action.outcome == "empty" and not action.path:
         outcome = "chose a cgroup that was already empty"
