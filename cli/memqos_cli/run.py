@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 import sys
 from collections.abc import Callable
 from contextlib import suppress
@@ -13,7 +12,6 @@ from typing import TextIO
 import click
 from click.exceptions import Exit
 
-from memqos._util import did_you_mean
 from memqos.errors import MemqosError, redact_urls
 from memqos_cli.exit_codes import BROKEN_PIPE, INTERRUPTED, OK, UNKNOWN, USAGE
 from memqos_cli.main import cli
@@ -78,12 +76,9 @@ def _run(arguments: list[str], name: str, dispatch: Callable[[list[str], str], i
         if not arguments and error.ctx is not None:
             sys.stderr.write(f"{error.ctx.get_help()}\n")
             return USAGE
-        text = _suggest_choice(" ".join(error.format_message().split()))
-        if isinstance(error, click.NoSuchOption) and error.ctx is not None:
-            from memqos_cli.suggestions import explain_unknown_option  # noqa: PLC0415 - slow
+        from memqos_cli.suggestions import usage_text  # noqa: PLC0415 - slows down --help
 
-            text = explain_unknown_option(error.option_name, error.ctx)
-        return _fail(f"{command}: {text.removesuffix('.')} (see {command} --help)", USAGE)
+        return _fail(f"{command}: {usage_text(error)} (see {command} --help)", USAGE)
     except (click.Abort, KeyboardInterrupt):
         return INTERRUPTED
     except BrokenPipeError:
@@ -104,16 +99,6 @@ def _run(arguments: list[str], name: str, dispatch: Callable[[list[str], str], i
             UNKNOWN,
         )
     return code
-
-
-def _suggest_choice(message: str) -> str:
-    """Replace the list of choices in click's error message with the closest match, if any."""
-    head, middle, choices = message.partition(" is not one of ")
-    if not middle:
-        return message
-    value = head.rpartition(": ")[2].strip("'")
-    hint = did_you_mean(value, re.findall(r"[^', ]+", choices.rstrip(".")))
-    return f"{head} is not recognized; {hint}" if hint else message
 
 
 def _fail(line: str, code: int) -> int:

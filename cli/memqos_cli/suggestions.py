@@ -1,4 +1,4 @@
-"""Say what to use instead of an option that a command does not have."""
+"""Add what the user most likely meant to the message of a usage error."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ import click
 
 from memqos._util import did_you_mean, format_names, nearest
 from memqos_cli.main import COMMANDS, cli
+from memqos_cli.options.common import argument_hint
 from memqos_cli.options.plugin import COMMAND_INPUTS, PLUGIN_OPTIONS, long_name
 
 
@@ -16,7 +17,27 @@ _TYPO_SIMILARITY = 0.75
 _LISTED_COMMANDS = 3
 
 
-def explain_unknown_option(name: str, ctx: click.Context) -> str:
+def usage_text(error: click.UsageError) -> str:
+    """Return the message of a usage error as one line, without a final period."""
+    text = " ".join(error.format_message().split())
+    if error.ctx and isinstance(error, click.NoSuchOption):
+        return _explain_unknown_option(error.option_name, error.ctx)
+    if error.ctx and text.startswith("Got unexpected extra argument"):
+        return f"{text}. {argument_hint(error.ctx)}".removesuffix(". ")
+    return _suggest_choice(text).removesuffix(".")
+
+
+def _suggest_choice(message: str) -> str:
+    """Replace the list of choices in click's error message with the closest match, if any."""
+    head, middle, choices = message.partition(" is not one of ")
+    if not middle:
+        return message
+    value = head.rpartition(": ")[2].strip("'")
+    hint = did_you_mean(value, re.findall(r"[^', ]+", choices.rstrip(".")))
+    return f"{head} is not recognized; {hint}" if hint else message
+
+
+def _explain_unknown_option(name: str, ctx: click.Context) -> str:
     """Return the error message for the option `name`, with the user's most likely intent."""
     options = _options(ctx.command, ctx)
     if name in ("-k", "--kustomize"):

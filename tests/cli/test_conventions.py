@@ -89,19 +89,21 @@ def test_option_that_is_no_typo_gets_only_the_commands_that_have_it(
 
 
 @pytest.mark.parametrize(
-    ("command", "argument", "instead"),
+    ("command", "code", "instead"),
     [
-        ("doctor", "worker-7", "kubectl memqos doctor --node NAME"),
-        ("explain-oom", "pod/web", "| memqos explain-oom -"),
-        ("explain-oom", ".", "| memqos explain-oom -"),
+        ("doctor worker-7", 3, "kubectl memqos doctor --node NAME"),
+        ("doctor node worker-7", 2, "kubectl memqos doctor --node NAME"),
+        ("explain-oom pod/web", 3, "| memqos explain-oom -"),
+        ("explain-oom pod web", 2, "| memqos explain-oom -"),
+        ("explain-oom .", 3, "| memqos explain-oom -"),
     ],
 )
 def test_argument_that_is_no_file_gets_what_the_command_takes(
-    command: str, argument: str, instead: str
+    command: str, code: int, instead: str
 ) -> None:
-    result = memqos(command, argument)
+    result = memqos(*command.split())
 
-    assert (result.code, result.out) == (3, "")
+    assert (result.code, result.out) == (code, "")
     assert instead in " ".join(result.err.split())
 
 

@@ -7,11 +7,11 @@ import click
 from memqos.adapters.fs.files import MAX_LOG_BYTES, decode_log, read_input
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kernel_log import KMSG, read_kernel_log
-from memqos.errors import HostIOError, InputError
+from memqos.errors import InputError
 from memqos.oom.postmortem.report import explain_oom
 from memqos.oom.postmortem.rules import CAUSES
 from memqos_cli.options.common import (
-    explain_argument,
+    explaining_argument,
     filenames_option,
     refuse_unread_input,
     require_one_stdin,
@@ -22,12 +22,6 @@ from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.output.oom.postmortem import LOG_HINTS, analysis_screen
 from memqos_cli.output.report import Output, finish
 from memqos_cli.output.terminal import note
-
-
-_LOG_HINT = (
-    "LOG is a file, such as the output of dmesg, not the name of a node or pod. For a pod, run "
-    "'kubectl get pod NAME -o json | memqos explain-oom -'"
-)
 
 
 @click.command(cls=ReportCommand, kind="OOMKills")
@@ -63,10 +57,8 @@ def command(log: str | None, filenames: tuple[str, ...], output: Output) -> None
         log, text = f"/{KMSG}", read_kernel_log(Host())
         subject = "this machine's kernel log"
     else:
-        try:
+        with explaining_argument():
             text = decode_log(read_input(log, limit=MAX_LOG_BYTES), log)
-        except HostIOError as error:
-            raise explain_argument(error, _LOG_HINT) from None
         subject = "standard input" if log == "-" else log
     pods, pod_objects = load_pods(filenames, keep_objects=True)
     try:

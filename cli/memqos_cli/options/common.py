@@ -6,8 +6,8 @@ import errno
 import os
 import stat
 import sys
-from collections.abc import Callable, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from functools import partial, wraps
 from typing import Any, TypeVar
 
@@ -65,11 +65,32 @@ def combine(*options: Callable[[Any], Any]) -> Callable[[Command], Command]:
     return add
 
 
-def explain_argument(error: HostIOError, hint: str) -> HostIOError:
-    """Add `hint` to the error if an argument turned out not to be a file."""
-    if error.errno not in (errno.ENOENT, errno.EISDIR):
-        return error
-    return HostIOError(error.path, f"{error.message}. {hint}", error.errno)
+def argument_hint(ctx: click.Context) -> str:
+    """Say what the command's LOG or SNAPSHOT is, because people pass names. Otherwise, ""."""
+    names = {param.name for param in ctx.command.params if isinstance(param, click.Argument)}
+    if "log" in names:
+        return (
+            "LOG is a file, such as the output of dmesg, not the name of a node or pod. For a "
+            "pod, run 'kubectl get pod NAME -o json | memqos explain-oom -'"
+        )
+    if "snapshot" in names:
+        return (
+            "SNAPSHOT is a file from 'memqos snapshot', not the name of a node or pod. Omit it "
+            f"on the node itself, or run 'kubectl memqos {ctx.info_name} --node NAME'"
+        )
+    return ""
+
+
+@contextmanager
+def explaining_argument() -> Iterator[None]:
+    """Add the `argument_hint` to the error if the block finds that the argument is no file."""
+    try:
+        yield
+    except HostIOError as error:
+        if error.errno not in (errno.ENOENT, errno.EISDIR):
+            raise
+        hint = argument_hint(click.get_current_context())
+        raise HostIOError(error.path, f"{error.message}. {hint}", error.errno) from None
 
 
 class _HostType(click.ParamType):  # type: ignore[type-arg]  # not generic in click 8.1
@@ -160,24 +181,13 @@ def snapshot_options(command: Callable[..., None]) -> Callable[..., None]:
         if snapshot is not None and host.root != "/":
             raise click.UsageError("--root and SNAPSHOT cannot be used together")
         if snapshot is not None:
-            _check_snapshot(snapshot)
+            with explaining_argument():
+                snapshot.check()
         host = snapshot or host
         click.get_current_context().params["host"] = host  # for helpers such as require_one_stdin
         command(host=host, **options)
 
     return wrapper
-
-
-def _check_snapshot(snapshot: Host) -> None:
-    try:
-        snapshot.check()
-    except HostIOError as error:
-        command = click.get_current_context().info_name
-        hint = (
-            "SNAPSHOT is a file from 'memqos snapshot', not the name of a node or pod. Omit it "
-            f"on the node itself, or run 'kubectl memqos {command} --node NAME'"
-        )
-        raise explain_argument(error, hint) from None
 
 
 def live_root_option(instead: str = "") -> Callable[[Command], Command]:

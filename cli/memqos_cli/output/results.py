@@ -39,7 +39,8 @@ HINTS: Final = {
     "--kubelet-config. Or add the missing flags, such as --memory-manager-policy.",
     MissingInput.DROP_INS: "Run memqos on the node, or pass the node's configz with "
     "--kubelet-config.",
-    MissingInput.EXISTING_CHECKPOINT: "Use --first-start to validate without a checkpoint.",
+    MissingInput.EXISTING_CHECKPOINT: "Pass a checkpoint or a snapshot, not the name of a node. "
+    "If kubelet has not written one yet, use --first-start.",
     MissingInput.MATCHING_MACHINE: "Use --root or --machine-info to specify the node that "
     "wrote the checkpoint.",
     MissingInput.CPU_CHECKPOINT: "Needs the node's cpu_manager_state file.",
