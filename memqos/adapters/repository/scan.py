@@ -31,6 +31,7 @@ from memqos.adapters.manifests import (
 from memqos.adapters.repository.boundary import is_file_inside, repository_root, require_inside
 from memqos.adapters.repository.helm import CHART_FILE, CHART_PARTS, Chart
 from memqos.adapters.repository.kustomize import Kustomization, KustomizationLoader, Patch
+from memqos.adapters.repository.tools import POLL_SECONDS
 from memqos.errors import InputError, MemqosError, YAMLSyntaxError, redact_urls
 from memqos.findings import Finding, Note, Report
 from memqos.formats.documents import Document
@@ -412,7 +413,7 @@ class Scan:
         return False
 
     def _render_targets(self) -> Iterator[None]:
-        from concurrent.futures import ThreadPoolExecutor  # noqa: PLC0415 - slow to import
+        from concurrent.futures import ThreadPoolExecutor, wait  # noqa: PLC0415 - slow to import
 
         pending, subcharts = dict(self._kustomizations), list(self._subcharts)
         charts = self._charts or _take_outermost(subcharts)
@@ -423,6 +424,9 @@ class Scan:
                 jobs = [(target, pool.submit(target.render, stop)) for target in batch]
                 while jobs:  # Drop each output as soon as it has been read.
                     target, job = jobs.pop(0)
+                    # Python handles a signal that arrives just before a wait only after that wait.
+                    while not job.done():
+                        wait([job], POLL_SECONDS)
                     if self._add_rendered(target, job.result) and isinstance(
                         target, Kustomization
                     ):

@@ -23,7 +23,7 @@ MAX_OUTPUT_BYTES = 64 * 1024 * 1024
 MAX_MEMORY_BYTES = 6 * 1024 * 1024 * 1024
 # Nothing can listen on port 0.
 _UNREACHABLE_PROXY = "http://127.0.0.1:0"
-_POLL_SECONDS = 0.1
+POLL_SECONDS = 0.1
 _MAX_ERROR_LENGTH = 20_000
 _MAX_REASON_LENGTH = 600
 # How the tools reject their input. Running out of memory is a "fatal error", and an unknown flag
@@ -114,9 +114,9 @@ def _communicate(process: subprocess.Popen[bytes], name: str, stop: Event) -> tu
                 raise InputError(f"{name} did not finish within {MAX_SECONDS} seconds")
             if not selector.get_map():
                 with suppress(subprocess.TimeoutExpired):
-                    process.wait(_POLL_SECONDS)
+                    process.wait(POLL_SECONDS)
                 continue
-            for key, _ in selector.select(_POLL_SECONDS):
+            for key, _ in selector.select(POLL_SECONDS):
                 if chunk := os.read(key.fd, 1 << 16):
                     key.data.extend(chunk)
                 else:

@@ -4,6 +4,7 @@ import os
 import shutil
 import signal
 import subprocess
+import time
 from pathlib import Path
 
 import pytest
@@ -111,9 +112,18 @@ def test_long_list_of_bases_is_complete_only_with_verbose() -> None:
     assert complete.count("base-") == 7
 
 
+def _thread_that_waits_for_the_tool(pid: int) -> int:
+    """Return the ID of the other thread of memqos, after the main thread has gone to sleep."""
+    while "State:\tS" not in Path(f"/proc/{pid}/status").read_text():
+        time.sleep(0.01)
+    (thread,) = {int(task.name) for task in Path(f"/proc/{pid}/task").iterdir()} - {pid}
+    return thread
+
+
+@pytest.mark.parametrize("wakes_main_thread", [True, False])
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
 def test_signal_stops_the_tool_and_removes_the_copy(
-    number: signal.Signals, tools: Path, tmp_path: Path
+    number: signal.Signals, wakes_main_thread: bool, tools: Path, tmp_path: Path
 ) -> None:
     write_files({"Chart.yaml": CHART})
     os.mkfifo(tools / "pid")
@@ -127,7 +137,12 @@ def test_signal_stops_the_tool_and_removes_the_copy(
         preexec_fn=lambda: signal.signal(number, signal.SIG_DFL),  # noqa: PLW1509 - no threads
     ) as process:
         pid = int((tools / "pid").read_text())
-        process.send_signal(number)
+        # Linux prefers the thread that is addressed. The effect is that of a signal which arrives
+        # just before the main thread sleeps.
+        receiver = (
+            process.pid if wakes_main_thread else _thread_that_waits_for_the_tool(process.pid)
+        )
+        os.kill(receiver, number)
 
         assert process.wait(100) == 128 + number
     assert not Path(f"/proc/{pid}").exists()
