@@ -12,10 +12,15 @@ from typing import Any, Final, Optional
 
 from attrs import evolve, frozen
 
-from memqos._util import parse_int
+from memqos._util import nearest, parse_int
 from memqos.errors import InputError
 from memqos.formats import fields
-from memqos.formats.api_fields import has_known_field, require_known, unknown_fields
+from memqos.formats.api_fields import (
+    UnknownFieldError,
+    has_known_field,
+    require_known,
+    unknown_fields,
+)
 from memqos.formats.documents import parse_documents
 from memqos.kubelet.config import require_kubelet_fields
 from memqos.kubelet.flags import (
@@ -50,6 +55,8 @@ _OPENSHIFT_NOTE: Final = (
     "OpenShift rolls out a changed KubeletConfig and resets the state files by itself; "
     "do not stop kubelet for it"
 )
+#: The modeled settings, and the other keys of Bottlerocket that resemble one.
+_BOTTLEROCKET_KEYS: Final = (*FIELDS_BY_FLAG, "eviction-max-pod-grace-period", "fail-cgroup-v1")
 _KIND_FIELDS: Final = {
     "cgroupDriver": "systemd",
     "cgroupRoot": "/kubelet",
@@ -196,9 +203,11 @@ def extract_bottlerocket(document: Mapping[str, object]) -> ConfigFragment:
 
     Source: the template packages/kubernetes-1.34/kubelet-config of bottlerocket-core-kit.
     """
+    _reject_misspelled(Field(document).get("settings"), ["kubernetes"])
     table = Field(document).get("settings", "kubernetes")
     if not table.value:
         raise InputError("missing table", path=table.path)
+    _reject_misspelled(table, _BOTTLEROCKET_KEYS)
     _reject_opaque(Field(document).get("settings", "bootstrap-containers"))
     _check_user_data(Field(document).get("settings"), "bootstrap-commands")
     settings = {
@@ -208,6 +217,7 @@ def extract_bottlerocket(document: Mapping[str, object]) -> ConfigFragment:
     nodes = table.get("memory-manager-reserved-memory")
     reservations = []
     for node, amounts in fields.mapping(nodes.value, nodes.path).items():
+        _reject_misspelled(nodes.get(node), ["enabled"])
         limits = dict(fields.mapping(amounts, nodes.get(node).path))
         if limits.pop("enabled", False):
             node_id = parse_int(node) if re.fullmatch("[0-9]{1,9}", node) else node
@@ -225,6 +235,13 @@ def extract_bottlerocket(document: Mapping[str, object]) -> ConfigFragment:
         is_pool=True,
         is_bottlerocket=True,
     )
+
+
+def _reject_misspelled(table: Field, known: Sequence[str]) -> None:
+    """Raise InputError if a key only resembles a known one. Bottlerocket rejects unknown keys."""
+    for key in fields.mapping(table.value, table.path):
+        if key not in known and (similar := nearest(key, known, 0.8)):
+            raise UnknownFieldError(table.get(key).path, key, similar)
 
 
 def _config(field: Field, **attributes: Any) -> ConfigFragment:

@@ -19,7 +19,7 @@ from attrs import evolve
 from memqos._util import nearest
 from memqos.errors import InputError
 from memqos.formats import fields
-from memqos.formats.api_fields import has_known_field
+from memqos.formats.api_fields import UnknownFieldError, has_known_field
 from memqos.formats.documents import Document, parse_documents, wrap_mapping
 from memqos.formats.talos import active_resources, is_machine_resource
 from memqos.kubelet.clusters import stated_version, tool_defaults
@@ -104,7 +104,8 @@ def parse_fragment(data: bytes, source: str, *, is_drop_in: bool = False) -> Con
     except RecursionError:
         raise InputError("nested too deeply", source=source) from None
     except InputError as error:
-        error.message += f"; {CONFIGZ_HINT}"
+        if not isinstance(error, UnknownFieldError):  # which already says what to write
+            error.message += f"; {CONFIGZ_HINT}"
         raise error.locate(source=source) from None
     config = evolve(config, unread=tuple(place._replace(source=source) for place in config.unread))
     if config.fields is None and not config.notes and not config.referenced_files:

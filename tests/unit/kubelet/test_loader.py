@@ -12,7 +12,7 @@ from urllib.parse import quote
 import pytest
 
 from memqos.errors import InputError
-from memqos.formats.api_fields import FieldValidation
+from memqos.formats.api_fields import FieldValidation, UnknownFieldError
 from memqos.kubelet.loader import parse_fragment, parse_kubelet
 from memqos.kubelet.merge import apply_overlay
 from memqos.memory_manager import parse_iomem
@@ -178,6 +178,36 @@ def test_bottlerocket_settings_map_to_kubelet_fields() -> None:
 def test_bottlerocket_policy_needs_an_enabled_table(text: str, policy: str, notes: int) -> None:
     config = parse_kubelet(text)
     assert (config.memory_manager_policy, len(config.notes)) == (policy, notes)
+
+
+@pytest.mark.parametrize(
+    ("key", "typo"),
+    [
+        ("memory-manager-reserved-memory", "memory-manager-reserved-memroy"),
+        ("memory-manager-policy", "memory_manager_policy"),
+        ("memory-manager-policy", "memoryManagerPolicy"),
+        ("kube-reserved", "kube-reserve"),
+        ("kubernetes", "kubernets"),
+        ("enabled", "enable"),
+    ],
+)
+def test_misspelled_bottlerocket_key_is_refused(key: str, typo: str) -> None:
+    with pytest.raises(UnknownFieldError) as caught:
+        parse_kubelet(BOTTLEROCKET.replace(key, typo))
+    assert (caught.value.name, caught.value.similar) == (typo, key)
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "eviction-max-pod-grace-period = 40",
+        "fail-cgroup-v1 = false",
+        "shutdown-grace-period = '60s'",
+        "server-key = 'YQ=='",
+    ],
+)
+def test_bottlerocket_key_that_resembles_another_is_accepted(line: str) -> None:
+    assert parse_kubelet(f"[settings.kubernetes]\n{line}").notes == ()
 
 
 OPENSHIFT_UNIT = """[Service]
