@@ -55,6 +55,17 @@ def mount(tmp_path: Path) -> Path:
     return root
 
 
+@pytest.fixture
+def systemd(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[socket.socket]:
+    """Return the socket that receives the notifications of watch-oom."""
+    path = str(tmp_path / "notify")
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as server:
+        server.bind(path)
+        server.settimeout(60)
+        monkeypatch.setenv("NOTIFY_SOCKET", path)
+        yield server
+
+
 def config_file(directory: Path, trigger: str = "true", interval: str = "20ms") -> Path:
     """Write an OOMConfig."""
     path = directory / "oom.yaml"
@@ -251,27 +262,22 @@ def test_listen_accepts_a_bracketed_ipv6_address(mount: Path, tmp_path: Path) ->
 
 
 def test_reload_notifies_systemd_with_a_timestamp(
-    mount: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    mount: Path, tmp_path: Path, systemd: socket.socket
 ) -> None:
     """Type=notify-reload requires MONOTONIC_USEC; see sd_notify(3)."""
-    path = tmp_path / "notify"
-    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as server:
-        server.bind(str(path))
-        server.settimeout(20)
-        monkeypatch.setenv("NOTIFY_SOCKET", str(path))
-        with watching("--cgroup-root", mount, "--config", config_file(tmp_path)) as process:
-            assert server.recv(64).decode() == "READY=1"
-            before = time.monotonic_ns() // 1000
-            process.send_signal(signal.SIGHUP)
-            message = server.recv(64).decode()
-            after = time.monotonic_ns() // 1000
-            match = re.fullmatch(r"RELOADING=1\nMONOTONIC_USEC=([0-9]+)", message)
-            assert match
-            assert before <= int(match[1]) <= after
-            assert server.recv(64).decode() == "READY=1"
-            process.send_signal(signal.SIGTERM)
-            assert server.recv(64).decode() == "STOPPING=1"
-            assert process.wait(20) == 0
+    with watching("--cgroup-root", mount, "--config", config_file(tmp_path)) as process:
+        assert systemd.recv(64).decode() == "READY=1"
+        before = time.monotonic_ns() // 1000
+        process.send_signal(signal.SIGHUP)
+        message = systemd.recv(64).decode()
+        after = time.monotonic_ns() // 1000
+        match = re.fullmatch(r"RELOADING=1\nMONOTONIC_USEC=([0-9]+)", message)
+        assert match
+        assert before <= int(match[1]) <= after
+        assert systemd.recv(64).decode() == "READY=1"
+        process.send_signal(signal.SIGTERM)
+        assert systemd.recv(64).decode() == "STOPPING=1"
+        assert process.wait(20) == 0
 
 
 def test_metrics_export_unseen_outcomes_as_zero(mount: Path, tmp_path: Path) -> None:
@@ -759,13 +765,15 @@ def test_reload_rejects_an_empty_file_but_accepts_a_machine_config(
 
 @pytest.mark.parametrize(("number", "code"), [(signal.SIGINT, 130), (signal.SIGTERM, 0)])
 def test_first_signal_determines_the_exit_code(
-    mount: Path, tmp_path: Path, number: signal.Signals, code: int
+    mount: Path, tmp_path: Path, systemd: socket.socket, number: signal.Signals, code: int
 ) -> None:
     config = config_file(tmp_path, trigger="false", interval="1h")
     arguments = ("--cgroup-root", mount, "--config", config, "--listen", ":0")
     with watching(*arguments) as process:
-        read_until(process, "serving metrics", err=True)
+        assert systemd.recv(64).decode() == "READY=1"
         process.send_signal(number)
+        # Signals that are pending together have no order.
+        assert systemd.recv(64).decode() == "STOPPING=1"
         while process.poll() is None:
             process.send_signal(signal.SIGTERM if number is signal.SIGINT else signal.SIGHUP)
             time.sleep(0.01)

@@ -263,9 +263,10 @@ def test_watch_prints_one_json_document_per_line(tmp_path: Path) -> None:
         assert process.stdout is not None
         first = json.loads(process.stdout.readline())
         for name in ("memory.events", "memory.events.local"):
-            (container / name).write_text("high 41\n")
+            (tmp_path / name).write_text("high 41\n")
+            (tmp_path / name).replace(container / name)  # The kernel never shows an empty file.
         increase = 0
-        for _ in range(40):
+        for _ in range(1000):
             document = json.loads(process.stdout.readline())
             validator("EventDeltas").validate(document)
             increase += document["cgroups"][1]["local"]["high"]
