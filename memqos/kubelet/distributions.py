@@ -55,8 +55,27 @@ _OPENSHIFT_NOTE: Final = (
     "OpenShift rolls out a changed KubeletConfig and resets the state files by itself; "
     "do not stop kubelet for it"
 )
-#: The modeled settings, and the other keys of Bottlerocket that resemble one.
-_BOTTLEROCKET_KEYS: Final = (*FIELDS_BY_FLAG, "eviction-max-pod-grace-period", "fail-cgroup-v1")
+#: The keys of Bottlerocket that memqos models, and its other keys that resemble them.
+_BOTTLEROCKET_KEYS: Final = (
+    "cpu-manager-policy",
+    "cpu-manager-policy-options",
+    "eviction-hard",
+    "eviction-max-pod-grace-period",
+    "eviction-soft",
+    "eviction-soft-grace-period",
+    "fail-cgroup-v1",
+    "kube-reserved",
+    "kube-reserved-memory-min",
+    "memory-manager-policy",
+    "memory-manager-reserved-memory",
+    "memory-swap-behavior",
+    "reserved-cpus",
+    "single-process-oom-kill",
+    "system-reserved",
+    "topology-manager-policy",
+    "topology-manager-policy-options",
+    "topology-manager-scope",
+)
 _KIND_FIELDS: Final = {
     "cgroupDriver": "systemd",
     "cgroupRoot": "/kubelet",
@@ -240,7 +259,8 @@ def extract_bottlerocket(document: Mapping[str, object]) -> ConfigFragment:
 def _reject_misspelled(table: Field, known: Sequence[str]) -> None:
     """Raise InputError if a key only resembles a known one. Bottlerocket rejects unknown keys."""
     for key in fields.mapping(table.value, table.path):
-        if key not in known and (similar := nearest(key, known, 0.8)):
+        is_known = key in known or key in FIELDS_BY_FLAG
+        if not is_known and (similar := nearest(key.lower(), known, 0.8)):
             raise UnknownFieldError(table.get(key).path, key, similar)
 
 

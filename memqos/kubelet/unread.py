@@ -203,7 +203,9 @@ def _names(text: str) -> Iterator[tuple[str, int]]:
         # A name in flag style is also common as a value, as in enforceNodeAllocatable.
         is_set = (
             word[1]
-            or text.endswith(("kubernetes.", 'kubernetes."', "Args/"), 0, word.start())
+            or text.endswith(
+                ("settings.", "kubernetes.", 'kubernetes."', "Args/"), 0, word.start()
+            )
             or re.match(_ASSIGNMENT, text[word.end() : word.end() + 99])
         )
         if is_set or name not in FIELDS_BY_FLAG:

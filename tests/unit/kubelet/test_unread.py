@@ -110,6 +110,13 @@ def test_name_that_does_not_configure_kubelet_is_accepted(text: str) -> None:
     assert (config.kube_reserved, config.feature_gates) == ({}, {})
 
 
+@pytest.mark.parametrize("table", ["kube-reserved", "memory-manager-reserved-memory.0"])
+def test_bottlerocket_table_outside_of_kubernetes_is_refused(table: str) -> None:
+    with pytest.raises(UnreadSettingError) as caught:
+        parse_kubelet(f"[settings.kubernetes]\nmax-pods = 9\n[settings.{table}]\nmemory = '1Gi'")
+    assert caught.value.line == 3
+
+
 def test_bottlerocket_names_that_differ_from_their_fields_are_read() -> None:
     config = parse_kubelet(
         "[settings.kubernetes]\nreserved-cpus = '0-1'\nsingle-process-oom-kill = true\n"
