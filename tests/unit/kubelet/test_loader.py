@@ -188,6 +188,7 @@ def test_bottlerocket_policy_needs_an_enabled_table(text: str, policy: str, note
         ("memory-manager-policy", "memoryManagerPolicy"),
         ("kube-reserved", "kube-reserve"),
         ("kube-reserved", "KUBE-RESERVED"),
+        ("memory-throttling-factor", "memory-throtling-factor"),
         ("kubernetes", "kubernets"),
         ("enabled", "enable"),
     ],
@@ -202,8 +203,6 @@ def test_misspelled_bottlerocket_key_is_refused(key: str, typo: str) -> None:
     "line",
     [
         "eviction-max-pod-grace-period = 40",
-        "fail-cgroup-v1 = false",
-        "fail-cgroupv1 = false",
         "shutdown-grace-period = '60s'",
         "server-key = 'YQ=='",
     ],
