@@ -78,6 +78,13 @@ _BOTTLEROCKET_KEYS: Final = (
     "topology-manager-policy-options",
     "topology-manager-scope",
 )
+#: The other spellings that Bottlerocket accepts.
+_POLICY_ALIASES: Final = {"none": "None", "static": "Static"}
+_SWAP_ALIASES: Final = {"limited-swap": "LimitedSwap", "no-swap": "NoSwap"}
+_NUMA_OPTION_NOTE: Final = (
+    "some Bottlerocket variants do not pass max-allowable-numa-nodes to kubelet; check a node's "
+    "configz if it has more than 8 NUMA nodes"
+)
 _KIND_FIELDS: Final = {
     "cgroupDriver": "systemd",
     "cgroupRoot": "/kubelet",
@@ -245,17 +252,38 @@ def extract_bottlerocket(document: Mapping[str, object]) -> ConfigFragment:
             reservations.append({"numaNode": node_id, "limits": limits})
     if nodes.value is not None:
         settings["reservedMemory"] = reservations
-    if behavior := table.get("memory-swap-behavior").value:
-        settings["memorySwap"] = {"swapBehavior": behavior}
+    settings |= _bottlerocket_notation(table)
+    numa_limit = table.get("topology-manager-policy-options", "max-allowable-numa-nodes")
     return ConfigFragment(
         fields={
             name: value for name, value in settings.items() if has_known_field(KIND, {name: value})
         },
         added_reservations=("kubeReserved",),
+        notes=(_NUMA_OPTION_NOTE,) if numa_limit.value else (),
         is_partial=True,
         is_pool=True,
         is_bottlerocket=True,
     )
+
+
+def _bottlerocket_notation(table: Field) -> dict[str, object]:
+    """Return the fields whose values Bottlerocket converts before kubelet reads them."""
+    settings: dict[str, object] = {}
+    if policy := table.get("memory-manager-policy").value:
+        settings["memoryManagerPolicy"] = _POLICY_ALIASES.get(str(policy), policy)
+    if behavior := table.get("memory-swap-behavior").value:
+        settings["memorySwap"] = {"swapBehavior": _SWAP_ALIASES.get(str(behavior), behavior)}
+    cpu = table.get("cpu-manager-policy-options")
+    if cpu.value is not None:
+        names = fields.strings(cpu.value, cpu.path)
+        settings["cpuManagerPolicyOptions"] = dict.fromkeys(names, "true")
+    topology = table.get("topology-manager-policy-options")
+    if options := fields.mapping(topology.value, topology.path):
+        settings["topologyManagerPolicyOptions"] = {
+            name: str(value).lower() if isinstance(value, int) else value
+            for name, value in options.items()
+        }
+    return settings
 
 
 def _reject_misspelled(table: Field, known: Sequence[str]) -> None:

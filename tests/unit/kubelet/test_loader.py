@@ -211,6 +211,51 @@ def test_bottlerocket_key_that_resembles_another_is_accepted(line: str) -> None:
     assert parse_kubelet(f"[settings.kubernetes]\n{line}").notes == ()
 
 
+@pytest.mark.parametrize(
+    ("line", "field", "value"),
+    [
+        ("memory-manager-policy = 'none'", "memory_manager_policy", "None"),
+        (
+            (
+                "memory-manager-policy = 'static'\n"
+                "memory-manager-reserved-memory.0 = {enabled = true, memory = '1Gi'}"
+            ),
+            "memory_manager_policy",
+            "Static",
+        ),
+        ("cpu-manager-policy = 'static'", "cpu_manager_policy", "static"),
+        ("memory-swap-behavior = 'limited-swap'", "swap_behavior", "LimitedSwap"),
+        ("memory-swap-behavior = 'no-swap'", "swap_behavior", "NoSwap"),
+        (
+            "cpu-manager-policy-options = ['full-pcpus-only']",
+            "cpu_manager_policy_options",
+            {"full-pcpus-only": "true"},
+        ),
+        (
+            (
+                "[settings.kubernetes.topology-manager-policy-options]\n"
+                "prefer-closest-numa-nodes = true\nmax-allowable-numa-nodes = 16"
+            ),
+            "topology_manager_policy_options",
+            {"prefer-closest-numa-nodes": "true", "max-allowable-numa-nodes": "16"},
+        ),
+        (
+            "topology-manager-policy-options.prefer-closest-numa-nodes = false",
+            "topology_manager_policy_options",
+            {"prefer-closest-numa-nodes": "false"},
+        ),
+    ],
+)
+def test_bottlerocket_value_is_what_kubelet_gets(line: str, field: str, value: object) -> None:
+    assert getattr(parse_kubelet(f"[settings.kubernetes]\n{line}"), field) == value
+
+
+def test_bottlerocket_numa_limit_has_a_note() -> None:
+    text = "[settings.kubernetes.topology-manager-policy-options]\nmax-allowable-numa-nodes = 16"
+    (note,) = parse_kubelet(text).notes
+    assert "configz" in note
+
+
 OPENSHIFT_UNIT = """[Service]
 EnvironmentFile=/etc/node-sizing.env
 ExecStart=/usr/bin/kubelet \\
