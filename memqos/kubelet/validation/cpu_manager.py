@@ -22,7 +22,8 @@ def cpu_manager_error(
             "cpuManagerPolicy must be none or static",
             {"cpuManagerPolicy": "static" if policy.lower().startswith("s") else "none"},
         )
-    if policy == "none" and config.cpu_manager_policy_options and not config.is_partial:
+    is_incomplete = config.is_piece or config.missing_files
+    if policy == "none" and config.cpu_manager_policy_options and not is_incomplete:
         return reject(
             rules.MANAGER_POLICY_INVALID,
             "cpuManagerPolicyOptions requires cpuManagerPolicy static",

@@ -472,3 +472,24 @@ def test_bottlerocket_reservation_in_another_file_activates_the_policy(
     result = memqos("validate-checkpoint", *options)
 
     assert (result.code, "policy Static" in result.out) == (code, True)
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "codes"),
+    [
+        (
+            "pool.toml",
+            "[settings.kubernetes]\ncpu-manager-policy-options = ['full-pcpus-only']",
+            ["manager-policy-invalid"],
+        ),
+        ("piece.env", "KUBELET_EXTRA_ARGS=--cpu-manager-policy-options=full-pcpus-only=true", []),
+    ],
+)
+def test_cpu_options_without_the_static_policy_fail_a_pool_but_not_a_piece(
+    name: str, text: str, codes: list[str], tmp_path: Path
+) -> None:
+    write_files(tmp_path, {name: text})
+
+    result = memqos("validate-checkpoint", "--kubelet-config", tmp_path / name, "-o", "json")
+
+    assert [finding["code"] for finding in result.json["findings"]] == codes
