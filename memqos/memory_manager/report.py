@@ -12,7 +12,7 @@ from memqos._util import sentence
 from memqos.findings import Finding, Location, Note, Report
 from memqos.kubelet.rules import CONFIG_DIR_MISSING
 from memqos.kubelet.validation import misspellings
-from memqos.kubelet.validation.memory_manager import POOL_ASSUMPTION
+from memqos.kubelet.validation.error import POOL_ASSUMPTION
 from memqos.memory_manager import rules
 from memqos.memory_manager.checkpoint.encoder import machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure

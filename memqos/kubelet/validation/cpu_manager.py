@@ -7,7 +7,7 @@ from memqos.findings import Finding
 from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
 from memqos.kubelet import rules
 from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.validation.error import reject
+from memqos.kubelet.validation.error import POOL_ASSUMPTION, reject
 from memqos.quantity import Quantity, parse_quantity
 
 
@@ -24,9 +24,10 @@ def cpu_manager_error(
         )
     is_incomplete = config.is_piece or config.missing_files
     if policy == "none" and config.cpu_manager_policy_options and not is_incomplete:
+        assumption = f"; {POOL_ASSUMPTION}" if config.is_pool else ""
         return reject(
             rules.MANAGER_POLICY_INVALID,
-            "cpuManagerPolicyOptions requires cpuManagerPolicy static",
+            f"cpuManagerPolicyOptions requires cpuManagerPolicy static{assumption}",
             {"cpuManagerPolicyOptions": None},
         )
     try:

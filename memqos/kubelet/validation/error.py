@@ -12,6 +12,8 @@ from memqos.versions import DEFAULT_KUBELET
 
 #: The prefix of kubelet's validation messages.
 INVALID = "invalid configuration: "
+#: What an error rests on if a setting that the node pool lacks would remove it.
+POOL_ASSUMPTION = "this assumes that no other file configures kubelet"
 UNPINNED = "The memory of Guaranteed pods is no longer pinned to NUMA nodes."
 
 _ALLOCATABLE_CHANGES = "The node's allocatable resources change."

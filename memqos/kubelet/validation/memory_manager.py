@@ -19,13 +19,11 @@ from memqos.kubelet.reservations import (
     split_evenly,
     unknown_total,
 )
-from memqos.kubelet.validation.error import ManagerError, reject
+from memqos.kubelet.validation.error import POOL_ASSUMPTION, ManagerError, reject
 from memqos.quantity import Quantity, bytes_quantity, is_hugepages, parse_quantity
 from memqos.results import MissingInput, MissingInputError
 
 
-#: What an error in the total of a node pool's ``reservedMemory`` rests on.
-POOL_ASSUMPTION = "this assumes that no other file configures kubelet"
 _MEMORY = "memory"
 _INVALIDATES_CHECKPOINT = (
     "If a node's Memory Manager checkpoint was written with different settings, drain the "

@@ -493,3 +493,4 @@ def test_cpu_options_without_the_static_policy_fail_a_pool_but_not_a_piece(
     result = memqos("validate-checkpoint", "--kubelet-config", tmp_path / name, "-o", "json")
 
     assert [finding["code"] for finding in result.json["findings"]] == codes
+    assert ("no other file" in result.out) is bool(codes)
