@@ -11,7 +11,7 @@ import click
 
 from hack.list_interface import PUBLIC_MODULES
 from memqos import __version__
-from memqos.catalog import RULE_GROUPS
+from memqos.rules.catalog import RULE_GROUPS
 from memqos_cli.main import COMMANDS, cli
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from hack.list_interface import PUBLIC_MODULES, ROOT
-from memqos.catalog import RULE_GROUPS
+from memqos.rules.catalog import RULE_GROUPS
 from memqos_cli.main import COMMAND_GROUPS
 
 

@@ -15,7 +15,7 @@ import attrs
 import click
 
 from memqos.adapters.package_data import code_texts
-from memqos.catalog import RULES
+from memqos.rules.catalog import RULES
 from memqos_cli.main import COMMANDS, cli
 from memqos_cli.options.plugin import PLUGIN_OPTIONS
 from memqos_cli.plugin import status

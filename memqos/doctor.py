@@ -15,13 +15,13 @@ from memqos.cgroup.paths import find_pod, parent_of
 from memqos.findings import Finding, Note, Report, Rule, Severity, Status, expand_findings
 from memqos.formats.timestamps import parse_timestamp
 from memqos.kubelet.config import ALLOCATABLE_AVAILABLE, MEMORY_AVAILABLE
-from memqos.kubelet.rules import NOT_RUNNING
-from memqos.memory_manager.rules import STAYS_DOWN
-from memqos.memory_qos import rules
 from memqos.memory_qos.calculator import request_protection
 from memqos.qos import QOSClass
 from memqos.quantity import format_bytes
 from memqos.results import Advice, Command, MissingInput, SkippedCheck, Step, fix
+from memqos.rules import memory_qos as rules
+from memqos.rules.kubelet import NOT_RUNNING
+from memqos.rules.memory_manager import STAYS_DOWN
 from memqos.serialize import document, pick
 
 

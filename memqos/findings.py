@@ -1,11 +1,10 @@
-"""Rules, findings and reports: how every check states its result, and the verdict rule."""
+"""Findings and reports: how every check states its result, and the verdict rule."""
 
 from __future__ import annotations
 
 import posixpath
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from importlib import import_module
 from typing import Any, NamedTuple, Protocol
 
 from attrs import Factory, evolve, field, frozen
@@ -21,40 +20,12 @@ from memqos.results import (
     SkippedCheck,
     fix,
 )
+from memqos.rules import LEVELS, Rule, Severity
+from memqos.rules.catalog import RULES
 from memqos.serialize import pick, plain
 
 
 __all__ = ["Finding", "Location", "Note", "Report", "Rule", "Severity", "Status"]
-
-
-class Severity(StrEnum):
-    """The severity of a finding. Severities are ordered from lowest to highest.
-
-    >>> Severity.ERROR > Severity.WARNING > Severity.INFO
-    True
-    >>> Severity.ERROR >= "warning"
-    True
-    """
-
-    INFO = "info"
-    WARNING = "warning"
-    ERROR = "error"
-
-    # The inherited operators would compare the names alphabetically.
-    def __lt__(self, other: str) -> bool:
-        return _LEVELS[self] < _LEVELS[Severity(other)]
-
-    def __le__(self, other: str) -> bool:
-        return _LEVELS[self] <= _LEVELS[Severity(other)]
-
-    def __gt__(self, other: str) -> bool:
-        return _LEVELS[self] > _LEVELS[Severity(other)]
-
-    def __ge__(self, other: str) -> bool:
-        return _LEVELS[self] >= _LEVELS[Severity(other)]
-
-
-_LEVELS = {severity: level for level, severity in enumerate(Severity)}
 
 
 class Status(StrEnum):
@@ -71,87 +42,15 @@ class Status(StrEnum):
     UNKNOWN = "UNKNOWN"
 
 
-#: The codes of the rules in the modules that have been imported.
-_DECLARED_CODES: set[str] = set()
-
-
-@frozen(kw_only=True, repr=False)
-class Rule:
-    """One kind of finding, with its documentation. The texts are Markdown.
-
-    Attributes:
-        code: The stable identifier, such as ``min-equals-max``.
-        severity: The usual severity. A check can report another one.
-        summary: What is wrong, in one sentence.
-        cause: Why the condition occurs.
-        fix: How to remove it. This is the advice of a finding that has none of its own.
-        example: An input or a situation that triggers the rule.
-        correction: The example after the fix.
-        source: A link to the upstream rule or bug report, or ``memqos``.
-        stops_kubelet: Whether kubelet does not start. Such an error cannot be suppressed.
-        precedence: Among equally severe findings with one cause, the one with the highest
-            precedence describes the problem.
-    """
-
-    code: str
-    severity: Severity
-    summary: str
-    cause: str
-    fix: str
-    example: str
-    correction: str
-    source: str
-    stops_kubelet: bool = False
-    precedence: int = 0
-
-    def __attrs_post_init__(self) -> None:
-        _DECLARED_CODES.add(self.code)
-
-    def __repr__(self) -> str:
-        return f"<Rule {self.code}>"
-
-
 def _require_selector(name: str) -> None:
     """Raise InputError unless `name` is a severity or the code of a rule."""
     require_type(name, str, "an item of fail_on")
-    if name in _LEVELS or name in _DECLARED_CODES:
-        return
-    import_module("memqos.catalog")  # declares the rules of the subsystems that are not in use
-    if name in _DECLARED_CODES:
+    if name in LEVELS or name in RULES:
         return
     if level := nearest(name.lower(), Severity, 0.7):
         raise InputError(f"fail_on: {name!r} is not a severity; did you mean {level}?")
-    hint = did_you_mean(name, sorted(_DECLARED_CODES)) or "'memqos explain' lists the codes"
+    hint = did_you_mean(name, sorted(RULES)) or "'memqos explain' lists the codes"
     raise InputError(f"fail_on: {name!r} is not a finding code; {hint}")
-
-
-@frozen(eq=False)
-class RuleGroup:
-    """The rules that one page of the documentation describes.
-
-    Attributes:
-        page: The name of the page.
-        title: Its title.
-        introduction: Which commands report the rules, in Markdown.
-    """
-
-    page: str
-    title: str
-    introduction: str
-    _rules: list[Rule] = field(factory=list, init=False)
-
-    def add(self, code: str, **fields: Any) -> Rule:
-        """Declare a rule with the given attributes, and return it."""
-        rule = Rule(code=code, **fields)
-        self._rules.append(rule)
-        return rule
-
-    def include(self, *rules: Rule) -> None:
-        """Add rules that a lower layer declares."""
-        self._rules.extend(rules)
-
-    def __iter__(self) -> Iterator[Rule]:
-        return iter(self._rules)
 
 
 @frozen
@@ -259,7 +158,7 @@ class Finding:
 
         A selector is a finding code or a minimum severity.
         """
-        reached = list(_LEVELS)[: _LEVELS[self.severity] + 1]
+        reached = list(LEVELS)[: LEVELS[self.severity] + 1]
         return any(name in selectors for name in (*reached, *self.codes))
 
     def to_dict(self) -> dict[str, Any]:
@@ -338,7 +237,7 @@ def expand_findings(findings: Iterable[Finding]) -> Iterator[Finding]:
 
 
 def _rank(finding: Finding) -> tuple[int, int]:
-    return _LEVELS[finding.severity], finding.rule.precedence
+    return LEVELS[finding.severity], finding.rule.precedence
 
 
 def _distinct_skipped(skipped: Iterable[SkippedCheck]) -> tuple[SkippedCheck, ...]:
@@ -480,8 +379,8 @@ def _union(first: tuple[Finding, ...], second: tuple[Finding, ...]) -> tuple[Fin
         return first or second
     first_levels, second_levels = _levels(first), _levels(second)
     return (
-        *(item for item in first if _LEVELS[item.severity] >= second_levels[_identity(item)]),
-        *(item for item in second if _LEVELS[item.severity] > first_levels[_identity(item)]),
+        *(item for item in first if LEVELS[item.severity] >= second_levels[_identity(item)]),
+        *(item for item in second if LEVELS[item.severity] > first_levels[_identity(item)]),
     )
 
 
@@ -490,7 +389,7 @@ def _levels(findings: Iterable[Finding]) -> Mapping[object, int]:
     levels: dict[object, int] = defaultdict(lambda: -1)
     for finding in findings:
         key = _identity(finding)
-        levels[key] = max(levels[key], _LEVELS[finding.severity])
+        levels[key] = max(levels[key], LEVELS[finding.severity])
     return levels
 
 

@@ -14,7 +14,7 @@ from memqos.errors import InputError
 from memqos.findings import Finding, Note, Report, Severity, expand_findings
 from memqos.formats import fields
 from memqos.manifests.pod import Pod, object_path
-from memqos.manifests.rules import INVALID_IGNORE
+from memqos.rules.manifests import INVALID_IGNORE
 
 
 #: The identity of a finding in a baseline: its severity and its values for `_KEY_FIELDS`.

@@ -150,3 +150,4 @@ def test_core_function_loads_few_modules(tmp_path: Path, function: str) -> None:
     code = f"import sys; from memqos import {function}; print(*sys.modules)"
     modules = run_python(tmp_path, "-c", code).split()
     assert len([name for name in modules if name.partition(".")[0] == "memqos"]) <= 10
+    assert "memqos.rules" not in modules

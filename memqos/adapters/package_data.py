@@ -12,8 +12,9 @@ from typing import Any
 
 from attrs import frozen
 
-from memqos.catalog import RULE_GROUPS, RULES
-from memqos.findings import Rule, RuleGroup
+from memqos.findings import Rule
+from memqos.rules import RuleGroup
+from memqos.rules.catalog import RULE_GROUPS, RULES
 
 
 # A Markdown autolink.

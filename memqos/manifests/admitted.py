@@ -18,9 +18,9 @@ from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import NO_RESOURCES, Pod
 from memqos.manifests.pod_spec import NULL_AMOUNT_HINT
-from memqos.manifests.rules import INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD
 from memqos.manifests.workload import Workload, accepting_annotation
 from memqos.results import MissingInput, SkippedCheck
+from memqos.rules.manifests import INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD
 from memqos.versions import DEFAULT_KUBELET
 
 

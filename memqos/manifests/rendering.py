@@ -8,8 +8,8 @@ from memqos._util import StrEnum, sentence
 from memqos.errors import InputError, MemqosError, UnrenderedError, YAMLSyntaxError
 from memqos.findings import Finding, Location
 from memqos.formats.fields import HELM_HINT
-from memqos.manifests.rules import NOT_RENDERED
 from memqos.results import Advice, Command, Step, fix
+from memqos.rules.manifests import NOT_RENDERED
 
 
 #: Not a complete command, because without the user's options it would plan another node.

@@ -15,7 +15,6 @@ from memqos.errors import InputError
 from memqos.findings import Finding
 from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
 from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.rules import CGROUP_V1_REFUSED, NUMA_NODE_LIMIT, SWAP_REFUSED
 from memqos.kubelet.validation.cpu_manager import (
     cpu_manager_error,
     reserved_cpu_count,
@@ -30,8 +29,9 @@ from memqos.kubelet.validation.node import (
 )
 from memqos.kubelet.validation.topology import DEFAULT_NUMA_LIMIT, numa_limit_error
 from memqos.memory_manager.checkpoint.cpu import CPUState, is_first_format, parse_cpu_state
-from memqos.memory_manager.rules import CPU_MANAGER_STATE
 from memqos.results import MissingInput, SkippedCheck, fix
+from memqos.rules.kubelet import CGROUP_V1_REFUSED, NUMA_NODE_LIMIT, SWAP_REFUSED
+from memqos.rules.memory_manager import CPU_MANAGER_STATE
 from memqos.versions import Feature, first_kubelet
 
 

@@ -9,9 +9,9 @@ from attrs import evolve, frozen
 
 from memqos._util import sentence
 from memqos.findings import Finding, Note, Report, Severity
-from memqos.memory_manager import rules
 from memqos.memory_manager.remediation.rebaseline import RebaselineResult
 from memqos.memory_manager.report import CheckpointValidation, validation_fields
+from memqos.rules import memory_manager as rules
 from memqos.serialize import document, pick
 
 

@@ -10,10 +10,8 @@ from attrs import evolve, field, frozen
 
 from memqos._util import sentence
 from memqos.findings import Finding, Location, Note, Report
-from memqos.kubelet.rules import CONFIG_DIR_MISSING
 from memqos.kubelet.validation import misspellings
 from memqos.kubelet.validation.error import POOL_ASSUMPTION
-from memqos.memory_manager import rules
 from memqos.memory_manager.checkpoint.encoder import machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
 from memqos.memory_manager.config import ToleranceSource
@@ -38,6 +36,8 @@ from memqos.memory_manager.validate import (
     startup_doubt,
 )
 from memqos.results import MissingInput, SkippedCheck
+from memqos.rules import memory_manager as rules
+from memqos.rules.kubelet import CONFIG_DIR_MISSING
 from memqos.serialize import document, pick
 
 

@@ -6,8 +6,6 @@ from attrs import field, frozen
 
 from memqos._util import counted
 from memqos.findings import Finding, Note
-from memqos.kubelet import rules as kubelet_rules
-from memqos.memory_manager import rules
 from memqos.memory_manager.assignments import AssignmentFailure
 from memqos.memory_manager.checkpoint.encoder import machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadFailure, LoadFailureKind
@@ -24,6 +22,8 @@ from memqos.memory_manager.state import MachineState, memory_map
 from memqos.memory_manager.state_comparison import Difference
 from memqos.quantity import format_bytes, format_change
 from memqos.results import SkippedCheck
+from memqos.rules import kubelet as kubelet_rules
+from memqos.rules import memory_manager as rules
 
 
 STARTING = (Verdict.EXACT, Verdict.TOLERATED)

@@ -8,8 +8,8 @@ from typing import Any
 from attrs import frozen
 
 from memqos.findings import Finding, Note, Report
-from memqos.memory_manager import rules
 from memqos.memory_manager.iomem import ImageStatus, KernelImage
+from memqos.rules import memory_manager as rules
 from memqos.serialize import document, pick
 
 

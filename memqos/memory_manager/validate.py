@@ -23,7 +23,6 @@ from memqos.findings import Finding, Note
 from memqos.kubelet.config import KubeletConfig, config_for_version
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates, unverified_gates
 from memqos.kubelet.loader import parse_kubelet
-from memqos.kubelet.rules import NUMA_NODE_LIMIT
 from memqos.kubelet.validation.error import doubtful_refusal
 from memqos.kubelet.validation.memory_manager import policy_error
 from memqos.kubelet.validation.policy_options import option_error
@@ -68,6 +67,7 @@ from memqos.memory_manager.state import CheckpointContent, MachineState, memory_
 from memqos.memory_manager.state_comparison import Difference, compare_exactly, compare_within
 from memqos.quantity import is_hugepages
 from memqos.results import MissingInput, MissingInputError, SkippedCheck
+from memqos.rules.kubelet import NUMA_NODE_LIMIT
 from memqos.versions import (
     DEFAULT_KUBELET,
     OLDER_KUBELETS,

@@ -21,7 +21,6 @@ from memqos.manifests.node import NodeFacts
 from memqos.manifests.objects import APIObject
 from memqos.manifests.pod import Pod
 from memqos.manifests.workload import Workload, parse_workload
-from memqos.memory_qos import rules
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.model import BehaviorChange, Plan, UsagePreview
 from memqos.memory_qos.plan.planner import compare_plans, plan_cgroups
@@ -36,6 +35,7 @@ from memqos.memory_qos.plan.usage_checks import (
 from memqos.memory_qos.updates import When
 from memqos.qos import ALPHA_FACTOR
 from memqos.results import MissingInput
+from memqos.rules import memory_qos as rules
 from memqos.serialize import document, pick
 from memqos.suppressions import (
     Suppressions,

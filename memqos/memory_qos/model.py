@@ -8,15 +8,15 @@ from typing import Any
 from attrs import evolve, field, frozen
 
 from memqos.findings import Report, Severity
-from memqos.kubelet import rules as kubelet_rules
 from memqos.manifests.amounts import StatedResources
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.paths import Driver
-from memqos.memory_qos.rules import THROTTLED_WITHOUT_SWAP
 from memqos.memory_qos.updates import When
 from memqos.qos import Policy, QOSClass
+from memqos.rules import kubelet as kubelet_rules
+from memqos.rules.memory_qos import THROTTLED_WITHOUT_SWAP
 from memqos.serialize import document, pick
 
 

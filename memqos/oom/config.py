@@ -34,8 +34,8 @@ from memqos.oom.config_loader import (
     set_expressions,
 )
 from memqos.oom.expression import CompiledExpression, compile_ranking, compile_trigger
-from memqos.oom.rules import INVALID_CONFIG, UNSUPPORTED_EXPRESSION
 from memqos.oom.talos_versions import DEFAULT_RANKING, TalosRules, talos_rules
+from memqos.rules.oom import INVALID_CONFIG, UNSUPPORTED_EXPRESSION
 from memqos.versions import assumed_talos_version
 
 

@@ -66,7 +66,7 @@ def check_config(
 ) -> ConfigCheck:
     """Validate an OOMConfig as Talos does, and warn about risky expressions.
 
-    Source: the ``OOMConfig`` document of Talos; each rule in `memqos.oom.rules` names its own.
+    Source: the ``OOMConfig`` document of Talos; each rule in `memqos.rules.oom` names its own.
 
     >>> [finding.code for finding in check_config({"sampleInterval": "5m"}).report.findings]
     ['interval-extreme']

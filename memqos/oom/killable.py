@@ -20,7 +20,6 @@ from memqos.manifests.pod import (
     qos_class,
     to_bytes,
 )
-from memqos.oom import rules
 from memqos.oom.candidates import EXAMPLE_UID, LARGE_BYTES, PARENTS, TYPICAL_BYTES
 from memqos.oom.config import OOMConfig, ranking_notes
 from memqos.oom.config_loader import RANKING_FIELD
@@ -30,6 +29,7 @@ from memqos.oom.victim import Candidate, Eligibility, score_candidate
 from memqos.qos import QOSClass
 from memqos.quantity import format_bytes
 from memqos.results import fix
+from memqos.rules import oom as rules
 from memqos.serialize import document, pick
 
 

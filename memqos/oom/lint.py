@@ -11,7 +11,6 @@ from attrs import evolve
 
 from memqos.cel.errors import EvaluationError
 from memqos.findings import Finding, Rule, Severity
-from memqos.oom import rules
 from memqos.oom.candidates import EXAMPLE_UID, LARGE_BYTES, PARENTS, TYPICAL_BYTES
 from memqos.oom.config import OOMConfig
 from memqos.oom.config_loader import RANKING_FIELD, TRIGGER_FIELD
@@ -21,6 +20,7 @@ from memqos.oom.lint_names import lint_variables
 from memqos.oom.variables import NEVER_NS, Variables
 from memqos.oom.victim import Candidate, ScoredCandidate, score_candidate
 from memqos.results import fix, no_action
+from memqos.rules import oom as rules
 
 
 _MIN_INTERVAL_NS = 100_000_000
@@ -46,7 +46,7 @@ _ranking_warning = partial(_warning, RANKING_FIELD)
 def lint_config(config: OOMConfig) -> Iterator[Finding]:
     """Check a valid OOM configuration for risky expressions.
 
-    Source: each rule in `memqos.oom.rules` names its own.
+    Source: each rule in `memqos.rules.oom` names its own.
 
     Args:
         config: The result of `parse_config`.

@@ -7,10 +7,10 @@ from collections.abc import Iterable, Iterator
 
 from memqos._util import sentence
 from memqos.findings import Finding, Note
-from memqos.oom import rules
 from memqos.oom.config import OOMConfig
 from memqos.oom.config_loader import RANKING_FIELD, TRIGGER_FIELD
 from memqos.oom.victim import Candidate
+from memqos.rules import oom as rules
 
 
 _NO_PEAK = "the ranking depends on memory.peak, which this node lacks (it needs Linux 5.19)"

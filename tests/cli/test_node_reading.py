@@ -12,7 +12,7 @@ from memqos.adapters import plan
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node import audit, checkpoint_reader, kubelet_config
 from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.rules import CONFIG_DIR_MISSING
+from memqos.rules.kubelet import CONFIG_DIR_MISSING
 from tests.support.cases import CASES
 from tests.support.examples import EXAMPLES
 from tests.support.nodes import HEAD, configure, resize, write_files

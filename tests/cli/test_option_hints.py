@@ -32,7 +32,7 @@ def test_machine_info_without_iomem_suggests_iomem_on_stderr_only() -> None:
 
 def string_literals(directory: str) -> list[str]:
     """Return the strings in a package's source code, excluding its documentation."""
-    paths = [path for path in (ROOT / directory).rglob("*.py") if path.name != "rules.py"]
+    paths = [path for path in (ROOT / directory).rglob("*.py") if path.parent.name != "rules"]
     trees = [ast.parse(path.read_bytes()) for path in paths]
     nodes = [node for tree in trees for node in ast.walk(tree)]
     docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}

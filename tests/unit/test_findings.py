@@ -1,18 +1,17 @@
 """Tests for the verdict rule, and for combining reports."""
 
-import subprocess
-import sys
 from typing import Any
 
 import pytest
+from attrs import evolve
 
 from memqos import Finding, Report, Severity, Status
-from memqos.catalog import RULES
 from memqos.errors import InputError
 from memqos.findings import Note
-from memqos.kubelet.rules import FACTOR_RANGE
-from memqos.memory_qos.rules import MIN_EQUALS_MAX
 from memqos.results import MissingInput, SkippedCheck
+from memqos.rules.catalog import RULES
+from memqos.rules.kubelet import FACTOR_RANGE
+from memqos.rules.memory_qos import MIN_EQUALS_MAX
 from memqos.suppressions import IgnoreRule, Suppressions, suppress
 
 
@@ -61,15 +60,11 @@ def test_misspelled_code_is_rejected_instead_of_being_ignored(name: str, hint: s
         Report(findings=[WARNING]).status([name])
 
 
-def test_catalog_is_loaded_only_for_the_code_of_an_unused_subsystem() -> None:
-    program = """
-import sys, memqos
-report = memqos.plan_cgroups({}).report
-report.status(["warning", "min-equals-max"])
-assert "memqos.catalog" not in sys.modules
-assert report.status(["stays-down"]) == "OK"
-"""
-    subprocess.run([sys.executable, "-c", program], check=True)
+def test_constructing_a_rule_does_not_make_its_code_a_selector() -> None:
+    rule = evolve(MIN_EQUALS_MAX, code="my-own-rule")
+
+    with pytest.raises(InputError):
+        Report().status([rule.code])
 
 
 @pytest.mark.parametrize(

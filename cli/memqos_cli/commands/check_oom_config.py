@@ -9,7 +9,7 @@ from attrs import evolve
 
 from memqos.findings import Location
 from memqos.oom.expression import expression_names
-from memqos.oom.rules import LINT
+from memqos.rules.oom import LINT
 from memqos_cli.options.common import require_one_stdin, verbosity_options
 from memqos_cli.options.oom import Policy, policy_options, talos_label
 from memqos_cli.options.report import ReportCommand, report_options

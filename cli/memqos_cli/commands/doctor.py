@@ -7,10 +7,10 @@ import click
 from memqos.adapters.doctor import diagnose_node
 from memqos.adapters.fs.host import Host
 from memqos.errors import MemqosError
-from memqos.kubelet.rules import PROCESS, REJECTED
-from memqos.memory_manager.rules import CHECKPOINT, REBOOT
-from memqos.memory_qos.rules import AUDIT, PLAN
-from memqos.oom.postmortem.rules import CAUSES
+from memqos.rules.kubelet import PROCESS, REJECTED
+from memqos.rules.memory_manager import CHECKPOINT, REBOOT
+from memqos.rules.memory_qos import AUDIT, PLAN
+from memqos.rules.postmortem import CAUSES
 from memqos.suppressions import ANNOTATIONS, Suppressions
 from memqos_cli.installation import standalone_program
 from memqos_cli.options.cgroup import read_pods

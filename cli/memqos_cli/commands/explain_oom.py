@@ -9,7 +9,7 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kernel_log import KMSG, read_kernel_log
 from memqos.errors import InputError
 from memqos.oom.postmortem.report import explain_oom
-from memqos.oom.postmortem.rules import CAUSES
+from memqos.rules.postmortem import CAUSES
 from memqos_cli.options.common import (
     explaining_argument,
     filenames_option,

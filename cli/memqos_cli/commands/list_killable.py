@@ -7,7 +7,7 @@ from functools import partial
 import click
 
 from memqos.adapters.oom.killable import check_manifests
-from memqos.oom.rules import KILLABLE, LINT
+from memqos.rules.oom import KILLABLE, LINT
 from memqos_cli.options.common import filenames_option, require_one_stdin, verbosity_options
 from memqos_cli.options.named_files import config_files
 from memqos_cli.options.oom import Policy, policy_options, talos_label

@@ -14,7 +14,7 @@ from memqos.adapters.node.readings import find_copied_mount, is_snapshot, read_r
 from memqos.cgroup import CgroupTree
 from memqos.memory_qos.canary.report import MeasuredEvents
 from memqos.memory_qos.hierarchy import CgroupNames
-from memqos.memory_qos.rules import AUDIT
+from memqos.rules.memory_qos import AUDIT
 from memqos_cli.options.cgroup import SelectorOptions, selector_options
 from memqos_cli.options.common import (
     cgroup_root_option,

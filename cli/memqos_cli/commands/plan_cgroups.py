@@ -8,9 +8,9 @@ from attrs import evolve
 from memqos.adapters.plan import read_plan_input
 from memqos.findings import Note, Report
 from memqos.formats.api_fields import FieldValidation
-from memqos.kubelet.rules import REJECTED
 from memqos.memory_qos import Driver, Plan
-from memqos.memory_qos.rules import PLAN
+from memqos.rules.kubelet import REJECTED
+from memqos.rules.memory_qos import PLAN
 from memqos_cli.options.common import (
     KubeletVersion,
     file_option,

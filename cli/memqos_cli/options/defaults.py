@@ -106,7 +106,7 @@ def _own_codes(selectors: Any, option: click.Option) -> list[str]:
     choices = getattr(option.type, "choices", ())
     if set(selectors) <= set(choices):
         return list(selectors)
-    from memqos.catalog import RULES  # noqa: PLC0415  # slow to import
+    from memqos.rules.catalog import RULES  # noqa: PLC0415  # slow to import
 
     return [name for name in selectors if name in choices or name not in RULES]
 

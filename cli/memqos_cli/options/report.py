@@ -11,7 +11,8 @@ from attrs import evolve
 
 from memqos.adapters.errors import describe_error
 from memqos.errors import MemqosError
-from memqos.findings import Report, RuleGroup, Severity
+from memqos.findings import Report, Severity
+from memqos.rules import RuleGroup
 from memqos.serialize import document
 from memqos_cli.options.common import VERBOSE, Command, option_group, output_option
 from memqos_cli.options.named_files import FileCommand

@@ -8,7 +8,7 @@ from memqos._util import counted
 from memqos.adapters.fs.files import read_input
 from memqos.errors import InputError
 from memqos.formats.documents import parse_documents
-from memqos.memory_qos.rules import CODES
+from memqos.rules.memory_qos import CODES
 from memqos.suppressions import Suppressions, parse_baseline, parse_ignore_rules
 from memqos_cli.options.common import combine
 from memqos_cli.options.defaults import SETTINGS_FILE, read_settings

@@ -16,12 +16,12 @@ from memqos.adapters.fs.files import read_input
 from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.findings import Note, Report
 from memqos.kubelet.loader import parse_fragment
-from memqos.kubelet.rules import REJECTED
 from memqos.manifests import NodeFacts
 from memqos.manifests.node import parse_node
 from memqos.memory_qos.cluster import Proposal, cluster_status
 from memqos.memory_qos.plan.usage import NodeUsage, parse_summary
-from memqos.memory_qos.rules import PLAN
+from memqos.rules.kubelet import REJECTED
+from memqos.rules.memory_qos import PLAN
 from memqos_cli.options.common import (
     KubeletVersion,
     duration_option,

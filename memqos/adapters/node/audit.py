@@ -35,8 +35,8 @@ from memqos.memory_qos.config import known_minor_version
 from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_audit
 from memqos.memory_qos.model import KUBEPODS
-from memqos.memory_qos.rules import CODES
 from memqos.results import MissingInput, MissingInputError
+from memqos.rules.memory_qos import CODES
 from memqos.suppressions import ANNOTATIONS, Suppressions, suppress_for_pods
 from memqos.versions import NEWEST_KUBELET
 

@@ -7,7 +7,6 @@ from collections.abc import Iterator, Mapping
 from memqos.findings import Finding
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
-from memqos.kubelet.rules import CONFIG_DIR_MISSING, UNKNOWN_KUBELET_FIELD
 from memqos.kubelet.validation.allocatable import (
     enforce_errors,
     qos_reserved_errors,
@@ -20,6 +19,7 @@ from memqos.kubelet.validation.memory_manager import memory_manager_errors, rese
 from memqos.kubelet.validation.node import capacity_errors
 from memqos.kubelet.validation.policy_options import policy_option_errors
 from memqos.kubelet.validation.topology import numa_limit_error, topology_errors
+from memqos.rules.kubelet import CONFIG_DIR_MISSING, UNKNOWN_KUBELET_FIELD
 
 
 __all__ = ["cpu_and_topology_errors", "manager_errors", "misspellings", "validate_config"]

@@ -7,10 +7,10 @@ from collections.abc import Iterator
 
 from memqos._util import nearest
 from memqos.findings import Finding, Rule
-from memqos.kubelet import rules
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.reservations import repair_reservation, reservation_error
 from memqos.kubelet.validation.error import INVALID, reject
+from memqos.rules import kubelet as rules
 from memqos.versions import Feature, kubelet_has
 
 

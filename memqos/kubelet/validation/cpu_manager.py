@@ -5,10 +5,10 @@ from __future__ import annotations
 from memqos.errors import InputError
 from memqos.findings import Finding
 from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
-from memqos.kubelet import rules
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.validation.error import POOL_ASSUMPTION, reject
 from memqos.quantity import Quantity, parse_quantity
+from memqos.rules import kubelet as rules
 
 
 def cpu_manager_error(

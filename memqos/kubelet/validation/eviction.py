@@ -8,7 +8,6 @@ from memqos._util import nearest
 from memqos.errors import InputError
 from memqos.findings import Finding
 from memqos.formats.duration import parse_duration
-from memqos.kubelet import rules
 from memqos.kubelet.config import (
     EVICTION_SIGNALS,
     MEMORY_AVAILABLE,
@@ -18,6 +17,7 @@ from memqos.kubelet.config import (
 )
 from memqos.kubelet.validation.error import reject
 from memqos.quantity import nearest_quantity
+from memqos.rules import kubelet as rules
 
 
 _DEFAULT_THRESHOLD = "100Mi"

@@ -9,12 +9,12 @@ from attrs import evolve
 from memqos._util import nearest
 from memqos.findings import Finding
 from memqos.formats.fields import number_text, redact
-from memqos.kubelet import rules
 from memqos.kubelet.config import QOS_GATE, KubeletConfig
 from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.feature_gates import describe_gate_repair, repair_gates, resolve_gates
 from memqos.kubelet.validation.error import INVALID, reject
 from memqos.qos import ALPHA_FACTOR, GATED_POLICIES, Policy
+from memqos.rules import kubelet as rules
 from memqos.versions import Feature, first_kubelet, kubelet_has
 
 

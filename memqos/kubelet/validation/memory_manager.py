@@ -6,7 +6,6 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from memqos.findings import Finding
 from memqos.formats.fields import redact
-from memqos.kubelet import rules
 from memqos.kubelet.config import (
     MEMORY_AVAILABLE,
     KubeletConfig,
@@ -22,6 +21,7 @@ from memqos.kubelet.reservations import (
 from memqos.kubelet.validation.error import POOL_ASSUMPTION, ManagerError, reject
 from memqos.quantity import Quantity, bytes_quantity, is_hugepages, parse_quantity
 from memqos.results import MissingInput, MissingInputError
+from memqos.rules import kubelet as rules
 
 
 _MEMORY = "memory"

@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from memqos.findings import Finding
-from memqos.kubelet import rules
 from memqos.kubelet.config import KubeletConfig, smaller_reservations
 from memqos.kubelet.reservations import (
     allocatable_reservation,
@@ -19,6 +18,7 @@ from memqos.kubelet.validation.allocatable import enforceable_keys
 from memqos.kubelet.validation.error import reject
 from memqos.kubelet.validation.features import LIMITED_SWAP, WORKLOAD_SWAP
 from memqos.quantity import bytes_quantity, format_bytes
+from memqos.rules import kubelet as rules
 from memqos.versions import Feature, kubelet_has
 
 

@@ -8,11 +8,11 @@ from collections.abc import Iterator, Mapping
 from memqos._util import nearest, parse_int
 from memqos.errors import QuantityError
 from memqos.findings import Finding
-from memqos.kubelet import rules
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE
 from memqos.kubelet.validation.error import ManagerError, reject
 from memqos.quantity import parse_quantity
+from memqos.rules import kubelet as rules
 
 
 DRIFT_TOLERANCE = "memory-drift-tolerance"

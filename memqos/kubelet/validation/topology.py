@@ -8,9 +8,9 @@ from collections.abc import Collection, Iterator
 from memqos._util import nearest, parse_int
 from memqos.findings import Finding
 from memqos.formats.fields import redact
-from memqos.kubelet import rules
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.validation.error import INVALID, reject
+from memqos.rules import kubelet as rules
 from memqos.versions import NEWEST_KUBELET, Feature, kubelet_has
 
 

@@ -14,7 +14,6 @@ from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.feature_gates import unverified_gates
 from memqos.kubelet.reservations import unknown_total
 from memqos.kubelet.validation import misspellings, validate_config
-from memqos.memory_manager import rules
 from memqos.memory_manager.admission import Admission, admit_container
 from memqos.memory_manager.allocation import Allocation, summarize_allocation
 from memqos.memory_manager.checkpoint.loader import LoadFailure
@@ -41,6 +40,7 @@ from memqos.results import (
     Step,
     fix,
 )
+from memqos.rules import memory_manager as rules
 from memqos.serialize import document, pick
 from memqos.versions import kubelet_warning
 

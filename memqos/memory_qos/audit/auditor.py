@@ -21,7 +21,6 @@ from memqos.manifests import NodeFacts
 from memqos.manifests.clients import NodeInput, as_node
 from memqos.manifests.node import merge_node_facts
 from memqos.manifests.pod import Pod
-from memqos.memory_qos import rules
 from memqos.memory_qos.advice import for_talos
 from memqos.memory_qos.audit.expected import (
     PROTECTION,
@@ -80,6 +79,7 @@ from memqos.memory_qos.plan.planner import (
 from memqos.memory_qos.plan.resize_checks import resize_findings
 from memqos.memory_qos.protection import EffectiveProtection, effective_protection
 from memqos.results import MissingInput, MissingInputError, SkippedCheck, fix
+from memqos.rules import memory_qos as rules
 from memqos.serialize import document, pick
 
 

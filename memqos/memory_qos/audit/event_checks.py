@@ -11,13 +11,13 @@ from memqos._util import counted
 from memqos.cgroup.paths import find_pod, is_below, parent_of
 from memqos.cgroup.values import MAX
 from memqos.findings import Finding, Rule, Severity, merge_findings
-from memqos.memory_qos import rules
 from memqos.memory_qos.advice import with_reset
 from memqos.memory_qos.audit.events import CgroupState, EventDelta
 from memqos.memory_qos.hierarchy import identify
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS
 from memqos.quantity import format_bytes
 from memqos.results import Advice, AdviceType, Command, Step, fix, no_action, workaround
+from memqos.rules import memory_qos as rules
 
 
 #: The stall percentages at which KEP-2570 reports significant throttling and suspects a livelock.

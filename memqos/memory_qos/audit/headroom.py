@@ -14,13 +14,13 @@ from memqos.findings import Finding, Report, Severity
 from memqos.formats.meminfo import meminfo_bytes
 from memqos.kubelet.config import ALLOCATABLE_AVAILABLE, MEMORY_AVAILABLE, eviction_threshold_bytes
 from memqos.manifests.pod import pod_request, to_bytes
-from memqos.memory_qos import rules
 from memqos.memory_qos.audit.expected import PROTECTION, AuditedNode
 from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.memory_qos.model import KUBEPODS
 from memqos.qos import QOSClass
 from memqos.quantity import format_bytes
 from memqos.results import Advice, Command, MissingInput, SkippedCheck, Step, fix, workaround
+from memqos.rules import memory_qos as rules
 from memqos.serialize import pick
 
 

@@ -9,13 +9,13 @@ from memqos.cgroup import CgroupTree
 from memqos.cgroup.paths import MOUNT
 from memqos.cgroup.values import MAX
 from memqos.findings import Finding, Severity
-from memqos.memory_qos import rules
 from memqos.memory_qos.advice import enable_cgroup_v2, while_drained
 from memqos.memory_qos.audit.expected import PROTECTION, AuditedCgroup, AuditedNode
 from memqos.memory_qos.hierarchy import stray_containers
 from memqos.memory_qos.plan.node_checks import kernel_livelock
 from memqos.quantity import format_bytes
 from memqos.results import Command, Step, fix, no_action, workaround
+from memqos.rules import memory_qos as rules
 
 
 _REMOUNT = ("mount", "-o", "remount,nsdelegate,memory_recursiveprot", "none", MOUNT)

@@ -9,11 +9,11 @@ from attrs import frozen
 from memqos.cgroup.values import MAX
 from memqos.findings import Finding, Report, Severity
 from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
-from memqos.memory_qos import rules
 from memqos.memory_qos.audit.expected import AuditedCgroup, AuditedNode
 from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.qos import QOSClass
 from memqos.results import MissingInput, SkippedCheck, fix
+from memqos.rules import memory_qos as rules
 
 
 @frozen

@@ -6,7 +6,6 @@ from collections.abc import Iterator
 
 from memqos.cgroup.values import MAX
 from memqos.findings import Finding, Severity
-from memqos.memory_qos import rules
 from memqos.memory_qos.audit.expected import PROTECTION, AuditedCgroup, AuditedNode
 from memqos.memory_qos.audit.value_checks import CHECK_LEFTOVERS, LEFTOVERS, allow_for_startup
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS
@@ -14,6 +13,7 @@ from memqos.memory_qos.plan.pod_checks import lower_min, use_soft_policy
 from memqos.memory_qos.plan.side_effects import guaranteed_losses, with_side_effects
 from memqos.quantity import format_bytes
 from memqos.results import Advice, fix, no_action
+from memqos.rules import memory_qos as rules
 
 
 def protection_findings(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:

@@ -13,7 +13,6 @@ from memqos.cgroup.pressure import parse_pressure
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import parse_flat
 from memqos.findings import Finding, Severity
-from memqos.memory_qos import rules
 from memqos.memory_qos.audit.event_checks import (
     PRESSURE_LIVELOCK,
     PRESSURE_SIGNIFICANT,
@@ -28,6 +27,7 @@ from memqos.memory_qos.hierarchy import identify
 from memqos.memory_qos.model import KUBE_RESERVED, KUBEPODS, SYSTEM_RESERVED
 from memqos.quantity import format_bytes
 from memqos.results import fix, no_action
+from memqos.rules import memory_qos as rules
 
 
 def usage_findings(node: AuditedNode) -> Iterator[Finding]:

@@ -11,7 +11,6 @@ from memqos.cgroup.tree import CgroupFiles
 from memqos.cgroup.values import parse_size
 from memqos.findings import Finding, Rule, Severity
 from memqos.manifests.pod import pod_request, to_bytes
-from memqos.memory_qos import rules
 from memqos.memory_qos.advice import with_reset
 from memqos.memory_qos.audit.expected import PROTECTION, SIZES, AuditedCgroup, AuditedNode
 from memqos.memory_qos.model import (
@@ -28,6 +27,7 @@ from memqos.memory_qos.plan.values import page_floor
 from memqos.memory_qos.updates import When, describe_event, update_event
 from memqos.quantity import format_bytes
 from memqos.results import Advice, Command, Step, fix, workaround
+from memqos.rules import memory_qos as rules
 
 
 #: The `Finding.cause` of all values that the configuration does not set. They are one problem.

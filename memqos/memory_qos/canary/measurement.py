@@ -12,7 +12,6 @@ from memqos.cgroup.paths import is_below
 from memqos.cgroup.values import MAX
 from memqos.manifests.owners import workload_name
 from memqos.manifests.pod import Pod, to_bytes
-from memqos.memory_qos import rules
 from memqos.memory_qos.audit.events import (
     CgroupState,
     EventDelta,
@@ -23,6 +22,7 @@ from memqos.memory_qos.audit.events import (
 from memqos.memory_qos.audit.gaps import skipped_for_gaps
 from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.results import MissingInput, SkippedCheck
+from memqos.rules import memory_qos as rules
 
 
 #: The container name for events that the kernel counted only for the pod as a whole.

@@ -17,7 +17,6 @@ from memqos.formats.api_fields import FieldValidation
 from memqos.manifests.amounts import SIDES, StatedResources, intended_side
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.pod import to_bytes
-from memqos.manifests.rules import INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD
 from memqos.manifests.workload import accepting_annotation
 from memqos.memory_qos.calculator import request_protection
 from memqos.memory_qos.model import Plan
@@ -28,10 +27,11 @@ from memqos.memory_qos.plan.pod_checks import (
     intended_bytes,
     node_wide_fix,
 )
-from memqos.memory_qos.rules import MIN_EQUALS_MAX
 from memqos.qos import QOSClass
 from memqos.quantity import bytes_quantity, parse_quantity
 from memqos.results import Edit, Step, fix
+from memqos.rules.manifests import INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD
+from memqos.rules.memory_qos import MIN_EQUALS_MAX
 
 
 _REQUEST, _LIMIT = ((side, "memory") for side in SIDES)

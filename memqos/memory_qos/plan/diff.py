@@ -14,7 +14,6 @@ from memqos._util import counted, parse_int
 from memqos.cgroup.values import parse_size
 from memqos.findings import Finding, Rule
 from memqos.kubelet.edits import edited_fields
-from memqos.memory_qos import rules
 from memqos.memory_qos.advice import configure, while_drained
 from memqos.memory_qos.model import (
     KERNEL_DEFAULTS,
@@ -27,6 +26,7 @@ from memqos.memory_qos.model import (
 from memqos.memory_qos.updates import When, describe_event, update_event
 from memqos.quantity import format_bytes
 from memqos.results import Advice, Step
+from memqos.rules import memory_qos as rules
 
 
 def behavior_change(old: Plan, new: Plan) -> BehaviorChange:

@@ -9,7 +9,6 @@ from attrs import evolve
 
 from memqos._util import parse_int
 from memqos.findings import Finding, Rule, Severity
-from memqos.kubelet import rules as kubelet_rules
 from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.validation import cpu_and_topology_errors, manager_errors
 from memqos.kubelet.validation.cpu_manager import unreserved_cpu_error
@@ -23,7 +22,6 @@ from memqos.kubelet.validation.node import (
 from memqos.manifests import NodeFacts
 from memqos.manifests.affinity import NodeRequirement, NodeTerms, can_match
 from memqos.manifests.pod import Pod, object_path, pod_request, to_bytes
-from memqos.memory_qos import rules
 from memqos.memory_qos.advice import configure, enable_cgroup_v2, while_drained
 from memqos.memory_qos.model import KUBE_RESERVED, SYSTEM_RESERVED, Plan, PlannedCgroup
 from memqos.memory_qos.paths import Driver, kubepods_path
@@ -31,6 +29,8 @@ from memqos.memory_qos.plan.pod_checks import fits_node
 from memqos.memory_qos.plan.swap_checks import stall_findings, unused_swap_findings
 from memqos.quantity import format_bytes
 from memqos.results import KUBELET_CONFIGURATION, NODE, Advice, Edit, Step, fix, no_action
+from memqos.rules import kubelet as kubelet_rules
+from memqos.rules import memory_qos as rules
 from memqos.versions import Feature, kubelet_has
 
 

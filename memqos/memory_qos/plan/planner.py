@@ -9,10 +9,8 @@ from attrs import evolve
 
 from memqos.errors import InputError, require_booleans
 from memqos.findings import Finding, Note, Report
-from memqos.kubelet import rules as kubelet_rules
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.edits import fields_to_set_as_flags, redirect_to_flags
-from memqos.kubelet.rules import SWAP_REFUSED
 from memqos.kubelet.validation import misspellings, validate_config
 from memqos.kubelet.validation.error import doubtful_refusal
 from memqos.kubelet.validation.memory_manager import static_policy_doubt
@@ -20,7 +18,6 @@ from memqos.manifests import NodeFacts
 from memqos.manifests.clients import NodeInput
 from memqos.manifests.pod import Pod
 from memqos.manifests.workload import accepting_annotation
-from memqos.memory_qos import rules
 from memqos.memory_qos.advice import for_talos
 from memqos.memory_qos.config import (
     MemoryQOSConfig,
@@ -38,6 +35,9 @@ from memqos.memory_qos.plan.pod_checks import pod_findings
 from memqos.memory_qos.plan.side_effects import SideEffectCache, with_side_effects
 from memqos.memory_qos.plan.values import plan_files
 from memqos.results import KUBELET_CONFIGURATION, Advice, AdviceType, MissingInput, SkippedCheck
+from memqos.rules import kubelet as kubelet_rules
+from memqos.rules import memory_qos as rules
+from memqos.rules.kubelet import SWAP_REFUSED
 from memqos.suppressions import suppress_for_pods
 from memqos.versions import OLDER_KUBELETS, OTHER_KUBELETS
 

@@ -18,7 +18,6 @@ from memqos.manifests.pod import (
     pod_request,
     to_bytes,
 )
-from memqos.memory_qos import rules
 from memqos.memory_qos.advice import configure
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.model import Plan, PlannedCgroup
@@ -28,6 +27,7 @@ from memqos.memory_qos.plan.swap_checks import container_swap_findings
 from memqos.qos import Policy, QOSClass
 from memqos.quantity import NANO, format_bytes
 from memqos.results import Advice, Command, Edit, Step, fix, no_action
+from memqos.rules import memory_qos as rules
 from memqos.versions import Feature, kubelet_has
 
 

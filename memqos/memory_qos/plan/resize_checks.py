@@ -15,10 +15,10 @@ from memqos.manifests.pod import (
     Resources,
     to_bytes,
 )
-from memqos.memory_qos import rules
 from memqos.memory_qos.advice import pod_command
 from memqos.quantity import Quantity, QuantityFormat, bytes_quantity
 from memqos.results import Advice, Step, fix, no_action
+from memqos.rules import memory_qos as rules
 
 
 def resize_findings(pod: Pod) -> Iterator[Finding]:

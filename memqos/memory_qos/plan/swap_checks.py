@@ -11,13 +11,13 @@ from memqos.cgroup.values import parse_size
 from memqos.findings import Finding, Severity
 from memqos.kubelet.validation.features import WORKLOAD_SWAP
 from memqos.manifests.pod import Container, Pod
-from memqos.memory_qos import rules
 from memqos.memory_qos.advice import set_factor
 from memqos.memory_qos.model import Plan, PlannedCgroup
 from memqos.memory_qos.plan.values import plan_files
 from memqos.memory_qos.swap import explicit_swap_limit
 from memqos.qos import QOSClass
 from memqos.results import no_action
+from memqos.rules import memory_qos as rules
 
 
 # Stands in for an unknown size where only the presence of a value matters.

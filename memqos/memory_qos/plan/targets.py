@@ -24,7 +24,7 @@ from memqos.memory_qos.plan.amount_checks import check_amounts
 from memqos.memory_qos.plan.planner import compare_plans, plan_cgroups
 from memqos.memory_qos.plan.usage import NodeUsage
 from memqos.memory_qos.plan.usage_checks import preview_usage
-from memqos.memory_qos.rules import CODES, PLAN
+from memqos.rules.memory_qos import CODES, PLAN
 from memqos.suppressions import Suppressions, suppress_for_pods
 
 

@@ -13,7 +13,6 @@ from memqos._util import counted
 from memqos.cgroup.values import parse_size
 from memqos.findings import Finding, Note, Report
 from memqos.manifests.pod import ContainerRole, Pod, pod_request, to_bytes
-from memqos.memory_qos import rules
 from memqos.memory_qos.advice import set_factor
 from memqos.memory_qos.calculator import memory_high
 from memqos.memory_qos.model import ContainerUsage, Plan, PlannedCgroup, UsagePreview
@@ -23,6 +22,7 @@ from memqos.memory_qos.protection import CgroupMemory, protect
 from memqos.qos import QOSClass
 from memqos.quantity import format_bytes
 from memqos.results import Advice, MissingInput, SkippedCheck, fix, no_action
+from memqos.rules import memory_qos as rules
 
 
 #: How far anonymous memory must be able to grow before it reaches memory.high.

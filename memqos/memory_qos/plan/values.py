@@ -10,7 +10,6 @@ from collections.abc import Iterable, Mapping
 from functools import lru_cache
 
 from memqos._util import parse_int
-from memqos.kubelet import rules as kubelet_rules
 from memqos.kubelet.config import eviction_threshold_bytes
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import (
@@ -46,6 +45,7 @@ from memqos.memory_qos.paths import Driver, kubepods_path, pod_path, qos_path, r
 from memqos.memory_qos.swap import container_swap_max, pod_swap_max
 from memqos.qos import Policy, QOSClass
 from memqos.quantity import MAX_INT64
+from memqos.rules import kubelet as kubelet_rules
 from memqos.versions import Feature, kubelet_has
 
 

@@ -11,9 +11,9 @@ from memqos.findings import Finding, Rule
 from memqos.manifests.pod import Pod
 from memqos.oom.postmortem.accounting import MemoryAccount
 from memqos.oom.postmortem.events import KillCause, OOMEvent
-from memqos.oom.postmortem.rules import PROTECTED_PAGE_CACHE, UNDETERMINED
 from memqos.qos import QOSClass
 from memqos.results import Advice
+from memqos.rules.postmortem import PROTECTED_PAGE_CACHE, UNDETERMINED
 
 
 def diagnosis(

@@ -6,10 +6,11 @@ from attrs import evolve
 
 from memqos._util import counted
 from memqos.findings import Finding
-from memqos.oom.postmortem import remedies, rules
+from memqos.oom.postmortem import remedies
 from memqos.oom.postmortem.events import Termination
 from memqos.oom.postmortem.incident import Incident, diagnosis
 from memqos.quantity import format_bytes
+from memqos.rules import postmortem as rules
 
 
 _TIME_UNITS = (("day", 86400), ("hour", 3600), ("minute", 60))

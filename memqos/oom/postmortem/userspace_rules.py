@@ -14,14 +14,14 @@ from memqos.findings import Finding, Location, Report
 from memqos.manifests.pod import ContainerRole, Pod, qos_class
 from memqos.oom.config import parse_config
 from memqos.oom.killable import find_killable
-from memqos.oom.postmortem import rules
 from memqos.oom.postmortem.events import Eviction, HandlerFailure, Killer, KillOutcome, OOMEvent
 from memqos.oom.postmortem.incident import Incident, diagnosis
 from memqos.oom.postmortem.log_lines import seconds_between
 from memqos.oom.postmortem.remedies import fit_pod_to_node, run, talosctl
-from memqos.oom.rules import LIMIT_MOVES_KILL
 from memqos.qos import QOSClass
 from memqos.results import Advice, Command, MissingInput, SkippedCheck, Step, fix
+from memqos.rules import postmortem as rules
+from memqos.rules.oom import LIMIT_MOVES_KILL
 
 
 _HANDLER_ADVICE = {

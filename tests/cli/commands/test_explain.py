@@ -9,18 +9,18 @@ from click.shell_completion import ShellComplete
 
 from memqos import __version__, plan_cgroups
 from memqos.adapters.package_data import CodeText, check_names, code_texts
-from memqos.catalog import RULE_GROUPS, RULES
 from memqos.findings import Rule
-from memqos.kubelet.rules import REJECTED
 from memqos.manifests import NodeFacts
 from memqos.memory_manager.reasons import Reason, UnknownReason, Verdict
 from memqos.memory_manager.remediation.advice import Action
-from memqos.memory_qos.rules import PLAN
 from memqos.oom.action_log import ActionOutcome
 from memqos.oom.handler import CycleOutcome
 from memqos.oom.postmortem.events import KillCause
-from memqos.oom.postmortem.rules import CAUSES
 from memqos.oom.victim import Eligibility
+from memqos.rules.catalog import RULE_GROUPS, RULES
+from memqos.rules.kubelet import REJECTED
+from memqos.rules.memory_qos import PLAN
+from memqos.rules.postmortem import CAUSES
 from memqos_cli import exit_codes
 from memqos_cli.main import cli
 from tests.support.program import memqos

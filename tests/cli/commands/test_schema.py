@@ -10,7 +10,6 @@ import pytest
 from jsonschema import Draft202012Validator
 
 from memqos.adapters.package_data import schema_kinds, schema_text
-from memqos.catalog import RULES
 from memqos.findings import Severity
 from memqos.memory_manager.checkpoint.loader import ChecksumStatus, Format
 from memqos.memory_manager.config import ToleranceSource
@@ -20,6 +19,7 @@ from memqos.memory_qos.audit.events import CgroupState
 from memqos.memory_qos.updates import When
 from memqos.oom.victim import Eligibility
 from memqos.qos import Policy, QOSClass
+from memqos.rules.catalog import RULES
 from tests.support.program import memqos
 
 

@@ -6,10 +6,11 @@ import pytest
 
 from memqos.findings import Rule
 from memqos.manifests import parse_manifests
-from memqos.oom import parse_config, rules
+from memqos.oom import parse_config
 from memqos.oom.candidates import select_victim_in_tree
 from memqos.oom.config_check import check_config
 from memqos.oom.killable import check_killable
+from memqos.rules import oom as rules
 
 
 HEADER = "apiVersion: v1alpha1\nkind: OOMConfig\n"

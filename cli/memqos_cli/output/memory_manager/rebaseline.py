@@ -6,7 +6,7 @@ from memqos._util import counted
 from memqos.adapters.node.checkpoint_reader import NodeInputs
 from memqos.memory_manager import CheckpointRebaseline, RebaselineResult, WriteResult
 from memqos.memory_manager.drift_cause import explain_drift
-from memqos.memory_manager.rules import REBASELINE_REFUSED
+from memqos.rules.memory_manager import REBASELINE_REFUSED
 from memqos_cli.output.memory_manager.checkpoint import (
     drift_table,
 )

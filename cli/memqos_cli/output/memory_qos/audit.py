@@ -11,9 +11,10 @@ from attrs import evolve
 from memqos._util import counted
 from memqos.cgroup.paths import parent_of
 from memqos.findings import Finding, Severity, Status, expand_findings
-from memqos.memory_qos import Audit, AuditedContainer, rules
+from memqos.memory_qos import Audit, AuditedContainer
 from memqos.memory_qos.advice import CLEARS_OOM_GROUP
 from memqos.memory_qos.updates import When
+from memqos.rules import memory_qos as rules
 from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN, describe_finding
 from memqos_cli.output.memory_qos.labels import (
     DisplayName,

@@ -8,8 +8,8 @@ from attrs import evolve
 
 from memqos._util import format_names
 from memqos.findings import Finding
-from memqos.manifests.rules import NOT_RENDERED
-from memqos.memory_qos import rules
+from memqos.rules import memory_qos as rules
+from memqos.rules.manifests import NOT_RENDERED
 from memqos_cli.output.memory_qos.labels import DisplayName, short_path, short_text
 
 

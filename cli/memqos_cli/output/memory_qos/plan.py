@@ -12,14 +12,14 @@ from attrs import evolve
 
 from memqos._util import counted, parse_int, sentence
 from memqos.findings import Note, Severity, Status
-from memqos.manifests.rules import NOT_RENDERED
 from memqos.memory_qos import Plan, PlannedCgroup
 from memqos.memory_qos.model import UNKNOWN, PlanChange
 from memqos.memory_qos.plan.planner import depends_on_version, skipped_for_allocatable
-from memqos.memory_qos.rules import THROTTLED_WITHOUT_SWAP
 from memqos.memory_qos.updates import When, describe_event
 from memqos.qos import QOSClass
 from memqos.results import MissingInput
+from memqos.rules.manifests import NOT_RENDERED
+from memqos.rules.memory_qos import THROTTLED_WITHOUT_SWAP
 from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN, describe_finding, group_unrendered
 from memqos_cli.output.memory_qos.labels import value_cell
 from memqos_cli.output.memory_qos.preview import (

@@ -7,7 +7,7 @@ from collections.abc import Collection
 from memqos.findings import Finding
 from memqos.oom.config import problem_position
 from memqos.oom.config_check import ConfigCheck
-from memqos.oom.rules import KILLS_LIMITED, TRIGGER_CONSTANT
+from memqos.rules.oom import KILLS_LIMITED, TRIGGER_CONSTANT
 from memqos_cli.output.oom.labels import assumed_talos
 from memqos_cli.output.report import Screen
 

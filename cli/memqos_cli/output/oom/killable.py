@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from memqos._util import counted
 from memqos.findings import Finding
 from memqos.oom.killable import KillablePod, KillablePods, kill_order
-from memqos.oom.rules import PROTECTED_POD_KILLABLE
 from memqos.quantity import format_size
+from memqos.rules.oom import PROTECTED_POD_KILLABLE
 from memqos_cli.output.oom.labels import class_label
 from memqos_cli.output.report import Screen
 from memqos_cli.output.screen import paragraph

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from memqos.kubelet.rules import REJECTED
 from memqos.memory_qos.updates import When
+from memqos.rules.kubelet import REJECTED
 from tests.support.plan_command import deployment, memory, plan, pod, stream
 from tests.support.program import CommandResult, memqos
 

@@ -13,7 +13,7 @@ from memqos.manifests.node import resolve_node
 from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_qos import Driver, plan_cgroups
 from memqos.memory_qos.plan.planner import compare_plans
-from memqos.memory_qos.rules import PLAN
+from memqos.rules.memory_qos import PLAN
 from tests.support.plans import (
     CASES,
     CHANGES,

@@ -1,6 +1,6 @@
 """The rules about manifests that do not depend on a node. Their codes are public."""
 
-from memqos.findings import Rule, Severity
+from memqos.rules import Rule, Severity
 
 
 INVALID_WORKLOAD = Rule(

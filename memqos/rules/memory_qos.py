@@ -1,8 +1,8 @@
 """The rules of plans, audits and measurements. Their codes are public."""
 
-from memqos.findings import RuleGroup, Severity
-from memqos.kubelet.rules import REJECTED
-from memqos.manifests.rules import (
+from memqos.rules import RuleGroup, Severity
+from memqos.rules.kubelet import REJECTED
+from memqos.rules.manifests import (
     INVALID_IGNORE,
     INVALID_WORKLOAD,
     NOT_RENDERED,

@@ -1,6 +1,6 @@
 """The rules of userspace OOM handling. Their codes are public."""
 
-from memqos.findings import RuleGroup, Severity
+from memqos.rules import RuleGroup, Severity
 
 
 LINT = RuleGroup(

@@ -1,6 +1,6 @@
 """The rules for configurations that kubelet rejects. Their codes are public."""
 
-from memqos.findings import RuleGroup, Severity
+from memqos.rules import RuleGroup, Severity
 
 
 REJECTED = RuleGroup(

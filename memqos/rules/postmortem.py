@@ -1,7 +1,7 @@
 """The causes of OOM kills and evictions. Their codes are public."""
 
-from memqos.findings import RuleGroup, Severity
-from memqos.oom.rules import LIMIT_MOVES_KILL
+from memqos.rules import RuleGroup, Severity
+from memqos.rules.oom import LIMIT_MOVES_KILL
 
 
 CAUSES = RuleGroup(

@@ -1,6 +1,6 @@
 """The rules of the Memory Manager. Their codes are public."""
 
-from memqos.findings import RuleGroup, Severity
+from memqos.rules import RuleGroup, Severity
 
 
 CHECKPOINT = RuleGroup(
