@@ -46,7 +46,11 @@ def test_case(name: str, monkeypatch: pytest.MonkeyPatch, request: pytest.Fixtur
         result = memqos(*step["run"], stdin=stdin)
         text = result.out + result.err
 
-        assert result.code in step.get("exit", [0]), (step["run"], result.err)
+        codes = step.get("exit", 0)
+        assert result.code in (codes if isinstance(codes, list) else [codes]), (
+            step["run"],
+            result.err,
+        )
         for pattern in step.get("says", []):
             assert re.search(pattern, text, re.IGNORECASE | re.DOTALL), (step["run"], pattern)
         for pattern in step.get("never", []):
