@@ -17,8 +17,7 @@ from memqos.errors import InputError
 class Feature(Enum):
     """A kubelet behavior that depends on the version. Some also need a feature gate."""
 
-    NUMA_SEPARATOR = "--reserved-memory accepts several NUMA nodes, separated by ';'"
-    THRESHOLDS_NEED_FILE = "the default eviction thresholds apply only with --config"
+    CONFIGURATION = "flags and their defaults follow the rules that memqos models"
     OOM_GROUP = "containers get memory.oom.group"
     NO_UNLIMITED_SWAP = "swapBehavior UnlimitedSwap is rejected"
     SWAP_NEEDS_CGROUP_V2 = "LimitedSwap is rejected on cgroup v1 with the default feature gates"
@@ -54,8 +53,7 @@ class _Row(NamedTuple):
 
 
 _KUBELET_VERSIONS = {
-    24: _Row(None, (Feature.NUMA_SEPARATOR,)),  # kubernetes/kubernetes#106840
-    26: _Row(None, (Feature.THRESHOLDS_NEED_FILE,)),
+    26: _Row(None, (Feature.CONFIGURATION,)),
     28: _Row(None, (Feature.OOM_GROUP,)),  # kubernetes/kubernetes#117793
     30: _Row(None, (Feature.NO_UNLIMITED_SWAP, Feature.SWAP_NEEDS_CGROUP_V2)),
     31: _Row(None, (Feature.NUMA_LIMIT_OPTION, Feature.UNIQUE_ENFORCEMENT)),
@@ -104,8 +102,8 @@ OTHER_KUBELETS = sorted(
     VERIFIED_KUBELETS.keys() - {DEFAULT_KUBELET},
     key=lambda minor: (minor > DEFAULT_KUBELET, abs(minor - DEFAULT_KUBELET)),
 )
-#: The versions before the verified ones. The first stands for all that are older still.
-OLDER_KUBELETS = range(min(_KUBELET_VERSIONS) - 1, min(VERIFIED_KUBELETS))
+#: The versions before the verified ones whose configuration memqos understands.
+OLDER_KUBELETS = range(min(_KUBELET_VERSIONS), min(VERIFIED_KUBELETS))
 _INTRODUCED_IN = {
     feature: minor for minor, row in _KUBELET_VERSIONS.items() for feature in row.introduces
 }
@@ -161,6 +159,16 @@ def may_have_kep_6232(minor: int | None) -> bool:
     true only if the version is newer than those releases, or is None (unknown).
     """
     return minor is None or minor > NEWEST_KUBELET
+
+
+def unsupported_config(minor: int | None) -> str | None:
+    """Return why memqos does not understand any configuration of a kubelet version, or None."""
+    if minor is None or kubelet_has(minor, Feature.CONFIGURATION):
+        return None
+    return (
+        f"memqos does not understand the configuration of kubelet 1.{minor}, only that of "
+        f"1.{first_kubelet(Feature.CONFIGURATION)} or later"
+    )
 
 
 def kubelet_warning(minor: int) -> str | None:

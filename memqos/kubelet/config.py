@@ -17,12 +17,8 @@ from memqos.formats.api_fields import (
     unknown_fields,
 )
 from memqos.quantity import Quantity, bytes_quantity, parse_quantity
-from memqos.versions import Feature, kubelet_has
 
 
-_SEPARATOR_NOTE = (
-    "kubelet before 1.24 exits on a ';' in --reserved-memory; repeat the flag for each NUMA node"
-)
 #: The KubeletConfiguration fields that memqos reads.
 FIELDS = (
     "apiVersion",
@@ -130,9 +126,6 @@ class KubeletConfig:
             configuration file has no effect.
         minor_version: The kubelet version that the source states, such as 34, or None.
         is_flags_only: Whether the source has only flags, and no configuration file.
-        has_no_file_default: Whether kubelet runs without ``--config`` and ``--eviction-hard``.
-            It then has no thresholds, or the default ones before 1.26.
-        joins_numa_nodes: Whether a ``--reserved-memory`` flag separates NUMA nodes with ``;``.
         notes: Assumptions made and input skipped during parsing.
         misspelled_fields: The unknown fields that resemble a setting in `FIELDS`. Maps each name
             to the one that it resembles.
@@ -188,8 +181,6 @@ class KubeletConfig:
     flag_fields: frozenset[str] = field(default=frozenset(), eq=False)
     minor_version: int | None = field(default=None, eq=False)
     is_flags_only: bool = field(default=False, eq=False)
-    has_no_file_default: bool = field(default=False, eq=False)
-    joins_numa_nodes: bool = field(default=False, eq=False)
     notes: tuple[str, ...] = ()
     misspelled_fields: Mapping[str, str] = Factory(dict)
     is_pool: bool = field(default=False, eq=False)
@@ -254,29 +245,6 @@ class KubeletConfig:
             misspelled_fields={**self.misspelled_fields, **parsed.misspelled_fields},
             **values,
         )
-
-
-def config_for_version(config: KubeletConfig, minor_version: int) -> KubeletConfig:
-    """Return the configuration that an old kubelet gets from the same flags.
-
-    Source: 1.26 moved the default thresholds from ``SetDefaults_KubeletConfiguration`` to
-    ``loadConfigFile``, and 1.24 added the ``;`` to ``ReservedMemoryVar.Set``.
-
-    Raises:
-        InputError: That version cannot parse ``--reserved-memory``.
-    """
-    has_thresholds = not kubelet_has(minor_version, Feature.THRESHOLDS_NEED_FILE)
-    if has_thresholds and config.has_no_file_default and not config.eviction_hard:
-        config = evolve(config, eviction_hard=None, has_no_file_default=False)
-    uses_flag = "reservedMemory" in config.flag_fields or (
-        config.is_flags_only and config.memory_manager_policy == "Static"
-    )
-    if uses_flag and not kubelet_has(minor_version, Feature.NUMA_SEPARATOR):
-        if config.joins_numa_nodes:
-            raise InputError(_SEPARATOR_NOTE)
-        # Advice writes the flag with a ';'.
-        config = evolve(config, notes=tuple(dict.fromkeys((*config.notes, _SEPARATOR_NOTE))))
-    return config
 
 
 def _attribute(name: str) -> str:

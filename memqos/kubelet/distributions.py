@@ -1,7 +1,7 @@
 """Extract kubelet settings from the objects of Kubernetes distributions and cluster tools.
 
-Each format keeps its settings at a fixed path. To add a format, write an extractor and list it in
-`_BY_KIND`, or in `_BY_KEY` if its documents have no ``kind``.
+Each format keeps its settings at a fixed path. Its extractor is in `_BY_KIND`, or in `_BY_KEY` if
+its documents have no ``kind``. The list of formats is closed; see CONTRIBUTING.md.
 """
 
 from __future__ import annotations
@@ -12,12 +12,9 @@ from typing import Any, Final, Optional
 
 from attrs import evolve, frozen
 
-from memqos._util import nearest, parse_int
 from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.formats.api_fields import (
-    UnknownFieldError,
-    has_known_field,
     require_known,
     unknown_fields,
 )
@@ -34,14 +31,12 @@ from memqos.kubelet.flags import (
 from memqos.kubelet.merge import (
     API_VERSION,
     KIND,
-    NO_FILE_DEFAULTS,
     TALOS_CONFLICT,
     ConfigFragment,
-    merge_fragments,
     reserialize,
 )
 from memqos.kubelet.reservations import TALOS_MEMORY, TALOS_RESERVED
-from memqos.kubelet.unread import FIELDS_BY_FLAG, settings_in_data
+from memqos.kubelet.unread import settings_in_data
 
 
 #: EKS calculates kubeReserved from the instance type, and merges evictionHard with its own.
@@ -49,52 +44,13 @@ EKS_RESERVATIONS: Final = ("kubeReserved", "evictionHard")
 #: The ``clientCAFile`` that identifies the kubelet.conf of OpenShift.
 OPENSHIFT_CA: Final = "/etc/kubernetes/kubelet-ca.crt"
 _NO_THRESHOLD_NOTE: Final = (
-    "unless you set one, memqos assumes no eviction threshold for memory: the default of {}"
+    "unless you set one, memqos assumes no eviction threshold for memory: the default of k3s and "
+    "RKE2"
 )
 _OPENSHIFT_NOTE: Final = (
     "OpenShift rolls out a changed KubeletConfig and resets the state files by itself; "
     "do not stop kubelet for it"
 )
-#: The keys of Bottlerocket that memqos models, and its other keys that resemble them.
-_BOTTLEROCKET_KEYS: Final = (
-    "cpu-manager-policy",
-    "cpu-manager-policy-options",
-    "eviction-hard",
-    "eviction-max-pod-grace-period",
-    "eviction-soft",
-    "eviction-soft-grace-period",
-    "kube-reserved",
-    "kube-reserved-memory-min",
-    "memory-manager-policy",
-    "memory-manager-reserved-memory",
-    "memory-reservation-policy",
-    "memory-swap-behavior",
-    "memory-throttling-factor",
-    "merge-default-eviction-settings",
-    "reserved-cpus",
-    "single-process-oom-kill",
-    "system-reserved",
-    "topology-manager-policy",
-    "topology-manager-policy-options",
-    "topology-manager-scope",
-)
-#: The other spellings that Bottlerocket accepts.
-_POLICY_ALIASES: Final = {"none": "None", "static": "Static"}
-_SWAP_ALIASES: Final = {"limited-swap": "LimitedSwap", "no-swap": "NoSwap"}
-_NUMA_OPTION_NOTE: Final = (
-    "some Bottlerocket variants do not pass max-allowable-numa-nodes to kubelet; check a node's "
-    "configz if it has more than 8 NUMA nodes"
-)
-_KIND_FIELDS: Final = {
-    "cgroupDriver": "systemd",
-    "cgroupRoot": "/kubelet",
-    "evictionHard": {
-        "imagefs.available": "0%",
-        "nodefs.available": "0%",
-        "nodefs.inodesFree": "0%",
-    },
-    "failSwapOn": False,
-}
 #: Files and units that can replace the configuration of kubelet.
 _KUBELET_PATH: Final = r"kubelet|kubeadm[\w-]{0,20}\.ya?ml|node-sizing"
 #: Files that only seem to: kernel parameters, and the credentials for image registries.
@@ -113,6 +69,14 @@ _UNSUPPORTED_KINDS: Final = (
     r"(?:kops|kops\.k8s\.io|provisioning\.cattle\.io)/Cluster|k0sctl\.k0sproject\.io/.*"
     r"|[^/]*/(?:InstanceGroup|(?:RKE2|KThrees|EKS)(?:Config|ControlPlane)(?:Template)?)"
 )
+#: The objects of kind and Cluster API, which often share a file with a supported document.
+_FOREIGN_KINDS: Final = r"kind\.x-k8s\.io/.*|[^/]*/Kubeadm(?:Config|ControlPlane)(?:Template)?"
+#: The top-level keys of MicroShift and RKE.
+_FOREIGN_KEYS: Final = ("kubelet", "services")
+
+
+class RefusedSettingError(InputError):
+    """A setting is in a part of the file that cannot be skipped. The message names it."""
 
 
 @frozen
@@ -130,6 +94,11 @@ class Field:
     path: str = "$"
     locate: Callable[[str], int | None] = lambda _path: None
     is_embedded: bool = False
+
+    @property
+    def group(self) -> str:
+        """The API group of an object."""
+        return str(self.value.get("apiVersion")).partition("/")[0]
 
     def get(self, *keys: str) -> Field:
         """Return a nested field, which may be absent."""
@@ -185,13 +154,22 @@ def extract(documents: Sequence[Field]) -> Iterator[tuple[Field, ConfigFragment]
             raise error.locate(line=document.locate(error.path or "$")) from None
 
 
+def is_foreign(document: Field) -> bool:
+    """Return whether an object is unsupported, but can be skipped if it names no setting."""
+    body = document.value
+    if "kind" in body:
+        return bool(re.fullmatch(_FOREIGN_KINDS, f"{document.group}/{body['kind']}"))
+    return body.keys().isdisjoint(_BY_KEY) and not body.keys().isdisjoint(_FOREIGN_KEYS)
+
+
 def _extract_one(document: Field) -> ConfigFragment | None:
     if not isinstance(document.value, dict):
         return None
+    if is_foreign(document):
+        _reject_settings(document, "in a format that memqos does not support")
     kind = document.value.get("kind")
     if isinstance(kind, str):
-        group = str(document.value.get("apiVersion")).partition("/")[0]
-        if re.fullmatch(_UNSUPPORTED_KINDS, f"{group}/{kind}"):
+        if re.fullmatch(_UNSUPPORTED_KINDS, f"{document.group}/{kind}"):
             raise InputError(f"kind {kind!r} of this tool is not supported")
         extractor = _BY_KIND.get(kind)
     else:
@@ -218,80 +196,12 @@ def parse_rancher_arguments(arguments: object) -> ConfigFragment:
             "evictionHard": {"imagefs.available": "5%", "nodefs.available": "5%"},
             "failSwapOn": False,
         },
-        notes=(_NO_THRESHOLD_NOTE.format("k3s and RKE2"),),
+        notes=(_NO_THRESHOLD_NOTE,),
         referenced_files=files,
         root_dir=root_dir_flag(values),
         # A list with reserved-memory is taken to hold the other reservations too.
         is_partial=bool(files) or "reservedMemory" not in flags,
     )
-
-
-def extract_bottlerocket(document: Mapping[str, object]) -> ConfigFragment:
-    """Convert Bottlerocket's ``settings.kubernetes`` table to KubeletConfiguration fields.
-
-    Source: the template packages/kubernetes-1.34/kubelet-config of bottlerocket-core-kit.
-    """
-    _reject_misspelled(Field(document).get("settings"), ["kubernetes"])
-    table = Field(document).get("settings", "kubernetes")
-    if not table.value:
-        raise InputError("missing table", path=table.path)
-    _reject_misspelled(table, _BOTTLEROCKET_KEYS)
-    _reject_opaque(Field(document).get("settings", "bootstrap-containers"))
-    _check_user_data(Field(document).get("settings"), "bootstrap-commands")
-    settings = {
-        FIELDS_BY_FLAG.get(key) or re.sub("-([a-z])", lambda match: match[1].upper(), key): value
-        for key, value in fields.mapping(table.value, table.path).items()
-    }
-    nodes = table.get("memory-manager-reserved-memory")
-    reservations = []
-    for node, amounts in fields.mapping(nodes.value, nodes.path).items():
-        _reject_misspelled(nodes.get(node), ["enabled"])
-        limits = dict(fields.mapping(amounts, nodes.get(node).path))
-        if limits.pop("enabled", False):
-            node_id = parse_int(node) if re.fullmatch("[0-9]{1,9}", node) else node
-            reservations.append({"numaNode": node_id, "limits": limits})
-    if nodes.value is not None:
-        settings["reservedMemory"] = reservations
-    settings |= _bottlerocket_notation(table)
-    numa_limit = table.get("topology-manager-policy-options", "max-allowable-numa-nodes")
-    return ConfigFragment(
-        fields={
-            name: value for name, value in settings.items() if has_known_field(KIND, {name: value})
-        },
-        added_reservations=("kubeReserved",),
-        notes=(_NUMA_OPTION_NOTE,) if numa_limit.value else (),
-        is_partial=True,
-        is_pool=True,
-        is_bottlerocket=True,
-    )
-
-
-def _bottlerocket_notation(table: Field) -> dict[str, object]:
-    """Return the fields whose values Bottlerocket converts before kubelet reads them."""
-    settings: dict[str, object] = {}
-    if policy := table.get("memory-manager-policy").value:
-        settings["memoryManagerPolicy"] = _POLICY_ALIASES.get(str(policy), policy)
-    if behavior := table.get("memory-swap-behavior").value:
-        settings["memorySwap"] = {"swapBehavior": _SWAP_ALIASES.get(str(behavior), behavior)}
-    cpu = table.get("cpu-manager-policy-options")
-    if cpu.value is not None:
-        names = fields.strings(cpu.value, cpu.path)
-        settings["cpuManagerPolicyOptions"] = dict.fromkeys(names, "true")
-    topology = table.get("topology-manager-policy-options")
-    if options := fields.mapping(topology.value, topology.path):
-        settings["topologyManagerPolicyOptions"] = {
-            name: str(value).lower() if isinstance(value, int) else value
-            for name, value in options.items()
-        }
-    return settings
-
-
-def _reject_misspelled(table: Field, known: Sequence[str]) -> None:
-    """Raise InputError if a key only resembles a known one. Bottlerocket rejects unknown keys."""
-    for key in fields.mapping(table.value, table.path):
-        is_known = key in known or key in FIELDS_BY_FLAG
-        if not is_known and (similar := nearest(key.lower(), known, 0.8)):
-            raise UnknownFieldError(table.get(key).path, key, similar)
 
 
 def _config(field: Field, **attributes: Any) -> ConfigFragment:
@@ -335,10 +245,6 @@ def _eks_node_pool(tool: str, *pools: ConfigFragment) -> ConfigFragment:
     return evolve(_node_pool(tool, *pools), added_reservations=EKS_RESERVATIONS)
 
 
-def _embedded_configs(*sources: Field) -> list[ConfigFragment]:
-    return [config for source in sources for _, config in extract(source.documents())]
-
-
 def _unknown_field_notes(type_name: str, field: Field) -> list[str]:
     """Report unknown fields in the objects that enclose the kubelet settings."""
     require_known(type_name, fields.mapping(field.value, field.path), field.path)
@@ -361,16 +267,18 @@ def _reject_kubelet_files(files: Field, key: str = "path") -> None:
             raise _opaque_error(file)
 
 
+def _reject_settings(field: Field, place: str) -> None:
+    if named := settings_in_data(field.value, field.locate, field.path):
+        raise RefusedSettingError(f"{named[0].name} is set {place}", line=named[0].line)
+
+
 def _check_user_data(owner: Field, *keys: str) -> None:
     """Raise InputError if user data names a setting. It may override even one that was read."""
     for field in map(owner.get, keys):
         scripts = field.value if isinstance(field.value, list) else [field.value]
         text = "\n".join(map(str, scripts))
-        if named := settings_in_data(field.value, field.locate, field.path):
-            message = f"{named[0].name} is set in user data, which memqos does not read"
-            if "NodeConfig" in text:
-                message += "; its NodeConfig can be passed by itself"
-            raise InputError(message, line=named[0].line, path=field.path)
+        hint = "; its NodeConfig can be passed by itself" if "NodeConfig" in text else ""
+        _reject_settings(field, f"in user data, which memqos does not read{hint}")
         if re.search(_OPAQUE_USER_DATA, re.sub(_UNRELATED_PATH, "", text)):
             raise _opaque_error(field)
 
@@ -423,13 +331,6 @@ def _openshift_machine_config(document: Field) -> None:
     _reject_kubelet_files(ignition.get("systemd", "units"), "name")
 
 
-def _microshift(document: Field) -> ConfigFragment | None:
-    kubelet = document.get("kubelet")
-    if not isinstance(kubelet.value, dict) or not has_known_field(KIND, kubelet.value):
-        return None
-    return _node_pool("file", _config(kubelet))
-
-
 def _eks_node_config(document: Field) -> ConfigFragment | None:
     kubelet = document.get("spec", "kubelet")
     if not kubelet.value:
@@ -470,32 +371,6 @@ def _k0s(document: Field) -> ConfigFragment | None:
     return _node_pool("worker profile", *pools) if pools else None
 
 
-def _kind(document: Field) -> ConfigFragment | None:
-    if not str(document.get("apiVersion").value).startswith("kind.x-k8s.io/"):
-        return None
-    gates = document.get("featureGates").value
-    base = ConfigFragment(
-        fields={**_KIND_FIELDS, "featureGates": gates} if gates else _KIND_FIELDS,
-        fields_setting="a KubeletConfiguration in kubeadmConfigPatches",
-        notes=(_NO_THRESHOLD_NOTE.format("kind"),),
-    )
-    shared = _kind_patches(document)
-    by_node = [_kind_patches(node) for node in document.get("nodes").elements()] or [[]]
-    pool = require_one_pool([merge_fragments([base, *shared, *patches]) for patches in by_node])
-    stated = (patch.stated_settings for patches in (shared, *by_node) for patch in patches)
-    generated = frozenset(_KIND_FIELDS).difference(*stated)
-    return evolve(reserialize(pool), generated_fields=generated, is_partial=True, is_pool=True)
-
-
-def _kind_patches(owner: Field) -> list[ConfigFragment]:
-    patches = _embedded_configs(*owner.get("kubeadmConfigPatches").elements())
-    # InitConfiguration and JoinConfiguration apply to different nodes.
-    if flag_patches := [patch for patch in patches if patch.fields is None]:
-        require_one_pool(flag_patches)
-    _check_user_data(owner, "kubeadmConfigPatchesJSON6902")
-    return patches
-
-
 def _k3s(document: Field) -> ConfigFragment | None:
     arguments: list[object] = []
     lists = [document.get("kubelet-arg"), document.get("kubelet-arg+")]
@@ -512,37 +387,9 @@ def _k3s(document: Field) -> ConfigFragment | None:
     return evolve(config, is_pool=True)
 
 
-def _rke(document: Field) -> ConfigFragment | None:
-    if not isinstance(document.get("services").value, dict):
-        return None
-    arguments = document.get("services", "kubelet", "extra_args")
-    if not arguments.value:
-        return None
-    # RKE passes no --config.
-    notes = (f"for kubelet 1.26 or later, {_NO_THRESHOLD_NOTE.format('RKE')}",)
-    config = _flags(arguments, ".services.kubelet.extra_args")
-    return _node_pool("file", evolve(config, defaults=NO_FILE_DEFAULTS, notes=notes))
-
-
 def _cluster_config(document: Field) -> ConfigFragment | None:
     """Extract kubelet settings from a ``ClusterConfig``, a kind that several tools use."""
     return _eksctl(document) or _k0s(document)
-
-
-def _cluster_api_kubeadm(document: Field) -> ConfigFragment:
-    spec = document.get("spec")
-    if document.value["kind"].endswith("Template"):
-        spec = spec.get("template", "spec")
-    if spec.get("kubeadmConfigSpec").value:
-        spec = spec.get("kubeadmConfigSpec")
-    _reject_kubelet_files(spec.get("files"))
-    _check_user_data(
-        spec, "bootCommands", "preKubeadmCommands", "postKubeadmCommands", "files", "ignition"
-    )
-    phases = (spec.get("initConfiguration"), spec.get("joinConfiguration"))
-    pools = [_kubeadm(phase) or ConfigFragment() for phase in phases if phase.value]
-    # kubeadm adds these flags to the cluster's KubeletConfiguration.
-    return evolve(_node_pool("bootstrap config", *(pools or [ConfigFragment()])), is_pool=False)
 
 
 def _is_talos_machine_config(document: Field) -> bool:
@@ -623,12 +470,7 @@ _BY_KIND: Final[Mapping[str, Extractor]] = {
     "NodeConfig": _eks_node_config,
     "EC2NodeClass": _karpenter_node_class,
     "NodePool": _karpenter_node_pool,
-    "Cluster": _kind,
     "ClusterConfig": _cluster_config,
-    "KubeadmConfig": _cluster_api_kubeadm,
-    "KubeadmConfigTemplate": _cluster_api_kubeadm,
-    "KubeadmControlPlane": _cluster_api_kubeadm,
-    "KubeadmControlPlaneTemplate": _cluster_api_kubeadm,
 }
 
 #: The first key in this table that a document has selects its extractor.
@@ -638,8 +480,6 @@ _BY_KEY: Final[Mapping[str, Extractor]] = {
     "machine": _talos_machine_config,
     "kubelet-arg": _k3s,
     "kubelet-arg+": _k3s,
-    "kubelet": _microshift,
-    "services": _rke,
     "nodeGroups": _eksctl,
     "metadata": _talos_resource,
 }

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from memqos._util import nearest, parse_int
-from memqos.errors import InputError
+from memqos.errors import InputError, UnrenderedError
 from memqos.formats.api_fields import has_known_field
 from memqos.formats.fields import is_field_name, is_template, require_literal
 from memqos.kubelet.config import eviction_threshold_bytes
@@ -37,6 +37,10 @@ _BOOLEAN_FLAG: Final = (
     r"|make-iptables-util-chains|protect-kernel-defaults|register-node|register-schedulable"
     r"|seccomp-default|serialize-image-pulls|(?:also)?logtostderr"
 )
+
+
+class FlagError(InputError):
+    """kubelet has no such flag, or rejects its value."""
 
 
 def _boolean(text: str) -> bool:
@@ -85,10 +89,6 @@ def _gates(text: str) -> dict[str, bool]:
     return {name: _BOOLEANS[value] for name, value in gates.items()}
 
 
-class JoinedEntry(dict[str, Any]):
-    """A ``reservedMemory`` entry from a flag that separates several NUMA nodes with ``;``."""
-
-
 def _reservations(text: str) -> list[dict[str, Any]]:
     """Parse the value of kubelet's ``--reserved-memory`` flag.
 
@@ -103,8 +103,7 @@ def _reservations(text: str) -> list[dict[str, Any]]:
             raise InputError(f"an item is not of the form {form}")
         if re.search(r",[0-9]+:", limits):
             raise InputError(
-                "kubelet rejects ',' between NUMA nodes; repeat the flag for each one, "
-                "or use ';' with kubelet 1.24 or later"
+                "kubelet rejects ',' between NUMA nodes; repeat the flag for each one, or use ';'"
             )
         amounts: dict[str, str] = {}
         for limit in limits.split(","):
@@ -114,7 +113,7 @@ def _reservations(text: str) -> list[dict[str, Any]]:
             parse_quantity(amount)
             amounts[name] = amount
         reservations.append({"numaNode": parse_int(node), "limits": amounts})
-    return list(map(JoinedEntry, reservations)) if ";" in text else reservations
+    return reservations
 
 
 #: The field that each flag sets, and the parser for its value.
@@ -332,9 +331,9 @@ def parse_flags(flags: Mapping[str, Iterable[str]]) -> dict[str, Any]:
     for name, values in flags.items():
         require_literal(name)
         if name and not is_field_name(name):
-            raise InputError("invalid flag name; expected NAME=VALUE")
+            raise FlagError("invalid flag name; expected NAME=VALUE")
         if name in CONFIG_ONLY_FIELDS:
-            raise InputError(
+            raise FlagError(
                 f"kubelet has no flag --{name}; set {CONFIG_ONLY_FIELDS[name]} "
                 "in its configuration file"
             )
@@ -342,12 +341,14 @@ def parse_flags(flags: Mapping[str, Iterable[str]]) -> dict[str, Any]:
             similar = nearest(name, FLAGS, 0.85)  # no other real flag is this similar
             if similar or not has_flag(flags):
                 hint = f"; did you mean --{similar}?" if similar else ""
-                raise InputError(f"kubelet has no flag --{name}{hint}")
+                raise FlagError(f"kubelet has no flag --{name}{hint}")
             continue
         try:
             fields |= parse_flag(name, values)
-        except InputError as error:
+        except UnrenderedError as error:
             raise InputError(f"--{name}: {error.message}") from None
+        except InputError as error:
+            raise FlagError(f"--{name}: {error.message}") from None
     return fields
 
 

@@ -9,8 +9,9 @@ then finds the settings that the input names in any other place.
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from functools import partial
+from functools import partial, reduce
 from itertools import chain
 from typing import Any, Final
 
@@ -24,9 +25,17 @@ from memqos.formats.documents import Document, parse_documents, wrap_mapping
 from memqos.formats.talos import active_resources, is_machine_resource
 from memqos.kubelet.clusters import stated_version, tool_defaults
 from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.distributions import Field, extract, require_one_pool
-from memqos.kubelet.merge import CONFIGZ_HINT, KIND, ConfigFragment, merge_fragments, reserialize
-from memqos.kubelet.unread import settings_in_data
+from memqos.kubelet.distributions import Field, RefusedSettingError, extract, require_one_pool
+from memqos.kubelet.flags import FlagError
+from memqos.kubelet.merge import (
+    CONFIGZ_HINT,
+    KIND,
+    SETTINGS_HINT,
+    ConfigFragment,
+    apply_overlay,
+    reserialize,
+)
+from memqos.kubelet.unread import first_setting, settings_in_data
 
 
 _FLAGS_ONLY_NOTE: Final = "assuming kubelet's defaults for settings that the flags do not specify"
@@ -40,6 +49,7 @@ _KUBELET_KEYS: Final = (
 )
 #: ConfigMap keys that HyperShift uses for kubelet, but other programs use too.
 _GENERIC_KEYS: Final = ("config", "config.yaml")
+_TOP_LEVEL_KIND: Final = rb"""(?m)^(?:kind|[{ ]{1,4}"kind"): *["']?(\w+)"""
 #: Node pools whose kubelet settings can be in an object of another kind.
 _INHERITING_KINDS: Final = ("EC2NodeClass", "NodePool")
 #: Top-level keys of unsupported formats that are valid YAML.
@@ -105,12 +115,23 @@ def parse_fragment(data: bytes, source: str, *, is_drop_in: bool = False) -> Con
         raise InputError("nested too deeply", source=source) from None
     except InputError as error:
         if not isinstance(error, UnknownFieldError):  # which already says what to write
-            error.message += f"; {CONFIGZ_HINT}"
+            error.message += f"; {_what_to_pass(error, data)}"
         raise error.locate(source=source) from None
     config = evolve(config, unread=tuple(place._replace(source=source) for place in config.unread))
     if config.fields is None and not config.notes and not config.referenced_files:
         return evolve(config, notes=(_FLAGS_ONLY_NOTE,))
     return config
+
+
+def _what_to_pass(error: InputError, data: bytes) -> str:
+    """Say what to pass instead of a refused file. Only a kubelet that runs serves configz."""
+    if isinstance(error, RefusedSettingError):
+        return SETTINGS_HINT
+    is_own_format = re.findall(_TOP_LEVEL_KIND, data) == [KIND.encode()]
+    if isinstance(error, FlagError) or (is_own_format and error.line):
+        return CONFIGZ_HINT
+    place = first_setting(data)
+    return f"line {place.line} has {place.name}; {SETTINGS_HINT}" if place else CONFIGZ_HINT
 
 
 def _parse(data: bytes, source: str, *, is_drop_in: bool) -> ConfigFragment:
@@ -287,7 +308,7 @@ def _combine(configs: Sequence[ConfigFragment]) -> ConfigFragment:
         raise InputError(f"found {len(parts)} KubeletConfigurations or node pools; pass only one")
     if flag_sets := [config for config in configs if config.fields is None]:
         parts.append(require_one_pool(flag_sets))
-    return merge_fragments(parts)
+    return reduce(apply_overlay, parts)
 
 
 def _describe(documents: Sequence[Document]) -> str:

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from functools import reduce
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
 from attrs import Factory, evolve, frozen
@@ -12,21 +11,20 @@ from memqos.errors import InputError, UnreadSettingError
 from memqos.formats.api_fields import FieldValidation
 from memqos.formats.fields import mapping, require_literal
 from memqos.kubelet.config import FIELDS, QOS_GATE, KubeletConfig, parse_kubelet_config
-from memqos.kubelet.flags import JoinedEntry
 from memqos.kubelet.unread import NamedSetting
 
 
 API_VERSION: Final = "kubelet.config.k8s.io/v1beta1"
 KIND: Final = "KubeletConfiguration"
-CONFIGZ_HINT: Final = (
-    "expected a KubeletConfiguration, as printed by "
-    "'kubectl get --raw /api/v1/nodes/NODE/proxy/configz'"
+_CONFIGZ: Final = "'kubectl get --raw /api/v1/nodes/NODE/proxy/configz'"
+CONFIGZ_HINT: Final = f"expected a KubeletConfiguration, as printed by {_CONFIGZ}"
+SETTINGS_HINT: Final = (
+    "pass kubelet's settings as a KubeletConfiguration or as flags, together with the "
+    f"reservations that the tool adds, or if kubelet runs, pass the output of {_CONFIGZ}"
 )
 TALOS_CONFLICT: Final = (
     "Talos rejects a KubeletConfig document beside machine.kubelet; keep only one of them"
 )
-#: Merging takes quadratic time. Real files have only a few fragments.
-_MAX_FRAGMENTS: Final = 100
 #: kubelet's default for ``evictionHard``.
 DEFAULT_EVICTION_HARD: Final = {
     "memory.available": "100Mi",
@@ -35,12 +33,8 @@ DEFAULT_EVICTION_HARD: Final = {
     "imagefs.available": "15%",
     "imagefs.inodesFree": "5%",
 }
-#: The `ConfigFragment.defaults` of a kubelet without ``--config``; see `config_for_version`.
+#: The `ConfigFragment.defaults` of a kubelet without ``--config``.
 NO_FILE_DEFAULTS: Final[Mapping[str, Any]] = {"evictionHard": {}}
-_BOTTLEROCKET_NOTE: Final = (
-    "Bottlerocket ignores memory-manager-policy, so the policy is None, until you set "
-    "reservedMemory in a table memory-manager-reserved-memory.NODE with enabled = true"
-)
 
 
 @frozen(kw_only=True)
@@ -53,7 +47,6 @@ class ConfigFragment:
         flags: The fields that flags set. A flag replaces an entire map or list.
         flags_setting: The distribution's setting that holds the flags, such as ``kubelet-arg``.
         defaults: The distribution's defaults for fields that are not set otherwise.
-        generated_fields: The `fields` that a tool sets, although the source does not state them.
         unread: The settings that the source names, but that were not read. `parse` refuses them.
         added_reservations: See `KubeletConfig.added_reservations`.
         notes: Assumptions made during parsing.
@@ -68,7 +61,6 @@ class ConfigFragment:
         is_partial: Whether kubelet may have settings that the source does not show.
         is_pool: See `KubeletConfig`.
         extends_file: Whether these flags go with a configuration file that they do not name.
-        is_bottlerocket: Whether the source is Bottlerocket's settings.
         is_talos: Whether the source is a Talos machine configuration or resource.
         talos_sections: Which of Talos' two places for kubelet's settings the source has.
         shows_defaults: Whether the source lists kubelet's defaults as if they were set.
@@ -81,7 +73,6 @@ class ConfigFragment:
     flags: Mapping[str, Any] = Factory(dict)
     flags_setting: str | None = None
     defaults: Mapping[str, Any] = Factory(dict)
-    generated_fields: frozenset[str] = frozenset()
     unread: tuple[NamedSetting, ...] = ()
     added_reservations: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
@@ -95,7 +86,6 @@ class ConfigFragment:
     is_partial: bool = False
     is_pool: bool = False
     extends_file: bool = False
-    is_bottlerocket: bool = False
     is_talos: bool = False
     talos_sections: frozenset[str] = frozenset()
     shows_defaults: bool = False
@@ -105,27 +95,15 @@ class ConfigFragment:
     @property
     def stated_settings(self) -> set[str]:
         """The settings that the source was found to set; see `NamedSetting.setting`."""
-        names = {*(self.fields or ()), *self.flags}.intersection(FIELDS) - self.generated_fields
+        names = {*(self.fields or ()), *self.flags}.intersection(FIELDS)
         gates = self.document().get("featureGates")
         return names | {QOS_GATE} if isinstance(gates, dict) and QOS_GATE in gates else names
-
-    @property
-    def has_no_file_default(self) -> bool:
-        """See `KubeletConfig`."""
-        return self.defaults == NO_FILE_DEFAULTS and "evictionHard" not in self.flags
-
-    @property
-    def joins_numa_nodes(self) -> bool:
-        """See `KubeletConfig`."""
-        return any(
-            isinstance(item, JoinedEntry) for item in self.flags.get("reservedMemory") or ()
-        )
 
     def require_all_read(self, source: str) -> None:
         """Raise UnreadSettingError if a setting is `unread`. `source` is the default file name."""
         if self.unread:
             name, line, file = self.unread[0]
-            message = f"{name} is set in a place that memqos does not read; {CONFIGZ_HINT}"
+            message = f"{name} is set in a place that memqos does not read; {SETTINGS_HINT}"
             raise UnreadSettingError(message, source=file or source, line=line)
 
     def document(self) -> dict[str, Any]:
@@ -168,15 +146,10 @@ class ConfigFragment:
             for file in self.referenced_files
         )
         notes = dict.fromkeys([*self.notes, *missing])
-        is_static = document.get("memoryManagerPolicy") == "Static"
-        if self.is_bottlerocket and is_static and not document.get("reservedMemory"):
-            # Decided after merging, because another file may have the reservation.
-            document["memoryManagerPolicy"] = "None"
-            notes[_BOTTLEROCKET_NOTE] = None
         try:
             for name in FIELDS:
                 if name in document:
-                    require_literal(document[name], f"$.{name}", hint=CONFIGZ_HINT)
+                    require_literal(document[name], f"$.{name}", hint=SETTINGS_HINT)
             config = parse_kubelet_config(document, notes=notes, validate=validate)
             return evolve(
                 config,
@@ -188,8 +161,6 @@ class ConfigFragment:
                 minor_version=self.minor_version,
                 flag_fields=frozenset(self.flags),
                 is_flags_only=self.fields is None,
-                has_no_file_default=self.has_no_file_default,
-                joins_numa_nodes=self.joins_numa_nodes,
                 is_partial=self.is_partial,
                 is_talos=self.is_talos,
                 shows_defaults=self.shows_defaults,
@@ -253,17 +224,6 @@ def apply_overlay(base: ConfigFragment, overlay: ConfigFragment) -> ConfigFragme
         talos_sections=base.talos_sections | overlay.talos_sections,
         shows_defaults=base.shows_defaults or overlay.shows_defaults,
     )
-
-
-def merge_fragments(fragments: Sequence[ConfigFragment]) -> ConfigFragment:
-    """Merge the kubelet configurations found in one file, in order.
-
-    Raises:
-        InputError: There are too many fragments.
-    """
-    if len(fragments) > _MAX_FRAGMENTS:
-        raise InputError(f"more than {_MAX_FRAGMENTS} kubelet configurations; pass only one")
-    return reduce(apply_overlay, fragments)
 
 
 def reserialize(config: ConfigFragment) -> ConfigFragment:

@@ -17,8 +17,13 @@ from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.formats.documents import parse_documents
 from memqos.kubelet.config import FIELDS, parse_kubelet_config
-from memqos.kubelet.flags import JoinedEntry
-from memqos.kubelet.merge import ConfigFragment, apply_overlay, find_unread, reserialize
+from memqos.kubelet.merge import (
+    NO_FILE_DEFAULTS,
+    ConfigFragment,
+    apply_overlay,
+    find_unread,
+    reserialize,
+)
 
 
 DROP_IN_SUFFIX: Final = ".conf"
@@ -71,7 +76,7 @@ class Overrides(NamedTuple):
         if given.shows_flags:
             command = evolve(node.command, flags={}, unread=(), shows_flags=True)
             node = node._replace(command=command)
-        if given.defaults or node.command.has_no_file_default:
+        if given.defaults:
             node = node._replace(command=evolve(node.command, defaults={}, notes=()))
         merged = node.merge(given)
         before, after = given.document(), merged.document()
@@ -107,7 +112,6 @@ def encode_overrides(overrides: Overrides) -> bytes:
         "defaults": used_fields(command.defaults),
         "dropIns": None if drop_ins is None else [used_fields(part.fields) for part in drop_ins],
         "earlierDropIns": [used_fields(part.fields) for part in earlier],
-        "joinsNumaNodes": command.joins_numa_nodes,
         "showsFlags": command.shows_flags,
         "missingConfigDir": command.missing_config_dir,
     }
@@ -124,13 +128,11 @@ def decode_overrides(data: bytes, source: str) -> Overrides:
         documents = parse_documents(data, source)
         record = fields.mapping(documents[0].data if documents else None, "$")
         directory, drop_ins = record.get("missingConfigDir"), record.get("dropIns")
-        flags = _settings(record.get("flags"), "$.flags")
-        if record.get("joinsNumaNodes") and "reservedMemory" in flags:
-            entries = [JoinedEntry(item or {}) for item in flags["reservedMemory"]]
-            flags = {**flags, "reservedMemory": entries}
+        defaults = _settings(record.get("defaults"), "$.defaults")
         command = ConfigFragment(
-            flags=flags,
-            defaults=_settings(record.get("defaults"), "$.defaults"),
+            flags=_settings(record.get("flags"), "$.flags"),
+            # Snapshots of 0.3.0 record these, which must not apply to a file that the user passes.
+            defaults={} if defaults == NO_FILE_DEFAULTS else defaults,
             shows_flags=fields.boolean(record.get("showsFlags"), "$.showsFlags"),
             missing_config_dir=(
                 None if directory is None else fields.string(directory, "$.missingConfigDir")

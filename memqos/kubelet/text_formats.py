@@ -1,4 +1,4 @@
-"""Parse kubelet settings that are not YAML or JSON: command lines, units, env files and TOML.
+"""Parse kubelet settings that are not YAML or JSON: command lines, units and env files.
 
 The first line that is not a comment selects the format. The entire file must then be in that
 format. Shell scripts are rejected.
@@ -42,7 +42,7 @@ _NO_KUBELET_FLAGS: Final = "no kubelet flags in the input"
 
 
 def parse_text(text: str) -> ConfigFragment | None:
-    """Parse kubelet settings from text such as a command line, a systemd unit or TOML.
+    """Parse kubelet settings from text such as a command line or a systemd unit.
 
     Return None if the format is not recognized.
 
@@ -219,16 +219,8 @@ def _parse_flag_log(text: str) -> ConfigFragment:
     return _parse_kubelet_flags(flags)
 
 
-def _parse_bottlerocket(text: str) -> ConfigFragment:
-    try:
-        import tomllib  # noqa: PLC0415 - new in Python 3.11  # novm
-    except ImportError:
-        raise InputError("reading Bottlerocket settings requires Python 3.11 or newer") from None
-    try:
-        settings = tomllib.loads(text)
-    except (ValueError, RecursionError) as error:
-        raise InputError(f"not TOML: {error}") from None
-    return _with_unread(distributions.extract_bottlerocket(settings), text)
+def _refuse_bottlerocket(_text: str) -> ConfigFragment:
+    raise InputError("Bottlerocket's settings are not supported")
 
 
 _LAUNCHERS: Final[Mapping[str, Callable[[Mapping[str, list[str]]], ConfigFragment]]] = {
@@ -241,7 +233,7 @@ _LAUNCHERS: Final[Mapping[str, Callable[[Mapping[str, list[str]]], ConfigFragmen
 #: A pattern for the first line of each format, and its parser. The first match wins.
 _FORMATS: Final[Sequence[tuple[str, Callable[[str], ConfigFragment]]]] = (
     (r"\[(?:Unit|Service|Install)\]|(?:ExecStart|Environment|EnvironmentFile)=", _parse_unit),
-    (r"\[settings[.\]]|settings\.", _parse_bottlerocket),
+    (r"\[settings[.\]]|settings\.", _refuse_bottlerocket),
     (r"(?:export +)?\w+=", _parse_env_file),
     (r"[\u25cf\u25cb\u00d7*] \S+\.service", _parse_service_status),
     (r"FLAG: |-- \w|\w{3} +\d+ \d\d:|.{0,200}\b[IWE]\d{4} \d\d:", _parse_flag_log),

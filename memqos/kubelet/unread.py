@@ -18,7 +18,7 @@ from memqos.kubelet.flags import CONFIG_ONLY_FIELDS, FLAGS
 
 
 #: The field that each name in flag style stands for.
-FIELDS_BY_FLAG: Final[Mapping[str, str]] = {
+_FIELDS_BY_FLAG: Final[Mapping[str, str]] = {
     **{flag: field for flag, (field, _) in FLAGS.items()},
     **CONFIG_ONLY_FIELDS,
     # Bottlerocket
@@ -28,7 +28,7 @@ FIELDS_BY_FLAG: Final[Mapping[str, str]] = {
 #: Every component has featureGates, so only the gate that decides the cgroup values counts.
 _SETTINGS: Final = {
     name: setting
-    for name, setting in {**{field: field for field in FIELDS}, **FIELDS_BY_FLAG}.items()
+    for name, setting in {**{field: field for field in FIELDS}, **_FIELDS_BY_FLAG}.items()
     if setting not in ("apiVersion", "kind", "featureGates")
 } | {QOS_GATE: QOS_GATE}
 
@@ -103,6 +103,12 @@ def settings_in_data(
         skip: The settings to leave out; see `NamedSetting.setting`.
     """
     return _locate(_walk(value, (), skip, parses_strings=True), locate, path)
+
+
+def first_setting(data: bytes) -> NamedSetting | None:
+    """Return the first setting that a file in any format names, or None."""
+    places = _scan_string(data.decode("utf-8-sig", "replace"), (), parses=True)
+    return NamedSetting(*places[0]) if places else None
 
 
 def _locate(
@@ -208,7 +214,7 @@ def _names(text: str) -> Iterator[tuple[str, int]]:
             )
             or re.match(_ASSIGNMENT, text[word.end() : word.end() + 99])
         )
-        if is_set or name not in FIELDS_BY_FLAG:
+        if is_set or name not in _FIELDS_BY_FLAG:
             yield name, word.start()
 
 

@@ -37,7 +37,7 @@ def what_if(inputs: ValidationInput) -> Mapping[str, Scenario]:
     Raises:
         InputError: The kubelet configuration is incomplete or cannot be parsed.
     """
-    if inputs.config_gap and inputs.config_gap.needs is MissingInput.KUBELET_CONFIG:
+    if inputs.config_gap and inputs.config_gap.needs is not MissingInput.DROP_INS:
         inputs = evolve(inputs, config_gap=None)  # as if no configuration had been found
     options = {"configured": inputs.drift_tolerance, "off": "off", "auto": "auto"}
     return {

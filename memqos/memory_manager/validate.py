@@ -14,13 +14,14 @@ from typing import Any
 from attrs import evolve, field, frozen
 
 from memqos.errors import (
+    InputError,
     require_booleans,
     require_items,
     require_optional,
     require_type,
 )
 from memqos.findings import Finding, Note
-from memqos.kubelet.config import KubeletConfig, config_for_version
+from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates, unverified_gates
 from memqos.kubelet.loader import parse_kubelet
 from memqos.kubelet.validation.error import doubtful_refusal
@@ -76,6 +77,7 @@ from memqos.versions import (
     kubelet_has,
     kubelet_warning,
     parse_version_argument,
+    unsupported_config,
 )
 
 
@@ -134,7 +136,7 @@ class ValidationInput:
         checkpoint: The contents of ``memory_manager_state``, or None if the file does not exist.
         kernel_image: The result of `parse_iomem`, or None if unknown.
         config: The kubelet configuration: a KubeletConfig, a mapping or text. If None, the policy
-            and reservations are taken from the checkpoint.
+            and reservations are taken from the checkpoint. It must be None before kubelet 1.26.
         config_gap: Set by the adapters. Why the node's own configuration could not be used.
         feature_gates: Overrides for the configuration's feature gates.
         kubelet_version: Such as ``"1.37"``; stored as the minor version. If None, the version
@@ -196,9 +198,8 @@ class ValidationInput:
         for name, enabled in self.feature_gates.items():
             require_type(name, str, "a key of feature_gates")
             require_type(enabled, bool, f"feature_gates[{name!r}]")
-        if self.config is not None and self._known_version is not None:
-            config = config_for_version(self.config, self._known_version)
-            object.__setattr__(self, "config", config)  # a converter cannot see the version
+        if self.config is not None and (problem := unsupported_config(self._known_version)):
+            raise InputError(problem)
 
     @property
     def _known_version(self) -> int | None:

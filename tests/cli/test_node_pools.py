@@ -62,14 +62,7 @@ POOLS: dict[str, Callable[[Settings], object]] = {
         "spec": {"template": {"spec": {"kubelet": s}}},
     },
     "k0s": lambda s: {"kind": "ClusterConfig", "spec": {"workerProfiles": [{"values": s}]}},
-    "kind": lambda s: {
-        "kind": "Cluster",
-        "apiVersion": "kind.x-k8s.io/v1alpha4",
-        "kubeadmConfigPatches": [json.dumps({"kind": "KubeletConfiguration", **s})],
-    },
     "k3s": lambda s: {"kubelet-arg": arguments(s)},
-    "rke": lambda s: {"services": {"kubelet": {"extra_args": flag_map(s)}}},
-    "microshift": lambda s: {"kubelet": s},
     "openshift": lambda s: {"kind": "KubeletConfig", "spec": {"kubeletConfig": s}},
     "talos": lambda s: {"version": "v1alpha1", **talos(s)},
 }
@@ -84,10 +77,6 @@ PIECES: dict[str, Callable[[Settings], object]] = {
     },
     "init": lambda s: {"kind": "InitConfiguration", **registration(s)},
     "join": lambda s: {"kind": "JoinConfiguration", **registration(s)},
-    "cluster-api": lambda s: {
-        "kind": "KubeadmConfig",
-        "spec": {"joinConfiguration": registration(s)},
-    },
 }
 FORMATS = POOLS | PIECES
 #: The pools whose tool reserves memory and CPU by itself.
@@ -290,7 +279,7 @@ def test_static_cpu_policy_is_checked_on_a_node_only_if_its_flags_are_visible(
     assert found == (["reservation-invalid"] if has_unit else [])
 
 
-@pytest.mark.parametrize("name", ["10-drop-in.conf", "nodeconfig", "eksctl", "kind", "talos"])
+@pytest.mark.parametrize("name", ["10-drop-in.conf", "nodeconfig", "eksctl", "talos"])
 def test_misspelled_field_is_a_warning_even_if_it_is_the_only_field(name: str) -> None:
     plan, _ = check(write(name, {"memoryThrotlingFactor": 0.8}))
 

@@ -83,3 +83,55 @@ def test_file_of_an_unsupported_tool_is_refused(
 
     assert result.code == 3, result
     assert "configz" in result.out + result.err
+
+
+#: Documents whose last line has a place for a flag.
+FOREIGN = {
+    "kind": "apiVersion: kind.x-k8s.io/v1alpha4\nkind: Cluster\nkubeadmConfigPatches:\n- |\n  %s",
+    "cluster-api": f"apiVersion: {BOOTSTRAP}\nkind: KubeadmConfig\nspec:\n  %s",
+    "rke": "services:\n  kubelet:\n    extra_args:\n      %s",
+    "microshift": "kubelet:\n  %s",
+}
+SETTING = "memory-manager-policy: Static"
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        *(text % SETTING for text in FOREIGN.values()),
+        *(
+            f"{SUPPORTED}memoryManagerPolicy: None\n---\n{text % SETTING}"
+            for text in FOREIGN.values()
+        ),
+        "[settings.kubernetes]\nmax-pods = 9\nmemory-manager-policy = 'Static'",
+        "[settings.kubernetes]\n[settings.kubernetes.memory-manager-reserved-memory.0]",
+        "#!/bin/sh\n# --kube-reserved\nkubelet --memory-manager-policy=Static",
+        "kind: Other\nspec:\n  memoryManagerPolicy: Static",
+    ],
+)
+def test_refusal_has_the_line_of_the_setting(text: str, tmp_path: Path) -> None:
+    (tmp_path / "given").write_text(text)
+
+    result = memqos("plan-cgroups", "--kubelet-config", tmp_path / "given", "-o", "json")
+
+    (note,) = result.json["notes"]
+    assert result.code == 3
+    assert f"line {len(text.splitlines())}" in note["message"]
+    assert "or as flags" in note["message"]
+
+
+@pytest.mark.parametrize(
+    ("other", "code"),
+    [
+        ("", 3),
+        (SUPPORTED, 0),
+        ("apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\n", 0),
+    ],
+)
+@pytest.mark.parametrize("name", FOREIGN)
+def test_document_without_a_setting_is_skipped_only_beside_a_supported_one(
+    name: str, other: str, code: int, tmp_path: Path
+) -> None:
+    (tmp_path / "given").write_text(f"{other}---\n{FOREIGN[name] % 'max-pods: 9'}")
+
+    assert memqos("plan-cgroups", "--kubelet-config", tmp_path / "given").code == code

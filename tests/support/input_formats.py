@@ -90,19 +90,8 @@ _KUBELET_OBJECTS = {
     "kubeadm's Init/JoinConfiguration": {"kind": "JoinConfiguration", **JOIN},
     "a Karpenter pool": {"kind": "EC2NodeClass", "spec": {"kubelet": CONFIG}},
     "an eksctl pool": {"kind": "ClusterConfig", "nodeGroups": [{"kubeletExtraConfig": CONFIG}]},
-    "a kind cluster": {
-        "apiVersion": "kind.x-k8s.io/v1alpha4",
-        "kind": "Cluster",
-        "kubeadmConfigPatches": [json.dumps(TYPED)],
-    },
     "a k0s profile": {"kind": "ClusterConfig", "spec": {"workerProfiles": [{"values": CONFIG}]}},
-    "a kubeadm pool of Cluster API": {
-        "kind": "KubeadmConfig",
-        "spec": {"joinConfiguration": JOIN},
-    },
     "Talos' KubeletConfig": {"apiVersion": "v1alpha1", "kind": "KubeletConfig", "config": CONFIG},
-    "MicroShift (`kubelet`)": {"kubelet": CONFIG},
-    "RKE (`services`)": {"services": {"kubelet": {"extra_args": FLAGS}}},
 }
 #: A sample of each format of --kubelet-config. All of them set the Static policy.
 KUBELET_FORMATS = {
@@ -112,9 +101,5 @@ KUBELET_FORMATS = {
         if name in documented_formats()["`--kubelet-config`"]
     },
     **{name: json.dumps(body) for name, body in _KUBELET_OBJECTS.items()},
-    "Bottlerocket settings": (
-        "[settings.kubernetes]\nmemory-manager-policy = 'Static'\n"
-        "memory-manager-reserved-memory.0 = {enabled = true, memory = '1Gi'}\n"
-    ),
     "environment file": "KUBELET_EXTRA_ARGS=--memory-manager-policy=Static\n",
 }

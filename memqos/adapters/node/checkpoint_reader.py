@@ -265,8 +265,10 @@ def read_node_inputs(
     if content != data:  # rewriting would discard the surrounding text
         inputs = inputs._replace(checkpoint_file=None)
     try:
-        if kubelet.files or content is None:
+        if content is None:
             config, config_gap = _select_config(kubelet, origin), None
+        elif kubelet.files:
+            config, config_gap = kubelet.skip_unsupported(_select_config(kubelet, origin))
         else:  # the checkpoint alone shows the drift
             config, config_gap = kubelet.config_or_gap()
     except UnreadSettingError as error:

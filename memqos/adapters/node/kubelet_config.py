@@ -23,6 +23,7 @@ from memqos.kubelet.flags import flag_name
 from memqos.kubelet.merge import ConfigFragment, apply_overlay, find_unread
 from memqos.kubelet.overrides import DROP_IN_SUFFIX, is_drop_in
 from memqos.results import MissingInput, MissingInputError
+from memqos.versions import unsupported_config
 
 
 StrPath = Union[str, "os.PathLike[str]"]
@@ -85,13 +86,20 @@ class KubeletReader:
         and the note says why. That is still an error if it would leave `files` unused.
         """
         try:
-            return self.config, None
+            return self.skip_unsupported(self.config)
         except UnreadSettingError as error:
             return self.skip_unread(error)
         except MissingInputError as error:
             if self.files or error.needs is not MissingInput.DROP_INS:
                 raise
             return self.given_config, Note.from_error(error)
+
+    def skip_unsupported(
+        self, config: KubeletConfig | None
+    ) -> tuple[KubeletConfig | None, Note | None]:
+        """Return `config`, or a note in its place if kubelet is too old for memqos to read it."""
+        problem = config and unsupported_config(self.version)
+        return (None, Note(problem)) if problem else (config, None)
 
     def skip_unread(self, error: UnreadSettingError) -> tuple[KubeletConfig | None, Note]:
         """Like `config_or_gap`, after reading raised `error`. Raise it unless `allow_unread`."""

@@ -21,7 +21,7 @@ from shutil import rmtree
 from tempfile import mkdtemp
 from typing import Any, BinaryIO
 
-from attrs import define, evolve, field, frozen
+from attrs import define, field, frozen
 
 from memqos.adapters.fs.archive import ArchiveLimits, TooLargeError
 from memqos.adapters.fs.files import MAX_INPUT_BYTES, atomic_writer, host_io_error
@@ -71,7 +71,7 @@ from memqos.errors import HostIOError, InputError, MemqosError, UnreadSettingErr
 from memqos.findings import Note, Report
 from memqos.kubelet.distributions import OPENSHIFT_CA
 from memqos.kubelet.merge import ConfigFragment
-from memqos.kubelet.overrides import Overrides, encode_overrides, used_fields
+from memqos.kubelet.overrides import encode_overrides, used_fields
 from memqos.memory_manager import parse_iomem
 from memqos.memory_manager.other_managers import CPU_CHECKPOINT
 from memqos.serialize import document
@@ -253,10 +253,6 @@ def _add_kubelet(host: Host, snapshot: Snapshot) -> None:
         else:
             source, config = node_config
             snapshot.files[KUBELET_CONFIG] = _reduced_config(source, config)
-            if overrides is not None and config.has_no_file_default:
-                # The saved file does not show that the thresholds depend on kubelet's version.
-                command = evolve(overrides.command, defaults=config.defaults)
-                snapshot.files[OVERRIDES_RECORD] = encode_overrides(Overrides(command))
     except UnreadSettingError as error:
         snapshot.files.pop(OVERRIDES_RECORD, None)  # it would claim to hold all flags
         snapshot.missing.append(str(error))

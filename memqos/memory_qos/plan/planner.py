@@ -39,7 +39,7 @@ from memqos.rules import kubelet as kubelet_rules
 from memqos.rules import memory_qos as rules
 from memqos.rules.kubelet import SWAP_REFUSED
 from memqos.suppressions import suppress_for_pods
-from memqos.versions import OLDER_KUBELETS, OTHER_KUBELETS
+from memqos.versions import OLDER_KUBELETS, OTHER_KUBELETS, unsupported_config
 
 
 def plan_cgroups(
@@ -101,6 +101,8 @@ def plan_cgroups(
     if node.system == "windows":
         raise InputError(f"node {node.name} runs Windows, which has no cgroups")
     minor_version = requested_version or node.minor_version or kubelet.minor_version
+    if has_config and (problem := unsupported_config(minor_version)):
+        raise InputError(problem)
     settings = resolve_config(kubelet, minor_version=minor_version)
     default_driver = Driver.CGROUPFS if kubelet.is_talos or node.is_talos else Driver.SYSTEMD
     driver = Driver(driver or kubelet.cgroup_driver or default_driver)

@@ -9,8 +9,6 @@ import pytest
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.loader import parse_fragment, parse_kubelet
-from memqos.memory_manager import Machine, NUMANode
-from memqos.memory_manager.config import settings_from_config
 
 
 SETUPS = Path(__file__).parents[2] / "data" / "inputs" / "node-setups"
@@ -26,26 +24,8 @@ def read(data: object) -> KubeletConfig:
     return parse_fragment(json.dumps(data).encode(), "f").parse("f")
 
 
-def test_microshift_config_with_a_storage_key_is_read() -> None:
-    assert read({"storage": {}, "kubelet": CONFIG}).kube_reserved == {"memory": "1Gi"}
-
-
-def test_kind_cluster_has_no_memory_eviction_threshold() -> None:
-    """Reproduces kubernetes-sigs/kind#3238."""
-    config = parse_fragment((SETUPS / "kind.yaml").read_bytes(), "f").parse("f")
-    (note,) = config.notes
-    assert "no eviction threshold for memory" in note
-    machine = Machine((NUMANode(0, 64 << 30, ()), NUMANode(1, 64 << 30, ())), 128 << 30)
-    error = settings_from_config(config, machine, minor_version=27).system_reserved
-    assert '"5220Mi" of type "memory" is not equal to the value "5Gi"' in str(error)
-
-
 def test_note_about_the_default_does_not_deny_a_threshold_that_is_set() -> None:
-    arguments = {"eviction-hard": "memory.available<300Mi"}
-    patch = {"kind": "JoinConfiguration", "nodeRegistration": {"kubeletExtraArgs": arguments}}
-    cluster = {"apiVersion": "kind.x-k8s.io/v1alpha4", "kind": "Cluster"}
-
-    config = read({**cluster, "kubeadmConfigPatches": [json.dumps(patch)]})
+    config = read({"kubelet-arg": ["eviction-hard=memory.available<300Mi"]})
 
     assert config.memory_available == "300Mi"
     assert all(note.startswith("unless you set one") for note in config.notes)
@@ -54,7 +34,7 @@ def test_note_about_the_default_does_not_deny_a_threshold_that_is_set() -> None:
 def test_gardener_shoot_is_unsupported() -> None:
     """Gardener uses different names for the eviction signals."""
     kubelet = {"evictionHard": {"memoryAvailable": "5%"}}
-    with pytest.raises(InputError, match="kind 'Shoot'; expected a KubeletConfiguration"):
+    with pytest.raises(InputError, match="kind 'Shoot'; line 1 has evictionHard"):
         read({"kind": "Shoot", "spec": {"kubernetes": {"kubelet": kubelet}}})
 
 
@@ -82,7 +62,6 @@ def typed(kind: str, **spec: Any) -> dict[str, Any]:
 
 
 JOIN = {"nodeRegistration": {"kubeletExtraArgs": FLAGS}}
-KIND = {"kind": "Cluster", "apiVersion": "kind.x-k8s.io/v1alpha4"}
 HARMLESS = """\
 #!/bin/sh
 # --kube-reserved is in kubelet-config.json
@@ -92,7 +71,6 @@ curl -o /etc/systemd/system/kubelet.service.d/10-kubeadm.conf https://example.co
 cp /root/.docker/config.json /var/lib/kubelet/config.json
 sed -i s/110/58/ /etc/kubernetes/kubelet/kubelet-config.json
 """
-CREDENTIALS = "/var/lib/kubelet/config.json"
 OPAQUE = [
     "#include\nhttps://example.com/user-data",
     "[settings.bootstrap-containers.a]\nmode = 'once'",
@@ -109,24 +87,14 @@ POOL = typed("NodePool", template={"spec": {"kubelet": CONFIG}})
 @pytest.mark.parametrize(
     "document",
     [
-        {**KIND, "kubeadmConfigPatches": [TEXT], "nodes": [{}, {}]},
-        typed("KubeadmConfigTemplate", template={"spec": {"joinConfiguration": JOIN}}),
-        typed("KubeadmControlPlane", kubeadmConfigSpec={"joinConfiguration": JOIN}),
         {"kind": "ClusterConfig", "nodeGroups": [GROUP]},
         typed("EC2NodeClass", kubelet=CONFIG, userData=HARMLESS),
         {"nodeGroups": [{**GROUP, "preBootstrapCommands": HARMLESS.splitlines()}]},
-        typed(
-            "KubeadmConfig",
-            joinConfiguration=JOIN,
-            files=[{"path": "/etc/pre-kubeadm/a.sh"}, {"path": "/etc/sysctl.d/99-kubelet.conf"}],
-        ),
-        typed("KubeadmConfig", joinConfiguration=JOIN, files=[{"path": CREDENTIALS}]),
         POOL,
         {"kind": "List", "items": [POOL, typed("EC2NodeClass")]},
         {"kind": "List", "items": [typed("NodePool"), typed("EC2NodeClass", kubelet=CONFIG)]},
         {"kubelet-arg": [*ARGUMENTS, "fail-swap-on"]},
         typed("ClusterConfig", workerProfiles=[{"values": CONFIG}]),
-        {"services": {"kubelet": {"extra_args": FLAGS}}},
     ],
 )
 def test_settings_at_a_fixed_path_are_read(document: dict[str, Any]) -> None:
@@ -148,21 +116,11 @@ def test_settings_at_a_fixed_path_are_read(document: dict[str, Any]) -> None:
             {"nodeGroups": [{**GROUP, "bottlerocket": {"settings": {"kubernetes": FLAGS}}}]},
             "user data",
         ),
-        (typed("KubeadmConfig", joinConfiguration=JOIN, files=[{"content": SCRIPT}]), "user data"),
-        (
-            {**KIND, "kubeadmConfigPatchesJSON6902": [{"patch": "- path: /evictionHard"}]},
-            "user data",
-        ),
         *((typed("EC2NodeClass", kubelet=CONFIG, userData=text), "cannot see") for text in OPAQUE),
         ({"nodeGroups": [{**GROUP, "launchTemplate": {"id": "lt-1"}}]}, "cannot see"),
         ({"nodeGroups": [{**GROUP, "overrideBootstrapCommand": SCRIPT}]}, "user data"),
         ({"kind": "JoinConfiguration", **JOIN, "patches": {"directory": "/p"}}, "cannot see"),
-        (
-            typed("KubeadmConfig", joinConfiguration=JOIN, files=[{"path": "/etc/kubelet"}]),
-            "cannot see",
-        ),
         ({"nodeGroups": [GROUP], "managedNodeGroups": [{}]}, "pools"),
-        ({**KIND, "nodes": [{}, {"kubeadmConfigPatches": [TEXT]}]}, "pools"),
         (
             {
                 "kind": "List",
@@ -176,13 +134,6 @@ def test_object_with_ambiguous_settings_raises(document: dict[str, Any], problem
     """Settings are ambiguous if only some node pools have them, or if user data may set them."""
     with pytest.raises(InputError, match=f"{problem}.*configz"):
         read(document)
-
-
-def test_kind_applies_its_patches_on_top_of_its_feature_gates() -> None:
-    patch = json.dumps({"kind": "KubeletConfiguration", "featureGates": {"NodeSwap": False}})
-    gates = {"MemoryQoS": True, "NodeSwap": True}
-    config = read({**KIND, "featureGates": gates, "kubeadmConfigPatches": [patch]})
-    assert config.feature_gates == {"MemoryQoS": True, "NodeSwap": False}
 
 
 TALOS_KUBELET = """\

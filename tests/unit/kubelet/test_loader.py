@@ -12,7 +12,7 @@ from urllib.parse import quote
 import pytest
 
 from memqos.errors import InputError
-from memqos.formats.api_fields import FieldValidation, UnknownFieldError
+from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.loader import parse_fragment, parse_kubelet
 from memqos.kubelet.merge import apply_overlay
 from memqos.memory_manager import parse_iomem
@@ -151,109 +151,6 @@ STATUS = """\
 
 May 17 08:00:01 n1 kubelet[7]: Flag --kube-reserved has been deprecated
 """
-
-
-BOTTLEROCKET = (REPORTS / "node-setups" / "bottlerocket.toml").read_text()
-
-
-def test_bottlerocket_settings_map_to_kubelet_fields() -> None:
-    config = parse_fragment(BOTTLEROCKET.encode(), "f").parse("f")
-    assert (config.memory_manager_policy, config.kube_reserved) == ("Static", {"memory": "1Gi"})
-    (reserved,) = config.reserved_memory
-    assert (reserved.numa_node, str(reserved.limits["memory"])) == (0, "1124Mi")
-    assert config.memory_throttling_factor == 0.8
-    assert config.is_pool
-
-
-@pytest.mark.parametrize(
-    ("text", "policy", "notes"),
-    [
-        (BOTTLEROCKET, "Static", 0),
-        (BOTTLEROCKET.replace("enabled = true", "enabled = false"), "None", 1),
-        (BOTTLEROCKET.replace("enabled = true", ""), "None", 1),
-        ("[settings.kubernetes]\nmemory-manager-policy = 'Static'", "None", 1),
-    ],
-    ids=["enabled", "disabled", "not enabled", "no table"],
-)
-def test_bottlerocket_policy_needs_an_enabled_table(text: str, policy: str, notes: int) -> None:
-    config = parse_kubelet(text)
-    assert (config.memory_manager_policy, len(config.notes)) == (policy, notes)
-
-
-@pytest.mark.parametrize(
-    ("key", "typo"),
-    [
-        ("memory-manager-reserved-memory", "memory-manager-reserved-memroy"),
-        ("memory-manager-policy", "memory_manager_policy"),
-        ("memory-manager-policy", "memoryManagerPolicy"),
-        ("kube-reserved", "kube-reserve"),
-        ("kube-reserved", "KUBE-RESERVED"),
-        ("memory-throttling-factor", "memory-throtling-factor"),
-        ("kubernetes", "kubernets"),
-        ("enabled", "enable"),
-    ],
-)
-def test_misspelled_bottlerocket_key_is_refused(key: str, typo: str) -> None:
-    with pytest.raises(UnknownFieldError) as caught:
-        parse_kubelet(BOTTLEROCKET.replace(key, typo))
-    assert (caught.value.name, caught.value.similar) == (typo, key)
-
-
-@pytest.mark.parametrize(
-    "line",
-    [
-        "eviction-max-pod-grace-period = 40",
-        "shutdown-grace-period = '60s'",
-        "server-key = 'YQ=='",
-    ],
-)
-def test_bottlerocket_key_that_resembles_another_is_accepted(line: str) -> None:
-    assert parse_kubelet(f"[settings.kubernetes]\n{line}").notes == ()
-
-
-@pytest.mark.parametrize(
-    ("line", "field", "value"),
-    [
-        ("memory-manager-policy = 'none'", "memory_manager_policy", "None"),
-        (
-            (
-                "memory-manager-policy = 'static'\n"
-                "memory-manager-reserved-memory.0 = {enabled = true, memory = '1Gi'}"
-            ),
-            "memory_manager_policy",
-            "Static",
-        ),
-        ("cpu-manager-policy = 'static'", "cpu_manager_policy", "static"),
-        ("memory-swap-behavior = 'limited-swap'", "swap_behavior", "LimitedSwap"),
-        ("memory-swap-behavior = 'no-swap'", "swap_behavior", "NoSwap"),
-        (
-            "cpu-manager-policy-options = ['full-pcpus-only']",
-            "cpu_manager_policy_options",
-            {"full-pcpus-only": "true"},
-        ),
-        (
-            (
-                "[settings.kubernetes.topology-manager-policy-options]\n"
-                "prefer-closest-numa-nodes = true\nmax-allowable-numa-nodes = 16"
-            ),
-            "topology_manager_policy_options",
-            {"prefer-closest-numa-nodes": "true", "max-allowable-numa-nodes": "16"},
-        ),
-        (
-            "topology-manager-policy-options.prefer-closest-numa-nodes = false",
-            "topology_manager_policy_options",
-            {"prefer-closest-numa-nodes": "false"},
-        ),
-    ],
-)
-def test_bottlerocket_value_is_what_kubelet_gets(line: str, field: str, value: object) -> None:
-    assert getattr(parse_kubelet(f"[settings.kubernetes]\n{line}"), field) == value
-
-
-def test_bottlerocket_numa_limit_has_a_note() -> None:
-    text = "[settings.kubernetes.topology-manager-policy-options]\nmax-allowable-numa-nodes = 16"
-    (note,) = parse_kubelet(text).notes
-    assert "configz" in note
 
 
 OPENSHIFT_UNIT = """[Service]
@@ -602,7 +499,6 @@ UNSUPPORTED = {
     "pipe in a word": f"{KUBELET} --v=2|other {OTHER}",
     "end of flags": f"{KUBELET} -- {OTHER}",
     "drop-in variable": "[Service]\nExecStart=\nExecStart=kubelet --kube-reserved=${A}",
-    "bootstrap container": f"{BOTTLEROCKET}\n[settings.bootstrap-containers.a]\nmode = 'once'",
     "pipeline": f"curl -sfL https://get.k3s.io | sh -s - server {K3S}",
     "interrupted command": f"{KUBELET} \\\n# --v=2 \\\n {OTHER}",
     "variable flags": f"{KUBELET} $RESERVED",

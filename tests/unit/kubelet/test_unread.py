@@ -35,7 +35,6 @@ FLAG = "--kube-reserved=memory=1Gi"
         # A default of the tool is not the value that the file states.
         ("kubelet-arg: [max-pods=9]\neviction-hard: memory.available<1Gi", "eviction-hard", 2),
         ("version: v1alpha1\nmachine: {type: worker, systemReserved: {}}", "systemReserved", 2),
-        (f"{KIND}  kind: ClusterConfiguration\n  evictionHard: {{}}", "evictionHard", 6),
         (f"{K3S} \\\n  {FLAG}", "kube-reserved", 2),
         (f"{K3S} {FLAG}".replace(" ", "\0"), "kube-reserved", 1),
         (f"root 1 init\nroot 7 {K3S} {FLAG}", "kube-reserved", 2),
@@ -51,7 +50,6 @@ FLAG = "--kube-reserved=memory=1Gi"
         (f"{OTHER}pools:\n- name: api\n  kubeReserved: {{}}", "kubeReserved", 7),
         (f"{OTHER}toml: kube-reserved.memory = '1Gi'", "kube-reserved", 5),
         (f"{OTHER}toml: '[settings.kubernetes.\"eviction-hard\"]'", "eviction-hard", 5),
-        ("[settings.kubernetes]\nmax-pods = 9\n[a]\nreserved-cpus = '0'", "reserved-cpus", 4),
     ],
 )
 def test_unread_setting_is_refused_with_its_name_and_line(text: str, name: str, line: int) -> None:
@@ -81,8 +79,7 @@ def test_unread_setting_in_a_mapping_is_refused() -> None:
         f"{OTHER}command: [kube-controller-manager, --{GATE}]",
         f"{CONFIG}---\nkind: KubeProxyConfiguration\nfeatureGates: {{MemoryQoS: true}}",
         f"{CONFIG}---\nkind: KubeAPIServerConfig\nextraArgs: {{feature-gates: MemoryQoS=true}}",
-        f"{KIND}  kind: ClusterConfiguration\n  scheduler:\n    extraArgs: [{GATE}]",
-        f"{KIND}  kind: KubeletConfiguration\n  failSwapOn: false",
+        f"{CONFIG}---\n{KIND}  kind: ClusterConfiguration\n  scheduler:\n    extraArgs: [{GATE}]",
         f"kubelet-arg: [max-pods=9]\nkube-apiserver-arg: [{GATE}]",
         "cluster-init: true\nkube-apiserver-arg: [kubelet-certificate-authority=/ca.crt]",
         f"{K3S} --kube-apiserver-arg={GATE} --kube-scheduler-arg '{GATE}'",
@@ -108,19 +105,3 @@ def test_unread_setting_in_a_mapping_is_refused() -> None:
 def test_name_that_does_not_configure_kubelet_is_accepted(text: str) -> None:
     config = parse_kubelet(text)
     assert (config.kube_reserved, config.feature_gates) == ({}, {})
-
-
-@pytest.mark.parametrize("table", ["kube-reserved", "memory-manager-reserved-memory.0"])
-def test_bottlerocket_table_outside_of_kubernetes_is_refused(table: str) -> None:
-    with pytest.raises(UnreadSettingError) as caught:
-        parse_kubelet(f"[settings.kubernetes]\nmax-pods = 9\n[settings.{table}]\nmemory = '1Gi'")
-    assert caught.value.line == 3
-
-
-def test_bottlerocket_names_that_differ_from_their_fields_are_read() -> None:
-    config = parse_kubelet(
-        "[settings.kubernetes]\nreserved-cpus = '0-1'\nsingle-process-oom-kill = true\n"
-        "memory-swap-behavior = 'LimitedSwap'"
-    )
-    assert (config.reserved_system_cpus, config.single_process_oom_kill) == ("0-1", True)
-    assert config.swap_behavior == "LimitedSwap"

@@ -45,13 +45,9 @@ def test_text_names_the_file_and_prints_valid_yaml(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("name", "parent"),
     [
-        ("MicroShift (`kubelet`)", ".kubelet"),
         ("OpenShift's KubeletConfig", ".spec.kubeletConfig"),
         ("Talos machine configuration", ".machine.kubelet.extraConfig"),
         ("a k0s profile", ".spec.workerProfiles[].values"),
-        ("a kind cluster", "a KubeletConfiguration in kubeadmConfigPatches"),
-        ("a kubeadm pool of Cluster API", "kubeletExtraArgs"),
-        ("RKE (`services`)", ".services.kubelet.extra_args"),
     ],
 )
 def test_edit_names_the_parent_key_in_the_file_of_a_tool(

@@ -226,7 +226,7 @@ def test_version_that_the_file_states_applies_unless_one_is_specified(
     ("setting", "accepted_by", "refused_by"),
     [
         ("enforceNodeAllocatable: [pods, pods]", "1.30", "1.31"),
-        ("featureGates: {DownwardAPIHugePages: true}", "1.25", "1.34"),
+        ("featureGates: {DownwardAPIHugePages: true}", "1.26", "1.34"),
     ],
 )
 def test_refusal_that_an_older_kubelet_does_not_make_names_the_assumed_version(
@@ -319,37 +319,6 @@ def test_quiet_output_names_a_gate_that_an_older_kubelet_may_reject(
     assert (result.code, gate in result.err) == (0, is_named)
 
 
-def rke_file(directory: Path, version: str, **flags: str) -> Path:
-    flags = {"memory-manager-policy": "Static", "reserved-memory": "0:memory=100Mi", **flags}
-    cluster = {"kubernetes_version": version, "services": {"kubelet": {"extra_args": flags}}}
-    (directory / "cluster.yml").write_text(json.dumps(cluster))
-    return directory / "cluster.yml"
-
-
-@pytest.mark.parametrize("command", ["validate-checkpoint", "plan-cgroups"])
-@pytest.mark.parametrize(
-    ("stated", "options", "flags", "code"),
-    [
-        ("v1.25.16", (), {}, 0),
-        ("v1.26.0", (), {}, 1),
-        ("v1.25.16", ("--kubelet-version=1.34",), {}, 1),
-        ("", ("--kubelet-version=1.25",), {}, 0),
-        ("v1.25.16", (), {"system-reserved": "memory=100Mi"}, 1),
-        ("v1.25.16", (), {"eviction-hard": ""}, 1),
-    ],
-)
-def test_rke_has_the_default_threshold_before_kubelet_1_26(
-    command: str,
-    stated: str,
-    options: tuple[str, ...],
-    flags: dict[str, str],
-    code: int,
-    tmp_path: Path,
-) -> None:
-    file = rke_file(tmp_path, stated, **flags)
-    assert memqos(command, "--kubelet-config", file, *options).code == code
-
-
 def node_without_a_file(directory: Path, version: str, flags: str) -> tuple[Path, Path]:
     """Return a node whose kubelet has only flags, and its snapshot."""
     root = copy_node("cpu-state", directory)
@@ -368,14 +337,12 @@ def node_without_a_file(directory: Path, version: str, flags: str) -> tuple[Path
 @pytest.mark.parametrize(
     ("version", "options", "mebibytes"),
     [
-        ("1.25.16", (), 1124),
         ("1.26.0", (), 1024),
         ("1.25.16", ("--kubelet-version=1.26",), 1024),
-        ("1.26.0", ("--kubelet-version=1.25",), 1124),
         ("1.26.0", ("--kubelet-config=config.yaml",), 1124),
     ],
 )
-def test_node_without_a_file_has_the_default_threshold_before_kubelet_1_26(
+def test_node_without_a_file_has_no_default_threshold(
     version: str,
     options: tuple[str, ...],
     mebibytes: int,
@@ -392,32 +359,28 @@ def test_node_without_a_file_has_the_default_threshold_before_kubelet_1_26(
         assert sum(item["reservedBytes"] for item in nodes) == mebibytes << 20
 
 
-@pytest.mark.parametrize(("version", "is_refused"), [("1.23.17", True), ("1.24.0", False)])
-def test_snapshot_keeps_the_semicolon(version: str, is_refused: bool, tmp_path: Path) -> None:
-    flags = "--reserved-memory=0:memory=50Mi;1:memory=50Mi"
-    for node in node_without_a_file(tmp_path, version, flags):
-        result = memqos("validate-checkpoint", "--root", node, "--first-start")
-        assert (result.code == 3) is is_refused
-
-
 @pytest.mark.parametrize("command", ["validate-checkpoint", "reserve-memory", "plan-cgroups"])
-@pytest.mark.parametrize(
-    ("version", "separator", "code"),
-    [("1.23", ";", 3), ("1.24", ";", 0), ("1.23", " --reserved-memory=", 0)],
-)
-def test_semicolon_needs_kubelet_1_24(
-    command: str, version: str, separator: str, code: int, tmp_path: Path
+@pytest.mark.parametrize(("version", "code"), [("1.25", 3), ("1.26", 0)])
+def test_configuration_needs_kubelet_1_26(
+    command: str, version: str, code: int, tmp_path: Path
 ) -> None:
     file = tmp_path / "flags"
-    file.write_text(
-        "kubelet --memory-manager-policy=Static "
-        f"--reserved-memory=0:memory=50Mi{separator}1:memory=50Mi"
-    )
+    file.write_text("kubelet --memory-manager-policy=Static --reserved-memory=0:memory=100Mi")
 
-    result = memqos(command, "--kubelet-config", file, "--kubelet-version", version)
+    assert memqos(command, "--kubelet-config", file, "--kubelet-version", version).code == code
 
-    assert result.code == code
-    assert result.err.count("repeat the flag") == (version == "1.23")
+
+def test_snapshot_of_0_3_0_still_loads(tmp_path: Path) -> None:
+    flags = "--kube-reserved=memory=1Gi --reserved-memory=0:memory=1Gi"
+    _, copy = node_without_a_file(tmp_path, "1.34.3", flags)
+    record, file = copy / "memqos/kubelet-overrides.json", tmp_path / "config.yaml"
+    old = {"joinsNumaNodes": True, "defaults": {"evictionHard": {}}}
+    record.write_text(json.dumps(json.loads(record.read_text()) | old))
+    file.write_text("kind: KubeletConfiguration\n")
+
+    for options, mebibytes in (((), 1024), (("--kubelet-config", str(file)), 1124)):
+        nodes = memqos("reserve-memory", "--root", copy, *options, "-ojson").json["numaNodes"]
+        assert sum(item["reservedBytes"] for item in nodes) == mebibytes << 20
 
 
 def test_rke2_with_only_drop_ins_is_described_correctly(tmp_path: Path) -> None:
@@ -453,25 +416,6 @@ def test_path_of_the_configuration_identifies_talos_unless_the_node_names_anothe
     result = memqos("validate-checkpoint", "--root", root)
 
     assert (result.code, "talosctl" in result.out) == (1, is_talos)
-
-
-@pytest.mark.parametrize("order", [1, -1])
-@pytest.mark.parametrize(("memory", "code"), [("1124Mi", 0), ("1Gi", 1)])
-def test_bottlerocket_reservation_in_another_file_activates_the_policy(
-    order: int, memory: str, code: int, tmp_path: Path
-) -> None:
-    files = {
-        "policy.toml": "[settings.kubernetes]\nmemory-manager-policy = 'Static'\n"
-        "kube-reserved = {memory = '1Gi'}\n",
-        "table.toml": "[settings.kubernetes.memory-manager-reserved-memory.0]\n"
-        f"enabled = true\nmemory = '{memory}'\n",
-    }
-    write_files(tmp_path, files)
-    options = [f"--kubelet-config={tmp_path / name}" for name in files][::order]
-
-    result = memqos("validate-checkpoint", *options)
-
-    assert (result.code, "policy Static" in result.out) == (code, True)
 
 
 @pytest.mark.parametrize(
