@@ -137,6 +137,7 @@ def _signature(function: Any) -> str:
     parameters = [  # The order of a set varies between runs.
         item.replace(default=sorted(item.default)) if isinstance(item.default, frozenset) else item
         for item in signature.parameters.values()
+        if not item.name.startswith("_")
     ]
     signature = signature.replace(parameters=parameters)
     if function.__name__ == "__init__":  # The fields have the types.

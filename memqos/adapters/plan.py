@@ -23,7 +23,7 @@ from memqos.adapters.source_map import SourceMap
 from memqos.errors import HostIOError, InputError
 from memqos.findings import Note, Report
 from memqos.formats.api_fields import FieldValidation
-from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.config import KubeletConfig, with_source
 from memqos.kubelet.validation.cpu_manager import unreserved_cpu_error
 from memqos.manifests.node import NodeChoice, NodeFacts
 from memqos.memory_manager.checkpoint.cpu import parse_cpu_state
@@ -120,7 +120,7 @@ def _current_config(kubelet: KubeletReader) -> KubeletConfig | None:
     with suppress(HostIOError, InputError):  # only root can read it, and it may be damaged
         data = read_cpu_checkpoint(host, find_root_dir(host, kubelet.given_root_dir))
         if data and parse_cpu_state(data, kubelet.version or DEFAULT_KUBELET).policy == "static":
-            return evolve(config, may_hide_reserved_cpu=True)
+            return with_source(config, may_hide_reserved_cpu=True)
     return config
 
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import re
 import struct
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any
 
 from attrs import Factory, evolve, field, frozen
 
@@ -102,6 +103,58 @@ class MemoryReservation:
 
 
 @frozen(kw_only=True)
+class ConfigSource:
+    """What is known about the input of a `KubeletConfig`. This is not public API.
+
+    Attributes:
+        flag_fields: The fields that are set by command-line flags. Changing these fields in the
+            configuration file has no effect.
+        minor_version: The kubelet version that the source states, such as 34, or None.
+        is_flags_only: Whether the source has only flags, and no configuration file.
+        notes: Assumptions made and input skipped during parsing.
+        misspelled_fields: The unknown fields that resemble a setting in `FIELDS`. Maps each name
+            to the one that it resembles.
+        is_partial: Whether kubelet may have settings that the input does not show.
+        is_talos: Whether the source is a Talos machine configuration or resource.
+        shows_defaults: Whether the source lists kubelet's defaults as if they were set, as
+            ``/configz`` does.
+        shows_flags: Whether kubelet's flags were seen: in its process, in its unit or in the
+            input itself.
+        may_hide_reserved_cpu: Whether a node may reserve CPU in a place that was not seen. Its
+            flags are not visible, or its CPU Manager has already run with the static policy.
+        missing_config_dir: The path in ``--config-dir``, if that directory does not exist.
+        is_pool: Whether the source describes a whole node pool. Its provisioning tool sets neither
+            the Memory Manager's policy nor ``reservedMemory`` by itself.
+        stated: The fields that the input sets, and the entries of its maps as ``FIELD.KEY``.
+        missing_files: The files that kubelet reads according to a pool or a piece, but that were
+            not supplied.
+        added_reservations: The fields among ``systemReserved``, ``kubeReserved`` and
+            ``evictionHard`` that come from a provisioning tool or a missing file, unless stated.
+    """
+
+    flag_fields: frozenset[str] = frozenset()
+    minor_version: int | None = None
+    is_flags_only: bool = False
+    notes: tuple[str, ...] = ()
+    misspelled_fields: Mapping[str, str] = Factory(dict)
+    is_partial: bool = False
+    is_talos: bool = False
+    shows_defaults: bool = False
+    shows_flags: bool = False
+    may_hide_reserved_cpu: bool = False
+    missing_config_dir: str | None = None
+    is_pool: bool = False
+    stated: frozenset[str] = frozenset()
+    missing_files: tuple[str, ...] = ()
+    added_reservations: tuple[str, ...] = ()
+
+    @property
+    def is_piece(self) -> bool:
+        """Whether the input is meant to be merged with others, as flags and patches are."""
+        return self.is_partial and not self.is_pool
+
+
+@frozen(kw_only=True)
 class KubeletConfig:
     """The memory-related settings of a KubeletConfiguration, with kubelet's defaults.
 
@@ -122,29 +175,6 @@ class KubeletConfig:
         swap_behavior: ``memorySwap.swapBehavior``; empty if unset.
         fail_cgroup_v1: None if unset. The default depends on the kubelet version.
         root_dir: The value of kubelet's ``--root-dir`` flag, or None.
-        flag_fields: The fields that are set by command-line flags. Changing these fields in the
-            configuration file has no effect.
-        minor_version: The kubelet version that the source states, such as 34, or None.
-        is_flags_only: Whether the source has only flags, and no configuration file.
-        notes: Assumptions made and input skipped during parsing.
-        misspelled_fields: The unknown fields that resemble a setting in `FIELDS`. Maps each name
-            to the one that it resembles.
-        is_partial: Whether kubelet may have settings that the input does not show.
-        is_talos: Whether the source is a Talos machine configuration or resource.
-        shows_defaults: Whether the source lists kubelet's defaults as if they were set, as
-            ``/configz`` does.
-        shows_flags: Whether kubelet's flags were seen: in its process, in its unit or in the
-            input itself.
-        may_hide_reserved_cpu: Whether a node may reserve CPU in a place that was not seen. Its
-            flags are not visible, or its CPU Manager has already run with the static policy.
-        missing_config_dir: The path in ``--config-dir``, if that directory does not exist.
-        is_pool: Whether the source describes a whole node pool. Its provisioning tool sets neither
-            the Memory Manager's policy nor ``reservedMemory`` by itself.
-        states_policy: Whether the input sets ``memoryManagerPolicy``.
-        missing_files: The files that kubelet reads according to a pool or a piece, but that were
-            not supplied.
-        added_reservations: The fields among ``systemReserved``, ``kubeReserved`` and
-            ``evictionHard`` that come from a provisioning tool or a missing file, unless stated.
     """
 
     memory_manager_policy: str = "None"
@@ -178,21 +208,12 @@ class KubeletConfig:
     fail_swap_on: bool = True
     fail_cgroup_v1: bool | None = None
     root_dir: str | None = None
-    flag_fields: frozenset[str] = field(default=frozenset(), eq=False)
-    minor_version: int | None = field(default=None, eq=False)
-    is_flags_only: bool = field(default=False, eq=False)
-    notes: tuple[str, ...] = ()
-    misspelled_fields: Mapping[str, str] = Factory(dict)
-    is_pool: bool = field(default=False, eq=False)
-    states_policy: bool = field(default=False, eq=False)
-    missing_files: tuple[str, ...] = ()
-    added_reservations: tuple[str, ...] = ()
-    is_partial: bool = False
-    is_talos: bool = field(default=False, eq=False)
-    shows_defaults: bool = field(default=False, eq=False)
-    shows_flags: bool = field(default=False, eq=False)
-    may_hide_reserved_cpu: bool = field(default=False, eq=False)
-    missing_config_dir: str | None = None
+    _source: ConfigSource = field(factory=ConfigSource, alias="_source", eq=False, repr=False)
+
+    @property
+    def notes(self) -> tuple[str, ...]:
+        """Assumptions made and input skipped during parsing."""
+        return self._source.notes
 
     @property
     def memory_available(self) -> str | None:
@@ -208,25 +229,6 @@ class KubeletConfig:
         threshold = self.memory_available or ""
         return threshold.endswith("%") and threshold not in ("0%", "100%")
 
-    @property
-    def is_piece(self) -> bool:
-        """Whether the input is meant to be merged with others, as flags and patches are."""
-        return self.is_partial and not self.is_pool
-
-    @property
-    def unknown_reservations(self) -> tuple[str, ...]:
-        """The `added_reservations` whose amount of memory the input does not show."""
-        amounts = {
-            "systemReserved": self.system_reserved.get("memory"),
-            "kubeReserved": self.kube_reserved.get("memory"),
-            "evictionHard": None if self.eviction_hard is None else self.memory_available,
-        }
-        return tuple(
-            name
-            for name in self.added_reservations
-            if amounts[name] is None and name not in self.flag_fields  # a flag replaces the map
-        )
-
     def with_fields(self, fields: Mapping[str, object]) -> KubeletConfig:
         """Return a copy with new values for KubeletConfiguration fields. None resets a field.
 
@@ -239,12 +241,40 @@ class KubeletConfig:
         parsed = parse_kubelet_config(dict(fields))
         changed = [_attribute(name) for name in FIELDS[2:] if name in fields]
         values = {name: getattr(parsed, name) for name in changed}
-        return evolve(
-            self,
-            notes=(*self.notes, *parsed.notes),
-            misspelled_fields={**self.misspelled_fields, **parsed.misspelled_fields},
-            **values,
+        old, new = self._source, source_of(parsed)
+        kept = {path for path in old.stated if path.partition(".")[0] not in fields}
+        removed = {name for name, value in fields.items() if value is None}
+        return with_source(
+            evolve(self, **values),
+            notes=(*old.notes, *new.notes),
+            misspelled_fields={**old.misspelled_fields, **new.misspelled_fields},
+            stated=(new.stated - removed) | kept,
         )
+
+
+def source_of(config: KubeletConfig) -> ConfigSource:
+    """Return what is known about the input of a configuration."""
+    return config._source  # noqa: SLF001 - hidden only from the library's users
+
+
+def with_source(config: KubeletConfig, **changes: Any) -> KubeletConfig:
+    """Return a copy with new values for attributes of its `ConfigSource`."""
+    return evolve(config, _source=evolve(source_of(config), **changes))
+
+
+def unknown_reservations(config: KubeletConfig) -> tuple[str, ...]:
+    """Return the `ConfigSource.added_reservations` whose memory the input does not show."""
+    source = source_of(config)
+    amounts = {
+        "systemReserved": config.system_reserved.get("memory"),
+        "kubeReserved": config.kube_reserved.get("memory"),
+        "evictionHard": None if config.eviction_hard is None else config.memory_available,
+    }
+    return tuple(
+        name
+        for name in source.added_reservations
+        if amounts[name] is None and name not in source.flag_fields  # a flag replaces the map
+    )
 
 
 def _attribute(name: str) -> str:
@@ -268,7 +298,7 @@ def parse_kubelet_config(
         document: The object, as plain data.
         notes: Earlier assumptions to include in the result.
         validate: How to handle unknown fields. By default, each one adds a note or an entry in
-            `KubeletConfig.misspelled_fields`.
+            `ConfigSource.misspelled_fields`.
 
     Raises:
         InputError: The object is not a KubeletConfiguration, or a field has the wrong type.
@@ -344,9 +374,19 @@ def parse_kubelet_config(
         ),
         fail_swap_on=_boolean(config, "failSwapOn") is not False,
         fail_cgroup_v1=_boolean(config, "failCgroupV1"),
-        notes=(*notes, *(str(error.locate(source=_KIND)) for error in others)),
-        misspelled_fields=find_misspelled_fields(config) if unknown else {},
+        _source=ConfigSource(
+            notes=(*notes, *(str(error.locate(source=_KIND)) for error in others)),
+            misspelled_fields=find_misspelled_fields(config) if unknown else {},
+            stated=frozenset(_stated_paths(config)),
+        ),
     )
+
+
+def _stated_paths(config: Mapping[str, object]) -> Iterator[str]:
+    for name, value in config.items():
+        yield name
+        if isinstance(value, Mapping):
+            yield from (f"{name}.{key}" for key in value)
 
 
 def require_kubelet_fields(config: Mapping[str, object], path: str = "$") -> None:
@@ -356,7 +396,7 @@ def require_kubelet_fields(config: Mapping[str, object], path: str = "$") -> Non
 
 
 def find_misspelled_fields(config: Mapping[str, object]) -> dict[str, str]:
-    """Return the `KubeletConfig.misspelled_fields` of a decoded KubeletConfiguration."""
+    """Return the `ConfigSource.misspelled_fields` of a decoded KubeletConfiguration."""
     return {
         fields.redact(error.name): error.similar
         for error in unknown_fields(_KIND, dict(config))

@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping
 
 from attrs import evolve
 
-from memqos.kubelet.config import FIELDS, KubeletConfig
+from memqos.kubelet.config import FIELDS, KubeletConfig, source_of
 from memqos.kubelet.flags import flag_name
 from memqos.kubelet.merge import ConfigFragment
 from memqos.results import KUBELET_CONFIGURATION, Advice, Edit
@@ -54,7 +54,8 @@ def fields_to_set_as_flags(config: KubeletConfig | None) -> frozenset[str]:
     """
     if config is None:
         return frozenset()
-    return frozenset(filter(flag_name, FIELDS)) if config.is_flags_only else config.flag_fields
+    source = source_of(config)
+    return frozenset(filter(flag_name, FIELDS)) if source.is_flags_only else source.flag_fields
 
 
 def _targets(name: str, value: object, config: ConfigFragment) -> list[str]:

@@ -10,7 +10,13 @@ from attrs import Factory, evolve, frozen
 from memqos.errors import InputError, UnreadSettingError
 from memqos.formats.api_fields import FieldValidation
 from memqos.formats.fields import mapping, require_literal
-from memqos.kubelet.config import FIELDS, QOS_GATE, KubeletConfig, parse_kubelet_config
+from memqos.kubelet.config import (
+    FIELDS,
+    QOS_GATE,
+    KubeletConfig,
+    parse_kubelet_config,
+    with_source,
+)
 from memqos.kubelet.unread import NamedSetting
 
 
@@ -48,7 +54,7 @@ class ConfigFragment:
         flags_setting: The distribution's setting that holds the flags, such as ``kubelet-arg``.
         defaults: The distribution's defaults for fields that are not set otherwise.
         unread: The settings that the source names, but that were not read. `parse` refuses them.
-        added_reservations: See `KubeletConfig.added_reservations`.
+        added_reservations: See `ConfigSource.added_reservations`.
         notes: Assumptions made during parsing.
         referenced_files: Other files that kubelet reads according to this source.
         node_files: The paths of the merged files, in merge order. Each path is relative to the
@@ -59,13 +65,13 @@ class ConfigFragment:
         locate: Returns the line of a JSON path such as ``$.evictionHard``.
         is_merged: Whether drop-ins have been applied.
         is_partial: Whether kubelet may have settings that the source does not show.
-        is_pool: See `KubeletConfig`.
+        is_pool: See `ConfigSource`.
         extends_file: Whether these flags go with a configuration file that they do not name.
         is_talos: Whether the source is a Talos machine configuration or resource.
         talos_sections: Which of Talos' two places for kubelet's settings the source has.
         shows_defaults: Whether the source lists kubelet's defaults as if they were set.
-        shows_flags: See `KubeletConfig`.
-        missing_config_dir: See `KubeletConfig`.
+        shows_flags: See `ConfigSource`.
+        missing_config_dir: See `ConfigSource`.
     """
 
     fields: Mapping[str, Any] | None = None
@@ -151,13 +157,11 @@ class ConfigFragment:
                 if name in document:
                     require_literal(document[name], f"$.{name}", hint=SETTINGS_HINT)
             config = parse_kubelet_config(document, notes=notes, validate=validate)
-            return evolve(
-                config,
+            return with_source(
+                evolve(config, root_dir=self.root_dir),
                 is_pool=self.is_pool,
-                states_policy="memoryManagerPolicy" in document,
                 missing_files=self.referenced_files if self.is_partial or self.is_pool else (),
                 added_reservations=self._outside_reservations(document),
-                root_dir=self.root_dir,
                 minor_version=self.minor_version,
                 flag_fields=frozenset(self.flags),
                 is_flags_only=self.fields is None,

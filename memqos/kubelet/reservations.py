@@ -17,6 +17,8 @@ from memqos.kubelet.config import (
     KubeletConfig,
     eviction_threshold_bytes,
     reservation_bytes,
+    source_of,
+    unknown_reservations,
 )
 from memqos.quantity import (
     Quantity,
@@ -143,12 +145,12 @@ def allocatable_reservation(
 
 def unknown_total(config: KubeletConfig) -> MissingInputError | None:
     """Return why the memory in `allocatable_reservation` is unknown, or None if it is known."""
-    if not config.unknown_reservations:
+    if not unknown_reservations(config):
         return None
     return MissingInputError(
         MissingInput.RESERVATIONS,
         "the total of reservedMemory is unknown, because the node gets its "
-        f"{' and '.join(config.unknown_reservations)} from outside this configuration",
+        f"{' and '.join(unknown_reservations(config))} from outside this configuration",
     )
 
 
@@ -160,7 +162,7 @@ def matching_reservations(
     The result is empty if the input states a reservation of memory or may get one from elsewhere,
     if the total already matches, or if no amount can match. `capacity_bytes` is None if unknown.
     """
-    if _states_reservation(config) or config.unknown_reservations:
+    if _states_reservation(config) or unknown_reservations(config):
         return {}
     limits = (item.limits for item in config.reserved_memory)
     total = sum(amounts["memory"].value for amounts in limits if "memory" in amounts)
@@ -176,7 +178,7 @@ def matching_reservations(
 
 def _states_reservation(config: KubeletConfig) -> bool:
     """Return whether memory is reserved, other than by the default of Talos."""
-    is_default = config.is_talos and any(
+    is_default = source_of(config).is_talos and any(
         config.system_reserved == {**TALOS_RESERVED, "memory": amount}
         for amount in TALOS_MEMORY.values()
     )

@@ -9,7 +9,7 @@ from attrs import evolve, frozen
 from memqos._util import StrEnum
 from memqos.errors import InputError
 from memqos.findings import Note
-from memqos.kubelet.config import KubeletConfig, MemoryReservation
+from memqos.kubelet.config import KubeletConfig, MemoryReservation, unknown_reservations
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
 from memqos.kubelet.reservations import allocatable_reservation
 from memqos.kubelet.validation import cpu_and_topology_errors, validate_config
@@ -132,7 +132,7 @@ def settings_from_config(
         if errors:
             rejection = ConfigRejection(Reason.CONFIG_INVALID, errors[0].message, errors)
         is_sum_known = machine_known or not config.has_relative_threshold
-        is_sum_known = is_sum_known and not config.unknown_reservations
+        is_sum_known = is_sum_known and not unknown_reservations(config)
         reservation = node_reservation(config, machine) if is_sum_known else None
         reserved = check_reserved_memory(config.reserved_memory, reservation, machine)
     except InputError as error:

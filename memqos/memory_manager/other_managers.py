@@ -14,7 +14,7 @@ from attrs import evolve
 from memqos.errors import InputError
 from memqos.findings import Finding
 from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
-from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.config import KubeletConfig, source_of, with_source
 from memqos.kubelet.validation.cpu_manager import (
     cpu_manager_error,
     reserved_cpu_count,
@@ -47,7 +47,9 @@ def check_numa_limit(
     config: KubeletConfig | None, node_count: int, minor_version: int
 ) -> Finding | SkippedCheck | None:
     """Check the number of NUMA nodes against the Topology Manager's limit."""
-    if config is None or (config.is_partial and config.topology_manager_policy == "none"):
+    if config is None or (
+        source_of(config).is_partial and config.topology_manager_policy == "none"
+    ):
         skipped = SkippedCheck(NUMA_NODE_LIMIT.code, _needed_config(config))
         return skipped if node_count > DEFAULT_NUMA_LIMIT else None
     return numa_limit_error(config, minor_version, node_count)
@@ -75,7 +77,7 @@ def check_cgroup_version(
 ) -> Finding | SkippedCheck | None:
     """Check the settings that require cgroup v2. `cgroup_version` is None if it is unknown."""
     check = CGROUP_V1_REFUSED.code
-    settings = config or KubeletConfig(is_partial=True)
+    settings = config or with_source(KubeletConfig(), is_partial=True)
     error = next(cgroup_v1_errors(settings, minor_version), None)
     if cgroup_version == 2 or not (error or requires_cgroup_v2(settings, minor_version)):
         return None
@@ -83,7 +85,7 @@ def check_cgroup_version(
         return SkippedCheck(check, MissingInput.CGROUP_VERSION)
     if error is not None:
         return error
-    if settings.fail_cgroup_v1 is None and settings.is_partial:
+    if settings.fail_cgroup_v1 is None and source_of(settings).is_partial:
         return SkippedCheck(check, _needed_config(config))
     if settings.fail_cgroup_v1 is None and version_assumed:
         return SkippedCheck(check, MissingInput.KUBELET_VERSION)
@@ -132,7 +134,7 @@ def check_cpu_state(
         return _stale("is corrupted")
     if pod_level_gate and state.shared:
         state = evolve(state, assigned=state.assigned | (state.pod_assigned - state.shared))
-    if config is None or (config.is_partial and config.cpu_manager_policy == "none"):
+    if config is None or (source_of(config).is_partial and config.cpu_manager_policy == "none"):
         outcome = _check_without_config(state, config, online_cpus)
     else:
         outcome = _check_with_config(state, config, online_cpus)
@@ -241,7 +243,11 @@ def _compare_cpu_count(
 
 
 def _lacks_reserved_cpus(config: KubeletConfig) -> bool:
-    if config.cpu_manager_policy != "static" or config.is_partial or config.reserved_system_cpus:
+    if (
+        config.cpu_manager_policy != "static"
+        or source_of(config).is_partial
+        or config.reserved_system_cpus
+    ):
         return False
     return "cpu" not in config.system_reserved and "cpu" not in config.kube_reserved
 

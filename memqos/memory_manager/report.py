@@ -10,6 +10,7 @@ from attrs import evolve, field, frozen
 
 from memqos._util import sentence
 from memqos.findings import Finding, Location, Note, Report
+from memqos.kubelet.config import source_of
 from memqos.kubelet.validation import misspellings
 from memqos.kubelet.validation.error import POOL_ASSUMPTION
 from memqos.memory_manager.checkpoint.encoder import machine_state_document
@@ -31,6 +32,7 @@ from memqos.memory_manager.validate import (
     RESERVATION_FITS,
     OtherMachineError,
     ValidationInput,
+    coverage_of,
     hidden_excess,
     predict_startup,
     startup_doubt,
@@ -228,7 +230,7 @@ def report_validation(
     if risk and remedy.action is Action.NONE:
         remedy = evolve(remedy, explanation=f"{remedy.explanation} {risk.message}")
     findings = list(_memory_findings(result, remedy, node))
-    if inputs.config and inputs.config.is_pool and result.reason in WRONG_TOTAL:
+    if inputs.config and source_of(inputs.config).is_pool and result.reason in WRONG_TOTAL:
         findings = [
             evolve(item, message=f"{item.message}; {POOL_ASSUMPTION}") for item in findings
         ]
@@ -280,7 +282,11 @@ def _reboot_risk(
 def _unchecked(inputs: ValidationInput) -> Iterator[Note]:
     if doubt := startup_doubt(inputs):
         yield doubt
-    if inputs.is_node and inputs.config is None and not inputs.config_gap:
+    if (
+        coverage_of(inputs).is_node
+        and inputs.config is None
+        and not coverage_of(inputs).config_gap
+    ):
         yield Note(
             "the node's kubelet configuration was not found, so a changed policy or reservation "
             "would go unnoticed",

@@ -12,9 +12,11 @@ from memqos.memory_manager.result import ValidationResult
 from memqos.memory_manager.validate import (
     UnknownVerdictError,
     ValidationInput,
+    coverage_of,
     evaluate,
     predict_startup,
     startup_doubt,
+    with_coverage,
 )
 from memqos.results import MissingInput
 
@@ -37,8 +39,9 @@ def what_if(inputs: ValidationInput) -> Mapping[str, Scenario]:
     Raises:
         InputError: The kubelet configuration is incomplete or cannot be parsed.
     """
-    if inputs.config_gap and inputs.config_gap.needs is not MissingInput.DROP_INS:
-        inputs = evolve(inputs, config_gap=None)  # as if no configuration had been found
+    gap = coverage_of(inputs).config_gap
+    if gap and gap.needs is not MissingInput.DROP_INS:
+        inputs = with_coverage(inputs, config_gap=None)  # as if no configuration had been found
     options = {"configured": inputs.drift_tolerance, "off": "off", "auto": "auto"}
     return {
         name: _scenario(evolve(inputs, drift_tolerance=option)) for name, option in options.items()
@@ -54,5 +57,7 @@ def _scenario(inputs: ValidationInput) -> Scenario:
         )  # the drift is known even without a verdict
     if not result.starts or startup_doubt(inputs) is None:
         return Scenario(result)
-    reason = UnknownReason.DROP_INS if inputs.config_gap else UnknownReason.KUBELET_VERSION
+    reason = (
+        UnknownReason.DROP_INS if coverage_of(inputs).config_gap else UnknownReason.KUBELET_VERSION
+    )
     return Scenario(result, reason)

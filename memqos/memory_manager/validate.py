@@ -16,12 +16,11 @@ from attrs import evolve, field, frozen
 from memqos.errors import (
     InputError,
     require_booleans,
-    require_items,
     require_optional,
     require_type,
 )
 from memqos.findings import Finding, Note
-from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.config import KubeletConfig, source_of, unknown_reservations
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates, unverified_gates
 from memqos.kubelet.loader import parse_kubelet
 from memqos.kubelet.validation.error import doubtful_refusal
@@ -127,6 +126,29 @@ def _parse_version(kubelet_version: str | int | None) -> int | None:
     return None if kubelet_version is None else parse_version_argument(kubelet_version)
 
 
+@frozen(kw_only=True)
+class Coverage:
+    """How much of a node a `ValidationInput` shows. This is not public API.
+
+    Attributes:
+        is_node: Whether the data describes an existing node, rather than files to check. Its
+            report is never OK without a configuration.
+        machine_known: False if the machine is a placeholder for checking a configuration alone.
+        config_gap: Why the node's own configuration could not be used.
+        missing_inputs: The inputs that were assumed because the snapshot or copied directory
+            lacks them. If there are any, `advise` never recommends removing the checkpoint.
+        may_run_guaranteed_pods: False only if it is known that no Guaranteed pod is running.
+        assumed_version: The minor version whose rules apply if the version is unknown.
+    """
+
+    is_node: bool = False
+    machine_known: bool = True
+    config_gap: Note | None = None
+    missing_inputs: tuple[MissingInput, ...] = ()
+    may_run_guaranteed_pods: bool = True
+    assumed_version: int = DEFAULT_KUBELET
+
+
 @frozen(kw_only=True, slots=False)  # for cached_property
 class ValidationInput:
     """The node data that kubelet's startup checks depend on.
@@ -137,7 +159,6 @@ class ValidationInput:
         kernel_image: The result of `parse_iomem`, or None if unknown.
         config: The kubelet configuration: a KubeletConfig, a mapping or text. If None, the policy
             and reservations are taken from the checkpoint. It must be None before kubelet 1.26.
-        config_gap: Set by the adapters. Why the node's own configuration could not be used.
         feature_gates: Overrides for the configuration's feature gates.
         kubelet_version: Such as ``"1.37"``; stored as the minor version. If None, the version
             that `config` states is used, or else the default is assumed.
@@ -146,24 +167,12 @@ class ValidationInput:
         online_cpus: The IDs of the online CPUs, or None if unknown.
         has_swap: Whether the node has active swap. If None, the swap check is reported as skipped.
         cgroup_version: 1 or 2. If None, the cgroup version check is reported as skipped.
-        may_run_guaranteed_pods: Set by the adapters. False only if it is known that no Guaranteed
-            pod is running.
-        machine_known: Set by the adapters. False if `machine` is a placeholder for checking a
-            configuration alone.
-        missing_inputs: Set by the adapters. The inputs that were assumed because the snapshot or
-            copied directory lacks them. If there are any, `advise` never recommends removing the
-            checkpoint.
-        is_node: Set by the adapters. Whether the data describes an existing node, rather than
-            files to check. Its report is never OK without `config`.
-        assumed_version: Set by memqos. The minor version whose rules apply if the version is
-            unknown.
     """
 
     machine: Machine
     checkpoint: bytes | None
     kernel_image: KernelImage | None
     config: KubeletConfig | None = field(converter=_parse_config)
-    config_gap: Note | None = None
     feature_gates: Mapping[str, bool] = field(factory=dict)
     kubelet_version: int | None = field(default=None, converter=_parse_version)
     drift_tolerance: str | None = None
@@ -171,29 +180,17 @@ class ValidationInput:
     online_cpus: frozenset[int] | None = None
     has_swap: bool | None = None
     cgroup_version: int | None = None
-    may_run_guaranteed_pods: bool = True
-    machine_known: bool = True
-    missing_inputs: tuple[MissingInput, ...] = ()
-    is_node: bool = False
-    assumed_version: int = DEFAULT_KUBELET
+    _coverage: Coverage = field(factory=Coverage, alias="_coverage", repr=False)
 
     def __attrs_post_init__(self) -> None:
         require_type(self.machine, Machine, "machine")
         require_optional(self.checkpoint, bytes, "checkpoint")
         require_optional(self.kernel_image, KernelImage, "kernel_image")
-        require_optional(self.config_gap, Note, "config_gap")
         require_optional(self.drift_tolerance, str, "drift_tolerance")
         require_optional(self.cpu_checkpoint, bytes, "cpu_checkpoint")
         require_optional(self.online_cpus, frozenset, "online_cpus")
         require_optional(self.has_swap, bool, "has_swap")
         require_optional(self.cgroup_version, int, "cgroup_version")
-        require_booleans(
-            machine_known=self.machine_known,
-            may_run_guaranteed_pods=self.may_run_guaranteed_pods,
-            is_node=self.is_node,
-        )
-        require_type(self.assumed_version, int, "assumed_version")
-        require_items(self.missing_inputs, MissingInput, "missing_inputs")
         require_type(self.feature_gates, Mapping, "feature_gates")
         for name, enabled in self.feature_gates.items():
             require_type(name, str, "a key of feature_gates")
@@ -203,12 +200,14 @@ class ValidationInput:
 
     @property
     def _known_version(self) -> int | None:
-        return self.kubelet_version or (self.config.minor_version if self.config else None)
+        return self.kubelet_version or (
+            source_of(self.config).minor_version if self.config else None
+        )
 
     @property
     def minor_version(self) -> int:
         """The minor version whose rules apply."""
-        return self._known_version or self.assumed_version
+        return self._known_version or self._coverage.assumed_version
 
     @property
     def version_assumed(self) -> bool:
@@ -243,11 +242,11 @@ class ValidationInput:
             assumption = "the policy is assumed to be Static, without reservations"
             if isinstance(self.loaded, LoadedCheckpoint):
                 assumption = "policy and reservations are taken from the checkpoint"
-            found = "no complete" if self.config_gap else "no"
+            found = "no complete" if self._coverage.config_gap else "no"
             yield Note(
                 f"{found} kubelet configuration found: {assumption}", MissingInput.KUBELET_CONFIG
             )
-        for name in self.missing_inputs:
+        for name in self._coverage.missing_inputs:
             yield Note("some node files are missing, so this result is based on assumptions", name)
 
     def _warnings(self) -> Iterator[str]:
@@ -307,7 +306,7 @@ class ValidationInput:
             minor_version=self.minor_version,
             drift_tolerance=self.drift_tolerance,
             kep_6232=self.drift_assumption is not None,
-            machine_known=self.machine_known,
+            machine_known=self._coverage.machine_known,
         )
         if self.config is not None:
             return settings
@@ -346,6 +345,16 @@ class ValidationInput:
             policy_name=fresh.settings.policy_name, machine_state=state, entries={}
         )
         return evolve(self, checkpoint=encode_v1(content).encode())
+
+
+def coverage_of(inputs: ValidationInput) -> Coverage:
+    """Return how much of a node the inputs show."""
+    return inputs._coverage  # noqa: SLF001 - hidden only from the library's users
+
+
+def with_coverage(inputs: ValidationInput, **changes: Any) -> ValidationInput:
+    """Return a copy with new values for attributes of its `Coverage`."""
+    return evolve(inputs, _coverage=evolve(coverage_of(inputs), **changes))
 
 
 def predict_startup(inputs: ValidationInput, *, first_start: bool = False) -> ValidationResult:
@@ -415,7 +424,7 @@ def evaluate(
         skipped=(*_skipped_checks(inputs, result), *other_skipped),
         assumption=assumption,
     )
-    if not inputs.machine_known:
+    if not coverage_of(inputs).machine_known:
         return evolve(result, state_after=None, expected=None, file_rewritten=False)
     if inputs.config is None or result.verdict not in STARTING:
         return result
@@ -427,9 +436,12 @@ def choose_version(inputs: ValidationInput) -> ValidationInput:
 
     A refusal that remains is one that every version makes. See `startup_doubt` for the others.
     """
-    if not (inputs.is_node and inputs.version_assumed) or evaluate(inputs).starts:
+    if not (coverage_of(inputs).is_node and inputs.version_assumed) or evaluate(inputs).starts:
         return inputs
-    candidates = [inputs, *(evolve(inputs, assumed_version=minor) for minor in OTHER_KUBELETS)]
+    candidates = [
+        inputs,
+        *(with_coverage(inputs, assumed_version=minor) for minor in OTHER_KUBELETS),
+    ]
     return min(candidates, key=_objections)
 
 
@@ -445,13 +457,13 @@ def _objections(inputs: ValidationInput) -> tuple[bool, bool, bool, int]:
 
 def startup_doubt(inputs: ValidationInput) -> Note | None:
     """Say why kubelet may exit even if all checks pass, such as what `choose_version` ignored."""
-    if inputs.config_gap:
-        return inputs.config_gap
-    if not inputs.version_assumed or inputs.assumed_version == DEFAULT_KUBELET:
+    if coverage_of(inputs).config_gap:
+        return coverage_of(inputs).config_gap
+    if not inputs.version_assumed or coverage_of(inputs).assumed_version == DEFAULT_KUBELET:
         return None
-    refusal = evaluate(evolve(inputs, assumed_version=DEFAULT_KUBELET))
+    refusal = evaluate(with_coverage(inputs, assumed_version=DEFAULT_KUBELET))
     failures = (*refusal.memory_failures, *refusal.other_failures)
-    return doubtful_refusal(failures, inputs.assumed_version)
+    return doubtful_refusal(failures, coverage_of(inputs).assumed_version)
 
 
 def depends_on_version(inputs: ValidationInput, result: ValidationResult) -> bool:
@@ -461,7 +473,7 @@ def depends_on_version(inputs: ValidationInput, result: ValidationResult) -> boo
     feature gates that were since removed.
     """
     versions = OTHER_KUBELETS if result.starts else (*OTHER_KUBELETS, *OLDER_KUBELETS)
-    others = (evolve(inputs, assumed_version=minor) for minor in versions)
+    others = (with_coverage(inputs, assumed_version=minor) for minor in versions)
     return inputs.version_assumed and any(
         evaluate(other).starts is not result.starts for other in others
     )
@@ -687,9 +699,13 @@ def _skipped_checks(inputs: ValidationInput, result: ValidationResult) -> Iterat
     if inputs.checkpoint is None:
         yield SkippedCheck("memory-manager-state", MissingInput.CHECKPOINT)
     is_relative = inputs.config is not None and inputs.config.has_relative_threshold
-    if is_relative and inputs.settings.policy_name == "Static" and not inputs.machine_known:
+    if (
+        is_relative
+        and inputs.settings.policy_name == "Static"
+        and not coverage_of(inputs).machine_known
+    ):
         yield SkippedCheck("reserved-memory-total", MissingInput.NUMA_TOPOLOGY)
-    if not inputs.machine_known:
+    if not coverage_of(inputs).machine_known:
         for check in (RESERVATION_FITS, NUMA_NODE_LIMIT.code):
             yield SkippedCheck(check, MissingInput.NUMA_TOPOLOGY)
     image_bytes = inputs.kernel_image.size_bytes if inputs.kernel_image else None
@@ -709,13 +725,18 @@ def _require_complete_config(inputs: ValidationInput) -> None:
         return
     if doubt := _reservation_doubt(inputs, config):
         raise doubt
-    if config.states_policy or not (config.is_partial or config.is_pool):
+    source = source_of(config)
+    if "memoryManagerPolicy" in source.stated or not (source.is_partial or source.is_pool):
         return
     needs = MissingInput.COMPLETE_KUBELET_CONFIG
     prefix = "the kubelet configuration does not specify memoryManagerPolicy"
     loaded = inputs.loaded
     # A whole pool has the policy None, but an existing node may have been given another file.
-    is_open = config.is_piece or config.missing_files or (config.is_partial and inputs.is_node)
+    is_open = (
+        source.is_piece
+        or source.missing_files
+        or (source.is_partial and coverage_of(inputs).is_node)
+    )
     if loaded is None and is_open:
         raise MissingInputError(needs, f"{prefix}, and there is no checkpoint")
     if isinstance(loaded, LoadedCheckpoint) and loaded.policy_name != config.memory_manager_policy:
@@ -729,10 +750,12 @@ def _reservation_doubt(inputs: ValidationInput, config: KubeletConfig) -> Missin
     if settings.config_rejection or (
         isinstance(reserved, ConfigRejection)
         and reserved.reason is Reason.RESERVED_MEMORY_UNKNOWN_NODE
-        and not config.unknown_reservations
+        and not unknown_reservations(config)
     ):
         return None
-    return reservation_doubt(config, inputs.machine, machine_known=inputs.machine_known)
+    return reservation_doubt(
+        config, inputs.machine, machine_known=coverage_of(inputs).machine_known
+    )
 
 
 def require_matching_machine(inputs: ValidationInput) -> None:

@@ -13,7 +13,7 @@ from memqos.errors import InputError, MemqosError
 from memqos.findings import Finding, Note, Report, Severity, group_notes
 from memqos.formats.api_fields import FieldValidation
 from memqos.formats.documents import Document
-from memqos.kubelet.config import find_misspelled_fields
+from memqos.kubelet.config import find_misspelled_fields, with_source
 from memqos.kubelet.configz import parse_configz
 from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.merge import ConfigFragment, apply_overlay
@@ -395,7 +395,9 @@ def _evaluate_node(
         if proposal is not None:
             patched = apply_overlay(config, ConfigFragment(fields=proposal.patch))
             kubelet = patched.parse("proposal", FieldValidation.IGNORE)
-            kubelet = evolve(kubelet, misspelled_fields=find_misspelled_fields(proposal.patch))
+            kubelet = with_source(
+                kubelet, misspelled_fields=find_misspelled_fields(proposal.patch)
+            )
             proposed = plan_cgroups(
                 kubelet, node, pods, kubelet_version=proposal.minor_version, use_ignores=False
             )

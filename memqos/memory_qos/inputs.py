@@ -8,7 +8,7 @@ from typing import Any, NamedTuple, Union
 from attrs import evolve
 
 from memqos.findings import Report
-from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.config import KubeletConfig, source_of
 from memqos.kubelet.loader import parse_kubelet
 from memqos.manifests import Manifests, NodeFacts
 from memqos.manifests.admitted import admit, select_pods
@@ -77,9 +77,9 @@ def pods_to_plan(
 
 def with_stated_version(node: NodeFacts, config: KubeletConfig | None) -> NodeFacts:
     """Return the node with the version that a configuration states, unless it has its own."""
-    if node.minor_version or config is None or config.minor_version is None:
+    if node.minor_version or config is None or source_of(config).minor_version is None:
         return node
-    return evolve(node, kubelet_version=f"v1.{config.minor_version}")
+    return evolve(node, kubelet_version=f"v1.{source_of(config).minor_version}")
 
 
 def pods_to_audit(pods: PodsInput) -> tuple[Pod, ...]:

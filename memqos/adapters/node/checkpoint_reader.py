@@ -47,7 +47,7 @@ from memqos.adapters.node.swap import has_swap
 from memqos.errors import HostIOError, InputError, UnreadSettingError
 from memqos.findings import Note
 from memqos.formats.documents import parse_documents
-from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.config import KubeletConfig, source_of
 from memqos.kubelet.flags import format_flag
 from memqos.memory_manager import KernelImage, Machine, ValidationInput
 from memqos.memory_manager.checkpoint.detect import extract_checkpoint
@@ -55,7 +55,12 @@ from memqos.memory_manager.config import placeholder_machine, recorded_machine
 from memqos.memory_manager.machine import find_logged_machine, parse_machine_info
 from memqos.memory_manager.memory_loss import memory_loss_warnings
 from memqos.memory_manager.remediation.steps import NodeAccess
-from memqos.memory_manager.validate import choose_version, require_matching_machine
+from memqos.memory_manager.validate import (
+    Coverage,
+    choose_version,
+    require_matching_machine,
+    with_coverage,
+)
 from memqos.results import MissingInput, MissingInputError
 
 
@@ -158,7 +163,7 @@ class NodeInputs(NamedTuple):
         """Whether the verdict accounts for kubelet's flags. That of a log always does."""
         if self.validation is None:
             return True
-        return self.validation.config is not None and self.validation.config.shows_flags
+        return self.validation.config is not None and source_of(self.validation.config).shows_flags
 
     def require_validation(self) -> ValidationInput:
         """Return the data to validate. Raise `InputError` if a kubelet log was passed instead."""
@@ -281,13 +286,15 @@ def read_node_inputs(
         checkpoint=content,
         kernel_image=image,
         config=config,
-        config_gap=config_gap,
         feature_gates=feature_gates or {},
         kubelet_version=kubelet.version,
         drift_tolerance=drift_tolerance,
-        missing_inputs=_missing_inputs(host, config, kubelet.version),
         cpu_checkpoint=_read_cpu_checkpoint(host, root_dir, checkpoint),
-        machine_known=machine is not None,
+        _coverage=Coverage(
+            machine_known=machine is not None,
+            config_gap=config_gap,
+            missing_inputs=_missing_inputs(host, config, kubelet.version),
+        ),
     )
     if origin.describes_node and origin.has_kubelet:
         validation = choose_version(_add_node_state(validation, host))
@@ -391,7 +398,7 @@ def _machine_source(host: Host, machine_info: str | None) -> str:
 
 def is_talos(host: Host, config: KubeletConfig | None) -> bool:
     """Return whether a node, or the configuration that was passed for it, is that of Talos."""
-    if config is not None and config.is_talos:
+    if config is not None and source_of(config).is_talos:
         return True
     if kernel := read_kernel(host):
         return kernel.endswith("-talos")
@@ -415,15 +422,12 @@ def _add_node_state(validation: ValidationInput, host: Host) -> ValidationInput:
     kubelet's startup checks outside the Memory Manager need these values.
     """
     config = validation.config
+    has_pods = config is None or may_run_guaranteed_pods(host, config.cgroup_root)
     return evolve(
-        validation,
-        is_node=True,
+        with_coverage(validation, is_node=True, may_run_guaranteed_pods=has_pods),
         online_cpus=read_online_cpus(host, (node.id for node in validation.machine.nodes)),
         has_swap=has_swap(host),
         cgroup_version=read_cgroup_version(host),
-        may_run_guaranteed_pods=(
-            config is None or may_run_guaranteed_pods(host, config.cgroup_root)
-        ),
     )
 
 
@@ -553,7 +557,7 @@ def read_reservation_input(
         kernel_image=_read_image(host, None, is_remote=not is_node)[0],
         config=config,
         kubelet_version=kubelet.version,
-        machine_known=machine is not None,
+        _coverage=Coverage(machine_known=machine is not None),
     )
     if is_node:
         inputs = _add_node_state(inputs, host)

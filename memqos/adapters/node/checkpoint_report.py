@@ -26,7 +26,7 @@ from memqos.memory_manager.report import (
     report_log,
     report_validation,
 )
-from memqos.memory_manager.validate import predict_startup
+from memqos.memory_manager.validate import coverage_of, predict_startup
 from memqos.versions import parse_version_argument
 
 
@@ -81,7 +81,7 @@ def report_node(
     Raises:
         InputError: The verdict depends on unknown data, or the log has no known error.
     """
-    is_node = inputs.validation is not None and inputs.validation.is_node
+    is_node = inputs.validation is not None and coverage_of(inputs.validation).is_node
     node = NodeContext(
         access=node_access(inputs, program),
         source="-" if inputs.is_stdin else inputs.checkpoint_path,

@@ -18,7 +18,7 @@ from memqos.adapters.node.kubelet_version import read_kubelet_version
 from memqos.errors import HostIOError, MemqosError, UnreadSettingError
 from memqos.findings import Location, Note
 from memqos.formats.api_fields import FieldValidation
-from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.config import KubeletConfig, source_of, with_source
 from memqos.kubelet.flags import flag_name
 from memqos.kubelet.merge import ConfigFragment, apply_overlay, find_unread
 from memqos.kubelet.overrides import DROP_IN_SUFFIX, is_drop_in
@@ -77,7 +77,9 @@ class KubeletReader:
                 "if it does not exist on the node either, kubelet exits",
             )
         parsed = self._parse(source, config)
-        return parsed and evolve(parsed, may_hide_reserved_cpu=not parsed.shows_flags)
+        return parsed and with_source(
+            parsed, may_hide_reserved_cpu=not source_of(parsed).shows_flags
+        )
 
     def config_or_gap(self) -> tuple[KubeletConfig | None, Note | None]:
         """Return `config`, for checks that also work without one.

@@ -15,7 +15,7 @@ from memqos.adapters.node.checkpoint_reader import (
     read_reservation_input,
 )
 from memqos.adapters.node.config_files import ConfigFiles
-from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.config import KubeletConfig, source_of
 from memqos.kubelet.edits import fields_to_set_as_flags
 from memqos.memory_manager.remediation.reservation_plan import ReservationPlan, plan_reservation
 from memqos.memory_manager.remediation.steps import plan_steps
@@ -66,7 +66,7 @@ def _place_advice(
         access = evolve(
             read_node_access(host, root_dir),
             is_talos=is_talos(host, config),
-            shows_flags=config is not None and config.shows_flags,
+            shows_flags=config is not None and source_of(config).shows_flags,
         )
         advice = plan_steps(plan.rollout, access)
     files = ConfigFiles(host, names, fields_to_set_as_flags(config))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from memqos.findings import Finding
-from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.config import KubeletConfig, source_of
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
 from memqos.kubelet.validation.allocatable import (
     enforce_errors,
@@ -55,14 +55,14 @@ def validate_config(
 
 
 def _config_dir_errors(config: KubeletConfig) -> Iterator[Finding]:
-    if (directory := config.missing_config_dir) is not None:
+    if (directory := source_of(config).missing_config_dir) is not None:
         message = f"the directory {directory} in kubelet's --config-dir does not exist"
         yield Finding(rule=CONFIG_DIR_MISSING, message=message)
 
 
 def misspellings(config: KubeletConfig) -> Iterator[Finding]:
-    """Yield a warning for each of the `KubeletConfig.misspelled_fields`."""
-    for name, similar in config.misspelled_fields.items():
+    """Yield a warning for each of the `ConfigSource.misspelled_fields`."""
+    for name, similar in source_of(config).misspelled_fields.items():
         summary = f"kubelet ignores the unknown field {name}"
         message = f"{summary}; did you mean {similar}?"
         yield Finding(rule=UNKNOWN_KUBELET_FIELD, message=message, summary=summary, setting=name)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from memqos.errors import InputError
 from memqos.findings import Finding
 from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
-from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.config import KubeletConfig, source_of
 from memqos.kubelet.validation.error import POOL_ASSUMPTION, reject
 from memqos.quantity import Quantity, parse_quantity
 from memqos.rules import kubelet as rules
@@ -22,9 +22,9 @@ def cpu_manager_error(
             "cpuManagerPolicy must be none or static",
             {"cpuManagerPolicy": "static" if policy.lower().startswith("s") else "none"},
         )
-    is_incomplete = config.is_piece or config.missing_files
+    is_incomplete = source_of(config).is_piece or source_of(config).missing_files
     if policy == "none" and config.cpu_manager_policy_options and not is_incomplete:
-        assumption = f"; {POOL_ASSUMPTION}" if config.is_pool else ""
+        assumption = f"; {POOL_ASSUMPTION}" if source_of(config).is_pool else ""
         return reject(
             rules.MANAGER_POLICY_INVALID,
             f"cpuManagerPolicyOptions requires cpuManagerPolicy static{assumption}",
@@ -57,8 +57,12 @@ def unreserved_cpu_error(config: KubeletConfig) -> Finding | None:
     """
     if config.cpu_manager_policy != "static" or config.reserved_system_cpus:
         return None
-    is_incomplete = config.is_piece or config.missing_files or config.added_reservations
-    if is_incomplete or config.may_hide_reserved_cpu:
+    is_incomplete = (
+        source_of(config).is_piece
+        or source_of(config).missing_files
+        or source_of(config).added_reservations
+    )
+    if is_incomplete or source_of(config).may_hide_reserved_cpu:
         return None
     try:
         if reserved_cpu_count(config):

@@ -11,6 +11,7 @@ from memqos.kubelet.config import (
     KubeletConfig,
     MemoryReservation,
     eviction_threshold_bytes,
+    source_of,
 )
 from memqos.kubelet.reservations import (
     allocatable_reservation,
@@ -113,12 +114,12 @@ def static_policy_doubt(
         return None
     if error := unknown_total(config):
         return error
-    if config.missing_files:
+    if files := source_of(config).missing_files:
         return MissingInputError(
             MissingInput.COMPLETE_KUBELET_CONFIG,
-            f"reservedMemory cannot be checked without {' and '.join(config.missing_files)}",
+            f"reservedMemory cannot be checked without {' and '.join(files)}",
         )
-    if not config.is_piece:
+    if not source_of(config).is_piece:
         return None
     if capacity_bytes is None and config.has_relative_threshold:
         problem = "the total of its reservedMemory depends on the node's memory"
@@ -181,7 +182,8 @@ def memory_manager_errors(
         fields["reservedMemory"] = _matching_entries(config.reserved_memory, reservation)
     yield reject(
         rules.RESERVED_MEMORY_INVALID,
-        f"reservedMemory: {error.message}" + (f"; {POOL_ASSUMPTION}" if config.is_pool else ""),
+        f"reservedMemory: {error.message}"
+        + (f"; {POOL_ASSUMPTION}" if source_of(config).is_pool else ""),
         fields,
         "Make reservedMemory add up to the sum of systemReserved, kubeReserved and evictionHard.",
         (_INVALIDATES_CHECKPOINT,),

@@ -10,6 +10,7 @@ from attrs import Factory, evolve, field, frozen
 from memqos._util import StrEnum, sentence
 from memqos.errors import require_type
 from memqos.findings import Finding
+from memqos.kubelet.config import source_of
 from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.feature_gates import describe_gate_repair
 from memqos.kubelet.validation.error import UNPINNED, describe_changes
@@ -37,7 +38,7 @@ from memqos.memory_manager.remediation.rebaseline import try_rebaseline
 from memqos.memory_manager.result import STARTING, ValidationResult
 from memqos.memory_manager.state import MEMORY
 from memqos.memory_manager.state_comparison import Difference
-from memqos.memory_manager.validate import ValidationInput, evaluate, require_verdict
+from memqos.memory_manager.validate import ValidationInput, coverage_of, evaluate, require_verdict
 from memqos.quantity import (
     bytes_quantity,
     format_bytes,
@@ -234,7 +235,9 @@ def _remaining_remedies(inputs: ValidationInput) -> list[Remedy]:
     is_doubtful = (  # Another file may make up the total.
         decision.reason in WRONG_TOTAL
         and inputs.config is not None
-        and reservation_doubt(inputs.config, inputs.machine, machine_known=inputs.machine_known)
+        and reservation_doubt(
+            inputs.config, inputs.machine, machine_known=coverage_of(inputs).machine_known
+        )
     )
     remedies = [] if is_doubtful else [_choose_remedy(inputs, decision)]
     remedies += (_resolve_failure(inputs, failure) for failure in decision.other_failures)
@@ -260,7 +263,7 @@ def advise_failure(inputs: ValidationInput, failure: Finding) -> Remedy:
 
 def _resolve_failure(inputs: ValidationInput, failure: Finding) -> Remedy:
     fields, effects = edited_fields(failure.advice), failure.advice.side_effects
-    if not fields and not inputs.missing_inputs:
+    if not fields and not coverage_of(inputs).missing_inputs:
         return Remedy(
             action=Action.RESET,
             explanation=failure.message,
@@ -291,9 +294,9 @@ def reset_needs_drain(inputs: ValidationInput, state_file: str | None = None) ->
         state_file: ``cpu_manager_state``, or None for ``memory_manager_state``.
     """
     config = inputs.config
-    if not inputs.may_run_guaranteed_pods:
+    if not coverage_of(inputs).may_run_guaranteed_pods:
         return False
-    if config is None or config.is_partial:
+    if config is None or source_of(config).is_partial:
         return True
     if state_file == CPU_CHECKPOINT:
         policy, state = config.cpu_manager_policy, inputs.cpu_checkpoint
@@ -386,7 +389,7 @@ def _reset(inputs: ValidationInput, explanation: str) -> Remedy:
 
     If inputs are missing, recommend confirming kubelet's configuration and version instead.
     """
-    if inputs.missing_inputs:
+    if coverage_of(inputs).missing_inputs:
         caution = "Confirm kubelet's configuration and version before you change the node"
         return Remedy(action=Action.INVESTIGATE, explanation=f"{explanation}. {caution}")
     effects = (UNPINNED,) if loses_pinning(inputs, inputs.settings.policy_name) else ()
@@ -402,7 +405,7 @@ def _configure(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     fields = repair_config(inputs)
     explanation = "kubelet rejects its configuration before it reads the checkpoint"
     policy = fields.get("memoryManagerPolicy")
-    is_sum_known = inputs.machine_known or not (
+    is_sum_known = coverage_of(inputs).machine_known or not (
         inputs.config and inputs.config.has_relative_threshold
     )
     if decision.reason is Reason.RESERVED_MEMORY_MISMATCH and inputs.config and is_sum_known:

@@ -12,6 +12,7 @@ from memqos.kubelet.config import (
     KubeletConfig,
     eviction_threshold_bytes,
     smaller_reservations,
+    unknown_reservations,
 )
 from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.reservations import (
@@ -33,7 +34,7 @@ from memqos.memory_manager.machine import Machine, SystemReserved
 from memqos.memory_manager.reasons import ConfigRejection, Reason
 from memqos.memory_manager.remediation.numa_split import image_headroom, split_reservation
 from memqos.memory_manager.state import MEMORY
-from memqos.memory_manager.validate import ValidationInput, evaluate
+from memqos.memory_manager.validate import ValidationInput, coverage_of, evaluate
 from memqos.quantity import bytes_quantity
 from memqos.versions import Feature, kubelet_has
 
@@ -67,7 +68,9 @@ def repair_config(inputs: ValidationInput) -> dict[str, object]:
             corrections.update(edited_fields(error.advice))
         fixed = fixed.with_fields(corrections)
     rejection = inputs.settings.config_rejection
-    if rejection and reservation_doubt(fixed, inputs.machine, machine_known=inputs.machine_known):
+    if rejection and reservation_doubt(
+        fixed, inputs.machine, machine_known=coverage_of(inputs).machine_known
+    ):
         # A reservedMemory for the amounts in this input could replace a correct one.
         for error in cpu_and_topology_errors(fixed, inputs.minor_version):
             corrections.update(edited_fields(error.advice))
@@ -148,7 +151,7 @@ def _fix_reservations(inputs: ValidationInput, config: KubeletConfig) -> Kubelet
     if config.memory_manager_policy == "Static":
         config = config.with_fields(whole_reservations(config))
         # Without the node's memory, `_fix_reserved_memory` first replaces a percentage.
-        if inputs.machine_known or not config.has_relative_threshold:
+        if coverage_of(inputs).machine_known or not config.has_relative_threshold:
             config = config.with_fields(
                 keep_reserved_memory(config, inputs.machine, recorded_reservations(inputs.loaded))
             )
@@ -191,14 +194,14 @@ def _fix_hugepages(inputs: ValidationInput, config: KubeletConfig) -> KubeletCon
 
 def _fix_reserved_memory(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
     """Adjust ``reservedMemory`` to the sum that Node Allocatable requires, if that is known."""
-    if config.unknown_reservations:
+    if unknown_reservations(config):
         return config
     if config.memory_manager_policy != "Static" or not inputs.machine.nodes:
         settings = settings_from_config(
             config, inputs.machine, minor_version=inputs.minor_version, kep_6232=True
         )
         return config if settings.config_rejection is None else evolve(config, reserved_memory=())
-    if config.has_relative_threshold and not inputs.machine_known:
+    if config.has_relative_threshold and not coverage_of(inputs).machine_known:
         error = next(memory_manager_errors(config, None), None)
         return config.with_fields(edited_fields(error.advice)) if error else config
     recorded = recorded_reservations(inputs.loaded)

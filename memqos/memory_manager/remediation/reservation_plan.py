@@ -28,7 +28,7 @@ from memqos.memory_manager.remediation.reserved_memory import (
     reserve_memory,
 )
 from memqos.memory_manager.remediation.steps import NodeAccess, plan_steps
-from memqos.memory_manager.validate import ValidationInput, evaluate, startup_doubt
+from memqos.memory_manager.validate import ValidationInput, coverage_of, evaluate, startup_doubt
 from memqos.quantity import format_bytes
 from memqos.results import (
     KUBELET_CONFIGURATION,
@@ -147,7 +147,7 @@ def plan_reservation(
     config = inputs.config or KubeletConfig()
     if error := unknown_total(config.with_fields(changed_fields(config, reservations or {}))):
         raise error
-    has_sizes = inputs.machine_known or bool(inputs.stored_state)
+    has_sizes = coverage_of(inputs).machine_known or bool(inputs.stored_state)
     if not has_sizes:
         inputs = _without_sizes(inputs, reservations or {}, numa_nodes, has_pod=bool(requests))
     reservation = None
@@ -253,7 +253,7 @@ def _notes(inputs: ValidationInput, reservation: Reservation) -> Iterator[Note]:
                 f"configuration has {inputs.settings.policy_name}; this result is for "
                 f"{reservation.state.policy_name}"
             )
-        if not result.starts and inputs.machine_known:
+        if not result.starts and coverage_of(inputs).machine_known:
             yield _STALE
         return
     yield from _unrelated_errors(inputs, reservation)
@@ -263,7 +263,7 @@ def _notes(inputs: ValidationInput, reservation: Reservation) -> Iterator[Note]:
         yield Note(_NOT_STATIC.format(config.memory_manager_policy))
     elif inputs.checkpoint is None and not config.reserved_memory:
         yield _NO_CHECKPOINT
-    if not inputs.machine_known and not inputs.stored_state:
+    if not coverage_of(inputs).machine_known and not inputs.stored_state:
         return
     if inputs.kernel_image is None or inputs.kernel_image.size_bytes is None:
         headroom = format_bytes(reservation.image_bytes)

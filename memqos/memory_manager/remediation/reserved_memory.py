@@ -9,7 +9,7 @@ from typing import Any
 from attrs import evolve, frozen
 
 from memqos.errors import InputError
-from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.config import KubeletConfig, source_of
 from memqos.kubelet.merge import DEFAULT_EVICTION_HARD
 from memqos.kubelet.validation.allocatable import reservation_errors
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
@@ -40,7 +40,7 @@ from memqos.memory_manager.remediation.numa_split import (
     split_reservation,
 )
 from memqos.memory_manager.state import MEMORY, CheckpointContent
-from memqos.memory_manager.validate import ValidationInput, evaluate
+from memqos.memory_manager.validate import ValidationInput, coverage_of, evaluate
 from memqos.quantity import format_bytes
 from memqos.results import MissingInput, SkippedCheck
 from memqos.versions import DEFAULT_KUBELET
@@ -241,8 +241,12 @@ def keep_reservation(inputs: ValidationInput) -> Reservation | None:
         InputError: kubelet cannot load the checkpoint, so the assignments are unknown.
     """
     result = evaluate(inputs)
-    is_complete = inputs.config is not None and not inputs.config.is_partial
-    if result.reason is Reason.POLICY_MISMATCH and is_complete and inputs.machine_known:
+    is_complete = inputs.config is not None and not source_of(inputs.config).is_partial
+    if (
+        result.reason is Reason.POLICY_MISMATCH
+        and is_complete
+        and coverage_of(inputs).machine_known
+    ):
         inputs = inputs.with_new_checkpoint()  # the configured policy needs a new checkpoint
         result = evaluate(inputs)
     cause = result.cause

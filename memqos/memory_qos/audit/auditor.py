@@ -15,7 +15,7 @@ from memqos.cgroup.values import MAX
 from memqos.errors import InputError, require_booleans, require_optional, require_type
 from memqos.findings import Finding, Note, Report, Severity, expand_findings
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
-from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.config import KubeletConfig, source_of
 from memqos.kubelet.validation import misspellings
 from memqos.manifests import NodeFacts
 from memqos.manifests.clients import NodeInput, as_node
@@ -368,7 +368,7 @@ def audit_cgroups(
                 or (finding.path, finding.file) in ineffective
             )
         )
-    if tree.is_talos or node.is_talos or settings.kubelet.is_talos:
+    if tree.is_talos or node.is_talos or source_of(settings.kubelet).is_talos:
         report = for_talos(report)
     notes = (*source_notes(settings.kubelet, node.minor_version), *audit.config.notes)
     return evolve(

@@ -12,7 +12,12 @@ from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import MAX, parse_flat, parse_size
 from memqos.findings import Finding, Report, Severity
 from memqos.formats.meminfo import meminfo_bytes
-from memqos.kubelet.config import ALLOCATABLE_AVAILABLE, MEMORY_AVAILABLE, eviction_threshold_bytes
+from memqos.kubelet.config import (
+    ALLOCATABLE_AVAILABLE,
+    MEMORY_AVAILABLE,
+    eviction_threshold_bytes,
+    source_of,
+)
 from memqos.manifests.pod import pod_request, to_bytes
 from memqos.memory_qos.audit.expected import PROTECTION, AuditedNode
 from memqos.memory_qos.hierarchy import CgroupNames
@@ -123,7 +128,7 @@ def check_headroom(node: AuditedNode, names: CgroupNames) -> tuple[NodeMemory, R
 
 
 def _has_full_config(node: AuditedNode) -> bool:
-    return node.has_config and not node.plan.config.kubelet.is_partial
+    return node.has_config and not source_of(node.plan.config.kubelet).is_partial
 
 
 def explain_stalls(

@@ -9,7 +9,7 @@ from attrs import evolve
 
 from memqos.errors import InputError, require_booleans
 from memqos.findings import Finding, Note, Report
-from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.config import KubeletConfig, source_of, with_source
 from memqos.kubelet.edits import fields_to_set_as_flags, redirect_to_flags
 from memqos.kubelet.validation import misspellings, validate_config
 from memqos.kubelet.validation.error import doubtful_refusal
@@ -90,7 +90,7 @@ def plan_cgroups(
         '268435456'
     """
     has_config = config is not None
-    kubelet = as_config(config) if has_config else KubeletConfig(is_partial=True)
+    kubelet = as_config(config) if has_config else with_source(KubeletConfig(), is_partial=True)
     require_booleans(colocated=colocated, allow_empty=allow_empty, use_ignores=use_ignores)
     if driver not in (None, *Driver):
         raise InputError(f"driver must be one of {', '.join(Driver)}, not {driver!r}")
@@ -100,11 +100,13 @@ def plan_cgroups(
     )
     if node.system == "windows":
         raise InputError(f"node {node.name} runs Windows, which has no cgroups")
-    minor_version = requested_version or node.minor_version or kubelet.minor_version
+    minor_version = requested_version or node.minor_version or source_of(kubelet).minor_version
     if has_config and (problem := unsupported_config(minor_version)):
         raise InputError(problem)
     settings = resolve_config(kubelet, minor_version=minor_version)
-    default_driver = Driver.CGROUPFS if kubelet.is_talos or node.is_talos else Driver.SYSTEMD
+    default_driver = (
+        Driver.CGROUPFS if source_of(kubelet).is_talos or node.is_talos else Driver.SYSTEMD
+    )
     driver = Driver(driver or kubelet.cgroup_driver or default_driver)
     plan = _checked_plan(settings, node, active, driver, colocated=colocated)
     has_manifests = bool(active) or allow_empty or input_report != Report()
@@ -289,7 +291,7 @@ def _skipped_checks(plan: Plan, pods: Sequence[Pod], *, colocated: bool) -> Iter
     config, node = plan.config, plan.node
     if node.is_assumed:
         yield SkippedCheck("other-nodes", MissingInput.NODE_NAME)
-    if config.kubelet.is_partial:
+    if source_of(config.kubelet).is_partial:
         yield SkippedCheck("kubelet-startup", MissingInput.KUBELET_CONFIG)
     yield from skipped_for_allocatable(plan)
     if config.throttles and node.kernel_version is None:
@@ -317,7 +319,7 @@ def skipped_for_allocatable(plan: Plan) -> Iterator[SkippedCheck]:
 
 def _skipped_swap_checks(config: MemoryQOSConfig, node: NodeFacts) -> Iterator[SkippedCheck]:
     kubelet = config.kubelet
-    if node.swap_bytes and kubelet.fail_swap_on and kubelet.is_partial:
+    if node.swap_bytes and kubelet.fail_swap_on and source_of(kubelet).is_partial:
         yield SkippedCheck(SWAP_REFUSED.code, MissingInput.KUBELET_CONFIG)
     if node.swap_bytes is not None or not config.allows_swap:
         return
@@ -378,7 +380,7 @@ def compare_plans(current: Plan, proposed: Plan) -> Plan:
     changes = changes_between(current, proposed)
     stale = Report(findings=change_findings(current, proposed, changes))
     report = (
-        for_talos(stale) if proposed.node.is_talos or old.kubelet.is_talos else stale
+        for_talos(stale) if proposed.node.is_talos or source_of(old.kubelet).is_talos else stale
     ) + report
     return evolve(
         proposed, changes=changes, behavior=behavior_change(current, proposed), report=report

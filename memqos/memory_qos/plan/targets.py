@@ -11,7 +11,7 @@ from attrs import evolve
 
 from memqos._util import counted
 from memqos.findings import Finding, Report
-from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.config import KubeletConfig, source_of, with_source
 from memqos.manifests.admitted import NO_WORKLOADS, admit
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.node import NodeFacts
@@ -91,8 +91,8 @@ def plan_targets(
         if change is None:
             return plan if usage is None else preview_usage(plan, usage)
         proposed = change.config or config
-        if config and proposed and proposed.minor_version is None:
-            proposed = evolve(proposed, minor_version=config.minor_version)
+        if config and proposed and source_of(proposed).minor_version is None:
+            proposed = with_source(proposed, minor_version=source_of(config).minor_version)
         version = change.kubelet_version or kubelet_version
         changed = compare_plans(plan, make_plan(proposed, node, pods, kubelet_version=version))
         return preview_usage(changed, usage, current=plan)

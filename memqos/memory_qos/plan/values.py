@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from functools import lru_cache
 
 from memqos._util import parse_int
-from memqos.kubelet.config import eviction_threshold_bytes
+from memqos.kubelet.config import eviction_threshold_bytes, unknown_reservations
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import (
     NO_DRA_MEMORY,
@@ -57,7 +57,7 @@ def node_allocatable(config: MemoryQOSConfig, node: NodeFacts) -> Allocatable:
     """Calculate node allocatable memory. An invalid reservation or threshold counts as 0."""
     capacity = node.capacity_bytes
     reserved = config.system_reserved_bytes + config.kube_reserved_bytes
-    if capacity is None or config.kubelet.unknown_reservations:
+    if capacity is None or unknown_reservations(config.kubelet):
         return Allocatable(status=None, absolute=None, kubepods_max=None)
     is_invalid = any(error.code == kubelet_rules.EVICTION_INVALID.code for error in config.errors)
     threshold = None if is_invalid else config.kubelet.memory_available

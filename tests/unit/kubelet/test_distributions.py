@@ -1,17 +1,15 @@
 """Tests for extracting kubelet settings from the objects of cluster tools."""
 
 import json
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 from memqos.errors import InputError
-from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.config import KubeletConfig, source_of, unknown_reservations
 from memqos.kubelet.loader import parse_fragment, parse_kubelet
 
 
-SETUPS = Path(__file__).parents[2] / "data" / "inputs" / "node-setups"
 CONFIG = {"memoryManagerPolicy": "Static", "kubeReserved": {"memory": "1Gi"}}
 TEXT = json.dumps({"kind": "KubeletConfiguration", **CONFIG})
 FLAGS = {"memory-manager-policy": "Static", "kube-reserved": "memory=1Gi"}
@@ -161,16 +159,19 @@ TALOS_MACHINE = "version: v1alpha1\nmachine: {type: controlplane}\n"
 )
 def test_talos_kubelet_document_gets_the_defaults_of_its_machine(text: str) -> None:
     config = parse_kubelet(text)
-    assert (config.memory_manager_policy, config.is_talos) == ("Static", True)
+    assert (config.memory_manager_policy, source_of(config).is_talos) == ("Static", True)
     assert config.kube_reserved == {"memory": "1Gi", "cpu": "1"}
-    assert (config.system_reserved["memory"], config.is_partial) == ("512Mi", False)
+    assert (config.system_reserved["memory"], source_of(config).is_partial) == ("512Mi", False)
 
 
 @pytest.mark.parametrize("machine", ["", "machine: {kubelet: {$patch: delete}}\n---\n"])
 def test_talos_kubelet_document_without_a_machine_type_is_a_patch(machine: str) -> None:
     config = parse_kubelet(machine + TALOS_KUBELET)
-    assert (config.is_partial, config.unknown_reservations) == (True, ("systemReserved",))
-    assert config.minor_version == 36
+    assert (source_of(config).is_partial, unknown_reservations(config)) == (
+        True,
+        ("systemReserved",),
+    )
+    assert source_of(config).minor_version == 36
 
 
 @pytest.mark.parametrize("kubelet", ["{}", "{extraConfig: {maxPods: 9}}"])
@@ -185,7 +186,10 @@ def test_karpenter_pool_without_settings_has_the_defaults_of_its_node_class() ->
 
     config = read({"kind": "List", "items": [pool, node_class]})
 
-    assert (config.memory_manager_policy, config.added_reservations) == ("None", ("kubeReserved",))
+    assert (config.memory_manager_policy, source_of(config).added_reservations) == (
+        "None",
+        ("kubeReserved",),
+    )
     with pytest.raises(InputError):
         read(pool)
 

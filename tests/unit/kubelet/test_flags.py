@@ -34,8 +34,8 @@ def test_malformed_reserved_memory_raises(text: str) -> None:
         parse_flags({"reserved-memory": [text]})
 
 
-def test_comma_between_numa_nodes_suggests_a_form_for_every_version() -> None:
-    with pytest.raises(InputError, match=r"repeat the flag .* ';' with kubelet 1\.24"):
+def test_comma_between_numa_nodes_suggests_both_valid_forms() -> None:
+    with pytest.raises(InputError, match=r"repeat the flag .* ';'"):
         parse_flags({"reserved-memory": ["0:memory=1Gi,1:memory=1Gi"]})
 
 

@@ -13,6 +13,7 @@ import pytest
 
 from memqos.errors import InputError
 from memqos.formats.api_fields import FieldValidation
+from memqos.kubelet.config import source_of, unknown_reservations
 from memqos.kubelet.loader import parse_fragment, parse_kubelet
 from memqos.kubelet.merge import apply_overlay
 from memqos.memory_manager import parse_iomem
@@ -198,7 +199,7 @@ def test_talosctl_output_is_read_like_its_active_configuration(
     kubelet: str, saved: dict[str, str]
 ) -> None:
     config = parse_kubelet(talosctl_output(**saved, v1alpha1=TALOS_WORKER + kubelet))
-    assert (config.minor_version, config.memory_manager_policy) == (35, "Static")
+    assert (source_of(config).minor_version, config.memory_manager_policy) == (35, "Static")
     assert config == parse_kubelet(TALOS_WORKER + kubelet)
 
 
@@ -219,7 +220,7 @@ def test_unread_environment_file_is_named_and_leaves_a_piece(flags: str) -> None
     unit = f"[Service]\nEnvironmentFile=/etc/k.env\nExecStart=/usr/bin/kubelet {flags}\n"
     config = parse_fragment(unit.encode(), "f").parse("f")
     assert "/etc/k.env" in " ".join(config.notes)
-    assert (config.is_piece, config.missing_files) == (True, ("/etc/k.env",))
+    assert (source_of(config).is_piece, source_of(config).missing_files) == (True, ("/etc/k.env",))
 
 
 def test_empty_feature_gates_flag_keeps_the_gates_of_the_file() -> None:
@@ -240,7 +241,10 @@ def test_empty_feature_gates_flag_keeps_the_gates_of_the_file() -> None:
         ),
         ("kind: KubeletConfigurations\n", "did you mean KubeletConfiguration?"),
         ("kind: Pod\n", "f: kind 'Pod'; expected a KubeletConfiguration"),
-        ("kubelet: {1: 2, maxPods: 3}\n", "f: line 1: $.kubelet: the key 1 is the number"),
+        (
+            "kubeletconfig: {1: 2, maxPods: 3}\n",
+            "f: line 1: $.kubeletconfig: the key 1 is the number",
+        ),
         ("[1]", "neither an object nor kubelet's flags"),
         ("kind: KubeletConfig\nspec: {}\n", "f: a KubeletConfig without spec.kubeletConfig; exp"),
         (
@@ -248,8 +252,6 @@ def test_empty_feature_gates_flag_keeps_the_gates_of_the_file() -> None:
             "kubeletconfig/performance-NAME",
         ),
         ("kubelet-arg: [resreved-memory=0:memory=1]\n", "did you mean --reserved-memory?"),
-        ("[settings]\nkubernetes = 1\n", "expected an object"),
-        (f"[settings.kubernetes]\na = {'[' * 9999}", "f: not TOML: maximum recursion depth"),
         ("--frobnicate --all", "no kubelet flags"),
         ("kubelet-arg: [frobnicate=1]\n", "f: line 1: kubelet has no flag --frobnicate"),
         ("kind: KubeletConfiguration\nfoo: 1\n", "has no KubeletConfiguration fields"),
@@ -275,10 +277,10 @@ def test_error_in_a_nested_config_has_the_line_of_the_file() -> None:
 def test_unknown_field_follows_the_validation_mode() -> None:
     text = "kind: KubeletConfiguration\nmemoryThrotlingFactor: 0.9\nmaxPods: 5\n"
     fragment = parse_fragment(text.encode(), "f")
-    assert fragment.parse("f").misspelled_fields == {
+    assert source_of(fragment.parse("f")).misspelled_fields == {
         "memoryThrotlingFactor": "memoryThrottlingFactor"
     }
-    assert fragment.parse("f", FieldValidation.IGNORE).misspelled_fields == {}
+    assert source_of(fragment.parse("f", FieldValidation.IGNORE)).misspelled_fields == {}
     with pytest.raises(InputError, match=r"^f: line 2: \$\.memoryThrotlingFactor: unknown"):
         fragment.parse("f", FieldValidation.STRICT)
 
@@ -320,11 +322,11 @@ def test_process_list_needs_exactly_one_kubelet() -> None:
 
 def test_only_bare_flags_are_a_piece() -> None:
     flags = parse_fragment(b"--kube-reserved=memory=1Gi", "f")
-    assert flags.parse("f").is_piece
+    assert source_of(flags.parse("f")).is_piece
     command = parse_fragment(b"/usr/bin/kubelet --kube-reserved=memory=1Gi", "f")
-    assert not command.parse("f").is_piece
+    assert not source_of(command.parse("f")).is_piece
     complete = parse_fragment(json.dumps({"kubeletconfig": {"maxPods": 5}}).encode(), "f")
-    assert not apply_overlay(complete, flags).parse("f").is_piece
+    assert not source_of(apply_overlay(complete, flags).parse("f")).is_piece
 
 
 def test_k3s_plus_key_appends_to_kubelet_arg() -> None:
@@ -412,7 +414,6 @@ UNKNOWN_RESERVATIONS = [
     ("kind: NodePool\nspec: {template: {spec: {kubelet: {maxPods: 9}}}}", ["kubeReserved"]),
     ("nodeGroups: [{kubeletExtraConfig: {maxPods: 9}}]", ["kubeReserved"]),
     ("/etc/eks/bootstrap.sh c --kubelet-extra-args --cpu-manager-policy=static", ["kubeReserved"]),
-    ("[settings.kubernetes]\nmax-pods = 9", ["kubeReserved"]),
     ("kind: KubeletConfig\nspec: {kubeletConfig: {maxPods: 9}}", ["systemReserved"]),
     ("kind: KubeletConfig\nspec: {kubeletConfig: {systemReserved: {memory: 1Gi}}}", []),
     ("machine: {kubelet: {extraConfig: {maxPods: 9}}}", ["systemReserved"]),
@@ -433,13 +434,7 @@ UNKNOWN_RESERVATIONS = [
 def test_reservation_that_a_tool_adds_is_unknown_unless_stated(
     text: str, names: list[str]
 ) -> None:
-    assert list(parse_fragment(text.encode(), "f").parse("f").unknown_reservations) == names
-
-
-def test_rke_has_no_eviction_threshold() -> None:
-    text = b"services: {kubelet: {extra_args: {kube-reserved: memory=1Gi}}}"
-
-    assert parse_fragment(text, "f").parse("f").memory_available is None
+    assert list(unknown_reservations(parse_fragment(text.encode(), "f").parse("f"))) == names
 
 
 VARIABLE = "[Service]\nEnvironment=A=" + "a" * 60_000 + "\nExecStart=kubelet "

@@ -24,7 +24,7 @@ from memqos.memory_manager import (
 from memqos.memory_manager.config import placeholder_machine
 from memqos.memory_manager.remediation.advice import advise
 from memqos.memory_manager.report import NodeContext, report_validation
-from memqos.memory_manager.validate import predict_startup
+from memqos.memory_manager.validate import Coverage, predict_startup
 from memqos.memory_qos import plan_cgroups
 from memqos.results import MissingInput
 from tests.conformance.manager_cases import CAPACITY_BYTES, random_settings
@@ -65,7 +65,7 @@ def first_start(
 ) -> ValidationInput:
     return ValidationInput(
         machine=machine or placeholder_machine(config),
-        machine_known=machine is not None,
+        _coverage=Coverage(machine_known=machine is not None),
         checkpoint=None,
         kernel_image=None,
         config=config,

@@ -16,7 +16,7 @@ from memqos.memory_manager import (
 from memqos.memory_manager.remediation.advice import Remedy
 from memqos.memory_manager.report import CheckpointContents
 from memqos.memory_manager.state import memory_map
-from memqos.memory_manager.validate import depends_on_version
+from memqos.memory_manager.validate import coverage_of, depends_on_version
 from memqos.quantity import format_bytes, format_change, format_size
 from memqos.results import no_action
 from memqos_cli.output.memory_manager.allocation import allocation_text
@@ -129,7 +129,7 @@ def _no_action_text(result: ValidationResult, remedy: Remedy) -> str:
 
 def _decisive_version(validation: CheckpointValidation) -> str:
     inputs, result = validation.inputs, validation.result
-    if inputs is None or (inputs.is_node and result.starts) or result.assumption:
+    if inputs is None or (coverage_of(inputs).is_node and result.starts) or result.assumption:
         return ""
     return f"kubelet 1.{inputs.minor_version}" if depends_on_version(inputs, result) else ""
 

@@ -416,25 +416,3 @@ def test_path_of_the_configuration_identifies_talos_unless_the_node_names_anothe
     result = memqos("validate-checkpoint", "--root", root)
 
     assert (result.code, "talosctl" in result.out) == (1, is_talos)
-
-
-@pytest.mark.parametrize(
-    ("name", "text", "codes"),
-    [
-        (
-            "pool.toml",
-            "[settings.kubernetes]\ncpu-manager-policy-options = ['full-pcpus-only']",
-            ["manager-policy-invalid"],
-        ),
-        ("piece.env", "KUBELET_EXTRA_ARGS=--cpu-manager-policy-options=full-pcpus-only=true", []),
-    ],
-)
-def test_cpu_options_without_the_static_policy_fail_a_pool_but_not_a_piece(
-    name: str, text: str, codes: list[str], tmp_path: Path
-) -> None:
-    write_files(tmp_path, {name: text})
-
-    result = memqos("validate-checkpoint", "--kubelet-config", tmp_path / name, "-o", "json")
-
-    assert [finding["code"] for finding in result.json["findings"]] == codes
-    assert ("no other file" in result.out) is bool(codes)
