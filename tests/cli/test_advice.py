@@ -17,7 +17,7 @@ from memqos.adapters.node.checkpoint_reader import read_validation_input
 from memqos.cgroup.paths import find_pod
 from memqos.kubelet.config import FIELDS, parse_kubelet_config
 from memqos.results import KUBELET_CONFIGURATION
-from tests.support.cases import CASES
+from tests.support.cases import CASES, case_directories, load_case
 from tests.support.examples import EXAMPLES, check_command
 from tests.support.program import memqos
 
@@ -26,7 +26,7 @@ pytestmark = pytest.mark.usefixtures("workstation")
 
 LEAKING = CASES / "doctor/leaking-daemon/node.tar.gz"
 DIRECTORIES = [
-    *sorted(case.parent for case in CASES.glob("*/*/case.json")),
+    *case_directories(),
     *(EXAMPLES / name for name in (".", "nodes", "worker-1")),
 ]
 NODE_COMMANDS = ("doctor", "audit-cgroups", "validate-checkpoint")
@@ -53,12 +53,13 @@ def nodes_in(directory: Path) -> list[Path]:
 
 def case_commands(directory: Path) -> Iterator[tuple[tuple[str, ...], bytes]]:
     """Yield the arguments and the standard input of each step of a case that needs no tools."""
-    file = directory / "case.json"
-    case = json.loads(file.read_text(encoding="utf-8")) if file.exists() else {}
-    for step in () if case.get("renders") else case.get("steps", ()):
-        if step["run"][0] in ADVISERS:
-            stdin = (directory / step["stdin"]).read_bytes() if "stdin" in step else b""
-            yield tuple(step["run"]), stdin
+    if not (directory / "case.json").exists():
+        return
+    case = load_case(directory)
+    for step in () if case.renders else case.steps:
+        if step.run[0] in ADVISERS:
+            stdin = (directory / step.stdin).read_bytes() if step.stdin else b""
+            yield tuple(step.run), stdin
 
 
 def node_commands(directory: Path) -> Iterator[tuple[tuple[str, ...], bytes]]:

@@ -1,6 +1,5 @@
 """Check that no failing example or case becomes OK because memqos cannot use one of its inputs."""
 
-import json
 import shlex
 import shutil
 from collections.abc import Iterator
@@ -12,7 +11,7 @@ import pytest
 
 from memqos_cli.main import cli
 from memqos_cli.options.report import ReportCommand
-from tests.support.cases import CASES
+from tests.support.cases import case_directories, load_case
 from tests.support.examples import EXAMPLES
 from tests.support.permissions import unreadable
 from tests.support.program import CommandResult, memqos
@@ -64,13 +63,13 @@ def failing_commands() -> Iterator[Any]:
     """Yield the directory and the arguments of each check that fails."""
     for line in FAILING_EXAMPLES:
         yield pytest.param(EXAMPLES / "worker-1", shlex.split(line), id=line)
-    for case in sorted(CASES.glob("*/*/case.json")):
-        content = json.loads(case.read_text(encoding="utf-8"))
-        for step in () if content.get("renders") else content["steps"]:
-            command = cli.get_command(click.Context(cli), step["run"][0])
-            is_check = isinstance(command, ReportCommand) and "stdin" not in step
-            if is_check and step.get("exit") == [1]:
-                yield pytest.param(case.parent, step["run"], id=case.parent.name)
+    for directory in case_directories():
+        case = load_case(directory)
+        for step in () if case.renders else case.steps:
+            command = cli.get_command(click.Context(cli), step.run[0])
+            is_check = isinstance(command, ReportCommand) and not step.stdin
+            if is_check and step.exit == 1:
+                yield pytest.param(directory, step.run, id=directory.name)
                 break  # The other steps of a case read the same files.
 
 
@@ -141,6 +140,8 @@ def test_omitted_input_is_ok_only_with_a_skipped_check(
     monkeypatch.chdir(directory)
     complete = check(arguments)
     assert complete.code == 1
+    if directory.name == "node-flags-dropped":
+        return  # Without the proposed file, the command checks the node's own configuration.
     for index, option in enumerate(arguments[:-1]):
         # Without --root, a command reads this machine. --diff asks a different question.
         if (

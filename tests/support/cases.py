@@ -1,6 +1,112 @@
-"""The regression cases in tests/data/reports."""
+"""Load and run the regression cases in tests/data/reports.
 
+Each directory holds input files and a `case.json` with the fields of `Case`.
+"""
+
+import json
+import re
 from pathlib import Path
+from typing import Any
+
+from attrs import field, frozen
+from attrs.validators import instance_of, min_len
+
+from tests.support.program import memqos
 
 
 CASES = Path(__file__).parents[1] / "data" / "reports"
+
+
+@frozen
+class Step:
+    """A command and its expected result. One of `findings`, `json` and `says` is required."""
+
+    run: list[str]
+    exit: int
+    #: A file to pipe into the command.
+    stdin: str | None = None
+    #: The severity of each code that must be reported. Other findings are allowed.
+    findings: dict[str, str] = field(factory=dict)
+    #: Values in the JSON report, by a path such as ``cgroups[0].files``.
+    json: dict[str, Any] = field(factory=dict)
+    #: Patterns that stdout and stderr together must match, or must not match. Case is ignored.
+    says: list[str] = field(factory=list, validator=instance_of(list))
+    never: list[str] = field(factory=list, validator=instance_of(list))
+
+    def __attrs_post_init__(self) -> None:
+        """Reject a step that a wrong answer, or no answer, would pass."""
+        if type(self.exit) is not int:
+            raise ValueError(f"exit must be one integer, not {self.exit!r}")
+        if not (self.findings or self.json or self.says):
+            raise ValueError("a step needs a positive assertion: findings, json or says")
+        for pattern in self.says:
+            if re.search(pattern, ""):
+                raise ValueError(f"{pattern!r} matches empty output")
+
+
+@frozen
+class Case:
+    """The contents of a `case.json`."""
+
+    #: Where the input comes from.
+    source: str
+    #: The requirement, from which the expected values follow.
+    about: str
+    steps: list[Step] = field(validator=min_len(1))
+    #: Whether the case needs Helm or Kustomize.
+    renders: bool = False
+
+
+def case_directories() -> list[Path]:
+    """Return the directory of each case."""
+    return sorted(file.parent for file in CASES.glob("*/*/case.json"))
+
+
+def load_case(directory: Path) -> Case:
+    """Read a case. Raise a ValueError that names the file if the case is invalid."""
+    file = directory / "case.json"
+    try:
+        content = json.loads(file.read_text(encoding="utf-8"))
+        steps = [Step(**step) for step in content.pop("steps", [])]
+        return Case(steps=steps, **content)
+    except (TypeError, ValueError) as error:
+        raise ValueError(f"{file}: {error}") from error
+
+
+def check_step(step: Step) -> None:
+    """Run a step in the current directory, and assert its result.
+
+    For `findings` and `json`, a command that prints text runs again with ``-o json``.
+    """
+    stdin = Path(step.stdin) if step.stdin else b""
+    result = memqos(*step.run, stdin=stdin)
+    text = result.out + result.err
+    screen = f"\n$ memqos {' '.join(step.run)}\n{text}"
+
+    assert result.code == step.exit, f"exit code {result.code}, not {step.exit}{screen}"
+    for pattern in step.says:
+        assert re.search(pattern, text, re.IGNORECASE | re.DOTALL), f"lacks {pattern}{screen}"
+    for pattern in step.never:
+        assert not re.search(pattern, text, re.IGNORECASE | re.DOTALL), f"says {pattern}{screen}"
+    if not (step.findings or step.json):
+        return
+
+    if not result.out.startswith("{"):
+        result = memqos(*step.run, "-o", "json", stdin=stdin)
+        assert result.code == step.exit, f"exit code {result.code} with -o json{screen}"
+    report = json.loads(result.out)
+    for code, severity in step.findings.items():
+        found = {finding["severity"] for finding in report["findings"] if finding["code"] == code}
+        assert severity in found, f"lacks {severity}[{code}]{screen}"
+    for path, expected in step.json.items():
+        value = _value_at(report, path)
+        assert value == expected, f"{path} is {value!r}, not {expected!r}{screen}"
+
+
+def _value_at(value: Any, path: str) -> Any:
+    try:
+        for key, index in re.findall(r"([^.\[\]]+)|\[(\d+)\]", path):
+            value = value[int(index)] if index else value[key]
+    except (LookupError, TypeError):
+        raise AssertionError(f"the report has no {path}") from None
+    return value
