@@ -128,8 +128,10 @@ THROTTLED_WITHOUT_SWAP = PLAN.add(
     cause="Without swap, the kernel cannot reclaim anonymous memory to bring usage below "
     "`memory.high`. This is a warning if the kubelet configuration is checked alone or changed, "
     "or if `--fail-on` names it. Otherwise, it is information.",
-    fix="Set `memoryThrottlingFactor: 1.0`, which keeps protection. To keep throttling, enable "
-    "swap with LimitedSwap, or accept the risk and ignore this finding.",
+    fix="Check real usage: pass the running pods, and the node or its snapshot with `--root`. "
+    "If they have headroom, accept the risk and ignore this finding, or enable swap with "
+    "LimitedSwap. If no stall is acceptable, set `memoryThrottlingFactor: 1.0`, which keeps "
+    "protection.",
     example="a container with a leak that hangs instead of being OOM-killed",
     correction="`memoryThrottlingFactor: 1.0`",
     source="https://github.com/FootprintAI/Containarium/issues/1454",

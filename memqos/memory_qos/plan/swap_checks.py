@@ -26,6 +26,7 @@ _PLACEHOLDER_BYTES = 1 << 50
 # memory.high (calculate_high_delay in mm/memcontrol.c). With a limit 1.27% above memory.high, a
 # leaking container was killed as promptly as without throttling. At 5%, it took six times as long.
 _HARMLESS_OVERAGE = 0.013
+_END_THROTTLING = "If no stall is acceptable, raise memory.high to the limit."
 
 
 def stall_findings(plan: Plan, pods: Sequence[Pod]) -> Iterator[Finding]:
@@ -62,12 +63,22 @@ def stall_findings(plan: Plan, pods: Sequence[Pod]) -> Iterator[Finding]:
         setting="memoryThrottlingFactor",
         severity=Severity.INFO,
         message=f"{subject} may stall above memory.high instead of being "
-        f"OOM-killed promptly. Anonymous memory cannot be reclaimed without swap ({reason}).",
+        f"OOM-killed promptly, for lack of swap ({reason}).",
+        evidence={"containers": count} if count else {},
         advice=set_factor(
-            "Raise memory.high to the limit, so that a container that leaks is killed promptly.",
+            "Check real usage: run memqos plan-cgroups with a node's pods and --root. "
+            + _END_THROTTLING,
             1.0,
         ),
     )
+
+
+def after_usage_check(finding: Finding) -> Finding:
+    """Stop advising the check against real usage, for a plan that has had it."""
+    if finding.rule is not rules.THROTTLED_WITHOUT_SWAP:
+        return finding
+    explanation = f"To keep throttling, leave headroom above peak usage. {_END_THROTTLING}"
+    return evolve(finding, advice=evolve(finding.advice, explanation=explanation))
 
 
 def _can_stall(cgroup: PlannedCgroup) -> bool:

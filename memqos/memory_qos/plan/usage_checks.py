@@ -17,6 +17,7 @@ from memqos.memory_qos.advice import set_factor
 from memqos.memory_qos.calculator import memory_high
 from memqos.memory_qos.model import ContainerUsage, Plan, PlannedCgroup, UsagePreview
 from memqos.memory_qos.plan.pod_edits import edit_memory, memory_field
+from memqos.memory_qos.plan.swap_checks import after_usage_check
 from memqos.memory_qos.plan.usage import NodeUsage
 from memqos.memory_qos.protection import CgroupMemory, protect
 from memqos.qos import QOSClass
@@ -82,7 +83,7 @@ def preview_usage(plan: Plan, usage: NodeUsage | None, *, current: Plan | None =
         skipped = [_NO_USAGE] if plan.config.throttles else []
         return evolve(plan, report=plan.report + Report(skipped=skipped))
     measured, unmeasured = [], 0
-    for target in _targets(plan):
+    for target in throttling_targets(plan):
         if item := _measure(plan, target, usage):
             measured.append((target, item))
         elif plan.config.throttles and not _has_finished(target):
@@ -116,6 +117,7 @@ def preview_usage(plan: Plan, usage: NodeUsage | None, *, current: Plan | None =
     report = plan.report + report + Report(findings=findings, notes=notes)
     if any(finding.rule == rules.WOULD_STALL for finding in report.findings):
         report = evolve(report, findings=map(postpone_restarts, report.findings))
+    report = evolve(report, findings=map(after_usage_check, report.findings))
     return evolve(plan, usage=preview, report=report)
 
 
@@ -139,10 +141,13 @@ def raise_factor(factor: float) -> Advice:
     )
 
 
-def _targets(plan: Plan) -> Iterator[_Target]:
+def throttling_targets(plan: Plan) -> Iterator[_Target]:
+    """Yield each container of a plan, and each pod that has its own memory.high."""
     config, allocatable = plan.config, plan.allocatable.absolute or 0
     cgroups = {(cgroup.pod, cgroup.container): cgroup for cgroup in plan.cgroups}
     for pod in plan.pods:
+        if (pod.path, None) not in cgroups:  # See `Plan.without_pods`.
+            continue
         pod_swap = 0
         for container in pod.containers:
             cgroup = cgroups[pod.path, container.name]
