@@ -32,6 +32,7 @@ from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.planner import doubt_refusal
 from memqos.memory_qos.plan.targets import ProposedChange, plan_targets, suppress_plan
 from memqos.memory_qos.plan.usage import NodeUsage
+from memqos.memory_qos.plan.what_if import WhatIf
 from memqos.results import MissingInput, MissingInputError
 from memqos.suppressions import ANNOTATIONS, Suppressions
 from memqos.versions import DEFAULT_KUBELET
@@ -63,6 +64,7 @@ class PlanInput:
         self,
         *,
         kubelet_version: int | None = None,
+        what_if: WhatIf | None = None,
         driver: Driver | None = None,
         colocated: bool = False,
         allow_empty: bool = False,
@@ -77,6 +79,7 @@ class PlanInput:
             self.scan.targets if self.scan.has_paths else {},
             kubelet_version=kubelet_version,
             change=self.change,
+            what_if=what_if,
             usage=self.usage,
             driver=driver,
             colocated=colocated,

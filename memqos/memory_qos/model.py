@@ -97,6 +97,7 @@ class PlanChange:
             `after`, ``?`` is a memory.high that was not calculated.
         after: The proposed value, or None if kubelet stops managing the cgroup.
         when: The first event that applies the change.
+        target: See `PlannedCgroup.target`.
     """
 
     role: str
@@ -105,6 +106,7 @@ class PlanChange:
     before: str | None
     after: str | None
     when: When
+    target: str | None = None
 
 
 @frozen
@@ -141,6 +143,75 @@ class BehaviorChange:
         return {
             "throttling": pick(self.throttling, "before after when"),
             "protection": pick(self.protection, "before after when"),
+        }
+
+
+@frozen
+class OtherChange:
+    """A file that changes for another reason than a new factor or policy.
+
+    Attributes:
+        cgroup: ``container``, ``pod``, or the role of a node-level cgroup.
+        file: The file name.
+        when: The first event that applies the change.
+        count: The number of such cgroups.
+    """
+
+    cgroup: str
+    file: str
+    when: When
+    count: int
+
+
+@frozen
+class ContainerRoom:
+    """A container with a new memory.high. See `ContainerUsage` for the attributes."""
+
+    pod: str
+    container: str | None
+    request_bytes: int
+    high_bytes: int
+    limit_bytes: int | None
+
+    @property
+    def room_bytes(self) -> int:
+        """How far usage can exceed the request before it is throttled."""
+        return self.high_bytes - self.request_bytes
+
+
+@frozen(kw_only=True)
+class ChangeSummary:
+    """The totals of a change over all targets.
+
+    Targets may never share a node, so no bytes are added up.
+
+    Attributes:
+        containers: The number of planned containers.
+        affected_containers: Those with a changed value. With pod-level resources, a value of the
+            pod counts for each of its containers.
+        throttling_containers: Those whose memory.high follows `BehaviorChange.throttling`.
+        protection_containers: Those whose memory.min or memory.low follows
+            `BehaviorChange.protection`.
+        other_changes: The remaining changes.
+        least_room: Up to five containers whose new memory.high is closest to their request. Equal
+            replicas and definitions of a workload are listed once.
+    """
+
+    containers: int
+    affected_containers: int
+    throttling_containers: int
+    protection_containers: int
+    other_changes: tuple[OtherChange, ...]
+    least_room: tuple[ContainerRoom, ...]
+
+    def to_dict(self) -> dict[str, Any]:
+        """Convert the summary to JSON."""
+        counts = "containers affected_containers throttling_containers protection_containers"
+        room = "pod container request_bytes high_bytes limit_bytes"
+        return {
+            **pick(self, counts),
+            "otherChanges": [pick(item, "cgroup file when count") for item in self.other_changes],
+            "leastRoom": [pick(item, room) for item in self.least_room],
         }
 
 
@@ -233,6 +304,9 @@ class Plan:
         report: The findings of the node, then those of each pod, and what was not checked.
         changes: The differences from an earlier plan. Only `compare_plans` sets them.
         behavior: The change of throttling and protection. Only `compare_plans` sets it.
+        summary: The totals of `changes`. Only `plan_targets` sets it, and the next two.
+        what_if: The KubeletConfiguration fields that override the configuration.
+        unplanned_amounts: In a comparison or a what-if, how many of `amounts` got no values.
         usage: The effect on the measured usage. Only `preview_usage` sets it.
         version_assumed: Whether the kubelet version is the default instead of the node's.
     """
@@ -249,6 +323,9 @@ class Plan:
     report: Report = field(factory=Report)
     changes: tuple[PlanChange, ...] | None = None
     behavior: BehaviorChange | None = None
+    summary: ChangeSummary | None = None
+    what_if: Mapping[str, Any] = field(factory=dict)
+    unplanned_amounts: int = 0
     usage: UsagePreview | None = None
     version_assumed: bool = False
 
@@ -280,8 +357,17 @@ class Plan:
         }
         if self.changes is not None:
             fields["changes"] = [
-                pick(change, "role path file before after when") for change in self.changes
+                pick(change, "role path file before after when")
+                | ({"target": change.target} if change.target else {})
+                for change in self.changes
             ]
+        if self.summary is not None:
+            fields["summary"] = {
+                **self.summary.to_dict(),
+                "amountsNotPreviewed": self.unplanned_amounts,
+            }
+        if self.what_if:
+            fields["whatIf"] = self.what_if
         if self.behavior is not None:
             fields["behavior"] = self.behavior.to_dict()
         if self.usage is not None:

@@ -107,6 +107,11 @@ def change_findings(old: Plan, new: Plan, changes: Sequence[PlanChange]) -> Iter
                 memoryThrottlingFactor=old.config.factor,
             ),
         )
+    yield from stale_findings(new, changes)
+
+
+def stale_findings(new: Plan, changes: Sequence[PlanChange]) -> Iterator[Finding]:
+    """Report the values that running pods and the node keep after a change."""
     throttled: Counter[When] = Counter()
     unprotected = set()
     for change in changes:

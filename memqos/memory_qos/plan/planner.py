@@ -9,7 +9,7 @@ from attrs import evolve
 
 from memqos.errors import InputError, require_booleans
 from memqos.findings import Finding, Note, Report
-from memqos.kubelet.config import KubeletConfig, source_of, with_source
+from memqos.kubelet.config import QOS_GATE, KubeletConfig, source_of, with_source
 from memqos.kubelet.edits import fields_to_set_as_flags, redirect_to_flags
 from memqos.kubelet.validation import misspellings, validate_config
 from memqos.kubelet.validation.error import doubtful_refusal
@@ -34,12 +34,30 @@ from memqos.memory_qos.plan.node_checks import node_findings, startup_errors, sw
 from memqos.memory_qos.plan.pod_checks import pod_findings
 from memqos.memory_qos.plan.side_effects import SideEffectCache, with_side_effects
 from memqos.memory_qos.plan.values import plan_files
+from memqos.qos import ALPHA_FACTOR
 from memqos.results import KUBELET_CONFIGURATION, Advice, AdviceType, MissingInput, SkippedCheck
 from memqos.rules import kubelet as kubelet_rules
 from memqos.rules import memory_qos as rules
 from memqos.rules.kubelet import SWAP_REFUSED
 from memqos.suppressions import suppress_for_pods
-from memqos.versions import OLDER_KUBELETS, OTHER_KUBELETS, unsupported_config
+from memqos.versions import (
+    OLDER_KUBELETS,
+    OTHER_KUBELETS,
+    Feature,
+    first_kubelet,
+    unsupported_config,
+)
+
+
+#: Stands in for a configuration that was not supplied.
+DEFAULT_CONFIG = with_source(KubeletConfig(), is_partial=True)
+DEFAULTS_ASSUMED = Note("kubelet's defaults are assumed", MissingInput.KUBELET_CONFIG)
+_GATE_ALONE = Note(
+    f"kubelets before 1.{first_kubelet(Feature.MEMORY_QOS_BETA)} throttle with the {QOS_GATE} "
+    f"gate alone, at factor {ALPHA_FACTOR}",
+    MissingInput.KUBELET_VERSION,
+    is_essential=True,
+)
 
 
 def plan_cgroups(
@@ -90,7 +108,7 @@ def plan_cgroups(
         '268435456'
     """
     has_config = config is not None
-    kubelet = as_config(config) if has_config else with_source(KubeletConfig(), is_partial=True)
+    kubelet = as_config(config) if has_config else DEFAULT_CONFIG
     require_booleans(colocated=colocated, allow_empty=allow_empty, use_ignores=use_ignores)
     if driver not in (None, *Driver):
         raise InputError(f"driver must be one of {', '.join(Driver)}, not {driver!r}")
@@ -130,7 +148,10 @@ def plan_cgroups(
         *source_notes(settings.kubelet, None if requested_version else node.minor_version),
     )
     if not has_config:
-        notes += (Note("kubelet's defaults are assumed", MissingInput.KUBELET_CONFIG),)
+        notes += (DEFAULTS_ASSUMED,)
+    has_only_gate = kubelet.feature_gates.get(QOS_GATE) and settings.factor is None
+    if settings.version_assumed and has_only_gate and node.cgroup_version == 2:
+        notes += (_GATE_ALONE,)
     if requested_version is None and node.kubelet_version is not None:
         notes += (_version_note(node),)
     report = evolve(plan.report, findings=findings, notes=notes) + input_report

@@ -21,10 +21,19 @@ from memqos.memory_qos.inputs import with_stated_version
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.amount_checks import check_amounts
-from memqos.memory_qos.plan.planner import compare_plans, plan_cgroups
+from memqos.memory_qos.plan.diff import stale_findings
+from memqos.memory_qos.plan.planner import (
+    DEFAULT_CONFIG,
+    DEFAULTS_ASSUMED,
+    compare_plans,
+    plan_cgroups,
+)
+from memqos.memory_qos.plan.summary import count_unplanned_amounts, summarize_change
+from memqos.memory_qos.plan.swap_checks import stall_findings
 from memqos.memory_qos.plan.usage import NodeUsage
 from memqos.memory_qos.plan.usage_checks import preview_usage
-from memqos.rules.memory_qos import CODES, PLAN
+from memqos.memory_qos.plan.what_if import WhatIf, override, what_if_note
+from memqos.rules.memory_qos import CODES, PLAN, STALE_PROTECTION
 from memqos.suppressions import Suppressions, suppress_for_pods
 
 
@@ -42,6 +51,7 @@ def plan_targets(
     *,
     kubelet_version: int | None = None,
     change: ProposedChange | None = None,
+    what_if: WhatIf | None = None,
     usage: NodeUsage | None = None,
     driver: Driver | None = None,
     colocated: bool = False,
@@ -59,6 +69,7 @@ def plan_targets(
             plain manifests is empty. Without targets, only the configuration is checked.
         kubelet_version: See `plan_cgroups`.
         change: A change to preview; see `compare_plans`.
+        what_if: Settings that override the configuration, or the proposed one of `change`.
         usage: What the running containers use; see `preview_usage`.
         driver: See `plan_cgroups`.
         colocated: Whether all pods of one target run on this node.
@@ -70,6 +81,7 @@ def plan_targets(
 
     Raises:
         InputError: The node or a kubelet version is not supported.
+        UnsupportedSettingError: `what_if` needs a newer kubelet.
     """
     admitted = {
         name: admit(target, with_stated_version(node, config), replicas=colocated)
@@ -85,17 +97,27 @@ def plan_targets(
         allow_empty=bool(targets),
         use_ignores=False,
     )
+    proposed, version = _proposal(config, kubelet_version, change)
+    overrides = {}
+    notes = []
+    if what_if is not None:
+        base = proposed or DEFAULT_CONFIG
+        overrides = what_if.fields(
+            base, version or node.minor_version or source_of(base).minor_version
+        )
+        notes = [what_if_note(overrides), *([] if proposed else [DEFAULTS_ASSUMED])]
+        proposed = override(base, overrides)
 
     def plan_target(pods: Sequence[Pod]) -> Plan:
-        plan = make_plan(config, node, pods, kubelet_version=kubelet_version)
-        if change is None:
-            return plan if usage is None else preview_usage(plan, usage)
-        proposed = change.config or config
-        if config and proposed and source_of(proposed).minor_version is None:
-            proposed = with_source(proposed, minor_version=source_of(config).minor_version)
-        version = change.kubelet_version or kubelet_version
-        changed = compare_plans(plan, make_plan(proposed, node, pods, kubelet_version=version))
-        return preview_usage(changed, usage, current=plan)
+        plan = make_plan(proposed, node, pods, kubelet_version=version)
+        if change is None and usage is None:
+            return plan
+        current = plan
+        if change or what_if:
+            current = make_plan(config, node, pods, kubelet_version=kubelet_version)
+        return preview_usage(
+            compare_plans(current, plan) if change else plan, usage, current=current
+        )
 
     plans = {
         name: plan_target(replicate(item.workloads))
@@ -107,7 +129,26 @@ def plan_targets(
     else:
         plan = _combined(plans, plan_target(()))
     report = _input_report([item.report for item in admitted.values()], allow_empty=allow_empty)
-    return check_amounts(evolve(plan, report=plan.report + report), targets.values())
+    report = plan.report + (Report(notes=notes) + report)
+    plan = check_amounts(evolve(plan, report=report), targets.values())
+    if change is None and what_if is None:
+        return plan
+    return evolve(
+        plan,
+        summary=summarize_change(plan),
+        what_if=overrides,
+        unplanned_amounts=count_unplanned_amounts(plan, targets.values()),
+    )
+
+
+def _proposal(
+    config: KubeletConfig | None, kubelet_version: int | None, change: ProposedChange | None
+) -> ProposedChange:
+    """Complete a change with what it keeps of the current configuration and version."""
+    proposed, version = change or ProposedChange()
+    if config and proposed and source_of(proposed).minor_version is None:
+        proposed = with_source(proposed, minor_version=source_of(config).minor_version)
+    return ProposedChange(proposed or config, version or kubelet_version)
 
 
 def suppress_plan(
@@ -126,6 +167,8 @@ def suppress_plan(
         hidden_pods: If the plan is for a selection of pods, the others; see `Plan.without_pods`.
     """
     plan = plan.without_pods(hidden_pods or ()).escalate(fail_on)
+    if hidden_pods:
+        plan = evolve(plan, summary=summarize_change(plan))
     is_complete = (
         hidden_pods is None
         and (plan.pods or plan.amounts)
@@ -142,8 +185,12 @@ def suppress_plan(
 def _combined(plans: Mapping[str, Plan], without_pods: Plan) -> Plan:
     first, *_ = parts = list(plans.values())
     reports = [part.report for part in parts]
-    changes = dict.fromkeys(change for part in parts for change in part.changes or ())
-    return evolve(
+    changes = (
+        evolve(change, target=name or None)
+        for name, part in plans.items()
+        for change in part.changes or ()
+    )
+    combined = evolve(
         first,
         cgroups=tuple(
             evolve(cgroup, target=name or None)
@@ -154,8 +201,12 @@ def _combined(plans: Mapping[str, Plan], without_pods: Plan) -> Plan:
         burstable_bytes=max(part.burstable_bytes for part in parts),
         pods=tuple(pod for part in parts for pod in part.pods),
         changes=None if first.changes is None else tuple(changes),
+    )
+    node_findings = _node_findings(plans, without_pods, _totals(combined))
+    return evolve(
+        combined,
         report=Report(
-            findings=(*_node_findings(plans, without_pods), *_pod_findings(reports)),
+            findings=(*node_findings, *_pod_findings(reports)),
             skipped=(item for report in reports for item in report.skipped),
             notes=(item for report in reports for item in report.notes),
             unchecked=(item for report in reports for item in report.unchecked),
@@ -163,11 +214,25 @@ def _combined(plans: Mapping[str, Plan], without_pods: Plan) -> Plan:
     )
 
 
+def _totals(combined: Plan) -> dict[str, Finding]:
+    """Repeat the checks that count pods or containers for all targets together, by code."""
+    if not combined.cgroups:  # kubelet rejects the configuration
+        return {}
+    findings = (
+        *stall_findings(combined, combined.pods),
+        *stale_findings(combined, combined.changes or ()),
+    )
+    # That one states bytes, which belong to one target.
+    return {item.code: item for item in findings if item.rule is not STALE_PROTECTION}
+
+
 def _pod_findings(reports: Iterable[Report]) -> Iterator[Finding]:
     return (finding for report in reports for finding in report.findings if finding.pod)
 
 
-def _node_findings(plans: Mapping[str, Plan], without_pods: Plan) -> Iterator[Finding]:
+def _node_findings(
+    plans: Mapping[str, Plan], without_pods: Plan, totals: Mapping[str, Finding]
+) -> Iterator[Finding]:
     """Yield each problem of the node once. If it depends on the target, say which one it is."""
     groups: dict[object, list[tuple[str, Finding]]] = {}
     for name, plan in plans.items():
@@ -186,10 +251,21 @@ def _node_findings(plans: Mapping[str, Plan], without_pods: Plan) -> Iterator[Fi
         ):
             yield finding
             continue
+        names = [name for name, _ in group]
+        if total := totals.get(finding.code):
+            # A caution can apply to only some of the targets.
+            effects = dict.fromkeys(text for _, item in group for text in item.advice.side_effects)
+            yield evolve(
+                finding,
+                message=total.message,
+                advice=evolve(finding.advice, side_effects=tuple(effects)),
+                evidence={**total.evidence, "targets": names},
+            )
+            continue
         message = f"In {name or 'the plain manifests'}: {finding.message}"
         if others:
             message += f" This also occurs in {counted(len(others), 'other target')}."
-        evidence = {**finding.evidence, "targets": [name for name, _ in group]}
+        evidence = {**finding.evidence, "targets": names}
         yield evolve(finding, message=message, evidence=evidence)
 
 

@@ -352,6 +352,7 @@ def test_count_of_one_target_is_not_reported_as_the_total() -> None:
 
     (finding,) = (item for item in findings if item.code == "throttled-without-swap")
     assert list(finding.evidence["targets"]) == ["production", "staging"]
+    assert finding.evidence["containers"] == 2
     (general,) = (item for item in findings if item.code == "cgroup-root-slice")
     assert "targets" not in general.evidence
 

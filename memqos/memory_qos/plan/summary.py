@@ -1,0 +1,105 @@
+"""Summarize what a change of configuration does to the containers of all targets."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Iterator
+from heapq import nsmallest
+
+from memqos._util import parse_int
+from memqos.manifests.amounts import SIDES, StatedResources
+from memqos.manifests.manifest_set import ManifestSet
+from memqos.manifests.pod import object_path
+from memqos.memory_qos.model import (
+    KUBE_RESERVED,
+    SYSTEM_RESERVED,
+    ChangeSummary,
+    ContainerRoom,
+    OtherChange,
+    Plan,
+    PlanChange,
+)
+from memqos.memory_qos.plan.usage_checks import throttling_targets
+
+
+_LEAST_ROOM_ROWS = 5
+
+
+def summarize_change(plan: Plan) -> ChangeSummary | None:
+    """Count `Plan.changes`. Return None if nothing was compared."""
+    if plan.changes is None or plan.behavior is None:
+        return None
+    throttling, protection, others = [], [], []
+    for change in plan.changes:
+        is_reserved = change.role in (SYSTEM_RESERVED, KUBE_RESERVED)
+        is_protection = change.file in ("memory.min", "memory.low") and not is_reserved
+        if change.file == "memory.high" and plan.behavior.throttling.when:
+            throttling.append(change)
+        elif is_protection and plan.behavior.protection.when:
+            protection.append(change)
+        else:
+            others.append(change)
+    containers = [cgroup for cgroup in plan.cgroups if cgroup.container]
+    # The values of other pods are only the sums of their containers' values.
+    pod_level = {pod.path: f"pod:{pod.path}" for pod in plan.pods if pod.requests is not None}
+
+    def count(changes: Iterable[PlanChange]) -> int:
+        roles = {change.role for change in changes}
+        return sum(
+            item.role in roles or pod_level.get(item.pod or "") in roles for item in containers
+        )
+
+    return ChangeSummary(
+        containers=len(containers),
+        affected_containers=count(plan.changes),
+        throttling_containers=count(throttling),
+        protection_containers=count(protection),
+        other_changes=tuple(_other_changes(others)),
+        least_room=_least_room(plan, plan.changes),
+    )
+
+
+def _other_changes(changes: Iterable[PlanChange]) -> Iterator[OtherChange]:
+    # Each target repeats the node-level cgroups.
+    distinct = dict.fromkeys((change.role, change.file, change.when) for change in changes)
+    counts = Counter(
+        (role if role.startswith("qos:") else role.partition(":")[0], file, when)
+        for role, file, when in distinct
+    )
+    return (OtherChange(*key, count) for key, count in counts.items())
+
+
+def _least_room(plan: Plan, changes: Iterable[PlanChange]) -> tuple[ContainerRoom, ...]:
+    highs = {
+        change.role: parse_int(change.after)
+        for change in changes
+        if change.file == "memory.high" and change.after and change.after.isdecimal()
+    }
+    rows: dict[object, ContainerRoom] = {}
+    for pod, cgroup, request, *_ in throttling_targets(plan) if highs else ():
+        if high := highs.get(cgroup.role):
+            limit = parse_int(cgroup.files.get("memory.max", "0")) or None
+            # Equal replicas and overlays of one workload would crowd out the others.
+            key = (object_path(pod.path).partition("#")[0], cgroup.container, request, high)
+            rows.setdefault(key, ContainerRoom(pod.path, cgroup.container, request, high, limit))
+    return tuple(nsmallest(_LEAST_ROOM_ROWS, rows.values(), key=lambda row: row.room_bytes))
+
+
+def count_unplanned_amounts(plan: Plan, targets: Collection[ManifestSet]) -> int:
+    """Count the mappings of `Plan.mapping_count`, except values that a chart put into a pod."""
+    values = defaultdict(list)
+    for item in plan.amounts:
+        if item.owner is None and not item.is_rendered and not item.is_workload:
+            values[item.source].append(item)
+    planned = set()
+    for target in targets:
+        if stated := [item for file in target.source_files for item in values[file]]:
+            workloads = target.definitions.values()
+            in_pods = {_memory(item) for workload in workloads for item in workload.amounts}
+            planned |= {item for item in stated if any(_memory(item) <= each for each in in_pods)}
+    return plan.mapping_count - len(planned)
+
+
+def _memory(stated: StatedResources) -> frozenset[tuple[str, str]]:
+    amounts = ((side, stated.amounts.get((side, "memory"))) for side in SIDES)
+    return frozenset((side, amount.text) for side, amount in amounts if amount)

@@ -1,0 +1,115 @@
+"""Tests for the totals of a change over several targets."""
+
+import json
+from typing import Any
+
+import pytest
+
+from memqos.kubelet.config import parse_kubelet_config
+from memqos.manifests import NodeFacts
+from memqos.manifests.manifest_set import with_unique_paths
+from memqos.manifests.reader import read_argument
+from memqos.memory_qos import Plan
+from memqos.memory_qos.plan.targets import ProposedChange, plan_targets, suppress_plan
+from memqos.suppressions import ANNOTATIONS
+from tests.support.plans import FACTOR, GUARANTEED, PLAIN, SMALL, TIERED, pod, resources
+
+
+HALF = {"memoryThrottlingFactor": 0.5}
+TARGETS = {
+    "staging": {"web": SMALL},
+    "production": {
+        "web": SMALL,
+        "db": pod(GUARANTEED),
+        "job": PLAIN,
+        "search": pod(resources("480Mi", "544Mi")),
+    },
+}
+
+
+def compare(old: Any, new: Any, targets: Any = TARGETS) -> Plan:
+    manifests = {}
+    for target, pods in targets.items():
+        items = [
+            {"kind": "Pod", "metadata": {"name": name}, "spec": item["spec"]}
+            for name, item in pods.items()
+        ]
+        manifests[target] = read_argument(json.dumps({"kind": "List", "items": items}), target)
+    return plan_targets(
+        parse_kubelet_config(old),
+        NodeFacts(capacity_bytes=16 << 30),
+        with_unique_paths(manifests),
+        change=None if new is None else ProposedChange(parse_kubelet_config(new)),
+    )
+
+
+def counts(plan: Plan) -> list[int]:
+    summary = plan.to_dict()["summary"]
+    return [summary[f"{name}Containers"] for name in ("affected", "throttling", "protection")]
+
+
+@pytest.mark.parametrize(
+    ("new", "expected"),
+    [({}, [0, 0, 0]), (HALF, [4, 4, 0]), (TIERED, [4, 0, 4]), (HALF | TIERED, [5, 4, 4])],
+)
+def test_totals_cover_all_targets(new: Any, expected: list[int]) -> None:
+    assert counts(compare({}, new)) == expected
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "code"),
+    [
+        (HALF, None, "throttled-without-swap"),
+        ({}, HALF, "throttled-without-swap"),
+        ({}, TIERED, "protection-delayed"),
+        (HALF, {}, "stale-throttling"),
+    ],
+)
+def test_merged_finding_counts_all_targets(old: Any, new: Any, code: str) -> None:
+    (finding,) = (item for item in compare(old, new).report.findings if item.code == code)
+
+    assert "4" in finding.message.split()
+
+
+def test_least_room_is_sorted_and_lists_equal_definitions_once() -> None:
+    rows = compare({}, HALF).to_dict()["summary"]["leastRoom"]
+
+    sizes = [(row["requestBytes"] >> 20, row["highBytes"] >> 20) for row in rows]
+    assert sizes == [(480, 512), (64, 160), (0, 8192)]
+
+
+@pytest.mark.parametrize("new", [HALF | TIERED, {}])
+def test_least_room_is_empty_without_a_new_memory_high(new: Any) -> None:
+    assert compare(HALF, new).to_dict()["summary"]["leastRoom"] == []
+
+
+def test_pod_level_values_count_for_each_container() -> None:
+    targets = {"": {"web": pod({}, {}, resources=resources("1Gi", "2Gi"))}}
+
+    assert counts(compare({}, HALF | TIERED, targets)) == [2, 2, 2]
+
+
+def test_new_reservation_is_summarized_although_no_feature_changes() -> None:
+    plan = compare(FACTOR, FACTOR | {"kubeReserved": {"memory": "1Gi"}})
+
+    assert counts(plan) == [1, 0, 0]
+    assert plan.to_dict()["summary"]["otherChanges"] == [
+        {"cgroup": "kubepods", "file": "memory.max", "when": "kubelet-start", "count": 1},
+        {"cgroup": "container", "file": "memory.high", "when": "resize", "count": 1},
+    ]
+
+
+def test_change_of_a_node_cgroup_names_its_target() -> None:
+    sizes = {
+        change["target"]: int(change["after"]) >> 20
+        for change in compare({}, TIERED).to_dict()["changes"]
+        if change["role"] == "qos:burstable"
+    }
+
+    assert sizes == {"staging": 64, "production": 64 + 480}
+
+
+def test_hidden_pods_are_not_counted() -> None:
+    plan = suppress_plan(compare({}, HALF), ANNOTATIONS, hidden_pods=["Pod/default/search"])
+
+    assert counts(plan) == [3, 3, 0]
