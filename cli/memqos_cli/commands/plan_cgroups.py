@@ -9,6 +9,7 @@ from memqos.adapters.plan import read_plan_input
 from memqos.findings import Note, Report
 from memqos.formats.api_fields import FieldValidation
 from memqos.memory_qos import Driver, Plan
+from memqos.memory_qos.plan.what_if import UnsupportedSettingError, WhatIf
 from memqos.rules.kubelet import REJECTED
 from memqos.rules.memory_qos import PLAN
 from memqos_cli.options.common import (
@@ -28,7 +29,13 @@ from memqos_cli.options.suppressions import (
     load_suppressions,
     suppression_options,
 )
-from memqos_cli.output.memory_qos.plan import PLAN_HINTS, note_plan_state, plan_screen
+from memqos_cli.options.what_if import what_if_options
+from memqos_cli.output.memory_qos.plan import (
+    PLAN_HINTS,
+    change_notice,
+    note_plan_state,
+    plan_screen,
+)
 from memqos_cli.output.memory_qos.usage_plot import draw_usage
 from memqos_cli.output.plot import plot_option
 from memqos_cli.output.progress import start_stage
@@ -42,6 +49,7 @@ _DIFF_NOTE = Note("--diff replaces the whole configuration; omitted fields use d
 @click.command(cls=ReportCommand, kind="CgroupPlan")
 @manifest_options
 @kubelet_config_option
+@what_if_options
 @node_options
 @click.option(
     "--cgroup-driver",
@@ -96,6 +104,7 @@ _DIFF_NOTE = Note("--diff replaces the whole configuration; omitted fields use d
 def command(
     manifests: ManifestOptions,
     kubelet_config: tuple[str, ...],
+    what_if: WhatIf | None,
     node: NodeOptions,
     cgroup_driver: str | None,
     cgroup_version: int,
@@ -116,13 +125,14 @@ def command(
     PATH is a file, a directory, or - for standard input. Omit it to check only the kubelet
     configuration. Kustomizations and Helm charts in a directory are rendered and planned
     separately. LimitRange, RuntimeClass and Node objects in the manifests are taken into
-    account. With --diff or --diff-version, also shows what changes and when each change takes
-    effect. With --root, also names the running containers that would stall, and suggests a factor.
+    account. With --diff or --diff-version, summarizes what changes and when; -v lists every
+    value. With --root, also names the running containers that would stall, and suggests a factor.
     Exits 1 if kubelet would not start, a container would stall, or a finding matches --fail-on.
 
     \b
     Examples:
       memqos plan-cgroups . --kubelet-config kubelet.yaml
+      memqos plan-cgroups pods.yaml --memory-throttling-factor 0.9
       kustomize build | memqos plan-cgroups -f - --capacity 64Gi
       memqos plan-cgroups --root node.tar.gz --diff-version 1.38
       memqos plan-cgroups pods.json --root / --diff kubelet-next.yaml
@@ -156,15 +166,20 @@ def command(
         root=root,
         validate=validate,
     )
-    plan = inputs.plan(
-        kubelet_version=node.kubelet_version,
-        driver=None if cgroup_driver is None else Driver(cgroup_driver),
-        colocated=replicas,
-        allow_empty=manifests.allow_empty,
-        fail_on=output.fail_on,
-        suppressions=load_suppressions(baseline, no_ignores=no_ignores),
-        hidden_pods=source.hidden_pods,
-    )
+    try:
+        plan = inputs.plan(
+            kubelet_version=node.kubelet_version,
+            what_if=what_if,
+            driver=None if cgroup_driver is None else Driver(cgroup_driver),
+            colocated=replicas,
+            allow_empty=manifests.allow_empty,
+            fail_on=output.fail_on,
+            suppressions=load_suppressions(baseline, no_ignores=no_ignores),
+            hidden_pods=source.hidden_pods,
+        )
+    except UnsupportedSettingError as error:
+        option = "--diff-version" if diff_version else "--kubelet-version"
+        raise click.UsageError(f"{error}; select a version with {option}") from None
     sources = inputs.sources(plan, source_dir or ".")
     notes = [_DIFF_NOTE] if diff else []
     notes += sources.notes() if output.format in CI_FORMATS else ()
@@ -172,6 +187,8 @@ def command(
     plan = evolve(plan, report=report + Report(notes=notes))
     if plot is not None:
         output = output.after_saving(lambda: _save_plot(plan, plot))
+    if output.format == "github":
+        output = evolve(output, notice=change_notice(plan, scan.shortfall))
     note_plan_state(plan, output)
     finish(
         plan,

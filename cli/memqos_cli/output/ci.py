@@ -17,6 +17,7 @@ from memqos.results import MissingInput
 from memqos_cli.output.results import advice_text, note_text
 from memqos_cli.output.screen import file_location, sentence
 from memqos_cli.output.terminal import printable, utc
+from memqos_cli.output.unrendered import group_unrendered
 
 
 _SARIF_SCHEMA = "https://docs.oasis-open.org/sarif/sarif/v2.1.0/os/schemas/sarif-schema-2.1.0.json"
@@ -205,15 +206,18 @@ def _uri(path: str) -> str:
     return scheme + quote(path.removeprefix("./"), errors="replace")
 
 
-def github(report: Report, hints: Mapping[MissingInput, str]) -> str:
-    """Format a workflow command for each finding, and for what was not checked."""
-    lines = []
-    for finding in report.findings:
+def github(report: Report, hints: Mapping[MissingInput, str], notice: str = "") -> str:
+    """Format a workflow command for a summary, each finding, and what was not checked.
+
+    GitHub shows only ten annotations of each level. Targets that were not rendered therefore come
+    last and share one for each cause, and one lists all omissions.
+    """
+    lines = [_annotation(Severity.INFO, {"title": "memqos summary"}, notice)] if notice else []
+    for finding in group_unrendered(report.findings, keeps_location=True):
         properties = {"title": f"memqos {finding.code}"}
         if (location := finding.location) and location.file != "-":
             properties = {"file": location.file, "line": str(location.line or 1), **properties}
         lines.append(_annotation(finding.severity, properties, _message(finding)))
-    # GitHub shows only ten annotations of each level, so one annotation lists all omissions.
     omissions: dict[Severity, list[str]] = {}
     for severity, text in _omissions(report, hints):
         omissions.setdefault(severity, []).append(printable(text))

@@ -64,6 +64,7 @@ class Output:
         is_stream: Whether the command prints one report after another.
         start_time: When the command started, in seconds since the epoch.
         added: The notes that the check cannot know, such as a plot that was not written.
+        notice: A summary that precedes the GitHub annotations.
     """
 
     format: str
@@ -73,6 +74,7 @@ class Output:
     is_stream: bool = False
     start_time: float = Factory(lambda: now())  # noqa: PLW0108 - tests replace the clock
     added: Report = Factory(Report)
+    notice: str = ""
 
     @property
     def is_wide(self) -> bool:
@@ -214,7 +216,7 @@ def write_report(
     report = result.report
     shown = evolve(report, findings=_visible(report.findings, output))
     if output.format == "github":
-        write(ci.github(shown, hints), is_annotations=True)
+        write(ci.github(shown, hints, output.notice), is_annotations=True)
     elif output.format == "sarif":
         write(ci.sarif(shown, hints, output.fail_on))
     else:

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from attrs import evolve
 
-from memqos._util import format_names
-from memqos.findings import Finding
+from memqos._util import counted
+from memqos.findings import Finding, Severity
+from memqos.results import Advice
 from memqos.rules import memory_qos as rules
-from memqos.rules.manifests import NOT_RENDERED
 from memqos_cli.output.memory_qos.labels import DisplayName, short_path, short_text
 
 
@@ -26,7 +26,6 @@ ALWAYS_SHOWN = frozenset(
         rules.SETTING_IGNORED,
     )
 )
-_TARGETS_PER_CAUSE = 3
 
 
 def describe_finding(
@@ -46,19 +45,21 @@ def describe_finding(
     return str(names.get(finding.path) or short_path(finding.path)), message
 
 
-def group_unrendered(findings: Iterable[Finding]) -> list[Finding]:
-    """Replace the ``not-rendered`` findings with one for each cause, without the tools' messages.
+def condense(findings: Iterable[Finding], fail_on: Collection[str]) -> Iterator[Finding]:
+    """Shorten the visible findings that do not fail the command.
 
-    It names the first few targets, and has the advice for the first.
+    The first workload stands for all with the same problem, and a fix has only its explanation.
     """
-    shown = []
-    causes: dict[str, list[Finding]] = {}
+    groups: dict[object, list[Finding]] = {}
     for finding in findings:
-        if finding.rule is NOT_RENDERED:
-            causes.setdefault(finding.message, []).append(finding)
+        is_visible = finding.matches({Severity.WARNING, *ALWAYS_SHOWN})
+        if not is_visible or finding.matches({Severity.ERROR, *fail_on}):
+            yield finding
+        elif finding.pod is None or finding.code in ALWAYS_SHOWN:  # The reasons differ.
+            groups.setdefault((finding.code, finding.message), []).append(finding)
         else:
-            shown.append(finding)
-    for group in causes.values():
-        names = format_names([item.subject for item in group], _TARGETS_PER_CAUSE)
-        shown.append(evolve(group[0], pod=names, location=None, evidence={}))
-    return shown
+            groups.setdefault(finding.code, []).append(finding)
+    for first, *others in groups.values():
+        more = f" Also in {counted(len(others), 'other place')}." if others else ""
+        advice = Advice(first.advice.type, first.advice.explanation)
+        yield evolve(first, message=first.message + more, advice=advice)

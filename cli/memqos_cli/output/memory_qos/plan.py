@@ -13,14 +13,21 @@ from attrs import evolve
 from memqos._util import counted, parse_int, sentence
 from memqos.findings import Note, Severity, Status
 from memqos.memory_qos import Plan, PlannedCgroup
-from memqos.memory_qos.model import UNKNOWN, PlanChange
+from memqos.memory_qos.model import UNKNOWN, ChangeSummary, PlanChange
 from memqos.memory_qos.plan.planner import depends_on_version, skipped_for_allocatable
+from memqos.memory_qos.plan.what_if import what_if_note
 from memqos.memory_qos.updates import When, describe_event
 from memqos.qos import QOSClass
 from memqos.results import MissingInput
 from memqos.rules.manifests import NOT_RENDERED
 from memqos.rules.memory_qos import THROTTLED_WITHOUT_SWAP
-from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN, describe_finding, group_unrendered
+from memqos_cli.output.memory_qos.change import (
+    affected_text,
+    least_room_text,
+    not_previewed_text,
+    settings_text,
+)
+from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN, condense, describe_finding
 from memqos_cli.output.memory_qos.labels import value_cell
 from memqos_cli.output.memory_qos.preview import (
     behavior_text,
@@ -33,6 +40,7 @@ from memqos_cli.output.report import CI_FORMATS, Output, Screen
 from memqos_cli.output.results import HINTS
 from memqos_cli.output.screen import paragraph, sections
 from memqos_cli.output.terminal import note, printable, table
+from memqos_cli.output.unrendered import group_unrendered, unrendered_line
 
 
 PLAN_HINTS = HINTS | {
@@ -45,6 +53,7 @@ PLAN_HINTS = HINTS | {
 
 _MAIN_FILES = ("memory.min", "memory.low", "memory.high", "memory.max")
 _MAX_ROWS = 15
+_WHAT_IF_OPTIONS = "--memory-throttling-factor or --memory-reservation-policy"
 _SWAP_FILE = "memory.swap.max"
 _ALL_FILES = (*_MAIN_FILES, _SWAP_FILE, "memory.oom.group")
 
@@ -54,8 +63,79 @@ def plan_screen(
 ) -> Screen | str:
     """Format a plan as ``text``, ``wide``, ``tree`` or ``table``. See `Scan.shortfall`."""
     screen = _values_screen(plan, output, has_config=has_config)
-    if shortfall is None or isinstance(screen, str):
+    if isinstance(screen, str):
         return screen
+    if plan.what_if:
+        label = what_if_note(plan.what_if)
+        header = paragraph(sentence(label.message), hanging=2) + screen.header
+        screen = evolve(screen, header=header, shown_notes=(*screen.shown_notes, label))
+        if not has_config:  # A note asks for it.
+            screen = evolve(screen, shown_inputs=[MissingInput.KUBELET_CONFIG])
+    if shortfall is not None:
+        screen = _with_shortfall(screen, plan, output, shortfall)
+    return screen if plan.summary is None else _change_screen(screen, plan, plan.summary, output)
+
+
+def _change_screen(screen: Screen, plan: Plan, summary: ChangeSummary, output: Output) -> Screen:
+    """Lead with the totals of a comparison, and fit that of manifests on one screen."""
+    report = plan.report
+    is_ok = report.status(output.fail_on) is Status.OK
+    if summary.containers and is_ok:
+        warnings = counted(len(report.failures([Severity.WARNING])), "warning")
+        screen = evolve(screen, headline=f"{affected_text(summary)}. {warnings}.")
+    elif summary.containers:
+        screen = evolve(screen, header=screen.header + paragraph(sentence(affected_text(summary))))
+    if _lists_values(plan, output):
+        return screen
+    if plan.usage or not (plan.pods or plan.amounts):  # The reader is about to change a node.
+        hint = "Pass -v for every value.\n" if plan.changes else ""
+        return evolve(screen, footer=screen.footer + hint)
+    findings, unrendered = screen.findings or report.findings, ""
+    if not any(item.rule is NOT_RENDERED for item in report.failures(output.fail_on)):
+        findings = [item for item in findings if item.rule is not NOT_RENDERED]
+        unrendered = unrendered_line(item for item in report.findings if item.rule is NOT_RENDERED)
+    hint = "Pass -v for every value and finding, and for the steps and cautions of each fix.\n"
+    return evolve(
+        screen,
+        findings=list(condense(findings, output.fail_on)),
+        footer=unrendered + screen.footer + hint,
+        scope="",
+        has_summary=not is_ok or bool(report.suppressed),  # An OK headline has the counts.
+    )
+
+
+def _lists_values(plan: Plan, output: Output) -> bool:
+    return plan.summary is None or output.verbose or output.format != "text"
+
+
+def _summary_text(plan: Plan) -> str:
+    if plan.summary is None or plan.behavior is None:
+        return ""
+    old, new = plan.behavior.minor_versions
+    # Measured usage is a better guide than the request.
+    least_room = () if plan.usage else plan.summary.least_room
+    return sections(
+        settings_text(plan, plan.behavior, plan.summary),
+        upgrade_text(new) if new != old else "",
+        least_room_text(least_room),
+    )
+
+
+def change_notice(plan: Plan, shortfall: Note | None) -> str:
+    """Format the summary of a comparison by itself. It is empty if nothing was compared."""
+    if plan.summary is None:
+        return ""
+    version = version_text(plan.config, assumed=plan.version_assumed)
+    notes = (what_if_note(plan.what_if) if plan.what_if else None, shortfall)
+    clauses = (
+        f"with {version}, {affected_text(plan.summary)}",
+        *(item.message for item in notes if item),
+    )
+    headline = " ".join(map(sentence, clauses))
+    return sections(headline, _summary_text(plan), not_previewed_text(plan)).rstrip()
+
+
+def _with_shortfall(screen: Screen, plan: Plan, output: Output, shortfall: Note) -> Screen:
     report = plan.report
     problems = report.failures([Severity.WARNING])
     is_ok = report.status(output.fail_on) is Status.OK
@@ -86,6 +166,10 @@ def _values_screen(plan: Plan, output: Output, *, has_config: bool) -> Screen | 
         return _exact_table(plan, with_paths=False)
     if output.format == "text" and not has_config and _sets_only_limits(plan):
         return _defaults_screen(screen, plan, output)
+    screen = evolve(screen, footer=not_previewed_text(plan), scope=_scope(plan))
+    overview = sections(_summary_text(plan), _usage(plan, wide=output.is_wide))
+    if not _lists_values(plan, output):
+        return evolve(screen, body=overview)
     if output.is_wide:
         values = _exact_table(plan, with_paths=True)
     elif output.format == "tree":
@@ -95,12 +179,15 @@ def _values_screen(plan: Plan, output: Output, *, has_config: bool) -> Screen | 
             _workload_table(plan, _MAIN_FILES, verbose=output.verbose), _node_table(plan)
         )
     body = sections(
-        _usage(plan, wide=output.is_wide),
+        overview,
         values,
         _unknown_high_note(plan),
         _changes(plan, exact=output.is_wide),
     )
-    return evolve(screen, header=plan_state(plan), body=body, scope=_scope(plan))
+    header = _state(plan)
+    if _sets_only_limits(plan) and plan.node.cgroup_version == 2:
+        header += paragraph(f"To try it, pass {_WHAT_IF_OPTIONS}.")
+    return evolve(screen, header=header, body=body)
 
 
 def _sets_only_limits(plan: Plan) -> bool:
@@ -114,9 +201,9 @@ def _defaults_screen(screen: Screen, plan: Plan, output: Output) -> Screen:
     return evolve(
         screen,
         header=paragraph(
-            f"Memory QoS is inactive by default in {version}. To see its values, pass a "
-            "configuration that enables it with --kubelet-config. Of a pod's amounts, only "
-            "requests and limits are checked."
+            f"Memory QoS is inactive by default in {version}. To see its values, pass "
+            f"{_WHAT_IF_OPTIONS}, or a configuration with --kubelet-config. Of a pod's amounts, "
+            "only requests and limits are checked."
         ),
         body=_workload_table(plan, ["memory.max"], verbose=output.verbose),
         scope=_scope(plan),
@@ -127,19 +214,19 @@ def _defaults_screen(screen: Screen, plan: Plan, output: Output) -> Screen:
 
 def note_plan_state(plan: Plan, output: Output) -> None:
     """Print the state to standard error, if the format has no place for it."""
-    if output.format in (*CI_FORMATS, "table") and plan.has_values:
-        for line in plan_state(plan).splitlines():
-            note(line)
+    if output.format not in (*CI_FORMATS, "table") or not plan.has_values or output.notice:
+        return
+    text = _state(plan)
+    if plan.behavior is not None:
+        old, new = plan.behavior.minor_versions
+        behavior = behavior_text(plan.behavior, plan.node.runtime)
+        text = behavior + text + (upgrade_text(new) if new != old else "")
+    for line in text.splitlines():
+        note(line)
 
 
-def plan_state(plan: Plan) -> str:
-    """Format whether throttling and protection are on, and how a comparison changes them."""
-    text = state_text(plan.config, plan.node.cgroup_version, version_assumed=plan.version_assumed)
-    if plan.behavior is None:
-        return text
-    old, new = plan.behavior.minor_versions
-    behavior = behavior_text(plan.behavior, plan.node.runtime)
-    return behavior + text + (upgrade_text(new) if new != old else "")
+def _state(plan: Plan) -> str:
+    return state_text(plan.config, plan.node.cgroup_version, version_assumed=plan.version_assumed)
 
 
 def _usage(plan: Plan, *, wide: bool) -> str:
@@ -344,6 +431,13 @@ def _changes(plan: Plan, *, exact: bool) -> str:
         for cgroup in plan.cgroups
         if cgroup.pod
     }
+    has_targets = any(cgroup.target for cgroup in plan.cgroups)
+
+    def name_of(change: PlanChange) -> str:
+        if change.role in names:
+            return change.role if exact else names[change.role]
+        return f"{change.role}@{change.target or '(plain)'}" if has_targets else change.role
+
     header = ("CGROUP", "FILE", "CURRENT", "PROPOSED")
     tables = []
     groups: dict[str, list[PlanChange]] = {}
@@ -354,7 +448,7 @@ def _changes(plan: Plan, *, exact: bool) -> str:
     for event, changes in groups.items():
         rows = [
             (
-                change.role if exact else names.get(change.role, change.role),
+                name_of(change),
                 change.file,
                 value_cell(change.before, exact=exact),
                 value_cell(change.after, exact=exact),

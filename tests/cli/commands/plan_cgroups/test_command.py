@@ -393,8 +393,8 @@ def test_diff_groups_changes_by_event(write: Any) -> None:
     manifests = stream(pod("b", **memory("128Mi", "256Mi")))
     current = ("--kubelet-config", write("now.json", TIERED))
 
-    changed = plan(manifests, *current, "--diff", write("then.json", {}), output="text").out
-    same = plan(manifests, *current, "--diff", write("same.json", TIERED), output="text").out
+    changed = plan(manifests, *current, "--diff", write("then.json", {}), "-v", output="text").out
+    same = plan(manifests, *current, "--diff", write("same.json", TIERED), "-v", output="text").out
 
     titles = [line for line in changed.splitlines() if line.startswith("Applied")]
     assert titles == [

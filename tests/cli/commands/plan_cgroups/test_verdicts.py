@@ -327,7 +327,9 @@ def test_baseline_accepts_the_symptoms_of_its_findings() -> None:
 def test_container_restart_is_not_said_to_update_the_pod_cgroup() -> None:
     Path("next.json").write_text(json.dumps({"kind": "KubeletConfiguration", **TIERED}))
 
-    result = plan({}, [workload()], "--kubelet-version=1.38", "--diff=next.json", output="text")
+    result = plan(
+        {}, [workload()], "--kubelet-version=1.38", "--diff=next.json", "-v", output="text"
+    )
 
     (section,) = [text for text in result.out.split("\n\n") if "(pod)" in text]
     assert section.startswith("Applied when the pod is recreated or its memory is resized:")

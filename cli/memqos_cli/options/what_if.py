@@ -1,0 +1,47 @@
+"""Options that try a Memory QoS setting without a configuration file."""
+
+from __future__ import annotations
+
+import click
+
+from memqos.memory_qos.plan.what_if import WhatIf
+from memqos.qos import Policy
+from memqos_cli.options.common import option_group
+
+
+def _check_factor(
+    _ctx: click.Context, _param: click.Parameter, value: float | None
+) -> float | None:
+    if value is not None and not 0 < value <= 1:  # click.FloatRange accepts nan
+        raise click.BadParameter("must be greater than 0 and at most 1, such as 0.9")
+    return value
+
+
+def _what_if(factor: float | None, policy: str | None) -> WhatIf | None:
+    if factor is None and policy is None:
+        return None
+    return WhatIf(factor, None if policy is None else Policy(policy))
+
+
+#: Passes a `WhatIf` or None to the command as ``what_if``.
+what_if_options = option_group(
+    "what_if",
+    _what_if,
+    {
+        "factor": click.option(
+            "--memory-throttling-factor",
+            "factor",
+            type=float,
+            metavar="FACTOR",
+            callback=_check_factor,
+            help="Try this memoryThrottlingFactor, with the feature gate that it needs. Overrides "
+            "the configuration, or the proposed one in a comparison.",
+        ),
+        "policy": click.option(
+            "--memory-reservation-policy",
+            "policy",
+            type=click.Choice([str(policy) for policy in Policy]),
+            help="Try this memoryReservationPolicy in the same way.",
+        ),
+    },
+)

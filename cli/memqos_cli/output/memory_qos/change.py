@@ -1,0 +1,110 @@
+"""Render the summary of a change of the kubelet configuration or version."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+
+from memqos._util import counted
+from memqos.manifests.pod import object_path
+from memqos.memory_qos.config import LEGACY_POLICY
+from memqos.memory_qos.model import (
+    BehaviorChange,
+    ChangeSummary,
+    ContainerRoom,
+    OtherChange,
+    Plan,
+)
+from memqos.memory_qos.updates import When
+from memqos_cli.output.memory_qos.labels import size_cell
+from memqos_cli.output.screen import paragraph
+from memqos_cli.output.terminal import table
+
+
+# The event that applies a value with every runtime. The tables of -v also name a resize.
+_APPLIES = {
+    None: "-",
+    When.KUBELET_START: "when kubelet starts",
+    When.RESIZE: "on container restart",
+    When.CONTAINER_RESTART: "on container restart",
+    When.POD_RECREATE: "when a pod is recreated",
+    When.NEVER: "after a reboot",
+}
+
+
+def affected_text(summary: ChangeSummary) -> str:
+    """Count the affected containers, as a lowercase clause."""
+    if not summary.containers:
+        return "no pods were previewed"
+    total = counted(summary.containers, "container")
+    return f"the change affects {summary.affected_containers} of {total}"
+
+
+def settings_text(plan: Plan, behavior: BehaviorChange, summary: ChangeSummary) -> str:
+    """Format what changes, for how many containers, and when."""
+    old, new = behavior.minor_versions
+    rows = [("kubelet", f"1.{old}", f"1.{new}", "-", "-")] if old != new else []
+    state = plan.config.state(plan.node.cgroup_version)
+    for name, change, count in (
+        ("throttling", behavior.throttling, summary.throttling_containers),
+        ("protection", behavior.protection, summary.protection_containers),
+    ):
+        proposed = _setting_cell(change.after) if change.when else "unchanged"
+        if isinstance(change.after, float) and not state[name]["explicit"]:
+            proposed = f"{change.after} (default)"
+        containers = str(count) if change.when and summary.containers else "-"
+        rows.append(
+            (name, _setting_cell(change.before), proposed, containers, _APPLIES[change.when])
+        )
+    header = ("SETTING", "CURRENT", "PROPOSED", "CONTAINERS", "APPLIES")
+    text = table(header, rows, align_right=[3])
+    if behavior.throttling.when and behavior.throttling.before == behavior.throttling.after:
+        text += f"Only kubelet 1.{max(old, new)} also throttles BestEffort pods.\n"
+    return text + _other_text(summary.other_changes)
+
+
+def _setting_cell(value: object) -> str:
+    return "memory.min" if value == LEGACY_POLICY else str(value or "off")
+
+
+def _other_text(changes: Iterable[OtherChange]) -> str:
+    by_event: dict[str, list[str]] = {}
+    for change in changes:
+        kind = change.cgroup
+        subject = counted(change.count, kind) if kind in ("pod", "container") else kind
+        event = _APPLIES[When.POD_RECREATE if kind == "pod" else change.when]
+        by_event.setdefault(event, []).append(f"{change.file} of {subject}")
+    return "".join(
+        paragraph(f"Changes {event}: {', '.join(files)}.", hanging=2)
+        for event, files in by_event.items()
+    )
+
+
+def least_room_text(containers: Sequence[ContainerRoom]) -> str:
+    """Format the containers that are throttled soonest."""
+    if not containers:
+        return ""
+    names = {item.pod: object_path(item.pod).partition("/")[2] for item in containers}
+    counts = Counter((names[item.pod], item.container) for item in containers)
+    rows = (
+        (
+            names[item.pod] if counts[names[item.pod], item.container] == 1 else item.pod,
+            item.container or "(pod)",
+            *map(size_cell, (item.request_bytes, item.high_bytes, item.limit_bytes)),
+        )
+        for item in containers
+    )
+    header = ("WORKLOAD", "CONTAINER", "REQUEST", "HIGH", "LIMIT")
+    title = "Least room between the request and the new memory.high:\n"
+    return title + table(header, rows, align_right=(2, 3, 4))
+
+
+def not_previewed_text(plan: Plan) -> str:
+    """Count the amounts that got no values, and show how to preview their pods."""
+    if not plan.unplanned_amounts:
+        return ""
+    amounts = counted(plan.unplanned_amounts, "amount")
+    return (
+        paragraph(f"Not previewed: {amounts} outside of pods. Pass the same options to:")
+        + "  kubectl get pods -A -o json | memqos plan-cgroups -\n"
+    )

@@ -1,0 +1,99 @@
+"""Tests for the screen and the annotations of ``plan-cgroups --diff`` on a repository."""
+
+import json
+import re
+from pathlib import Path
+
+import pytest
+
+from tests.support.program import CommandResult, memqos
+from tests.support.repositories import CHART, deployment, write_files
+from tests.support.workloads import FACTOR, TIERED, findings
+
+
+VALUES = "resources: {limits: {memory: 300Mi}}\n"
+RELEASE = f"""\
+apiVersion: helm.toolkit.fluxcd.io/v2
+kind: HelmRelease
+metadata: {{name: wiki}}
+spec:
+  values:
+    {VALUES}"""
+
+
+@pytest.fixture(autouse=True)
+def repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Create 12 each of Burstable pods, Guaranteed pods and templates, and one release."""
+    monkeypatch.chdir(tmp_path)
+    write_files(
+        {
+            "next.json": json.dumps({"kind": "KubeletConfiguration"} | FACTOR | TIERED),
+            "deploy/wiki.yaml": RELEASE,
+        }
+    )
+    for n in range(12):
+        web = deployment(name=f"web{n}").replace("limits:", "requests: {memory: 50Mi}, limits:")
+        write_files(
+            {
+                f"deploy/web{n}.yaml": web,
+                f"deploy/db{n}.yaml": deployment("1Gi, cpu: 1", f"db{n}"),
+                f"deploy/job{n}.yaml": "{{ if .enabled }}\n" + deployment() + "{{ end }}\n",
+            }
+        )
+
+
+def preview(*options: str) -> CommandResult:
+    return memqos("plan-cgroups", "deploy", "--diff=next.json", "--capacity=64Gi", *options)
+
+
+def test_screen_has_each_warning_once_in_45_lines() -> None:
+    result = preview()
+
+    assert result.out.startswith("OK: the change affects 24 of 24 containers.")
+    assert re.findall(r"warning\[(.+?)\]", result.out) == [
+        "protection-delayed",
+        "throttled-without-swap",
+        "min-equals-max",
+        "not-rendered",
+    ]
+    assert "Not previewed: 1 amount" in result.out
+    assert len((result.out + result.err).splitlines()) <= 45
+
+
+@pytest.mark.parametrize("option", ["-v", "--fail-on=protection-delayed"])
+def test_steps_are_shown_on_request_or_for_a_failure(option: str) -> None:
+    assert "kubectl drain" not in preview().out
+    assert "kubectl drain" in preview(option).out
+
+
+def test_annotations_start_with_the_summary_and_end_with_unrendered_targets() -> None:
+    lines = preview("-o", "github").out.splitlines()
+
+    assert re.match("::notice title=memqos summary::.*24 of 24 .*kubectl get pods", lines[0])
+    warnings = [line for line in lines if line.startswith("::warning")]
+    assert [line for line in warnings if "not-rendered" in line] == warnings[-1:]
+
+
+def test_stall_advice_leads_with_real_usage() -> None:
+    (finding,) = findings(preview("-o", "json"), "throttled-without-swap")
+
+    assert finding["evidence"]["containers"] == 12
+    assert "--root" in finding["advice"]["explanation"].partition(". ")[0]
+
+
+@pytest.mark.tools
+@pytest.mark.usefixtures("renderers")
+def test_values_count_as_previewed_only_if_the_chart_puts_them_into_a_pod() -> None:
+    write_files(
+        {
+            "deploy/shop/Chart.yaml": CHART,
+            "deploy/shop/values.yaml": VALUES + "unused: {limits: {memory: 7Gi}}\n",
+            "deploy/shop/templates/a.yaml": deployment("{{ .Values.resources.limits.memory }} "),
+        }
+    )
+
+    assert preview("-o", "json").json["summary"]["amountsNotPreviewed"] == 2
+    assert set(re.findall(r"^(kubepods\S*) +memory", preview("-v").out, re.MULTILINE)) == {
+        "kubepods@(plain)",
+        "kubepods@deploy/shop",
+    }
