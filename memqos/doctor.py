@@ -28,6 +28,8 @@ from memqos.serialize import document, pick
 if TYPE_CHECKING:  # A healthy node without the Static policy needs few of these.
     from memqos.memory_manager.report import CheckpointValidation
     from memqos.memory_qos.audit.auditor import Audit
+    from memqos.memory_qos.hierarchy import CgroupNames
+    from memqos.oom.postmortem.changes import CurrentNode
     from memqos.oom.postmortem.report import KillExplanation, KillGroup, OOMAnalysis
 
 
@@ -37,6 +39,7 @@ RECENT_SECONDS = 3600
 _STARTUP_SECONDS = 60
 _SECONDS = re.compile(r"[0-9]{1,12}\.[0-9]+")
 _FIRST_EPOCH_SECONDS = 1e9  # No uptime is this long.
+_LISTED_LIMITS = 3
 _SHORTAGES = (rules.THROTTLED, rules.PRESSURE, rules.EVICTION_HEADROOM)
 _RISKS = (rules.MIN_EQUALS_MAX, rules.RESERVATION_EXCEEDED, STAYS_DOWN)
 #: These only show that a value differs from the expected one. Nothing has happened to the node.
@@ -278,7 +281,7 @@ def _lower_differences(report: Report, *, is_kubelet_down: bool) -> Iterator[Fin
 
 
 def min_equals_max(audit: Audit) -> dict[str, Advice | None]:
-    """Return the argument of `explain_log` that confirms or rules out protected page cache."""
+    """Return the argument of `explain_log` that confirms protected page cache."""
     advice = {item.path: item.advice for item in _findings(audit, rules.MIN_EQUALS_MAX)}
     return {path: advice.get(path) for path in audit.protected}
 
@@ -294,6 +297,8 @@ def oom_area(
     gaps: Report,
     audit: Audit | None,
     *,
+    node: CurrentNode | None,
+    names: CgroupNames | None,
     now: float | None,
     uptime: float | None,
 ) -> Area:
@@ -303,20 +308,17 @@ def oom_area(
         analysis: The analysis of the node's kernel log and pod statuses; None without any event.
         gaps: Why the kernel log or the pod statuses were not read.
         audit: The node's cgroups, which can show the cause of a kill.
+        node: What to compare the kills with; None if the cgroups were not read.
+        names: The names of the cgroups, if they were read.
         now: When the node was read, in seconds since the epoch; None if unknown.
         uptime: The same time in seconds since boot; None if unknown.
     """
     report = gaps
     has_pods = {NO_PODS, NO_PODS_OF_NODE}.isdisjoint(gaps.skipped)
     if analysis is not None:
-        findings = _kill_findings(analysis, audit, now, uptime)
-        # A pod that the node's pod list lacks is gone, and no other list has it.
-        skipped = [
-            item
-            for item in analysis.report.skipped
-            if not (has_pods and item.needs is MissingInput.PODS)
-        ]
-        report += evolve(analysis.report, findings=findings, skipped=skipped)
+        findings = _kill_findings(analysis, audit, node, now, uptime)
+        findings = map(names.add_subject, findings) if names else findings
+        report += evolve(analysis.report, findings=findings)
     sources = {
         "kernel log": gaps.is_conclusive and NO_KERNEL_LOG not in gaps.skipped,
         "pod list": has_pods,
@@ -324,6 +326,7 @@ def oom_area(
     parts = []
     if analysis and report.findings:
         parts.append(analysis.count_events() or report.findings[0].summary)
+        parts += _raised_limits(report)
     elif read := [name for name, is_read in sources.items() if is_read]:
         parts.append(f"none in the {' or the '.join(read)}")
     if any(note.needs is MissingInput.ROOT_ACCESS for note in gaps.unchecked):
@@ -338,8 +341,24 @@ def oom_area(
     return Area(AreaName.OOM_KILLS, "; ".join(parts), report, omission)
 
 
+def _raised_limits(report: Report) -> Iterator[str]:
+    """Yield a clause for each of the first few limits that were raised after a kill."""
+    raised = dict.fromkeys(
+        f"{(item.pod or item.path or '').removeprefix('Pod/')} was {item.summary}"
+        for item in report.findings
+        if item.evidence.get("change") == "limit-raised"
+    )
+    yield from list(raised)[:_LISTED_LIMITS]
+    if len(raised) > _LISTED_LIMITS:
+        yield counted(len(raised) - _LISTED_LIMITS, "more raised limit")
+
+
 def _kill_findings(
-    analysis: OOMAnalysis, audit: Audit | None, now: float | None, uptime: float | None
+    analysis: OOMAnalysis,
+    audit: Audit | None,
+    node: CurrentNode | None,
+    now: float | None,
+    uptime: float | None,
 ) -> Iterator[Finding]:
     """Yield the causes of the kills, latest first. Those with the same pod and cause merge."""
 
@@ -347,16 +366,18 @@ def _kill_findings(
         ages = (_age(when, now, uptime) for when in (kill.event.when, kill.event.status_time))
         return next((age for age in ages if age is not None), None)
 
-    ages = [(_latest(map(age_of, group.events)), group) for group in analysis.groups]
-    for age, group in sorted(ages, key=lambda pair: math.inf if pair[0] is None else pair[0]):
+    groups = node.split(analysis.groups) if node else [(item, None) for item in analysis.groups]
+    ages = [(_latest(map(age_of, group.events)), group, change) for group, change in groups]
+    for age, group, change in sorted(ages, key=lambda it: math.inf if it[0] is None else it[0]):
         kill = group.example
         main, *others = (
             evolve(item, cause=(kill.pod, item.code) if kill.pod else None)
             for item in group.findings
         )
         for finding in (_with_cause_from_cgroups(main, kill, audit), *others):
-            yield _with_age(_without_outdated_advice(finding, kill, audit), age, group)
-    has_recent = any(_is_recent(age) for age, _ in ages)
+            dated = _with_age(_without_outdated_advice(finding, kill, audit), age, group)
+            yield change.apply(dated) if change else dated
+    has_recent = any(_is_recent(age) for age, _, _ in ages)
     for finding in analysis.node_findings:  # These have no time of their own.
         yield finding if has_recent else _as_warning(finding)
 

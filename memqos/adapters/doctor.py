@@ -15,6 +15,7 @@ from memqos.adapters.fs.files import MAX_LOG_BYTES, decode_log, read_input
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.audit import AuditInput, read_audit_input, require_node
 from memqos.adapters.node.capture_time import read_capture_time, read_uptime
+from memqos.adapters.node.cgroups import POD_LOGS, read_log_names
 from memqos.adapters.node.checkpoint_reader import find_unit, is_talos, read_node_inputs
 from memqos.adapters.node.checkpoint_report import report_node
 from memqos.adapters.node.kernel_log import KMSG, has_kernel_log, read_kernel_log
@@ -22,16 +23,18 @@ from memqos.adapters.node.kubelet_config import KubeletReader
 from memqos.adapters.node.kubelet_state import is_rebaselined, read_kubelet_state
 from memqos.adapters.node.node_name import read_node_name
 from memqos.doctor import Area, AreaName, NodeDiagnosis
-from memqos.errors import InputError, MemqosError
+from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.findings import Report
 from memqos.manifests.pod import Pod
-from memqos.memory_qos.hierarchy import CgroupNames, node_of
+from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups, node_of
 from memqos.results import MissingInput, MissingInputError
 from memqos.suppressions import ANNOTATIONS, Suppressions
 
 
 if TYPE_CHECKING:
+    from memqos.cgroup.tree import CgroupTree
     from memqos.memory_qos.audit.auditor import Audit
+    from memqos.oom.postmortem.changes import CurrentNode
     from memqos.oom.postmortem.parser import ParsedLog
     from memqos.oom.postmortem.pod_statuses import PodObjects
     from memqos.oom.postmortem.report import OOMAnalysis
@@ -82,24 +85,23 @@ def diagnose_node(
         startup = doctor.stopped_area(startup, unit=find_unit(host), is_talos=is_talos(host, None))
     elif is_running:
         startup = doctor.with_process_age(startup, age)
-    audit = names = None
+    audit = names = tree = None
     try:
         inputs = _read_cgroups(host, kubelet, pods)
         require_node(host, inputs)
         audit = inputs.audit(hidden_pods=hidden_pods, suppressions=suppressions)
-        names = inputs.names
+        names, tree = inputs.names, inputs.tree
     except MemqosError as error:
         cgroups = _unreadable(AreaName.CGROUPS, error)
-    analysis, gaps = _read_kills(host, kernel_log, pods, pod_objects or {}, names, audit)
+    analysis, node, gaps = _read_kills(
+        host, kernel_log, pods, pod_objects or {}, names=names, audit=audit, tree=tree
+    )
     if audit is not None:
         cgroups = doctor.cgroups_area(audit, analysis, startup)
     # Like the log's clock, the monotonic one stops during a suspend.
     uptime = time.monotonic() if kernel_log is None else read_uptime(host)
     now = read_capture_time(host) if analysis else None
-    kills = doctor.oom_area(analysis, gaps, audit, now=now, uptime=uptime)
-    if names is not None:
-        findings = map(names.add_subject, kills.report.findings)
-        kills = evolve(kills, report=evolve(kills.report, findings=findings))
+    kills = doctor.oom_area(analysis, gaps, audit, node=node, names=names, now=now, uptime=uptime)
     areas = (startup, reboot, cgroups, kills)
     return NodeDiagnosis(areas=areas, audit=audit, is_running=is_running), names
 
@@ -139,9 +141,11 @@ def _read_kills(
     file: str | None,
     pods: Sequence[Pod] | None,
     objects: PodObjects,
+    *,
     names: CgroupNames | None,
     audit: Audit | None,
-) -> tuple[OOMAnalysis | None, Report]:
+    tree: CgroupTree | None,
+) -> tuple[OOMAnalysis | None, CurrentNode | None, Report]:
     """Analyze the kernel log and the pod statuses, and report which of them was not read."""
     log, source = None, file or host.display(KMSG)
     skipped, unchecked = [], []
@@ -162,8 +166,9 @@ def _read_kills(
             skipped.append(doctor.NO_PODS_OF_NODE)
     gaps = Report(skipped=skipped, unchecked=unchecked)
     if log is None and not own:
-        return None, gaps
+        return None, None, gaps
     # These modules are slow to import.
+    from memqos.oom.postmortem.changes import CurrentNode  # noqa: PLC0415
     from memqos.oom.postmortem.parser import ParsedLog  # noqa: PLC0415
     from memqos.oom.postmortem.pod_statuses import add_statuses  # noqa: PLC0415
     from memqos.oom.postmortem.report import explain_log  # noqa: PLC0415
@@ -171,14 +176,27 @@ def _read_kills(
     log = log or ParsedLog((), 0)
     if own:
         log = add_statuses(log, own, objects, [node] if node else [])
+    logged = name_cgroups((), logs=read_log_names(host))
     analysis = explain_log(
         log,
-        pods or (),
+        pods,
         source=source,
         is_talos=is_talos(host, None),
         min_equals_max=doctor.min_equals_max(audit) if audit else None,
+        container_names=logged.containers,
     )
-    return analysis, gaps
+    if tree is None:
+        return analysis, None, gaps
+    uids = logged.pods if _can_list_pod_logs(host) else None
+    return analysis, CurrentNode(tree, analysis.events, source, uids, logged.containers), gaps
+
+
+def _can_list_pod_logs(host: Host) -> bool:
+    try:
+        host.list(POD_LOGS)
+    except HostIOError:
+        return False
+    return True
 
 
 def _read_log(host: Host, file: str | None, source: str) -> ParsedLog | None:

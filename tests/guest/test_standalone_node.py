@@ -332,8 +332,50 @@ def test_doctor_names_an_evicted_pod(node: StandaloneNode) -> None:
     assert named(report, "eviction", "pod") == ["Pod/default/hog"]
 
 
+def kills_in(report: dict[str, Any], cgroup: str) -> set[tuple[str, str | None]]:
+    """Return the severity of each kill whose path contains a name, and what has changed since."""
+    return {
+        (finding["severity"], finding["evidence"].get("change"))
+        for finding in report["findings"]
+        if finding["code"] == "process-memory" and cgroup in finding["path"]
+    }
+
+
+def test_doctor_fails_for_a_killed_service_until_its_limit_is_higher(node: StandaloneNode) -> None:
+    cgroup = f"{MOUNT}/system.slice/batch.service"
+
+    def set_limit(size: int) -> None:
+        node.shell(f"systemctl set-property --runtime batch MemoryMax={size}")
+        wait("the limit", lambda: node.shell(f"cat {cgroup}/memory.max || true") == str(size))
+
+    def exceed_limit() -> None:
+        join = f"echo 0 >/proc/self/oom_score_adj && echo $$ >{cgroup}/cgroup.procs"
+        node.shell(
+            f"sh -c '{join} && exec dd if=/dev/zero of=/dev/null bs=96M count=1'; [ $? = 137 ]"
+        )
+
+    def verdict() -> tuple[int, set[tuple[str, str | None]]]:
+        report = node.memqos("doctor")
+        return report["exitCode"], kills_in(report, "batch.service")
+
+    # The main process survives the kills, so that the service keeps its cgroup.
+    node.shell(
+        "systemd-run --unit=batch -p OOMPolicy=continue -p OOMScoreAdjust=-1000 sleep 1000000"
+    )
+    try:
+        set_limit(16 * MIB)
+        exceed_limit()
+        assert verdict() == (1, {("error", None)})
+        set_limit(32 * MIB)
+        assert verdict() == (0, {("info", "limit-raised")})
+        exceed_limit()
+        assert verdict() == (1, {("error", None)})
+    finally:
+        node.shell("systemctl stop batch && busybox dmesg -c >/dev/null")
+
+
 # The remaining tests are last, because their kills stay in the kernel log.
-def test_doctor_names_an_oom_kill(node: StandaloneNode) -> None:
+def test_doctor_fails_for_an_oom_kill_until_the_pod_is_replaced(node: StandaloneNode) -> None:
     once = f"[ -e /scratch/leak.done ] || {{ {finish('leak')} && {allocate('leak', 64)}; }}"
     node.start_pod("leak", container("leak", "32Mi", "32Mi", once))
     wait_for_restart(node, "leak", 1)
@@ -342,6 +384,23 @@ def test_doctor_names_an_oom_kill(node: StandaloneNode) -> None:
 
     assert codes(report, "error") == {"process-memory"}
     assert [area["name"] for area in report["areas"] if area["status"] == "FAIL"] == ["oom-kills"]
+    assert report["exitCode"] == 1
+    (advice,) = {
+        item["advice"]["explanation"] for item in report["findings"] if item["severity"] == "error"
+    }
+    assert "raise resources.limits.memory of container leak" in advice
+
+    # The edited pod gets a new UID. kubelet removes the old logs within a minute or so.
+    uid = node.pods()["leak"]["metadata"]["uid"]
+    node.start_pod("leak", container("leak", "128Mi", "128Mi", allocate("fixed", 64)))
+    wait("the allocation", lambda: node.shell("find /scratch -name fixed.done"))
+    wait(
+        "the old pod's removal",
+        lambda: uid not in node.shell(f"ls /var/log/pods {MOUNT}/kubepods"),
+    )
+    report = node.memqos("doctor")
+
+    assert (report["exitCode"], kills_in(report, uid)) == (0, {("warning", "pod-gone")})
 
 
 def test_doctor_names_protected_page_cache_and_its_advice_saves_the_pod(

@@ -65,6 +65,7 @@ def command(
 
     Exits 1 if something is wrong now. A risk, or a value that differs from the expected one, is a
     warning. So is an OOM kill or eviction that is older than an hour or whose time is unknown.
+    A kill at a limit no longer fails once that limit is higher or the pod is gone.
     Otherwise, exits 3 if an area cannot be read.
 
     \b

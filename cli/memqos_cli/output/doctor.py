@@ -10,7 +10,7 @@ from attrs import evolve
 
 from memqos._util import counted
 from memqos.cgroup.paths import parent_of
-from memqos.doctor import Area, NodeDiagnosis
+from memqos.doctor import Area, AreaName, NodeDiagnosis
 from memqos.findings import Finding, Severity, Status
 from memqos.memory_qos.advice import CLEARS_OOM_GROUP
 from memqos.memory_qos.hierarchy import CgroupNames
@@ -75,6 +75,8 @@ def _status(area: Area, output: Output) -> str:
 def _summary_lines(area: Area, output: Output) -> list[str]:
     if output.verbose or output.is_wide:
         return [area.summary]
+    if area.name is AreaName.OOM_KILLS:  # Nothing else on the screen shows a raised limit.
+        return wrap(area.summary, _SUMMARY_WIDTH, break_on_hyphens=False)
     return wrap(area.summary, _SUMMARY_WIDTH, max_lines=3, placeholder="...")
 
 

@@ -30,8 +30,9 @@ if TYPE_CHECKING:
     from memqos.manifests import NodeFacts
 
 
+POD_LOGS = "var/log/pods"
 #: The entries in these directories are named after pods and containers.
-LOG_DIRECTORIES = ("var/log/pods", "var/log/containers")
+LOG_DIRECTORIES = (POD_LOGS, "var/log/containers")
 
 #: The files that an audit checks.
 AUDIT_FILES = (

@@ -293,6 +293,7 @@ def _add_cgroups(host: Host, snapshot: Snapshot) -> None:
     for directory in LOG_DIRECTORIES:
         with suppress(HostIOError):
             snapshot.directories |= {f"{directory}/{name}" for name in host.list(directory)}
+            snapshot.directories.add(directory)  # An empty one shows that the pods are gone.
 
 
 def _is_cgroup(line: bytes) -> bool:

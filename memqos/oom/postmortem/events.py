@@ -171,7 +171,7 @@ class OOMEvent:
         by_limit: True if a cgroup reached its limit, False if the node ran out of memory.
         limited_cgroup: The cgroup that reached its limit.
         usage_bytes: That cgroup's usage.
-        limit_bytes: That cgroup's limit, or the limit in the pod's spec.
+        limit_bytes: That cgroup's limit, or the current limit in the pod's status or spec.
         combined_limit_bytes: That cgroup's limit of memory plus swap, if it was reached.
         is_cgroup_v2: Whether the report has the swap counter that only cgroup v2 has.
         swap_bytes: The swap that this cgroup or the node used.

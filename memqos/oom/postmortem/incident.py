@@ -48,6 +48,7 @@ class Incident:
             None if the victim is not in a pod.
         container: The victim's container name, or its short ID if the name is unknown.
         manifest: The victim's pod, if the caller supplied it.
+        is_unlisted: Whether a pod list was supplied, but lacks the victim's pod.
         pinned: A description of the container or cgroup that `OOMEvent.cpuset` names.
         next_kills: The node-level kills that followed within a minute on the same node.
         min_equals_max: See `explain_oom`.
@@ -60,6 +61,7 @@ class Incident:
     pod: str | None = None
     container: str | None = None
     manifest: Pod | None = None
+    is_unlisted: bool = False
     pinned: str | None = None
     next_kills: tuple[OOMEvent, ...] = ()
     min_equals_max: Mapping[str, Advice | None] = field(factory=dict)

@@ -241,18 +241,22 @@ def _protected_page_cache(incident: Incident) -> Finding | None:
     """
     event, cgroup = incident.event, incident.event.limited_cgroup or ""
     advice = incident.min_equals_max.get(cgroup, remedies.LOWER_REQUEST)
-    if incident.cause is not KillCause.POD_LIMIT or not event.is_cgroup_v2 or advice is None:
+    if incident.cause is not KillCause.POD_LIMIT or not event.is_cgroup_v2:
         return None
     if not event.cgroup_stats.keys() >= {"shmem", "file_dirty"}:  # The cache may not be clean.
         return None
-    if advice.type is AdviceType.NO_ACTION:  # The audit saw the pod without its killed container.
-        advice = remedies.LOWER_REQUEST
-    is_confirmed = cgroup in incident.min_equals_max
-    if not is_confirmed and _requests_less_than_limit(incident.manifest):
-        return None
-    reason = "because" if is_confirmed else "probably because"
-    detail = f"The kernel did not reclaim it, {reason} memory.min equals the limit."
     size = incident.memory.size_of(MemoryKind.CACHE) - event.cgroup_stats.get("unevictable", 0)
+    is_confirmed = incident.min_equals_max.get(cgroup) is not None
+    if advice is None:  # The current cgroups cannot rule out a past cause.
+        if incident.memory.share(size) <= CERTAIN_SHARE:
+            return None
+        advice = remedies.raise_limit_unless(incident, "memory.min equaled the limit")
+    elif advice.type is AdviceType.NO_ACTION:  # The audit did not see the killed container.
+        advice = remedies.LOWER_REQUEST
+    elif not is_confirmed and _requests_less_than_limit(incident.manifest):
+        return None
+    reason = "because memory.min equals" if is_confirmed else "probably because memory.min equaled"
+    detail = f"The kernel did not reclaim it, {reason} the limit."
     rule = rules.PROTECTED_PAGE_CACHE
     finding = _by_share(incident, rule, size, "Clean page cache", advice, detail)
     if finding is None:

@@ -204,6 +204,14 @@ def resize(incident: Incident) -> Advice:
     return fix(f"Reduce the usage, or raise {_limit_field(incident)}.")
 
 
+def raise_limit_unless(incident: Incident, condition: str) -> Advice:
+    """Return advice for a kill whose likely cause, the clause `condition`, does not hold now."""
+    advice = resize(incident)
+    remedy = advice.explanation[:1].lower() + advice.explanation[1:]
+    explanation = f"If {condition} then, that cause is gone. Otherwise, {remedy}"
+    return evolve(advice, explanation=explanation)
+
+
 def _limit_field(incident: Incident) -> str:
     if incident.is_pod_limit:
         return "spec.resources.limits.memory of the pod"

@@ -46,6 +46,7 @@ LISTED_CONSUMERS = 10
 PRESSURE_WITHOUT_EVICTION = Note(
     "the outcome of the memory pressure that kubelet reported; the input has no eviction for it"
 )
+NOT_LISTED = "The pod is not in the pod list."
 #: The noun for each kind of event, in the order of the output, and the words that follow it.
 _KINDS = {"OOM kill": "", "eviction": "", "rejected pod": "", "OOM event": " without a victim"}
 _SHORT_ID_LENGTH = 12
@@ -173,6 +174,7 @@ def explain_oom(
         is_talos: Whether the log is known to come from Talos, even if it does not show it.
         min_equals_max: The node's cgroups by path, if they were read. The value is the advice of
             ``min-equals-max`` if ``memory.min`` is at the cgroup's limit, and otherwise None.
+            This can confirm protected page cache, but not rule it out.
         pod_objects: The same pods as Pod objects, by the name of their file. The kills and
             evictions in the statuses of the log's nodes are added, unless the log has them.
 
@@ -189,7 +191,11 @@ def explain_oom(
     if pod_objects:
         log = add_statuses(log, pods, pod_objects, nodes_of_log(log, pods, pod_objects))
     analysis = explain_log(
-        log, pods, source=source, is_talos=is_talos, min_equals_max=min_equals_max
+        log,
+        pods if pods or pod_objects else None,
+        source=source,
+        is_talos=is_talos,
+        min_equals_max=min_equals_max,
     )
     if analysis.report.failures():
         return analysis
@@ -199,31 +205,37 @@ def explain_oom(
 
 def explain_log(
     log: ParsedLog,
-    pods: Iterable[Pod],
+    pods: Iterable[Pod] | None,
     *,
     source: str,
     is_talos: bool,
     min_equals_max: Mapping[str, Advice | None] | None,
+    container_names: Mapping[str, str] | None = None,
 ) -> OOMAnalysis:
-    """Diagnose the events of a log that is already parsed. See `explain_oom`."""
+    """Diagnose the events of a log that is already parsed. See `explain_oom`.
+
+    `pods` is None without a pod list. `container_names` has further names by container ID.
+    """
     pod_index = {
-        key: pod for pod in pods for key in (pod.uid, f"{pod.namespace}/{pod.name}") if key
+        key: pod for pod in pods or () for key in (pod.uid, f"{pod.namespace}/{pod.name}") if key
     }
     logged = [evolve(event, is_talos=True) for event in log.events] if is_talos else log.events
     incidents = [
-        _build_incident(logged, index, pod_index, min_equals_max or {})
+        _build_incident(logged, index, pod_index, min_equals_max or {}, container_names or {})
         for index in range(len(logged))
     ]
+    if pods is not None:
+        incidents = [
+            evolve(item, is_unlisted=bool(item.pod) and not _has_pod_name(item))
+            for item in incidents
+        ]
     reports = list(map(_diagnose, incidents))
     explanations = tuple(map(_explain, incidents, reports))
     by_key: dict[Hashable, list[KillExplanation]] = defaultdict(list)
     for explanation in explanations:
         by_key[_group_key(explanation)].append(explanation)
     by_count = sorted(by_key.values(), key=len, reverse=True)
-    groups = tuple(
-        evolve(group, findings=tuple(_group_findings(group, source)))
-        for group in (KillGroup(tuple(events)) for events in by_count)
-    )
+    groups = tuple(group_events(events, source) for events in by_count)
     notes = list(filter(None, map(_page_size_note, incidents)))
     unparsed = Note(f"lines that mention a kill in an unsupported format: {log.unparsed_lines}")
     unchecked = [unparsed] if log.unparsed_lines else []
@@ -232,6 +244,7 @@ def explain_log(
         unchecked.append(PRESSURE_WITHOUT_EVICTION)
     skipped = [check for incident in incidents for check in _skipped_checks(incident)]
     skipped += [check for report in reports for check in report.skipped]
+    skipped = [check for check in skipped if pods is None or check.needs is not MissingInput.PODS]
     causes = [finding for group in groups for finding in group.findings]
     node_findings = tuple(diagnose_talos_nodes(log.events, log.failures, source))
     exits = tuple(describe_exit(event, source) for event in log.exits)
@@ -253,6 +266,12 @@ def _page_size_note(incident: Incident) -> Note | None:
     if event.tasks and not incident.memory.consumers:
         return Note("the task table is not shown: it is incomplete, or the page size is not 4Ki")
     return Note("a page size of 4Ki is assumed")
+
+
+def group_events(events: Iterable[KillExplanation], source: str) -> KillGroup:
+    """Combine events that have the same workload and cause. `source` is the name of their log."""
+    group = KillGroup(tuple(events))
+    return evolve(group, findings=tuple(_group_findings(group, source)))
 
 
 def _group_findings(group: KillGroup, source: str) -> Iterator[Finding]:
@@ -297,6 +316,7 @@ def _build_incident(
     index: int,
     pods: Mapping[str, Pod],
     min_equals_max: Mapping[str, Advice | None],
+    container_names: Mapping[str, str],
 ) -> Incident:
     event = events[index]
     cause = classify_trigger(event)
@@ -305,7 +325,9 @@ def _build_incident(
     manifest = pods.get(pod or "")
     container = event.container
     if in_pod and in_pod.child:
-        container = _container_name(in_pod.child, manifest)
+        container = container_name(in_pod.child, manifest, container_names)
+        if manifest and len(manifest.containers) == 1:  # The status has only the last two IDs.
+            container = manifest.containers[0].name
     elif event.eviction and len(event.eviction.containers) == 1:
         container = event.eviction.containers[0].name
     needs_context = cause is KillCause.NODE and not event.tasks
@@ -342,14 +364,13 @@ def _is_same_shortage(event: OOMEvent, later: OOMEvent) -> bool:
     return elapsed is not None and 0 <= elapsed <= _NEXT_KILL_SECONDS
 
 
-def _container_name(child_cgroup: str, pod: Pod | None) -> str:
+def container_name(child_cgroup: str, pod: Pod | None, names: Mapping[str, str]) -> str:
+    """Name the container of a path below a pod's cgroup, or else return its short ID."""
     match = CONTAINER_ID.search(child_cgroup)
     identifier = match[0] if match else child_cgroup.removesuffix(".scope").rpartition("-")[2]
-    if pod is None:
-        return identifier[:_SHORT_ID_LENGTH]
-    if len(pod.containers) == 1:  # The status keeps only the IDs of the last two restarts.
-        return pod.containers[0].name
-    names = {known_id: name for name, known_id in (*pod.ended_ids, *pod.container_ids)}
+    for name, known_id in (*pod.container_ids, *pod.ended_ids) if pod else ():
+        if known_id == identifier:
+            return name
     return names.get(identifier, identifier[:_SHORT_ID_LENGTH])
 
 
@@ -363,7 +384,7 @@ def _explain(incident: Incident, report: Report) -> KillExplanation:
     return KillExplanation(
         **asdict(incident, recurse=False),
         workload=_workload(incident),
-        message=_describe_event(incident),
+        message=_describe_event(incident) + (f" {NOT_LISTED}" if incident.is_unlisted else ""),
         diagnoses=report.findings,
     )
 

@@ -26,20 +26,20 @@ def diagnose_termination(incident: Incident) -> Finding | None:
     termination, limit = incident.event.termination, incident.event.limit_bytes
     if termination is None:
         return None
-    the_limit = "The memory limit"
-    if limit:
-        the_limit += f" of {format_bytes(limit) if limit >= 1024 else counted(limit, 'byte')}"
     if termination.is_during_start:
         rule, advice = rules.LIMIT_BELOW_RUNTIME, None
-        evidence = f"{the_limit} is too low for the container runtime to start the container."
+        evidence = "The memory limit was too low for the container runtime to start the container."
     elif termination.has_limit:
         rule, advice = rules.PROCESS_MEMORY, remedies.resize(incident)
-        evidence = f"{the_limit} was reached. The status does not show what used the memory."
+        evidence = "The memory limit was reached. The status does not show what used the memory."
     elif termination.has_limit is False:
         rule, advice = rules.OVERCOMMITTED, remedies.fit_pod_to_node(incident)
         evidence = "The node ran out of memory, because the container has no limit to reach."
     else:
         return None
+    if limit:  # The pod may have been resized since the kill.
+        size = format_bytes(limit) if limit >= 1024 else counted(limit, "byte")
+        evidence += f" The current limit is {size}."
     finding = diagnosis(rule, evidence, advice, certain=False)
     return evolve(finding, advice=evolve(finding.advice, steps=(_KERNEL_LOG,)))
 

@@ -385,12 +385,12 @@ def test_group_kill_is_information() -> None:
     [
         ({POD: fix("Lower it.")}, ["protected-page-cache"], "protected-page-cache"),
         ({POD: no_action("No container runs.")}, ["protected-page-cache"], "protected-page-cache"),
-        ({POD: None}, [], "undetermined"),
+        ({POD: None}, [], "protected-page-cache"),
         ({"/": None}, [], "protected-page-cache"),
     ],
     ids=["protected", "container-gone", "unprotected", "pod-gone"],
 )
-def test_cgroup_tree_confirms_or_rules_out_protected_page_cache(
+def test_cgroup_tree_confirms_but_cannot_rule_out_protected_page_cache(
     tree: dict[str, Advice | None], causes: list[str], code: str
 ) -> None:
     (kill,) = explain_oom(log_text(CACHE), min_equals_max=tree).events

@@ -1,0 +1,177 @@
+"""Compare each kill at the limit of a container, a pod or a service with the node as it is now."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from typing import NamedTuple
+
+from attrs import evolve
+
+from memqos.cgroup.paths import find_pod, is_kubepods
+from memqos.cgroup.tree import CgroupFiles, CgroupTree
+from memqos.cgroup.values import MAX, parse_size
+from memqos.findings import Finding, Severity
+from memqos.oom.postmortem import remedies
+from memqos.oom.postmortem.events import KillCause
+from memqos.oom.postmortem.report import (
+    NOT_LISTED,
+    KillExplanation,
+    KillGroup,
+    container_name,
+    group_events,
+)
+from memqos.quantity import format_bytes
+from memqos.results import Advice, no_action
+from memqos.rules.postmortem import PROTECTED_PAGE_CACHE
+
+
+_OWN_LIMITS = (KillCause.CONTAINER_LIMIT, KillCause.POD_LIMIT, KillCause.OTHER_LIMIT)
+
+
+class Change(NamedTuple):
+    """What has changed since a kill, so that it is no longer an error.
+
+    Attributes:
+        name: The value of ``change`` in the evidence.
+        severity: The highest severity that the kill now has.
+        summary: Replaces the summary of the kill.
+        sentence: Follows the message of the kill.
+        advice: Replaces the advice, unless it is None.
+        holder: Whose limit changed. It keeps the kills of different workloads apart.
+    """
+
+    name: str
+    severity: Severity
+    summary: str
+    sentence: str
+    advice: Advice | None = None
+    holder: str = ""
+
+    def apply(self, finding: Finding) -> Finding:
+        """Return a finding about the kill, as it applies now."""
+        return evolve(
+            finding,
+            severity=min(finding.severity, self.severity),
+            summary=self.summary,
+            message=f"{finding.message.replace(f' {NOT_LISTED}', '')} {self.sentence}",
+            advice=self.advice or finding.advice,
+            evidence={**finding.evidence, "change": self.name},
+        )
+
+
+_POD_GONE = Change(
+    "pod-gone",
+    Severity.WARNING,
+    "OOM kill of a pod that is no longer on this node",
+    "The pod is no longer on this node, which does not prove that the cause was fixed.",
+)
+
+
+class CurrentNode:
+    """A node's cgroups and pods, indexed for the comparison with its kills.
+
+    Args:
+        tree: The cgroups.
+        kills: All events of the node, oldest first.
+        source: The name of their log.
+        logged_pods: The pod UIDs in /var/log/pods, or None if it was not read.
+        container_names: The names in /var/log/containers, by container ID.
+    """
+
+    def __init__(
+        self,
+        tree: CgroupTree,
+        kills: Iterable[KillExplanation],
+        source: str,
+        logged_pods: Collection[str] | None,
+        container_names: Mapping[str, str],
+    ) -> None:
+        # The paths of a subtree are not those in the kernel log.
+        self._cgroups = {} if tree.is_subtree else {item.path: item for item in tree.cgroups}
+        self._pods: dict[str, dict[str, CgroupFiles]] = {}
+        for path, cgroup in self._cgroups.items():
+            if pod := find_pod(path):
+                self._pods.setdefault(pod.uid, {})[pod.child] = cgroup
+        self._logged_pods = logged_pods if any(map(is_kubepods, self._cgroups)) else None
+        self._source = source
+        self._container_names = container_names
+        self._last_limits = {_holder(kill): kill.event.limit_bytes for kill in kills}
+
+    def split(self, groups: Iterable[KillGroup]) -> Iterator[tuple[KillGroup, Change | None]]:
+        """Split groups by what has changed. A fixed replica must not hide one that is not."""
+        for group in groups:
+            parts: dict[Change | None, list[KillExplanation]] = {}
+            for kill in group.events:
+                parts.setdefault(self._change_since(kill), []).append(kill)
+            for change, kills in parts.items():
+                yield group_events(kills, self._source), change
+
+    def _change_since(self, kill: KillExplanation) -> Change | None:
+        """Return the first change that applies to one of the kills, or None."""
+        if kill.cause not in _OWN_LIMITS:
+            return None
+        pod = find_pod(kill.event.limited_cgroup or "")
+        if pod and kill.manifest is None and self._is_gone(pod.uid):
+            return _POD_GONE
+        in_pod = self._pods.get(pod.uid, {}) if pod else {}
+        then, now = self._last_limits[_holder(kill)], self._current_limit(kill, in_pod)
+        if then is not None and now is not None and now > then:
+            return _limit_raised(kill, then, now)
+        is_cache = kill.diagnoses[0].rule is PROTECTED_PAGE_CACHE
+        return _unprotected(kill) if is_cache and _has_no_memory_min(in_pod) else None
+
+    def _is_gone(self, uid: str) -> bool:
+        return not (self._logged_pods is None or uid in self._logged_pods or uid in self._pods)
+
+    def _current_limit(
+        self, kill: KillExplanation, in_pod: Mapping[str, CgroupFiles]
+    ) -> int | None:
+        """Return the lowest memory.max of what reached its limit, or None if it is unknown."""
+        cgroups = [self._cgroups.get(kill.event.limited_cgroup or "")]
+        if kill.cause is KillCause.CONTAINER_LIMIT:  # Each restart creates another cgroup.
+            names = self._container_names
+            cgroups += [
+                cgroup
+                for child, cgroup in in_pod.items()
+                if "conmon" not in child  # CRI-O's monitor has the ID of its container.
+                and "/" not in child.removesuffix("/container")
+                and container_name(child, kill.manifest, names) == kill.container
+            ]
+        limits = (cgroup.value("memory.max", parse_size) for cgroup in cgroups if cgroup)
+        return min((limit for limit in limits if limit is not None), default=None)
+
+
+def _holder(kill: KillExplanation) -> str:
+    """Identify the container, pod or service whose limit was reached, across restarts."""
+    path = kill.event.limited_cgroup or ""
+    pod = find_pod(path)
+    is_container = kill.cause is KillCause.CONTAINER_LIMIT
+    return f"{pod.uid}/{kill.container}" if pod and is_container else path
+
+
+def _has_no_memory_min(in_pod: Mapping[str, CgroupFiles]) -> bool:
+    sizes = {child: cgroup.value("memory.min", parse_size) for child, cgroup in in_pod.items()}
+    return sizes.get("") == 0 and not any(sizes.values())
+
+
+def _limit_raised(kill: KillExplanation, then: int, now: int) -> Change:
+    state = f"is now {format_bytes(now)}" if now < MAX else "has been removed"
+    return Change(
+        "limit-raised",
+        Severity.INFO,
+        f"killed at {format_bytes(then)}; the limit {state}",
+        f"The limit {state}.",
+        no_action("The log shows no kill since the limit was raised."),
+        _holder(kill),
+    )
+
+
+def _unprotected(kill: KillExplanation) -> Change:
+    return Change(
+        "no-memory-min",
+        Severity.WARNING,
+        "OOM kill (page cache was not reclaimed; the pod has no memory.min now)",
+        "The pod has no memory.min now.",
+        remedies.raise_limit_unless(kill, "Memory QoS was on"),
+        _holder(kill),
+    )
