@@ -197,12 +197,27 @@ def _parse_event(event: Mapping[str, Any]) -> Iterator[OOMEvent]:
         if pod and (eviction := parse_eviction_message(message)):
             yield OOMEvent(killer=Killer.KUBELET, pod=pod, eviction=eviction, node=node, when=when)
     elif reason == "SystemOOM":
-        yield OOMEvent(node=_text(subject, "name"), when=when)
+        yield _system_oom(event, _text(subject, "name"), when)
     elif reason == "OOMKilling":  # node-problem-detector quotes the kernel.
         parser = KernelLogParser()
         for position, text in enumerate(message.splitlines()):
             parser.feed(LogLine(text, node=_text(subject, "name"), when=when), position)
         yield from parser.events()
+
+
+def _system_oom(event: Mapping[str, Any], node: str, when: str) -> OOMEvent:
+    """Read an Event of either API group. kubelet merges repeated kills into one Event."""
+    series = _mapping(event, "series")
+    count = series.get("count") or event.get("count") or event.get("deprecatedCount")
+    firsts = (
+        _text(event, key) for key in ("firstTimestamp", "deprecatedFirstTimestamp", "eventTime")
+    )
+    return OOMEvent(
+        node=node,
+        when=_text(series, "lastObservedTime") or _text(event, "deprecatedLastTimestamp") or when,
+        count=count if isinstance(count, int) and 1 < count < 1 << 31 else 1,
+        first_time=next(filter(None, firsts), ""),
+    )
 
 
 def _pod_reference(metadata: Mapping[str, Any]) -> str | None:

@@ -154,6 +154,8 @@ class OOMEvent:
         node: The node's name or address.
         is_talos: Whether the log shows that the node runs Talos.
         when: The timestamp, in the log's own format.
+        count: How often it occurred. Only an Event can stand for several, the last at `when`.
+        first_time: When the first of those occurred.
         position: The sort key that restores the order of the log.
         line: The line of the log that reports the event, if known.
         source: The pod list that reports the event, if the log does not.
@@ -196,6 +198,8 @@ class OOMEvent:
     node: str = ""
     is_talos: bool = False
     when: str = ""
+    count: int = 1
+    first_time: str = ""
     position: int = 0
     line: int | None = field(default=None, eq=False)
     source: str | None = None

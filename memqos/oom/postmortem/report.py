@@ -90,6 +90,17 @@ class KillGroup:
     findings: tuple[Finding, ...] = ()
 
     @property
+    def count(self) -> int:
+        """How often the events occurred."""
+        return sum(item.event.count for item in self.events)
+
+    @property
+    def first_time(self) -> str:
+        """The timestamp of the first occurrence, in the log's own format."""
+        times = (item.event.first_time for item in self.events)
+        return min(filter(None, times), default=self.events[0].event.when)
+
+    @property
     def pods(self) -> tuple[str, ...]:
         """The distinct pods that were affected."""
         return tuple(dict.fromkeys(item.pod for item in self.events if item.pod))
@@ -129,7 +140,9 @@ class OOMAnalysis:
 
     def count_events(self) -> str:
         """Count the events by kind, as in ``2 OOM kills, 1 eviction, 5 rejected pods``."""
-        counts = Counter(_kind(item.event) for item in self.events)
+        counts: Counter[str] = Counter()
+        for item in self.events:
+            counts[_kind(item.event)] += item.event.count
         return ", ".join(
             counted(counts[noun], noun) + suffix for noun, suffix in _KINDS.items() if counts[noun]
         )
@@ -234,8 +247,8 @@ def explain_log(
     by_key: dict[Hashable, list[KillExplanation]] = defaultdict(list)
     for explanation in explanations:
         by_key[_group_key(explanation)].append(explanation)
-    by_count = sorted(by_key.values(), key=len, reverse=True)
-    groups = tuple(group_events(events, source) for events in by_count)
+    grouped = (group_events(events, source) for events in by_key.values())
+    groups = tuple(sorted(grouped, key=lambda group: group.count, reverse=True))
     notes = list(filter(None, map(_page_size_note, incidents)))
     unparsed = Note(f"lines that mention a kill in an unsupported format: {log.unparsed_lines}")
     unchecked = [unparsed] if log.unparsed_lines else []
@@ -292,7 +305,7 @@ def _group_findings(group: KillGroup, source: str) -> Iterator[Finding]:
             evidence={
                 **finding.evidence,
                 "workload": example.workload,
-                "count": len(group.events),
+                "count": group.count,
             },
         )
 
@@ -303,7 +316,7 @@ def _summarize(finding: Finding, item: KillExplanation) -> str:
     if finding is not item.diagnoses[0] or event.is_rejection:
         return finding.summary
     if event.eviction and event.eviction.resource:
-        return f"evicted, because the node was low on {event.eviction.resource}"
+        return finding.summary
     if event.eviction:
         reason = event.eviction.reason
         return f"evicted ({reason.rstrip('. ')})" if reason else "evicted"
@@ -403,7 +416,8 @@ def _workload(incident: Incident) -> str:
         return event.victim.name
     if incident.pod:
         return f"pod {incident.pod[:_SHORT_UID_LENGTH]}"
-    return event.cgroup or event.limited_cgroup or ",".join(event.programs) or "<none>"
+    unnamed = "unknown process" if event.outcome is KillOutcome.KILLED else "<none>"
+    return event.cgroup or event.limited_cgroup or ",".join(event.programs) or unnamed
 
 
 def _group_key(kill: KillExplanation) -> Hashable:
@@ -484,8 +498,8 @@ def _group_fields(group: KillGroup) -> dict[str, Any]:
         **pick(example, "workload cause"),
         "diagnosis": example.diagnoses[0].code,
         "certain": is_certain(example.diagnoses[0]),
-        "count": len(group.events),
-        "first": group.events[0].event.when,
+        "count": group.count,
+        "first": group.first_time,
         "last": group.events[-1].event.when,
         **pick(group, "pods nodes"),
     }

@@ -9,9 +9,9 @@ from functools import lru_cache
 from attrs import evolve
 
 from memqos._util import counted
-from memqos.errors import MissingDependencyError
+from memqos.errors import InputError, MissingDependencyError
 from memqos.findings import Finding, Location, Report
-from memqos.manifests.pod import ContainerRole, Pod, qos_class
+from memqos.manifests.pod import ContainerRole, Pod, qos_class, to_bytes
 from memqos.oom.config import parse_config
 from memqos.oom.killable import find_killable
 from memqos.oom.postmortem.events import Eviction, HandlerFailure, Killer, KillOutcome, OOMEvent
@@ -19,6 +19,7 @@ from memqos.oom.postmortem.incident import Incident, diagnosis
 from memqos.oom.postmortem.log_lines import seconds_between
 from memqos.oom.postmortem.remedies import fit_pod_to_node, run, talosctl
 from memqos.qos import QOSClass
+from memqos.quantity import format_bytes, parse_quantity
 from memqos.results import Advice, Command, MissingInput, SkippedCheck, Step, fix
 from memqos.rules import postmortem as rules
 from memqos.rules.oom import LIMIT_MOVES_KILL
@@ -119,7 +120,8 @@ def _eviction(incident: Incident, eviction: Eviction) -> Finding:
         advice = fix("Raise the pod's storage limit, or reduce the data that it writes.")
     elif eviction.resource == "memory":
         usages = [
-            f"Container {container.name} used {container.usage} and requests {container.request}."
+            f"Container {container.name} used {_size(container.usage)} and requests "
+            f"{_size(container.request)}."
             for container in eviction.containers
         ]
         evidence = " ".join(["Available memory fell below the eviction threshold.", *usages])
@@ -149,7 +151,19 @@ def _eviction(incident: Incident, eviction: Eviction) -> Finding:
             fix("Pass the pod's status to memqos explain-oom.", get_pod),
             certain=False,
         )
-    return diagnosis(rules.EVICTION, evidence, advice)
+    finding = diagnosis(rules.EVICTION, evidence, advice)
+    if eviction.resource:
+        return evolve(finding, summary=f"evicted, because the node was low on {eviction.resource}")
+    return finding
+
+
+def _size(quantity: str) -> str:
+    """Convert a quantity in kubelet's message, such as ``9437184Ki``, to the usual unit."""
+    try:
+        size = to_bytes(parse_quantity(quantity).nanos)
+    except InputError:
+        return quantity
+    return format_bytes(size) if size > 0 else quantity
 
 
 def _talos(incident: Incident) -> Report:

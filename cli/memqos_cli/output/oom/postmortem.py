@@ -84,7 +84,7 @@ def analysis_screen(analysis: OOMAnalysis, log: str, *, subject: str, is_wide: b
         headline=_headline(analysis),
         body=sections(_group_table(groups), *details),
         findings=(*analysis.node_findings, *analysis.exits),
-        scope=counted(len(events), "event"),
+        scope=counted(sum(group.count for group in groups), "event"),
     )
 
 
@@ -109,9 +109,9 @@ def _group_table(groups: Sequence[KillGroup]) -> str:
     rows = [
         (
             group.example.workload,
-            str(len(group.events)),
+            str(group.count),
             _cause_cell(group.example),
-            _short_time(group.events[0].event.when),
+            _short_time(group.first_time),
             _short_time(group.events[-1].event.when),
         )
         for group in groups

@@ -62,7 +62,7 @@ LIMITED = Container("main", ContainerRole.APP, LIMIT, LIMIT)
         ),
         (
             [f'"Evicting pod" pod="shop/web" podUID="a" message="{MESSAGE}"', EVICTED],
-            "used 3180Mi",
+            "used 3.1Gi",
         ),
         ([f'"Event occurred" object="shop/web" kind="Pod" message="{MESSAGE}"'], "requests 256Mi"),
         (
@@ -616,7 +616,7 @@ def test_status_adds_the_usage_to_a_logged_eviction() -> None:
 
     (kill,) = explain_oom(log, pod_objects={"pods.json": [pod]}).events
 
-    assert "3180Mi" in kill.diagnoses[0].message
+    assert "3.1Gi" in kill.diagnoses[0].message
     assert "resources.requests.memory" in kill.diagnoses[0].advice.explanation
 
 
