@@ -6,7 +6,7 @@ import re
 
 from attrs import evolve
 
-from memqos.cgroup.paths import MOUNT
+from memqos.cgroup.paths import MOUNT, find_pod
 from memqos.findings import Report, expand_findings
 from memqos.kubelet.reservations import with_talos_caution
 from memqos.manifests.names import is_object_name, node_argument
@@ -29,12 +29,15 @@ CLEARS_OOM_GROUP = (
     "memory.oom.group, so an OOM kill ends only one process. To restore it, write 1 to that file "
     "in the scope's cgroup afterward, or restart the container."
 )
+INPUT_MAY_BE_WRONG = (
+    "The input may be wrong. Before any reset, check that kubelet runs this configuration."
+)
 
 _TALOS_FILES = (
     "Talos has no shell, and talosctl cannot write files. You need a privileged container that "
     f"mounts the node's {MOUNT}."
 )
-_UNIT = re.compile(r"/(?:[^/]+\.slice/)*(\w[^/]*\.(?:slice|scope|service))")
+_UNIT = re.compile(r"/(?:[^/]+\.slice/)*(\w[\w:@.\\-]*\.(?:slice|scope|service))")
 _UNIT_PROPERTIES = {
     "memory.min": "MemoryMin",
     "memory.low": "MemoryLow",
@@ -82,6 +85,11 @@ def pod_command(verb: str, namespace: str, name: str, *options: str) -> Command 
     return Command(("kubectl", "-n", namespace, verb, "pod", name, *options))
 
 
+def list_resets(*, is_rollback: bool) -> Command:
+    """Build the command that checks a change. A rollback turns all of Memory QoS off."""
+    return Command(("memqos", "audit-cgroups", *(["--rollback"] if is_rollback else []), "-v"))
+
+
 def reset_file(cgroup: str, file: str) -> Step:
     """Build a step that restores the kernel's default in memory.min, memory.low or memory.high.
 
@@ -94,7 +102,7 @@ def reset_file(cgroup: str, file: str) -> Step:
     """
     value = KERNEL_DEFAULTS[file]
     unit = _UNIT.fullmatch(cgroup)
-    if unit is None:
+    if unit is None or (cgroup.endswith(".service") and find_pod(cgroup)):
         path = f"{MOUNT}{cgroup}/{file}"
         return Step(command=Command(("echo", value), needs_root=True, output_file=path))
     setting = f"{_UNIT_PROPERTIES[file]}={'infinity' if value == 'max' else value}"

@@ -62,7 +62,7 @@ MIN_EQUALS_MAX = PLAN.add(
     "becomes Burstable, can be throttled, and loses any CPU and NUMA pinning. To give up the "
     "protection of all requests instead, set the policy `None`, or before 1.36 turn off the "
     "MemoryQoS gate. A fix for the whole node is complete only once the running containers are "
-    "reset or restarted; `memqos audit-cgroups --rollback` lists the resets.",
+    "reset or restarted; `memqos audit-cgroups -v` lists the resets.",
     example="a Guaranteed pod that writes files",
     correction="`requests: {memory: 900Mi}`, `limits: {memory: 1Gi}`",
     source="https://github.com/kubernetes/kubernetes/issues/126485",
@@ -250,8 +250,8 @@ STALE_PROTECTION = PLAN.add(
     severity=Severity.WARNING,
     summary="Protection from the old configuration stays active after the change.",
     cause="kubelet does not reset this cgroup's `memory.min` or `memory.low`.",
-    fix="After the change, run `memqos audit-cgroups --rollback` on the node. It prints the "
-    "resets.",
+    fix="After the change, run `memqos audit-cgroups -v` on the node. It prints the resets. "
+    "Add `--rollback` if Memory QoS is then off.",
     example="disabling TieredReservation on a node with running pods",
     correction="running those resets after the change",
     source="https://github.com/kubernetes/kubernetes/issues/138436",
@@ -524,8 +524,7 @@ UNEXPECTED = AUDIT.add(
 STALE_FIX = (
     "Either the input is wrong, or the values are left over or set by another program. Check that "
     "kubelet runs this configuration and that any pod list is current. If so, `memqos "
-    "audit-cgroups --rollback` prints the resets for what a rollback left. Recreating a pod also "
-    "clears its values."
+    "audit-cgroups -v` prints the resets. Recreating a pod also clears its values."
 )
 STALE_HIGH = AUDIT.add(
     "stale-high",

@@ -49,7 +49,7 @@ from memqos_cli.output.report import Output, finish
 @click.option(
     "--rollback",
     is_flag=True,
-    help="List the values that the configuration no longer sets, and how to reset them.",
+    help="Check that Memory QoS is off, and list the values that it left.",
 )
 @click.option(
     "--reclaim-root",
@@ -86,7 +86,8 @@ def command(
     conflicting values, throttling, OOM kills, eviction headroom, reservations and NUMA pinning. If
     you pass the running pods with -f, also compares each cgroup value with the one that kubelet
     should have set. Never changes a cgroup. Exits 1 if a finding matches --fail-on. With
-    --rollback, also exits 1 if a value left over from Memory QoS is still in effect.
+    --rollback, also exits 1 if a value left over from Memory QoS is still in effect. Check any
+    other change without --rollback. In both cases, -v prints the commands that reset leftovers.
 
     -o tree shows the effective memory.min and memory.low of each cgroup, and the ancestors that
     limit them. To count events over time, use measure-events.
@@ -121,6 +122,7 @@ def command(
     audit = inputs.audit(
         reclaim_root=reclaim_root,
         rollback=rollback,
+        resets=output.verbose,
         subtrees=selection.subtrees(host, names),
         hidden_pods=source.hidden_uids,
         shows_protection=output.format == "tree",

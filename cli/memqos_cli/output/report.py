@@ -417,7 +417,11 @@ def _actions(advice: Advice) -> set[Step]:
 
 
 def _without_repeats(advice: Advice, screen: Screen, said: set[str]) -> Advice:
-    """Omit the shared cautions that are in `said`, and add the others to that set."""
+    """Omit the shared cautions and node-wide fixes that are in `said`, and add the others."""
+    if (alternative := advice.alternative) and alternative.command:
+        if alternative.description in said:
+            advice = evolve(advice, alternative=None)
+        said.add(alternative.description)
     effects = tuple(effect for effect in advice.side_effects if effect not in said)
     said.update(effect for effect in effects if effect in screen.shared_cautions)
     return evolve(advice, side_effects=effects)

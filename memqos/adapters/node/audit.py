@@ -81,6 +81,7 @@ class AuditInput:
         *,
         reclaim_root: str = "/",
         rollback: bool = False,
+        resets: bool = False,
         subtrees: Collection[str] | None = None,
         hidden_pods: Collection[str] = (),
         shows_protection: bool = False,
@@ -91,6 +92,7 @@ class AuditInput:
         Args:
             reclaim_root: See `audit_cgroups`.
             rollback: See `audit_cgroups`.
+            resets: See `audit_cgroups`.
             subtrees: The cgroups to report on, with their descendants. Defaults to all.
             hidden_pods: The UIDs of pods to leave out.
             shows_protection: Whether the caller shows the effective protection, which depends on
@@ -104,6 +106,7 @@ class AuditInput:
             self.pods,
             reclaim_root=reclaim_root,
             rollback=rollback,
+            resets=resets,
             reread=self.reread,
             names=self.names,
             assignments=self.assignments,

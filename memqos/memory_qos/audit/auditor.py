@@ -94,6 +94,7 @@ _AUDIT_NEEDS = {
 }
 _ROLLBACK_NEEDS = {"cgroup-values": (*PROTECTION, "memory.high")}
 _VERSION_DEPENDENT = SkippedCheck("version-dependent-values", MissingInput.KUBELET_VERSION)
+PREVIEW = Note("the kubelet configuration still enables Memory QoS; previewing a rollback")
 _OTHER_PODS = Note("none of the listed pods has a cgroup here; pass the pods of this node")
 _NO_CGROUPS = Note("found no cgroups to audit", MissingInput.NODE_ROOT)
 
@@ -267,6 +268,7 @@ def audit_cgroups(
     kubelet_version: str | int | None = None,
     reclaim_root: str = "/",
     rollback: bool = False,
+    resets: bool = False,
     reread: Callable[[], CgroupTree] | None = None,
     names: CgroupNames | None = None,
     assignments: NUMAAssignments | None = None,
@@ -300,6 +302,8 @@ def audit_cgroups(
             off. If there are no such values and Memory QoS is still on, preview what turning it
             off would leave, without commands. A value that still throttles or protects is an
             error, and a skipped check makes the status UNKNOWN.
+        resets: Without `rollback`, also advise the commands that reset the values that the
+            configuration no longer sets.
         reread: A function that reads the tree again. If it is given, ineffective protection is
             reported only if both readings show it. This avoids false findings caused by usage that
             changes while the tree is being read.
@@ -324,7 +328,7 @@ def audit_cgroups(
     """
     require_type(tree, CgroupTree, "tree")
     require_type(reclaim_root, str, "reclaim_root")
-    require_booleans(rollback=rollback)
+    require_booleans(rollback=rollback, resets=resets)
     require_optional(names, CgroupNames, "names")
     require_optional(assignments, NUMAAssignments, "assignments")
     if reread is not None and not callable(reread):
@@ -353,7 +357,8 @@ def audit_cgroups(
             if rollback:
                 audit = _rollback_or_preview(survey, settings)
             else:
-                audit_with = partial(_audit, survey, assignments=assignments)
+                files = set(SIZES).difference(set_by_other_versions(settings)) if resets else ()
+                audit_with = partial(_audit, survey, assignments=assignments, reset_files=files)
                 audit = _match_version(audit_with(settings), audit_with)
         return evolve(audit, effective=effective_protection(reading, node.page_size, reclaim_root))
 
@@ -462,8 +467,13 @@ def _survey(
     )
 
 
-def _audit(survey: _Survey, config: MemoryQOSConfig, assignments: NUMAAssignments | None) -> Audit:
-    """Run every check, and compare the values with a configuration."""
+def _audit(
+    survey: _Survey,
+    config: MemoryQOSConfig,
+    assignments: NUMAAssignments | None,
+    reset_files: Collection[str],
+) -> Audit:
+    """Run every check against a configuration. Advise resetting leftovers in `reset_files`."""
     tree, names, pods = survey.tree, survey.names, survey.pods
     plan = survey.plan(config)
     notes: list[str] = []
@@ -479,7 +489,12 @@ def _audit(survey: _Survey, config: MemoryQOSConfig, assignments: NUMAAssignment
         if not survey.has_foreign_list:
             notes += _pod_notes(survey.listed, pods, sandboxed, names.identities, survey.node)
     audited = audited_node(tree, plan, cgroups, pods, has_config=is_comparable)
-    findings = list(_run_checks(audited))
+    findings = [
+        evolve(item, advice=reset_advice(item, audited))
+        if item.cause == LEFTOVERS and item.rule in rules.STALE and item.file in reset_files
+        else item
+        for item in _run_checks(audited)
+    ]
     memory, resources = check_headroom(audited, names)
     resources += check_pinning(audited, names, assignments)
     has_pods = survey.listed is not None
@@ -510,7 +525,7 @@ def _audit(survey: _Survey, config: MemoryQOSConfig, assignments: NUMAAssignment
 def _rollback_or_preview(survey: _Survey, config: MemoryQOSConfig) -> Audit:
     """Audit a rollback. If none seems to have happened, show what one would leave."""
     audit = _rollback(survey, config, is_preview=False)
-    if (config.protects or config.throttles) and not _may_have_stale_values(audit.report):
+    if config.is_on and not _may_have_stale_values(audit.report):
         return _rollback(survey, config, is_preview=True)
     return audit
 
@@ -636,8 +651,8 @@ def _rollback_notes(
     config: MemoryQOSConfig, *, has_config: bool, is_preview: bool
 ) -> Iterator[str]:
     if is_preview:
-        yield "the kubelet configuration still enables Memory QoS; previewing a rollback"
-    elif config.protects or config.throttles:
+        yield PREVIEW.message
+    elif config.is_on:
         yield "the values that the kubelet configuration still sets are not listed"
     elif not has_config:
         yield (

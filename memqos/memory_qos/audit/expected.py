@@ -10,7 +10,7 @@ from attrs import evolve, frozen
 
 from memqos.cgroup import CgroupFiles, CgroupTree
 from memqos.cgroup.paths import parent_of
-from memqos.cgroup.values import MAX, parse_size
+from memqos.cgroup.values import MAX, parse_flat, parse_size
 from memqos.manifests.pod import Container, ContainerRole, Pod
 from memqos.memory_qos.calculator import request_protection
 from memqos.memory_qos.config import MemoryQOSConfig
@@ -76,6 +76,11 @@ class AuditedCgroup:
         """Whether the usage is close to memory.high or memory.max, or above."""
         limit = min(self.sizes["memory.high"], self.sizes["memory.max"])
         return self.usage is not None and self.usage * 100 >= limit * _AT_LIMIT_PERCENT
+
+    def stat(self, name: str) -> int:
+        """Return a counter in memory.stat, or 0 if it is missing."""
+        files = CgroupFiles(self.path, 0, self.actual or {})
+        return (files.value("memory.stat", parse_flat) or {}).get(name, 0)
 
     def is_stale(self, file: str) -> bool:
         """Return whether a file has a value, although the kernel's default is expected."""
@@ -297,6 +302,7 @@ def expect_plan(
             audited.append(
                 _parse_cgroup(item, evolve(identity, role=role), planned.get(role), plan)
             )
+    audited = _with_unknown_children(audited, resets, plan)
     if plan.config.kubelet.cgroups_per_qos:
         # A pod without running containers may not have a cgroup yet.
         present = {cgroup.role for cgroup in audited}
@@ -361,7 +367,24 @@ def expect_config(
         for item in tree.cgroups
         if item.path != "/"
     ]
-    return _skip_partition_totals(cgroups, identities)
+    return _skip_partition_totals(_with_unknown_children(cgroups, resets, plan), identities)
+
+
+def _with_unknown_children(
+    cgroups: list[AuditedCgroup], files_by_kind: Mapping[str, Mapping[str, str]], plan: Plan
+) -> list[AuditedCgroup]:
+    """Treat any direct child of a pod's cgroup as a container, if it has a leftover."""
+    pods = {cgroup.path for cgroup in cgroups if cgroup.kind == "pod"}
+
+    def expect(cgroup: AuditedCgroup) -> AuditedCgroup:
+        if cgroup.role or cgroup.parent not in pods:
+            return cgroup
+        files = CgroupFiles(cgroup.path, 0, cgroup.actual or {})
+        identity = Identity(f"container:{cgroup.path}", qos=cgroup.qos)
+        container = _expect_disabled(files, identity, files_by_kind, plan)
+        return container if any(map(container.is_stale, SIZES)) else cgroup
+
+    return list(map(expect, cgroups))
 
 
 def _files_by_kind(plan: Plan) -> Mapping[str, Mapping[str, str]]:

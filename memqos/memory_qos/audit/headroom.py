@@ -38,6 +38,7 @@ _MOVE_PODS = fix(
     "Move pods to other nodes, or give the largest pods requests and limits that match their "
     "usage."
 )
+FREE_SHMEM = "A restart does not free files in tmpfs, so delete them or move them to disk."
 _DROP_CACHE = Command(("sysctl", "vm.drop_caches=1"), needs_root=True)
 _CACHE_IS_REREAD = "After the cache is dropped, every workload reads its files from disk again."
 
@@ -428,7 +429,7 @@ def _free_memory(memory: NodeMemory, node: AuditedNode) -> Advice:
         f"the {format_bytes(used)} in use."
     )
     if daemons := _daemons(node):
-        explanation += f" Largest daemons: {_list_largest(daemons, node.tree)}."
+        explanation += f" Largest daemons: {_list_daemons(_largest_daemons(daemons, node))}."
     return fix(explanation)
 
 
@@ -495,16 +496,40 @@ def _daemons(node: AuditedNode) -> dict[str, int] | None:
     return sizes or None
 
 
-def _list_largest(daemons: dict[str, int], tree: CgroupTree) -> str:
-    """List the largest daemons. The units in a systemd slice replace it, if they were measured."""
-    sizes, slices = dict(daemons), set()
-    for cgroup in tree.cgroups:
+class _Daemon(NamedTuple):
+    name: str
+    size: int
+    shmem: int
+
+    @property
+    def is_mostly_shmem(self) -> bool:
+        return self.shmem > self.size / 2
+
+
+def _largest_daemons(daemons: dict[str, int], node: AuditedNode) -> list[_Daemon]:
+    """Return the largest daemons. The measured units of a systemd slice replace it."""
+    sizes = dict(daemons)
+    for cgroup in node.tree.cgroups:
         parent = parent_of(cgroup.path)
         if parent in sizes and parent.endswith(".slice") and (size := _working_set(cgroup)):
             sizes[cgroup.path] = size
-            slices.add(parent)
-    largest = sorted((path for path in sizes if path not in slices), key=lambda path: -sizes[path])
-    return ", ".join(f"{path} ({format_bytes(sizes[path])})" for path in largest[:_LISTED])
+    found = []
+    for path, size in sizes.items():
+        units = [item for item in node.children.get(path, ()) if item.path in sizes]
+        shmem = node.by_path[path].stat("shmem") - sum(unit.stat("shmem") for unit in units)
+        if not units:
+            found.append(_Daemon(path, size, shmem))
+        elif shmem > size * _EXPLAINS_PERCENT / 100:  # It stays when a unit's cgroup is removed.
+            found.append(_Daemon(f"{path} outside its running units", shmem, shmem))
+    return sorted(found, key=lambda daemon: -daemon.size)[:_LISTED]
+
+
+def _list_daemons(daemons: Iterable[_Daemon]) -> str:
+    return ", ".join(
+        f"{daemon.name} ({format_bytes(daemon.size)}"
+        + (", mostly in tmpfs or shared memory)" if daemon.is_mostly_shmem else ")")
+        for daemon in daemons
+    )
 
 
 def _check_daemons(
@@ -513,7 +538,12 @@ def _check_daemons(
     used, reserved = memory.daemons_bytes, memory.reserved_bytes
     if daemons is None or used is None or reserved is None or used <= reserved:
         return
-    listed = _list_largest(daemons, node.tree)
+    largest = _largest_daemons(daemons, node)
+    listed, check = _list_daemons(largest), "Check the largest daemons for a leak."
+    if largest[0].is_mostly_shmem:
+        check = FREE_SHMEM
+    elif any(daemon.is_mostly_shmem for daemon in largest):
+        check = f"Check {largest[0].name} for a leak. {FREE_SHMEM}"
     total = f"only {format_bytes(reserved)}" if reserved else "no memory"
     yield Finding(
         rule=rules.RESERVATION_EXCEEDED,
@@ -522,8 +552,7 @@ def _check_daemons(
         summary="the daemons use more than is reserved",
         evidence={"expected": str(reserved), "actual": str(used)},
         advice=fix(
-            "Check the largest daemons for a leak. Only if their usage is normal, raise "
-            "kubeReserved or systemReserved.",
+            f"{check} Only if the usage is normal, raise kubeReserved or systemReserved.",
             side_effects=reservation_effects(node),
         ),
     )

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from attrs import evolve
+
 from memqos.cgroup.values import MAX
 from memqos.findings import Finding, Severity
 from memqos.memory_qos.audit.expected import PROTECTION, AuditedCgroup, AuditedNode
-from memqos.memory_qos.audit.value_checks import CHECK_LEFTOVERS, LEFTOVERS, allow_for_startup
+from memqos.memory_qos.audit.value_checks import LEFTOVERS, allow_for_startup, check_leftovers
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS
-from memqos.memory_qos.plan.pod_checks import lower_min, use_soft_policy
+from memqos.memory_qos.plan.pod_checks import lower_min, node_wide_fix, use_soft_policy
 from memqos.memory_qos.plan.side_effects import guaranteed_losses, with_side_effects
 from memqos.quantity import format_bytes
 from memqos.results import Advice, fix, no_action
@@ -169,7 +171,7 @@ def _check_min_equals_max(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[
     if is_filled or node.is_filled_by_itself(cgroup):
         severity = Severity.WARNING
         message += " Page cache cannot be reclaimed and can cause an OOM kill."
-        advice = CHECK_LEFTOVERS if is_stale else _lower_min(cgroup, node)
+        advice = check_leftovers(node) if is_stale else _lower_min(cgroup, node)
     yield Finding(
         rule=rules.MIN_EQUALS_MAX,
         cause=LEFTOVERS if is_stale else None,
@@ -191,10 +193,13 @@ def _lower_min(cgroup: AuditedCgroup, node: AuditedNode) -> Advice:
         pod = node.pods[cgroup.pod]
         return with_side_effects(lower_min(node.plan, pod), node.plan, pod)
     if cgroup.kind in ("pod", "container"):
-        soft = use_soft_policy(node.plan) if node.has_config else None
-        return soft or fix(
+        advice = fix(
             "Set the pod's memory request below its limit.", side_effects=_burstable_effects(node)
         )
+        if not node.has_config:
+            return advice
+        alternative = node_wide_fix(node.plan.config)
+        return use_soft_policy(node.plan) or evolve(advice, alternative=alternative)
     if cgroup.role == KUBEPODS:
         return fix("Move pods to other nodes, or lower their resources.requests.memory.")
     return fix(

@@ -11,7 +11,7 @@ from memqos._util import counted
 from memqos.cgroup.paths import parent_of
 from memqos.cgroup.pressure import parse_pressure
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
-from memqos.cgroup.values import parse_flat
+from memqos.cgroup.values import MAX, parse_flat
 from memqos.findings import Finding, Severity
 from memqos.memory_qos.audit.event_checks import (
     PRESSURE_LIVELOCK,
@@ -22,18 +22,23 @@ from memqos.memory_qos.audit.event_checks import (
 )
 from memqos.memory_qos.audit.events import CounterSample, event_delta
 from memqos.memory_qos.audit.expected import AuditedCgroup, AuditedNode
-from memqos.memory_qos.audit.headroom import reservation_effects
+from memqos.memory_qos.audit.headroom import FREE_SHMEM, reservation_effects
 from memqos.memory_qos.hierarchy import identify
 from memqos.memory_qos.model import KUBE_RESERVED, KUBEPODS, SYSTEM_RESERVED
+from memqos.qos import QOSClass
 from memqos.quantity import format_bytes
 from memqos.results import fix, no_action
 from memqos.rules import memory_qos as rules
 
 
+# A cgroup thrashes if it has read back this multiple of its limit. Streaming reads nothing twice.
+_THRASHING_RATIO = 3
+
+
 def usage_findings(node: AuditedNode) -> Iterator[Finding]:
     """Check for throttling, for stalls with other causes, and for earlier OOM kills."""
     throttling = [item for cgroup in node.tree.cgroups for item in _check_throttling(cgroup, node)]
-    yield from throttling
+    yield from (_with_thrashing(item, node) for item in throttling)
     causes = {item.path: item for item in throttling if item.severity > Severity.INFO}
     for stall in _pressure_findings(node.tree):
         # The tasks of a cgroup are also throttled by the memory.high of its ancestors.
@@ -44,7 +49,8 @@ def usage_findings(node: AuditedNode) -> Iterator[Finding]:
         if cause:
             yield evolve(stall, cause=cause.cause, advice=cause.advice)
         else:
-            yield _with_enforced_limit(evolve(stall, summary=_summarize_stall(stall, node)), node)
+            summarized = evolve(stall, summary=_summarize_stall(stall, node))
+            yield _with_enforced_limit(_with_thrashing(summarized, node), node)
     for kill in _check_kills(node.tree):
         yield _with_enforced_limit(kill, node)
 
@@ -54,6 +60,29 @@ def _summarize_stall(stall: Finding, node: AuditedNode) -> str:
     if cgroup is None or not cgroup.is_at_limit:
         return "stalled, waiting for memory"
     return "stalled at its memory limit"
+
+
+def _with_thrashing(stall: Finding, node: AuditedNode) -> Finding:
+    """Name the cause of a container's stall, if it keeps rereading files at its limit."""
+    in_pod = [item for item in node.lineage(stall.path or "") if item.qos is not None]
+    limit = min((item.sizes["memory.max"] for item in in_pod if item.is_at_limit), default=MAX)
+    if stall.severity is not Severity.WARNING or limit == MAX:
+        return stall
+    refaulted = in_pod[0].stat("workingset_refault_file") * node.plan.node.page_size
+    if refaulted < _THRASHING_RATIO * limit:
+        return stall
+    stall = evolve(
+        stall,
+        message=f"{stall.message} It thrashes: it has reread {format_bytes(refaulted)} of files "
+        f"that the kernel had reclaimed, with a limit of {format_bytes(limit)}.",
+        evidence={**stall.evidence, "refaulted_bytes": refaulted},
+    )
+    if stall.rule == rules.THROTTLED:  # Its advice already includes a higher limit.
+        return stall
+    remedy = "Raise resources.limits.memory, so that the files in use fit in the page cache."
+    if in_pod[0].qos is QOSClass.GUARANTEED:
+        remedy += " Raise the request with it, so that the pod stays Guaranteed."
+    return evolve(stall, summary="thrashes at its memory limit", advice=fix(remedy))
 
 
 def has_unexplained_stall(node: AuditedNode) -> bool:
@@ -175,6 +204,9 @@ def _with_enforced_limit(finding: Finding, node: AuditedNode) -> Finding:
     )
     if not 0 <= reserved - limit < node.plan.node.page_size:  # kubelet did not set this limit.
         return finding
+    check = "Check the daemons for a leak."
+    if limited.stat("shmem") > limit / 2:
+        check = f"The daemons' memory is mostly in tmpfs or shared memory. {FREE_SHMEM}"
     effect = "OOM-killed" if is_kill else "stalled"
     return evolve(
         finding,
@@ -183,7 +215,7 @@ def _with_enforced_limit(finding: Finding, node: AuditedNode) -> Finding:
         summary=f"{effect} at the {setting} limit",
         evidence={**finding.evidence, "ancestor": limited.path},
         advice=fix(
-            f"Check the daemons for a leak. If their usage is normal, raise {setting}.memory. Or "
+            f"{check} If their usage is normal, raise {setting}.memory. Or "
             f"remove {limited.role} from enforceNodeAllocatable; the limit then stays until the "
             "node reboots.",
             side_effects=reservation_effects(node),

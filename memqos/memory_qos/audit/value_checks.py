@@ -11,7 +11,7 @@ from memqos.cgroup.tree import CgroupFiles
 from memqos.cgroup.values import parse_size
 from memqos.findings import Finding, Rule, Severity
 from memqos.manifests.pod import pod_request, to_bytes
-from memqos.memory_qos.advice import with_reset
+from memqos.memory_qos.advice import INPUT_MAY_BE_WRONG, list_resets, with_reset
 from memqos.memory_qos.audit.expected import PROTECTION, SIZES, AuditedCgroup, AuditedNode
 from memqos.memory_qos.model import (
     BESTEFFORT,
@@ -32,8 +32,6 @@ from memqos.rules import memory_qos as rules
 
 #: The `Finding.cause` of all values that the configuration does not set. They are one problem.
 LEFTOVERS = ("kubelet", "rollback")
-#: The advice for that problem.
-CHECK_LEFTOVERS = fix(rules.STALE_FIX.replace("`", ""))
 
 _OOM_GROUP = "memory.oom.group"
 _RESERVED = (SYSTEM_RESERVED, KUBE_RESERVED)
@@ -222,9 +220,12 @@ def _remedy(cgroup: AuditedCgroup, file: str, expected: str, node: AuditedNode) 
             "raise memoryThrottlingFactor or resources.limits.memory before the container "
             "restarts. Its anonymous memory exceeds the expected value, so it would stall"
         )
-    if cgroup.kind == "container" and node.runtime(cgroup) == "cri-o":
-        return "recreate the pod. CRI-O before March 2026 does not apply the value on a resize"
-    return "recreate the pod"
+    if cgroup.kind != "container":
+        return "recreate the pod, because only a new pod gets the new value"
+    remedy = "restart the container to apply the new value"
+    if node.runtime(cgroup) == "cri-o":
+        remedy += ". CRI-O before March 2026 does not apply the value on a resize"
+    return remedy
 
 
 def _would_stall(cgroup: AuditedCgroup, high: int) -> bool:
@@ -263,6 +264,7 @@ def _stale_value(cgroup: AuditedCgroup, file: str, actual: str, node: AuditedNod
         message=f"{file} ({size}) {effect}, but the configuration does not set it.",
         summary=f"{file} is set, but not configured",
         evidence={**evidence, "cleared_by": event},
+        advice=check_leftovers(node),
         cause=LEFTOVERS,
     )
     if cgroup.is_leftover(file, node.plan.config):
@@ -276,6 +278,12 @@ def _stale_value(cgroup: AuditedCgroup, file: str, actual: str, node: AuditedNod
     )
 
 
+def check_leftovers(node: AuditedNode) -> Advice:
+    """Advise on the problem `LEFTOVERS`, without the resets."""
+    command = list_resets(is_rollback=not node.plan.config.is_on)
+    return fix(rules.STALE_FIX.replace("`memqos audit-cgroups -v`", str(command)))
+
+
 def reset_advice(stale: Finding, node: AuditedNode) -> Advice:
     """Advise resetting the value of a finding whose rule is in `rules.STALE`."""
     cgroup, event = node.by_path[stale.path or ""], stale.evidence["cleared_by"]
@@ -284,7 +292,7 @@ def reset_advice(stale: Finding, node: AuditedNode) -> Advice:
     )
     if event is When.NEVER:
         alternative = "kubelet does not clear it."
-    advice = fix(f"Reset the value now. {alternative}")
+    advice = fix(f"Reset the value now. {alternative}", side_effects=[INPUT_MAY_BE_WRONG])
     return with_reset(advice, cgroup.path, stale.evidence["file"])
 
 

@@ -14,7 +14,7 @@ from memqos._util import counted, parse_int
 from memqos.cgroup.values import parse_size
 from memqos.findings import Finding, Rule
 from memqos.kubelet.edits import edited_fields
-from memqos.memory_qos.advice import configure, while_drained
+from memqos.memory_qos.advice import configure, list_resets, while_drained
 from memqos.memory_qos.model import (
     KERNEL_DEFAULTS,
     UNKNOWN,
@@ -25,7 +25,7 @@ from memqos.memory_qos.model import (
 )
 from memqos.memory_qos.updates import When, describe_event, update_event
 from memqos.quantity import format_bytes
-from memqos.results import Advice, Step
+from memqos.results import Advice, Step, fix
 from memqos.rules import memory_qos as rules
 
 
@@ -122,7 +122,7 @@ def stale_findings(new: Plan, changes: Sequence[PlanChange]) -> Iterator[Finding
             if kind == "pod" and change.before == "0":
                 unprotected.add(change.role)
             elif change.when is When.NEVER and change.before != "0":
-                yield _stale_protection(change)
+                yield _stale_protection(change, new)
     recreate = while_drained(
         "Recreate the pods under the new configuration.",
         new.node.name,
@@ -156,11 +156,13 @@ def _lowers_high(change: PlanChange) -> bool:
     return parse_size(change.after) < parse_size(change.before)
 
 
-def _stale_protection(change: PlanChange) -> Finding:
+def _stale_protection(change: PlanChange, new: Plan) -> Finding:
+    command = list_resets(is_rollback=not new.config.is_on)
     size = format_bytes(parse_int(change.before or "0"))
     return Finding(
         rule=rules.STALE_PROTECTION,
         message=f"{change.path} keeps {change.file}={size}, because kubelet does not reset it.",
+        advice=fix(f"After the change, run {command} on the node. It prints the resets."),
     )
 
 

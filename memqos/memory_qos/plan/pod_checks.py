@@ -18,7 +18,7 @@ from memqos.manifests.pod import (
     pod_request,
     to_bytes,
 )
-from memqos.memory_qos.advice import configure
+from memqos.memory_qos.advice import configure, list_resets
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.model import Plan, PlannedCgroup
 from memqos.memory_qos.plan.pod_edits import edit_memory, memory_field, scale_requests
@@ -26,7 +26,7 @@ from memqos.memory_qos.plan.resize_checks import resize_findings
 from memqos.memory_qos.plan.swap_checks import container_swap_findings
 from memqos.qos import Policy, QOSClass
 from memqos.quantity import NANO, format_bytes
-from memqos.results import Advice, Command, Edit, Step, fix, no_action
+from memqos.results import Advice, Edit, Step, fix, no_action
 from memqos.rules import memory_qos as rules
 from memqos.versions import Feature, kubelet_has
 
@@ -39,7 +39,7 @@ USE_MEBIBYTES = "Use Mi. A plain number means bytes, and m means millibytes."
 _RESET_LEFTOVERS = Step(
     "The fix is complete only once the running containers are reset or restarted. After kubelet "
     "restarts, list the resets on the node:",
-    Command(("memqos", "audit-cgroups", "--rollback", "-v")),
+    list_resets(is_rollback=False),
 )
 # Ratios of request to limit: one that leaves almost no range for throttling, and the advised one.
 _NEAR_LIMIT = 0.95
@@ -85,7 +85,7 @@ def node_wide_fix(config: MemoryQOSConfig) -> Step | None:
         change = "turn off the MemoryQoS feature gate"
         loss = "No pod's request is then protected from reclaim, and throttling ends."
     description = f"Or, for the whole node, {change}. {loss} {_RESET_LEFTOVERS.description}"
-    return evolve(_RESET_LEFTOVERS, description=description)
+    return Step(description, list_resets(is_rollback=not config.has_policy))
 
 
 def use_soft_policy(plan: Plan) -> Advice | None:

@@ -12,7 +12,8 @@ from memqos._util import counted
 from memqos.cgroup.paths import parent_of
 from memqos.findings import Finding, Severity, Status, expand_findings
 from memqos.memory_qos import Audit, AuditedContainer
-from memqos.memory_qos.advice import CLEARS_OOM_GROUP
+from memqos.memory_qos.advice import CLEARS_OOM_GROUP, INPUT_MAY_BE_WRONG
+from memqos.memory_qos.audit.auditor import PREVIEW
 from memqos.memory_qos.updates import When
 from memqos.rules import memory_qos as rules
 from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN, describe_finding
@@ -46,7 +47,7 @@ def audit_screen(audit: Audit, names: Mapping[str, DisplayName], output: Output)
         headline=None if has_result else "nothing was checked.",
         header=_state(audit),
         always_shown=ALWAYS_SHOWN,
-        shared_cautions=[CLEARS_OOM_GROUP],
+        shared_cautions=[CLEARS_OOM_GROUP, INPUT_MAY_BE_WRONG],
         describe=partial(describe_finding, names=names, wide=output.is_wide),
         scope=counted(len(audit.protected), "cgroup"),
     )
@@ -81,25 +82,30 @@ def _rollback_screen(
         screen,
         headline=_rollback_headline(audit, output, active),
         body=body,
+        shown_notes=[PREVIEW],
         findings=listed.findings,
         scope=f"Found {counted(len(stale), 'stale value')} ({active} active) in {screen.scope}",
     )
 
 
 def _rollback_headline(audit: Audit, output: Output, active: int) -> str | None:
+    still_on = f"{_still_on(audit)}; " if audit.is_preview else ""
     if audit.report.status(output.fail_on) is Status.UNKNOWN:
-        return "the rollback could not be verified."
-    values = counted(active, "stale value")
-    if active and audit.is_preview:
-        # A finished rollback of only one feature also looks like this.
-        return f"a rollback would leave {values} in effect. None is stale now."
+        return f"{still_on}the rollback could not be verified."
+    values = counted(active, "stale value") if active else "no stale value"
+    if audit.is_preview:
+        return f"{still_on}a rollback would leave {values} in effect."
     if active:
         return f"the rollback left {values} in effect."
     if audit.report.failures([Severity.WARNING, *output.fail_on]):
         return None
-    if audit.is_preview:
-        return "a rollback would leave no stale throttling or protection in effect."
     return "no stale value still throttles or protects a cgroup."
+
+
+def _still_on(audit: Audit) -> str:
+    if audit.config.throttles and audit.config.protects:
+        return "throttling and protection are still on"
+    return f"{'throttling' if audit.config.throttles else 'protection'} is still on"
 
 
 def _state(audit: Audit) -> str:

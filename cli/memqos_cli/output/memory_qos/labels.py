@@ -39,9 +39,12 @@ class DisplayName(NamedTuple):
 
 def display_names(names: CgroupNames) -> dict[str, DisplayName]:
     """Map cgroup paths to pod and container names, using short IDs for unknown names."""
-    by_path = {}
+    by_path: dict[str, DisplayName] = {}
     for path, identity in names.identities.items():
         if identity.uid is None or not identity.role:
+            parent = by_path.get(parent_of(path))
+            if parent and parent.container is None:
+                by_path[path] = DisplayName(parent.pod, short_name(path), is_id=True)
             continue
         pod = names.pods.get(identity.uid) or _shorten(f"pod{identity.uid}")
         container = None

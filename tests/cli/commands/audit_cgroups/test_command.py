@@ -626,7 +626,9 @@ def test_fail_on_a_code_still_fails_for_other_errors(tmp_path: Path) -> None:
 def test_rollback_states_a_preview_or_an_assumed_gate(tmp_path: Path) -> None:
     root = capture(tmp_path, "idle-systemd", "t0")
 
-    assert audit(root, "--rollback", config=TIERED).out.startswith("FAIL: a rollback would leave")
+    assert audit(root, "--rollback", config=TIERED).out.startswith(
+        "FAIL: throttling and protection are still on; a rollback would leave"
+    )
     assert "assuming that the MemoryQoS gate is off" in audit(root, "--rollback").err
 
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from memqos.memory_qos.advice import CLEARS_OOM_GROUP
+from memqos.memory_qos.advice import CLEARS_OOM_GROUP, INPUT_MAY_BE_WRONG
 from tests.support.cases import CASES
 from tests.support.examples import EXAMPLES
 from tests.support.program import memqos
@@ -144,8 +144,8 @@ def test_only_the_reset_of_a_scope_has_the_caution_about_oom_group() -> None:
     advice = [item["advice"] for item in findings if item["advice"]["command"]]
 
     assert {(".scope" in item["command"], *item["sideEffects"]) for item in advice} == {
-        (True, CLEARS_OOM_GROUP),
-        (False,),
+        (True, INPUT_MAY_BE_WRONG, CLEARS_OOM_GROUP),
+        (False, INPUT_MAY_BE_WRONG),
     }
 
 
@@ -186,8 +186,8 @@ def test_warning_about_oom_group_names_both_causes(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("version", "order"),
     [
-        ("1.37", ["below the limit", "requests.memory", "QoS class", "whole node", "--rollback"]),
-        ("1.38", ["Soft policy", '"Soft"', "--rollback", "is alpha", "recreated", "below the"]),
+        ("1.37", ["below the limit", "requests.memory", "QoS class", "whole node", "cgroups -v"]),
+        ("1.38", ["Soft policy", '"Soft"', "cgroups -v", "is alpha", "recreated", "below the"]),
     ],
 )
 def test_each_remedy_of_min_equals_max_is_followed_by_its_own_steps(
@@ -199,3 +199,32 @@ def test_each_remedy_of_min_equals_max_is_followed_by_its_own_steps(
 
     advice = text.partition("warning[min-equals-max]")[2]
     assert sorted(order, key=advice.index) == order
+
+
+def test_verbose_audit_has_the_resets_of_a_rollback_with_their_caution() -> None:
+    def resets(*options: str) -> set[str]:
+        findings = memqos("audit-cgroups", ROLLED_BACK, *options, "-o", "json").json["findings"]
+        stale = [item for item in findings if item["code"].startswith("stale-")]
+        return {item["advice"]["command"] for item in stale} - {None}
+
+    text = " ".join(memqos("audit-cgroups", ROLLED_BACK, "-v").out.split())
+
+    assert resets() == set()
+    assert resets("-v") == resets("--rollback") != set()
+    assert all(command in text for command in resets("-v"))
+    assert text.count(INPUT_MAY_BE_WRONG) == 1
+
+
+def test_verbose_audit_has_no_write_for_the_value_of_an_earlier_factor() -> None:
+    case = AUDITS / "rollback-of-throttling-only"
+
+    (finding,) = with_code("value-differs", case / "node.tar.gz", "-f", case / "pods.json", "-v")
+
+    assert finding["advice"]["steps"] == []
+
+
+@pytest.mark.parametrize("command", ["audit-cgroups", "doctor"])
+def test_fix_for_the_whole_node_is_offered_once_without_pods(command: str) -> None:
+    text = memqos(command, CASES / "doctor/node-wide-fix-without-pods/before.tar.gz").out
+
+    assert (text.count("warning[min-equals-max]"), text.count("for the whole node")) == (3, 1)

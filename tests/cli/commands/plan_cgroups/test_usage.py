@@ -107,8 +107,10 @@ def test_audit_does_not_restart_a_container_into_a_stall(tmp_path: Path) -> None
         for item in result.json["findings"]
         if item["code"] == "value-differs" and item["evidence"]["file"] == "memory.high"
     }
-    assert "recreate" not in advice["f09-1g"]["explanation"]
-    assert "recreate" in advice["web"]["explanation"]  # Only its page cache is above the value.
+    restart = "restart the container"
+    assert restart not in advice["f09-1g"]["explanation"]
+    assert "memoryThrottlingFactor" in advice["f09-1g"]["explanation"]
+    assert restart in advice["web"]["explanation"]  # Only its page cache is above the value.
 
 
 def test_invalid_manifests_are_not_reported_as_missing() -> None:

@@ -425,9 +425,7 @@ def test_rollback_is_not_previewed_with_a_configuration_that_kubelet_rejects() -
         ("low", False),  # Only the pod list says that the pod has no memory request.
     ],
 )
-def test_audit_points_to_rollback_only_for_values_that_it_resets(
-    file: str, is_leftover: bool
-) -> None:
+def test_audit_points_to_resets_only_for_leftovers(file: str, is_leftover: bool) -> None:
     path = "/kubepods/burstable/poda"
     parents: dict[str, Any] = {"/kubepods": {}, "/kubepods/burstable": {}}
     cgroups = tree({**parents, path: {"current": MIB, file: MIB}})
@@ -438,7 +436,7 @@ def test_audit_points_to_rollback_only_for_values_that_it_resets(
     rollback = audit_cgroups(cgroups, TIERED, kubelet_version=37, rollback=True)
 
     (stale,) = (item for item in audit.report.findings if item.code.startswith("stale-"))
-    assert ("--rollback" in stale.advice.explanation) is is_leftover
+    assert ("audit-cgroups -v" in stale.advice.explanation) is is_leftover
     resets = [
         step.output_file for item in rollback.report.findings for step in item.advice.commands
     ]

@@ -575,3 +575,46 @@ def test_running_guaranteed_pod_needs_an_assignment_in_a_static_checkpoint(
     findings = found(result, "numa-pinning")
     assert ["pod-level" in item.message for item in findings] == names_exception
     assert {(item.path, item.severity) for item in findings} <= {(POD, "warning")}
+
+
+@pytest.mark.parametrize(
+    ("current", "refaults", "thrashes"),
+    [(99, 1_810_822, True), (99, 0, False), (99, 25_600, False), (50, 1_810_822, False)],
+)
+def test_thrashing_needs_a_stall_at_the_limit_and_many_refaults(
+    current: int, refaults: int, thrashes: bool
+) -> None:
+    files = throttled(current, 0, 30, 30) | {
+        "memory.high": "max",
+        "memory.max": 100 * MIB,
+        "memory.stat": flat(workingset_refault_file=refaults),
+    }
+
+    (finding,) = found(audit({CONTAINER: files}), "pressure")
+
+    assert ("refaulted_bytes" in finding.evidence) == thrashes
+
+
+@pytest.mark.parametrize(("in_unit", "holder"), [(400, "agent.service"), (0, "running units")])
+def test_shared_memory_is_listed_before_and_after_a_restart(in_unit: int, holder: str) -> None:
+    def holding(shmem: int) -> dict[str, object]:
+        return usage(shmem + 1) | {"memory.stat": flat(inactive_file=0, shmem=shmem * MIB)}
+
+    cgroups = {"/system.slice": holding(400), "/system.slice/agent.service": holding(in_unit)}
+
+    (finding,) = found(audit(cgroups, {"kind": "KubeletConfiguration"}), "reservation-exceeded")
+
+    assert f"{holder} (40" in finding.message
+    assert finding.message.count("tmpfs") == 1
+    assert "leak" not in finding.advice.explanation
+
+
+@pytest.mark.parametrize("name", ["app", "sshd.service", "s*.scope"])
+def test_leftover_in_any_child_of_a_pod_is_reset_without_naming_a_host_unit(name: str) -> None:
+    path = f"/kubepods.slice/kubepods-pod{UID.replace('-', '_')}.slice/{name}"
+    cgroups = {path: {"memory.high": MIB}, f"{path}/nested": {"memory.high": MIB}}
+
+    (finding,) = found(audit(cgroups, rollback=True), "stale-high")
+
+    (command,) = finding.advice.commands
+    assert command.output_file == f"/sys/fs/cgroup{path}/memory.high"

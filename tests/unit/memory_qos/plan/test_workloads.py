@@ -89,7 +89,8 @@ def test_equal_amounts_get_the_node_wide_fix_of_the_version(
     assert stated.advice.edits == ()
     assert stated.advice.alternative is not None
     assert setting in stated.advice.alternative.description
-    assert str(stated.advice.alternative.command) == "memqos audit-cgroups --rollback -v"
+    options = "--rollback -v" if version == 34 else "-v"
+    assert str(stated.advice.alternative.command) == f"memqos audit-cgroups {options}"
     if setting == "Soft":
         assert planned.advice.edits[0].fields["memoryReservationPolicy"] == "Soft"
         assert planned.advice.steps[-1].command == stated.advice.alternative.command
