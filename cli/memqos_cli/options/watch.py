@@ -68,25 +68,29 @@ class Destinations:
         return outputs
 
 
+def _require_file(_ctx: click.Context, _param: click.Parameter, value: str | None) -> str | None:
+    if value == "-":
+        raise click.BadParameter("standard output is not supported; pass a file name")
+    return value
+
+
+_output_option = partial(click.option, metavar="FILE", callback=_require_file)
 #: Passes a `Destinations` to the command as `destinations`.
 destination_options = option_group(
     "destinations",
     Destinations,
     {
-        "record": click.option("--record", metavar="FILE", help="Record samples for replay-oom."),
+        "record": _output_option("--record", help="Record samples for replay-oom."),
         "record_size": size_option(
             "--record-size",
             help_text="Rotate the --record file to FILE.1 when it reaches this size.",
             default="64Mi",
         ),
-        "actions": click.option(
+        "actions": _output_option(
             "--actions",
-            metavar="FILE",
             help="Keep the OOM handler's last 50 actions in this file, as JSON Lines.",
         ),
         "listen": listen_option(),
-        "textfile": click.option(
-            "--textfile", metavar="FILE", help="Write metrics for node_exporter."
-        ),
+        "textfile": _output_option("--textfile", help="Write metrics for node_exporter."),
     },
 )
