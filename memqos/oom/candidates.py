@@ -203,7 +203,7 @@ def select_victim_in_tree(
     selection = select_victim(candidates, config)
     absent = unknown_uid_warnings(guards, [item.path for item in selection.scored])
     unclassified = _unclassified_memory_warnings(node_layout, tree, selection.scored)
-    notes = [*missing_cgroup_warnings(node_layout, tree), *unclassified, *absent]
+    notes = [*missing_cgroup_warnings(node_layout, tree, keys=()), *unclassified, *absent]
     unchecked: list[Note] = []
     if unknown := _unknown_usage(tree, selection.scored):
         (unchecked if "memory_current" in config.ranking.names else notes).append(unknown)

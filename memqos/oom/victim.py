@@ -26,7 +26,8 @@ _ClassName = Literal["BestEffort", "Besteffort", "Burstable", "Guaranteed", "Pod
 _CLASS_NAMES = {"BestEffort": OOMClass.BESTEFFORT, **{member.label: member for member in OOMClass}}
 
 
-def _to_oom_class(value: OOMClass | QOSClass | _ClassName) -> OOMClass:
+def to_oom_class(value: OOMClass | QOSClass | _ClassName) -> OOMClass:
+    """Return the class with a name of Talos or Kubernetes. Raise InputError if there is none."""
     if isinstance(value, OOMClass):
         return value
     require_type(value, str, "oom_class")
@@ -64,7 +65,7 @@ class Candidate:
     """
 
     path: str
-    oom_class: OOMClass = field(converter=_to_oom_class)
+    oom_class: OOMClass = field(converter=to_oom_class)
     memory_current: int | None = field(default=None, validator=_validate_bytes)
     memory_peak: int | None = field(default=None, validator=_validate_bytes)
     memory_max: int | None = field(default=None, validator=_validate_bytes)
@@ -267,6 +268,14 @@ def _keep_lowest_class(scored: tuple[ScoredCandidate, ...]) -> tuple[ScoredCandi
         else item
         for item in scored
     )
+
+
+def in_kill_order(selection: Selection) -> list[ScoredCandidate]:
+    """Return the candidates in the order in which they would be killed, then the exempt ones."""
+    eligible = sorted((item for item in selection.scored if item.eligible), key=_kill_order)
+    if selection.strict:
+        eligible.sort(key=lambda item: item.candidate.oom_class)
+    return [*eligible, *(item for item in selection.scored if not item.eligible)]
 
 
 def _kill_order(item: ScoredCandidate) -> tuple[float, int, int, str]:

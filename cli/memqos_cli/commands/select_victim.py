@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from functools import partial
 from typing import Any
 
@@ -12,6 +13,8 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.node.checkpoint_reader import read_pod_names
 from memqos.adapters.node.node_name import read_node_name
 from memqos.adapters.oom.reader import select_host_victim
+from memqos.cgroup.paths import MOUNT
+from memqos.errors import HostIOError, InputError
 from memqos.oom.candidates import Guards
 from memqos_cli.options.common import (
     cgroup_root_option,
@@ -30,9 +33,32 @@ from memqos_cli.options.pod_names import load_pod_names, pod_names_option
 from memqos_cli.options.report import ReportCommand, answer_options
 from memqos_cli.output.oom.victim import selection_screen
 from memqos_cli.output.report import Output, finish
+from memqos_cli.output.results import error_text
 
 
-@click.command(cls=ReportCommand, kind="VictimSelection")
+class _Command(ReportCommand):
+    """Points to list-killable if it is given manifests, which have no usage to rank."""
+
+    @contextmanager
+    def reporting_errors(self, ctx: click.Context, arguments: Sequence[str]) -> Iterator[None]:
+        try:
+            with super().reporting_errors(ctx, arguments):
+                yield
+        except (InputError, HostIOError) as error:
+            from memqos.adapters.fs.file_kinds import may_hold_manifests  # noqa: PLC0415 - slow
+
+            name = error.source if isinstance(error, InputError) else error.path
+            if (
+                name is None
+                or name == ctx.params.get("config")
+                or not may_hold_manifests(name.removesuffix(MOUNT))
+            ):
+                raise
+            hint = "To check manifests without a node, use 'memqos list-killable'"
+            raise InputError(f"{error_text(error).removesuffix('.')}. {hint}") from None
+
+
+@click.command(cls=_Command, kind="VictimSelection")
 @snapshot_options
 @cgroup_root_option
 @pod_names_option

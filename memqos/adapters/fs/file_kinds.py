@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+from pathlib import Path
 
 from memqos.adapters.fs.archive import Archive
 from memqos.adapters.fs.files import MAX_LOG_BYTES, read_input
@@ -14,6 +15,7 @@ from memqos.memory_manager.kubelet_log import is_kubelet_log
 
 _HEAD_BYTES = 1 << 20
 _KIND = re.compile(rb"""\bkind"?: {0,9}["']?(\w{1,63})""")
+_CONTAINERS = re.compile(rb'\bcontainers"?:')
 # The line prefixes of dmesg, dmesg -T, /dev/kmsg, talosctl dmesg and the journal, and an OOM kill.
 _KERNEL_LINE = re.compile(
     rb"(?m)^(?:<\d>)?\[ {0,9}\d+\.\d{6}\] |^\[\w{3} \w{3} [ \d]\d [\d:]{8} \d{4}\] "
@@ -37,6 +39,21 @@ def recognize_file(name: str) -> tuple[FileKind, ...]:
         return ()
 
 
+def may_hold_manifests(name: str) -> bool:
+    """Return whether an input that failed as a node's files or pod list could be manifests."""
+    if os.path.isdir(name):
+        is_node = os.path.exists(f"{name}/sys")
+        return not is_node and any(
+            any(Path(name).glob(pattern)) for pattern in ("*.y*ml", "*/*.y*ml")
+        )
+    if not os.path.isfile(name):
+        return name in ("-", "standard input")
+    try:
+        return bool(_CONTAINERS.search(read_input(name, limit=MAX_LOG_BYTES)[:_HEAD_BYTES]))
+    except MemqosError:
+        return False
+
+
 def _is_snapshot(name: str) -> bool:
     try:
         return any(map(Archive(name).exists, ("proc", "sys", "var/lib/kubelet")))
@@ -49,7 +66,7 @@ def _recognize_text(text: bytes, name: str) -> tuple[FileKind, ...]:
     if is_json and b"policyName" in text[:100]:
         return () if b"defaultCpuSet" in text else (FileKind.CHECKPOINT,)
     kinds = set(_KIND.findall(text))
-    if re.search(rb'\bcontainers"?:', text) or b"PodList" in kinds:
+    if _CONTAINERS.search(text) or b"PodList" in kinds:
         return (FileKind.POD_LIST,) if kinds & {b"Pod", b"PodList"} else ()
     if not kinds and _KERNEL_LINE.search(text):
         return () if is_kubelet_log(text) else (FileKind.KERNEL_LOG,)

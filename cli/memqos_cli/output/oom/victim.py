@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 from memqos._util import counted
 from memqos.oom import Eligibility, Selection
+from memqos.oom.victim import in_kill_order
 from memqos.quantity import format_size
 from memqos_cli.output.oom.labels import (
     cgroup_label,
@@ -79,7 +80,7 @@ def _table(selection: Selection, pod_names: Mapping[str, str], *, is_wide: bool)
     if is_wide:
         header += ["LIMIT", "CGROUP"]
     rows = []
-    for item in selection.scored:
+    for item in in_kill_order(selection):
         row = [
             cgroup_label(item.path, pod_names),
             class_label(item.candidate.oom_class),
