@@ -113,6 +113,7 @@ class Pod:
         uid: The UID in the pod's cgroup name; None before the pod is created. For a static pod,
             this is kubelet's hash and not the UID of the mirror pod.
         mirror_uid: If `uid` is such a hash, the UID of the mirror pod, which may be empty.
+        is_from_talos: Whether it has the annotation of the static pods that Talos generates.
         containers: App, init, sidecar and ephemeral containers, in the order of the manifest.
         requests: Pod-level requests, None without pod-level resources.
         limits: Pod-level limits, None without pod-level resources.
@@ -148,6 +149,7 @@ class Pod:
     node_affinity: NodeTerms = ANY_NODE
     uid: str | None = None
     mirror_uid: str | None = None
+    is_from_talos: bool = False
     containers: tuple[Container, ...] = ()
     requests: Resources | None = None
     limits: Resources | None = None

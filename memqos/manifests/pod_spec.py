@@ -41,6 +41,7 @@ NULL_AMOUNT_HINT = (
 _MILLI = 10**6
 _MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
 _SOURCE_ANNOTATION = "kubernetes.io/config.source"
+_TALOS_ANNOTATION = "talos.dev/config-version"
 _CRITICAL_PRIORITY = 2_000_000_000
 _CRITICAL_CLASSES = ("system-node-critical", "system-cluster-critical")
 _STATUS_FIELDS = (
@@ -97,6 +98,7 @@ def parse_pod(
         node_selector=_node_selector(spec.get("nodeSelector")),
         uid=static_uid or own_uid,
         mirror_uid=None if static_uid is None else own_uid or "",
+        is_from_talos=fields.lookup(annotations, _TALOS_ANNOTATION) is not None,
         requests=_cpu_and_memory(resources.requests) if has_pod_level else None,
         limits=_cpu_and_memory(resources.limits) if has_pod_level else None,
         swap_limit_bytes=_swap_bytes(resources.limits),

@@ -41,6 +41,13 @@ _CLASSES = {
     QOSClass.BURSTABLE: OOMClass.BURSTABLE,
     QOSClass.GUARANTEED: OOMClass.GUARANTEED,
 }
+# The section and the document of each component, from Talos' pkg/machinery/config/types. Talos
+# 1.14 added the documents, and rejects a configuration that has both.
+_CONTROL_PLANE = {
+    "kube-apiserver": ("apiServer", "KubeAPIServerConfig"),
+    "kube-controller-manager": ("controllerManager", "KubeControllerManagerConfig"),
+    "kube-scheduler": ("scheduler", "KubeSchedulerConfig"),
+}
 
 
 @frozen
@@ -274,9 +281,24 @@ def _why_unlimited(pod: Pod, qos: QOSClass) -> str:
     return f"no memory limit on {', '.join(missing) or 'the pod'}"
 
 
+def control_plane_limit(pod: Pod | None) -> str | None:
+    """Name the field that limits a static pod of Talos' control plane, or None for other pods."""
+    if pod is None or not pod.is_from_talos or pod.namespace != "kube-system":
+        return None
+    for container in pod.containers:
+        if container.name in _CONTROL_PLANE:
+            section, kind = _CONTROL_PLANE[container.name]
+            return (
+                f"cluster.{section}.resources.limits.memory in the machine configuration "
+                f"(or resources.limits.memory in its {kind} document, if it has one)"
+            )
+    return None
+
+
 def _remedy(pod: Pod, qos: QOSClass, config: OOMConfig) -> str:
     missing = ", ".join(_without_limit(pod))
-    steps = [f"{_SET_LIMIT} on {missing or 'the pod'}"]
+    field = control_plane_limit(pod)
+    steps = [f"{_SET_LIMIT} with {field}" if field else f"{_SET_LIMIT} on {missing or 'the pod'}"]
     if qos is QOSClass.BEST_EFFORT and _has_container_limit(pod):
         removal = "remove spec.resources and " if pod.has_empty_resources else ""
         steps = [*(steps if missing else ()), f"{removal}recreate the pod"]

@@ -7,6 +7,7 @@ import re
 from attrs import evolve
 
 from memqos.kubelet.reservations import with_talos_caution
+from memqos.oom.killable import control_plane_limit
 from memqos.oom.postmortem.events import CONTAINER_ID, KillCause, OOMEvent
 from memqos.oom.postmortem.incident import Incident
 from memqos.qos import QOSClass
@@ -213,6 +214,8 @@ def raise_limit_unless(incident: Incident, condition: str) -> Advice:
 
 
 def _limit_field(incident: Incident) -> str:
+    if field := control_plane_limit(incident.manifest):
+        return field
     if incident.is_pod_limit:
         return "spec.resources.limits.memory of the pod"
     victim, consumers = incident.event.victim, incident.memory.consumers
