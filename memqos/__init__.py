@@ -1,10 +1,11 @@
 """Predict and check memory management decisions on Kubernetes nodes.
 
-Four functions apply the core rules to plain data:
+Five functions apply the core rules to plain data:
 
 - `parse_iomem` measures the kernel image (`memqos.memory_manager.iomem`).
 - `compare_drift` compares NUMA memory with a checkpoint (`memqos.memory_manager.drift`).
 - `container_memory` calculates memory.min, low, high and max (`memqos.memory_qos.calculator`).
+- `evaluate_trigger` decides whether the Talos OOM handler would act (`memqos.oom.trigger`).
 - `select_victim` selects the cgroup that Talos would kill (`memqos.oom.victim`).
 
 `validate_checkpoint`, `plan_cgroups` and `audit_cgroups` apply the rules to an entire node.
@@ -39,7 +40,15 @@ if TYPE_CHECKING:
         parse_quantity,
         plan_cgroups,
     )
-    from memqos.oom import Candidate, OOMConfig, ScoredCandidate, Selection, select_victim
+    from memqos.oom import (
+        Candidate,
+        OOMConfig,
+        ScoredCandidate,
+        Selection,
+        TriggerResult,
+        evaluate_trigger,
+        select_victim,
+    )
     from memqos.qos import Policy, QOSClass
 
 
@@ -61,12 +70,14 @@ __all__ = [
     "Selection",
     "Severity",
     "Status",
+    "TriggerResult",
     "ValidationInput",
     "ValidationResult",
     "__version__",
     "audit_cgroups",
     "compare_drift",
     "container_memory",
+    "evaluate_trigger",
     "parse_iomem",
     "parse_kubelet",
     "parse_manifests",
@@ -89,7 +100,8 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
             "ValidationResult compare_drift parse_iomem validate_checkpoint",
             "memory_qos": "Audit ContainerMemory Plan audit_cgroups container_memory "
             "parse_quantity plan_cgroups",
-            "oom": "Candidate OOMConfig ScoredCandidate Selection select_victim",
+            "oom": "Candidate OOMConfig ScoredCandidate Selection TriggerResult "
+            "evaluate_trigger select_victim",
             "qos": "Policy QOSClass",
         },
     )

@@ -1,5 +1,6 @@
 """Evaluate Talos Linux OOM policies.
 
+- `evaluate_trigger` decides whether Talos would act on a sample.
 - `select_victim` ranks candidates and selects the one that Talos would kill.
 - `parse_config` validates an OOMConfig.
 
@@ -13,17 +14,22 @@ from memqos._util import load_on_demand
 
 if TYPE_CHECKING:
     from memqos.oom.config import OOMConfig, parse_config
+    from memqos.oom.handler import ClauseValue
     from memqos.oom.layout import OOMClass
+    from memqos.oom.trigger import TriggerResult, evaluate_trigger
     from memqos.oom.victim import Candidate, Eligibility, ScoredCandidate, Selection, select_victim
 
 
 __all__ = [
     "Candidate",
+    "ClauseValue",
     "Eligibility",
     "OOMClass",
     "OOMConfig",
     "ScoredCandidate",
     "Selection",
+    "TriggerResult",
+    "evaluate_trigger",
     "parse_config",
     "select_victim",
 ]
@@ -33,7 +39,9 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
         __name__,
         {
             "config": "OOMConfig parse_config",
+            "handler": "ClauseValue",
             "layout": "OOMClass",
+            "trigger": "TriggerResult evaluate_trigger",
             "victim": "Candidate Eligibility ScoredCandidate Selection select_victim",
         },
     )

@@ -36,6 +36,8 @@ class Variable(NamedTuple):
     help: str
 
 
+#: The only variable that depends on what the handler did earlier.
+SINCE_TRIGGER: Final = "time_since_trigger"
 _BY_CLASS = map_of(INT, DOUBLE)
 _PSI_FIELDS = {
     "avg10": ("%", "10s avg"),
@@ -65,7 +67,7 @@ def _trigger_names() -> Iterator[tuple[str, Variable]]:
     for name, unit, description in (*_pressure_variables(), *sizes):
         yield f"qos_{name}", Variable(_BY_CLASS, unit, description)
         yield f"d_qos_{name}", Variable(_BY_CLASS, f"{unit}/s", "rate of change")
-    yield "time_since_trigger", Variable(DURATION, "", "time since last trigger")
+    yield SINCE_TRIGGER, Variable(DURATION, "", "time since last trigger")
 
 
 #: The variables of ``triggerExpression``.

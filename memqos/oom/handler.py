@@ -55,7 +55,12 @@ class HandlerState:
 
 @frozen
 class ClauseValue:
-    """A trigger clause and its value, which is None if evaluation failed."""
+    """A clause of a trigger, and its value.
+
+    Attributes:
+        text: The clause as it is written in the expression.
+        value: Whether it is true, or None if evaluation failed.
+    """
 
     text: str
     value: bool | None
@@ -68,7 +73,7 @@ class Cycle:
     Attributes:
         outcome: Whether the trigger fired, or which step failed.
         values: The trigger's variables. Empty after a collection error.
-        clauses: The value of each clause. Set only by `evaluate_action`.
+        clauses: The value of each clause. Set only by `explain_trigger`.
         selection: The victim selection, if the trigger fired.
         error: The error message, if the cycle failed.
         is_psi_missing: Whether the trigger needs PSI, but no cgroup provides it.
@@ -165,18 +170,42 @@ def run_cycle(
         trigger=config.trigger,
         state=state,
     )
-    try:
-        if not config.trigger.evaluate(_restrict_to_classes(values, config.trigger.keys)):
-            return cycle
-    except EvaluationError as error:
-        text = f"cannot evaluate OOM trigger expression: {error}"
-        return evolve(cycle, outcome=CycleOutcome.EVAL_ERROR, error=text)
+    outcome, failure = _evaluate(config.trigger, _restrict_to_classes(values, config.trigger.keys))
+    if outcome is CycleOutcome.NO_FIRE:
+        return cycle
+    if outcome is CycleOutcome.EVAL_ERROR:
+        text = f"cannot evaluate OOM trigger expression: {failure}"
+        return evolve(cycle, outcome=outcome, error=text)
     cgroups = find_candidates(tree, layout) if candidates is None else candidates()
     return evolve(
         cycle,
         outcome=CycleOutcome.FIRE,
         selection=select_victim(cgroups, config),
         state=evolve(state, last_trigger_ns=now_ns),
+    )
+
+
+def _evaluate(
+    trigger: CompiledExpression, values: Mapping[str, Any]
+) -> tuple[CycleOutcome, str | None]:
+    try:
+        fires = trigger.evaluate(values)
+    except EvaluationError as error:
+        return CycleOutcome.EVAL_ERROR, str(error)
+    return CycleOutcome.FIRE if fires else CycleOutcome.NO_FIRE, None
+
+
+def explain_trigger(trigger: CompiledExpression, values: Mapping[str, Any]) -> Cycle:
+    """Evaluate a trigger and its clauses on known values, without selecting a victim.
+
+    The outcome is ``eval-error`` if the result depends on a variable that is not in `values`.
+    """
+    outcome, error = _evaluate(trigger, values)
+    return Cycle(
+        outcome=outcome,
+        values={name: value for name, value in values.items() if name in trigger.names},
+        clauses=clause_values(trigger, values),
+        error=error,
     )
 
 

@@ -17,7 +17,7 @@ from memqos._util import parse_int
 from memqos.cgroup.pressure import pressure_fields
 from memqos.cgroup.tree import TreeFiles
 from memqos.errors import InputError
-from memqos.oom.expression import SIZE_FILES, TRIGGER_NAMES
+from memqos.oom.expression import SINCE_TRIGGER, SIZE_FILES, TRIGGER_NAMES
 from memqos.oom.layout import CgroupSelector, Members, OOMClass
 
 
@@ -72,7 +72,7 @@ class Variables(Mapping[str, Any]):
     def _compute(self, name: str) -> Any:
         if name not in TRIGGER_NAMES:
             raise KeyError(name)
-        if name == "time_since_trigger":
+        if name == SINCE_TRIGGER:
             return self.since_trigger_ns
         metric = name.removeprefix("d_").removeprefix("qos_")
         is_rate = name.startswith("d_")

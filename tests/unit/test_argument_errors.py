@@ -92,6 +92,7 @@ VALID_ARGUMENTS: dict[str, dict[str, Any]] = {
     "audit_cgroups": {"tree": CgroupTree()},
     "compare_drift": {"recorded": {0: 1}, "current": {0: 1}},
     "container_memory": {"qos_class": "Burstable", "request_bytes": 4096},
+    "evaluate_trigger": {"variables": {}, "config": {"triggerExpression": "true"}},
     "parse_iomem": {"text": ""},
     "parse_kubelet": {"config": {}},
     "parse_manifests": {"manifests": []},
@@ -100,7 +101,7 @@ VALID_ARGUMENTS: dict[str, dict[str, Any]] = {
     "select_victim": {"candidates": []},
     "validate_checkpoint": {"inputs": validation_input(checkpoint=b"{")},
 }
-RETURNED_RECORDS = {"DriftResult", "KernelImage", "OOMConfig", "ValidationResult"}
+RETURNED_RECORDS = {"DriftResult", "KernelImage", "OOMConfig", "TriggerResult", "ValidationResult"}
 RETURNED_RECORDS |= {"Audit", "ContainerMemory", "Plan", "ScoredCandidate", "Selection"}
 RETURNED_RECORDS |= {"CheckpointValidation", "Policy", "QOSClass", *memqos.findings.__all__}
 
