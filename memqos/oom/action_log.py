@@ -4,22 +4,22 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable, Mapping
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from math import isfinite
 from typing import Any
 
 from attrs import frozen
 
 from memqos._util import StrEnum, parse_int
-from memqos.cel.errors import EvaluationError
 from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.formats.documents import parse_documents
 from memqos.formats.timestamps import parse_timestamp
-from memqos.oom.config import OOMConfig
-from memqos.oom.expression import TRIGGER_NAMES, CompiledExpression
-from memqos.oom.handler import Cycle, CycleOutcome, clause_values
+from memqos.oom.expression import SINCE_TRIGGER, TRIGGER_NAMES, CompiledExpression
+from memqos.oom.handler import Cycle, CycleOutcome, explain_trigger
 from memqos.oom.layout import OOMClass
+from memqos.oom.variables import NEVER_NS
 from memqos.serialize import plain
 
 
@@ -223,41 +223,70 @@ def parse_action(body: Mapping[str, object]) -> ActionRecord:
     )
 
 
-def evaluate_action(config: OOMConfig, action: ActionRecord) -> Cycle:
-    """Evaluate the configuration's trigger on the variables logged with an action.
+def evaluate_actions(trigger: CompiledExpression, actions: Sequence[ActionRecord]) -> list[Cycle]:
+    """Evaluate a trigger on the variables logged with each action.
+
+    The logged ``time_since_trigger`` restarts at every action, so it is only valid for a trigger
+    that fires for all actions of a node. For any other, it is added up since that trigger last
+    fired, starting as never triggered.
 
     Source: the Talos OOM controller and its ``OOMAction`` resource.
 
-    Args:
-        config: The OOM configuration to test.
-        action: An action from `parse_actions`.
-
     Returns:
-        The outcome and the value of each clause. The outcome is ``eval-error`` if the result
-        depends on a variable that was not logged.
+        The result of `explain_trigger` for each action, in the order of `actions`.
 
     Raises:
-        InputError: The action's ``triggerContext`` is malformed.
+        InputError: An action's ``triggerContext`` is malformed.
     """
-    trigger = config.trigger
-    logged = _logged_values(action.trigger_context)
-    outcome, error = CycleOutcome.EVAL_ERROR, None
-    try:
-        outcome = CycleOutcome.FIRE if trigger.evaluate(logged) else CycleOutcome.NO_FIRE
-    except EvaluationError as failure:
-        error = str(failure)
-    return Cycle(
-        outcome=outcome,
-        values={name: value for name, value in logged.items() if name in trigger.names},
-        clauses=clause_values(trigger, logged),
-        error=error,
-    )
+    cycles = {action: explain_trigger(trigger, logged_values(action)) for action in actions}
+    by_node: dict[str | None, list[ActionRecord]] = defaultdict(list)
+    for action in cycles:
+        by_node[action.node].append(action)
+    for series in by_node.values():
+        if any(cycles[action].outcome is not CycleOutcome.FIRE for action in series):
+            cycles.update(_evaluate_with_own_wait(trigger, _oldest_first(series)))
+    return [cycles[action] for action in actions]
 
 
-def _logged_values(text: str) -> dict[str, Any]:
+def _oldest_first(actions: Sequence[ActionRecord]) -> Sequence[ActionRecord]:
+    """Sort one node's actions. Talos lists its IDs as text, with 10 before 2."""
+    if all(action.time is not None for action in actions):
+        return sorted(actions, key=lambda action: (action.time, action.id))
+    has_restarted = len({action.id for action in actions}) < len(actions)
+    return actions if has_restarted else sorted(actions, key=lambda action: action.id)
+
+
+def _evaluate_with_own_wait(
+    trigger: CompiledExpression, actions: Sequence[ActionRecord]
+) -> Iterator[tuple[ActionRecord, Cycle]]:
+    since_ns = NEVER_NS
+    for previous, action in zip((None, *actions), actions):
+        values = logged_values(action)
+        elapsed_ns = _elapsed_ns(previous, action, values.get(SINCE_TRIGGER, 0))
+        since_ns = min(since_ns + elapsed_ns, NEVER_NS)
+        if SINCE_TRIGGER in values:
+            values[SINCE_TRIGGER] = since_ns
+        cycle = explain_trigger(trigger, values)
+        if cycle.outcome is CycleOutcome.FIRE:
+            since_ns = 0
+        yield action, cycle
+
+
+def _elapsed_ns(previous: ActionRecord | None, action: ActionRecord, logged_ns: int) -> int:
+    """Return the time between two records, or `NEVER_NS` if the handler started in between."""
+    if previous is None or action.id < previous.id:
+        return NEVER_NS
+    if action.id <= previous.id + 1 or action.time is None or previous.time is None:
+        return logged_ns
+    # Records are missing. Their creation times have only whole seconds.
+    return max(logged_ns, round(min((action.time - previous.time) * 1e9, NEVER_NS)))
+
+
+def logged_values(action: ActionRecord) -> dict[str, Any]:
+    """Return the variables in an action's ``triggerContext``; raise InputError if malformed."""
     path = "triggerContext"
     try:
-        context = json.loads(text)
+        context = json.loads(action.trigger_context)
     except (ValueError, RecursionError):
         raise InputError("invalid JSON", path=path) from None
     values: dict[str, Any] = {}

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
-from itertools import chain
+from itertools import chain, islice
 from typing import Any, NamedTuple
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from memqos._util import counted
 from memqos.cgroup.paths import MOUNT, is_below
@@ -39,6 +39,7 @@ from memqos.oom.layout import (
 from memqos.oom.lint_names import peak_warnings
 from memqos.oom.variables import needs_psi
 from memqos.oom.victim import Candidate, ScoredCandidate, Selection
+from memqos.quantity import MAX_INT64
 from memqos.results import MissingInput
 
 
@@ -46,6 +47,9 @@ from memqos.results import MissingInput
 _MAX_SECONDS = 1e12
 # The year 5138, which date functions can still format.
 _MAX_TIME = 1e11
+# How many samples show the interval of a recording, and how much jitter it may have.
+_SPACING_SAMPLES = 20
+_SPACING_TOLERANCE = 0.1
 
 
 @frozen
@@ -79,7 +83,8 @@ class Step:
     Attributes:
         seconds: The monotonic time of the sample.
         time: Seconds since the epoch, if recorded.
-        interval_ns: The configured interval, used to compute derivatives.
+        interval_ns: The configured interval.
+        spacing_ns: The interval of the recording, used to compute derivatives.
         outcome: Whether the trigger fired, or which step failed.
         trigger: The evaluated trigger.
         selection: The victim selection, if the trigger fired.
@@ -98,6 +103,7 @@ class Step:
     seconds: float
     time: float | None
     interval_ns: int
+    spacing_ns: int
     outcome: CycleOutcome
     trigger: CompiledExpression
     selection: Selection | None
@@ -217,6 +223,9 @@ def replay(
 ) -> Iterator[Step]:
     """Run the OOM handler over recorded samples, and yield one step per sample.
 
+    The ``d_*`` rates are per second at any ``sampleInterval``, so they are computed from the
+    spacing of the first samples.
+
     Source: the Talos OOM controller; see `run_cycle`.
 
     Args:
@@ -237,12 +246,16 @@ def replay(
         InputError: The first sample's layout is ambiguous, or the samples are out of order.
     """
     require_type(config, OOMConfig, "config")
+    remaining = iter(samples)
+    first = list(islice(remaining, _SPACING_SAMPLES))
+    spacing_ns = _spacing_ns(first, config.interval_ns)
+    as_recorded = evolve(config, interval_ns=spacing_ns)
     cycle = initial_cycle()
     killed: set[str] = set()
     last: int | None = None
     time_decreased = False
     detected: _DetectedLayout | None = None
-    for sample in samples:
+    for sample in chain(first, remaining):
         now = round(sample.seconds * 1e9)
         if last is None and since_trigger_ns is not None:
             cycle = initial_cycle(now - since_trigger_ns)
@@ -261,7 +274,7 @@ def replay(
             detected = _redetect_layout(sample.tree, layout, config, detected)
         tree = _remove_cgroups(sample.tree, killed) if killed else sample.tree
         cycle = run_cycle(
-            config,
+            as_recorded,
             tree,
             now,
             before=cycle,
@@ -270,10 +283,23 @@ def replay(
         )
         if cycle.outcome is CycleOutcome.FIRE and sample.acted is not None:
             cycle = cycle.acted(round(sample.acted * 1e9))
-        step = _make_step(config, sample, cycle, detected, guards)
+        step = _make_step(config, sample, cycle, detected, guards, spacing_ns=spacing_ns)
         if follow_kills and step.victim is not None:
             killed.add(step.victim.candidate.path.removeprefix(f"{MOUNT}/"))
         yield step
+
+
+def _spacing_ns(samples: Sequence[Sample], interval_ns: int) -> int:
+    """Return the median spacing of samples, or `interval_ns` if that is close to it."""
+    gaps = sorted(
+        min(gap, MAX_INT64)
+        for earlier, later in zip(samples, samples[1:])
+        if not later.restarts and (gap := round((later.seconds - earlier.seconds) * 1e9)) > 0
+    )
+    if not gaps:
+        return interval_ns
+    median = gaps[(len(gaps) - 1) // 2]  # The lower of two, because a stall lengthens a gap.
+    return interval_ns if abs(interval_ns - median) <= median * _SPACING_TOLERANCE else median
 
 
 class _DetectedLayout(NamedTuple):
@@ -305,7 +331,13 @@ def _redetect_layout(
 
 
 def _make_step(
-    config: OOMConfig, sample: Sample, cycle: Cycle, detected: _DetectedLayout, guards: Guards
+    config: OOMConfig,
+    sample: Sample,
+    cycle: Cycle,
+    detected: _DetectedLayout,
+    guards: Guards,
+    *,
+    spacing_ns: int,
 ) -> Step:
     meminfo = sample.proc.get("proc/meminfo", "")
     available = meminfo_bytes(meminfo, "MemAvailable")
@@ -314,6 +346,7 @@ def _make_step(
         seconds=sample.seconds,
         time=sample.time,
         interval_ns=config.interval_ns,
+        spacing_ns=spacing_ns,
         outcome=cycle.outcome,
         trigger=config.trigger,
         selection=cycle.selection,
@@ -395,13 +428,9 @@ def summarize(steps: Iterable[Step]) -> ReplaySummary:
     outcomes: Counter[str] = Counter()
     errors: Counter[str] = Counter()
     starved = 0
-    previous_seconds = 0.0
     lacks_psi = True
     step = None
-    intervals: list[float] = []
     for step in steps:
-        intervals.append(step.seconds - previous_seconds)
-        previous_seconds = step.seconds
         outcomes[str(step.outcome)] += 1
         if step.error is None:
             lacks_psi = lacks_psi and step.is_psi_missing
@@ -414,11 +443,11 @@ def summarize(steps: Iterable[Step]) -> ReplaySummary:
             starved += share < _STARVED_SHARE
     if step is None:
         raise InputError("the recording has no samples")
-    notes = [*_repeated_fires(fires), *step.warnings, *_interval_warnings(step, intervals[1:])]
+    notes = [*_repeated_fires(fires), *step.warnings, *_interval_warnings(step)]
     failures = [
         Note(f"skipped {counted(count, 'sample')}: {text}") for text, count in errors.items()
     ]
-    if sum(errors.values()) == len(intervals):
+    if sum(errors.values()) == sum(outcomes.values()):
         report = Report(notes=notes, unchecked=failures)
     elif lacks_psi and not fires:
         report = Report(notes=[*failures, *notes], unchecked=[NO_PRESSURE])
@@ -452,16 +481,11 @@ def _quiet_note(starved: int, step: Step) -> Note:
     )
 
 
-def _interval_warnings(step: Step, intervals: Sequence[float]) -> Iterator[Note]:
-    """Warn if the recording's interval differs from the configured one."""
-    if not intervals or not any(name.startswith("d_") for name in step.trigger.names):
-        return
-    median, configured = sorted(intervals)[len(intervals) // 2], step.interval_ns / 1e9
-    if median > 0 and not 2 / 3 < median / configured < 3 / 2:
+def _interval_warnings(step: Step) -> Iterator[Note]:
+    if step.spacing_ns != step.interval_ns:
         yield Note(
-            f"samples are {median:.3g}s apart but the configured interval is {configured:.3g}s, "
-            f"so d_* rates are {median / configured:.3g} times their real value; "
-            "set the sample interval to match the recording"
+            f"samples are {step.spacing_ns / 1e9:.3g}s apart but the configured interval is "
+            f"{step.interval_ns / 1e9:.3g}s, so the times are only as exact as the recording"
         )
 
 

@@ -9,16 +9,28 @@ from typing import Any, NamedTuple
 from attrs import evolve, frozen
 
 from memqos._util import counted
+from memqos.errors import InputError
 from memqos.findings import Note, Report
-from memqos.oom.action_log import ActionRecord, evaluate_action
+from memqos.oom.action_log import ActionRecord, evaluate_actions, logged_values
 from memqos.oom.config import OOMConfig
-from memqos.oom.handler import Cycle, CycleOutcome
+from memqos.oom.expression import CompiledExpression
+from memqos.oom.handler import Cycle, CycleOutcome, explain_trigger
 from memqos.oom.layout import OOMClass
 from memqos.oom.lint_names import lint_variables
 from memqos.oom.recording import ReplaySummary, Step, summarize
 from memqos.results import MissingInput
 from memqos.serialize import document, pick
 from memqos.versions import DEFAULT_TALOS
+
+
+#: The error for a change that only affects the choice of the victim.
+NO_CANDIDATES = (
+    "action records have no candidates, so they cannot test a ranking or the class ordering; "
+    "pass the output of 'talosctl cgroups --preset memory' to 'memqos select-victim' instead"
+)
+_ONLY_TRIGGER = Note(
+    "only the trigger was tested, and records show only the moments at which the old policy fired"
+)
 
 
 class Replay(NamedTuple):
@@ -119,7 +131,7 @@ class ActionsResult:
 def replay_actions(
     configs: Sequence[OOMConfig], actions: Sequence[ActionRecord], *, is_assumed: bool = False
 ) -> ActionsResult:
-    """Evaluate each configuration's trigger on the logged actions; see `evaluate_action`.
+    """Evaluate each configuration's trigger on the logged actions; see `evaluate_actions`.
 
     Args:
         configs: The current configuration, and optionally a proposed one.
@@ -127,9 +139,16 @@ def replay_actions(
         is_assumed: Whether the current configuration is a default, because the node's is unknown.
 
     Raises:
-        InputError: An action's ``triggerContext`` is malformed.
+        InputError: An action's ``triggerContext`` is malformed, or the proposed configuration
+            changes the choice of the victim but not the trigger.
     """
-    results = [[evaluate_action(config, action) for config in configs] for action in actions]
+    current, proposed = configs[0], configs[-1]
+    has_same_victims = current.strict == proposed.strict and _is_same(
+        current.ranking, proposed.ranking
+    )
+    if _is_same(current.trigger, proposed.trigger) and not has_same_victims:
+        raise InputError(NO_CANDIDATES)
+    results = list(zip(*(evaluate_actions(config.trigger, actions) for config in configs)))
     errors = Counter(
         error for cycles in results for error in dict.fromkeys(cycle.error for cycle in cycles)
     )
@@ -138,12 +157,17 @@ def replay_actions(
         for error, count in errors.items()
         if error is not None
     ]
-    notes = []
-    if is_assumed and any(cycles[0].outcome is not CycleOutcome.FIRE for cycles in results):
+    notes = [_ONLY_TRIGGER]
+    as_logged = (explain_trigger(current.trigger, logged_values(action)) for action in actions)
+    if is_assumed and any(cycle.outcome is not CycleOutcome.FIRE for cycle in as_logged):
         message = f"the node's trigger may differ from the default of Talos {DEFAULT_TALOS}"
         notes.append(Note(message, MissingInput.OOM_CONFIG))
     report = _config_report(configs) + Report(notes=notes, unchecked=unchecked)
     return ActionsResult(actions=actions, cycles=results, report=report)
+
+
+def _is_same(first: CompiledExpression, second: CompiledExpression) -> bool:
+    return "".join(first.text.split()) == "".join(second.text.split())
 
 
 def _config_report(configs: Sequence[OOMConfig]) -> Report:

@@ -11,10 +11,11 @@ from attrs import evolve
 
 from memqos.adapters.oom.reader import RecordingLimits
 from memqos.adapters.oom.replay import replay_file
+from memqos.errors import InputError
 from memqos.oom.candidates import Guards
 from memqos.oom.config_loader import TRIGGER_FIELD
 from memqos.oom.recording import replay
-from memqos.oom.replay_results import ActionsResult
+from memqos.oom.replay_results import NO_CANDIDATES, ActionsResult
 from memqos_cli.options.common import (
     duration_option,
     file_option,
@@ -99,9 +100,9 @@ def command(
 
     Shows when the trigger would fire and which pod would be killed. RECORDING is a file from
     "memqos watch-oom --record", optionally gzipped. It can also be an action log from
-    "watch-oom --actions" or "talosctl get oomactions -o yaml". For an action log, the command
-    shows why the trigger fired. Exits 3 if the trigger cannot be evaluated for any sample, or for
-    one of the logged actions.
+    "watch-oom --actions" or "talosctl get oomactions -o yaml". An action log can test only the
+    trigger; -v shows its clauses. Exits 3 if the trigger cannot be evaluated for any sample, or
+    for one of the logged actions.
 
     \b
     Examples:
@@ -140,7 +141,13 @@ def command(
     if isinstance(result, ActionsResult):
         if plot is not None:
             raise click.UsageError("--plot needs a recording, not an action log")
-        finish(result, output, partial(actions_screen, result, pod_names, assumed=assumed))
+        if policy.ranking is not None or policy.strict is not None:
+            raise InputError(NO_CANDIDATES)
+        is_detailed = output.verbose or output.is_wide
+        screen = partial(
+            actions_screen, result, pod_names, assumed=assumed, is_detailed=is_detailed
+        )
+        finish(result, output, screen)
     result = evolve(result, metrics=metrics, summed=bool(sum_children))
     if plot is not None:
         steps = [item.steps for item in result.replays]

@@ -239,8 +239,7 @@ _OPTIONS: dict[str, Callable[[Any], Any]] = {
     "interval_ns": duration_option(
         "--interval",
         "interval_ns",
-        help_text="Override sampleInterval, which is also used to calculate the rates of change "
-        "in trigger expressions.",
+        help_text="Override sampleInterval.",
     ),
 }
 

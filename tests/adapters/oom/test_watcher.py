@@ -226,7 +226,8 @@ def test_replay_and_nonrecording_watcher_match_a_recording_watcher(
             observation.fired,
             observation.cycle.selection,
         )
-        now += rng.randrange(SECOND)  # a kill takes its time
+        if observation.fired:
+            now += rng.randrange(SECOND)  # a kill takes its time
         (observation, other) = (recording.act(observation), plain.act(other))
         outputs.report(observation)
         observations.append(observation)

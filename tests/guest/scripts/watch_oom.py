@@ -210,7 +210,8 @@ def replayed() -> dict[str, Any]:
         name
         for step, cycle in zip(steps, cycles, strict=True)
         for name in step.values
-        if step.values[name] != cycle.values[name]
+        # These cycles do not run at the configured interval, so a replay scales their rates.
+        if not name.startswith("d_") and step.values[name] != cycle.values[name]
     ]
     fires = [
         [each.outcome == "fire" for each in (step, cycle)]

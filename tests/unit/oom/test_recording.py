@@ -239,23 +239,23 @@ def test_enough_available_memory_prevents_the_kill() -> None:
 
 
 @pytest.mark.parametrize(
-    ("trigger", "interval", "factor"),
+    ("trigger", "interval", "differs"),
     [
-        ("d_memory_full_total > 1.0", "500ms", None),
-        ("d_memory_full_total > 1.0", "5s", "0.1 times"),
-        ("d_memory_full_total > 1.0", "50ms", "10 times"),
-        ("memory_full_avg10 > 1.0", "5s", None),
+        ("d_memory_full_total > 1.0", "500ms", False),
+        ("d_memory_full_total > 1.0", "5s", True),
+        ("d_memory_full_total > 1.0", "50ms", True),
+        ("memory_full_avg10 > 1.0", "5s", True),
     ],
 )
-def test_interval_mismatch_warns_if_the_trigger_uses_derivatives(
-    trigger: str, interval: str, factor: str | None
+def test_interval_mismatch_notes_that_times_are_inexact(
+    trigger: str, interval: str, differs: bool
 ) -> None:
     files = {"memory.pressure": "garbled"}
     tree = dict.fromkeys(("", "system", "podruntime", "kubepods/besteffort"), files)
     fields = {"triggerExpression": trigger, "sampleInterval": interval}
     config = parse_config([{"apiVersion": "v1alpha1", "kind": "OOMConfig", **fields}])
     notes = summarize(replay(config, [Sample(n / 2, tree, {}) for n in range(5)])).report.notes
-    assert [str(factor) in note.message for note in notes] == ([] if factor is None else [True])
+    assert ["only as exact" in note.message for note in notes] == ([True] if differs else [])
 
 
 @pytest.mark.parametrize("has_peak", [True, False])

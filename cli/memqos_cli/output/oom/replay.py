@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -10,6 +11,7 @@ from memqos.cgroup.paths import pod_uid
 from memqos.findings import Note
 from memqos.oom import OOMClass
 from memqos.oom.action_log import ActionOutcome, ActionRecord
+from memqos.oom.expression import SINCE_TRIGGER
 from memqos.oom.handler import Cycle, CycleOutcome
 from memqos.oom.recording import Step
 from memqos.oom.replay_results import ActionsResult, RecordingResult, Replay
@@ -28,6 +30,7 @@ from memqos_cli.output.terminal import table, utc
 
 
 _WITH_VICTIM = (ActionOutcome.KILLED, ActionOutcome.PARTLY_KILLED, ActionOutcome.DRY_RUN)
+_MAX_ACTION_ROWS = 10
 
 
 def replay_screen(
@@ -143,15 +146,18 @@ def _clause_lines(cycle: Step | Cycle) -> str:
     )
 
 
-def actions_screen(result: ActionsResult, pod_names: Mapping[str, str], *, assumed: str) -> Screen:
-    """Lay out the entries of the OOM action log.
+def actions_screen(
+    result: ActionsResult, pod_names: Mapping[str, str], *, assumed: str, is_detailed: bool
+) -> Screen:
+    """Lay out how often each trigger fires for the entries of an OOM action log.
 
-    For each entry, show the clauses and variables of each configuration's trigger expression.
+    With `is_detailed`, also show the clauses and variables of each trigger for each entry.
     """
     actions, results = result.actions, result.cycles
-    fired = sum(cycles[0].outcome is CycleOutcome.FIRE for cycles in results)
+    current, *proposed = _count_fires(results) or [0]
     failures = sum(any(cycle.error for cycle in cycles) for cycles in results)
-    verdict = f"the trigger would fire for {fired} of {counted(len(actions), 'logged action')}."
+    verdict = f"the trigger would fire for {current} of {counted(len(actions), 'logged action')}"
+    verdict += f" (current) and {proposed[0]} of {len(actions)} (proposed)." if proposed else "."
     if failures and failures == len(actions):
         verdict = "the trigger could not be evaluated for any logged action."
     elif failures:
@@ -159,15 +165,47 @@ def actions_screen(result: ActionsResult, pod_names: Mapping[str, str], *, assum
     victims = (_victim_name(item, pod_names) for item in actions if item.outcome in _WITH_VICTIM)
     verdict += victims_text(filter(None, victims), " in the log")
     details = (_action_text(action, cycles, pod_names) for action, cycles in zip(actions, results))
+    totals = _action_table(result, pod_names, ("CURRENT", "PROPOSED") if proposed else ("FIRES",))
+    hint = "" if is_detailed else "Pass -v for the clauses of each action.\n"
     notes = result.report.notes
     return Screen(
         headline=verdict,
         assumed=assumed,
-        body=sections(*details),
-        footer=notes_text(notes),
+        body=sections(totals, *details) if is_detailed else totals,
+        footer=notes_text(notes) + hint,
         has_summary=False,
         shown_notes=notes,
     )
+
+
+def _count_fires(results: Sequence[Sequence[Cycle]]) -> list[int]:
+    """Count the actions for which the trigger fires, for each configuration."""
+    return [
+        sum(cycle.outcome is CycleOutcome.FIRE for cycle in cycles) for cycles in zip(*results)
+    ]
+
+
+def _action_table(
+    result: ActionsResult, pod_names: Mapping[str, str], titles: Sequence[str]
+) -> str:
+    """Count the actions by node and victim. `titles` has a column name for each configuration."""
+    groups: dict[tuple[str, str], list[Sequence[Cycle]]] = defaultdict(list)
+    for action, cycles in zip(result.actions, result.cycles):
+        victim = _victim_name(action, pod_names)
+        if action.outcome == ActionOutcome.NONE:
+            victim = "no eligible pod"
+        elif action.outcome not in _WITH_VICTIM:
+            victim = f"{victim or 'cgroup'} ({action.outcome})"
+        groups[action.node or "-", victim or "-"].append(cycles)
+    by_count = sorted(groups.items(), key=lambda group: len(group[1]), reverse=True)
+    shown, others = by_count[:_MAX_ACTION_ROWS], by_count[_MAX_ACTION_ROWS:]
+    if others:
+        rest = [cycles for _, results in others for cycles in results]
+        shown.append((("-", f"{len(others)} more"), rest))
+    rows = (
+        (*names, str(len(results)), *map(str, _count_fires(results))) for names, results in shown
+    )
+    return table(("NODE", "VICTIM", "ACTIONS", *titles), rows, align_right=(2, 3, 4))
 
 
 def _victim_name(action: ActionRecord, pod_names: Mapping[str, str]) -> str:
@@ -200,7 +238,7 @@ def _action_text(
 
 
 def _format_variable(name: str, value: Any) -> str:
-    if name == "time_since_trigger":
+    if name == SINCE_TRIGGER:
         return "never" if value == NEVER_NS else f"{value / 1e9:g}s"
     if not isinstance(value, Mapping):
         return f"{value:g}"

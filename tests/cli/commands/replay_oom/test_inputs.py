@@ -87,7 +87,7 @@ def test_talos_action_shows_clauses_and_values() -> None:
     assert verdict["outcome"] == "fire"
     assert [clause["value"] for clause in verdict["clauses"]] == [True, True, True]
     assert verdict["metrics"]["d_qos_memory_full_total"]["Podruntime"] == 1000.0
-    text = memqos("replay-oom", REPORTS / "oomactions.yaml").out
+    text = memqos("replay-oom", REPORTS / "oomactions.yaml", "-v").out
     assert "qos_memory_full_avg10 = " in text
     assert "System 4" in text
 
@@ -120,13 +120,13 @@ def test_action_from_older_talos_suggests_talos_version(tmp_path: Path) -> None:
     }
     path = tmp_path / "pasted"
     path.write_text(f"{json.dumps(action)}\n")
-    result = memqos("replay-oom", path)
+    result = memqos("replay-oom", path, "-v")
     assert "Action 7 on a: no eligible pod (score 0)" in result.out
-    assert "time_since_trigger = 0.501s" in result.out
     assert "pass --config or --talos-version" in " ".join(result.out.split())
     assert "would not fire" not in result.out
     assert "Assumed: Talos 1.12.10" in memqos("replay-oom", path, "--talos-version", "1.12").out
-    result = memqos("replay-oom", path, "--talos-version", "1.12.1")
+    result = memqos("replay-oom", path, "--talos-version", "1.12.1", "-v")
+    assert "time_since_trigger = 0.501s" in result.out
     assert "Trigger: fire" in result.out
     assert "pass --config" not in result.out
 

@@ -1,0 +1,133 @@
+"""Tests for replaying with another policy than the one that was recorded."""
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from hack.generate_example_actions import RECORDINGS, action_records, example
+from memqos.oom import parse_config
+from memqos.oom.recording import Sample, replay, summarize
+from memqos.oom.talos_versions import DEFAULT_TRIGGER
+from tests.support.oom_commands import config_file
+from tests.support.program import memqos
+from tests.support.talos_actions import action
+
+
+DOUBLED_WAIT = DEFAULT_TRIGGER.replace('"5s"', '"10s"')
+ACTIONS = RECORDINGS / "actions.yaml"
+
+
+def steady_minute(rate: int) -> list[Sample]:
+    """Return samples 500ms apart, in which System stalls for `rate` microseconds per second."""
+    samples = []
+    for number in range(120):
+        line = f"avg10=6.00 avg60=0.00 avg300=0.00 total={number * rate // 2}\n"
+        tree = {
+            "init": {},
+            "podruntime": {},
+            "kubepods/burstable": {},
+            "system": {"memory.pressure": f"some {line}full {line}"},
+        }
+        samples.append(Sample(number / 2, tree, {}))
+    return samples
+
+
+def fired(*records: str) -> list[int]:
+    """Return the IDs of the actions for which the trigger with the doubled wait fires."""
+    result = memqos(
+        "replay-oom", "-", "--trigger", DOUBLED_WAIT, "-o", "json", stdin="".join(records).encode()
+    )
+    return [
+        int(item["id"])
+        for item in result.json["actions"]
+        if item["verdicts"][0]["outcome"] == "fire"
+    ]
+
+
+@pytest.mark.parametrize("milliseconds", [100, 250, 500, 2000])
+@pytest.mark.parametrize(("rate", "count"), [(250, 0), (500, 11)])
+def test_interval_does_not_change_whether_steady_pressure_fires(
+    milliseconds: int, rate: int, count: int
+) -> None:
+    config = parse_config(interval_ns=milliseconds * 10**6)
+
+    assert len(summarize(replay(config, steady_minute(rate))).fires) == count
+
+
+@pytest.mark.parametrize(
+    ("milliseconds", "used"), [(449, 500), (450, 450), (550, 550), (551, 500)]
+)
+def test_interval_within_a_tenth_of_the_spacing_is_used(milliseconds: int, used: int) -> None:
+    samples = steady_minute(500)
+    del samples[2:9]  # One stall of the recorder does not move the median.
+
+    _, step, *_ = replay(parse_config(interval_ns=milliseconds * 10**6), samples)
+
+    assert step.values["d_qos_memory_full_total"][4] == pytest.approx(250_000 / used)
+
+
+def test_recording_and_its_actions_agree_on_a_doubled_wait() -> None:
+    samples = steady_minute(500)
+    records = action_records(replay(parse_config(), samples))
+
+    recorded = summarize(replay(parse_config(trigger=DOUBLED_WAIT), samples))
+
+    assert len(fired(records)) == len(recorded.fires) == 6
+
+
+def test_doubled_wait_fires_for_every_second_action_although_ids_sort_as_text() -> None:
+    records = [action(number, number * 5.5) for number in sorted(range(50), key=str)]
+
+    assert sorted(fired(*records)) == list(range(0, 50, 2))
+
+
+def test_each_node_has_its_own_wait() -> None:
+    records = [action(number, number * 5.5, node=node) for number in range(3) for node in "ab"]
+
+    assert fired(*records) == [0, 0, 2, 2]
+
+
+@pytest.mark.parametrize(
+    ("number", "seconds", "expected"),
+    [(8, 11, [7]), (9, 11, [7, 9]), (9, 9, [7]), (1, 9, [7, 1])],
+    ids=["next record", "long gap", "short gap", "restart"],
+)
+def test_creation_time_counts_only_across_missing_records(
+    number: int, seconds: int, expected: list[int]
+) -> None:
+    assert fired(action(7, 0), action(number, seconds)) == expected
+
+
+def test_comparison_has_both_totals_on_a_short_screen(tmp_path: Path) -> None:
+    log = tmp_path / "actions.json"
+    log.write_text("".join(action(n, n * 5.5, program=f"job{n}") for n in range(50)))
+    config = config_file(tmp_path, triggerExpression=DOUBLED_WAIT, cgroupRankingExpression="1.0")
+
+    lines = memqos("replay-oom", log, "--diff", config).out.splitlines()
+
+    assert "50 of 50 logged actions (current) and 25 of 50 (proposed)" in lines[0]
+    assert len(lines) <= 24
+
+
+@pytest.mark.parametrize(
+    "change", [{"cgroupRankingExpression": "1.0"}, {"strictCgroupClassOrdering": False}]
+)
+def test_actions_cannot_compare_the_choice_of_the_victim(
+    tmp_path: Path, change: dict[str, Any]
+) -> None:
+    config = config_file(tmp_path, triggerExpression=DEFAULT_TRIGGER.replace("\n", " "), **change)
+
+    result = memqos("replay-oom", ACTIONS, "--diff", config)
+
+    assert result.code == 3
+    assert "select-victim" in result.err
+    assert memqos("replay-oom", ACTIONS, "--config", config).code == 0
+
+
+def test_actions_cannot_test_the_class_ordering() -> None:
+    assert memqos("replay-oom", ACTIONS, "--no-strict-class-order").code == 3
+
+
+def test_example_actions_are_derived_from_the_storm_recording() -> None:
+    assert ACTIONS.read_text(encoding="utf-8") == example()
