@@ -16,8 +16,9 @@ from memqos.formats.timestamps import parse_timestamp
 from memqos.manifests.names import is_object_name, is_pod_reference
 from memqos.manifests.owners import owner_name
 from memqos.manifests.pod import to_bytes
-from memqos.oom.action_log import ActionOutcome, parse_action
-from memqos.oom.postmortem.events import Killer, KillOutcome, OOMEvent, Termination
+from memqos.oom.action_log import ActionOutcome, logged_values, parse_action
+from memqos.oom.layout import OOMClass
+from memqos.oom.postmortem.events import Killer, KillOutcome, OOMEvent, TalosAction, Termination
 from memqos.oom.postmortem.kernel_log import KernelLogParser
 from memqos.oom.postmortem.log_lines import LogLine
 from memqos.oom.postmortem.userspace_log import (
@@ -26,7 +27,7 @@ from memqos.oom.postmortem.userspace_log import (
     runtime_kill,
 )
 from memqos.qos import QOSClass
-from memqos.quantity import parse_quantity
+from memqos.quantity import MAX_INT64, parse_quantity
 
 
 _STATUS_LISTS = {
@@ -173,6 +174,11 @@ def _parse_states(
 
 def _parse_talos_action(resource: Mapping[str, Any]) -> OOMEvent:
     action = parse_action(resource)
+    try:
+        values = logged_values(action)
+    except InputError:  # The record still shows a kill, and the diagnosis says what it lacks.
+        values = {}
+    usage, stalls = values.get("qos_memory_current", {}), values.get("qos_memory_full_avg10", {})
     return OOMEvent(
         killer=Killer.TALOS,
         outcome=KillOutcome.KILLED if action.processes else KillOutcome.NO_VICTIM,
@@ -180,6 +186,14 @@ def _parse_talos_action(resource: Mapping[str, Any]) -> OOMEvent:
         is_talos=True,
         when=_text(_mapping(resource, "metadata"), "created"),
         programs=action.programs[:_MAX_PROGRAMS],
+        action=TalosAction(
+            time=action.time,
+            score=action.score,
+            usage_bytes={
+                OOMClass(key): min(max(int(size), 0), MAX_INT64) for key, size in usage.items()
+            },
+            stall_percent={OOMClass(key): percent for key, percent in stalls.items()},
+        ),
         was_empty=action.outcome == ActionOutcome.EMPTY,
     )
 

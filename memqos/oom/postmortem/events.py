@@ -9,6 +9,7 @@ from attrs import field, frozen
 
 from memqos._util import StrEnum
 from memqos.cgroup.paths import find_pod
+from memqos.oom.layout import OOMClass
 from memqos.qos import QOSClass
 
 
@@ -145,6 +146,29 @@ class Eviction:
 
 
 @frozen(kw_only=True)
+class TalosAction:
+    """What a Talos action record shows. Before Talos 1.12.2, it has no values for classes.
+
+    Attributes:
+        time: Seconds since the epoch, or None if the record has no time.
+        score: The victim's score.
+        usage_bytes: The memory.current of each class. Older versions log 0 for Guaranteed.
+        stall_percent: The full memory pressure of each class, averaged over 10 seconds.
+    """
+
+    time: float | None
+    score: float
+    usage_bytes: Mapping[OOMClass, int]
+    stall_percent: Mapping[OOMClass, float]
+
+    @property
+    def largest_class(self) -> OOMClass | None:
+        """The class that held the most memory, if the record shows any."""
+        usage = self.usage_bytes
+        return max(usage, key=lambda key: usage[key]) if any(usage.values()) else None
+
+
+@frozen(kw_only=True)
 class OOMEvent:
     """One kill, eviction or attempt to kill. Values that were not logged are None or empty.
 
@@ -166,6 +190,7 @@ class OOMEvent:
         owner: The name of the workload that controls the pod.
         qos: The pod's QoS class, if its status is in the input.
         programs: The names of the killed programs, from a Talos action record.
+        action: The rest of that record. It names no pod, so `pod` is only the likely victim.
         was_empty: Whether Talos chose a cgroup that had no processes.
         processes: The killed processes, starting with the chosen victim.
         is_group: Whether ``memory.oom.group`` was set.
@@ -210,6 +235,7 @@ class OOMEvent:
     owner: str | None = None
     qos: QOSClass | None = None
     programs: tuple[str, ...] = ()
+    action: TalosAction | None = None
     was_empty: bool = False
     processes: tuple[KilledProcess, ...] = ()
     is_group: bool = False

@@ -113,6 +113,7 @@ def parse_log(text: str) -> ParsedLog:
         events=(*(item for item in statuses if item.killer is not Killer.UNKNOWN), *log.events),
         exits=tuple(item for item in statuses if item.killer is Killer.UNKNOWN),
         unparsed_lines=log.unparsed_lines + _count_kill_phrases(unread),
+        hosts=log.hosts | {item.node for item in statuses if item.action and item.node},
         has_pressure=bool(_PRESSURE_NOTICE.search(text)),
     )
     if log.events or log.failures:

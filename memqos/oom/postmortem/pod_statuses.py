@@ -5,19 +5,24 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
+from functools import partial
+from math import inf
 from typing import Any
 
 from attrs import evolve
 
 from memqos.cgroup.paths import find_pod
+from memqos.formats.timestamps import parse_timestamp
 from memqos.manifests.pod import Pod
 from memqos.oom.postmortem.api_objects import nodes_by_address, parse_api_objects
-from memqos.oom.postmortem.events import CONTAINER_ID, Killer, OOMEvent
+from memqos.oom.postmortem.events import CONTAINER_ID, Killer, KillOutcome, OOMEvent
 from memqos.oom.postmortem.parser import ParsedLog
 from memqos.results import MissingInput, SkippedCheck
 
 
 _ADDRESS = re.compile(r"[0-9.]+|[0-9a-f]*:[0-9a-f:]+")
+# Talos publishes a record one sample after the kill, and both times have whole seconds.
+_SAME_KILL_SECONDS = 2
 #: Pod objects as the API server returns them, by the name of their file.
 PodObjects = Mapping[str, Sequence[Mapping[str, Any]]]
 
@@ -75,6 +80,37 @@ def add_statuses(
                 logged[status.pod].append(len(events))  # Several files can list the pod.
                 events.append(evolve(status, source=source))
     return evolve(log, events=tuple(events), exits=tuple(exits.values()), skipped=tuple(skipped))
+
+
+def name_likely_victims(log: ParsedLog, objects: PodObjects) -> ParsedLog:
+    """Give a Talos action its pod, if only one on that node exited with code 137 at that time.
+
+    `log` is the result of `add_statuses`. The exits that an action explains are removed.
+    """
+    addresses = {pair for items in objects.values() for pair in nodes_by_address(items)}
+    kills = [item for item in log.events if item.action and item.outcome is KillOutcome.KILLED]
+    ends = [item for item in (*log.exits, *log.events) if item.termination]
+
+    def coincide(kill: OOMEvent, end: OOMEvent) -> bool:
+        is_on_node = is_host_of(kill.node, end.node) or (kill.node, end.node) in addresses
+        return (is_on_node or not kill.node) and _seconds_apart(kill, end) <= _SAME_KILL_SECONDS
+
+    events, exits = list(log.events), []
+    for end in log.exits:
+        matches = [kill for kill in kills if coincide(kill, end)]
+        # Kills of different programs in quick succession cannot be told apart.
+        if len({kill.programs for kill in matches}) == 1:
+            kill = min(matches, key=partial(_seconds_apart, end))
+            if all(other.pod == end.pod for other in ends if coincide(kill, other)):
+                events[log.events.index(kill)] = evolve(kill, pod=end.pod, qos=end.qos)
+                continue
+        exits.append(end)
+    return evolve(log, events=tuple(events), exits=tuple(exits))
+
+
+def _seconds_apart(first: OOMEvent, second: OOMEvent) -> float:
+    start, end = parse_timestamp(first.when), parse_timestamp(second.when)
+    return inf if start is None or end is None else abs(end - start)
 
 
 def _with_status(logged: OOMEvent, status: OOMEvent) -> OOMEvent:

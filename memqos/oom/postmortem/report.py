@@ -21,6 +21,7 @@ from memqos.oom.postmortem.events import (
     Killer,
     KillOutcome,
     OOMEvent,
+    TalosAction,
     classify_trigger,
 )
 from memqos.oom.postmortem.exits import describe_exit, unchecked_exits
@@ -32,7 +33,12 @@ from memqos.oom.postmortem.kernel_rules import (
 )
 from memqos.oom.postmortem.log_lines import seconds_between
 from memqos.oom.postmortem.parser import ParsedLog, parse_log
-from memqos.oom.postmortem.pod_statuses import PodObjects, add_statuses, nodes_of_log
+from memqos.oom.postmortem.pod_statuses import (
+    PodObjects,
+    add_statuses,
+    name_likely_victims,
+    nodes_of_log,
+)
 from memqos.oom.postmortem.status_rules import describe_termination
 from memqos.oom.postmortem.userspace_rules import diagnose_talos_nodes, diagnose_userspace_kill
 from memqos.quantity import format_bytes
@@ -158,6 +164,31 @@ class OOMAnalysis:
         return document("OOMKills", self.report.to_dict(fail_on), fields)
 
 
+def find_bursts(events: Iterable[KillExplanation]) -> list[list[KillExplanation]]:
+    """Group the events from Talos action records, oldest first.
+
+    A node's burst ends after a quiet minute, or when another class holds the most memory.
+    """
+    bursts: list[list[KillExplanation]] = []
+    latest: dict[str, list[KillExplanation]] = {}
+    for item in events:
+        if item.event.action is None:
+            continue
+        burst = latest.get(item.event.node)
+        if burst is None or not _is_same_burst(burst[-1].event.action, item.event.action):
+            burst = latest[item.event.node] = []
+            bursts.append(burst)
+        burst.append(item)
+    return bursts
+
+
+def _is_same_burst(action: TalosAction | None, later: TalosAction) -> bool:
+    if action is None or action.time is None or later.time is None:
+        return False
+    is_soon = later.time - action.time <= _NEXT_KILL_SECONDS
+    return is_soon and action.largest_class is later.largest_class
+
+
 def _kind(event: OOMEvent) -> str:
     if event.eviction:
         return "rejected pod" if event.is_rejection else "eviction"
@@ -203,6 +234,7 @@ def explain_oom(
     log, pods = parse_log(text), tuple(pods)
     if pod_objects:
         log = add_statuses(log, pods, pod_objects, nodes_of_log(log, pods, pod_objects))
+        log = name_likely_victims(log, pod_objects)
     analysis = explain_log(
         log,
         pods if pods or pod_objects else None,
@@ -431,7 +463,8 @@ def _group_key(kill: KillExplanation) -> Hashable:
     eviction = event.eviction
     # A pod above its request needs other advice than one within it.
     reason = eviction and (eviction.resource, eviction.reason, bool(eviction.containers))
-    return kill.workload, identity, event.killer, trigger, reason, kill.diagnoses[0].code
+    holder = event.action and event.action.largest_class
+    return kill.workload, identity, event.killer, trigger, reason, holder, kill.diagnoses[0].code
 
 
 def _skipped_checks(incident: Incident) -> Iterator[SkippedCheck]:
@@ -439,7 +472,7 @@ def _skipped_checks(incident: Incident) -> Iterator[SkippedCheck]:
         yield SkippedCheck("memory-breakdown", MissingInput.KERNEL_LOG)
     elif incident.event.killer is Killer.KERNEL:
         yield from missing_statistics(incident)
-    if incident.pod and not _has_pod_name(incident):
+    if (incident.pod or incident.event.programs) and not _has_pod_name(incident):
         yield SkippedCheck("pod-names", MissingInput.PODS)
 
 
@@ -451,6 +484,11 @@ def _describe_event(incident: Incident) -> str:
         return "kubelet evicted the pod."
     if event.termination:
         return describe_termination(incident.subject, event.termination)
+    if event.action and event.pod:
+        return (
+            f"The Talos OOM handler killed the cgroup of {', '.join(event.programs) or 'a pod'}. "
+            "This pod is the likely victim: no other on the node exited with code 137 then."
+        )
     if event.was_empty:
         return "The Talos OOM handler chose a cgroup without processes."
     if event.killer is not Killer.KERNEL:
@@ -505,6 +543,13 @@ def _group_fields(group: KillGroup) -> dict[str, Any]:
     }
 
 
+def _class_fields(action: TalosAction) -> dict[str, Any]:
+    return {
+        "usageBytes": {key.label: size for key, size in action.usage_bytes.items()},
+        "stallPercent": {key.label: percent for key, percent in action.stall_percent.items()},
+    }
+
+
 def _event_fields(item: KillExplanation) -> dict[str, Any]:
     event = item.event
     return {
@@ -531,6 +576,7 @@ def _event_fields(item: KillExplanation) -> dict[str, Any]:
             }
             for process in event.processes
         ],
+        **({"classes": _class_fields(event.action)} if event.action else {}),
         "group": event.is_group,
         "message": item.message,
         "diagnoses": [

@@ -13,11 +13,12 @@ from memqos.errors import InputError, MissingDependencyError
 from memqos.findings import Finding, Location, Report
 from memqos.manifests.pod import ContainerRole, Pod, qos_class, to_bytes
 from memqos.oom.config import parse_config
-from memqos.oom.killable import find_killable
+from memqos.oom.killable import control_plane_limit, find_killable
 from memqos.oom.postmortem.events import Eviction, HandlerFailure, Killer, KillOutcome, OOMEvent
 from memqos.oom.postmortem.incident import Incident, diagnosis
 from memqos.oom.postmortem.log_lines import seconds_between
 from memqos.oom.postmortem.remedies import fit_pod_to_node, run, talosctl
+from memqos.oom.postmortem.talos_memory import locate_memory
 from memqos.qos import QOSClass
 from memqos.quantity import format_bytes, parse_quantity
 from memqos.results import Advice, Command, MissingInput, SkippedCheck, Step, fix
@@ -26,7 +27,7 @@ from memqos.rules.oom import LIMIT_MOVES_KILL
 
 
 _HANDLER_ADVICE = {
-    Killer.MEMQOS: fix("Pass the action log to memqos replay-oom to see which clause fired."),
+    Killer.MEMQOS: fix("Pass the action log to memqos replay-oom -v to see which clause fired."),
     Killer.EARLYOOM: fix("Adjust earlyoom's -m and -s, or disable it and let kubelet evict pods."),
     Killer.NOHANG: fix("Adjust nohang's thresholds, or disable it and let kubelet evict pods."),
     Killer.OOMD: fix(
@@ -169,19 +170,30 @@ def _size(quantity: str) -> str:
 def _talos(incident: Incident) -> Report:
     event = incident.event
     if event.outcome is not KillOutcome.KILLED:
-        return Report(findings=[_talos_without_victim(event)])
+        return Report(findings=[_with_memory(_talos_without_victim(event), incident)])
     evidence = _choice_by_class(incident)
-    # An action record does not identify the pod, so a manifest would not help.
     missing = MissingInput.PODS if event.cgroup else None
     if incident.manifest is not None:
         try:
             evidence, missing = _choice_by_manifest(incident.manifest), None
         except MissingDependencyError:
             missing = MissingInput.CEL_ENGINE
+    if field := control_plane_limit(incident.manifest):
+        evidence += f" Its limit is set with {field}."
+    finding = diagnosis(rules.TALOS_PRESSURE, evidence, _relieve_pressure(event))
     return Report(
-        findings=[diagnosis(rules.TALOS_PRESSURE, evidence, _relieve_pressure(event.node))],
+        findings=[_with_memory(finding, incident)],
         skipped=[SkippedCheck("talos-ranking", missing)] if missing else [],
     )
+
+
+def _with_memory(finding: Finding, incident: Incident) -> Finding:
+    """Add where the memory was according to an action record, and base the advice on that."""
+    if incident.event.action is None:
+        return finding
+    unknown = "The memory of each class could not be read from the record.", finding.advice
+    evidence, advice = locate_memory(incident) or unknown
+    return evolve(finding, message=f"{evidence} {finding.message}", advice=advice)
 
 
 def _talos_without_victim(event: OOMEvent) -> Finding:
@@ -190,7 +202,7 @@ def _talos_without_victim(event: OOMEvent) -> Finding:
             rules.TALOS_EMPTY_VICTIM,
             "The cgroup was already empty, so the kill freed nothing. Memory that outlives its "
             "processes, such as page cache, still counts toward its score.",
-            _relieve_pressure(event.node),
+            _relieve_pressure(event),
         )
     if event.outcome is KillOutcome.NO_VICTIM:
         return diagnosis(
@@ -205,18 +217,15 @@ def _talos_without_victim(event: OOMEvent) -> Finding:
     return diagnosis(
         rules.UNDETERMINED,
         "The log does not show whether a pod was killed.",
-        fix("Collect the Talos OOM handler's action records.", _replay_step(event.node)),
+        fix("Collect the Talos OOM handler's action records.", _records_step(event.node)),
         certain=False,
     )
 
 
 def _choice_by_class(incident: Incident) -> str:
     """Explain why Talos chose the victim, using only the QoS class in its cgroup path."""
-    if not incident.event.cgroup:
-        return (
-            "The record does not name the pod. The default ranking prefers pods that lack a "
-            "memory limit."
-        )
+    if not incident.event.cgroup and incident.qos is None:
+        return "The record does not name the pod."
     if incident.qos is QOSClass.BEST_EFFORT:
         return _BEST_EFFORT
     if incident.qos is QOSClass.BURSTABLE:
@@ -239,16 +248,16 @@ def _choice_by_manifest(pod: Pod) -> str:
     return f"The pod is Burstable, with no memory limit on {unlimited}."
 
 
-def _relieve_pressure(node: str) -> Advice:
+def _relieve_pressure(event: OOMEvent) -> Advice:
     return fix(
         "Find what caused the pressure (often another pod). Reduce it or add RAM. "
         f"{LIMIT_MOVES_KILL}",
-        run("", *talosctl(node, "cgroups", "--preset=psi")),
-        run("", *talosctl(node, "cgroups", "--preset=memory")),
-        _replay_step(node),
+        run("", *talosctl(event.node, "cgroups", "--preset=psi")),
+        run("", *talosctl(event.node, "cgroups", "--preset=memory")),
+        *([] if event.action else [_records_step(event.node)]),
     )
 
 
-def _replay_step(node: str) -> Step:
+def _records_step(node: str) -> Step:
     argv = talosctl(node, "get", "oomactions", "-o", "yaml")
-    return Step("", Command(argv, pipe_to=("memqos", "replay-oom", "-")))
+    return Step("", Command(argv, pipe_to=("memqos", "explain-oom", "-")))

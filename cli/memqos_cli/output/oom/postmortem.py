@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from attrs import evolve
 
 from memqos._util import counted
 from memqos.findings import Finding
+from memqos.oom.layout import OOMClass
 from memqos.oom.postmortem.accounting import Consumer, MemoryKind
-from memqos.oom.postmortem.events import KillCause, KillOutcome
+from memqos.oom.postmortem.events import KillCause, KillOutcome, TalosAction
 from memqos.oom.postmortem.incident import is_certain, uncertainty_label
 from memqos.oom.postmortem.report import (
     LISTED_CONSUMERS,
@@ -18,10 +20,11 @@ from memqos.oom.postmortem.report import (
     KillExplanation,
     KillGroup,
     OOMAnalysis,
+    find_bursts,
 )
 from memqos.quantity import format_bytes
 from memqos.results import Advice, MissingInput
-from memqos_cli.output.oom.labels import victims_text
+from memqos_cli.output.oom.labels import class_label, victims_text
 from memqos_cli.output.report import Screen
 from memqos_cli.output.results import (
     HINTS,
@@ -45,6 +48,7 @@ _DETAILED_GROUPS = 5
 # From this many events in several groups, the default output is condensed to one screen.
 _STORM_EVENTS = 20
 _LISTED_NAMES = 3
+_LISTED_BURSTS = 10
 _MIN_SHOWN_SHARE = 0.01
 _NODE_KINDS = (
     MemoryKind.SLAB,
@@ -80,9 +84,13 @@ def analysis_screen(analysis: OOMAnalysis, log: str, *, subject: str, is_wide: b
         details = ["".join(_storm_texts(groups, log))]
     else:
         details = list(_group_texts(groups, log))
+    bursts = [] if is_wide else find_bursts(events)
+    has_only_bursts = sum(map(len, bursts)) == len(events) and len(bursts) <= _LISTED_BURSTS
     return Screen(
         headline=_headline(analysis),
-        body=sections(_group_table(groups), *details),
+        body=sections(
+            "" if has_only_bursts else _group_table(groups), _bursts_text(bursts), *details
+        ),
         findings=(*analysis.node_findings, *analysis.exits),
         scope=counted(sum(group.count for group in groups), "event"),
     )
@@ -94,9 +102,9 @@ def _headline(analysis: OOMAnalysis) -> str:
         example = analysis.groups[0].example
         cause = example.diagnoses[0]
         doubt = "" if is_certain(cause) else " (uncertain)"
-        return f"found {events}. {example.workload}: {cause.summary}{doubt}."
+        return f"found {events}. {_victim_label(example)}: {cause.summary}{doubt}."
     victims = victims_text(
-        item.workload
+        _victim_label(item)
         for item in analysis.events
         if item.event.outcome is KillOutcome.KILLED and not item.event.is_rejection
     )
@@ -105,10 +113,55 @@ def _headline(analysis: OOMAnalysis) -> str:
     return f"found {events}; at least one cause is uncertain.{victims}"
 
 
+def _victim_label(item: KillExplanation) -> str:
+    if item.event.action and item.event.outcome is KillOutcome.NO_VICTIM:
+        return "no victim"
+    return f"{item.workload} (likely)" if item.event.action and item.pod else item.workload
+
+
+def _bursts_text(bursts: Sequence[Sequence[KillExplanation]]) -> str:
+    """Describe the latest bursts of Talos actions, each with the classes at its first action."""
+    text = ""
+    if earlier := bursts[:-_LISTED_BURSTS]:
+        text = f"Use -o wide to see {counted(sum(map(len, earlier)), 'earlier event')}.\n"
+    for burst in bursts[-_LISTED_BURSTS:]:
+        first, last = burst[0].event, burst[-1].event
+        heading = first.when or "Unknown time"
+        if last.when != first.when:
+            heading += f" to {last.when.rpartition('T')[2]}"
+        if first.node:
+            heading += f" on {first.node}"
+        counts = Counter(map(_victim_label, burst))
+        victims = (f"{name} x{count}" if count > 1 else name for name, count in counts.items())
+        text += paragraph(f"{heading}: {', '.join(victims)}", hanging=4) + _classes_text(
+            first.action
+        )
+    return text
+
+
+def _classes_text(action: TalosAction | None) -> str:
+    if action is None:
+        return ""
+    text = ""
+    if stalls := action.stall_percent:
+        stalled = sorted(filter(stalls.get, stalls), key=lambda key: -stalls[key])
+        parts = [f"{class_label(key)} {stalls[key]:.3g}%" for key in stalled]
+        text += _paragraph(f"Stalled: {', '.join(parts) or 'no class'}")
+    if usage := action.usage_bytes:
+        sizes = {
+            key: format_bytes(usage[key]) for key in sorted(usage, key=lambda key: -usage[key])
+        }
+        if not usage[OOMClass.GUARANTEED]:
+            sizes[OOMClass.GUARANTEED] = "0 or not measured"
+        parts = [f"{class_label(key)} {size}" for key, size in sizes.items()]
+        text += _paragraph(f"Memory: {', '.join(parts)}")
+    return text
+
+
 def _group_table(groups: Sequence[KillGroup]) -> str:
     rows = [
         (
-            group.example.workload,
+            _victim_label(group.example),
             str(group.count),
             _cause_cell(group.example),
             _short_time(group.first_time),
@@ -239,7 +292,7 @@ def _event_text(item: KillExplanation, log: str) -> str:
     if event.processes:
         killed = ", ".join(f"{process.name} ({process.pid})" for process in event.processes)
         text += _paragraph(f"Killed: {killed}")
-    text += _memory_text(item, is_wide=True)
+    text += _classes_text(event.action) + _memory_text(item, is_wide=True)
     for diagnosis in item.diagnoses:
         text += _evidence_text(item, diagnosis) + advice_text(diagnosis.advice, 2)
     return text

@@ -1,0 +1,86 @@
+"""Explain where a node's memory was, from the usage of each class in a Talos action record."""
+
+from __future__ import annotations
+
+from memqos.oom.layout import OOMClass
+from memqos.oom.postmortem.events import KillOutcome, TalosAction
+from memqos.oom.postmortem.incident import Incident
+from memqos.oom.postmortem.remedies import run, talosctl
+from memqos.oom.victim import to_oom_class
+from memqos.quantity import format_bytes
+from memqos.results import Advice, fix
+
+
+# The members of each class, and what to do if they held the most memory.
+_HOLDERS = {
+    OOMClass.BESTEFFORT: (
+        "BestEffort pods",
+        "Set memory requests and limits on the largest BestEffort pods",
+    ),
+    OOMClass.BURSTABLE: (
+        "Burstable pods",
+        "Shrink the largest Burstable pods, or raise their requests to their usage",
+    ),
+    OOMClass.GUARANTEED: ("Guaranteed pods", "Shrink or move the largest Guaranteed pods"),
+    OOMClass.PODRUNTIME: (
+        "The Podruntime services",
+        "Reduce the usage of kubelet, the container runtime or etcd",
+    ),
+    OOMClass.SYSTEM: (
+        "The System services",
+        "Reduce the usage of the largest system service or extension",
+    ),
+}
+# The default ranking multiplies a pod's usage by these.
+_WEIGHTS = {OOMClass.BESTEFFORT: 1.0, OOMClass.BURSTABLE: 0.5}
+_SMALL_SHARE = 0.25
+# A lower score is not the size of a pod, so it comes from a custom ranking.
+_MIN_SCORE = 64 * 1024
+# Talos ranks the pods after it reads the classes, and a pod can grow in between.
+_MAX_GROWTH = 1.1
+
+
+def locate_memory(incident: Incident) -> tuple[str, Advice] | None:
+    """Say which class held the memory, and what to do. Return None if no record shows that."""
+    event, action = incident.event, incident.event.action
+    if action is None or action.largest_class is None:
+        return None
+    holders, remedy = _HOLDERS[action.largest_class]
+    held = action.usage_bytes[action.largest_class]
+    evidence = f"{holders} held the most memory in the record ({format_bytes(held)})."
+    scope = ""
+    if not action.usage_bytes[OOMClass.GUARANTEED]:
+        scope = ", including Guaranteed pods, which records omit before Talos 1.14"
+    peaks = run(
+        f"Compare the peak usage{scope}:", *talosctl(event.node, "cgroups", "--preset=memory")
+    )
+    total = sum(action.usage_bytes.values())
+    own_class = to_oom_class(incident.qos) if incident.qos else None
+    sizes = _victim_sizes(action, own_class) if event.outcome is KillOutcome.KILLED else []
+    if sizes and min(sizes) > total / 2:
+        evidence += (
+            " With the default ranking, the victim's score means that it used most of that."
+        )
+        return evidence, fix(
+            "Reduce the victim's usage, or give it a memory limit that the node can provide.",
+            peaks,
+            side_effects=["The kernel kills a container that exceeds its limit."],
+        )
+    if own_class is not None and action.usage_bytes[own_class] < held * _SMALL_SHARE:
+        evidence += f" The victim's class held only {format_bytes(action.usage_bytes[own_class])}."
+    elif sizes and max(sizes) < total * _SMALL_SHARE:
+        evidence += (
+            " With the default ranking, the victim's score means that it used at most "
+            f"{format_bytes(max(sizes))}."
+        )
+    return evidence, fix(f"{remedy}. Otherwise, add RAM.", peaks)
+
+
+def _victim_sizes(action: TalosAction, own_class: OOMClass | None) -> list[int]:
+    """Return the victim's usage under the default ranking, for each class that it can be in."""
+    return [
+        round(action.score / weight)
+        for oom_class, weight in _WEIGHTS.items()
+        if own_class in (None, oom_class)
+        and _MIN_SCORE <= action.score <= action.usage_bytes[oom_class] * weight * _MAX_GROWTH
+    ]

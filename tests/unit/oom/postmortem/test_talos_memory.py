@@ -1,0 +1,119 @@
+"""Tests for explaining Talos action records."""
+
+import json
+from typing import Any
+
+import pytest
+
+from memqos import parse_manifests
+from memqos.oom.postmortem.report import OOMAnalysis, explain_oom, find_bursts
+from tests.support.talos_actions import action, timestamp
+
+
+def pod(name: str, seconds: int, *, host: int = 21, reason: str = "Error") -> dict[str, Any]:
+    """Return a BestEffort pod that exited with code 137."""
+    end = {"exitCode": 137, "reason": reason, "finishedAt": timestamp(seconds)}
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"namespace": "shop", "name": name, "uid": name},
+        "spec": {"nodeName": f"node-{host}", "containers": [{"name": name}]},
+        "status": {
+            "qosClass": "BestEffort",
+            "hostIP": f"192.0.2.{host}",
+            "containerStatuses": [{"name": name, "lastState": {"terminated": end}}],
+        },
+    }
+
+
+def explain(records: str, *objects: dict[str, Any]) -> OOMAnalysis:
+    pods = parse_manifests("\n---\n".join(map(json.dumps, objects))).pods
+    return explain_oom(records, pods, pod_objects={"pods.json": objects})
+
+
+@pytest.mark.parametrize(
+    ("pods", "victim"),
+    [
+        ([pod("a", 9)], "shop/a"),
+        ([pod("a", 10), pod("b", 10, host=22), pod("c", 50)], "shop/a"),
+        ([pod("a", 10), pod("b", 11)], None),
+        ([pod("a", 10), pod("b", 10, reason="OOMKilled")], None),
+        ([pod("a", 15)], None),
+        ([pod("a", 10, host=22)], None),
+    ],
+)
+def test_pod_is_named_if_it_alone_exited_on_the_node_at_that_time(
+    pods: list[dict[str, Any]], victim: str | None
+) -> None:
+    analysis = explain(action(0, 10), *pods)
+
+    assert analysis.events[0].pod == victim
+    assert f"Pod/{victim}" not in [item.pod for item in analysis.exits]
+
+
+@pytest.mark.parametrize(
+    ("program", "victims"), [("agent", [None, "shop/a"]), ("db", [None, None])]
+)
+def test_one_exit_names_at_most_one_kill(program: str, victims: list[str | None]) -> None:
+    analysis = explain(action(0, 9) + action(1, 10, program=program), pod("a", 10))
+
+    assert [item.pod for item in analysis.events] == victims
+
+
+@pytest.mark.parametrize(
+    ("key", "holder"), [("1", "Burstable"), ("2", "Guaranteed"), ("3", "runtime"), ("4", "system")]
+)
+def test_advice_is_about_the_class_that_held_the_memory(key: str, holder: str) -> None:
+    record = action(0, 10, qos_memory_current={"0": 40 << 20, key: 12 << 30})
+
+    (finding,) = explain(record, pod("a", 10)).report.findings
+
+    assert "12Gi" in finding.message
+    assert "only 40Mi" in finding.message
+    assert holder in finding.advice.explanation
+
+
+@pytest.mark.parametrize(
+    ("score", "is_cause"), [(5 << 30, True), (1 << 30, False), (1, False), (1e30, False)]
+)
+def test_victim_is_blamed_only_if_its_score_fits_most_of_the_memory(
+    score: float, is_cause: bool
+) -> None:
+    (finding,) = explain_oom(action(0, 10, score=score)).report.findings
+
+    assert ("victim" in finding.advice.explanation) is is_cause
+
+
+def test_record_with_unreadable_variables_is_still_a_kill() -> None:
+    (kill,) = explain_oom(action(0, 10, qos_memory_current="x")).to_dict()["kills"]
+
+    assert kill["classes"] == {"usageBytes": {}, "stallPercent": {}}
+
+
+def test_burst_ends_with_a_pause_or_another_largest_class() -> None:
+    records = (
+        action(0, 0),
+        action(0, 1, node="other"),
+        action(1, 6, program="db"),
+        action(2, 600),
+        action(3, 606, qos_memory_current={"3": 1 << 30}),
+    )
+
+    analysis = explain_oom("".join(records))
+
+    assert list(map(len, find_bursts(analysis.events))) == [2, 1, 1, 1]
+    assert [len(group.events) for group in analysis.groups] == [3, 1, 1]
+
+
+@pytest.mark.parametrize("reason", ["Error", "OOMKilled"])
+@pytest.mark.parametrize("annotation", ["talos.dev/config-version", "kubernetes.io/config.seen"])
+def test_only_a_static_pod_of_talos_gets_a_field_of_the_machine_configuration(
+    reason: str, annotation: str
+) -> None:
+    static = pod("kube-scheduler", 10, reason=reason)
+    static["metadata"].update(namespace="kube-system", annotations={annotation: "1"})
+    static["spec"]["containers"][0]["resources"] = {"limits": {"memory": "1Gi"}}
+
+    document = json.dumps(explain(action(0, 10), static).to_dict())
+
+    assert ("cluster.scheduler.resources.limits.memory" in document) is ("talos" in annotation)
