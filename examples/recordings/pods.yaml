@@ -1,4 +1,5 @@
-# Names for the pods in the recordings, which hold only UIDs. The names are illustrative.
+# Names for the pods in the recordings, which hold only UIDs. The names and the status are
+# illustrative.
 # For a real recording, use the output of `kubectl get pods -A -o json`.
 apiVersion: v1
 kind: PodList
@@ -10,6 +11,13 @@ items:
 - metadata: {namespace: shop, name: api, uid: 5f0c9a1e-0003-4b6d-9c3a-0d2e6f7a0003}
   spec: {containers: [{name: api}]}
 - metadata: {namespace: shop, name: report, uid: 5f0c9a1e-0004-4b6d-9c3a-0d2e6f7a0004}
-  spec: {containers: [{name: report}]}
+  spec: {nodeName: worker-2, containers: [{name: report}]}
+  status:
+    hostIP: 192.0.2.21
+    qosClass: BestEffort
+    containerStatuses:
+    - name: report
+      lastState:
+        terminated: {exitCode: 137, reason: Error, finishedAt: "2026-09-29T02:21:16Z"}
 - metadata: {namespace: shop, name: mailer, uid: 5f0c9a1e-0005-4b6d-9c3a-0d2e6f7a0005}
   spec: {containers: [{name: mailer}]}

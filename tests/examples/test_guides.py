@@ -69,20 +69,32 @@ def test_files_read_with_talosctl_are_enough_to_explain_drift(tmp_path: Path) ->
     assert "talosctl service kubelet restart" in output
 
 
-def test_talos_troubleshooting_reads_the_policy_the_kills_and_the_cgroups(tmp_path: Path) -> None:
-    talosctl = f"""
+def test_talos_guide_leads_from_the_actions_to_an_applied_patch(tmp_path: Path) -> None:
+    shutil.copy(EXAMPLES / "recordings/patch.yaml", tmp_path)
+    tools = f"""
+    NODE=192.0.2.21 VERSION=1.13.6
+    kubectl() {{ cat '{NODE}/pods.json'; }}
     talosctl() {{
-        case "$*" in
+        case "${{*:3}}" in
         "get machineconfig -o yaml") cat '{TALOS}/config-fetched.yaml' ;;
         "get oomactions -o yaml") cat '{TALOS}/oomactions.yaml' ;;
         "cgroups --preset memory") cat '{TALOS}/talosctl-cgroups.txt' ;;
+        "patch machineconfig --patch @patch.yaml "*) ;;
+        *) return 1 ;;
         esac
     }}
     """
+    steps = (
+        snippet("docs/tuning-oom.md", "get oomactions"),
+        snippet("docs/tuning-oom.md", "> cgroups.txt"),
+        snippet("docs/tuning-oom.md", "current.yaml --diff"),
+        snippet("docs/tuning-oom.md", "--config-patch"),
+        snippet("docs/tuning-oom.md", "patch machineconfig"),
+    )
 
-    output = run_shell(talosctl + snippet("docs/tuning-oom.md", "talosctl"), tmp_path)
+    output = run_shell(tools + "".join(steps), tmp_path)
 
-    assert verdicts(output) == ["OK", "OK", "OK"]
+    assert verdicts(output) == ["OK"] * 6
     assert "storage-manager" in output
     assert re.search(r"kube-proxy-a .* victim", output)
 
