@@ -197,7 +197,11 @@ def print_result(
         _note_omitted(report, output, hints)
     for item in notes:
         note(note_text(item, hints), always=item.is_essential)
-    return report.status(output.fail_on)
+    status = report.status(output.fail_on)
+    # These reports go to a file, so the log of a job would not say why it failed.
+    if output.format in ("junit", "sarif") and isinstance(text := screen(), Screen):
+        note(f"{status}: {printable(_qualified_headline(report, output, text))}")
+    return status
 
 
 def write_report(
@@ -252,11 +256,7 @@ def report_text(
     """Format the verdict, the command's own sections, the findings and the summary."""
     findings = report.findings if screen.findings is None else screen.findings
     visible = _visible(findings, output, screen.always_shown)
-    headline = screen.headline or _headline(report, output.fail_on, screen)
-    if screen.caveat:
-        headline += f" {screen.caveat}"
-    if screen.assumed:
-        headline += f" Assumed: {screen.assumed}."
+    headline = _qualified_headline(report, output, screen)
     status = report.status(output.fail_on)
     in_full, brief = visible, []
     if screen.has_brief_warnings and status is Status.FAIL and not output.verbose:
@@ -310,6 +310,15 @@ def problem_headline(
     subject, _ = describe(first)
     text = first.summary if subject == "node" else f"{subject}: {first.summary}"
     return f"{text}; {counted(len(others), 'more problem')}." if others else f"{text}."
+
+
+def _qualified_headline(report: Report, output: Output, screen: Screen) -> str:
+    headline = screen.headline or _headline(report, output.fail_on, screen)
+    if screen.caveat:
+        headline += f" {screen.caveat}"
+    if screen.assumed:
+        headline += f" Assumed: {screen.assumed}."
+    return headline
 
 
 def _headline(report: Report, fail_on: Collection[str], screen: Screen) -> str:

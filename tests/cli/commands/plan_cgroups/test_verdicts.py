@@ -474,3 +474,18 @@ def test_unknown_value_changes_only_if_throttling_does(proposed: Any, expected: 
     changes = [(item["file"], item["before"], item["after"]) for item in result.json["changes"]]
     assert [change for change in changes if change[0] != "memory.min"] == expected
     assert len(findings(result, "stale-throttling")) == len(expected)
+
+
+@pytest.mark.parametrize("output", ["sarif", "junit"])
+@pytest.mark.parametrize(("limit", "status"), [("512Mi", "OK"), ("512m", "FAIL")])
+def test_report_for_a_file_logs_the_verdict(
+    output: str, limit: str, status: str, tmp_path: Path
+) -> None:
+    (tmp_path / "values.yaml").write_text(f"limits: {{memory: {limit}}}")
+    verdict = memqos("plan-cgroups", tmp_path).out.splitlines()[0]
+
+    result = memqos("plan-cgroups", tmp_path, "-o", output)
+
+    assert verdict.startswith(f"{status}: ")
+    assert result.err.splitlines()[-1] == f"memqos: {verdict}"
+    assert verdict not in memqos("plan-cgroups", tmp_path, "-o", output, "-q").err
