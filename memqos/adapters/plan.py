@@ -29,7 +29,7 @@ from memqos.manifests.node import NodeChoice, NodeFacts
 from memqos.memory_manager.checkpoint.cpu import parse_cpu_state
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.paths import Driver
-from memqos.memory_qos.plan.planner import doubt_refusal
+from memqos.memory_qos.plan.planner import doubt_refusal, tolerate_misspellings
 from memqos.memory_qos.plan.targets import ProposedChange, plan_targets, suppress_plan
 from memqos.memory_qos.plan.usage import NodeUsage
 from memqos.memory_qos.plan.what_if import WhatIf
@@ -87,6 +87,8 @@ class PlanInput:
         )
         if self.usage is not None:  # a node, whose version is a fact and not the user's choice
             plan = doubt_refusal(plan)
+            if self.proposed_file is None:
+                plan = tolerate_misspellings(plan)
         report, host = plan.report, self.kubelet.host
         if host is not None and self.change is None and not plan.kubelet_starts:
             version = None if plan.version_assumed else plan.config.minor_version

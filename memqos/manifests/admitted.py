@@ -12,8 +12,9 @@ from attrs import evolve, frozen
 
 from memqos._util import counted, format_names
 from memqos.errors import FileKind, InputError
-from memqos.findings import Finding, Location, Note, Report, Rule
+from memqos.findings import Finding, Location, Note, Report, Rule, Severity
 from memqos.manifests.admission import LimitRangeItem, admit_pod, default_requests
+from memqos.manifests.amounts import resembles_resources
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import NO_RESOURCES, Pod
@@ -88,7 +89,7 @@ def admit(
             is_same = pod is workload.pod and count == workload.replicas
             workloads.append(workload if is_same else evolve(workload, pod=pod, replicas=count))
     has_pods = any(workload.replicas for workload in workloads)
-    has_content = has_pods or errors or manifests.amounts
+    has_content = has_pods or errors or any(not item.error for item in manifests.amounts)
     report = Report(
         findings=_findings(manifests.definitions, errors),
         skipped=_skipped_checks(manifests, node.name),
@@ -226,7 +227,10 @@ def _findings(
         if path in errors:
             yield _finding(INVALID_WORKLOAD, workload, errors[path])
         for error in workload.unknown_fields:
-            yield _finding(UNKNOWN_RESOURCES_FIELD, workload, error)
+            finding = _finding(UNKNOWN_RESOURCES_FIELD, workload, error)
+            # Another name, or one that an API server has stored, can be from a later version.
+            is_mistake = resembles_resources(error.path or "") and not workload.is_stored
+            yield finding if is_mistake else evolve(finding, severity=Severity.WARNING)
 
 
 def _finding(rule: Rule, workload: Workload, error: InputError) -> Finding:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import suppress
 from functools import lru_cache, partial
 from itertools import product
 from typing import Any, Optional
@@ -14,9 +13,11 @@ from attrs import evolve, frozen
 from memqos._util import nearest
 from memqos.errors import InputError
 from memqos.formats import fields
+from memqos.formats.api_fields import has_type
 from memqos.formats.documents import Document, parse_documents
 from memqos.manifests.names import is_object_name
 from memqos.manifests.pod import Pod
+from memqos.manifests.rendering import has_template_syntax
 
 
 SIDES = ("requests", "limits")
@@ -24,6 +25,13 @@ SIDES = ("requests", "limits")
 MEMORY_KEY = re.compile(r"""memory[\\"']* *:|/resources/(?:requests|limits)/memory""")
 #: Text with this seems to state a memory amount, as a number or as a template's expression.
 MEMORY_AMOUNT = re.compile(r"""memory["']* *: *["']?(?:[0-9]|\{\{)""")
+#: The lowest memory limit that CRI-O accepts with runc.
+RUNTIME_MINIMUM_BYTES = 12 << 20
+#: A memory limit from this size on may have Gi in place of Mi.
+HUGE_LIMIT_BYTES = 64 << 30
+_WORKLOAD_RESOURCES = re.compile(
+    r"(?:spec\.jobTemplate\.)?(?:(?:spec\.)?template\.)?spec\.(?:\w+\[\d+\]\.)?resources"
+)
 #: The path of a JSON patch whose value lacks the keys that make it recognizable.
 _PATCH_PATH = re.compile(r"/resources/((?:requests|limits)(?:/memory)?)$")
 #: An intended quantity, even an invalid one. Anything else is a pattern or a variable.
@@ -33,6 +41,10 @@ _SKIPPED_KEYS = (
     "reservedMemory",  # These limits of kubelet belong to no pod.
     "kubectl.kubernetes.io/last-applied-configuration",  # It repeats its object.
 )
+_SIDE_KEY = re.compile(r"""\b(?:requests|limits)["']? *:""")
+_YAML_PATH = re.compile(r"(?:[vV]alues|valuesContent|patch|ya?ml)\W{0,2}$")
+#: The first key of YAML or JSON. In CUE, an opening brace usually ends that line.
+_YAML_START = re.compile(r"""\s*(?:- +)?["']?[\w./-]+["']?:\s(?!\{\n)|[\s\[]*\{\s*["]""")
 _MAX_STRING_NESTING = 3
 # Each mapping has a copy of its path, so a huge key could exhaust memory.
 _MAX_PATH_LENGTH = 1024
@@ -65,6 +77,7 @@ class StatedResources:
         field: Its JSON path in the object or document, without the ``$``.
         amounts: The CPU and memory amounts, by side and name, such as ``("limits", "memory")``.
         misspelled: The line of each key that resembles ``requests`` or ``limits``.
+        error: For YAML in a string, why it cannot be parsed. There are then no `amounts`.
         implied_keys: How many keys of an amount are in the ``path`` of a JSON patch instead.
         container: The ``name`` beside the mapping, as a container has it.
         owner: The name and the annotation of its Kubernetes object, if any.
@@ -77,6 +90,7 @@ class StatedResources:
     field: str
     amounts: Mapping[tuple[str, str], Amount]
     misspelled: Mapping[str, int | None]
+    error: InputError | None = None
     implied_keys: int = 0
     container: str | None = None
     owner: Pod | None = None
@@ -88,6 +102,12 @@ class StatedResources:
     def subject(self) -> str:
         """The ``Kind/namespace/name`` of its object, or else its file."""
         return self.source if self.owner is None else self.owner.path
+
+    @property
+    def is_in_pod_spec(self) -> bool:
+        """Whether it is in the pod spec of a built-in workload, or of a patch for one."""
+        is_built_in = self.is_workload and self.owner is not None and has_type(self.owner.kind)
+        return is_built_in and _WORKLOAD_RESOURCES.fullmatch(self.field) is not None
 
 
 def find_resources(
@@ -220,6 +240,11 @@ def intended_side(key: object) -> str | None:
     return nearest(word, (side for side in SIDES if len(word) <= len(side) + 1), 0.83)
 
 
+def resembles_resources(path: str) -> bool:
+    """Return whether a JSON path ends in a key like ``resources``, ``requests`` or ``limits``."""
+    return nearest(path.rpartition(".")[2].lower(), ("resources", *SIDES), 0.8) is not None
+
+
 def _is_schema(value: Mapping[str, object]) -> bool:
     """Return whether a mapping is a JSON Schema or an OpenAPI document."""
     if "properties" in value:
@@ -234,14 +259,43 @@ def _in_string(
         return locate(f"{path}[{inner(inner_path) or 1}]")
 
     content = text.encode("utf-8", "replace")
-    with suppress(InputError):  # Most strings are not YAML.
+    try:
         documents = parse_documents(content, source, allow_repeated_keys=True)
-        for document in () if is_compose(documents, path) else documents:
-            locator = partial(locate_inside, document.locate)
-            for item in find_resources(
-                document.data, locator, source, string_nesting=string_nesting
-            ):
-                yield evolve(item, field=_field(f"{path}.{item.field}".rstrip(".")))
+    except InputError as error:
+        if _is_yaml_with_amounts(text, path) and not has_template_syntax(content):
+            last_line = text.rstrip().count("\n") + 1
+            line = locate(f"{path}[{min(error.line or 1, last_line)}]")
+            yield StatedResources(
+                source=source,
+                field=_field(path),
+                amounts={},
+                misspelled={},
+                error=InputError(error.message, line=line),
+            )
+        return
+    for document in () if is_compose(documents, path) else documents:
+        locator = partial(locate_inside, document.locate)
+        for item in find_resources(document.data, locator, source, string_nesting=string_nesting):
+            yield evolve(item, field=_field(f"{path}.{item.field}".rstrip(".")))
+
+
+def _is_yaml_with_amounts(text: str, path: str) -> bool:
+    """Return whether unparsable text is meant as YAML, and has memory below requests or limits."""
+    uncommented = (line.partition("#")[0].rstrip() for line in text.expandtabs().splitlines())
+    lines = [line for line in uncommented if line not in ("", "---")]
+    if not (_YAML_PATH.search(path) or _YAML_START.match("\n".join(lines))):
+        return False  # A script or a manual can quote YAML.
+    side_indent = None
+    for line in lines:
+        indent = len(line) - len(line.lstrip())
+        if side := _SIDE_KEY.search(line):
+            side_indent = indent
+        elif side_indent is None or indent <= side_indent:
+            side_indent = None
+            continue
+        if MEMORY_KEY.search(line, side.end() if side else 0):
+            return True
+    return False
 
 
 def _amounts(

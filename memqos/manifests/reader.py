@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from attrs import Factory, define, evolve, frozen
 
-from memqos._util import counted, nearest
+from memqos._util import counted
 from memqos.errors import FileKind, InputError, require_optional
 from memqos.findings import Note
 from memqos.formats import fields
@@ -18,7 +18,14 @@ from memqos.formats.api_fields import FieldValidation, has_known_field, has_type
 from memqos.formats.documents import Document
 from memqos.manifests.admission import LimitRangeItem, parse_limit_range, parse_overhead
 from memqos.manifests.admitted import admit_valid
-from memqos.manifests.amounts import MEMORY_KEY, StatedResources, find_resources
+from memqos.manifests.amounts import (
+    HUGE_LIMIT_BYTES,
+    MEMORY_KEY,
+    RUNTIME_MINIMUM_BYTES,
+    StatedResources,
+    find_resources,
+    resembles_resources,
+)
 from memqos.manifests.clients import ManifestInput, as_documents
 from memqos.manifests.custom_resources import split_templates
 from memqos.manifests.kinds import creates_no_pods, is_supported, nearest_kind
@@ -34,6 +41,7 @@ from memqos.quantity import NANO
 
 _MAX_LISTED = 5
 _LARGEST_PAGE_NANOS = (1 << 20) * NANO
+_USUAL_LIMIT_NANOS = range(RUNTIME_MINIMUM_BYTES * NANO, HUGE_LIMIT_BYTES * NANO)
 _OTHER_KINDS = ("LimitRange", "Node", "RuntimeClass")
 _CONFIG_KINDS = {
     "InitConfiguration": FileKind.KUBELET_CONFIG,
@@ -42,7 +50,6 @@ _CONFIG_KINDS = {
     "KubeletConfiguration": FileKind.KUBELET_CONFIG,
     "OOMConfig": FileKind.OOM_CONFIG,
 }
-_RESOURCE_FIELDS = ("resources", "requests", "limits")
 
 
 class ParsedPods(tuple[Pod, ...]):  # noqa: SLOT001  # a tuple cannot have named slots
@@ -355,7 +362,7 @@ class _Collector:
             return False
         if self.source_files or workload.error or workload.unknown_fields:
             return True
-        return embeds_memory or not has_type(item.kind) or _has_tiny_amount(workload.pod)
+        return embeds_memory or not has_type(item.kind) or _has_unusual_amount(workload.pod)
 
     def _find_amounts(
         self, item: APIObject, source: str, document: Document
@@ -436,10 +443,14 @@ def _config_kind(item: APIObject) -> FileKind | None:
     return _CONFIG_KINDS.get(item.kind)
 
 
-def _has_tiny_amount(pod: Pod) -> bool:
+def _has_unusual_amount(pod: Pod) -> bool:
     owners: tuple[Pod | Container, ...] = (pod, *pod.containers)
-    sides = (side for owner in owners for side in (owner.requests, owner.limits) if side)
-    return any(side.memory and side.memory < _LARGEST_PAGE_NANOS for side in sides)
+    for owner in owners:
+        if owner.requests and 0 < (owner.requests.memory or 0) < _LARGEST_PAGE_NANOS:
+            return True
+        if owner.limits and owner.limits.memory and owner.limits.memory not in _USUAL_LIMIT_NANOS:
+            return True
+    return False
 
 
 def _is_rollout_reference(item: APIObject) -> bool:
@@ -449,7 +460,4 @@ def _is_rollout_reference(item: APIObject) -> bool:
 
 
 def _is_about_resources(path: str) -> bool:
-    parent, _, name = path.rpartition(".")
-    return (
-        parent.endswith(".resources") or nearest(name.lower(), _RESOURCE_FIELDS, 0.8) is not None
-    )
+    return path.rpartition(".")[0].endswith(".resources") or resembles_resources(path)

@@ -61,6 +61,11 @@ def tool_error(tool: str, reason: str) -> RenderError:
     return RenderError(f"{tool} failed: {reason}", cause)
 
 
+def has_template_syntax(content: bytes) -> bool:
+    """Return whether text has an action or a variable of a template language."""
+    return re.search(_ACTION, content, re.MULTILINE) is not None
+
+
 def is_template_error(error: MemqosError, content: bytes = b"") -> bool:
     """Return whether an error is due to template syntax, given the content of its file.
 
@@ -76,7 +81,7 @@ def is_template_error(error: MemqosError, content: bytes = b"") -> bool:
     # The parser can notice the problem only on the next line that has content.
     lines = (line.strip() for line in content.split(b"\n")[: error.line or 0])
     nearest = [line for line in lines if line and not line.startswith(b"#")][-2:]
-    is_at_error = any(re.search(_ACTION, line) for line in nearest)
+    is_at_error = any(map(has_template_syntax, nearest))
     return is_at_error or re.search(_ACTION_STARTS_LINE, content) is not None
 
 

@@ -242,7 +242,8 @@ def report_validation(
         finding = evolve(failure, message=sentence(failure.message), location=location)
         findings.append(node.with_remedy(finding, fix, explains=False))  # it quotes the failure
     if inputs.config is not None:
-        findings += misspellings(inputs.config)
+        is_node = coverage_of(inputs).is_node or inputs.checkpoint is not None
+        findings += misspellings(inputs.config, inputs.minor_version, is_node=is_node)
     notes = [*inputs.notes, *node.notes, *result.notes]
     if result.assumption:
         notes.append(result.assumption.note)

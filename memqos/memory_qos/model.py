@@ -415,7 +415,7 @@ class Plan:
     @property
     def mapping_count(self) -> int:
         """The number of mappings with requests or limits that were checked besides the pods."""
-        stated = [item for item in self.amounts if not item.is_rendered]
+        stated = [item for item in self.amounts if not (item.is_rendered or item.error)]
         return sum(not item.is_workload for item in stated) if self.pods else len(stated)
 
     @property

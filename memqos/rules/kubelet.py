@@ -295,9 +295,10 @@ CGROUP_V1_REFUSED = REJECTED.add(
 )
 UNKNOWN_KUBELET_FIELD = REJECTED.add(
     "unknown-kubelet-field",
-    severity=Severity.WARNING,
+    severity=Severity.ERROR,
     summary="kubelet ignores a misspelled field of its configuration.",
-    cause="kubelet only logs an unknown field, and starts without the intended setting.",
+    cause="kubelet only logs an unknown field, and starts without the intended setting. This is "
+    "only a warning on a node, and for a kubelet that is newer than the verified versions.",
     fix="Correct the field's name.",
     example="`memoryThrotlingFactor: 0.9` beside `maxPods: 110`",
     correction="`memoryThrottlingFactor: 0.9` beside `maxPods: 110`",

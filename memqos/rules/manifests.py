@@ -16,13 +16,27 @@ INVALID_WORKLOAD = Rule(
 )
 UNKNOWN_RESOURCES_FIELD = Rule(
     code="unknown-resources-field",
-    severity=Severity.WARNING,
+    severity=Severity.ERROR,
     summary="A misspelled or misplaced field does not set the intended requests or limits.",
-    cause="The API server drops unknown fields, or rejects them if validation is strict.",
+    cause="The API server drops unknown fields, or rejects them if validation is strict. A near "
+    "miss of `resources`, `requests` or `limits` is an error in a pod spec, including one that a "
+    "chart renders. It is a warning in other Helm values, custom resources and running pods, as "
+    "is any other unknown field below `resources`.",
     fix="Correct the field's name or indentation.",
     example="`resources: {limit: {memory: 1Gi}}`",
     correction="`resources: {limits: {memory: 1Gi}}`",
     source="https://kubernetes.io/docs/reference/using-api/api-concepts/#field-validation",
+)
+INVALID_EMBEDDED_YAML = Rule(
+    code="invalid-embedded-yaml",
+    severity=Severity.WARNING,
+    summary="YAML in a string cannot be parsed, so its amounts were not checked.",
+    cause="A string, such as the Helm values of an Argo CD Application, has `memory` below "
+    "`requests` or `limits`, and a syntax error. Templates and scripts are not reported.",
+    fix="Correct the YAML in the string.",
+    example='`values: "limits: {memory: 1Gi"`',
+    correction='`values: "limits: {memory: 1Gi}"`',
+    source="https://yaml.org/spec/1.1/",
 )
 INVALID_IGNORE = Rule(
     code="invalid-ignore",
@@ -42,8 +56,8 @@ NOT_RENDERED = Rule(
     "or its tool reports another error. A file that is a template has the same effect. Amounts "
     "are still checked in values files and plain YAML, but not in templates. The command exits 3 "
     "instead if you named the target or listed it in `charts`, if Helm or Kustomize is missing, "
-    "if a manifest, patch or `values.yaml` cannot be parsed, or if the target leaves the "
-    "repository or exceeds a limit.",
+    "if a manifest, patch, `values.yaml` or chart template cannot be parsed, or if the target "
+    "leaves the repository or exceeds a limit.",
     fix="Run `helm dependency build`, list the chart's values files in `.memqos.yaml`, or pipe "
     "the rendered output to `memqos plan-cgroups -`.",
     example="A kustomization with `helmCharts`",

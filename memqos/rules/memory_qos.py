@@ -3,6 +3,7 @@
 from memqos.rules import RuleGroup, Severity
 from memqos.rules.kubelet import REJECTED
 from memqos.rules.manifests import (
+    INVALID_EMBEDDED_YAML,
     INVALID_IGNORE,
     INVALID_WORKLOAD,
     NOT_RENDERED,
@@ -17,7 +18,9 @@ PLAN = RuleGroup(
     "codes. `memqos audit-cgroups` also reports `cgroup-v1`, `kernel-livelock`, "
     "`protection-exceeds-allocatable`, `min-equals-max` and unfinished resizes.",
 )
-PLAN.include(INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD, INVALID_IGNORE, NOT_RENDERED)
+PLAN.include(
+    INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD, INVALID_EMBEDDED_YAML, INVALID_IGNORE, NOT_RENDERED
+)
 
 CGROUP_V1 = PLAN.add(
     "cgroup-v1",
@@ -305,13 +308,36 @@ LIMIT_BELOW_PAGE = PLAN.add(
     "limit-below-page",
     severity=Severity.ERROR,
     summary="A container's memory limit is less than a page, so it cannot start.",
-    cause="The quantity lacks a unit, or uses `m`, which means millibytes. A limit of a page or "
-    "more is not reported, although the runtime needs several MiB to start a container.",
+    cause="The quantity lacks a unit, or uses `m`, which means millibytes.",
     fix="Use a unit such as `Mi`.",
     example="`limits: {memory: 512m}`, which is one byte",
     correction="`limits: {memory: 512Mi}`",
     source="https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/",
     precedence=1,  # It explains why a request is above the limit.
+)
+LIMIT_TOO_SMALL = PLAN.add(
+    "limit-too-small",
+    severity=Severity.ERROR,
+    summary="A memory limit is less than container runtimes need to start a container.",
+    cause="The runtime's own setup counts against the limit. A pod on runc did not start with "
+    "2Mi, and did with 4Mi. CRI-O requires 12Mi with runc and 500Ki with crun. A limit below 1Mi "
+    "is an error, and one below 12Mi is a warning. Running pods are not checked.",
+    fix="Correct the unit, or raise the limit to at least 12Mi.",
+    example="`limits: {memory: 512Ki}`",
+    correction="`limits: {memory: 512Mi}`",
+    source="https://github.com/cri-o/cri-o/blob/main/docs/crio.conf.5.md",
+    precedence=1,  # It explains why a request is above the limit.
+)
+LIMIT_FAR_ABOVE_REQUEST = PLAN.add(
+    "limit-far-above-request",
+    severity=Severity.WARNING,
+    summary="A memory limit is so far above its request that a unit is probably wrong.",
+    cause="The limit is at least 64Gi and 1,000 times the request, as when `Gi` is written for "
+    "`Mi`. Running pods are not checked.",
+    fix="Correct the unit of the limit or of the request.",
+    example="`resources: {requests: {memory: 256Mi}, limits: {memory: 512Gi}}`",
+    correction="`resources: {requests: {memory: 256Mi}, limits: {memory: 512Mi}}`",
+    source="memqos",
 )
 REQUEST_NEAR_LIMIT = PLAN.add(
     "request-near-limit",

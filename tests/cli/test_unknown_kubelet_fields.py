@@ -1,11 +1,13 @@
-"""An unknown field of a kubelet configuration is a warning if it resembles a modeled one."""
+"""An unknown field of a kubelet configuration is a finding if it resembles a modeled one."""
 
 import shutil
 from pathlib import Path
 
 import pytest
 
+from memqos.versions import NEWEST_KUBELET
 from tests.support.cases import CASES
+from tests.support.examples import EXAMPLES
 from tests.support.program import memqos
 
 
@@ -34,16 +36,16 @@ def config(tmp_path: Path) -> Path:
         ("memorySwap: {swapBehaviour: NoSwap}", "swapBehaviour"),
     ],
 )
-def test_misspelled_setting_is_a_warning_at_its_line(
+def test_misspelled_setting_is_an_error_at_its_line(
     command: str, line: str, setting: str, config: Path
 ) -> None:
     config.write_text(f"{HEADER}{line}\n")
 
     result = memqos(command, "--kubelet-config", config, "-o", "json")
-    gate = memqos(command, "--kubelet-config", config, "--fail-on", "warning")
+    gate = memqos(command, "--kubelet-config", config)
 
     (finding,) = result.json["findings"]
-    assert (result.code, finding["code"], finding["setting"]) == (0, CODE, setting)
+    assert (result.code, finding["code"], finding["setting"]) == (1, CODE, setting)
     assert finding["location"]["line"] == 3
     assert gate.code == 1
     assert setting in gate.out.splitlines()[0]
@@ -74,7 +76,7 @@ def test_preview_warns_about_the_proposed_file_only(config: Path) -> None:
     assert (preview(config, fixed), preview(fixed, config)) == (0, 1)
 
 
-@pytest.mark.parametrize("command", ["audit-cgroups", "doctor"])
+@pytest.mark.parametrize("command", ["audit-cgroups", "doctor", "plan-cgroups"])
 def test_node_command_warns_once(command: str, config: Path) -> None:
     root = shutil.copytree(NODE, config.with_name("node"), symlinks=True)
     (root / "var/lib/kubelet").mkdir(parents=True)
@@ -82,4 +84,34 @@ def test_node_command_warns_once(command: str, config: Path) -> None:
 
     findings = memqos(command, "--root", root, "-o", "json").json["findings"]
 
-    assert [finding["code"] for finding in findings].count(CODE) == 1
+    assert [item["severity"] for item in findings if item["code"] == CODE] == ["warning"]
+
+
+def severities(*arguments: str | Path) -> list[str]:
+    findings = memqos(*arguments, "-o", "json").json["findings"]
+    return [item["severity"] for item in findings if item["code"] == CODE]
+
+
+@pytest.mark.parametrize("command", ["plan-cgroups", "validate-checkpoint"])
+@pytest.mark.parametrize(
+    ("minor", "severity"), [(NEWEST_KUBELET, "error"), (NEWEST_KUBELET + 1, "warning")]
+)
+def test_unverified_kubelet_may_have_the_field(
+    command: str, minor: int, severity: str, config: Path
+) -> None:
+    assert severities(command, "--kubelet-config", config, f"--kubelet-version=1.{minor}") == [
+        severity
+    ]
+
+
+def test_checkpoint_of_a_node_only_warns(config: Path) -> None:
+    root = shutil.copytree(EXAMPLES / "before-reboot", config.with_name("node"))
+    config.rename(root / "var/lib/kubelet/config.yaml")
+
+    assert severities("validate-checkpoint", "--root", root) == ["warning"]
+
+
+def test_proposal_for_a_node_is_an_error(config: Path) -> None:
+    root = EXAMPLES / "worker-1/after.tar.gz"
+
+    assert severities("plan-cgroups", "--root", root, "--diff", config) == ["error"]

@@ -20,6 +20,7 @@ from memqos.errors import InputError, MemqosError
 from memqos.formats.documents import Document, iterate_documents
 from memqos.formats.fields import lookup
 from memqos.manifests.chart import HELMIGNORE, is_ignored, parse_helmignore, require_unique_fields
+from memqos.manifests.rendering import RenderError
 
 
 CHART_FILE = "Chart.yaml"
@@ -27,6 +28,8 @@ CHART_FILE = "Chart.yaml"
 CHART_PARTS = (CHART_FILE, "crds", "templates", "values.yaml")
 # A template that is added to each subchart, so that the output shows which ones Helm rendered.
 _MARKER = "# Source: chart/{file}\napiVersion: v1\nkind: ConfigMap\n"
+# Only at the start: an error in a value that a template passes to tpl is nested in another.
+_PARSE_ERROR = re.compile(r"helm failed: parse error at \((.+?):(\d+)\): (.*)")
 
 
 @frozen
@@ -69,8 +72,9 @@ class Chart:
         """Return the output of ``helm template`` for a copy of the chart.
 
         Raises:
-            RenderError: Helm rejects the chart.
-            MemqosError: The chart is unsafe, Helm is missing, or `stop` was set.
+            RenderError: Helm rejects the chart, which other values or a download may repair.
+            MemqosError: A template cannot be parsed, the chart is unsafe, Helm is missing, or
+                `stop` was set.
         """
         with open_workspace(self.root, stop) as workspace:
             arguments = [self._copy_chart(workspace)]
@@ -82,10 +86,18 @@ class Chart:
                     raise InputError(f"Helm cannot read {file}; remove the commas and quotes")
                 workspace.add_file(real, real)
                 arguments.append(f"--values={copy}")
+            helm = find_tool("helm")
             # A values schema can refer to a URL, which Helm would fetch.
-            argv = [find_tool("helm"), "template", "--skip-schema-validation", "--include-crds"]
+            argv = [helm, "template", "--skip-schema-validation", "--include-crds"]
             noise = re.escape(workspace.copy + os.sep)
-            return run_tool([*argv, *arguments], workspace.scratch, stop, noise=noise)
+            try:
+                return run_tool([*argv, *arguments], workspace.scratch, stop, noise=noise)
+            except RenderError as error:
+                if not (match := _PARSE_ERROR.match(error.message)):
+                    raise
+            # A function that only a later Helm defines is a parse error too.
+            version = run_tool([helm, "version", "--short"], workspace.scratch, stop)
+            raise self._parse_error(match, version.decode("utf-8", "replace"))
 
     def documents(self, output: bytes) -> Iterator[Document]:
         """Parse the rendered output. `Document.template` is the path of the source file.
@@ -100,6 +112,18 @@ class Chart:
             document = evolve(parsed, template=template)
             require_unique_fields(document)
             yield document
+
+    def _parse_error(self, match: re.Match[str], version: str) -> InputError:
+        template, line, problem = match.groups()
+        file = self._source(template)
+        if file == self.file:  # in a packaged or renamed subchart
+            file = template
+        path = os.path.relpath(self.directory)
+        pattern = f"./{CHART_FILE if path == '.' else path}"
+        return InputError(
+            f"Helm {version.strip().partition('+')[0]} cannot parse {file}:{line}: {problem}. "
+            f"Correct the template, or list {pattern} under exclude in .memqos.yaml"
+        )
 
     def _read_metadata(self, file: str) -> object:
         """Return the first document of a file, as Helm reads it, or None if that is uncertain."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from memqos.findings import Finding
+from memqos.findings import Finding, Severity
 from memqos.kubelet.config import KubeletConfig, source_of
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
 from memqos.kubelet.validation.allocatable import (
@@ -20,6 +20,7 @@ from memqos.kubelet.validation.node import capacity_errors
 from memqos.kubelet.validation.policy_options import policy_option_errors
 from memqos.kubelet.validation.topology import numa_limit_error, topology_errors
 from memqos.rules.kubelet import CONFIG_DIR_MISSING, UNKNOWN_KUBELET_FIELD
+from memqos.versions import VERIFIED_KUBELETS
 
 
 __all__ = ["cpu_and_topology_errors", "manager_errors", "misspellings", "validate_config"]
@@ -60,12 +61,26 @@ def _config_dir_errors(config: KubeletConfig) -> Iterator[Finding]:
         yield Finding(rule=CONFIG_DIR_MISSING, message=message)
 
 
-def misspellings(config: KubeletConfig) -> Iterator[Finding]:
-    """Yield a warning for each of the `ConfigSource.misspelled_fields`."""
+def misspellings(
+    config: KubeletConfig, minor_version: int | None = None, *, is_node: bool = False
+) -> Iterator[Finding]:
+    """Yield an error for each of the `ConfigSource.misspelled_fields`.
+
+    It is a warning on a node, which runs regardless, and for a kubelet that is newer than the
+    verified ones, which may have such a field.
+    """
+    is_newer = minor_version is not None and minor_version > max(VERIFIED_KUBELETS)
+    severity = Severity.WARNING if is_node or is_newer else Severity.ERROR
     for name, similar in source_of(config).misspelled_fields.items():
         summary = f"kubelet ignores the unknown field {name}"
         message = f"{summary}; did you mean {similar}?"
-        yield Finding(rule=UNKNOWN_KUBELET_FIELD, message=message, summary=summary, setting=name)
+        yield Finding(
+            rule=UNKNOWN_KUBELET_FIELD,
+            severity=severity,
+            message=message,
+            summary=summary,
+            setting=name,
+        )
 
 
 def manager_errors(

@@ -378,7 +378,9 @@ def audit_cgroups(
     notes = (*source_notes(settings.kubelet, node.minor_version), *audit.config.notes)
     return evolve(
         audit,
-        report=Report(notes=notes) + report + Report(findings=misspellings(settings.kubelet)),
+        report=Report(notes=notes)
+        + report
+        + Report(findings=misspellings(settings.kubelet, is_node=True)),
         reclaim_root=reclaim_root,
         page_size=node.page_size,
         cgroup_version=tree.version,

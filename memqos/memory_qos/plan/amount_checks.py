@@ -24,14 +24,15 @@ from memqos.memory_qos.plan.pod_checks import (
     FILE_CACHE_KILL,
     USE_MEBIBYTES,
     below_page,
+    implausible_limit,
     intended_bytes,
     node_wide_fix,
 )
 from memqos.qos import QOSClass
 from memqos.quantity import bytes_quantity, parse_quantity
 from memqos.results import Edit, Step, fix
-from memqos.rules.manifests import INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD
-from memqos.rules.memory_qos import MIN_EQUALS_MAX
+from memqos.rules.manifests import INVALID_EMBEDDED_YAML, INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD
+from memqos.rules.memory_qos import LIMIT_TOO_SMALL, MIN_EQUALS_MAX
 
 
 _REQUEST, _LIMIT = ((side, "memory") for side in SIDES)
@@ -178,6 +179,9 @@ def _label_owners(amounts: Sequence[StatedResources]) -> tuple[StatedResources, 
 
 
 def _check(stated: StatedResources, plan: Plan) -> list[Finding]:
+    if stated.error:
+        message = f"{sentence(stated.error.message)} The amounts in this string were not checked."
+        return [_finding(stated, stated.field, stated.error.line, INVALID_EMBEDDED_YAML, message)]
     findings = []
     nanos = {}
     for key, amount in stated.amounts.items():
@@ -188,6 +192,13 @@ def _check(stated: StatedResources, plan: Plan) -> list[Finding]:
     page = plan.node.page_size
     tiny = [key for key in (_REQUEST, _LIMIT) if 0 < to_bytes(nanos.get(key)) < page]
     findings += (_below_page(stated, key, nanos) for key in tiny)
+    if found := implausible_limit(
+        to_bytes(nanos.get(_REQUEST)), to_bytes(nanos.get(_LIMIT)), page
+    ):
+        finding = _about_amount(stated, _LIMIT, found.rule, found.message)
+        findings.append(evolve(finding, severity=found.severity, summary=found.summary))
+        if found.rule is LIMIT_TOO_SMALL:
+            tiny.append(_LIMIT)
     for name in ("memory", "cpu"):
         request, limit = ("requests", name), ("limits", name)
         if 0 < nanos.get(limit, 0) < nanos.get(request, 0):
@@ -234,7 +245,9 @@ def _below_page(
 def _check_spelling(stated: StatedResources) -> Iterator[Finding]:
     for key, line in stated.misspelled.items():
         message = f"Unknown field {key}; did you mean {intended_side(key)}?"
-        yield _finding(stated, _field(stated, key), line, UNKNOWN_RESOURCES_FIELD, message)
+        finding = _finding(stated, _field(stated, key), line, UNKNOWN_RESOURCES_FIELD, message)
+        # A chart or an operator can define such a key.
+        yield finding if stated.is_in_pod_spec else evolve(finding, severity=Severity.WARNING)
 
 
 def _about_amount(

@@ -137,7 +137,7 @@ def plan_cgroups(
         )
     findings = tuple(
         _name_version(_preview_fix(item, plan, active, colocated=colocated), settings)
-        for item in (*plan.report.findings, *misspellings(kubelet))
+        for item in (*plan.report.findings, *misspellings(kubelet, minor_version))
     )
     if flag_fields := fields_to_set_as_flags(kubelet):
         findings = tuple(
@@ -262,6 +262,13 @@ def doubt_refusal(plan: Plan, *, is_running: bool = False) -> Plan:
     return evolve(plan, report=report + Report(unchecked=[doubt]))
 
 
+def tolerate_misspellings(plan: Plan) -> Plan:
+    """Make the misspelled fields warnings, for the configuration that a node already has."""
+    others = plan.report.select(lambda item: item.rule is not kubelet_rules.UNKNOWN_KUBELET_FIELD)
+    warnings = Report(findings=misspellings(plan.config.kubelet, is_node=True))
+    return evolve(plan, report=others + warnings)
+
+
 def depends_on_version(plan: Plan) -> bool:
     """Return whether the version is assumed, and another one starts or treats pods differently."""
 
@@ -376,7 +383,7 @@ def compare_plans(current: Plan, proposed: Plan) -> Plan:
     replaced = (
         Note(f"with the current configuration, {finding.message}")
         for finding in misspellings(old.kubelet)
-        if finding not in proposed.report.findings
+        if finding.setting not in source_of(new.kubelet).misspelled_fields
     )
     report = Report(notes=(*current.report.notes, *replaced)) + proposed.report
     if not current.has_values:

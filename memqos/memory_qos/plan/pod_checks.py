@@ -10,6 +10,7 @@ from attrs import evolve
 from memqos._util import counted, parse_int
 from memqos.findings import Finding, Rule, Severity
 from memqos.kubelet.validation.features import POLICY_GATE
+from memqos.manifests.amounts import HUGE_LIMIT_BYTES, RUNTIME_MINIMUM_BYTES
 from memqos.manifests.pod import (
     Container,
     ContainerRole,
@@ -44,6 +45,8 @@ _RESET_LEFTOVERS = Step(
 # Ratios of request to limit: one that leaves almost no range for throttling, and the advised one.
 _NEAR_LIMIT = 0.95
 _ADVISED_RATIO = 0.9
+# The largest ratio of limit to request in 816 pairs from public repositories is 102.
+_IMPLAUSIBLE_RATIO = 1000
 _MIB = 1 << 20
 # The plain numbers that are plausible as a size in Mi.
 _PLAUSIBLE_MIB = range(10, 100_000)
@@ -231,6 +234,8 @@ def _check_init_peak(plan: Plan, pod: Pod) -> Iterator[Finding]:
 def _check_units(plan: Plan, pod: Pod, container: Container) -> Iterator[Finding]:
     limit = to_bytes(container.limits.memory)
     request = to_bytes(container.requests.memory)
+    if pod.uid is None and (finding := implausible_limit(request, limit, plan.node.page_size)):
+        yield evolve(finding, pod=pod.path, container=container.name)
     if 0 < limit < plan.node.page_size:
         rule, message = below_page("limits", limit)
     elif 0 < request < plan.node.page_size:
@@ -255,6 +260,29 @@ def below_page(side: str, size: int) -> tuple[Rule, str]:
     if side == "requests":
         return rules.REQUEST_BELOW_PAGE, f"A request of {problem}, too small to protect."
     return rules.LIMIT_BELOW_PAGE, f"A memory limit of {problem}, so the container cannot start."
+
+
+def implausible_limit(request: int, limit: int, page_size: int) -> Finding | None:
+    """Return a finding without a subject if a limit is too small or too large to be intended.
+
+    All sizes are in bytes. An amount of less than a page is left to `below_page`.
+    """
+    if page_size <= limit < RUNTIME_MINIMUM_BYTES:
+        severity, verb = (Severity.ERROR, "is") if limit < _MIB else (Severity.WARNING, "can be")
+        problem = f"memory limit of {format_bytes(limit)} {verb} too small to start a container"
+        return Finding(
+            rule=rules.LIMIT_TOO_SMALL,
+            severity=severity,
+            message=f"A {problem}.",
+            summary=f"a {problem}",
+        )
+    if limit >= HUGE_LIMIT_BYTES and page_size <= request <= limit // _IMPLAUSIBLE_RATIO:
+        return Finding(
+            rule=rules.LIMIT_FAR_ABOVE_REQUEST,
+            message=f"A memory limit of {format_bytes(limit)} is at least "
+            f"{_IMPLAUSIBLE_RATIO:,} times the request. Was Gi written for Mi?",
+        )
+    return None
 
 
 def _use_mebibytes(pod: Pod, container: Container) -> Advice:

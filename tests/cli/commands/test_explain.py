@@ -68,7 +68,7 @@ def test_every_entry_has_a_known_page_a_source_and_a_meaning() -> None:
 def config_in(example: str) -> str:
     """Return the KubeletConfiguration fields that an example quotes, as YAML."""
     fields = re.findall(r"`(\w+): (.*?)`", example)
-    pod_fields = {"limits", "requests", "resources", "runtimeClassName", "spec"}
+    pod_fields = {"limits", "requests", "resources", "runtimeClassName", "spec", "values"}
     return "".join(f"{name}: {value}\n" for name, value in fields if name not in pod_fields)
 
 

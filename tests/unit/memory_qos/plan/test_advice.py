@@ -31,6 +31,7 @@ from tests.support.plans import (
 
 
 SET = "systemctl set-property --runtime "
+MANUAL_FIXES = ("protection-exceeds-allocatable", "limit-too-small", "limit-far-above-request")
 
 
 @pytest.mark.parametrize(
@@ -64,8 +65,7 @@ def check_fixes(settings: Any, inputs: Mapping[str, Any]) -> set[str]:
     fixed: set[str] = set()
     for finding in before.report.findings:
         if not finding.advice.steps:
-            is_manual = finding.code == "protection-exceeds-allocatable"
-            assert is_manual or finding.advice.type is AdviceType.NO_ACTION
+            assert finding.code in MANUAL_FIXES or finding.advice.type is AdviceType.NO_ACTION
             continue
         after = plan_of(*follow(finding.advice, settings, inputs))
         new_codes = Counter(item.code for item in after.report.findings)

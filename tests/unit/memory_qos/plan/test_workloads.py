@@ -41,7 +41,7 @@ def severities(plan: Plan) -> dict[str, Severity]:
             "error",
             1,
         ),
-        ({"limit": {"memory": "1Gi"}}, "unknown-resources-field", "warning", 2),
+        ({"limit": {"memory": "1Gi"}}, "unknown-resources-field", "error", 2),
     ],
 )
 def test_invalid_workload_does_not_stop_the_others(
