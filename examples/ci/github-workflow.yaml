@@ -6,29 +6,41 @@ on:
   pull_request:  # Do not filter by path: a required check that is skipped blocks the merge.
 permissions:
   contents: read
-  security-events: write
 jobs:
   plan-cgroups:
     runs-on: ubuntu-24.04
     timeout-minutes: 10  # memqos limits only each run of Helm or Kustomize.
+    env:
+      CONFIG: node/kubelet.yaml
+      MEMQOS_KUBELET_VERSION: "1.37"
+      MEMQOS_CAPACITY: 64Gi
     steps:
     - uses: actions/checkout@v5
       with:
+        fetch-depth: 2  # HEAD merges the pull request, so HEAD^ is the base branch.
         persist-credentials: false
     - uses: actions/setup-python@v6
       with:
         python-version: "3.13"
     - name: Install memqos  # From a pinned commit of your copy of its repository.
       run: pip install git+https://github.com/OWNER/memqos@COMMIT
+    # This step never fails, so that a pull request can add or repair the configuration.
+    - name: Preview the change and annotate the pull request
+      run: |
+        base="$RUNNER_TEMP/base-kubelet.yaml"
+        options=(--kubelet-config "$CONFIG")
+        if git diff --quiet HEAD^ -- "$CONFIG"; then
+          echo "$CONFIG is unchanged."
+        elif git show "HEAD^:$CONFIG" > "$base" &&
+          memqos plan-cgroups --kubelet-config "$base" --validate ignore --fail-on error \
+            < /dev/null > /dev/null
+        then
+          options=(--kubelet-config "$base" --diff "$CONFIG")
+        else
+          echo "::notice::No preview: the base branch has no valid $CONFIG."
+        fi
+        memqos plan-cgroups . "${options[@]}" -o github || true
     # To fail if a target stops rendering, save a baseline with -o json, and add:
     #   --baseline baseline.json --fail-on not-rendered
-    - name: Plan the cgroups
-      run: >-
-        memqos plan-cgroups . --kubelet-config node/kubelet.yaml --kubelet-version 1.37
-        --capacity 64Gi -o sarif > memory-qos.sarif
-    - name: Show the findings in the pull request
-      if: always() && hashFiles('memory-qos.sarif') != ''
-      uses: github/codeql-action/upload-sarif@v4
-      with:
-        sarif_file: memory-qos.sarif
-        category: memory-qos
+    - name: Check the proposed configuration and the manifests
+      run: memqos plan-cgroups . --kubelet-config "$CONFIG"

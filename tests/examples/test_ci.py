@@ -1,6 +1,7 @@
 """Gate a repository as docs/ci.md describes, with real Helm and kustomize."""
 
 import json
+import os
 import re
 import shlex
 from pathlib import Path
@@ -9,13 +10,18 @@ import pytest
 import yaml
 
 from tests.support.examples import EXAMPLES, documents
-from tests.support.program import memqos
+from tests.support.program import PROGRAM, memqos
 from tests.support.snippets import run_shell, snippet, verdicts
 from tests.support.zipapp import build_here
 
 
 CI = EXAMPLES / "ci"
 HOOKS = EXAMPLES.parent / ".pre-commit-hooks.yaml"
+PLAIN = "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\nmaxPods: 110\n"
+THROTTLING = PLAIN + "memoryThrottlingFactor: 0.9\n"
+MEMORY_QOS = THROTTLING + "memoryReservationPolicy: TieredReservation\n"
+TYPO = PLAIN + "memoryThrotlingFactor: 0.9\n"
+INVALID = PLAIN + "memoryThrottlingFactor: 90\n"
 
 
 @pytest.fixture
@@ -59,7 +65,7 @@ def test_documented_settings_list_values_and_exclude_a_directory(repository: Pat
     (repository / "examples/broken.yaml").write_text("kind: [")
     (repository / "charts/shop/values-production.yaml").write_text("{}")
 
-    output = run_shell(snippet("docs/ci.md", "memqos plan-cgroups ."), repository)
+    output = run_shell(snippet("docs/ci.md", "memqos plan-cgroups .\n"), repository)
 
     assert verdicts(output) == ["OK"]
     assert "values-production.yaml" in output
@@ -67,8 +73,74 @@ def test_documented_settings_list_values_and_exclude_a_directory(repository: Pat
 
 @pytest.mark.tools
 @pytest.mark.usefixtures("renderers")
-def test_github_workflow_passes_with_a_warning_and_uploads_it(repository: Path) -> None:
+@pytest.mark.parametrize(
+    ("base", "proposed", "is_previewed", "error"),
+    [
+        pytest.param(PLAIN, PLAIN, False, None, id="unchanged"),
+        pytest.param(PLAIN, MEMORY_QOS, True, None, id="turned-on"),
+        pytest.param(MEMORY_QOS, PLAIN, True, None, id="turned-off"),
+        pytest.param(PLAIN, TYPO, True, "unknown-kubelet-field", id="typo"),
+        pytest.param(PLAIN, INVALID, True, "factor-range", id="invalid"),
+        pytest.param(TYPO, THROTTLING, True, None, id="misspelled-base"),
+        pytest.param(INVALID, THROTTLING, False, None, id="invalid-base"),
+        pytest.param("kind: [", THROTTLING, False, None, id="unparsable-base"),
+        pytest.param(None, THROTTLING, False, None, id="missing-base"),
+    ],
+)
+def test_github_workflow_previews_a_change_and_judges_only_the_proposal(
+    base: str | None,
+    proposed: str,
+    is_previewed: bool,
+    error: str | None,
+    repository: Path,
+    tmp_path_factory: pytest.TempPathFactory,
+) -> None:
     (workflow,) = documents(CI / "github-workflow.yaml")
+    job = workflow["jobs"]["plan-cgroups"]
+    checkout, *_, preview, check = job["steps"]
+    runner = tmp_path_factory.mktemp("runner")
+    environment = {
+        **job["env"],
+        "PATH": f"{PROGRAM.parent}:{os.environ['PATH']}",
+        "HOME": str(runner),
+        "RUNNER_TEMP": str(runner),
+    }
+    config = repository / job["env"]["CONFIG"]
+    config.unlink()
+    if base is not None:
+        config.write_text(base)
+    # GitHub checks out the merge of the branch, whose last commit need not be the change.
+    pull_request = f"""
+        git init -b main
+        git config user.name test
+        git config user.email test@example.com
+        git add .
+        git commit -m base
+        git switch -c change
+        printf %s {shlex.quote(proposed)} > "$CONFIG"
+        git add .
+        git commit --allow-empty -m first
+        git commit --allow-empty -m second
+        git switch main
+        git merge --no-ff -m merge change
+        git clone --no-local --depth {checkout["with"]["fetch-depth"]} . "$HOME/checkout"
+    """
+    run_shell(pull_request, repository, environment)
+
+    log = run_shell(f"exec 2>&1; set -x\n{preview['run']}", runner / "checkout", environment)
+    output = run_shell(check["run"], runner / "checkout", environment, 1 if error else 0)
+
+    assert workflow["permissions"] == {"contents": "read"}
+    assert bool(re.search(r"(?m)^\+ memqos .* --diff ", log)) is is_previewed
+    assert re.findall(r"(?m)^::error .*?title=memqos ([\w-]+)", log) == ([error] if error else [])
+    assert bool(re.search(r"(?m)^::warning .*min-equals-max", log)) is (proposed == MEMORY_QOS)
+    assert verdicts(output) == ["FAIL" if error else "OK"]
+
+
+@pytest.mark.tools
+@pytest.mark.usefixtures("renderers")
+def test_sarif_variant_passes_with_a_warning_and_uploads_it(repository: Path) -> None:
+    workflow = yaml.safe_load(snippet("docs/ci.md", "upload-sarif"))
     *_, plan, upload = workflow["jobs"]["plan-cgroups"]["steps"]
 
     run_shell(plan["run"], repository)
@@ -77,7 +149,11 @@ def test_github_workflow_passes_with_a_warning_and_uploads_it(repository: Path) 
     assert "min-equals-max" in {result["ruleId"] for result in run["results"]}
     assert upload["uses"].startswith("github/codeql-action/upload-sarif@")
     assert upload["if"].startswith("always()")
-    assert workflow["permissions"]["security-events"] == "write"
+    assert workflow["permissions"] == {
+        "actions": "read",
+        "contents": "read",
+        "security-events": "write",
+    }
 
 
 @pytest.mark.tools
