@@ -313,7 +313,7 @@ def test_fail_on_and_baseline_are_settings() -> None:
     assert (plan().code, plan("--baseline=").code, plan("--isolated").code) == (0, 1, 1)
 
     # peak-only is a code of another command.
-    write_files({"web.yaml": deployment().replace("limits", "limit")})
+    write_files({"web.yaml": deployment("2Mi")})
     write_files({".memqos.yaml": "fail-on: [warning, peak-only]"})
     assert (plan().code, plan("--isolated").code) == (1, 0)
 
