@@ -91,6 +91,14 @@ class UnrenderedError(InputError):
     """The input is a template or a patch, so it cannot be judged before it is rendered."""
 
 
+class TemplateError(UnrenderedError):
+    """A value has an unexpanded variable or template."""
+
+
+class YAMLKeyError(InputError):
+    """A key is not a scalar, which is how YAML reads an unquoted ``{{ template }}``."""
+
+
 class JSONSyntaxError(InputError):
     """The text is not valid JSON according to Go's ``encoding/json``."""
 

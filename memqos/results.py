@@ -143,6 +143,7 @@ class Advice:
         side_effects: What else changes, one sentence each.
         annotation: The workload annotation that accepts the finding instead, as a line of YAML.
         alternative: Another remedy, to use instead. `steps` and `side_effects` do not apply to it.
+        setting: The kubelet field to change, if the advice has no exact edit for it.
     """
 
     type: AdviceType
@@ -151,6 +152,7 @@ class Advice:
     side_effects: tuple[str, ...] = ()
     annotation: str | None = None
     alternative: Step | None = None
+    setting: str | None = None
 
     @property
     def commands(self) -> tuple[Command, ...]:
@@ -303,9 +305,11 @@ class SkippedCheck:
     needs: MissingInput
 
 
-def fix(explanation: str, *steps: Step, side_effects: Iterable[str] = ()) -> Advice:
+def fix(
+    explanation: str, *steps: Step, side_effects: Iterable[str] = (), setting: str | None = None
+) -> Advice:
     """Build advice that removes the cause of a finding."""
-    return Advice(AdviceType.FIX, explanation, steps, tuple(side_effects))
+    return Advice(AdviceType.FIX, explanation, steps, tuple(side_effects), setting=setting)
 
 
 def workaround(explanation: str, *steps: Step, side_effects: Iterable[str] = ()) -> Advice:

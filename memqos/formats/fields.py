@@ -10,7 +10,7 @@ import math
 import re
 from collections.abc import Mapping, Sequence
 
-from memqos.errors import InputError, QuantityError, UnrenderedError
+from memqos.errors import InputError, QuantityError, TemplateError
 from memqos.quantity import Quantity, parse_quantity
 
 
@@ -37,7 +37,7 @@ def require_literal(value: object, path: str | None = None, *, hint: str = "") -
             pending += item
         elif isinstance(item, str) and is_template(item):
             problem = "contains an unexpanded variable or template"
-            raise UnrenderedError(f"{problem}; {hint}" if hint else problem, path=path)
+            raise TemplateError(f"{problem}; {hint}" if hint else problem, path=path)
 
 
 def is_field_name(key: object) -> bool:
@@ -159,7 +159,7 @@ def number_text(value: float) -> str:
 
 def _mismatch(value: object, expected: str, path: str, hint: str = "") -> InputError:
     if isinstance(value, str) and is_template(value):
-        return UnrenderedError(f"expected {expected}, got a string; {HELM_HINT}", path=path)
+        return TemplateError(f"expected {expected}, got a string; {HELM_HINT}", path=path)
     return InputError(f"expected {expected}, got {_describe(value)}{hint}", path=path)
 
 

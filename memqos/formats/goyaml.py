@@ -19,7 +19,7 @@ import yaml
 from yaml import AliasEvent, MappingEndEvent, MappingStartEvent, ScalarEvent, SequenceEndEvent
 
 from memqos._util import parse_int
-from memqos.errors import InputError, YAMLSyntaxError
+from memqos.errors import InputError, YAMLKeyError, YAMLSyntaxError
 from memqos.formats.fields import HELM_HINT, MAX_DEPTH, is_field_name
 
 
@@ -252,7 +252,7 @@ def _split_path(path: str) -> tuple[str | int, ...]:
 
 def _check_key(key: object, earlier_keys: Container[object], line: int) -> None:
     if isinstance(key, (dict, list)):
-        raise InputError(f"a key is not a scalar; {HELM_HINT}", line=line)
+        raise YAMLKeyError(f"a key is not a scalar; {HELM_HINT}", line=line)
     if key in earlier_keys:
         name = f" {key!r}" if is_field_name(key) else ""
         raise InputError(f"duplicate key{name}; a key cannot appear twice", line=line)

@@ -188,8 +188,8 @@ def _states_reservation(config: KubeletConfig) -> bool:
 
 
 def with_talos_caution(advice: Advice) -> Advice:
-    """Add what Talos stops reserving, if advice without an exact edit names ``systemReserved``."""
-    if advice.edits or "systemReserved" not in advice.explanation:
+    """Add what Talos stops reserving, if the `Advice.setting` is ``systemReserved``."""
+    if advice.setting != "systemReserved":
         return advice
     return evolve(advice, side_effects=(*advice.side_effects, _TALOS_CAUTION))
 

@@ -5,9 +5,14 @@ from __future__ import annotations
 import re
 
 from memqos._util import StrEnum, sentence
-from memqos.errors import InputError, MemqosError, UnrenderedError, YAMLSyntaxError
+from memqos.errors import (
+    InputError,
+    MemqosError,
+    TemplateError,
+    YAMLKeyError,
+    YAMLSyntaxError,
+)
 from memqos.findings import Finding, Location
-from memqos.formats.fields import HELM_HINT
 from memqos.results import Advice, Command, Step, fix
 from memqos.rules.manifests import NOT_RENDERED
 
@@ -72,12 +77,8 @@ def is_template_error(error: MemqosError, content: bytes = b"") -> bool:
     A broken manifest can have ``{{`` in a string, as alerting rules do. An action therefore counts
     only at the error, or at the start of a line, where no string continues.
     """
-    if isinstance(error, UnrenderedError):
-        return HELM_HINT in error.message  # Otherwise, it is a patch.
-    if not isinstance(error, InputError):
-        return False
-    if not isinstance(error, YAMLSyntaxError) and HELM_HINT not in error.message:
-        return False
+    if not isinstance(error, (YAMLSyntaxError, YAMLKeyError)):
+        return isinstance(error, TemplateError)
     # The parser can notice the problem only on the next line that has content.
     lines = (line.strip() for line in content.split(b"\n")[: error.line or 0])
     nearest = [line for line in lines if line and not line.startswith(b"#")][-2:]

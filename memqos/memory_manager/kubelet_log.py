@@ -105,6 +105,11 @@ _QUANTITY = re.compile(
 _NAME = r"(?:\[memorymanager\] )?"  # often omitted from pasted messages
 _NUMA_LIMIT = r"unsupported on machines with more than \d+ NUMA Nodes"
 _FRACTION = "could not covert a variable of type Quantity to int64"
+_ASSIGNMENT_ERRORS = (
+    Reason.ASSIGNMENT_NUMA_MISSING,
+    Reason.ASSIGNMENT_RESOURCE_MISSING,
+    Reason.ASSIGNMENT_DOES_NOT_FIT,
+)
 # If a pattern has exactly one group, that group captures the message.
 _ERRORS = (
     (r'(start cpu manager error: .{1,400}?)(?:, please drain|"?$)', Reason.CPU_MANAGER_FAILED),
@@ -247,7 +252,7 @@ def explain_log(text: str, image: KernelImage | None = None) -> LogDiagnosis:
         if earlier_cause is not None:
             problem += f" (only an earlier start failed with {earlier_cause.reason})"
         raise InputError(problem)
-    is_config_error = isinstance(cause, ConfigRejection) and "(pod: " not in cause.message
+    is_config_error = isinstance(cause, ConfigRejection) and cause.reason not in _ASSIGNMENT_ERRORS
     decision = ValidationResult(
         verdict=Verdict.ERROR if is_config_error else Verdict.REJECTED,
         reason=cause.reason,

@@ -553,6 +553,7 @@ def _check_daemons(
         evidence={"expected": str(reserved), "actual": str(used)},
         advice=fix(
             f"{check} Only if the usage is normal, raise kubeReserved or systemReserved.",
+            setting="systemReserved",
             side_effects=reservation_effects(node),
         ),
     )

@@ -116,7 +116,8 @@ def _check_total(node: AuditedNode) -> Iterator[Finding]:
             f"node has only {format_bytes(capacity)}.",
             advice=fix(
                 "Lower kubeReserved, systemReserved or the pods' resources.requests.memory. Also "
-                "check MemoryMin= of the top-level systemd slices."
+                "check MemoryMin= of the top-level systemd slices.",
+                setting="systemReserved",
             ),
         )
 

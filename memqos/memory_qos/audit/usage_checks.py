@@ -219,6 +219,7 @@ def _with_enforced_limit(finding: Finding, node: AuditedNode) -> Finding:
             f"remove {limited.role} from enforceNodeAllocatable; the limit then stays until the "
             "node reboots.",
             side_effects=reservation_effects(node),
+            setting=setting,
         ),
         cause=(limited.path, "limit"),
     )

@@ -123,6 +123,7 @@ SINGLE_KILL = Advice(
 OVERCOMMITTED = fix(
     "Set the memory requests of the node's pods to their real usage, and reserve memory for the "
     "host with systemReserved. Outside pods, run fewer or smaller processes, or add memory.",
+    setting="systemReserved",
     side_effects=[_FEWER_PODS],
 )
 COLLECT_STATISTICS = fix(
@@ -238,6 +239,7 @@ def fit_pod_to_node(incident: Incident) -> Advice:
         )
         return fix(
             f"The pod is Guaranteed, so it used no more than it requests. {remedy}",
+            setting="systemReserved" if incident.event.numa_nodes is None else None,
             side_effects=[_FEWER_PODS],
         )
     class_change = ["The pod is no longer BestEffort."] * (incident.qos is QOSClass.BEST_EFFORT)
@@ -257,6 +259,7 @@ def _fit_service_to_node(incident: Incident) -> Advice:
         reservation = _talos_reservation(event.cgroup) or "systemReserved"
         return fix(
             f"Reduce the usage of {subject}, add memory, or raise {reservation}.",
+            setting=reservation,
             side_effects=[_FEWER_PODS],
         )
     return fix(f"Reduce the usage of {subject}, or cap it with {_limit_setting(subject)}.")
@@ -268,6 +271,7 @@ def _raise_other_limit(event: OOMEvent) -> Advice:
         return fix(
             f"The limit of {cgroup} comes from {reservation}, which kubelet enforces. Raise "
             f"{reservation} above the peak usage.",
+            setting=reservation,
             side_effects=[_FEWER_PODS],
         )
     name = cgroup.rpartition("/")[2]
@@ -295,6 +299,7 @@ def collect_log(incident: Incident) -> Advice:
         explanation += f" If the usage is normal, raise {_limit_field(incident)}."
     elif reservation := _talos_reservation(incident.event.limited_cgroup or ""):
         explanation += f" If the usage is normal, raise {reservation}, which sets this limit."
+        return fix(explanation, COLLECT_LOG, setting=reservation)
     return fix(explanation, COLLECT_LOG)
 
 
