@@ -24,7 +24,7 @@ from memqos.errors import HostIOError, InputError
 from memqos.findings import Note, Report
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import KubeletConfig, with_source
-from memqos.kubelet.validation.cpu_manager import unreserved_cpu_error
+from memqos.kubelet.validation.cpu_manager import unreserved_cpu_errors
 from memqos.manifests.node import NodeChoice, NodeFacts
 from memqos.memory_manager.checkpoint.cpu import parse_cpu_state
 from memqos.memory_qos.model import Plan
@@ -120,7 +120,7 @@ class PlanInput:
 def _current_config(kubelet: KubeletReader) -> KubeletConfig | None:
     """Return the configuration, with what the node's ``cpu_manager_state`` says about it."""
     config, host = kubelet.config, kubelet.host
-    if config is None or host is None or not unreserved_cpu_error(config):
+    if config is None or host is None or not any(unreserved_cpu_errors(config)):
         return config
     with suppress(HostIOError, InputError):  # only root can read it, and it may be damaged
         data = read_cpu_checkpoint(host, find_root_dir(host, kubelet.given_root_dir))

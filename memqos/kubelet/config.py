@@ -129,7 +129,8 @@ class ConfigSource:
         missing_files: The files that kubelet reads according to a pool or a piece, but that were
             not supplied.
         added_reservations: The fields among ``systemReserved``, ``kubeReserved`` and
-            ``evictionHard`` that come from a provisioning tool or a missing file, unless stated.
+            ``evictionHard`` that come from a provisioning tool, unless stated.
+        lacks_main_file: Whether the input has only flags for a file that was not supplied.
     """
 
     flag_fields: frozenset[str] = frozenset()
@@ -147,11 +148,18 @@ class ConfigSource:
     stated: frozenset[str] = frozenset()
     missing_files: tuple[str, ...] = ()
     added_reservations: tuple[str, ...] = ()
+    lacks_main_file: bool = False
 
     @property
     def is_piece(self) -> bool:
         """Whether the input is meant to be merged with others, as flags and patches are."""
         return self.is_partial and not self.is_pool
+
+    def is_unset(self, path: str) -> bool:
+        """Return whether another file would decide a ``FIELD`` or ``FIELD.KEY``."""
+        name = path.partition(".")[0]
+        is_replaced = name in self.flag_fields and name != "featureGates"  # only gates are merged
+        return path not in self.stated and not is_replaced
 
 
 @frozen(kw_only=True)
@@ -263,7 +271,7 @@ def with_source(config: KubeletConfig, **changes: Any) -> KubeletConfig:
 
 
 def unknown_reservations(config: KubeletConfig) -> tuple[str, ...]:
-    """Return the `ConfigSource.added_reservations` whose memory the input does not show."""
+    """Return the fields whose amount of memory comes from a tool or a missing file."""
     source = source_of(config)
     amounts = {
         "systemReserved": config.system_reserved.get("memory"),
@@ -272,7 +280,7 @@ def unknown_reservations(config: KubeletConfig) -> tuple[str, ...]:
     }
     return tuple(
         name
-        for name in source.added_reservations
+        for name in (amounts if source.lacks_main_file else source.added_reservations)
         if amounts[name] is None and name not in source.flag_fields  # a flag replaces the map
     )
 
@@ -384,7 +392,8 @@ def parse_kubelet_config(
 
 def _stated_paths(config: Mapping[str, object]) -> Iterator[str]:
     for name, value in config.items():
-        yield name
+        if value != {}:  # merging an empty map changes nothing
+            yield name
         if isinstance(value, Mapping):
             yield from (f"{name}.{key}" for key in value)
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from functools import cache, lru_cache
 
-from attrs import frozen
+from attrs import field, frozen
 
 from memqos._util import nearest
 from memqos.findings import Note
@@ -30,10 +30,12 @@ class FeatureGates:
     Attributes:
         on: The names of all enabled gates.
         errors: kubelet's error messages, if it rejects the gates.
+        cures: For each error about a dependency, the gates whose value could resolve it.
     """
 
     on: frozenset[str]
     errors: tuple[str, ...] = ()
+    cures: Mapping[str, tuple[str, ...]] = field(factory=dict, eq=False)
 
 
 def resolve_gates(
@@ -68,9 +70,10 @@ def _resolve_gates(
         else:
             values[name] = value
     on = frozenset(name for name, value in values.items() if value)
-    if not errors and minor_version >= _OLDEST:
-        errors += _dependency_errors(on, known)
-    return FeatureGates(on, tuple(errors))
+    if errors or minor_version < _OLDEST:
+        return FeatureGates(on, tuple(errors))
+    cures = dict(_dependency_errors(on, known, configured))
+    return FeatureGates(on, tuple(cures), cures)
 
 
 def unverified_gates(configured: Mapping[str, bool], minor_version: int) -> tuple[Note, ...]:
@@ -116,12 +119,17 @@ def _may_exist(name: str, minor_version: int) -> bool:
     return minor_version not in KNOWN_GATES and not is_miscased
 
 
-def _dependency_errors(on: frozenset[str], known: Mapping[str, str]) -> Iterator[str]:
+def _dependency_errors(
+    on: frozenset[str], known: Mapping[str, str], configured: Mapping[str, bool]
+) -> Iterator[tuple[str, tuple[str, ...]]]:
     for name in sorted(on & known.keys()):
         dependencies = known[name].partition("<")[2].split(",")
-        missing = " ".join(other for other in dependencies if other and other not in on)
-        if missing:
-            yield f"{name} is enabled, but depends on features that are disabled: [{missing}]"
+        if missing := [other for other in dependencies if other and other not in on]:
+            names = " ".join(missing)
+            yield (
+                f"{name} is enabled, but depends on features that are disabled: [{names}]",
+                (name, *missing) if configured.keys().isdisjoint(missing) else (name,),
+            )
 
 
 def repair_gates(configured: Mapping[str, bool], minor_version: int) -> dict[str, bool]:

@@ -161,7 +161,9 @@ class ConfigFragment:
                 evolve(config, root_dir=self.root_dir),
                 is_pool=self.is_pool,
                 missing_files=self.referenced_files if self.is_partial or self.is_pool else (),
-                added_reservations=self._outside_reservations(document),
+                added_reservations=self._tool_reservations(document),
+                lacks_main_file=not self.fields
+                and (bool(self.referenced_files) or self.extends_file),
                 minor_version=self.minor_version,
                 flag_fields=frozenset(self.flags),
                 is_flags_only=self.fields is None,
@@ -175,10 +177,8 @@ class ConfigFragment:
             line = self.locate(error.path) if self.locate and error.path else None
             raise error.locate(source=source, line=line) from None
 
-    def _outside_reservations(self, document: Mapping[str, Any]) -> tuple[str, ...]:
-        """Return the fields to which a provisioning tool or a missing file can add memory."""
-        if not self.fields and (self.referenced_files or self.extends_file):
-            return ("systemReserved", "kubeReserved", "evictionHard")
+    def _tool_reservations(self, document: Mapping[str, Any]) -> tuple[str, ...]:
+        """Return the fields to which a provisioning tool can add memory."""
         # Without evictionHard, the tools have the same threshold as kubelet.
         names = dict.fromkeys(self.added_reservations)
         return tuple(name for name in names if name != "evictionHard" or name in document)

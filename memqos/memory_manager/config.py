@@ -4,18 +4,23 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from attrs import evolve, frozen
+from attrs import evolve, field, frozen
 
 from memqos._util import StrEnum
 from memqos.errors import InputError
-from memqos.findings import Note
+from memqos.findings import Note, Report
 from memqos.kubelet.config import KubeletConfig, MemoryReservation, unknown_reservations
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
 from memqos.kubelet.reservations import allocatable_reservation
 from memqos.kubelet.validation import cpu_and_topology_errors, validate_config
+from memqos.kubelet.validation.error import decide
 from memqos.kubelet.validation.memory_manager import static_policy_doubt, static_policy_error
 from memqos.kubelet.validation.node import capacity_errors
-from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE, option_error
+from memqos.kubelet.validation.policy_options import (
+    DRIFT_TOLERANCE,
+    option_error,
+    policy_option_errors,
+)
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
 from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.machine import Hugepages, Machine, NUMANode, SystemReserved
@@ -84,6 +89,7 @@ class MemoryManagerConfig:
         system_reserved: The reserved bytes by NUMA node, or the error in ``reservedMemory``.
         config_rejection: An error that stops kubelet before it creates the Memory Manager.
         minor_version: The kubelet version, such as 37 for 1.37.
+        undecided: The rejections that depend on unseen files; see `decide`.
     """
 
     policy_name: str
@@ -93,6 +99,7 @@ class MemoryManagerConfig:
     system_reserved: SystemReserved | ConfigRejection
     config_rejection: ConfigRejection | None = None
     minor_version: int = DEFAULT_KUBELET
+    undecided: Report = field(factory=Report)
 
     def with_tolerance(self, option: str) -> MemoryManagerConfig:
         """Return a copy with ``memory-drift-tolerance`` set and its feature gate enabled."""
@@ -120,15 +127,22 @@ def settings_from_config(
     """
     gates = resolve_gates(config.feature_gates, minor_version, kep_6232=kep_6232)
     options = dict(config.memory_manager_policy_options) if kep_6232 else {}
+    has_gate = drift_tolerance is not None or DRIFT_TOLERANCE_GATE in gates.on
+    report = decide(config, policy_option_errors(config, gate=has_gate) if options else ())
+    if report.unchecked:  # the remaining checks assume that another file has the cure
+        has_gate = True
+        options = options if config.memory_manager_policy == "Static" else {}
     if drift_tolerance is not None:
         options[DRIFT_TOLERANCE] = drift_tolerance
     reserved: SystemReserved | ConfigRejection
     rejection = None
     try:
-        errors = validate_config(config, minor_version, kep_6232=kep_6232)
+        validation = validate_config(config, minor_version, kep_6232=kep_6232)
+        report += validation
+        errors = validation.findings
         if not errors and reservation_doubt(config, machine, machine_known=machine_known):
             # These stop kubelet whatever the total of reservedMemory is.
-            errors = tuple(cpu_and_topology_errors(config, minor_version))
+            errors = cpu_and_topology_errors(config, minor_version).findings
         if errors:
             rejection = ConfigRejection(Reason.CONFIG_INVALID, errors[0].message, errors)
         is_sum_known = machine_known or not config.has_relative_threshold
@@ -141,11 +155,12 @@ def settings_from_config(
     return MemoryManagerConfig(
         policy_name=config.memory_manager_policy,
         policy_options=options,
-        drift_tolerance_gate=drift_tolerance is not None or DRIFT_TOLERANCE_GATE in gates.on,
+        drift_tolerance_gate=has_gate,
         pod_level_gate=POD_LEVEL_GATE in gates.on,
         system_reserved=reserved,
         config_rejection=rejection,
         minor_version=minor_version,
+        undecided=evolve(report, findings=()),
     )
 
 

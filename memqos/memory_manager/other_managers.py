@@ -12,15 +12,15 @@ from typing import Final
 from attrs import evolve
 
 from memqos.errors import InputError
-from memqos.findings import Finding
+from memqos.findings import Finding, Report
 from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
 from memqos.kubelet.config import KubeletConfig, source_of, with_source
 from memqos.kubelet.validation.cpu_manager import (
-    cpu_manager_error,
+    cpu_manager_errors,
     reserved_cpu_count,
-    unreserved_cpu_error,
+    unreserved_cpu_errors,
 )
-from memqos.kubelet.validation.error import describe_changes, reject
+from memqos.kubelet.validation.error import decide, describe_changes, reject
 from memqos.kubelet.validation.node import (
     active_swap_error,
     cgroup_v1_errors,
@@ -111,6 +111,16 @@ def check_reserved_cgroups(config: KubeletConfig | None) -> Finding | SkippedChe
     return error
 
 
+def check_cpu_settings(
+    config: KubeletConfig | None, online_cpus: frozenset[int] | None, *, has_state: bool
+) -> Report:
+    """Check the CPU Manager's settings. With a state file, `check_cpu_state` checks the amount."""
+    if config is None:
+        return Report()
+    unreserved = () if has_state else unreserved_cpu_errors(config)
+    return decide(config, (*cpu_manager_errors(config, online_cpus), *unreserved))
+
+
 def check_cpu_state(
     config: KubeletConfig | None,
     checkpoint: bytes | None,
@@ -121,10 +131,6 @@ def check_cpu_state(
     version_assumed: bool = False,
 ) -> Finding | SkippedCheck | None:
     """Check that ``cpu_manager_state`` is intact and matches the policy and the online CPUs."""
-    if config is not None and (error := cpu_manager_error(config, online_cpus)):
-        return error
-    if config is not None and checkpoint is None and (error := unreserved_cpu_error(config)):
-        return error
     # Text before the JSON comes from the tool that copied the file.
     if checkpoint is None or (b"\n{" in checkpoint and checkpoint.lstrip()[:1] != b"{"):
         return SkippedCheck(CPU_MANAGER_STATE.code, MissingInput.CPU_CHECKPOINT)
@@ -243,13 +249,9 @@ def _compare_cpu_count(
 
 
 def _lacks_reserved_cpus(config: KubeletConfig) -> bool:
-    if (
-        config.cpu_manager_policy != "static"
-        or source_of(config).is_partial
-        or config.reserved_system_cpus
-    ):
-        return False
-    return "cpu" not in config.system_reserved and "cpu" not in config.kube_reserved
+    # kubelet fails either way, so the fix does not rely on flags that were not seen.
+    config = with_source(config, may_hide_reserved_cpu=False)
+    return bool(decide(config, unreserved_cpu_errors(config)).findings)
 
 
 def _is_strict(config: KubeletConfig) -> bool:

@@ -249,7 +249,10 @@ def report_validation(
         notes.append(result.assumption.note)
     return CheckpointValidation(
         report=Report(
-            findings=findings, skipped=skipped, notes=notes, unchecked=_unchecked(inputs)
+            findings=findings,
+            skipped=skipped,
+            notes=notes,
+            unchecked=(*_unchecked(inputs), *result.unchecked),
         ),
         result=result,
         remedy=remedy,

@@ -84,6 +84,7 @@ class ValidationResult:
         excess: An error message if the reservations exceed the node's capacity.
         other_failures: The errors outside the Memory Manager. They do not affect `verdict`.
         skipped: The checks that lacked an input.
+        unchecked: The rejected settings that a file which memqos has not seen may correct.
         assumption: Why the verdict follows KEP-6232, or None for a released kubelet.
         log_line: The line that reports the cause, if the result comes from a kubelet log.
     """
@@ -101,6 +102,7 @@ class ValidationResult:
     excess: str | None = None
     other_failures: tuple[Finding, ...] = ()
     skipped: tuple[SkippedCheck, ...] = ()
+    unchecked: tuple[Note, ...] = ()
     assumption: DriftAssumption | None = None
     log_line: int | None = field(default=None, eq=False)
 

@@ -12,13 +12,17 @@ from memqos.memory_manager.result import ValidationResult
 from memqos.memory_manager.validate import (
     UnknownVerdictError,
     ValidationInput,
-    coverage_of,
     evaluate,
     predict_startup,
     startup_doubt,
-    with_coverage,
 )
 from memqos.results import MissingInput
+
+
+_REASONS: Mapping[MissingInput | None, UnknownReason] = {
+    MissingInput.DROP_INS: UnknownReason.DROP_INS,
+    MissingInput.KUBELET_VERSION: UnknownReason.KUBELET_VERSION,
+}
 
 
 class Scenario(NamedTuple):
@@ -39,9 +43,6 @@ def what_if(inputs: ValidationInput) -> Mapping[str, Scenario]:
     Raises:
         InputError: The kubelet configuration is incomplete or cannot be parsed.
     """
-    gap = coverage_of(inputs).config_gap
-    if gap and gap.needs is not MissingInput.DROP_INS:
-        inputs = with_coverage(inputs, config_gap=None)  # as if no configuration had been found
     options = {"configured": inputs.drift_tolerance, "off": "off", "auto": "auto"}
     return {
         name: _scenario(evolve(inputs, drift_tolerance=option)) for name, option in options.items()
@@ -55,9 +56,7 @@ def _scenario(inputs: ValidationInput) -> Scenario:
         return Scenario(
             evaluate(inputs), error.reason
         )  # the drift is known even without a verdict
-    if not result.starts or startup_doubt(inputs) is None:
+    doubt = startup_doubt(inputs) or next(iter(result.unchecked), None)
+    if not result.starts or doubt is None:
         return Scenario(result)
-    reason = (
-        UnknownReason.DROP_INS if coverage_of(inputs).config_gap else UnknownReason.KUBELET_VERSION
-    )
-    return Scenario(result, reason)
+    return Scenario(result, _REASONS.get(doubt.needs, UnknownReason.CONFIG))

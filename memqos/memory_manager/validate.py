@@ -56,6 +56,7 @@ from memqos.memory_manager.other_managers import (
     CPU_CHECKPOINT,
     FIRST_FORMAT,
     check_cgroup_version,
+    check_cpu_settings,
     check_cpu_state,
     check_numa_limit,
     check_reserved_cgroups,
@@ -396,9 +397,14 @@ def evaluate(
     settings = settings or inputs.settings
     machine = machine or inputs.machine
     result = check_memory_manager(settings, machine, inputs.loaded, inputs.kernel_image)
+    cpu = check_cpu_settings(
+        inputs.config, inputs.online_cpus, has_state=inputs.cpu_checkpoint is not None
+    )
+    undecided = settings.undecided + cpu
     other_checks = (
         check_numa_limit(inputs.config, len(machine.nodes), inputs.minor_version),
-        check_cpu_state(
+        next(iter(cpu.findings), None)
+        or check_cpu_state(
             inputs.config,
             inputs.cpu_checkpoint,
             inputs.online_cpus,
@@ -421,7 +427,8 @@ def evaluate(
     result = evolve(
         result,
         other_failures=tuple(failure for failure in failures if failure not in reported),
-        skipped=(*_skipped_checks(inputs, result), *other_skipped),
+        skipped=(*_skipped_checks(inputs, result), *other_skipped, *undecided.skipped),
+        unchecked=undecided.unchecked,
         assumption=assumption,
     )
     if not coverage_of(inputs).machine_known:
@@ -737,10 +744,16 @@ def _require_complete_config(inputs: ValidationInput) -> None:
         or source.missing_files
         or (source.is_partial and coverage_of(inputs).is_node)
     )
-    if loaded is None and is_open:
+    if loaded is None and is_open and not _objects_under_any_policy(inputs):
         raise MissingInputError(needs, f"{prefix}, and there is no checkpoint")
     if isinstance(loaded, LoadedCheckpoint) and loaded.policy_name != config.memory_manager_policy:
         raise MissingInputError(needs, f"{prefix}, and the checkpoint uses {loaded.policy_name}")
+
+
+def _objects_under_any_policy(inputs: ValidationInput) -> bool:
+    """Return whether a check that does not need the policy fails, or has a doubt of its own."""
+    result = evaluate(inputs)
+    return bool(inputs.settings.config_rejection or result.other_failures or result.unchecked)
 
 
 def _reservation_doubt(inputs: ValidationInput, config: KubeletConfig) -> MissingInputError | None:

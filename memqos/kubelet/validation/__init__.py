@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from memqos.findings import Finding, Severity
+from memqos.findings import Finding, Report, Severity
 from memqos.kubelet.config import KubeletConfig, source_of
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
 from memqos.kubelet.validation.allocatable import (
@@ -12,7 +12,8 @@ from memqos.kubelet.validation.allocatable import (
     qos_reserved_errors,
     reservation_errors,
 )
-from memqos.kubelet.validation.cpu_manager import cpu_manager_error
+from memqos.kubelet.validation.cpu_manager import cpu_manager_errors
+from memqos.kubelet.validation.error import decide
 from memqos.kubelet.validation.eviction import eviction_errors
 from memqos.kubelet.validation.features import gate_errors, gated_field_errors, swap_errors
 from memqos.kubelet.validation.memory_manager import memory_manager_errors, reserved_memory_errors
@@ -28,21 +29,23 @@ __all__ = ["cpu_and_topology_errors", "manager_errors", "misspellings", "validat
 
 def validate_config(
     config: KubeletConfig, minor_version: int, *, kep_6232: bool = False
-) -> tuple[Finding, ...]:
+) -> Report:
     """Return the configuration errors that prevent kubelet from starting on any machine.
 
-    If there are none, kubelet goes on to the checks of `manager_errors`. With `kep_6232`,
+    The report also has the rejections that depend on unseen files; see `decide`.
+
+    If there are no errors, kubelet goes on to the checks of `manager_errors`. With `kep_6232`,
     kubelet is assumed to have the MemoryManagerDriftTolerance feature gate.
 
-    >>> [error.code for error in validate_config(KubeletConfig(memory_throttling_factor=90), 37)]
+    >>> report = validate_config(KubeletConfig(memory_throttling_factor=90), 37)
+    >>> [error.code for error in report.findings]
     ['factor-range']
     """
     gates = resolve_gates(config.feature_gates, minor_version, kep_6232=kep_6232)
-    if gates.errors:
-        feature_errors = gate_errors(config, gates.errors, minor_version)
-    else:
-        feature_errors = gated_field_errors(config, minor_version)
-    return (
+    feature_errors = list(gate_errors(config, gates, minor_version))
+    if not decide(config, feature_errors).findings:
+        feature_errors += gated_field_errors(config, minor_version)
+    errors = (
         *_config_dir_errors(config),
         *feature_errors,
         *enforce_errors(config, minor_version),
@@ -53,6 +56,7 @@ def validate_config(
         *topology_errors(config, gates.on, minor_version),
         *qos_reserved_errors(config),
     )
+    return decide(config, errors)
 
 
 def _config_dir_errors(config: KubeletConfig) -> Iterator[Finding]:
@@ -90,8 +94,8 @@ def manager_errors(
     capacity_bytes: int | None = None,
     hugepages: Mapping[str, int] | None = None,
     kep_6232: bool = False,
-) -> Iterator[Finding]:
-    """Yield the startup errors of kubelet's resource managers.
+) -> Report:
+    """Return the startup errors of kubelet's resource managers; see `decide`.
 
     Checks that need the node's NUMA topology are skipped. As in checkpoint validation, the Memory
     Manager's checks and the capacity check end at the first one that fails.
@@ -103,18 +107,19 @@ def manager_errors(
         hugepages: The node's hugepage capacity in bytes, keyed by resource name; None if unknown.
         kep_6232: Whether to assume that kubelet implements KEP-6232.
     """
-    yield from cpu_and_topology_errors(config, minor_version)
     errors = list(memory_manager_errors(config, capacity_bytes, hugepages))
     if not errors and kep_6232 and config.memory_manager_policy in ("None", "Static"):
         gates = resolve_gates(config.feature_gates, minor_version, kep_6232=True).on
         errors += policy_option_errors(config, gate=DRIFT_TOLERANCE_GATE in gates)
-    yield from errors or capacity_errors(config, capacity_bytes, hugepages)
+    if not decide(config, errors).findings:
+        errors += capacity_errors(config, capacity_bytes, hugepages)
+    return cpu_and_topology_errors(config, minor_version) + decide(config, errors)
 
 
-def cpu_and_topology_errors(config: KubeletConfig, minor_version: int) -> Iterator[Finding]:
-    """Yield those of the `manager_errors` that can also be found in an invalid configuration."""
+def cpu_and_topology_errors(config: KubeletConfig, minor_version: int) -> Report:
+    """Return those of the `manager_errors` that can also be found in an invalid configuration."""
     # The Static policy requires every NUMA node in reservedMemory to exist.
     is_static = config.memory_manager_policy == "Static"
     node_count = len({item.numa_node for item in config.reserved_memory}) if is_static else 1
     numa_error = numa_limit_error(config, minor_version, node_count)
-    yield from filter(None, (numa_error, cpu_manager_error(config)))
+    return decide(config, filter(None, (numa_error, *cpu_manager_errors(config))))

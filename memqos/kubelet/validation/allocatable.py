@@ -9,7 +9,7 @@ from memqos._util import nearest
 from memqos.findings import Finding, Rule
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.reservations import repair_reservation, reservation_error
-from memqos.kubelet.validation.error import INVALID, reject
+from memqos.kubelet.validation.error import INVALID, decide, reject
 from memqos.rules import kubelet as rules
 from memqos.versions import Feature, kubelet_has
 
@@ -38,11 +38,9 @@ def enforce_errors(config: KubeletConfig, minor_version: int) -> Iterator[Findin
             {"enforceNodeAllocatable": enforceable_keys(config), **fields},
             setting="reservedSystemCPUs",
         )
-    is_rejected = False
-    for rule, message in _enforce_problems(config, minor_version):
-        is_rejected = True
-        yield reject(rule, INVALID + message, {"enforceNodeAllocatable": enforceable_keys(config)})
-    if is_rejected:
+    errors = list(_enforce_problems(config, minor_version))
+    yield from errors
+    if decide(config, errors).findings:
         return
     # kubelet makes the remaining checks only after validation has passed.
     for name, amounts in (
@@ -54,18 +52,23 @@ def enforce_errors(config: KubeletConfig, minor_version: int) -> Iterator[Findin
                 rules.ENFORCE_NOTHING_RESERVED,
                 f'{INVALID}"{name}" in enforceNodeAllocatable requires a matching reservation',
                 {"enforceNodeAllocatable": enforceable_keys(config)},
+                unless=(name.replace("-reserved", "Reserved"),),
             )
 
 
-def _enforce_problems(config: KubeletConfig, minor_version: int) -> Iterator[tuple[Rule, str]]:
+def _enforce_problems(config: KubeletConfig, minor_version: int) -> Iterator[Finding]:
+    def problem(rule: Rule, message: str, unless: tuple[str, ...] = ()) -> Finding:
+        fields = {"enforceNodeAllocatable": enforceable_keys(config)}
+        return reject(rule, INVALID + message, fields, unless=unless)
+
     keys = config.enforce_node_allocatable
     for key in sorted(set(keys) - set(_ENFORCE_KEYS)):
-        yield rules.ENFORCE_UNKNOWN, f'unknown option "{key}" for enforceNodeAllocatable'
+        yield problem(rules.ENFORCE_UNKNOWN, f'unknown option "{key}" for enforceNodeAllocatable')
     if kubelet_has(minor_version, Feature.UNIQUE_ENFORCEMENT):
         for key in sorted({key for key in keys if keys.count(key) > 1}):
-            yield rules.ENFORCE_DUPLICATE, f'enforceNodeAllocatable has "{key}" twice'
+            yield problem(rules.ENFORCE_DUPLICATE, f'enforceNodeAllocatable has "{key}" twice')
     if "none" in keys and len(set(keys)) > 1:
-        yield (
+        yield problem(
             rules.ENFORCE_NONE_EXCLUSIVE,
             'enforceNodeAllocatable cannot combine "none" with other values',
         )
@@ -80,16 +83,19 @@ def _enforce_problems(config: KubeletConfig, minor_version: int) -> Iterator[tup
         both = {name, f"{name}-compressible"}
         if both & set(keys) and not cgroup:
             field = name.replace("-reserved", "ReservedCgroup")
-            yield rule, f'"{name}" in enforceNodeAllocatable requires {field}'
+            yield problem(
+                rule, f'"{name}" in enforceNodeAllocatable requires {field}', unless=(field,)
+            )
         if both <= set(keys):
-            yield (
+            yield problem(
                 rules.ENFORCE_COMPRESSIBLE_CONFLICT,
                 f'enforceNodeAllocatable has both "{name}" and "{name}-compressible"',
             )
     if not config.cgroups_per_qos and set(keys) - {"none"}:
-        yield (
+        yield problem(
             rules.ENFORCE_NEEDS_CGROUPS_PER_QOS,
             "enforceNodeAllocatable requires cgroupsPerQOS",
+            unless=("enforceNodeAllocatable",),
         )
 
 

@@ -5,8 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
-from memqos.findings import Finding, Note, Rule
-from memqos.results import KUBELET_CONFIGURATION, Edit, MissingInput, Step, fix
+from attrs import evolve, frozen
+
+from memqos.findings import Finding, Note, Report, Rule
+from memqos.kubelet.config import ConfigSource, KubeletConfig, source_of
+from memqos.results import KUBELET_CONFIGURATION, Edit, MissingInput, SkippedCheck, Step, fix
 from memqos.versions import DEFAULT_KUBELET
 
 
@@ -14,6 +17,8 @@ from memqos.versions import DEFAULT_KUBELET
 INVALID = "invalid configuration: "
 #: What an error rests on if a setting that the node pool lacks would remove it.
 POOL_ASSUMPTION = "this assumes that no other file configures kubelet"
+#: The settings that reserve CPU.
+RESERVED_CPU = ("reservedSystemCPUs", "systemReserved.cpu", "kubeReserved.cpu")
 UNPINNED = "The memory of Guaranteed pods is no longer pinned to NUMA nodes."
 
 _ALLOCATABLE_CHANGES = "The node's allocatable resources change."
@@ -37,6 +42,13 @@ class ManagerError(NamedTuple):
     message: str
 
 
+@frozen(kw_only=True)
+class _Rejection(Finding):
+    """A rejected setting, with the `unless` of `reject`."""
+
+    unless: tuple[str, ...]
+
+
 def reject(
     rule: Rule,
     message: str,
@@ -45,6 +57,7 @@ def reject(
     side_effects: Iterable[str] = (),
     *,
     setting: str | None = None,
+    unless: Iterable[str] = (),
 ) -> Finding:
     """Build the finding for a setting that kubelet rejects.
 
@@ -55,14 +68,46 @@ def reject(
         explanation: An imperative sentence that describes the correction.
         side_effects: What else the correction changes, besides `describe_changes`.
         setting: The rejected field, if it is not the first of `fields`.
+        unless: Each ``FIELD`` or ``FIELD.KEY`` that could cure the rejection; see `decide`.
     """
     step = Step(edit=Edit(KUBELET_CONFIGURATION, fields))
-    return Finding(
+    return _Rejection(
         rule=rule,
         message=message,
         advice=fix(explanation, step, side_effects=(*describe_changes(fields), *side_effects)),
         setting=setting or next(iter(fields), None),
+        unless=tuple(unless),
     )
+
+
+def decide(config: KubeletConfig, rejections: Iterable[Finding]) -> Report:
+    """Decide which rejections stand, although kubelet may have settings that were not seen.
+
+    A rejection stands unless one of its cures is unset. It is then skipped if that setting is
+    expected elsewhere, and unchecked if the input is a piece or names a missing file.
+    """
+    source, needs = source_of(config), MissingInput.COMPLETE_KUBELET_CONFIG
+    errors, skipped, doubts = [], [], []
+    for error in rejections:
+        unless = error.unless if isinstance(error, _Rejection) else ()
+        cures = list(filter(source.is_unset, unless))
+        if any(_is_expected_elsewhere(cure, source) for cure in cures):
+            skipped.append(SkippedCheck(error.code, needs))
+        elif cures and (source.is_piece or source.missing_files):
+            condition = f"unless another file sets {' or '.join(cures)}"
+            doubts.append(Note(f"{condition}, kubelet exits: {error.message}", needs))
+        elif cures and source.is_pool:
+            errors.append(evolve(error, message=f"{error.message}; {POOL_ASSUMPTION}"))
+        else:
+            errors.append(error)
+    return Report(findings=errors, skipped=skipped, unchecked=doubts)
+
+
+def _is_expected_elsewhere(path: str, source: ConfigSource) -> bool:
+    if path.partition(".")[0] in source.added_reservations:
+        return True
+    is_incomplete = source.is_piece or bool(source.missing_files) or source.may_hide_reserved_cpu
+    return path in RESERVED_CPU and is_incomplete
 
 
 def doubtful_refusal(failures: Iterable[Finding], other_version: int) -> Note:

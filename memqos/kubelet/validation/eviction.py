@@ -58,6 +58,7 @@ def eviction_errors(config: KubeletConfig) -> Iterator[Finding]:
                     **dict.fromkeys(missing, _ADVISED_GRACE_PERIOD),
                 }
             },
+            unless=(f"evictionSoftGracePeriod.{missing[0]}",),
         )
 
 

@@ -4,15 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
 
-from attrs import evolve
-
 from memqos._util import nearest
 from memqos.findings import Finding
 from memqos.formats.fields import number_text, redact
 from memqos.kubelet.config import QOS_GATE, KubeletConfig
 from memqos.kubelet.edits import edited_fields
-from memqos.kubelet.feature_gates import describe_gate_repair, repair_gates, resolve_gates
-from memqos.kubelet.validation.error import INVALID, reject
+from memqos.kubelet.feature_gates import (
+    FeatureGates,
+    describe_gate_repair,
+    repair_gates,
+    resolve_gates,
+)
+from memqos.kubelet.validation.error import INVALID, decide, reject
 from memqos.qos import ALPHA_FACTOR, GATED_POLICIES, Policy
 from memqos.rules import kubelet as rules
 from memqos.versions import Feature, first_kubelet, kubelet_has
@@ -27,21 +30,31 @@ _SWAP_BEHAVIOR = "memorySwap.swapBehavior"
 
 
 def gate_errors(
-    config: KubeletConfig, errors: tuple[str, ...], minor_version: int
+    config: KubeletConfig, resolved: FeatureGates, minor_version: int
 ) -> Iterator[Finding]:
     """Validate ``featureGates``. Each fix also corrects the fields that depend on the gates."""
+    if not resolved.errors:
+        return
     gates = repair_gates(config.feature_gates, minor_version)
     fields: dict[str, object] = {"featureGates": gates}
-    for error in gated_field_errors(evolve(config, feature_gates=gates), minor_version):
+    repaired = config.with_fields(fields)
+    for error in decide(repaired, gated_field_errors(repaired, minor_version)).findings:
         fields.update(edited_fields(error.advice))
     explanation = f"{describe_gate_repair(config.feature_gates, minor_version)}."
-    for text in errors:
+    for text in resolved.errors:
         settings = (
             f"featureGates.{name}"
             for name, value in config.feature_gates.items()
             if text in resolve_gates({name: value}, minor_version).errors
         )
-        yield reject(rules.GATE_INVALID, text, fields, explanation, setting=next(settings, None))
+        yield reject(
+            rules.GATE_INVALID,
+            text,
+            fields,
+            explanation,
+            setting=next(settings, None),
+            unless=(f"featureGates.{name}" for name in resolved.cures.get(text, ())),
+        )
 
 
 def gated_field_errors(config: KubeletConfig, minor_version: int) -> Iterator[Finding]:
@@ -78,6 +91,7 @@ def factor_errors(config: KubeletConfig, *, enabled: bool, beta: bool) -> Iterat
             f"{INVALID}memoryThrottlingFactor {number_text(factor)} requires MemoryQoS feature "
             "gate to be enabled",
             {"memoryThrottlingFactor": None},
+            unless=(f"featureGates.{QOS_GATE}",),
         )
 
 
@@ -98,7 +112,12 @@ def policy_errors(
         fields = {"featureGates": {**config.feature_gates, gate: True}}
     message = f'memoryReservationPolicy "{policy}" requires {gate} feature gate to be enabled'
     yield reject(
-        rules.POLICY_GATE_OFF, INVALID + message, fields, setting="memoryReservationPolicy"
+        rules.POLICY_GATE_OFF,
+        INVALID + message,
+        fields,
+        setting="memoryReservationPolicy",
+        # The gate of Hard and Soft depends on MemoryQoS.
+        unless=(f"featureGates.{gate if QOS_GATE in gates else QOS_GATE}",),
     )
 
 
@@ -147,6 +166,7 @@ def swap_errors(
                 }
             },
             setting=_SWAP_BEHAVIOR,
+            unless=(f"featureGates.{WORKLOAD_SWAP}",),
         )
         return
     names = {name.lower(): name for name in usable}

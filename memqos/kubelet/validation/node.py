@@ -108,4 +108,5 @@ def systemd_driver_errors(config: KubeletConfig) -> Iterator[Finding]:
                 "slice, not a service",
                 {"enforceNodeAllocatable": others or ["none"]},
                 "Stop enforcing this reservation, or name an existing slice.",
+                unless=("cgroupDriver",),
             )

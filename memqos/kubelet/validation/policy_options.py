@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from memqos._util import nearest, parse_int
 from memqos.errors import QuantityError
 from memqos.findings import Finding
-from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.config import KubeletConfig, source_of
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE
 from memqos.kubelet.validation.error import ManagerError, reject
 from memqos.quantity import parse_quantity
@@ -50,7 +50,16 @@ def policy_option_errors(config: KubeletConfig, *, gate: bool) -> Iterator[Findi
             rules.MANAGER_POLICY_INVALID,
             f"memoryManagerPolicyOptions: {error.message}",
             {"memoryManagerPolicyOptions": repair_options(config) or None},
+            unless=_cures(config, gate=gate),
         )
+
+
+def _cures(config: KubeletConfig, *, gate: bool) -> list[str]:
+    """Return the first setting that valid options lack, if another file could add them all."""
+    lacking = [] if config.memory_manager_policy == "Static" else ["memoryManagerPolicy"]
+    lacking += [] if gate else [f"featureGates.{DRIFT_TOLERANCE_GATE}"]
+    is_valid = option_error("Static", config.memory_manager_policy_options, gate=True) is None
+    return lacking[:1] if is_valid and all(map(source_of(config).is_unset, lacking)) else []
 
 
 def repair_options(config: KubeletConfig) -> dict[str, str]:

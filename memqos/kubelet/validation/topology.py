@@ -67,9 +67,16 @@ def topology_errors(
         else:
             valid[name] = value
     if problems:
+        needs_only_gate = not any(
+            _option_problem(name, value, [_ALPHA_GATE], minor_version)
+            for name, value in options.items()
+        )
         message = f"topologyManagerPolicyOptions: {'; '.join(problems)}"
         yield reject(
-            rules.MANAGER_POLICY_INVALID, message, {"topologyManagerPolicyOptions": valid or None}
+            rules.MANAGER_POLICY_INVALID,
+            message,
+            {"topologyManagerPolicyOptions": valid or None},
+            unless=(f"featureGates.{_ALPHA_GATE}",) if needs_only_gate else (),
         )
 
 

@@ -64,7 +64,7 @@ def repair_config(inputs: ValidationInput) -> dict[str, object]:
     corrections: dict[str, object] = {}
     has_kep = inputs.configured_assumption is not None
     for _ in range(_VALIDATION_STAGES):
-        for error in validate_config(fixed, inputs.minor_version, kep_6232=has_kep):
+        for error in validate_config(fixed, inputs.minor_version, kep_6232=has_kep).findings:
             corrections.update(edited_fields(error.advice))
         fixed = fixed.with_fields(corrections)
     rejection = inputs.settings.config_rejection
@@ -72,7 +72,7 @@ def repair_config(inputs: ValidationInput) -> dict[str, object]:
         fixed, inputs.machine, machine_known=coverage_of(inputs).machine_known
     ):
         # A reservedMemory for the amounts in this input could replace a correct one.
-        for error in cpu_and_topology_errors(fixed, inputs.minor_version):
+        for error in cpu_and_topology_errors(fixed, inputs.minor_version).findings:
             corrections.update(edited_fields(error.advice))
         return corrections
     for repair in (

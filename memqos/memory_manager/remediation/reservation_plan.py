@@ -278,6 +278,8 @@ def _unrelated_errors(inputs: ValidationInput, reservation: Reservation) -> Iter
         return
     has_kep = inputs.drift_assumption is not None
     kubelet = f"kubelet 1.{inputs.minor_version}{' (assumed)' if inputs.version_assumed else ''}"
-    for error in validate_config(inputs.config, inputs.minor_version, kep_6232=has_kep):
+    report = validate_config(inputs.config, inputs.minor_version, kep_6232=has_kep)
+    yield from report.unchecked
+    for error in report.findings:
         if not edited_fields(error.advice).keys() & reservation.fields.keys():
             yield Note(f"{kubelet} rejects another setting: {error.message}")

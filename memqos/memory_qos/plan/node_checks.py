@@ -8,10 +8,11 @@ from collections.abc import Iterator, Sequence
 from attrs import evolve
 
 from memqos._util import parse_int
-from memqos.findings import Finding, Rule, Severity
+from memqos.findings import Finding, Report, Rule, Severity
 from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.validation import cpu_and_topology_errors, manager_errors
-from memqos.kubelet.validation.cpu_manager import unreserved_cpu_error
+from memqos.kubelet.validation.cpu_manager import unreserved_cpu_errors
+from memqos.kubelet.validation.error import decide
 from memqos.kubelet.validation.features import DRA_GATE
 from memqos.kubelet.validation.node import (
     active_swap_error,
@@ -60,26 +61,31 @@ def kernel_livelock(node: NodeFacts, severity: Severity) -> Finding | None:
     )
 
 
-def startup_errors(plan: Plan, *, is_running: bool) -> Iterator[Finding]:
-    """Yield the reasons why kubelet does not start on this node.
+def startup_errors(plan: Plan, *, is_running: bool) -> Report:
+    """Return the reasons why kubelet does not start on this node, or may not; see `decide`.
 
     `swap_rejection` checks swap separately. If kubelet is running, it has already accepted
     memoryManagerPolicyOptions and the reserved CPUs, so these are not checked.
     """
     config, node = plan.config, plan.node
     if config.errors:
-        yield from config.errors
-        yield from cpu_and_topology_errors(config.kubelet, config.minor_version)
+        managers = cpu_and_topology_errors(config.kubelet, config.minor_version)
     else:
-        yield from manager_errors(
+        managers = manager_errors(
             config.kubelet,
             config.minor_version,
             capacity_bytes=node.capacity_bytes,
             hugepages=dict(node.hugepages_by_size or ()) or None,
             kep_6232=config.may_have_kep_6232 and not is_running,
         )
-    if not is_running and (error := unreserved_cpu_error(config.kubelet)):
-        yield error
+    others = decide(config.kubelet, _other_errors(plan, is_running=is_running))
+    return config.validation + managers + others
+
+
+def _other_errors(plan: Plan, *, is_running: bool) -> Iterator[Finding]:
+    config, node = plan.config, plan.node
+    if not is_running:
+        yield from unreserved_cpu_errors(config.kubelet)
     if node.cgroup_version == 1 and requires_cgroup_v2(config.kubelet, config.minor_version):
         yield _finding(
             kubelet_rules.CGROUP_V1_REFUSED,

@@ -121,6 +121,8 @@ def plan_cgroups(
     minor_version = requested_version or node.minor_version or source_of(kubelet).minor_version
     if has_config and (problem := unsupported_config(minor_version)):
         raise InputError(problem)
+    if driver:  # no other file can change it
+        kubelet = with_source(kubelet, stated=source_of(kubelet).stated | {"cgroupDriver"})
     settings = resolve_config(kubelet, minor_version=minor_version)
     default_driver = (
         Driver.CGROUPFS if source_of(kubelet).is_talos or node.is_talos else Driver.SYSTEMD
@@ -185,7 +187,8 @@ def _checked_plan(
     hugepages = dict(node.hugepages_by_size or ()) or None
     error = static_policy_doubt(config.kubelet, node.capacity_bytes, hugepages)
     unchecked = [Note.from_error(error)] if error else []
-    return evolve(plan, report=Report(findings=findings, skipped=skipped, unchecked=unchecked))
+    report = Report(findings=findings, skipped=skipped, unchecked=unchecked)
+    return evolve(plan, report=plan.report + report)
 
 
 def _name_version(finding: Finding, config: MemoryQOSConfig) -> Finding:
@@ -239,10 +242,11 @@ def validate_and_calculate(
     """
     # A rejected value, such as an infinite factor, must not reach the formulas for pods.
     empty = plan_files(config, node, (), driver)
-    if reasons := tuple(startup_errors(empty, is_running=is_running)):
+    startup = startup_errors(empty, is_running=is_running)
+    if startup.findings:
         skipped = SkippedCheck("cgroup-values", MissingInput.VALID_KUBELET_CONFIG)
-        return evolve(empty, cgroups=(), report=Report(findings=reasons, skipped=[skipped]))
-    return plan_files(config, node, pods, driver)
+        return evolve(empty, cgroups=(), report=startup + Report(skipped=[skipped]))
+    return evolve(plan_files(config, node, pods, driver), report=startup)
 
 
 def doubt_refusal(plan: Plan, *, is_running: bool = False) -> Plan:
@@ -278,7 +282,9 @@ def depends_on_version(plan: Plan) -> bool:
     if not plan.version_assumed:
         return False
     kubelet = plan.config.kubelet
-    if plan.config.errors and not all(validate_config(kubelet, minor) for minor in OLDER_KUBELETS):
+    if plan.config.errors and not all(
+        validate_config(kubelet, minor).findings for minor in OLDER_KUBELETS
+    ):
         return True
     return any(outcome(other) != outcome(plan) for other in _other_versions(plan))
 

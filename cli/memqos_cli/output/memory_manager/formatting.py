@@ -28,5 +28,9 @@ def doubt_headline(doubt: Note) -> str:
     """Say why it is unknown whether kubelet starts, although its checks pass."""
     if doubt.needs is MissingInput.KUBELET_VERSION:
         return "whether kubelet starts depends on its version."
+    if doubt.needs is MissingInput.COMPLETE_KUBELET_CONFIG:
+        return "whether kubelet starts depends on the rest of its configuration."
+    if doubt.needs is None:
+        return "kubelet's configuration was not checked."
     missing = "drop-in directory" if doubt.needs is MissingInput.DROP_INS else "configuration"
     return f"kubelet's {missing} was not found."
