@@ -166,7 +166,7 @@ def unsupported_config(minor: int | None) -> str | None:
     if minor is None or kubelet_has(minor, Feature.CONFIGURATION):
         return None
     return (
-        f"memqos does not understand the configuration of kubelet 1.{minor}, only that of "
+        f"the configuration of kubelet 1.{minor} is not understood; memqos checks only that of "
         f"1.{first_kubelet(Feature.CONFIGURATION)} or later"
     )
 

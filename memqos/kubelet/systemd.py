@@ -47,6 +47,7 @@ class Unit(NamedTuple):
         invalid_lines: The numbers of the lines that are not unit syntax. systemd skips them.
         other_lines: The lines that set neither the command nor the environment.
         is_drop_in: Whether the text is a drop-in without its main unit.
+        is_direct: Whether ``ExecStart`` passes arguments to kubelet without a shell or a wrapper.
     """
 
     arguments: tuple[str, ...]
@@ -55,6 +56,7 @@ class Unit(NamedTuple):
     invalid_lines: tuple[int, ...]
     other_lines: tuple[str, ...]
     is_drop_in: bool
+    is_direct: bool
 
     @property
     def text(self) -> str:
@@ -63,8 +65,15 @@ class Unit(NamedTuple):
 
     @property
     def active_text(self) -> str:
-        """The unit without its comments, and without what later lines override."""
-        return "\n".join([self.text, format_environment(self.variables), *self.other_lines])
+        """The unit without its comments, unused variables, and what later lines override."""
+        # A wrapper can use any variable. kubelet takes no flags from its environment.
+        used = set(re.findall(r"\$\{?(\w+)", "\n".join(self.other_lines)))
+        variables = {
+            name: value
+            for name, value in self.variables.items()
+            if name in used or not self.is_direct
+        }
+        return "\n".join([self.text, format_environment(variables), *self.other_lines])
 
 
 def parse_unit(text: str, environment: str | None = None) -> Unit | None:
@@ -97,13 +106,20 @@ def parse_unit(text: str, environment: str | None = None) -> Unit | None:
     files = tuple(path.removeprefix("-") for path in settings["EnvironmentFile"])
     command = settings["ExecStart"][-1] if settings["ExecStart"] else ""
     words = list(_split_escaped(command.lstrip("-+!"), keeps_unknown=True))
+    is_direct = len(words) > 1 and words[0].rpartition("/")[2] == "kubelet"
     if words[1:-1] == ["-c"] and words[0].rpartition("/")[2] in ("sh", "bash"):
         words = split_words(words[-1])
     is_drop_in = _is_drop_in(text)
     is_complete = environment is not None or not (files or is_drop_in)
     arguments = _expand(words, variables, is_complete=is_complete)
     return Unit(
-        tuple(arguments), variables, files, tuple(invalid_lines), tuple(other_lines), is_drop_in
+        tuple(arguments),
+        variables,
+        files,
+        tuple(invalid_lines),
+        tuple(other_lines),
+        is_drop_in,
+        is_direct,
     )
 
 

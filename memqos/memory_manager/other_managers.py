@@ -20,7 +20,7 @@ from memqos.kubelet.validation.cpu_manager import (
     reserved_cpu_count,
     unreserved_cpu_errors,
 )
-from memqos.kubelet.validation.error import decide, describe_changes, reject
+from memqos.kubelet.validation.error import CPU_CHECKPOINT, decide, describe_changes, reject
 from memqos.kubelet.validation.node import (
     active_swap_error,
     cgroup_v1_errors,
@@ -35,7 +35,6 @@ from memqos.rules.memory_manager import CPU_MANAGER_STATE
 from memqos.versions import Feature, first_kubelet
 
 
-CPU_CHECKPOINT: Final = "cpu_manager_state"
 #: What is wrong with a ``cpu_manager_state`` in format v1.
 FIRST_FORMAT: Final = (
     "is in the first format, which kubelet "

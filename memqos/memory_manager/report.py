@@ -12,12 +12,11 @@ from memqos._util import sentence
 from memqos.findings import Finding, Location, Note, Report
 from memqos.kubelet.config import source_of
 from memqos.kubelet.validation import misspellings
-from memqos.kubelet.validation.error import POOL_ASSUMPTION
+from memqos.kubelet.validation.error import CPU_CHECKPOINT, POOL_ASSUMPTION, state_caution
 from memqos.memory_manager.checkpoint.encoder import machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
 from memqos.memory_manager.config import ToleranceSource
 from memqos.memory_manager.iomem import KernelImage
-from memqos.memory_manager.other_managers import CPU_CHECKPOINT
 from memqos.memory_manager.reasons import WRONG_TOTAL
 from memqos.memory_manager.remediation.advice import (
     Action,
@@ -35,6 +34,7 @@ from memqos.memory_manager.validate import (
     coverage_of,
     hidden_excess,
     predict_startup,
+    seen_state_files,
     startup_doubt,
 )
 from memqos.results import MissingInput, SkippedCheck
@@ -226,6 +226,7 @@ def report_validation(
         hidden = None  # The reservations may well fit the node that the checkpoint came from.
         skipped += (SkippedCheck(RESERVATION_FITS, MissingInput.MATCHING_MACHINE),)
     remedy = advise_with_excess(inputs) if hidden else advise(inputs, result)
+    remedy = _with_state_caution(inputs, remedy)
     risk = _reboot_risk(inputs, result, node)
     if risk and remedy.action is Action.NONE:
         remedy = evolve(remedy, explanation=f"{remedy.explanation} {risk.message}")
@@ -237,7 +238,7 @@ def report_validation(
     if hidden:
         findings += _memory_findings(hidden, remedy, node)
     for failure in result.other_failures:
-        fix = advise_failure(inputs, failure)
+        fix = _with_state_caution(inputs, advise_failure(inputs, failure))
         location = None if failure.advice.edits else node.state_location(CPU_CHECKPOINT)
         finding = evolve(failure, message=sentence(failure.message), location=location)
         findings.append(node.with_remedy(finding, fix, explains=False))  # it quotes the failure
@@ -245,6 +246,8 @@ def report_validation(
         is_node = coverage_of(inputs).is_node or inputs.checkpoint is not None
         findings += misspellings(inputs.config, inputs.minor_version, is_node=is_node)
     notes = [*inputs.notes, *node.notes, *result.notes]
+    if remedy.action is Action.NONE:
+        notes += state_notes(inputs)
     if result.assumption:
         notes.append(result.assumption.note)
     return CheckpointValidation(
@@ -261,6 +264,21 @@ def report_validation(
         pod_names=node.pod_names,
         reboot_risk=risk,
     )
+
+
+def state_notes(inputs: ValidationInput | None) -> list[Note]:
+    """Return the `state_caution` for a configuration that is checked off its node."""
+    if inputs is None or inputs.config is None or coverage_of(inputs).is_node:
+        return []
+    return list(map(Note, state_caution(inputs.config, seen_state_files(inputs))))
+
+
+def _with_state_caution(inputs: ValidationInput, remedy: Remedy) -> Remedy:
+    if inputs.config is None or remedy.action in (Action.NONE, Action.REBASELINE):
+        return remedy
+    notes = state_notes(evolve(inputs, config=inputs.config.with_fields(remedy.fields)))
+    cautions = (sentence(note.message) for note in notes)
+    return evolve(remedy, side_effects=(*cautions, *remedy.side_effects))
 
 
 def _reboot_risk(

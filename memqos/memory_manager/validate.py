@@ -23,7 +23,7 @@ from memqos.findings import Finding, Note
 from memqos.kubelet.config import KubeletConfig, source_of, unknown_reservations
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates, unverified_gates
 from memqos.kubelet.loader import parse_kubelet
-from memqos.kubelet.validation.error import doubtful_refusal
+from memqos.kubelet.validation.error import CPU_CHECKPOINT, MEMORY_CHECKPOINT, doubtful_refusal
 from memqos.kubelet.validation.memory_manager import policy_error
 from memqos.kubelet.validation.policy_options import option_error
 from memqos.memory_manager.assignments import (
@@ -53,7 +53,6 @@ from memqos.memory_manager.drift import compare_drift
 from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.machine import Machine, default_state
 from memqos.memory_manager.other_managers import (
-    CPU_CHECKPOINT,
     FIRST_FORMAT,
     check_cgroup_version,
     check_cpu_settings,
@@ -243,9 +242,11 @@ class ValidationInput:
             assumption = "the policy is assumed to be Static, without reservations"
             if isinstance(self.loaded, LoadedCheckpoint):
                 assumption = "policy and reservations are taken from the checkpoint"
-            found = "no complete" if self._coverage.config_gap else "no"
+            if self._coverage.config_gap:  # which says what to pass, if anything helps
+                yield Note(assumption)
+                return
             yield Note(
-                f"{found} kubelet configuration found: {assumption}", MissingInput.KUBELET_CONFIG
+                f"no kubelet configuration found: {assumption}", MissingInput.KUBELET_CONFIG
             )
         for name in self._coverage.missing_inputs:
             yield Note("some node files are missing, so this result is based on assumptions", name)
@@ -356,6 +357,12 @@ def coverage_of(inputs: ValidationInput) -> Coverage:
 def with_coverage(inputs: ValidationInput, **changes: Any) -> ValidationInput:
     """Return a copy with new values for attributes of its `Coverage`."""
     return evolve(inputs, _coverage=evolve(coverage_of(inputs), **changes))
+
+
+def seen_state_files(inputs: ValidationInput) -> tuple[str, ...]:
+    """Return the names of the state files that the inputs include."""
+    files = {CPU_CHECKPOINT: inputs.cpu_checkpoint, MEMORY_CHECKPOINT: inputs.checkpoint}
+    return tuple(name for name, content in files.items() if content is not None)
 
 
 def predict_startup(inputs: ValidationInput, *, first_start: bool = False) -> ValidationResult:
@@ -701,7 +708,7 @@ def _node_drifts(stored: MachineState, current: MachineState) -> tuple[NodeDrift
 
 
 def _skipped_checks(inputs: ValidationInput, result: ValidationResult) -> Iterator[SkippedCheck]:
-    if inputs.config is None:
+    if inputs.config is None and not unsupported_config(inputs.kubelet_version):
         yield SkippedCheck("kubelet-startup", MissingInput.KUBELET_CONFIG)
     if inputs.checkpoint is None:
         yield SkippedCheck("memory-manager-state", MissingInput.CHECKPOINT)
@@ -769,6 +776,13 @@ def _reservation_doubt(inputs: ValidationInput, config: KubeletConfig) -> Missin
     return reservation_doubt(
         config, inputs.machine, machine_known=coverage_of(inputs).machine_known
     )
+
+
+def fails_on_any_machine(checkpoint: bytes | None, config: KubeletConfig | None) -> bool:
+    """Return whether a Static configuration meets a checkpoint of the policy None."""
+    if checkpoint is None or config is None or config.memory_manager_policy != "Static":
+        return False
+    return load(checkpoint, minor_version=DEFAULT_KUBELET).policy_name == "None"
 
 
 def require_matching_machine(inputs: ValidationInput) -> None:

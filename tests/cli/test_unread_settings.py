@@ -29,7 +29,7 @@ CONFIG = "kind: KubeletConfiguration\n"
 NODES = {
     "kubelet unit": {
         f"{UNITS}/kubelet.service.d/1.conf": "[Service]\nEnvironment=MORE={}",
-        f"{UNITS}/kubelet.service": f"[Service]\nExecStart=/bin/kubelet --config=/k.yaml {FLAGS}",
+        f"{UNITS}/kubelet.service": f"[Service]\nExecStart=/bin/wrapper --config=/k.yaml {FLAGS}",
         "k.yaml": CONFIG,
     },
     "environment file": {
@@ -128,7 +128,7 @@ def test_unread_setting_blocks_neither_repair_nor_metrics(is_named: bool, tmp_pa
 
     assert checkpoint.read_bytes() != drifted
     metrics = memqos("validate-checkpoint", *options, "-o", "prometheus").out
-    assert "memqos_kubelet_starts 1.0" in metrics
+    assert 'reason="configuration-not-understood"' in metrics
     diagnosis = memqos("doctor", *options, "-o", "json")
     assert diagnosis.code != 0
     assert "topology-manager-policy" in diagnosis.out
@@ -211,9 +211,10 @@ def test_setting_that_is_read_overridden_or_in_another_source_is_accepted(
 
 
 def test_setting_that_another_named_file_has_is_accepted(tmp_path: Path) -> None:
-    """Guides often add this variable to kubeadm's unit, whose command does not use it."""
     unit, config = tmp_path / "kubelet.service", tmp_path / "config.yaml"
-    unit.write_text("Environment=CGROUP=--cgroup-driver=systemd\nExecStart=kubelet --max-pods=9")
+    unit.write_text(
+        "Environment=CGROUP=--cgroup-driver=systemd\nExecStart=kubelet-wrapper --max-pods=9"
+    )
     config.write_text(f"{CONFIG}cgroupDriver: systemd")
     options = ("plan-cgroups", "--kubelet-config", unit)
     assert memqos(*options).code == 3
@@ -241,3 +242,30 @@ def test_empty_map_in_a_talos_patch_keeps_the_reservation_of_the_base(tmp_path: 
     base.write_text(json.dumps({"version": "v1alpha1", "machine": machine}))
     patch.write_text("machine: {kubelet: {extraConfig: {systemReserved: {}}}}")
     assert memqos("plan-cgroups", "--kubelet-config", base, "--kubelet-config", patch).code == 0
+
+
+@pytest.mark.parametrize(("flag", "version"), [(UNREAD, "1.34"), ("--v=2", "1.25")])
+def test_repair_without_the_configuration_claims_no_start(
+    flag: str, version: str, tmp_path: Path
+) -> None:
+    root, metrics = make_node(tmp_path, NODES["kubelet unit"], flag), tmp_path / "node.prom"
+    options = ("--root", root, "--kubelet-version", version)
+    assert memqos("doctor", *options).code == 1
+    assert memqos("rebaseline-checkpoint", *options, "--write", "--drift-tolerance=1").code == 1
+
+    result = memqos("rebaseline-checkpoint", *options, "--write", "--textfile", metrics)
+
+    assert result.code == 0
+    assert re.match("OK: re-baselined .* startup was not checked", result.out)
+    assert "memqos_numa_node_memory_drift_bytes{" in metrics.read_text()
+    assert "memqos_kubelet_starts" not in metrics.read_text()
+    assert memqos("validate-checkpoint", *options).code == 3
+
+
+def test_old_kubelet_has_drift_and_a_working_boot_unit(tmp_path: Path) -> None:
+    root = make_node(tmp_path, NODES["kubelet unit"], "--v=2")
+    options = ("--root", root, "--kubelet-version", "1.25")
+
+    assert memqos("validate-checkpoint", *options, "-o", "json").json["verdict"] == "rejected"
+    (root / "var/lib/kubelet/memory_manager_state").unlink()
+    assert memqos("rebaseline-checkpoint", *options, "--write").code == 0

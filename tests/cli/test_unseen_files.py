@@ -125,7 +125,7 @@ def test_piece_fails_if_no_file_can_cure_it(source: str, fields: Fields, tmp_pat
     ("version", "fields", "code"),
     [
         ("1.36", {"memoryReservationPolicy": "TieredReservation"}, UNKNOWN),
-        ("1.38", gate("PodLevelResources", on=False), UNKNOWN),  # others depend on it by default
+        ("1.37", gate("PodLevelResources", on=False), UNKNOWN),  # others depend on it by default
         ("1.99", {"memoryManagerPolicyOptions": {"memory-drift-tolerance": "auto"}}, UNKNOWN),
         (
             "1.99",
@@ -177,3 +177,19 @@ def test_drop_in_of_a_valid_configuration_never_fails(
 
     assert codes(main, drop_in) == {OK}
     assert codes(drop_in) <= {OK, UNKNOWN}
+
+
+@pytest.mark.parametrize(("amount", "code"), [("1Gi", OK), ("2Gi", FAIL)])
+@pytest.mark.parametrize("output", [(), ("-o", "json")])
+def test_static_policies_off_the_node_name_both_state_files(
+    amount: str, code: int, output: tuple[str, ...], tmp_path: Path
+) -> None:
+    fields = {**STATIC_MEMORY, **STATIC_CPU, **CPU, "kubeReserved": {"memory": amount}}
+    file = write(tmp_path / "complete", fields)
+
+    for command, expected in (("validate-checkpoint", code), ("reserve-memory", OK)):
+        result = memqos(command, "--kubelet-config", file, *output)
+        text = result.out + result.err
+        assert result.code == expected
+        assert all(word in text for word in ("drain", "cpu_manager_state", "memory_manager_state"))
+        assert "No action" not in text

@@ -7,12 +7,14 @@ from functools import partial
 import click
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.memory import IOMEM, read_image, read_image_file
+from memqos.adapters.node.memory import IOMEM, open_image_source, read_image, read_image_file
+from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.tolerance_report import ToleranceReport
 from memqos_cli.options.common import (
+    explaining_argument,
     file_option,
     require_one_stdin,
-    snapshot_options,
+    root_option,
     verbosity_options,
 )
 from memqos_cli.options.report import ReportCommand, answer_options
@@ -21,31 +23,47 @@ from memqos_cli.output.report import Output, finish
 
 
 @click.command(cls=ReportCommand, kind="DriftTolerance")
-@snapshot_options
+@click.argument(
+    "snapshot",
+    type=click.Path(readable=False, allow_dash=True),
+    required=False,
+    metavar="[SNAPSHOT]",
+)
+@root_option
 @file_option("--iomem", help="Read this file instead of ROOT/proc/iomem.")
 @answer_options("wide")
 @verbosity_options
-def command(host: Host, iomem: str | None, output: Output) -> None:
+def command(snapshot: str | None, host: Host, iomem: str | None, output: Output) -> None:
     """Calculate this node's automatic drift tolerance from /proc/iomem.
 
     The tolerance is the size of the kernel image plus a 64Mi safety margin, as KEP-6232 defines
     it. rebaseline-checkpoint accepts drift up to this size. Run as root: the kernel hides the
     addresses from other users.
 
-    SNAPSHOT is the same as --root. The default is the local node.
+    SNAPSHOT is the same as --root, or a copy of /proc/iomem. The default is the local node.
 
     Exits 1 if the tolerance cannot be calculated.
 
     \b
     Examples:
       memqos derive-tolerance
-      memqos derive-tolerance --iomem - < iomem.txt
+      memqos derive-tolerance iomem.txt
     """
-    require_one_stdin(iomem)
-    if iomem is None:
-        host.check()
-        image = read_image(host)
+    require_one_stdin(snapshot, iomem)
+    source: Host | KernelImage = host
+    if snapshot is not None:
+        if host.root != "/":
+            raise click.UsageError("--root and SNAPSHOT cannot be used together")
+        with explaining_argument():
+            source = open_image_source(snapshot)
+    if isinstance(source, KernelImage):
+        if iomem is not None:
+            raise click.UsageError("--iomem and a copy of /proc/iomem cannot be used together")
+        image, name = source, str(snapshot)
+    elif iomem is not None:
+        image, name = read_image_file(iomem), iomem
     else:
-        image = read_image_file(iomem)
-    result = ToleranceReport(image, host.display(IOMEM) if iomem is None else iomem)
+        source.check()
+        image, name = read_image(source), source.display(IOMEM)
+    result = ToleranceReport(image, name)
     finish(result, output, partial(tolerance_screen, image, wide=output.is_wide))

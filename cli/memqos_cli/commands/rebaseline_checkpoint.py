@@ -28,7 +28,7 @@ from memqos_cli.installation import (
     installation_command,
     standalone_program,
 )
-from memqos_cli.options.common import check_tolerance, textfile_option
+from memqos_cli.options.common import textfile_option
 from memqos_cli.options.kubelet import CheckpointCommand, checkpoint_options, read_node
 from memqos_cli.options.report import answer_options
 from memqos_cli.output.memory_manager.metrics import validation_metrics
@@ -127,7 +127,6 @@ def _print_unit(host: Host, checkpoint: str | None, drift_tolerance: str | None)
         is_passed = context.get_parameter_source(str(param.name)) is ParameterSource.COMMANDLINE
         if is_passed and param.name not in _UNIT_PARAMETERS:
             raise click.UsageError(f"--print-unit and {param.opts[-1]} cannot be used together")
-    check_tolerance(drift_tolerance)
     if checkpoint is not None and Path(checkpoint).name != "memory_manager_state":
         raise click.UsageError("--print-unit needs the path of kubelet's memory_manager_state")
     arguments = ["--drift-tolerance", drift_tolerance] if drift_tolerance else []

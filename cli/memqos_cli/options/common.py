@@ -140,23 +140,23 @@ kubelet_version_option = click.option(
 )
 
 
-def check_tolerance(value: str | None) -> None:
+def _check_tolerance(_context: Any, _parameter: Any, value: str | None) -> str | None:
     """Require ``auto``, ``off`` or a positive quantity."""
     if value in (None, "auto", "off"):
-        return
+        return value
     try:
         if parse_quantity(value).nanos > 0:
-            return
+            return value
     except InputError as error:
         hint = did_you_mean(value, ("auto", "off"))
         raise click.BadParameter(f"{error}; {hint}" if hint else str(error)) from None
     raise click.BadParameter(f"{value} is not auto, off or a positive quantity")
 
 
-#: Accepts any value, so that the command can report how kubelet rejects an invalid one.
 drift_tolerance_option = click.option(
     "--drift-tolerance",
     metavar="auto|off|QUANTITY",
+    callback=_check_tolerance,
     help="Simulate a kubelet that has memory-drift-tolerance (KEP-6232) set to this value. "
     "For rebaseline-checkpoint, this is the largest drift to accept.",
 )

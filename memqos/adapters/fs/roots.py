@@ -17,7 +17,7 @@ Root = Union[str, os.PathLike[str], Host]
 #: The tarfile compression mode for each file name suffix.
 ARCHIVES = {".tar": "", ".tar.gz": "gz", ".tgz": "gz", ".tar.bz2": "bz2", ".tar.xz": "xz"}
 
-_MAX_STREAM_BYTES = 256 * 1024 * 1024
+MAX_STREAM_BYTES = 256 * 1024 * 1024
 # A cgroup file name in the output of grep or tail, and the header of talosctl cgroups.
 _LISTING_LINE = rb"(?m)^(?:==> )?\S*\b(?:cgroup|cpu|io|memory|pids)\.[\w.]{1,40}(?::| <==)"
 _TABLE_HEADER = rb"(?m)^NAME +(?:Mem|Cpu|Swap|Bytes|Pids)\w+ .*"
@@ -43,7 +43,7 @@ def open_host(root: Root) -> Host:
         root = os.fspath(root)
     require_type(root, str, "root")
     if root == "-":
-        return _read_stdin()
+        return open_piped(read_input("-", limit=MAX_STREAM_BYTES))
     if os.path.isfile(root):
         return _open_file_root(root)
     return Host(root)
@@ -63,17 +63,18 @@ def _open_file_root(name: str) -> Host:
         raise HostIOError(
             name, "the table lacks MemMax; use the output of 'talosctl cgroups --preset memory'"
         )
-    text = decode_log(read_input(name, limit=_MAX_STREAM_BYTES), name)
+    text = decode_log(read_input(name, limit=MAX_STREAM_BYTES), name)
     listing = Listing(name, table_to_listing(text) if table else text)
     listing.is_rounded = table is not None
     return listing
 
 
-def _read_stdin() -> Host:
+def open_piped(data: bytes) -> Host:
+    """Open the snapshot that was read from standard input."""
     from tempfile import TemporaryFile  # noqa: PLC0415  # slow to import
 
     with TemporaryFile() as file:
-        file.write(read_input("-", limit=_MAX_STREAM_BYTES))
+        file.write(data)
         file.flush()
         name = f"/proc/self/fd/{file.fileno()}"
         try:

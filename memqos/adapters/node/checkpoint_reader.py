@@ -58,6 +58,7 @@ from memqos.memory_manager.remediation.steps import NodeAccess
 from memqos.memory_manager.validate import (
     Coverage,
     choose_version,
+    fails_on_any_machine,
     require_matching_machine,
     with_coverage,
 )
@@ -270,16 +271,17 @@ def read_node_inputs(
     if content != data:  # rewriting would discard the surrounding text
         inputs = inputs._replace(checkpoint_file=None)
     try:
-        if content is None:
+        if content is None and not kubelet.allow_unread:
             config, config_gap = _select_config(kubelet, origin), None
-        elif kubelet.files:
+        elif kubelet.files or content is None:
             config, config_gap = kubelet.skip_unsupported(_select_config(kubelet, origin))
         else:  # the checkpoint alone shows the drift
             config, config_gap = kubelet.config_or_gap()
     except UnreadSettingError as error:
         config, config_gap = kubelet.skip_unread(error)
+    is_unrelated = host.root == "/" and origin.is_copy and fails_on_any_machine(content, config)
     machine, machine_warnings = _find_machine(
-        host, machine_info, config, has_kubelet=origin.has_kubelet
+        host, machine_info, config, has_kubelet=origin.has_kubelet and not is_unrelated
     )
     validation = ValidationInput(
         machine=machine or placeholder_machine(config),
@@ -303,7 +305,11 @@ def read_node_inputs(
     notes += (
         *map(Note, machine_warnings),
         *map(Note, memory_loss_warnings(validation, read_backups(file) if file else ())),
-        *_check_local_machine(host, checkpoint, machine_info, validation),
+        *(
+            ()
+            if is_unrelated
+            else _check_local_machine(host, checkpoint, machine_info, validation)
+        ),
     )
     if validation.settings.policy_name == "Static":  # other policies ignore the kernel image
         notes += inputs.notes

@@ -10,6 +10,7 @@ from contextlib import suppress
 from memqos._util import parse_int
 from memqos.adapters.fs.files import read_file, read_input
 from memqos.adapters.fs.host import Host
+from memqos.adapters.fs.roots import ARCHIVES, MAX_STREAM_BYTES, open_host, open_piped
 from memqos.errors import FileKind, HostIOError, InputError, WrongFileError
 from memqos.formats.compression import is_tar
 from memqos.memory_manager import (
@@ -30,6 +31,7 @@ KUBELET_CONFIG = "var/lib/kubelet/config.yaml"
 IOMEM = "proc/iomem"
 _NOT_COLLECTED = "memqos/not-collected"
 _NODES = "sys/devices/system/node"
+_IOMEM_RANGE = rb"[0-9a-fA-F]-[0-9a-fA-F]{1,16} : "
 _NODE = re.compile(r"node(0|[1-9][0-9]{0,8})")
 _MAX_NODES = 1024  # the highest MAX_NUMNODES of Linux
 
@@ -124,7 +126,24 @@ def read_image_file(name: str) -> KernelImage:
         HostIOError: The file cannot be read.
         InputError: The file is not in ``/proc/iomem`` format.
     """
-    data = read_input(name)
+    return _parse_image_file(read_input(name), name)
+
+
+def open_image_source(name: str) -> Host | KernelImage:
+    """Open a node's root or snapshot, or else read a copy of ``/proc/iomem``.
+
+    Raises:
+        HostIOError: The file cannot be read, or is neither of these.
+    """
+    if os.path.isdir(name) or (os.path.isfile(name) and name.endswith(tuple(ARCHIVES))):
+        return open_host(name)
+    data = read_input(name, limit=MAX_STREAM_BYTES)  # a pipe can be read only once
+    if not is_tar(data) and re.search(_IOMEM_RANGE, data):
+        return _parse_image_file(data, name)
+    return open_piped(data) if name == "-" else open_host(name)
+
+
+def _parse_image_file(data: bytes, name: str) -> KernelImage:
     if is_tar(data):  # it contains the lines of /proc/iomem, among others
         raise WrongFileError(FileKind.SNAPSHOT, source=name)
     text = strip_line_prefixes(data.decode("utf-8", "replace"))

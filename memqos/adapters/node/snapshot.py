@@ -72,8 +72,8 @@ from memqos.findings import Note, Report
 from memqos.kubelet.distributions import OPENSHIFT_CA
 from memqos.kubelet.merge import ConfigFragment
 from memqos.kubelet.overrides import encode_overrides, used_fields
+from memqos.kubelet.validation.error import CPU_CHECKPOINT
 from memqos.memory_manager import parse_iomem
-from memqos.memory_manager.other_managers import CPU_CHECKPOINT
 from memqos.serialize import document
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from typing import NamedTuple
 
 from attrs import evolve, frozen
@@ -13,6 +13,8 @@ from memqos.results import KUBELET_CONFIGURATION, Edit, MissingInput, SkippedChe
 from memqos.versions import DEFAULT_KUBELET
 
 
+CPU_CHECKPOINT = "cpu_manager_state"
+MEMORY_CHECKPOINT = "memory_manager_state"
 #: The prefix of kubelet's validation messages.
 INVALID = "invalid configuration: "
 #: What an error rests on if a setting that the node pool lacks would remove it.
@@ -127,3 +129,27 @@ def describe_changes(fields: Mapping[str, object]) -> tuple[str, ...]:
         if fields.get(name) in ("None", "none"):
             effects.append(effect)
     return tuple(dict.fromkeys(effects))
+
+
+def state_caution(config: KubeletConfig, handled: Container[str] = ()) -> tuple[str, ...]:
+    """Return a clause about the state files of the static policies, or nothing if there are none.
+
+    `handled` names the files that were checked, or that the advice already resets.
+
+    Source: observed with kubelet 1.34, which exits on each file in turn.
+    """
+    policies = {
+        CPU_CHECKPOINT: config.cpu_manager_policy,
+        MEMORY_CHECKPOINT: config.memory_manager_policy,
+    }
+    files = [
+        name for name in policies if policies[name].lower() == "static" and name not in handled
+    ]
+    if not files:
+        return ()
+    clause = (
+        "a node that has run with another policy or reservation needs a drain and a reset of "
+        f"{' and '.join(files)}; for the steps, run memqos validate-checkpoint on the node before "
+        "you restart kubelet"
+    )
+    return (clause,)

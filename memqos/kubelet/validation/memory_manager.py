@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
+from memqos._util import sentence
 from memqos.findings import Finding
 from memqos.formats.fields import redact
 from memqos.kubelet.config import (
@@ -19,7 +20,7 @@ from memqos.kubelet.reservations import (
     split_evenly,
     unknown_total,
 )
-from memqos.kubelet.validation.error import POOL_ASSUMPTION, ManagerError, reject
+from memqos.kubelet.validation.error import POOL_ASSUMPTION, ManagerError, reject, state_caution
 from memqos.quantity import Quantity, bytes_quantity, is_hugepages, parse_quantity
 from memqos.results import MissingInput, MissingInputError
 from memqos.rules import kubelet as rules
@@ -186,7 +187,7 @@ def memory_manager_errors(
         + (f"; {POOL_ASSUMPTION}" if source_of(config).is_pool else ""),
         fields,
         "Make reservedMemory add up to the sum of systemReserved, kubeReserved and evictionHard.",
-        (_INVALIDATES_CHECKPOINT,),
+        map(sentence, state_caution(config)),
         setting="reservedMemory",
     )
 

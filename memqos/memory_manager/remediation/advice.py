@@ -13,14 +13,18 @@ from memqos.findings import Finding
 from memqos.kubelet.config import source_of
 from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.feature_gates import describe_gate_repair
-from memqos.kubelet.validation.error import UNPINNED, describe_changes
+from memqos.kubelet.validation.error import (
+    CPU_CHECKPOINT,
+    MEMORY_CHECKPOINT,
+    UNPINNED,
+    describe_changes,
+)
 from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE
 from memqos.memory_manager.assignments import AssignmentFailure
 from memqos.memory_manager.checkpoint.loader import LoadFailure
 from memqos.memory_manager.config import POD_LEVEL_GATE, reservation_doubt
 from memqos.memory_manager.drift_cause import explain_drift, is_crash_kernel_loss
 from memqos.memory_manager.iomem import ImageStatus, KernelImage
-from memqos.memory_manager.other_managers import CPU_CHECKPOINT
 from memqos.memory_manager.reasons import (
     OPTION_ERRORS,
     POLICY_ERRORS,
@@ -49,7 +53,6 @@ from memqos.quantity import (
 from memqos.results import AdviceType
 
 
-MEMORY_CHECKPOINT = "memory_manager_state"
 # Correcting one setting can reveal an error in another.
 _MAX_CORRECTIONS = 10
 # Kernel images reach about 130Mi. A much larger tolerance could hide failed memory.

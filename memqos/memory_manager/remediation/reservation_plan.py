@@ -14,6 +14,7 @@ from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.feature_gates import unverified_gates
 from memqos.kubelet.reservations import unknown_total
 from memqos.kubelet.validation import misspellings, validate_config
+from memqos.kubelet.validation.error import state_caution
 from memqos.memory_manager.admission import Admission, admit_container
 from memqos.memory_manager.allocation import Allocation, summarize_allocation
 from memqos.memory_manager.checkpoint.loader import LoadFailure
@@ -28,7 +29,13 @@ from memqos.memory_manager.remediation.reserved_memory import (
     reserve_memory,
 )
 from memqos.memory_manager.remediation.steps import NodeAccess, plan_steps
-from memqos.memory_manager.validate import ValidationInput, coverage_of, evaluate, startup_doubt
+from memqos.memory_manager.validate import (
+    ValidationInput,
+    coverage_of,
+    evaluate,
+    seen_state_files,
+    startup_doubt,
+)
 from memqos.quantity import format_bytes
 from memqos.results import (
     KUBELET_CONFIGURATION,
@@ -52,10 +59,6 @@ _NO_CONFIG = Note(
 _NOT_STATIC = "memoryManagerPolicy is {}: kubelet uses reservedMemory only with Static"
 _NO_HUGEPAGES = Note(
     "the machine's hugepages are unknown; any hugepages reduce the memory left for pods"
-)
-_NO_CHECKPOINT = Note(
-    "kubelet refuses a checkpoint from another policy; run memqos validate-checkpoint on the "
-    "node before you restart kubelet"
 )
 _AVOID_BLOCKERS = "Run the pod on another node, or after the blocking pods have ended."
 _REQUEST_LESS = "Request less memory, or run the pod on a node with more memory per NUMA node."
@@ -179,7 +182,7 @@ def plan_reservation(
         report=Report(
             findings=_findings(reservation, admission),
             skipped=reservation.skipped,
-            notes=(*_notes(inputs, reservation), *(admission.notes if admission else ())),
+            notes=(*_notes(inputs, reservation, rollout), *(admission.notes if admission else ())),
         ),
         requests=requests,
         allocation=allocation,
@@ -234,7 +237,9 @@ def _findings(reservation: Reservation, admission: Admission | None) -> Iterator
         )
 
 
-def _notes(inputs: ValidationInput, reservation: Reservation) -> Iterator[Note]:
+def _notes(
+    inputs: ValidationInput, reservation: Reservation, rollout: Remedy | None
+) -> Iterator[Note]:
     config = inputs.config
     if config is not None:
         yield from map(Note, config.notes)
@@ -261,8 +266,9 @@ def _notes(inputs: ValidationInput, reservation: Reservation) -> Iterator[Note]:
         yield _NO_CONFIG
     elif config.memory_manager_policy != "Static":
         yield Note(_NOT_STATIC.format(config.memory_manager_policy))
-    elif inputs.checkpoint is None and not config.reserved_memory:
-        yield _NO_CHECKPOINT
+    handled = (*seen_state_files(inputs), *(rollout.state_files if rollout else ()))
+    static = evolve(reservation.config, memory_manager_policy="Static")
+    yield from map(Note, state_caution(static, handled))
     if not coverage_of(inputs).machine_known and not inputs.stored_state:
         return
     if inputs.kernel_image is None or inputs.kernel_image.size_bytes is None:

@@ -12,6 +12,7 @@ from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig, source_of
 from memqos.kubelet.merge import DEFAULT_EVICTION_HARD
 from memqos.kubelet.validation.allocatable import reservation_errors
+from memqos.kubelet.validation.error import CPU_CHECKPOINT, MEMORY_CHECKPOINT
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
 from memqos.memory_manager.config import (
     excess_reservation,
@@ -21,7 +22,6 @@ from memqos.memory_manager.config import (
 from memqos.memory_manager.machine import Machine, SystemReserved, default_state
 from memqos.memory_manager.reasons import ConfigRejection, Reason
 from memqos.memory_manager.remediation.advice import (
-    MEMORY_CHECKPOINT,
     Action,
     Remedy,
     complete_remedy,
@@ -116,10 +116,14 @@ class Reservation:
         remedy = complete_remedy(evolve(inputs, checkpoint=None), change)
         if remedy.action is Action.INVESTIGATE:
             return remedy
+        files = [MEMORY_CHECKPOINT, *remedy.state_files]
+        is_unseen = inputs.cpu_checkpoint is None and not coverage_of(inputs).is_node
+        if is_unseen and current.cpu_manager_policy == "static":  # that policy may be new too
+            files.append(CPU_CHECKPOINT)
         return evolve(
             remedy,
             action=Action.RESET,
-            state_files=(MEMORY_CHECKPOINT, *remedy.state_files),
+            state_files=tuple(files),
             needs_drain=remedy.needs_drain or reset_needs_drain(inputs),
         )
 

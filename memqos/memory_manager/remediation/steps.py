@@ -7,8 +7,9 @@ from collections.abc import Iterator
 
 from attrs import evolve, frozen
 
+from memqos.kubelet.validation.error import MEMORY_CHECKPOINT
 from memqos.manifests.names import node_argument
-from memqos.memory_manager.remediation.advice import MEMORY_CHECKPOINT, Action, Remedy
+from memqos.memory_manager.remediation.advice import Action, Remedy
 from memqos.results import KUBELET_CONFIGURATION, Advice, AdviceType, Command, Edit, Step
 
 

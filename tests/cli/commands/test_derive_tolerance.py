@@ -130,3 +130,12 @@ def test_proc_in_an_archive_is_not_mistaken_for_the_root(tmp_path: Path) -> None
         tar.add(node / "sys", "proc/sys")
 
     assert memqos("derive-tolerance", "--root", tmp_path / "proc.tar").code == 0
+
+
+def test_piped_iomem_is_accepted_as_the_argument() -> None:
+    iomem = ROOT / "tests/data/reports/derive-tolerance/iomem-as-argument/iomem.txt"
+
+    result = memqos(COMMAND, "-", "-o", "json", stdin=iomem.read_bytes())
+
+    assert result.json["toleranceBytes"] == 119 << 20
+    assert memqos(COMMAND, iomem, "--iomem", iomem).code == 2

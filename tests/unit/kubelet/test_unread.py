@@ -10,6 +10,7 @@ CONFIG = "kind: KubeletConfiguration\nmaxPods: 9\n"
 OTHER = f"{CONFIG}---\nkind: Other\n"
 KIND = "apiVersion: kind.x-k8s.io/v1alpha4\nkind: Cluster\nkubeadmConfigPatches:\n- |\n"
 UNIT = "[Service]\nExecStart=/usr/bin/kubelet --v=2\n"
+WRAPPED = UNIT.replace("kubelet", "kubelet-wrapper")
 K3S = "k3s server --kubelet-arg=max-pods=9"
 GATE = "feature-gates=MemoryQoS=true"
 FLAG = "--kube-reserved=memory=1Gi"
@@ -39,13 +40,14 @@ FLAG = "--kube-reserved=memory=1Gi"
         (f"{K3S} {FLAG}".replace(" ", "\0"), "kube-reserved", 1),
         (f"root 1 init\nroot 7 {K3S} {FLAG}", "kube-reserved", 2),
         (f"KUBELET_ARGS=--max-pods=9\nMORE='{FLAG}'", "kube-reserved", 2),
-        (f"{UNIT}Environment=MORE=--v=2\\x20{FLAG}", "kube-reserved", 3),
+        (f"{WRAPPED}Environment=MORE=--v=2\\x20{FLAG}", "kube-reserved", 3),
         (f"{UNIT}ExecStartPre=/bin/yq -i .failSwapOn=false /k.yaml", "failSwapOn", 3),
+        (f"{UNIT}Environment=A={FLAG}\nExecStartPre=/bin/setup $A", "kube-reserved", 3),
         (f"{UNIT}[Install]\nExecStart=kubelet {FLAG}", "kube-reserved", 4),
         # An unrelated option, command or name does not hide what follows it.
         (f'KUBELET_ARGS="--node-labels=a=b"\nMORE="{FLAG}"', "kube-reserved", 2),
         (f"{K3S} '--kube-apiserver-arg=v=2' \\\n '{FLAG}'", "kube-reserved", 2),
-        (f"{UNIT}Environment=MORE=--node-labels=a=b\\x20{FLAG}", "kube-reserved", 3),
+        (f"{WRAPPED}Environment=MORE=--node-labels=a=b\\x20{FLAG}", "kube-reserved", 3),
         (f"{OTHER}run:\n- curl 169.254.169.254/latest/api/token\n- a {FLAG}", "kube-reserved", 7),
         (f"{OTHER}pools:\n- name: api\n  kubeReserved: {{}}", "kubeReserved", 7),
         (f"{OTHER}toml: kube-reserved.memory = '1Gi'", "kube-reserved", 5),
@@ -94,12 +96,13 @@ def test_unread_setting_in_a_mapping_is_refused() -> None:
             f"--kube-controller-manager-extra-args=--v=2\\x20--{GATE}"
         ),
         f"{OTHER}annotations: {{kubernetes.io/description: Sets no kubeReserved}}",
+        f"{UNIT}Environment=UNUSED={FLAG}",
         f"[Unit]\nDescription=kubelet without kubeReserved\n{UNIT}",
         f"{OTHER}containers: [{{name: kube-scheduler, args: [--{GATE}]}}]",
         f"KUBELET_ARGS=--max-pods=9\nKUBE_PROXY_ARGS='--v=2 --{GATE}'",
         f"[Service]\nExecStart=kubelet {FLAG}\nExecStart=\n{UNIT}",
-        f"{UNIT}Environment=A={FLAG}\nEnvironment=A=--v=2",
-        f"{UNIT}Environment=A={FLAG}\nEnvironment=",
+        f"{WRAPPED}Environment=A={FLAG}\nEnvironment=A=--v=2",
+        f"{WRAPPED}Environment=A={FLAG}\nEnvironment=",
     ],
 )
 def test_name_that_does_not_configure_kubelet_is_accepted(text: str) -> None:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 
 from memqos._util import counted
 from memqos.adapters.node.checkpoint_reader import NodeInputs
+from memqos.findings import Note
 from memqos.memory_manager import (
     CheckpointValidation,
     Reason,
@@ -14,7 +15,7 @@ from memqos.memory_manager import (
     Verdict,
 )
 from memqos.memory_manager.remediation.advice import Remedy
-from memqos.memory_manager.report import CheckpointContents
+from memqos.memory_manager.report import CheckpointContents, state_notes
 from memqos.memory_manager.state import memory_map
 from memqos.memory_manager.validate import coverage_of, depends_on_version
 from memqos.quantity import format_bytes, format_change, format_size
@@ -58,6 +59,7 @@ def validation_screen(
     result, wide = validation.result, output.is_wide
     allocation = validation.allocation if wide else None
     is_settled = validation.report.is_conclusive and not validation.report.findings
+    cautions = state_notes(validation.inputs) if is_settled else []
     return Screen(
         headline=_headline(validation, output.fail_on),
         assumed=_decisive_version(validation),
@@ -67,11 +69,11 @@ def validation_screen(
             tolerance_text(result, validation.image) if validation.inputs else "",
             allocation_text(allocation) if allocation and allocation.nodes else "",
             _details(inputs, result, validation.remedy) if wide or output.verbose else "",
-            _no_action_text(result, validation.remedy) if is_settled else "",
+            _settled_text(result, validation.remedy, cautions) if is_settled else "",
         ),
         describe=describe_finding,
         footer=_summary(inputs, result),
-        shown_notes=[result.assumption.note] if result.assumption else (),
+        shown_notes=[*cautions, result.assumption.note] if result.assumption else cautions,
     )
 
 
@@ -120,11 +122,14 @@ def drift_table(result: ValidationResult, *, wide: bool) -> str:
     return table(header, rows, align_right=(1, 2, 3)) if rows else ""
 
 
-def _no_action_text(result: ValidationResult, remedy: Remedy) -> str:
+def _settled_text(result: ValidationResult, remedy: Remedy, cautions: Sequence[Note]) -> str:
     is_in_summary = result.reason is Reason.EQUAL
     detail = "Only the configuration was checked" if result.state_after is None else result.detail
     text = "" if is_in_summary else paragraph(sentence(detail))
-    return text + advice_text(no_action(remedy.explanation))
+    caution = "".join(
+        paragraph(f"Caution: {sentence(note.message)}", hanging=2) for note in cautions
+    )
+    return text + (caution or advice_text(no_action(remedy.explanation)))
 
 
 def _decisive_version(validation: CheckpointValidation) -> str:

@@ -24,7 +24,7 @@ def rebaseline_screen(result: CheckpointRebaseline, inputs: NodeInputs, *, wide:
     """
     update, outcome = result.update, result.outcome
     return Screen(
-        headline=_headline(update, outcome),
+        headline=_headline(result),
         body=sections(
             drift_table(update.decision, wide=wide),
             tolerance_text(update.decision, inputs.image),
@@ -39,7 +39,8 @@ def rebaseline_screen(result: CheckpointRebaseline, inputs: NodeInputs, *, wide:
     )
 
 
-def _headline(update: RebaselineResult, outcome: WriteResult) -> str:
+def _headline(result: CheckpointRebaseline) -> str:
+    update, outcome = result.update, result.outcome
     if outcome.refusal is not None:
         return f"not repaired. {sentence(outcome.refusal)}"
     if update.checkpoint is None:
@@ -48,7 +49,10 @@ def _headline(update: RebaselineResult, outcome: WriteResult) -> str:
         text = "re-baselined the checkpoint"
     else:
         text = "the checkpoint can be re-baselined"
-    return f"{text}." if update.decision.starts else f"{text}, but another check fails."
+    if not update.decision.starts:
+        return f"{text}, but another check fails."
+    is_checked = result.validation.report.is_conclusive
+    return f"{text}." if is_checked else f"{text}, but startup was not checked."
 
 
 def _changes_table(update: RebaselineResult) -> str:

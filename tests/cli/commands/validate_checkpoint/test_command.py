@@ -19,6 +19,7 @@ import pytest
 import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
+from memqos.kubelet.validation.policy_options import option_error
 from memqos.memory_manager.checkpoint.encoder import encode_v3
 from tests.support import vectors as of
 from tests.support.boots import Boot, boots, configs
@@ -171,7 +172,12 @@ def test_vector_has_the_expected_result_with_kubelet_flags(case: Case, tmp_path:
     arguments += [f"--feature-gates={name}={str(on).lower()}" for name, on in gates.items()]
     arguments += [] if value is None else [f"--drift-tolerance={value}"]
 
-    check(memqos(*arguments, "-o", "json"), case)
+    result = memqos(*arguments, "-o", "json")
+
+    if value is not None and option_error("Static", {"memory-drift-tolerance": value}, gate=True):
+        assert result.code == 2
+    else:
+        check(result, case)
 
 
 def boot_checkpoint(boot: Boot, directory: Path) -> Path:

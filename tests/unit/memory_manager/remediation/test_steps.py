@@ -1,6 +1,7 @@
 """Tests for the steps that apply a remedy."""
 
-from memqos.memory_manager.remediation.advice import MEMORY_CHECKPOINT, Action, Remedy
+from memqos.kubelet.validation.error import MEMORY_CHECKPOINT
+from memqos.memory_manager.remediation.advice import Action, Remedy
 from memqos.memory_manager.remediation.steps import NodeAccess, plan_steps
 
 
