@@ -65,7 +65,7 @@ def test_documented_settings_list_values_and_exclude_a_directory(repository: Pat
     (repository / "examples/broken.yaml").write_text("kind: [")
     (repository / "charts/shop/values-production.yaml").write_text("{}")
 
-    output = run_shell(snippet("docs/ci.md", "memqos plan-cgroups .\n"), repository)
+    output = run_shell(snippet("docs/ci.md", "memqos plan-cgroups ."), repository)
 
     assert verdicts(output) == ["OK"]
     assert "values-production.yaml" in output
