@@ -1,0 +1,116 @@
+"""Tests for the checkpoint that a re-baseline builds, and for its refusals."""
+
+import json
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+from attrs import evolve
+
+from memqos.memory_manager import Machine
+from memqos.memory_manager.checkpoint.encoder import encode_v1, encode_v2, encode_v3
+from memqos.memory_manager.reasons import Reason, Verdict
+from memqos.memory_manager.remediation.rebaseline import Change, rebaseline
+from memqos.memory_manager.state import CheckpointContent
+from tests.support.static_node import GIB, MIB, checkpoint, machine, static_node, vector_node
+from tests.support.vectors import content, v3_text
+
+
+DRIFTED = machine((-40 * MIB, 0))
+
+
+@pytest.mark.parametrize(
+    ("encode", "version"),
+    [(encode_v1, 34), (encode_v1, 37), (encode_v2, 36), (encode_v3, 34), (encode_v3, 37)],
+)
+def test_sizes_change_but_the_format_and_the_assignments_stay(
+    encode: Callable[[CheckpointContent], str], version: int
+) -> None:
+    document = checkpoint()
+    document["podEntries"] = {"db": {"memoryBlocks": document["entries"]["db"]["main"]}}
+    old = encode(content(document)).encode()
+    gates = {"PodLevelResourceManagers": True} if encode is encode_v2 else {}
+    sizes = {"total": 8 * GIB, "allocatable": 6 * GIB, "free": 5 * GIB}
+    for name in sizes:
+        document["machineState"]["0"]["memoryMap"]["memory"][name] -= 40 * MIB
+
+    result = rebaseline(
+        static_node(machine=DRIFTED, checkpoint=old, kubelet_version=version, feature_gates=gates)
+    )
+
+    assert result.checkpoint == encode(content(document)).encode()
+    assert result.decision.verdict is Verdict.TOLERATED
+    assert result.changes == tuple(
+        Change(f"$.machineState.0.memoryMap.memory.{name}", size, size - 40 * MIB)
+        for name, size in sizes.items()
+    )
+
+
+def test_matching_checkpoint_is_neither_written_nor_refused() -> None:
+    result = rebaseline(static_node())
+
+    assert (result.decision.reason, result.checkpoint, result.refusal) == (
+        Reason.EQUAL,
+        None,
+        None,
+    )
+
+
+def test_tolerance_is_ignored_under_the_policy_none() -> None:
+    state = v3_text({"policyName": "None"}).encode()
+
+    result = rebaseline(static_node(config=None, checkpoint=state, drift_tolerance="1Gi"))
+
+    assert (result.checkpoint, result.refusal) == (None, None)
+
+
+@pytest.mark.parametrize(("tolerance", "bound"), [(None, 108 * MIB), ("8Mi", 8 * MIB)])
+def test_drift_is_repaired_only_up_to_the_tolerance(tolerance: str | None, bound: int) -> None:
+    within = rebaseline(static_node(machine=machine((-bound, 0)), drift_tolerance=tolerance))
+    beyond = rebaseline(static_node(machine=machine((-bound - 1, 0)), drift_tolerance=tolerance))
+
+    assert within.checkpoint is not None
+    assert (beyond.checkpoint, beyond.decision.reason) == (None, Reason.DRIFT_EXCEEDS_TOLERANCE)
+
+
+@pytest.mark.parametrize(
+    ("changes", "facts"),
+    [
+        ({"machine": machine((MIB, -200 * MIB))}, ["node 1 lost 200Mi", "at most 108Mi"]),
+        ({"machine": machine((9 * MIB, 0)), "drift_tolerance": "8Mi"}, ["0 gained 9Mi", "8Mi"]),
+        ({"machine": DRIFTED, "drift_tolerance": "off"}, ["40Mi", "off"]),
+        ({"machine": DRIFTED, "kernel_image": None}, ["40Mi", "kernel image"]),
+        ({"machine": machine(pages=256)}, ["only drift"]),
+        ({"checkpoint": b"{"}, ["only drift"]),
+    ],
+)
+def test_refusal_gives_the_largest_drift_and_its_bound(
+    changes: dict[str, Any], facts: list[str]
+) -> None:
+    result = rebaseline(static_node(**changes))
+
+    assert result.checkpoint is None
+    assert [fact for fact in facts if fact not in str(result.refusal)] == []
+
+
+def test_tolerable_drift_is_refused_if_startup_depends_on_the_order_of_pods() -> None:
+    inputs = vector_node("derived/order-dependent-fit-a")
+    first, second = inputs.machine.nodes
+    grown = Machine((first, evolve(second, memory_bytes=3 * GIB + MIB)), 6 * GIB + MIB)
+
+    result = rebaseline(evolve(inputs, machine=grown))
+
+    assert (result.decision.verdict, result.checkpoint) == (Verdict.TOLERATED, None)
+    assert result.refusal
+
+
+@pytest.mark.parametrize("damage", [{"dataChecksum": 1}, json.loads(v3_text(checkpoint(2 * GIB)))])
+def test_v3_data_that_contradicts_the_copy_for_older_kubelets_is_refused(
+    damage: dict[str, Any],
+) -> None:
+    state = json.dumps(json.loads(encode_v3(content(checkpoint()))) | damage).encode()
+
+    result = rebaseline(static_node(machine=DRIFTED, checkpoint=state, kubelet_version=34))
+
+    assert (result.decision.verdict, result.checkpoint) == (Verdict.TOLERATED, None)
+    assert result.refusal
