@@ -482,6 +482,11 @@ def _resolve_change(inputs: ValidationInput, decision: ValidationResult) -> Reme
             "because the kernel image size could not be read from /proc/iomem",
             needs_recheck=True,
         )
+    if cause.resource == MEMORY and not too_large:
+        # The exact comparison stops at the drift, before it finds that a pod no longer fits.
+        tolerant = _with_tolerance(inputs, "auto")
+        if isinstance(tolerant.cause, AssignmentFailure):
+            return _reset(inputs, _lost_assignment(tolerant.cause))
     return _reset(inputs, _describe_difference(cause, too_large))
 
 

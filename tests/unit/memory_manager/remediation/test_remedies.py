@@ -1,0 +1,284 @@
+"""Tests for the remedy that each cause of a failed start gets."""
+
+from typing import Any
+
+import pytest
+
+from memqos.kubelet.validation.error import UNPINNED
+from memqos.memory_manager import ValidationInput, parse_iomem
+from memqos.memory_manager.reasons import Reason, Verdict
+from memqos.memory_manager.remediation.advice import (
+    Action,
+    Remedy,
+    WhatIf,
+    advise,
+    advise_with_excess,
+    explain_large_drift,
+    reset_needs_drain,
+)
+from memqos.memory_manager.validate import predict_startup, with_coverage
+from memqos.results import AdviceType, MissingInput
+from tests.support.static_node import (
+    GIB,
+    IOMEM,
+    MIB,
+    checkpoint,
+    machine,
+    reserved_memory,
+    static_node,
+    vector_node,
+)
+from tests.support.vectors import v3_text
+
+
+MEMORY, CPU = "memory_manager_state", "cpu_manager_state"
+DRIFTED = machine((-40 * MIB, 40 * MIB))
+KDUMP_512MI = parse_iomem(f"{IOMEM}4f000000-6effffff : Crash kernel")
+DAMAGED_CPU_STATE: dict[str, Any] = {"cpu_checkpoint": b"{", "online_cpus": frozenset({0, 1})}
+STATIC_CPU = {"cpuManagerPolicy": "static", "reservedSystemCPUs": "0"}
+POLICY_NONE = {"memoryManagerPolicy": "None"}
+MISSPELLED = {"memoryManagerPolicy": "static"}
+RECORDED = {"reservedMemory": reserved_memory("1Gi")}
+LARGER = {"systemReserved": {"memory": "1948Mi"}, "reservedMemory": reserved_memory("2Gi")}
+EXCESSIVE = {"systemReserved": {"memory": "20380Mi"}, "reservedMemory": reserved_memory("20Gi")}
+
+
+def remedy_for(inputs: ValidationInput) -> Remedy:
+    """Validate a node, and return the remedy."""
+    remedy = advise(inputs, predict_startup(inputs))
+    assert remedy.explanation
+    return remedy
+
+
+@pytest.mark.parametrize(
+    ("fields", "changes", "action", "files", "needs_drain"),
+    [
+        ({}, {}, Action.RESET, (CPU,), False),
+        (STATIC_CPU, {}, Action.RESET, (CPU,), True),
+        ({}, {"checkpoint": b"{"}, Action.RESET, (MEMORY, CPU), True),
+        (STATIC_CPU | POLICY_NONE, {"checkpoint": b"{"}, Action.RESET, (MEMORY, CPU), True),
+        (POLICY_NONE, {"checkpoint": b"{"}, Action.RESET, (MEMORY, CPU), False),
+        ({}, {"machine": DRIFTED}, Action.REBASELINE, (CPU,), False),
+    ],
+)
+def test_node_is_drained_if_any_discarded_file_has_a_static_policy(
+    fields: dict[str, Any],
+    changes: dict[str, Any],
+    action: Action,
+    files: tuple[str, ...],
+    *,
+    needs_drain: bool,
+) -> None:
+    remedy = remedy_for(static_node(fields, **DAMAGED_CPU_STATE, **changes))
+
+    assert (remedy.action, remedy.state_files, remedy.needs_drain) == (action, files, needs_drain)
+
+
+def test_leaving_a_static_policy_needs_a_drain() -> None:
+    remedy = remedy_for(static_node(POLICY_NONE))
+
+    assert (remedy.action, remedy.needs_drain, remedy.what_if) == (Action.RESET, True, ())
+    assert remedy.side_effects == (UNPINNED,)
+    assert reset_needs_drain(static_node(cpu_checkpoint=b'{"policyName":"static"'), CPU)
+
+
+def test_unknown_policy_needs_a_drain_unless_no_guaranteed_pod_runs() -> None:
+    inputs = static_node(config=None, checkpoint=b"{")
+
+    assert reset_needs_drain(inputs)
+    assert not reset_needs_drain(with_coverage(inputs, may_run_guaranteed_pods=False))
+
+
+@pytest.mark.parametrize("damage", [{"checkpoint": b"{"}, DAMAGED_CPU_STATE])
+def test_no_file_is_discarded_if_an_input_was_assumed(damage: dict[str, Any]) -> None:
+    inputs = with_coverage(static_node(**damage), missing_inputs=(MissingInput.KUBELET_CONFIG,))
+
+    remedy = remedy_for(inputs)
+
+    assert (remedy.action, remedy.state_files) == (Action.INVESTIGATE, ())
+
+
+@pytest.mark.parametrize(
+    ("data", "action"),
+    [
+        (b"", Action.RESET),
+        (b"\0\0\0", Action.RESET),
+        (b"{}", Action.RESET),
+        (b'{"policyName":"Sta', Action.RESET),
+        (b'{"policyName":"none","defaultCpuSet":"","checksum":1353318690}', Action.INVESTIGATE),
+        (b"root:x:0:0", Action.INVESTIGATE),
+    ],
+)
+def test_unreadable_file_is_discarded_only_if_it_can_be_the_checkpoint(
+    data: bytes, action: Action
+) -> None:
+    assert remedy_for(static_node(checkpoint=data)).action is action
+
+
+@pytest.mark.parametrize(
+    ("fields", "changes", "action", "expected"),
+    [
+        (MISSPELLED, {}, Action.CONFIGURE, {"memoryManagerPolicy": "Static"}),
+        ({"reservedMemory": reserved_memory("2Gi")}, {}, Action.CONFIGURE, RECORDED),
+        ({"reservedMemory": reserved_memory("512Mi", "512Mi")}, {}, Action.CONFIGURE, RECORDED),
+        (
+            {"reservedMemory": reserved_memory("512Mi", "512Mi")},
+            {"machine": DRIFTED},
+            Action.REBASELINE,
+            RECORDED,
+        ),
+        (LARGER, {}, Action.RESET, {}),
+        ({}, {"has_swap": True}, Action.CONFIGURE, {"failSwapOn": False}),
+        (
+            MISSPELLED,
+            {"has_swap": True, "checkpoint": b"{"},
+            Action.RESET,
+            {"memoryManagerPolicy": "Static", "failSwapOn": False},
+        ),
+    ],
+)
+def test_remedy_has_every_change_that_the_next_start_needs(
+    fields: dict[str, Any], changes: dict[str, Any], action: Action, expected: dict[str, Any]
+) -> None:
+    remedy = remedy_for(static_node(fields, **changes))
+
+    assert (remedy.action, remedy.fields) == (action, expected)
+    assert remedy.needs_drain is (action is Action.RESET)
+
+
+@pytest.mark.parametrize(
+    ("changes", "action"),
+    [
+        ({}, Action.CONFIGURE),
+        ({"machine": DRIFTED}, Action.REBASELINE),
+        ({"machine": machine(pages=0)}, Action.RESET),
+    ],
+)
+def test_excessive_reservation_returns_to_the_recorded_one(
+    changes: dict[str, Any], action: Action
+) -> None:
+    remedy = advise_with_excess(static_node(EXCESSIVE, **changes))
+
+    assert remedy.action is action
+    assert remedy.fields == {"systemReserved": {"memory": "924Mi"}, **RECORDED}
+    assert remedy.what_if[0].verdict is Verdict.REJECTED
+
+
+@pytest.mark.parametrize("fields", [{}, MISSPELLED])
+def test_memory_lost_to_kdump_is_rebaselined_with_that_tolerance(fields: dict[str, Any]) -> None:
+    remedy = remedy_for(
+        static_node(fields, machine=machine((-512 * MIB, 0)), kernel_image=KDUMP_512MI)
+    )
+
+    assert (remedy.action, remedy.tolerance) == (Action.REBASELINE, "512Mi")
+
+
+@pytest.mark.parametrize(
+    ("lost_mib", "cause"), [(40, "main of pod db holds 30Mi"), (200, "-200Mi"), (512, "kdump")]
+)
+def test_drift_that_leaves_no_room_for_a_pinned_container_needs_a_reset(
+    lost_mib: int, cause: str
+) -> None:
+    state = v3_text(checkpoint(pinned=6 * GIB - 10 * MIB)).encode()
+    shrunk = machine((-lost_mib * MIB, 0))
+
+    remedy = remedy_for(static_node(checkpoint=state, machine=shrunk, kernel_image=KDUMP_512MI))
+
+    assert remedy.action is Action.RESET
+    assert cause in remedy.explanation
+
+
+@pytest.mark.parametrize("fields", [{}, MISSPELLED])
+def test_small_drift_is_rechecked_if_the_kernel_image_is_unknown(fields: dict[str, Any]) -> None:
+    small = remedy_for(static_node(fields, machine=machine((-256 * MIB, 0)), kernel_image=None))
+    large = remedy_for(static_node(fields, machine=machine((-257 * MIB, 0)), kernel_image=None))
+
+    assert (small.action, small.needs_recheck) == (Action.INVESTIGATE, True)
+    assert (large.action, large.needs_recheck) == (Action.RESET, False)
+
+
+def test_drift_is_large_above_the_automatic_tolerance() -> None:
+    assert explain_large_drift(-108 * MIB, parse_iomem(IOMEM)) is None
+    assert "108Mi" in str(explain_large_drift(109 * MIB, parse_iomem(IOMEM)))
+
+
+def test_simulated_tolerance_does_not_prevent_a_rebaseline() -> None:
+    remedy = remedy_for(static_node(machine=DRIFTED, drift_tolerance="1Mi"))
+
+    assert (remedy.action, remedy.tolerance) == (Action.REBASELINE, None)
+
+
+def test_configured_tolerance_that_is_too_small_becomes_auto() -> None:
+    fields = {
+        "featureGates": {"MemoryManagerDriftTolerance": True},
+        "memoryManagerPolicyOptions": {"memory-drift-tolerance": "1Mi"},
+    }
+
+    remedy = remedy_for(static_node(fields, machine=DRIFTED, kubelet_version=None))
+
+    assert remedy.action is Action.CONFIGURE
+    assert remedy.fields == {"memoryManagerPolicyOptions": {"memory-drift-tolerance": "auto"}}
+
+
+def test_each_alternative_tolerance_has_its_verdict() -> None:
+    assert remedy_for(static_node(machine=machine((-256 * MIB, 0)))).what_if == (
+        WhatIf("off", Verdict.REJECTED, Reason.TOTAL_DIFFERS),
+        WhatIf("auto", Verdict.REJECTED, Reason.DRIFT_EXCEEDS_TOLERANCE),
+        WhatIf("268435456", Verdict.TOLERATED, Reason.DRIFT_WITHIN_TOLERANCE),
+    )
+
+
+@pytest.mark.parametrize("drift", [0, 256 * MIB + 1])
+def test_unknown_needless_or_unsafe_tolerance_is_not_offered(drift: int) -> None:
+    inputs = static_node(
+        machine=machine((drift, 0)), kernel_image=parse_iomem("0-0 : Kernel code")
+    )
+
+    assert [item.option for item in remedy_for(inputs).what_if] == ["off"]
+
+
+def test_changed_hugepage_pool_is_undone_with_its_sysfs_file_and_page_count() -> None:
+    remedy = remedy_for(static_node(machine=machine(pages=100)))
+
+    assert remedy.action is Action.RESET
+    assert " 512 to node0/hugepages/hugepages-2048kB/nr_hugepages" in remedy.explanation
+
+
+def test_pod_level_assignments_are_kept_by_enabling_their_gate() -> None:
+    document = checkpoint(pinned=2 * GIB)
+    document["podEntries"] = {"db": {"memoryBlocks": document["entries"]["db"]["main"]}}
+    document["entries"] = checkpoint(pinned=GIB)["entries"]
+    fields = {"featureGates": {"PodLevelResourceManagers": False}}
+
+    remedy = remedy_for(static_node(fields, checkpoint=v3_text(document).encode()))
+
+    assert remedy.action is Action.CONFIGURE
+    assert remedy.fields == {"featureGates": {"PodLevelResourceManagers": True}}
+
+
+def test_reset_of_overlapping_numa_groups_is_a_workaround() -> None:
+    remedy = remedy_for(vector_node("derived/order-dependent-fit-a"))
+
+    assert (remedy.action, remedy.type) == (Action.RESET, AdviceType.WORKAROUND)
+
+
+@pytest.mark.parametrize(
+    ("name", "cause"),
+    [
+        ("unit-start/state-misses-numa-node", "NUMA node 1 is new"),
+        ("derived/node-removed", "NUMA node 1 is gone"),
+        ("derived/hugepage-size-appears", "hugepages-2Mi is new"),
+        ("derived/zero-size-block-missing-resource", "hugepages-1Gi on NUMA node 0"),
+        ("derived/allocatable-tampered-within-bound", "allocatable"),
+        ("derived/assignment-removed-by-hand", "do not add up"),
+    ],
+)
+def test_change_other_than_drift_needs_a_reset(name: str, cause: str) -> None:
+    remedy = remedy_for(vector_node(name))
+
+    assert (remedy.action, remedy.state_files, remedy.side_effects) == (
+        Action.RESET,
+        (MEMORY,),
+        (),
+    )
+    assert cause in remedy.explanation
