@@ -269,7 +269,8 @@ def _reject_kubelet_files(files: Field, key: str = "path") -> None:
 
 def _reject_settings(field: Field, place: str) -> None:
     if named := settings_in_data(field.value, field.locate, field.path):
-        raise RefusedSettingError(f"{named[0].name} is set {place}", line=named[0].line)
+        path = None if field.path == "$" else field.path
+        raise RefusedSettingError(f"{named[0].name} is set {place}", line=named[0].line, path=path)
 
 
 def _check_user_data(owner: Field, *keys: str) -> None:
