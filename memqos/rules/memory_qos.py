@@ -131,12 +131,11 @@ THROTTLED_WITHOUT_SWAP = PLAN.add(
     cause="Without swap, the kernel cannot reclaim anonymous memory to bring usage below "
     "`memory.high`. This is a warning if the kubelet configuration is checked alone or changed, "
     "or if `--fail-on` names it. Otherwise, it is information.",
-    fix="Check real usage: pass the running pods, and the node or its snapshot with `--root`. "
-    "If they have headroom, accept the risk and ignore this finding, or enable swap with "
-    "LimitedSwap. If no stall is acceptable, set `memoryThrottlingFactor: 1.0`, which keeps "
-    "protection.",
+    fix="Check real usage: run `memqos plan-cgroups` with a node's pods and `--root`. If no stall "
+    "is acceptable, raise `memory.high` to the limit.",
     example="a container with a leak that hangs instead of being OOM-killed",
-    correction="`memoryThrottlingFactor: 1.0`",
+    correction="`memoryThrottlingFactor: 1.0`, which keeps protection; to keep throttling, enable "
+    "swap with LimitedSwap, or accept the risk and ignore this finding",
     source="https://github.com/FootprintAI/Containarium/issues/1454",
 )
 CGROUP_ROOT_SLICE = PLAN.add(

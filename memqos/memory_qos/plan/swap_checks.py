@@ -26,7 +26,6 @@ _PLACEHOLDER_BYTES = 1 << 50
 # memory.high (calculate_high_delay in mm/memcontrol.c). With a limit 1.27% above memory.high, a
 # leaking container was killed as promptly as without throttling. At 5%, it took six times as long.
 _HARMLESS_OVERAGE = 0.013
-_END_THROTTLING = "If no stall is acceptable, raise memory.high to the limit."
 
 
 def stall_findings(plan: Plan, pods: Sequence[Pod]) -> Iterator[Finding]:
@@ -65,11 +64,7 @@ def stall_findings(plan: Plan, pods: Sequence[Pod]) -> Iterator[Finding]:
         message=f"{subject} may stall above memory.high instead of being "
         f"OOM-killed promptly, for lack of swap ({reason}).",
         evidence={"containers": count} if count else {},
-        advice=set_factor(
-            "Check real usage: run memqos plan-cgroups with a node's pods and --root. "
-            + _END_THROTTLING,
-            1.0,
-        ),
+        advice=set_factor(rules.THROTTLED_WITHOUT_SWAP.fix.replace("`", ""), 1.0),
     )
 
 
@@ -77,7 +72,10 @@ def after_usage_check(finding: Finding) -> Finding:
     """Stop advising the check against real usage, for a plan that has had it."""
     if finding.rule is not rules.THROTTLED_WITHOUT_SWAP:
         return finding
-    explanation = f"To keep throttling, leave headroom above peak usage. {_END_THROTTLING}"
+    explanation = (
+        "To keep throttling, leave headroom above peak usage. If no stall is acceptable, raise "
+        "memory.high to the limit."
+    )
     return evolve(finding, advice=evolve(finding.advice, explanation=explanation))
 
 
