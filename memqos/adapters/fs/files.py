@@ -300,8 +300,9 @@ def _open_parent(path: str) -> Iterator[tuple[int, str]]:
     The descriptor stays valid if the directory is renamed.
     """
     directory, name = os.path.split(path)
+    access = getattr(os, "O_PATH", os.O_RDONLY)  # O_PATH needs no read permission; macOS lacks it
     try:
-        dir_fd = os.open(directory or ".", os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
+        dir_fd = os.open(directory or ".", access | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
             yield dir_fd, name
         finally:

@@ -58,6 +58,14 @@ def test_svg_has_a_description_and_a_dark_theme() -> None:
     assert "prefers-color-scheme: dark" in (root.findtext(f"{SVG}style") or "")
 
 
+def test_plot_is_saved_without_o_path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delattr("os.O_PATH")  # as on macOS
+
+    save_plot(str(tmp_path / "plot.svg"), "title", draw)
+
+    assert ET.parse(tmp_path / "plot.svg").findtext(f"{SVG}title") == "title"
+
+
 def test_documented_plot_has_the_current_labels(tmp_path: Path) -> None:
     recordings = ROOT / "examples" / "recordings"
     options = (
