@@ -8,8 +8,11 @@ SEED ?= 0
 VENV := .venv
 BIN := $(VENV)/bin
 STAMP := $(VENV)/.installed
+PIP_STAMP := $(VENV)/.pip-installed
 RUNTIME_STAMP := $(VENV)/.runtime-installed
+CONSTRAINTS := hack/constraints.txt
 PIP := $(BIN)/python -m pip --disable-pip-version-check -qq
+INSTALL := $(PIP) install --constraint $(CONSTRAINTS)
 
 # Make builds reproducible. Without Git, as in a source archive, use 1980.
 export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 315532800)
@@ -19,7 +22,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
 .PHONY: docs help demo test test-tools test-cluster test-guest conformance coverage fuzz mutants lint format bench
-.PHONY: screens interface zipapp binary release clean
+.PHONY: screens interface constraints zipapp binary release clean
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -51,12 +54,12 @@ coverage: $(STAMP) ## Report test coverage
 	$(BIN)/python -m pytest -m "not tools and not guest and not cluster" --cov $(PYTEST_ARGS)
 
 fuzz: $(STAMP) ## Fuzz the parsers and commands (SECONDS=60, SEED=0)
-	@$(PIP) install --only-binary atheris --group fuzz || echo "atheris is not available for this Python"
+	@$(INSTALL) --only-binary atheris --group fuzz || echo "atheris is not available for this Python"
 	$(BIN)/python tests/fuzz/run.py --seconds $(SECONDS) --seed $(SEED)
 	$(BIN)/python tests/fuzz/run.py --deep --seconds $(SECONDS) --seed $(SEED)
 
 mutants: $(STAMP) ## Run mutation tests on the core rules
-	@$(PIP) install --group mutants
+	@$(INSTALL) --group mutants
 	$(BIN)/mutmut run
 	@$(BIN)/mutmut results | sed '/not checked/d; s/:.*//' | xargs -rn1 $(BIN)/mutmut show
 
@@ -72,7 +75,7 @@ format: $(STAMP) ## Format the code and apply the safe fixes
 	$(BIN)/ruff check --fix
 
 docs: $(STAMP) ## Build the site and the man pages from docs/ into build/
-	@$(PIP) install --group docs
+	@$(INSTALL) --group docs
 	$(BIN)/python -m sphinx -W -q -b html docs build/docs
 	$(BIN)/python -m sphinx -q -b man docs build/man
 	@echo "Open build/docs/index.html, or read build/man"
@@ -85,6 +88,12 @@ interface: $(STAMP) ## Update the listing of the public interface, and the refer
 	$(BIN)/python -m hack.list_interface tests/data/interface.txt
 	$(BIN)/python -m hack.generate_references
 
+constraints: $(PIP_STAMP) ## Pin the development packages (UV_ARGS=--upgrade renews all)
+	@$(PIP) install --group constraints
+	$(BIN)/uv pip compile --quiet --universal --python-version 3.11 --no-annotate \
+		--custom-compile-command "make constraints" --output-file $(CONSTRAINTS) $(UV_ARGS) \
+		pyproject.toml $(addprefix --group=,build dev docs mutants)
+
 bench: $(STAMP) ## Run the benchmarks
 	$(BIN)/python -m tests.benchmarks.commands
 	$(BIN)/python -m tests.benchmarks.ranking
@@ -93,7 +102,7 @@ zipapp: $(BIN)/python ## Build dist/memqos.pyz, a single file for Python 3.9+
 	$(BIN)/python -m hack.release.zipapp dist/memqos.pyz
 
 binary: $(STAMP) ## Build dist/memqos, a standalone binary (needs root, Debian)
-	PYTHON=$(abspath $(BIN))/python hack/release/binary.sh dist/memqos
+	PYTHON="$(CURDIR)/$(BIN)/python" hack/release/binary.sh dist/memqos
 
 release: zipapp binary ## Build all release files in dist/ (needs root, Debian)
 	rm -f dist/*.whl dist/*.tar.gz
@@ -114,15 +123,18 @@ $(BIN)/python:
 	@echo "Creating $(VENV) with $$($(PYTHON) --version)"
 	@$(PYTHON) -m venv $(VENV)
 
-$(RUNTIME_STAMP): pyproject.toml | $(BIN)/python
-	@echo "Installing memqos and its run-time dependencies into $(VENV)"
-	@$(PIP) install -e .
-	@touch $@
-
-$(STAMP): pyproject.toml | $(BIN)/python
+$(PIP_STAMP): $(CONSTRAINTS) | $(BIN)/python
 	@$(BIN)/python -c "import sys; sys.exit(sys.version_info < (3, 11))" || \
 		{ echo "$(VENV) uses a Python older than 3.11. Run: make clean"; exit 1; }
+	@$(INSTALL) pip
+	@touch $@
+
+$(RUNTIME_STAMP): pyproject.toml $(PIP_STAMP)
+	@echo "Installing memqos and its run-time dependencies into $(VENV)"
+	@$(INSTALL) --build-constraint $(CONSTRAINTS) -e .
+	@touch $@
+
+$(STAMP): pyproject.toml $(PIP_STAMP)
 	@echo "Installing memqos and its tools into $(VENV)"
-	@$(PIP) install --upgrade "pip>=25.1"  # for --group
-	@$(PIP) install -e . --group dev
+	@$(INSTALL) --build-constraint $(CONSTRAINTS) -e . --group dev
 	@touch $@

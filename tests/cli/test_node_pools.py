@@ -1,7 +1,6 @@
 """plan-cgroups and validate-checkpoint give the same verdict on node pools and their pieces."""
 
 import json
-import tarfile
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -9,6 +8,7 @@ from typing import Any
 import pytest
 
 from memqos.kubelet.flags import format_flag
+from tests.support.archives import extract_archive
 from tests.support.program import CommandResult, memqos
 
 
@@ -302,8 +302,7 @@ def test_invalid_policy_fails_beside_an_unknown_total_and_is_the_only_fix(
 def test_plan_trusts_a_node_whose_cpu_state_has_the_static_policy(
     policy: str | None, *, fails: bool
 ) -> None:
-    with tarfile.open(Path(__file__).parents[1] / "data/usage/node.tar.gz") as archive:
-        archive.extractall("node", filter="data")
+    extract_archive(Path(__file__).parents[1] / "data/usage/node.tar.gz", "node")
     state = Path("node/var/lib/kubelet/cpu_manager_state")
     state.unlink(missing_ok=True)
     if policy:

@@ -3,12 +3,12 @@
 import json
 import re
 import shutil
-import tarfile
 from pathlib import Path
 
 import pytest
 
 from memqos.kubelet import parse_kubelet
+from tests.support.archives import extract_archive
 from tests.support.input_formats import KUBELET_FORMATS, ROOT, documented_formats
 from tests.support.program import memqos
 
@@ -136,8 +136,7 @@ def test_unread_setting_blocks_neither_repair_nor_metrics(is_named: bool, tmp_pa
 
 def test_unread_setting_does_not_block_the_cgroup_checks(tmp_path: Path) -> None:
     root = make_node(tmp_path, NODES["kubelet unit"])
-    with tarfile.open(ROOT / "examples" / "memory-qos.tar.gz") as archive:
-        archive.extractall(root, filter="data")
+    extract_archive(ROOT / "examples" / "memory-qos.tar.gz", root)
 
     areas = memqos("doctor", "--root", root, "-o", "json").json["areas"]
 

@@ -11,6 +11,7 @@ import pytest
 
 from memqos_cli.main import cli
 from memqos_cli.options.report import ReportCommand
+from tests.support.archives import extract_archive
 from tests.support.cases import case_directories, load_case
 from tests.support.examples import EXAMPLES
 from tests.support.permissions import unreadable
@@ -116,7 +117,7 @@ def test_file_in_a_snapshot_is_never_ok_if_damaged_and_is_reported_if_missing(
     monkeypatch.chdir(shutil.copytree(EXAMPLES / "worker-1", tmp_path / "case"))
     arguments = shlex.split(line)
     for name in {"before", "after", "rolled-back"}.intersection(arguments):
-        shutil.unpack_archive(f"{name}.tar.gz", name, filter="data")
+        extract_archive(f"{name}.tar.gz", name)
     complete = check(arguments)
     assert complete.code == 1
     for pattern in patterns:
@@ -154,7 +155,7 @@ def test_omitted_input_is_ok_only_with_a_skipped_check(
 
 
 def test_victim_is_not_selected_if_a_usage_is_empty_or_missing(tmp_path: Path) -> None:
-    shutil.unpack_archive(EXAMPLES / "worker-1/after.tar.gz", tmp_path, filter="data")
+    extract_archive(EXAMPLES / "worker-1/after.tar.gz", tmp_path)
     (path,) = tmp_path.glob("sys/fs/cgroup/kubepods/burstable/podca8a*/memory.current")
     path.write_text("")
 
@@ -165,7 +166,7 @@ def test_victim_is_not_selected_if_a_usage_is_empty_or_missing(tmp_path: Path) -
 
 def test_snapshot_of_a_copy_without_cgroup_mounts_can_be_audited(tmp_path: Path) -> None:
     root, snapshot = tmp_path / "node", tmp_path / "node.tar"
-    shutil.unpack_archive(EXAMPLES / "worker-1/after.tar.gz", root, filter="data")
+    extract_archive(EXAMPLES / "worker-1/after.tar.gz", root)
     (root / "proc/1").mkdir(exist_ok=True)
     (root / "proc/1/mounts").write_text("/dev/root / ext4 rw 0 0\n")
 

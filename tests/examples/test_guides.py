@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.archives import extract_archive
 from tests.support.examples import EXAMPLES
 from tests.support.program import memqos
 from tests.support.prometheus import fill, prometheus
@@ -39,7 +40,7 @@ def test_journal_is_explained_from_standard_input() -> None:
 
 
 def test_audit_of_a_process_shows_only_its_container(tmp_path: Path) -> None:
-    shutil.unpack_archive(NODE / "before.tar.gz", tmp_path, filter="data")
+    extract_archive(NODE / "before.tar.gz", tmp_path)
     cgroups = tmp_path / "sys/fs/cgroup"
     (limit,) = (
         file

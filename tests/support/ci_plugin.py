@@ -1,4 +1,4 @@
-"""A pytest plugin that keeps CI from passing by skipping tests. It is active when CI=true."""
+"""A pytest plugin that selects the tests that can run, and fails a skipped one if CI=true."""
 
 import os
 from collections.abc import Generator
@@ -13,10 +13,13 @@ _IN_CI = os.environ.get("CI") == "true"
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Deselect the tests that need a program built from source, which CI does not build."""
-    if not _IN_CI:
-        return
-    deselected = [item for item in items if item.get_closest_marker("source_build")]
+    """Deselect the tests that need root without it, and in CI, those that need a source build."""
+    deselected = [
+        item
+        for item in items
+        if (os.geteuid() != 0 and item.get_closest_marker("root"))
+        or (_IN_CI and item.get_closest_marker("source_build"))
+    ]
     config.hook.pytest_deselected(items=deselected)
     items[:] = [item for item in items if item not in deselected]
 

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 from pyfakefs.fake_filesystem import FakeFilesystem
+from pyfakefs.helpers import set_uid
 
 from memqos.adapters.node.boot_unit import check_installation, render_unit
 from memqos.errors import InputError
@@ -40,6 +41,7 @@ def test_root_directory_that_the_unit_cannot_use_is_refused(root_dir: str) -> No
 @pytest.fixture
 def installed(fs: FakeFilesystem) -> FakeFilesystem:
     """Create /bin/memqos, a link to /opt/app/memqos, with everything owned by root."""
+    set_uid(0)  # pyfakefs resets it after the test
     fs.create_file("/opt/app/memqos")
     fs.create_symlink("/bin/memqos", "../opt/app/memqos")
     for path in ("/", "/bin", "/opt", "/opt/app", "/opt/app/memqos"):

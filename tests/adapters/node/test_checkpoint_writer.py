@@ -373,7 +373,9 @@ def test_write_does_not_inherit_the_default_acl(checkpoint: Path) -> None:
     assert stat.S_IMODE(checkpoint.stat().st_mode) == 0o640
 
 
-@pytest.mark.parametrize("name", ["user.note", "trusted.note"])
+@pytest.mark.parametrize(
+    "name", ["user.note", pytest.param("trusted.note", marks=pytest.mark.root)]
+)
 def test_write_keeps_extended_attributes(name: str, checkpoint: Path) -> None:
     try:
         os.setxattr(checkpoint, name, b"x\0y")

@@ -17,6 +17,7 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.node import audit, kernel_log
 from memqos.adapters.node.checkpoint_reader import read_node_inputs
 from memqos.cgroup.tree import CgroupTree
+from tests.support.archives import extract_archive
 from tests.support.cases import CASES
 from tests.support.examples import EXAMPLES
 from tests.support.oom_logs import cgroup_report, killed_pod, log_text
@@ -793,8 +794,7 @@ def test_kill_of_a_deleted_pod_gets_advice_for_the_current_policy(
     policy: str, lowers_request: bool, tmp_path: Path
 ) -> None:
     case = DATA / "reports/doctor/old-kill-after-soft-fix"
-    with tarfile.open(case / "node.tar.gz") as archive:
-        archive.extractall(tmp_path, filter="data")
+    extract_archive(case / "node.tar.gz", tmp_path)
     config = tmp_path / "var/lib/kubelet/config.yaml"
     config.write_text(config.read_text().replace("Soft", policy))
 

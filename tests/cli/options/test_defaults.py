@@ -103,7 +103,7 @@ def test_dangling_settings_symlink_exits_3(directory: Path) -> None:
     assert result.err == "memqos: .memqos.yaml is missing or leads outside the repository\n"
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can change a file's owner")
+@pytest.mark.root
 def test_other_users_file_in_world_writable_directory_is_rejected(directory: Path) -> None:
     os.chown(directory / ".memqos.yaml", 12345, 12345)
     assert plan().code == 1

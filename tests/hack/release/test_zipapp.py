@@ -141,6 +141,7 @@ def released(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return directory / "memqos.pyz"
 
 
+@pytest.mark.root
 @pytest.mark.tools
 @pytest.mark.parametrize(
     ("suite", "version"), [("bullseye", "3.9"), ("trixie", "3.13"), ("sid", "3.14")]
@@ -148,8 +149,6 @@ def released(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def test_output_is_identical_on_other_python_versions(
     suite: str, version: str, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    if os.geteuid() != 0:
-        pytest.skip("only root can change its root directory")
     root = debian_root(suite, f"python{version}-minimal", f"libpython{version}-stdlib")
     shutil.copytree(ROOT / "examples", root / "examples", dirs_exist_ok=True)
     shutil.copy(request.getfixturevalue("released"), root)  # not built for a test that skips
@@ -168,10 +167,9 @@ def test_output_is_identical_on_other_python_versions(
         ), line
 
 
+@pytest.mark.root
 @pytest.mark.tools
 def test_python_3_9_with_cel_python_0_4_passes_the_vectors(released: Path) -> None:
-    if os.geteuid() != 0:
-        pytest.skip("only root can change its root directory")
     root = debian_root("bullseye", "python3.9-minimal", "libpython3.9-stdlib", "libstdc++6")
     site = root / "site"
     shutil.rmtree(site, ignore_errors=True)

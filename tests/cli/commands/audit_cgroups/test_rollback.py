@@ -1,12 +1,12 @@
 """Tests for ``memqos audit-cgroups`` after a change of the configuration on a real node."""
 
-import tarfile
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from memqos.memory_qos.advice import CLEARS_OOM_GROUP, INPUT_MAY_BE_WRONG
+from tests.support.archives import extract_archive
 from tests.support.cases import CASES
 from tests.support.examples import EXAMPLES
 from tests.support.program import memqos
@@ -27,8 +27,7 @@ def with_code(code: str, *arguments: str | Path) -> list[Any]:
 
 def unpack(snapshot: Path, directory: Path) -> Path:
     """Unpack a snapshot, and return its cgroup root."""
-    with tarfile.open(snapshot) as archive:
-        archive.extractall(directory, filter="data")
+    extract_archive(snapshot, directory)
     return directory / "sys/fs/cgroup"
 
 

@@ -5,7 +5,6 @@ The recorded conformance answers cover further cgroup values, including swap and
 
 import json
 import re
-import tarfile
 from pathlib import Path
 
 import pytest
@@ -16,6 +15,7 @@ from memqos.manifests.admission import default_requests
 from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_qos import Plan, plan_cgroups
 from memqos.memory_qos.plan.planner import compare_plans
+from tests.support.archives import extract_archive
 from tests.support.cases import CASES
 from tests.support.kubelet_1_38 import DRIFT_GATE, POLICY_GATE, configure, run
 from tests.support.program import memqos
@@ -113,8 +113,7 @@ def test_rollback_from_hard_drops_the_policy_and_its_gate() -> None:
 def test_plan_matches_every_value_that_a_real_kubelet_wrote(policy: str, tmp_path: Path) -> None:
     """The captures are from kubelet 1.38.0-rc.0, with the systemd driver and 4Ki pages."""
     capture = CASES.parent / "inputs/real-kubelet/1.38" / policy
-    with tarfile.open(capture / "node.tar.gz") as archive:
-        archive.extractall(tmp_path, filter="data")
+    extract_archive(capture / "node.tar.gz", tmp_path)
     root = tmp_path / "sys/fs/cgroup"
     scopes = {
         f"container:Pod/default/{pod['metadata']['name']}/{status['name']}": (

@@ -2,11 +2,11 @@
 
 import json
 import shutil
-import tarfile
 from pathlib import Path
 
 import pytest
 
+from tests.support.archives import extract_archive
 from tests.support.program import CommandResult, memqos
 from tests.support.screens import ROOT
 
@@ -58,8 +58,7 @@ def test_plot_has_no_sandboxes_and_starts_with_the_closest_container(tmp_path: P
 def test_missing_node_file_is_reported(
     tmp_path: Path, pattern: str, exit_code: int, skipped: bool
 ) -> None:
-    with tarfile.open(NODE) as archive:
-        archive.extractall(tmp_path, filter="data")
+    extract_archive(NODE, tmp_path)
     for file in tmp_path.rglob(pattern):
         file.unlink()
 
