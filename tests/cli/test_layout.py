@@ -2,6 +2,7 @@
 
 import json
 import re
+import shlex
 import shutil
 import tarfile
 from contextlib import nullcontext
@@ -54,7 +55,8 @@ SCREENS = {
 WITHOUT_VERDICT = {"completion", "explain", "help", "schema", "serve-metrics", "version"}
 COMMAND_TO_COPY = re.compile(r" {4,}(sudo|kubectl|memqos|mv|echo|systemctl) ")
 CHECKPOINT = "var/lib/kubelet/memory_manager_state"
-MANY_KILLS = DATA / "reports/explain-oom/many-kills"
+QUOTED_DATA = shlex.quote(str(DATA))
+MANY_KILLS = f"{QUOTED_DATA}/reports/explain-oom/many-kills"
 
 
 @pytest.fixture(scope="module")
@@ -308,7 +310,7 @@ def test_oversized_pod_points_to_its_largest_container(tmp_path: Path) -> None:
             "plan-cgroups ci/pods.yaml --kubelet-config ci/kubelet-next.yaml --fail-on warning",
             ["shop/db", "OOM"],
         ),
-        (f"explain-oom {DATA}/inputs/oom/dmesg-pod-limit", ["OOM kill", "used the memory"]),
+        (f"explain-oom {QUOTED_DATA}/inputs/oom/dmesg-pod-limit", ["OOM kill", "used the memory"]),
         ("explain-oom dmesg.txt", ["2 OOM kills", "Victim"]),
         ("replay-oom recordings/storm.jsonl.gz -f recordings/pods.yaml", ["shop/report"]),
         ("reserve-memory worker-1/before.tar.gz --pod-size 30Gi", ["exceeds the allocatable"]),
@@ -316,7 +318,10 @@ def test_oversized_pod_points_to_its_largest_container(tmp_path: Path) -> None:
         ("doctor worker-1/before.tar.gz", ["OK: no errors", "2 warnings", "shop/db"]),
         ("plan-cgroups library", ["UNKNOWN", "no pods"]),
         (
-            f"audit-cgroups {DATA}/reports/validate-checkpoint/kubectl-debug-capture/capture",
+            (
+                f"audit-cgroups {QUOTED_DATA}/reports/validate-checkpoint/"
+                "kubectl-debug-capture/capture"
+            ),
             ["UNKNOWN", "no cgroups"],
         ),
         (
@@ -324,7 +329,7 @@ def test_oversized_pod_points_to_its_largest_container(tmp_path: Path) -> None:
             ["apps/model-server, apps/scheduler and 1 more"],
         ),
         (
-            f"replay-oom {DATA}/reports/replay-oom/talos-empty-victim/actions.yaml",
+            f"replay-oom {QUOTED_DATA}/reports/replay-oom/talos-empty-victim/actions.yaml",
             [": cilium-agent."],
         ),
     ],
@@ -332,6 +337,6 @@ def test_oversized_pod_points_to_its_largest_container(tmp_path: Path) -> None:
 def test_first_line_about_one_problem_names_its_subject_and_cause(
     command: str, words: list[str]
 ) -> None:
-    first_line = memqos(*command.split()).out.splitlines()[0]
+    first_line = memqos(*shlex.split(command)).out.splitlines()[0]
 
     assert [word for word in words if word not in first_line] == []

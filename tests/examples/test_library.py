@@ -4,6 +4,7 @@ import doctest
 import io
 import json
 import runpy
+import shlex
 import shutil
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -168,7 +169,7 @@ def test_advice_equals_that_of_a_program_that_is_not_on_path(
 
     assert adapters.validate_node(drifted).to_dict() == expected
     command = expected["findings"][0]["advice"]["command"]
-    assert command == f"{PROGRAM} rebaseline-checkpoint --root {drifted} --write"
+    assert command == f"{shlex.quote(str(PROGRAM))} rebaseline-checkpoint --root {drifted} --write"
 
 
 def test_victim_is_that_of_the_command() -> None:

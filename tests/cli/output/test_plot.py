@@ -219,8 +219,8 @@ def test_usage_without_a_limit_is_a_share_of_allocatable_memory(
     ("files", "has_pip", "command"),
     [
         (["pipx_metadata.json"], True, "pipx inject memqos matplotlib"),
-        ([], True, f"{sys.executable} -m pip install matplotlib"),
-        ([], False, f"uv pip install --python {sys.executable} matplotlib"),
+        ([], True, "'/my env/python' -m pip install matplotlib"),
+        ([], False, "uv pip install --python '/my env/python' matplotlib"),
     ],
 )
 def test_missing_matplotlib_gets_the_command_for_this_environment(
@@ -231,6 +231,7 @@ def test_missing_matplotlib_gets_the_command_for_this_environment(
     for name in files:
         (prefix / name).touch()
     monkeypatch.setattr(sys, "prefix", str(prefix))
+    monkeypatch.setattr(sys, "executable", "/my env/python")
     for module in ["matplotlib"] if has_pip else ["matplotlib", "pip"]:
         monkeypatch.setitem(sys.modules, module, None)
 

@@ -278,6 +278,7 @@ def test_print_unit_uses_the_root_directory_of_kubelet(
     root: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("memqos_cli.commands.rebaseline_checkpoint.code_paths", tuple)
+    monkeypatch.setattr("sys.argv", ["/usr/local/bin/memqos"])
     (root / "etc/default").mkdir(parents=True)
     (root / "etc/default/kubelet").write_text("KUBELET_EXTRA_ARGS=--root-dir=/data/kubelet\n")
 
