@@ -9,6 +9,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Mapping
+from math import isclose
 from pathlib import Path
 from typing import Any
 
@@ -18,7 +19,7 @@ from memqos.adapters.oom.watch_outputs import WatchOutputs
 from memqos.adapters.oom.watcher import Watcher
 from memqos.oom import parse_config
 from memqos.oom.layout import detect_layout
-from memqos.oom.recording import replay
+from memqos.oom.recording import Step, replay
 from tests.guest.scripts.node import (
     BESTEFFORT,
     MIB,
@@ -177,6 +178,22 @@ def mechanics() -> dict[str, Any]:
     return answer
 
 
+def is_replayed(name: str, step: Step, live: Any) -> bool:
+    """Return whether a replay reproduces the watcher's value of a variable.
+
+    The watcher divides a change by the configured interval, and a replay by the recording's.
+    """
+    value = step.values[name]
+    if not name.startswith("d_"):
+        return bool(value == live)
+    is_by_class = isinstance(live, Mapping)
+    rates = [(value[key], live[key]) for key in live] if is_by_class else [(value, live)]
+    return all(
+        isclose(rate * step.spacing_ns / step.interval_ns, live_rate, abs_tol=1e-6)
+        for rate, live_rate in rates
+    )
+
+
 def replayed() -> dict[str, Any]:
     """Record cycles while a service stalls, and compare them with their replay."""
     config = parse_config(trigger=STALLED, interval_ns=100_000_000)
@@ -210,8 +227,7 @@ def replayed() -> dict[str, Any]:
         name
         for step, cycle in zip(steps, cycles, strict=True)
         for name in step.values
-        # These cycles do not run at the configured interval, so a replay scales their rates.
-        if not name.startswith("d_") and step.values[name] != cycle.values[name]
+        if not is_replayed(name, step, cycle.values[name])
     ]
     fires = [
         [each.outcome == "fire" for each in (step, cycle)]
