@@ -1,9 +1,9 @@
-# Tolerates twice the default stall, and waits twice as long after a kill.
+# The default trigger of Talos 1.14, with twice the wait after a kill.
 apiVersion: v1alpha1
 kind: OOMConfig
 triggerExpression: |-
   multiply_qos_vectors(d_qos_memory_full_total, {System: 8.0, Podruntime: 4.0}) > 3000.0 &&
-  multiply_qos_vectors(qos_memory_full_avg10, {System: 1.0, Podruntime: 1.0}) > 10.0 &&
+  multiply_qos_vectors(qos_memory_full_avg10, {System: 1.0, Podruntime: 1.0}) > 5.0 &&
   time_since_trigger > duration("10s")
 # The Talos default, set explicitly because older versions ignore a trigger without a ranking.
 cgroupRankingExpression: |-
