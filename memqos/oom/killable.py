@@ -285,9 +285,14 @@ def control_plane_limit(pod: Pod | None) -> str | None:
     """Name the field that limits a static pod of Talos' control plane, or None for other pods."""
     if pod is None or not pod.is_from_talos or pod.namespace != "kube-system":
         return None
-    for container in pod.containers:
-        if container.name in _CONTROL_PLANE:
-            section, kind = _CONTROL_PLANE[container.name]
+    return component_limit(container.name for container in pod.containers)
+
+
+def component_limit(names: Iterable[str]) -> str | None:
+    """Like `control_plane_limit`, from the names of a pod's containers or programs."""
+    for name in names:
+        if name in _CONTROL_PLANE:
+            section, kind = _CONTROL_PLANE[name]
             return (
                 f"cluster.{section}.resources.limits.memory in the machine configuration "
                 f"(or resources.limits.memory in its {kind} document, if it has one)"

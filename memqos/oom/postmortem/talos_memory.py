@@ -34,6 +34,7 @@ _HOLDERS = {
 # The default ranking multiplies a pod's usage by these.
 _WEIGHTS = {OOMClass.BESTEFFORT: 1.0, OOMClass.BURSTABLE: 0.5}
 _SMALL_SHARE = 0.25
+_MIN_STALL_PERCENT = 1.0
 # A lower score is not the size of a pod, so it comes from a custom ranking.
 _MIN_SCORE = 64 * 1024
 # Talos ranks the pods after it reads the classes, and a pod can grow in between.
@@ -48,12 +49,10 @@ def locate_memory(incident: Incident) -> tuple[str, Advice] | None:
     holders, remedy = _HOLDERS[action.largest_class]
     held = action.usage_bytes[action.largest_class]
     evidence = f"{holders} held the most memory in the record ({format_bytes(held)})."
-    scope = ""
+    caveat = ""
     if not action.usage_bytes[OOMClass.GUARANTEED]:
-        scope = ", including Guaranteed pods, which records omit before Talos 1.14"
-    peaks = run(
-        f"Compare the peak usage{scope}:", *talosctl(event.node, "cgroups", "--preset=memory")
-    )
+        caveat = "First rule out Guaranteed pods, which records omit before Talos 1.14. "
+    peaks = run("Compare the peak usage:", *talosctl(event.node, "cgroups", "--preset=memory"))
     total = sum(action.usage_bytes.values())
     own_class = to_oom_class(incident.qos) if incident.qos else None
     sizes = _victim_sizes(action, own_class) if event.outcome is KillOutcome.KILLED else []
@@ -62,7 +61,8 @@ def locate_memory(incident: Incident) -> tuple[str, Advice] | None:
             " With the default ranking, the victim's score means that it used most of that."
         )
         return evidence, fix(
-            "Reduce the victim's usage, or give it a memory limit that the node can provide.",
+            f"{caveat}Reduce the victim's usage, or give it a memory limit that the node can "
+            "provide.",
             peaks,
             side_effects=["The kernel kills a container that exceeds its limit."],
         )
@@ -73,7 +73,25 @@ def locate_memory(incident: Incident) -> tuple[str, Advice] | None:
             " With the default ranking, the victim's score means that it used at most "
             f"{format_bytes(max(sizes))}."
         )
-    return evidence, fix(f"{remedy}. Otherwise, add RAM.", peaks)
+    if _only_pods_stalled(action):
+        return f"{evidence} Pods stalled, but Talos' services hardly did.", fix(
+            "If a pod stalls at its own limit, raise that limit. "
+            f"Otherwise, {remedy[0].lower()}{remedy[1:]}.",
+            run("Find the pod that stalls:", *talosctl(event.node, "cgroups", "--preset=psi")),
+            peaks,
+        )
+    return evidence, fix(f"{caveat}{remedy}. Otherwise, add RAM.", peaks)
+
+
+def _only_pods_stalled(action: TalosAction) -> bool:
+    """Return whether the stalls can come from one pod's limit, on a node with free memory.
+
+    Before Talos 1.14, that fires the default trigger.
+    """
+    stalled = {
+        key for key, percent in action.stall_percent.items() if percent >= _MIN_STALL_PERCENT
+    }
+    return bool(stalled) and stalled <= {OOMClass.BURSTABLE, OOMClass.GUARANTEED}
 
 
 def _victim_sizes(action: TalosAction, own_class: OOMClass | None) -> list[int]:

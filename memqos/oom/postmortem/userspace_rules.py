@@ -13,7 +13,7 @@ from memqos.errors import InputError, MissingDependencyError
 from memqos.findings import Finding, Location, Report
 from memqos.manifests.pod import ContainerRole, Pod, qos_class, to_bytes
 from memqos.oom.config import parse_config
-from memqos.oom.killable import control_plane_limit, find_killable
+from memqos.oom.killable import component_limit, control_plane_limit, find_killable
 from memqos.oom.postmortem.events import Eviction, HandlerFailure, Killer, KillOutcome, OOMEvent
 from memqos.oom.postmortem.incident import Incident, diagnosis
 from memqos.oom.postmortem.log_lines import seconds_between
@@ -180,6 +180,9 @@ def _talos(incident: Incident) -> Report:
             missing = MissingInput.CEL_ENGINE
     if field := control_plane_limit(incident.manifest):
         evidence += f" Its limit is set with {field}."
+    elif incident.manifest is None and (field := component_limit(event.programs)):
+        # A hosted control plane runs the same programs in ordinary pods.
+        evidence += f" If it is Talos' static pod, its limit is set with {field}."
     finding = diagnosis(rules.TALOS_PRESSURE, evidence, _relieve_pressure(event))
     return Report(
         findings=[_with_memory(finding, incident)],

@@ -117,3 +117,36 @@ def test_only_a_static_pod_of_talos_gets_a_field_of_the_machine_configuration(
     document = json.dumps(explain(action(0, 10), static).to_dict())
 
     assert ("cluster.scheduler.resources.limits.memory" in document) is ("talos" in annotation)
+
+
+@pytest.mark.parametrize(("pods", "is_named"), [([], True), ([pod("hosted", 10)], False)])
+def test_program_suggests_the_field_unless_the_pod_is_known(
+    pods: list[dict[str, Any]], is_named: bool
+) -> None:
+    record = action(0, 10, program="/usr/local/bin/kube-apiserver --secure-port=6443")
+
+    (finding,) = explain(record, *pods).report.findings
+
+    assert ("cluster.apiServer.resources.limits.memory" in finding.message) is is_named
+
+
+@pytest.mark.parametrize("guaranteed", [0, 1 << 20])
+def test_advice_starts_with_guaranteed_pods_if_they_may_be_unmeasured(guaranteed: int) -> None:
+    record = action(0, 10, qos_memory_current={"2": guaranteed, "3": 900 << 20})
+
+    (finding,) = explain_oom(record).report.findings
+
+    assert ("Guaranteed" in finding.advice.explanation) is (guaranteed == 0)
+
+
+@pytest.mark.parametrize(
+    ("stalls", "is_suspected"),
+    [({"1": 85, "3": 0.1}, True), ({"1": 85, "3": 9}, False), ({"0": 85}, False), ({}, False)],
+)
+def test_limit_is_suspected_if_only_classes_with_limits_stalled(
+    stalls: dict[str, float], is_suspected: bool
+) -> None:
+    (finding,) = explain_oom(action(0, 10, qos_memory_full_avg10=stalls)).report.findings
+
+    assert ("own limit" in finding.advice.explanation) is is_suspected
+    assert ("add RAM" in finding.advice.explanation) is not is_suspected
