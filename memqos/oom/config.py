@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Mapping, Sequence
+from typing import Any
 
 from attrs import Factory, evolve, frozen
 
@@ -238,6 +239,15 @@ def parse_config(
     if len(configured) != 1 or trigger or ranking:
         return config
     return _with_single_expression(config, configured[0])
+
+
+def parse_proposed_config(
+    current: OOMConfig, source: str | bytes, *, talos: str | None = None, **overrides: Any
+) -> OOMConfig:
+    """Like `parse_config`, but use the Talos version of `current` if `source` states none."""
+    if not load_source(source).versions:
+        talos = current.talos.version or talos
+    return parse_config(source, talos=talos, **overrides)
 
 
 def _choose_version(

@@ -172,10 +172,12 @@ def _is_same(first: CompiledExpression, second: CompiledExpression) -> bool:
 
 def _config_report(configs: Sequence[OOMConfig]) -> Report:
     """Return the warnings and notes about the current configuration and any proposed one."""
-    prefixes = ("current configuration: ", "proposed configuration: ") if configs[1:] else ("",)
-    report = Report()
+    prefixes = ("current configuration: ", "proposed configuration: ")
+    shared = [note for note in configs[0].notes if note in configs[-1].notes]
+    report = Report(notes=shared)
     for prefix, config in zip(prefixes, configs):
-        notes = (evolve(note, message=prefix + note.message) for note in config.notes)
+        own = (note for note in config.notes if note not in shared)
+        notes = (evolve(note, message=prefix + note.message) for note in own)
         report += Report(findings=lint_variables(config), notes=notes)
     return report
 

@@ -8,6 +8,7 @@ from typing import Any
 
 import click
 from attrs import evolve
+from click.core import ParameterSource
 
 from memqos.adapters.oom.reader import RecordingLimits
 from memqos.adapters.oom.replay import replay_file
@@ -39,6 +40,25 @@ from memqos_cli.output.oom.replay_plot import draw
 from memqos_cli.output.plot import plot_option
 from memqos_cli.output.progress import progress
 from memqos_cli.output.report import DOCUMENT_FORMATS, Output, finish
+
+
+# The options that need samples or candidates, which an action log lacks.
+_RECORDING_OPTIONS = frozenset(
+    {
+        "--interval",
+        "--time-since-trigger",
+        "--layout",
+        "--runtime-cgroup",
+        "--system-cgroup",
+        "--sum-children",
+        "--follow-kills",
+        "--skip-unpopulated",
+        "--skip-unknown-limit",
+        "--protect-uid",
+        "--unless-available",
+        "--plot",
+    }
+)
 
 
 @click.command(cls=ReportCommand, kind="OOMReplay")
@@ -118,7 +138,7 @@ def command(
     configs = [policy.require(output.format)]
     if diff is not None:
         other = evolve(policy, config=diff, trigger=None, ranking=None, strict=None)
-        configs.append(other.require(output.format))
+        configs.append(other.require(output.format, replaces=configs[0]))
     run = partial(
         replay,
         layout=partial(detect, summed=sum_children),
@@ -139,8 +159,7 @@ def command(
     is_decisive = any(TRIGGER_FIELD in config.default_fields for config in configs)
     assumed = assumed_talos(configs[0].talos.version) if is_decisive else ""
     if isinstance(result, ActionsResult):
-        if plot is not None:
-            raise click.UsageError("--plot needs a recording, not an action log")
+        _reject_recording_options()
         if policy.ranking is not None or policy.strict is not None:
             raise InputError(NO_CANDIDATES)
         is_detailed = output.verbose or output.is_wide
@@ -157,3 +176,11 @@ def command(
         replay_screen, result, pod_names, talos=talos, assumed=assumed, is_wide=output.is_wide
     )
     finish(result, output, screen)
+
+
+def _reject_recording_options() -> None:
+    context = click.get_current_context()
+    for param in context.command.params:
+        is_passed = context.get_parameter_source(str(param.name)) is ParameterSource.COMMANDLINE
+        if is_passed and param.opts[-1] in _RECORDING_OPTIONS:
+            raise click.UsageError(f"{param.opts[-1]} needs a recording, not an action log")

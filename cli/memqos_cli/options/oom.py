@@ -17,7 +17,12 @@ from memqos.adapters.fs.files import read_input
 from memqos.errors import InputError
 from memqos.oom import OOMConfig, parse_config
 from memqos.oom.candidates import Guards
-from memqos.oom.config import ConfigError, UnsupportedExpressionError, describe_problem
+from memqos.oom.config import (
+    ConfigError,
+    UnsupportedExpressionError,
+    describe_problem,
+    parse_proposed_config,
+)
 from memqos.oom.config_check import ConfigCheck, check_config
 from memqos.oom.layout import LAYOUTS, detect_layout
 from memqos.versions import DEFAULT_TALOS, assumed_talos_version, parse_talos_version
@@ -143,14 +148,16 @@ class Policy:
     strict: bool | None = None
     interval_ns: int | None = None
 
-    def read(self) -> OOMConfig:
+    def read(self, replaces: OOMConfig | None = None) -> OOMConfig:
         """Read and parse the configuration, and apply the patches and overrides.
+
+        For a proposed configuration, `replaces` is the current one.
 
         Raises:
             HostIOError: A file cannot be read.
             InputError: The configuration is missing, invalid or unsupported.
         """
-        return self._load(parse_config)
+        return self._load(partial(parse_proposed_config, replaces) if replaces else parse_config)
 
     def check(self) -> ConfigCheck:
         """Like `read`, but return a report, even for an invalid or unsupported configuration."""
@@ -177,13 +184,13 @@ class Policy:
         except InputError as error:
             raise error.locate(source=self.config) from None
 
-    def require(self, output: str = "text") -> OOMConfig:
+    def require(self, output: str = "text", *, replaces: OOMConfig | None = None) -> OOMConfig:
         """Read the OOM configuration.
 
         Exit if the configuration is invalid or unsupported. `output` is the value of -o.
         """
         try:
-            return self.read()
+            return self.read(replaces)
         except (ConfigError, UnsupportedExpressionError) as error:
             for problem in error.report.findings:
                 note(describe_problem(problem), always=True)

@@ -129,5 +129,74 @@ def test_actions_cannot_test_the_class_ordering() -> None:
     assert memqos("replay-oom", ACTIONS, "--no-strict-class-order").code == 3
 
 
+@pytest.mark.parametrize(
+    "option",
+    [
+        "--interval=1s",
+        "--time-since-trigger=1s",
+        "--layout=talos",
+        "--runtime-cgroup=a",
+        "--system-cgroup=a",
+        "--sum-children",
+        "--follow-kills",
+        "--skip-unpopulated",
+        "--skip-unknown-limit",
+        "--protect-uid=5f0c9a1e",
+        "--unless-available=1Gi",
+    ],
+)
+def test_options_for_a_recording_are_refused_with_actions(option: str) -> None:
+    result = memqos("replay-oom", ACTIONS, option)
+
+    assert result.code == 2
+    assert f"{option.partition('=')[0]} needs a recording" in result.err
+
+
+@pytest.mark.parametrize(
+    ("stated", "options", "outcome"),
+    [
+        ("", (), "fire"),
+        ("", ("--talos-version=1.13",), "fire"),
+        ("", ("--talos-version=1.13.6",), "no-fire"),
+        ("---\ntalosVersion: v1.13.6\n", (), "no-fire"),
+    ],
+)
+def test_proposal_without_a_version_runs_on_the_current_one(
+    tmp_path: Path, stated: str, options: tuple[str, ...], outcome: str
+) -> None:
+    current = tmp_path / "current.yaml"
+    current.write_text("version: v1alpha1\nmachine: {install: {image: 'installer:v1.13.2'}}\n")
+    # Talos 1.13.2 ignores a trigger without a ranking.
+    patch = f"apiVersion: v1alpha1\nkind: OOMConfig\ntriggerExpression: 'false'\n{stated}"
+
+    result = memqos(
+        "replay-oom",
+        ACTIONS,
+        "--config",
+        current,
+        "--diff=-",
+        "-o",
+        "json",
+        *options,
+        stdin=patch.encode(),
+    )
+
+    assert result.json["actions"][0]["verdicts"][1]["outcome"] == outcome
+    assert result.out.count("ignores Guaranteed pods") == 1
+
+
 def test_example_actions_are_derived_from_the_storm_recording() -> None:
     assert ACTIONS.read_text(encoding="utf-8") == example()
+
+
+def test_example_patch_still_stops_the_storm() -> None:
+    result = memqos(
+        "replay-oom",
+        RECORDINGS / "storm.jsonl.gz",
+        "--diff",
+        RECORDINGS / "patch.yaml",
+        "-o",
+        "json",
+    ).json
+
+    assert result["compared"]["summary"]["fires"] == result["summary"]["fires"] != []
