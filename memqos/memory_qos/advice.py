@@ -38,6 +38,7 @@ _TALOS_FILES = (
     f"mounts the node's {MOUNT}."
 )
 _UNIT = re.compile(r"/(?:[^/]+\.slice/)*(\w[\w:@.\\-]*\.(?:slice|scope|service))")
+_CONTAINER_SCOPE = re.compile(r"[a-z-]+-[0-9a-f]{12,64}\.scope")
 _UNIT_PROPERTIES = {
     "memory.min": "MemoryMin",
     "memory.low": "MemoryLow",
@@ -97,22 +98,30 @@ def reset_file(cgroup: str, file: str) -> Step:
     must come from a manifest or from its configuration.
 
     systemd restores its own values on every daemon-reload (kubernetes/kubernetes#104289), so its
-    cgroups are changed through systemctl. A cgroup is treated as a unit of the host's systemd only
-    if all of its ancestors are slices.
+    cgroups are changed through systemctl.
     """
     value = KERNEL_DEFAULTS[file]
-    unit = _UNIT.fullmatch(cgroup)
-    if unit is None or (cgroup.endswith(".service") and find_pod(cgroup)):
+    unit = _unit_of(cgroup)
+    if unit is None:
         path = f"{MOUNT}{cgroup}/{file}"
         return Step(command=Command(("echo", value), needs_root=True, output_file=path))
     setting = f"{_UNIT_PROPERTIES[file]}={'infinity' if value == 'max' else value}"
-    argv = ("systemctl", "set-property", "--runtime", unit[1], setting)
+    argv = ("systemctl", "set-property", "--runtime", unit, setting)
     return Step(command=Command(argv, needs_root=True))
+
+
+def _unit_of(cgroup: str) -> str | None:
+    """Return the unit of the host's systemd that owns a cgroup. All its ancestors are slices."""
+    pod = find_pod(cgroup)
+    if pod and pod.child and not _CONTAINER_SCOPE.fullmatch(pod.child):
+        return None  # A directory can have the name of an unrelated unit, such as system.slice.
+    unit = _UNIT.fullmatch(cgroup)
+    return unit[1] if unit else None
 
 
 def with_reset(advice: Advice, cgroup: str, file: str) -> Advice:
     """Add the step of `reset_file` to advice, together with its side effect."""
-    is_scope = cgroup.endswith(".scope") and _UNIT.fullmatch(cgroup)
+    is_scope = cgroup.endswith(".scope") and _unit_of(cgroup)
     effects = (*advice.side_effects, CLEARS_OOM_GROUP) if is_scope else advice.side_effects
     return evolve(advice, steps=(*advice.steps, reset_file(cgroup, file)), side_effects=effects)
 

@@ -44,6 +44,9 @@ MANUAL_FIXES = ("protection-exceeds-allocatable", "limit-too-small", "limit-far-
         ("system.slice/docker-1.scope/kubepods.slice/memory.low", 0, None),
         ("kubepods/poda/0123/system.slice/memory.low", 0, None),
         ("kubepods.slice/a.scope/container/sshd.service/memory.high", "max", None),
+        # a directory in a pod with the name of another unit
+        (f"kubepods.slice/kubepods-pod{32 * 'a'}.slice/system.slice/memory.min", 0, None),
+        (f"kubepods.slice/kubepods-pod{32 * 'a'}.slice/init.scope/memory.min", 0, None),
     ],
 )
 @pytest.mark.usefixtures("as_root")
