@@ -283,7 +283,22 @@ def _lower_differences(report: Report, *, is_kubelet_down: bool) -> Iterator[Fin
 def min_equals_max(audit: Audit) -> dict[str, Advice | None]:
     """Return the argument of `explain_log` that confirms protected page cache."""
     advice = {item.path: item.advice for item in _findings(audit, rules.MIN_EQUALS_MAX)}
-    return {path: advice.get(path) for path in audit.protected}
+    return {
+        path: advice.get(path)
+        for path in audit.protected
+        if path in advice or not _predates_memory_min(audit, path)
+    }
+
+
+def _predates_memory_min(audit: Audit, path: str) -> bool:
+    """Return whether a pod lacks the memory.min that its containers get when they restart.
+
+    A container in a crash loop usually has no cgroup that would show the value.
+    """
+    pod = find_pod(path)
+    if pod is None or audit.protected[path].cgroup.min:
+        return False
+    return audit.has_config and _sets_memory_min(audit, pod.qos)
 
 
 def _findings(audit: Audit | None, rule: Rule) -> list[Finding]:
@@ -366,7 +381,7 @@ def _kill_findings(
         ages = (_age(when, now, uptime) for when in (kill.event.when, kill.event.status_time))
         return next((age for age in ages if age is not None), None)
 
-    groups = node.split(analysis.groups) if node else [(item, None) for item in analysis.groups]
+    groups = node.split(analysis, age_of) if node else [(item, None) for item in analysis.groups]
     ages = [(_latest(map(age_of, group.events)), group, change) for group, change in groups]
     for age, group, change in sorted(ages, key=lambda it: math.inf if it[0] is None else it[0]):
         kill = group.example
@@ -420,7 +435,7 @@ def _sets_memory_min(audit: Audit, qos: QOSClass | None) -> bool:
 
 
 def _latest(ages: Iterable[float | None]) -> float | None:
-    return min((age for age in ages if age is not None), default=None)
+    return min((max(0.0, age) for age in ages if age is not None), default=None)
 
 
 def _is_recent(age: float | None) -> bool:
@@ -440,7 +455,7 @@ def _age(when: str, now: float | None, uptime: float | None) -> float | None:
     # A log is often saved shortly after the snapshot. A much later time is from another boot.
     if reference is None or moment > reference + RECENT_SECONDS:
         return None
-    return max(0.0, reference - moment)
+    return reference - moment
 
 
 def _with_age(finding: Finding, age: float | None, group: KillGroup) -> Finding:

@@ -188,7 +188,8 @@ def _read_kills(
     if tree is None:
         return analysis, None, gaps
     uids = logged.pods if _can_list_pod_logs(host) else None
-    return analysis, CurrentNode(tree, analysis.events, source, uids, logged.containers), gaps
+    current = CurrentNode(tree, source, uids, logged.containers, is_live=file is None)
+    return analysis, current, gaps
 
 
 def _can_list_pod_logs(host: Host) -> bool:

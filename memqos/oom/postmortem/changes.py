@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import NamedTuple
 
 from attrs import evolve
@@ -17,6 +17,7 @@ from memqos.oom.postmortem.report import (
     NOT_LISTED,
     KillExplanation,
     KillGroup,
+    OOMAnalysis,
     container_name,
     group_events,
 )
@@ -72,19 +73,20 @@ class CurrentNode:
 
     Args:
         tree: The cgroups.
-        kills: All events of the node, oldest first.
-        source: The name of their log.
+        source: The name of the kernel log.
         logged_pods: The pod UIDs in /var/log/pods, or None if it was not read.
         container_names: The names in /var/log/containers, by container ID.
+        is_live: Whether the kernel log was read together with the cgroups.
     """
 
     def __init__(
         self,
         tree: CgroupTree,
-        kills: Iterable[KillExplanation],
         source: str,
         logged_pods: Collection[str] | None,
         container_names: Mapping[str, str],
+        *,
+        is_live: bool,
     ) -> None:
         # The paths of a subtree are not those in the kernel log.
         self._cgroups = {} if tree.is_subtree else {item.path: item for item in tree.cgroups}
@@ -93,32 +95,51 @@ class CurrentNode:
             if pod := find_pod(path):
                 self._pods.setdefault(pod.uid, {})[pod.child] = cgroup
         self._logged_pods = logged_pods if any(map(is_kubepods, self._cgroups)) else None
+        if self._pods and self._pods.keys().isdisjoint(logged_pods or ()):
+            self._logged_pods = None  # The logs are elsewhere (podLogsDir), or were not copied.
         self._source = source
         self._container_names = container_names
-        self._last_limits = {_holder(kill): kill.event.limit_bytes for kill in kills}
+        self._is_live = is_live
 
-    def split(self, groups: Iterable[KillGroup]) -> Iterator[tuple[KillGroup, Change | None]]:
-        """Split groups by what has changed. A fixed replica must not hide one that is not."""
-        for group in groups:
+    def split(
+        self, analysis: OOMAnalysis, age_of: Callable[[KillExplanation], float | None]
+    ) -> Iterator[tuple[KillGroup, Change | None]]:
+        """Split groups by what has changed. A fixed replica must not hide one that is not.
+
+        `age_of` returns the seconds from a kill until the node was read, or None if unknown.
+        """
+        at_limit = [kill for kill in analysis.events if kill.cause in _OWN_LIMITS]
+        if None not in map(age_of, at_limit):  # Rotated logs are often joined newest first.
+            at_limit.sort(key=lambda kill: -(age_of(kill) or 0))
+        last_kills = {_holder(kill): kill for kill in at_limit}
+        # A snapshot cannot show what has changed since a later kill.
+        last_limits = {
+            holder: kill.event.limit_bytes
+            for holder, kill in last_kills.items()
+            if self._is_live or (age_of(kill) or 0) >= 0
+        }
+        for group in analysis.groups:
             parts: dict[Change | None, list[KillExplanation]] = {}
             for kill in group.events:
-                parts.setdefault(self._change_since(kill), []).append(kill)
+                parts.setdefault(self._change_since(kill, last_limits), []).append(kill)
             for change, kills in parts.items():
                 yield group_events(kills, self._source), change
 
-    def _change_since(self, kill: KillExplanation) -> Change | None:
+    def _change_since(
+        self, kill: KillExplanation, last_limits: Mapping[str, int | None]
+    ) -> Change | None:
         """Return the first change that applies to one of the kills, or None."""
-        if kill.cause not in _OWN_LIMITS:
+        if kill.cause not in _OWN_LIMITS or _holder(kill) not in last_limits:
             return None
         pod = find_pod(kill.event.limited_cgroup or "")
         if pod and kill.manifest is None and self._is_gone(pod.uid):
             return _POD_GONE
         in_pod = self._pods.get(pod.uid, {}) if pod else {}
-        then, now = self._last_limits[_holder(kill)], self._current_limit(kill, in_pod)
+        then, now = last_limits[_holder(kill)], self._current_limit(kill, in_pod)
         if then is not None and now is not None and now > then:
             return _limit_raised(kill, then, now)
         is_cache = kill.diagnoses[0].rule is PROTECTED_PAGE_CACHE
-        return _unprotected(kill) if is_cache and _has_no_memory_min(in_pod) else None
+        return _unprotected(kill) if is_cache and _has_no_memory_min(kill, in_pod) else None
 
     def _is_gone(self, uid: str) -> bool:
         return not (self._logged_pods is None or uid in self._logged_pods or uid in self._pods)
@@ -137,8 +158,16 @@ class CurrentNode:
                 and "/" not in child.removesuffix("/container")
                 and container_name(child, kill.manifest, names) == kill.container
             ]
-        limits = (cgroup.value("memory.max", parse_size) for cgroup in cgroups if cgroup)
-        return min((limit for limit in limits if limit is not None), default=None)
+        limits = [_limit_of(cgroup) for cgroup in cgroups if cgroup]
+        known = [limit for limit in limits if limit is not None]
+        return min(known, default=None) if known == limits else None
+
+
+def _limit_of(cgroup: CgroupFiles) -> int | None:
+    """Return memory.max, or None if unknown. An unused cgroup may get a limit when it starts."""
+    limit = cgroup.value("memory.max", parse_size)
+    is_unused = "populated 0" in cgroup.files.get("cgroup.events", "")
+    return None if is_unused and limit == MAX else limit
 
 
 def _holder(kill: KillExplanation) -> str:
@@ -149,9 +178,13 @@ def _holder(kill: KillExplanation) -> str:
     return f"{pod.uid}/{kill.container}" if pod and is_container else path
 
 
-def _has_no_memory_min(in_pod: Mapping[str, CgroupFiles]) -> bool:
+def _has_no_memory_min(kill: KillExplanation, in_pod: Mapping[str, CgroupFiles]) -> bool:
+    if kill.event.limited_cgroup not in kill.min_equals_max:  # The audit could not tell.
+        return False
     sizes = {child: cgroup.value("memory.min", parse_size) for child, cgroup in in_pod.items()}
-    return sizes.get("") == 0 and not any(sizes.values())
+    # Below a container, the memory controller may be off.
+    is_read = all(size is not None for child, size in sizes.items() if "/" not in child)
+    return "" in sizes and is_read and not any(sizes.values())
 
 
 def _limit_raised(kill: KillExplanation, then: int, now: int) -> Change:
@@ -161,7 +194,7 @@ def _limit_raised(kill: KillExplanation, then: int, now: int) -> Change:
         Severity.INFO,
         f"killed at {format_bytes(then)}; the limit {state}",
         f"The limit {state}.",
-        no_action("The log shows no kill since the limit was raised."),
+        no_action("The limit was raised after this kill."),
         _holder(kill),
     )
 

@@ -803,3 +803,37 @@ def test_kill_of_a_deleted_pod_gets_advice_for_the_current_policy(
     (kill,) = (item for item in result.json["findings"] if item["code"] == "protected-page-cache")
     assert ("request below" in kill["advice"]["explanation"]) is lowers_request
     assert "pods" not in [item["needs"] for item in result.json["skippedChecks"]]
+
+
+@pytest.mark.parametrize("case", ["kill-then-limit-raised", "killed-pod-is-gone"])
+def test_snapshot_does_not_clear_a_later_kill(tmp_path: Path, case: str) -> None:
+    directory, log = CASES / "doctor" / case, tmp_path / "dmesg.txt"
+    log.write_text(re.sub(r"(?m)^\[ *\d+\.", "[ 2500.", (directory / log.name).read_text()))
+
+    result = run(directory / "after.tar.gz", "--kernel-log", log)
+
+    assert (result.code, statuses(result)[-1]) == (1, "FAIL")
+
+
+def test_kill_at_the_new_limit_fails_in_logs_that_are_joined_newest_first(tmp_path: Path) -> None:
+    directory, log = CASES / "doctor/kill-then-limit-raised", tmp_path / "dmesg.txt"
+    first = (directory / log.name).read_text()
+    second = first.replace("[ 1590.", "[ 1700.").replace("131072kB", "262144kB")
+    log.write_text(second.replace("904", "950") + first)
+
+    result = run(directory / "after.tar.gz", "--kernel-log", log)
+
+    assert (result.code, statuses(result)[-1]) == (1, "FAIL")
+
+
+def test_crash_loop_fails_while_each_restart_sets_memory_min(tmp_path: Path) -> None:
+    directory = CASES / "doctor/cause-kept-after-rollback"
+    extract_archive(directory / "before.tar.gz", tmp_path)
+    (pod,) = tmp_path.glob("sys/fs/cgroup/kubepods/pod0b62f628*")
+    (pod / "memory.min").write_text("0\n")  # The pod is older than the configuration.
+    for container in filter(Path.is_dir, list(pod.iterdir())):
+        shutil.rmtree(container)
+
+    result = run(tmp_path, "--kernel-log", directory / "dmesg.txt")
+
+    assert ("protected-page-cache", "error") in problems(result)

@@ -32,11 +32,11 @@ def changes(
 ) -> list[str | None]:
     log = parse_log(log_text(lines))
     analysis = explain_log(
-        log, None, source="-", is_talos=False, min_equals_max=None, container_names=NAMES
+        log, None, source="-", is_talos=False, min_equals_max={POD: None}, container_names=NAMES
     )
     files = (CgroupFiles(path, 0, item) for path, item in {**cgroups, "/kubepods": {}}.items())
-    node = CurrentNode(CgroupTree(cgroups=tuple(files)), analysis.events, "-", logged, NAMES)
-    return [change.name if change else None for _, change in node.split(analysis.groups)]
+    node = CurrentNode(CgroupTree(cgroups=tuple(files)), "-", logged, NAMES, is_live=False)
+    return [change.name if change else None for _, change in node.split(analysis, lambda _: None)]
 
 
 def test_pod_is_gone_only_if_the_cgroups_and_the_logs_lack_it() -> None:
@@ -45,6 +45,14 @@ def test_pod_is_gone_only_if_the_cgroups_and_the_logs_lack_it() -> None:
     assert changes(cgroup_report(), {}, logged=[UID]) == [None]
     assert changes(cgroup_report(), {POD: SAME}, logged=()) == [None]
     assert changes(cgroup_report(), {"/": {"memory.current": "1"}}, logged=()) == [None]
+
+
+def test_log_directory_must_have_a_running_pod() -> None:
+    other = "c" * 32
+    cgroups = {f"/kubepods/pod{other}": SAME}
+
+    assert changes(cgroup_report(), cgroups, logged=[other]) == ["pod-gone"]
+    assert changes(cgroup_report(), cgroups, logged=()) == [None]
 
 
 def test_node_wide_kill_is_not_compared() -> None:
@@ -64,6 +72,8 @@ def test_node_wide_kill_is_not_compared() -> None:
         (POD, {POD: SAME, CONTAINER: HIGHER}, False),
         (SERVICE, {SERVICE: {"memory.max": "max"}}, True),
         (SERVICE, {SERVICE: {}}, False),
+        (SERVICE, {SERVICE: {"memory.max": "max", "cgroup.events": "populated 0"}}, False),
+        (CONTAINER, {CONTAINER: {}, f"{CONTAINER}/container": {"memory.max": "max"}}, False),
         (SERVICE, {"/system.slice": HIGHER}, False),
     ],
 )
@@ -91,4 +101,5 @@ def test_page_cache_kill_changes_only_if_no_memory_min_remains() -> None:
     assert changes(lines, {POD: reset, CONTAINER: reset}) == ["no-memory-min"]
     assert changes(lines, {POD: reset | HIGHER}) == ["limit-raised"]
     assert changes(lines, {POD: reset, CONTAINER: {"memory.min": "4096"}}) == [None]
+    assert changes(lines, {POD: reset, CONTAINER: SAME}) == [None]
     assert changes(lines, {POD: SAME}) == [None]
