@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from memqos.kubelet.config import parse_kubelet_config, with_source
 from memqos.kubelet.validation.error import UNPINNED
 from memqos.memory_manager import ValidationInput, parse_iomem
 from memqos.memory_manager.reasons import Reason, Verdict
@@ -13,6 +14,7 @@ from memqos.memory_manager.remediation.advice import (
     WhatIf,
     advise,
     advise_with_excess,
+    complete_remedy,
     explain_large_drift,
     reset_needs_drain,
 )
@@ -79,6 +81,7 @@ def test_leaving_a_static_policy_needs_a_drain() -> None:
 
     assert (remedy.action, remedy.needs_drain, remedy.what_if) == (Action.RESET, True, ())
     assert remedy.side_effects == (UNPINNED,)
+    assert "memoryManagerPolicy to Static" in remedy.explanation
     assert reset_needs_drain(static_node(cpu_checkpoint=b'{"policyName":"static"'), CPU)
 
 
@@ -282,3 +285,82 @@ def test_change_other_than_drift_needs_a_reset(name: str, cause: str) -> None:
         (),
     )
     assert cause in remedy.explanation
+
+
+def test_overridden_gate_is_disabled_if_only_the_container_assignments_add_up() -> None:
+    document = checkpoint(pinned=GIB)
+    document["podEntries"] = {"db": {"memoryBlocks": checkpoint(2 * GIB)["entries"]["db"]["main"]}}
+    state, gates = v3_text(document).encode(), {"PodLevelResourceManagers": True}
+
+    remedy = remedy_for(static_node(MISSPELLED, checkpoint=state, feature_gates=gates))
+
+    assert remedy.action is Action.CONFIGURE
+    assert remedy.fields["featureGates"] == {"PodLevelResourceManagers": False}
+
+
+def test_unknown_gate_is_removed_and_named() -> None:
+    remedy = remedy_for(static_node({"featureGates": {"Unheard": True}}))
+
+    assert (remedy.action, remedy.fields) == (Action.CONFIGURE, {"featureGates": {}})
+    assert "Unheard" in remedy.explanation
+
+
+def test_wrong_total_is_explained_with_its_parts() -> None:
+    remedy = remedy_for(static_node({"reservedMemory": reserved_memory("2Gi")}))
+
+    assert "924Mi systemReserved + 100Mi evictionHard" in remedy.explanation
+
+
+def test_rejected_setting_without_a_configuration_to_edit_is_investigated() -> None:
+    remedy = remedy_for(vector_node("report-website-32705/lower-case-policy"))
+
+    assert (remedy.action, remedy.fields) == (Action.INVESTIGATE, {})
+
+
+def test_correction_that_leads_to_a_reset_keeps_its_side_effects() -> None:
+    remedy = remedy_for(static_node({"memoryManagerPolicy": "none"}))
+
+    assert (remedy.action, remedy.fields) == (Action.RESET, POLICY_NONE)
+    assert remedy.side_effects == (UNPINNED,)
+
+
+def test_checkpoint_that_records_an_excessive_reservation_is_reset() -> None:
+    document = checkpoint()
+    document["machineState"]["0"]["memoryMap"]["memory"]["systemReserved"] = 20 * GIB
+
+    remedy = advise_with_excess(
+        static_node(EXCESSIVE, checkpoint=v3_text(document).encode(), machine=DRIFTED)
+    )
+
+    assert (remedy.action, set(remedy.fields)) == (Action.RESET, set(EXCESSIVE))
+    assert "corrected reservedMemory" in remedy.explanation
+
+
+def test_inconsistent_checkpoint_is_reset_even_if_the_kernel_image_is_unknown() -> None:
+    document = checkpoint()
+    document["machineState"]["0"]["memoryMap"]["memory"]["allocatable"] += MIB
+
+    remedy = remedy_for(
+        static_node(
+            checkpoint=v3_text(document).encode(), kernel_image=None, drift_tolerance="8Mi"
+        )
+    )
+
+    assert remedy.action is Action.RESET
+
+
+def test_excessive_reservation_is_lowered_before_the_first_start() -> None:
+    remedy = remedy_for(static_node(EXCESSIVE, checkpoint=None))
+
+    assert (remedy.action, set(remedy.fields)) == (Action.CONFIGURE, set(EXCESSIVE))
+    assert predict_startup(static_node(dict(remedy.fields), checkpoint=None)).starts
+
+
+def test_total_that_another_file_may_complete_does_not_block_a_correction() -> None:
+    drop_in = with_source(parse_kubelet_config(MISSPELLED | RECORDED), is_partial=True)
+    fields = {"memoryManagerPolicy": "Static"}
+    correction = Remedy(action=Action.CONFIGURE, explanation="", fields=fields)
+
+    remedy = complete_remedy(static_node(config=drop_in, checkpoint=None), correction)
+
+    assert (remedy.action, remedy.fields) == (Action.CONFIGURE, fields)

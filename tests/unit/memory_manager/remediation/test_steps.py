@@ -1,8 +1,15 @@
 """Tests for the steps that apply a remedy."""
 
+import pytest
+from attrs import evolve
+
 from memqos.kubelet.validation.error import MEMORY_CHECKPOINT
 from memqos.memory_manager.remediation.advice import Action, Remedy
-from memqos.memory_manager.remediation.steps import NodeAccess, plan_steps
+from memqos.memory_manager.remediation.steps import NodeAccess, plan_steps, reboot_advice
+from memqos.results import KUBELET_CONFIGURATION, AdviceType, Edit
+
+
+LOCAL = NodeAccess(name="n1", checkpoint="/data/state", unit="k3s", is_local=True)
 
 
 def test_reset_on_talos_neither_stops_kubelet_nor_needs_a_pod() -> None:
@@ -41,3 +48,75 @@ def test_rebaseline_on_talos_updates_the_copy_before_it_opens_the_shell() -> Non
     assert verbs == ["Update", "Open", "Transfer", "Restart"]
     assert "'memqos rebaseline-checkpoint --root node --write'" in steps[0].description
     assert "/host/var/lib/kubelet/memory_manager_state" in steps[2].description
+
+
+def commands(remedy: Remedy, node: NodeAccess) -> list[tuple[str, bool]]:
+    """Return each command of a remedy, and whether it needs root."""
+    return [(" ".join(item.argv), item.needs_root) for item in plan_steps(remedy, node).commands]
+
+
+def test_reset_moves_the_files_while_the_node_is_drained_and_kubelet_is_stopped() -> None:
+    files = (MEMORY_CHECKPOINT, "cpu_manager_state")
+
+    assert commands(Remedy(action=Action.RESET, explanation="", state_files=files), LOCAL) == [
+        ("kubectl drain n1 --ignore-daemonsets --skip-wait-for-delete-timeout=60", False),
+        ("systemctl stop k3s", True),
+        ("mv /data/state /data/state.old", True),
+        ("mv /data/cpu_manager_state /data/cpu_manager_state.old", True),
+        ("systemctl start k3s", True),
+        ("kubectl uncordon n1", False),
+    ]
+
+
+@pytest.mark.parametrize("is_local", [True, False])
+def test_path_that_starts_with_a_dash_is_not_an_option_of_mv(*, is_local: bool) -> None:
+    remedy = Remedy(action=Action.RESET, explanation="", needs_drain=False)
+    node = NodeAccess(checkpoint="-f", needs_root=False, is_local=is_local)
+
+    assert commands(remedy, node) == [("mv ./-f ./-f.old", not is_local)]
+
+
+def test_rebaseline_has_the_tolerance_and_starts_kubelet_even_after_a_refusal() -> None:
+    remedy = Remedy(action=Action.REBASELINE, explanation="", tolerance="512Mi")
+
+    assert commands(remedy, LOCAL) == [
+        ("systemctl stop k3s", True),
+        ("memqos rebaseline-checkpoint --drift-tolerance 512Mi --write", True),
+        ("systemctl start k3s", True),
+    ]
+    _, _, start, boot_unit = plan_steps(remedy, LOCAL).steps
+    assert start.always
+    assert "'memqos rebaseline-checkpoint --print-unit'" in boot_unit.description
+
+
+@pytest.mark.parametrize("pipe", ["-", "/dev/stdin", "/dev/fd/63"])
+def test_piped_input_is_saved_before_kubelet_is_stopped(pipe: str) -> None:
+    node = NodeAccess(arguments=("--iomem", pipe))
+
+    steps = plan_steps(Remedy(action=Action.REBASELINE, explanation=""), node).steps
+
+    assert f"'{pipe}'" in steps[0].description
+
+
+def test_configuration_is_edited_before_a_restart_whose_command_is_only_for_this_node() -> None:
+    remedy = Remedy(action=Action.CONFIGURE, explanation="", fields={"failSwapOn": False})
+
+    assert plan_steps(remedy, LOCAL).steps[0].edit == Edit(KUBELET_CONFIGURATION, remedy.fields)
+    assert commands(remedy, LOCAL) == [("systemctl restart k3s", True)]
+    assert commands(remedy, evolve(LOCAL, is_local=False)) == []
+    assert commands(remedy, evolve(LOCAL, is_talos=True)) == []
+
+
+def test_check_is_repeated_as_root_only_where_that_can_help() -> None:
+    remedy = Remedy(action=Action.INVESTIGATE, explanation="", needs_recheck=True)
+
+    assert commands(remedy, LOCAL) == [("memqos validate-checkpoint", True)]
+    assert commands(remedy, evolve(LOCAL, recheck_helps=False)) == []
+    assert commands(remedy, evolve(LOCAL, is_talos=True)) == []
+
+
+def test_boot_unit_is_not_advised_on_talos() -> None:
+    systemd, talos = reboot_advice(LOCAL), reboot_advice(NodeAccess(is_talos=True))
+
+    assert (systemd.type, len(systemd.steps)) == (AdviceType.FIX, 1)
+    assert (talos.type, talos.steps) == (AdviceType.WORKAROUND, ())
