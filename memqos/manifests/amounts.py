@@ -242,7 +242,10 @@ def intended_side(key: object) -> str | None:
 
 def resembles_resources(path: str) -> bool:
     """Return whether a JSON path ends in a key like ``resources``, ``requests`` or ``limits``."""
-    return nearest(path.rpartition(".")[2].lower(), ("resources", *SIDES), 0.8) is not None
+    word = path.rpartition(".")[2].lower()
+    # With another initial, as in ulimits, qosResources or source, it is a name of its own.
+    names = (name for name in ("resources", *SIDES) if word.startswith(name[0]))
+    return nearest(word, names, 0.8) is not None
 
 
 def _is_schema(value: Mapping[str, object]) -> bool:

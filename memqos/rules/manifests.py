@@ -20,8 +20,9 @@ UNKNOWN_RESOURCES_FIELD = Rule(
     summary="A misspelled or misplaced field does not set the intended requests or limits.",
     cause="The API server drops unknown fields, or rejects them if validation is strict. A near "
     "miss of `resources`, `requests` or `limits` is an error in a pod spec, including one that a "
-    "chart renders. It is a warning in other Helm values, custom resources and running pods, as "
-    "is any other unknown field below `resources`.",
+    "chart renders. It is a warning in other Helm values, custom resources and running pods, and "
+    "for a kubelet that is newer than the verified versions. So is any other unknown field below "
+    "`resources`.",
     fix="Correct the field's name or indentation.",
     example="`resources: {limit: {memory: 1Gi}}`",
     correction="`resources: {limits: {memory: 1Gi}}`",

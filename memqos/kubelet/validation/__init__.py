@@ -21,7 +21,7 @@ from memqos.kubelet.validation.node import capacity_errors
 from memqos.kubelet.validation.policy_options import policy_option_errors
 from memqos.kubelet.validation.topology import numa_limit_error, topology_errors
 from memqos.rules.kubelet import CONFIG_DIR_MISSING, UNKNOWN_KUBELET_FIELD
-from memqos.versions import VERIFIED_KUBELETS
+from memqos.versions import NEWEST_KUBELET
 
 
 __all__ = ["cpu_and_topology_errors", "manager_errors", "misspellings", "validate_config"]
@@ -73,7 +73,7 @@ def misspellings(
     It is a warning on a node, which runs regardless, and for a kubelet that is newer than the
     verified ones, which may have such a field.
     """
-    is_newer = minor_version is not None and minor_version > max(VERIFIED_KUBELETS)
+    is_newer = minor_version is not None and minor_version > NEWEST_KUBELET
     severity = Severity.WARNING if is_node or is_newer else Severity.ERROR
     for name, similar in source_of(config).misspelled_fields.items():
         summary = f"kubelet ignores the unknown field {name}"

@@ -33,6 +33,7 @@ from memqos.quantity import bytes_quantity, parse_quantity
 from memqos.results import Edit, Step, fix
 from memqos.rules.manifests import INVALID_EMBEDDED_YAML, INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD
 from memqos.rules.memory_qos import LIMIT_TOO_SMALL, MIN_EQUALS_MAX
+from memqos.versions import NEWEST_KUBELET
 
 
 _REQUEST, _LIMIT = ((side, "memory") for side in SIDES)
@@ -81,7 +82,15 @@ def check_amounts(plan: Plan, targets: Collection[ManifestSet]) -> Plan:
         if target.source_files:
             for problem in problems(_label_owners(target.amounts)):
                 merger.add(problem, target.source_files)
-    return evolve(plan, amounts=amounts, report=evolve(plan.report, findings=merger.findings()))
+    findings = merger.findings()
+    if plan.config.minor_version > NEWEST_KUBELET:  # Its pods may have such a field.
+        findings = (
+            evolve(item, severity=Severity.WARNING)
+            if item.rule is UNKNOWN_RESOURCES_FIELD
+            else item
+            for item in findings
+        )
+    return evolve(plan, amounts=amounts, report=evolve(plan.report, findings=findings))
 
 
 class _Merger:

@@ -6,6 +6,7 @@ from textwrap import indent
 
 import pytest
 
+from memqos.versions import NEWEST_KUBELET
 from tests.support.program import CommandResult, memqos
 from tests.support.repositories import CHART, deployment, plan, unchecked, unrendered, write_files
 
@@ -109,6 +110,24 @@ def test_near_miss_is_an_error_only_in_a_pod_spec(text: str, severity: str) -> N
     write_files({"app.yaml": text})
 
     assert found(plan()) == [f"{severity} unknown-resources-field"]
+
+
+def test_near_miss_is_a_warning_for_an_unverified_kubelet() -> None:
+    write_files({"app.yaml": DEPLOYMENT % NEAR_MISS})
+
+    result = memqos("plan-cgroups", ".", f"--kubelet-version=1.{NEWEST_KUBELET + 1}", "-o", "json")
+
+    assert (result.code, found(result)) == (0, ["warning unknown-resources-field"])
+
+
+@pytest.mark.parametrize("name", ["ulimits", "qosResources", "source"])
+def test_other_word_is_no_near_miss(name: str) -> None:
+    write_files({"app.yaml": deployment() + f"        {name}: []"})
+
+    result = plan()
+
+    assert (result.code, found(result)) == (0, [])
+    assert name in str(result.json["notes"])
 
 
 @pytest.mark.parametrize(
