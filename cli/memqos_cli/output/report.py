@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from time import time as now
@@ -48,6 +49,7 @@ from memqos_cli.output.terminal import note, printable, write
 CI_FORMATS = ("junit", "sarif", "github")
 DOCUMENT_FORMATS = ("json", "yaml")
 _MAX_PER_CODE = 5
+_SENTENCE_END = re.compile(r"\n|(?<![ .])\. ")  # not the paths . and ..
 # In a group, each finding after the first takes one line.
 _MAX_PER_GROUP = 25
 
@@ -329,7 +331,7 @@ def _headline(report: Report, fail_on: Collection[str], screen: Screen) -> str:
         return problem_headline(failures, screen.describe)
     if report.status(fail_on) is Status.UNKNOWN:
         first, *others = report.unchecked
-        reason = first.message.partition("\n")[0].partition(". ")[0].rstrip(".:")
+        reason = _SENTENCE_END.split(first.message)[0].rstrip(".:")
         more = f"; {len(others)} more not checked" if others else ""
         return f"the check is incomplete: {reason}{more}."
     place = f" in {screen.subject}" if screen.subject else ""
