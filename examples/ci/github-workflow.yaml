@@ -24,16 +24,22 @@ jobs:
         python-version: "3.13"
     - name: Install memqos  # From a pinned commit of your copy of its repository.
       run: pip install git+https://github.com/OWNER/memqos@COMMIT
+    - name: Refuse a link that leaves the repository
+      run: |
+        if [[ "$(realpath -m --relative-base=. "$CONFIG")" =~ ^(/|\.git/) ]]; then
+          echo "::error::$CONFIG must be a file in the repository."
+          exit 1
+        fi
     # This step never fails, so that a pull request can add or repair the configuration.
     - name: Preview the change and annotate the pull request
       run: |
-        base="$RUNNER_TEMP/base-kubelet.yaml"
+        git worktree add --quiet --force --detach "$RUNNER_TEMP/base" HEAD^ || true
+        base="$RUNNER_TEMP/base/$CONFIG"
         options=(--kubelet-config "$CONFIG")
-        if git diff --quiet HEAD^ -- "$CONFIG"; then
+        if cmp -s "$base" "$CONFIG"; then
           echo "$CONFIG is unchanged."
-        elif git show "HEAD^:$CONFIG" > "$base" &&
-          memqos plan-cgroups --kubelet-config "$base" --validate ignore --fail-on error \
-            < /dev/null > /dev/null
+        elif memqos plan-cgroups --kubelet-config "$base" --validate ignore --fail-on error \
+          < /dev/null > /dev/null
         then
           options=(--kubelet-config "$base" --diff "$CONFIG")
         else
@@ -43,4 +49,4 @@ jobs:
     # To fail if a target stops rendering, save a baseline with -o json, and add:
     #   --baseline baseline.json --fail-on not-rendered
     - name: Check the proposed configuration and the manifests
-      run: memqos plan-cgroups . --kubelet-config "$CONFIG"
+      run: memqos plan-cgroups . --kubelet-config "$CONFIG" -o text

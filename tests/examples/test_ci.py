@@ -76,6 +76,7 @@ def test_documented_settings_list_values_and_exclude_a_directory(repository: Pat
 @pytest.mark.parametrize(
     ("base", "proposed", "is_previewed", "error"),
     [
+        pytest.param(Path("pool.yaml"), MEMORY_QOS, True, None, id="linked"),
         pytest.param(PLAIN, PLAIN, False, None, id="unchanged"),
         pytest.param(PLAIN, MEMORY_QOS, True, None, id="turned-on"),
         pytest.param(MEMORY_QOS, PLAIN, True, None, id="turned-off"),
@@ -88,7 +89,7 @@ def test_documented_settings_list_values_and_exclude_a_directory(repository: Pat
     ],
 )
 def test_github_workflow_previews_a_change_and_judges_only_the_proposal(
-    base: str | None,
+    base: str | Path | None,
     proposed: str,
     is_previewed: bool,
     error: str | None,
@@ -107,8 +108,12 @@ def test_github_workflow_previews_a_change_and_judges_only_the_proposal(
     }
     config = repository / job["env"]["CONFIG"]
     config.unlink()
-    if base is not None:
+    if isinstance(base, Path):
+        config.symlink_to(base)
+        config.write_text(PLAIN)
+    elif base is not None:
         config.write_text(base)
+    (repository / ".memqos.yaml").write_text("output: github")  # It must not annotate again.
     # GitHub checks out the merge of the branch, whose last commit need not be the change.
     pull_request = f"""
         git init -b main
@@ -135,6 +140,22 @@ def test_github_workflow_previews_a_change_and_judges_only_the_proposal(
     assert re.findall(r"(?m)^::error .*?title=memqos ([\w-]+)", log) == ([error] if error else [])
     assert bool(re.search(r"(?m)^::warning .*min-equals-max", log)) is (proposed == MEMORY_QOS)
     assert verdicts(output) == ["FAIL" if error else "OK"]
+
+
+@pytest.mark.tools
+@pytest.mark.parametrize(
+    ("target", "code"), [("pools", 0), ("/etc", 1), ("../other", 1), (".git", 1)]
+)
+def test_github_workflow_refuses_a_link_out_of_the_repository(
+    target: str, code: int, tmp_path: Path
+) -> None:
+    (workflow,) = documents(CI / "github-workflow.yaml")
+    job = workflow["jobs"]["plan-cgroups"]
+    (tmp_path / "node").symlink_to(target)
+
+    output = run_shell(job["steps"][-3]["run"], tmp_path, job["env"], code)
+
+    assert output.count("::error::") == code
 
 
 @pytest.mark.tools
