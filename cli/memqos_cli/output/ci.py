@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import json
 import socket
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from hashlib import sha256
 from typing import Any
 from urllib.parse import quote
 from xml.etree import ElementTree as ET
 
+from attrs import evolve
+
 from memqos import __version__
-from memqos._util import counted
+from memqos._util import counted, format_names
 from memqos.findings import Finding, Location, Report, Rule, Severity
 from memqos.results import MissingInput
 from memqos_cli.output.results import advice_text, note_text
@@ -22,6 +24,7 @@ from memqos_cli.output.unrendered import group_unrendered
 
 _SARIF_SCHEMA = "https://docs.oasis-open.org/sarif/sarif/v2.1.0/os/schemas/sarif-schema-2.1.0.json"
 _SARIF_LEVELS = {Severity.INFO: "note", Severity.WARNING: "warning", Severity.ERROR: "error"}
+_MAX_NAMES = 5
 _GITHUB_LEVELS = {Severity.INFO: "notice", Severity.WARNING: "warning", Severity.ERROR: "error"}
 _NODE = "node"
 
@@ -213,7 +216,7 @@ def github(report: Report, hints: Mapping[MissingInput, str], notice: str = "") 
     last and share one for each cause, and one lists all omissions.
     """
     lines = [_annotation(Severity.INFO, {"title": "memqos summary"}, notice)] if notice else []
-    for finding in group_unrendered(report.findings, keeps_location=True):
+    for finding in _once_per_line(group_unrendered(report.findings, keeps_location=True)):
         properties = {"title": f"memqos {finding.code}"}
         if (location := finding.location) and location.file != "-":
             properties = {"file": location.file, "line": str(location.line or 1), **properties}
@@ -224,6 +227,17 @@ def github(report: Report, hints: Mapping[MissingInput, str], notice: str = "") 
     for severity, texts in omissions.items():
         lines.append(_annotation(severity, {"title": "memqos"}, "\n".join(texts)))
     return "".join(lines)
+
+
+def _once_per_line(findings: Iterable[Finding]) -> Iterator[Finding]:
+    """Merge the findings that say the same about one line, as the overlays of a base do."""
+    groups: dict[object, list[Finding]] = {}
+    for index, finding in enumerate(findings):
+        key = (finding.location, finding.codes, finding.severity, finding.message)
+        groups.setdefault(key if finding.pod and finding.location else index, []).append(finding)
+    for first, *others in groups.values():
+        names = format_names([item.subject for item in others], _MAX_NAMES)
+        yield evolve(first, message=f"{first.message} Also in {names}.") if others else first
 
 
 def _annotation(severity: Severity, properties: Mapping[str, str], message: str) -> str:

@@ -244,3 +244,23 @@ def test_error_that_values_can_repair_stays_a_warning(template: str) -> None:
     result = plan()
 
     assert (result.code, unrendered(result)) == (0, {"a": "helm-error"})
+
+
+@pytest.mark.tools
+@pytest.mark.usefixtures("renderers")
+def test_line_of_a_base_is_annotated_once() -> None:
+    write_files(
+        {
+            "base/web.yaml": DEPLOYMENT % "{limits: {cpu: 1, memory: 1Gi}}",
+            "base/kustomization.yaml": "resources: [web.yaml]",
+            "a/kustomization.yaml": "resources: [../base]",
+            "b/kustomization.yaml": "resources: [../base]",
+        }
+    )
+
+    result = memqos(
+        "plan-cgroups", ".", "--memory-reservation-policy=TieredReservation", "-o", "github"
+    )
+
+    (annotation,) = re.findall(r"::warning file=base/web.yaml.*min-equals-max.*", result.out)
+    assert set(re.findall(r"@(\w+)", annotation)) == {"a", "b"}
