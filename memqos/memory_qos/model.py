@@ -148,7 +148,7 @@ class BehaviorChange:
 
 @frozen
 class OtherChange:
-    """A file that changes for another reason than a new factor or policy.
+    """A file that changes for another reason than a new factor or policy, or at a later event.
 
     Attributes:
         cgroup: ``container``, ``pod``, or the role of a node-level cgroup.

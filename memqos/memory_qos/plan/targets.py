@@ -246,9 +246,8 @@ def _node_findings(
     general = without_pods.report.findings
     for group in groups.values():
         (name, finding), *others = group
-        if len(plans) == 1 or (
-            len(group) == len(plans) and all(item in general for _, item in group)
-        ):
+        is_general = len(group) == len(plans) and all(item in general for _, item in group)
+        if len(plans) == 1 or is_general or finding.prevents_startup:
             yield finding
             continue
         names = [name for name, _ in group]

@@ -86,7 +86,19 @@ def test_least_room_is_empty_without_a_new_memory_high(new: Any) -> None:
 def test_pod_level_values_count_for_each_container() -> None:
     targets = {"": {"web": pod({}, {}, resources=resources("1Gi", "2Gi"))}}
 
-    assert counts(compare({}, HALF | TIERED, targets)) == [2, 2, 2]
+    plan = compare({}, HALF | TIERED, targets)
+
+    assert counts(plan) == [2, 2, 2]
+    assert plan.to_dict()["summary"]["otherChanges"] == [
+        {"cgroup": "pod", "file": "memory.high", "when": "pod-recreate", "count": 1}
+    ]
+
+
+def test_rejected_configuration_is_not_blamed_on_a_target() -> None:
+    (finding,) = compare(TIERED | {"featureGates": {"MemoryQoS": False}}, None).report.findings
+
+    assert finding.code == "policy-gate-off"
+    assert "targets" not in finding.evidence
 
 
 def test_new_reservation_is_summarized_although_no_feature_changes() -> None:
