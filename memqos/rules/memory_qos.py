@@ -546,11 +546,12 @@ UNEXPECTED = AUDIT.add(
     source="https://kep.k8s.io/2570",
 )
 #: The fix for a value that the configuration does not set.
-STALE_FIX = (
+STALE_FIX_TEMPLATE = (
     "Either the input is wrong, or the values are left over or set by another program. Check that "
-    "kubelet runs this configuration and that any pod list is current. If so, `memqos "
-    "audit-cgroups -v` prints the resets. Recreating a pod also clears its values."
+    "kubelet runs this configuration and that any pod list is current. If so, {command} "
+    "prints the resets. Recreating a pod also clears its values."
 )
+STALE_FIX = STALE_FIX_TEMPLATE.format(command="`memqos audit-cgroups -v`")
 STALE_HIGH = AUDIT.add(
     "stale-high",
     severity=Severity.WARNING,

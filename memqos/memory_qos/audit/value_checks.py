@@ -281,7 +281,7 @@ def _stale_value(cgroup: AuditedCgroup, file: str, actual: str, node: AuditedNod
 def check_leftovers(node: AuditedNode) -> Advice:
     """Advise on the problem `LEFTOVERS`, without the resets."""
     command = list_resets(is_rollback=not node.plan.config.is_on)
-    return fix(rules.STALE_FIX.replace("`memqos audit-cgroups -v`", str(command)))
+    return fix(rules.STALE_FIX_TEMPLATE.format(command=command))
 
 
 def reset_advice(stale: Finding, node: AuditedNode) -> Advice:

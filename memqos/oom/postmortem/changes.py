@@ -14,7 +14,6 @@ from memqos.findings import Finding, Severity
 from memqos.oom.postmortem import remedies
 from memqos.oom.postmortem.events import KillCause
 from memqos.oom.postmortem.report import (
-    NOT_LISTED,
     KillExplanation,
     KillGroup,
     OOMAnalysis,
@@ -54,7 +53,7 @@ class Change(NamedTuple):
             finding,
             severity=min(finding.severity, self.severity),
             summary=self.summary,
-            message=f"{finding.message.replace(f' {NOT_LISTED}', '')} {self.sentence}",
+            message=f"{finding.message} {self.sentence}",
             advice=self.advice or finding.advice,
             evidence={**finding.evidence, "change": self.name},
         )

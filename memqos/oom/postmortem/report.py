@@ -52,7 +52,6 @@ LISTED_CONSUMERS = 10
 PRESSURE_WITHOUT_EVICTION = Note(
     "the outcome of the memory pressure that kubelet reported; the input has no eviction for it"
 )
-NOT_LISTED = "The pod is not in the pod list."
 #: The noun for each kind of event, in the order of the output, and the words that follow it.
 _KINDS = {"OOM kill": "", "eviction": "", "rejected pod": "", "OOM event": " without a victim"}
 _SHORT_ID_LENGTH = 12
@@ -426,10 +425,11 @@ def _diagnose(incident: Incident) -> Report:
 
 
 def _explain(incident: Incident, report: Report) -> KillExplanation:
+    unlisted = " The pod is not in the pod list." if incident.is_unlisted else ""
     return KillExplanation(
         **asdict(incident, recurse=False),
         workload=_workload(incident),
-        message=_describe_event(incident) + (f" {NOT_LISTED}" if incident.is_unlisted else ""),
+        message=_describe_event(incident) + unlisted,
         diagnoses=report.findings,
     )
 
