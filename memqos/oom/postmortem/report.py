@@ -144,12 +144,22 @@ class OOMAnalysis:
     report: Report
 
     def count_events(self) -> str:
-        """Count the events by kind, as in ``2 OOM kills, 1 eviction, 5 rejected pods``."""
+        """Count the events by kind, as in ``2 OOM kills, 1 eviction, 5 rejected pods``.
+
+        With several groups, which have no common cause to report, evictions for memory say so.
+        """
         counts: Counter[str] = Counter()
+        for_memory = 0
         for item in self.events:
             counts[_kind(item.event)] += item.event.count
+            if item.event.eviction and item.event.eviction.resource == "memory":
+                for_memory += item.event.count
+        kinds = dict(_KINDS)
+        if for_memory and len(self.groups) > 1:
+            is_all = for_memory == counts["eviction"]
+            kinds["eviction"] = " for memory" if is_all else f" ({for_memory} for memory)"
         return ", ".join(
-            counted(counts[noun], noun) + suffix for noun, suffix in _KINDS.items() if counts[noun]
+            counted(counts[noun], noun) + suffix for noun, suffix in kinds.items() if counts[noun]
         )
 
     def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:

@@ -620,6 +620,25 @@ def test_status_adds_the_usage_to_a_logged_eviction() -> None:
     assert "resources.requests.memory" in kill.diagnoses[0].advice.explanation
 
 
+@pytest.mark.parametrize(
+    ("resources", "expected"),
+    [
+        (["memory", "memory"], "2 evictions for memory"),
+        (["memory", "pids"], "2 evictions (1 for memory)"),
+        (["ephemeral-storage", "pids"], "2 evictions"),
+    ],
+)
+def test_count_says_which_evictions_were_for_memory(resources: list[str], expected: str) -> None:
+    pods = [
+        pod_object(name, reason="Evicted", message=f"The node was low on resource: {resource}.")
+        for name, resource in zip("ab", resources, strict=True)
+    ]
+
+    analysis = explain_oom(json.dumps({"apiVersion": "v1", "kind": "List", "items": pods}))
+
+    assert analysis.count_events() == expected
+
+
 @pytest.mark.parametrize("prefix", ["Pod was rejected: ", "Pod "])
 def test_rejected_pods_are_not_called_evictions(prefix: str) -> None:
     message = f"{prefix}The node had condition: [MemoryPressure]. "
@@ -628,7 +647,7 @@ def test_rejected_pods_are_not_called_evictions(prefix: str) -> None:
 
     analysis = explain_oom(json.dumps({"apiVersion": "v1", "kind": "List", "items": pods}))
 
-    assert analysis.count_events() == "1 eviction, 2 rejected pods"
+    assert analysis.count_events() == "1 eviction for memory, 2 rejected pods"
     for finding in analysis.report.findings:
         assert ("evicted" in finding.summary + finding.message) == (finding.pod == "Pod/shop/c")
 
