@@ -188,7 +188,8 @@ def _read_kills(
     if tree is None:
         return analysis, None, gaps
     uids = logged.pods if _can_list_pod_logs(host) else None
-    current = CurrentNode(tree, source, uids, logged.containers, is_live=file is None)
+    is_live = file is None or host.root == "/"
+    current = CurrentNode(tree, source, uids, logged.containers, is_live=is_live)
     return analysis, current, gaps
 
 

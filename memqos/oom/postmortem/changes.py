@@ -75,7 +75,7 @@ class CurrentNode:
         source: The name of the kernel log.
         logged_pods: The pod UIDs in /var/log/pods, or None if it was not read.
         container_names: The names in /var/log/containers, by container ID.
-        is_live: Whether the kernel log was read together with the cgroups.
+        is_live: Whether the cgroups are those of the running node, not of a snapshot.
     """
 
     def __init__(
@@ -94,8 +94,6 @@ class CurrentNode:
             if pod := find_pod(path):
                 self._pods.setdefault(pod.uid, {})[pod.child] = cgroup
         self._logged_pods = logged_pods if any(map(is_kubepods, self._cgroups)) else None
-        if self._pods and self._pods.keys().isdisjoint(logged_pods or ()):
-            self._logged_pods = None  # The logs are elsewhere (podLogsDir), or were not copied.
         self._source = source
         self._container_names = container_names
         self._is_live = is_live
@@ -178,8 +176,10 @@ def _holder(kill: KillExplanation) -> str:
 
 
 def _has_no_memory_min(kill: KillExplanation, in_pod: Mapping[str, CgroupFiles]) -> bool:
-    if kill.event.limited_cgroup not in kill.min_equals_max:  # The audit could not tell.
-        return False
+    # Only the sandbox, which has no limit, remains between the restarts of a crash loop.
+    has_container = any((_limit_of(in_pod[child]) or MAX) < MAX for child in in_pod if child)
+    if not has_container and kill.event.limited_cgroup not in kill.min_equals_max:
+        return False  # The next container may get memory.min.
     sizes = {child: cgroup.value("memory.min", parse_size) for child, cgroup in in_pod.items()}
     # Below a container, the memory controller may be off.
     is_read = all(size is not None for child, size in sizes.items() if "/" not in child)

@@ -837,3 +837,15 @@ def test_crash_loop_fails_while_each_restart_sets_memory_min(tmp_path: Path) -> 
     result = run(tmp_path, "--kernel-log", directory / "dmesg.txt")
 
     assert ("protected-page-cache", "error") in problems(result)
+
+
+def test_running_pod_without_memory_min_is_a_warning_while_others_have_it(tmp_path: Path) -> None:
+    directory = CASES / "doctor/cause-kept-after-rollback"
+    extract_archive(directory / "before.tar.gz", tmp_path)
+    for file in tmp_path.glob("sys/fs/cgroup/kubepods/pod0b62f628*/**/memory.min"):
+        file.write_text("0\n")
+
+    result = run(tmp_path, "--kernel-log", directory / "dmesg.txt")
+
+    (kill,) = (item for item in result.json["findings"] if item["code"] == "protected-page-cache")
+    assert (kill["severity"], kill["evidence"].get("change")) == ("warning", "no-memory-min")

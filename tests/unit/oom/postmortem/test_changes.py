@@ -47,12 +47,12 @@ def test_pod_is_gone_only_if_the_cgroups_and_the_logs_lack_it() -> None:
     assert changes(cgroup_report(), {"/": {"memory.current": "1"}}, logged=()) == [None]
 
 
-def test_log_directory_must_have_a_running_pod() -> None:
+def test_empty_log_directory_counts_as_read() -> None:
     other = "c" * 32
     cgroups = {f"/kubepods/pod{other}": SAME}
 
     assert changes(cgroup_report(), cgroups, logged=[other]) == ["pod-gone"]
-    assert changes(cgroup_report(), cgroups, logged=()) == [None]
+    assert changes(cgroup_report(), cgroups, logged=()) == ["pod-gone"]
 
 
 def test_node_wide_kill_is_not_compared() -> None:
