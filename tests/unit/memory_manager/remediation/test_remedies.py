@@ -364,3 +364,24 @@ def test_total_that_another_file_may_complete_does_not_block_a_correction() -> N
     remedy = complete_remedy(static_node(config=drop_in, checkpoint=None), correction)
 
     assert (remedy.action, remedy.fields) == (Action.CONFIGURE, fields)
+
+
+def test_correction_keeps_an_overridden_gate() -> None:
+    document = checkpoint(pinned=2 * GIB)
+    document["podEntries"] = {"db": {"memoryBlocks": document["entries"]["db"]["main"]}}
+    document["entries"] = checkpoint(pinned=GIB)["entries"]
+    state, gates = v3_text(document).encode(), {"PodLevelResourceManagers": True}
+
+    remedy = remedy_for(static_node(checkpoint=state, feature_gates=gates, has_swap=True))
+
+    assert remedy.fields == {"failSwapOn": False}
+
+
+def test_total_that_another_file_may_complete_does_not_hide_another_error() -> None:
+    fields = {"memoryManagerPolicy": "Static", "featureGates": {"Unheard": True}}
+    drop_in = with_source(parse_kubelet_config(fields | RECORDED), is_partial=True)
+    correction = Remedy(action=Action.CONFIGURE, explanation="", side_effects=("An effect.",))
+
+    remedy = complete_remedy(static_node(config=drop_in, checkpoint=None), correction)
+
+    assert (remedy.fields, remedy.side_effects) == ({"featureGates": {}}, ("An effect.",))

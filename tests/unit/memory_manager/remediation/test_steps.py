@@ -6,7 +6,7 @@ from attrs import evolve
 from memqos.kubelet.validation.error import MEMORY_CHECKPOINT
 from memqos.memory_manager.remediation.advice import Action, Remedy
 from memqos.memory_manager.remediation.steps import NodeAccess, plan_steps, reboot_advice
-from memqos.results import KUBELET_CONFIGURATION, AdviceType, Edit
+from memqos.results import KUBELET_CONFIGURATION, Advice, AdviceType, Edit
 
 
 LOCAL = NodeAccess(name="n1", checkpoint="/data/state", unit="k3s", is_local=True)
@@ -120,3 +120,34 @@ def test_boot_unit_is_not_advised_on_talos() -> None:
 
     assert (systemd.type, len(systemd.steps)) == (AdviceType.FIX, 1)
     assert (talos.type, talos.steps) == (AdviceType.WORKAROUND, ())
+
+
+@pytest.mark.parametrize("action", [Action.INVESTIGATE, Action.RESET])
+@pytest.mark.parametrize("node", [LOCAL, NodeAccess(is_talos=True)], ids=["systemd", "talos"])
+def test_advice_keeps_the_fields_type_and_side_effects(action: Action, node: NodeAccess) -> None:
+    remedy = Remedy(
+        action=action,
+        explanation="",
+        fields={"failSwapOn": False},
+        type=AdviceType.WORKAROUND,
+        side_effects=("Pods can swap.",),
+    )
+
+    advice = plan_steps(remedy, node)
+
+    assert [step.edit.fields for step in advice.steps if step.edit] == [remedy.fields]
+    assert (advice.type, advice.side_effects[0]) == (AdviceType.WORKAROUND, "Pods can swap.")
+
+
+def test_healthy_node_gets_no_steps() -> None:
+    advice = plan_steps(Remedy(action=Action.NONE, explanation="Healthy."), LOCAL)
+
+    assert advice == Advice(AdviceType.NO_ACTION, "Healthy.")
+
+
+def test_rebaseline_on_a_live_talos_node_works_on_a_copy() -> None:
+    remedy = Remedy(action=Action.REBASELINE, explanation="")
+
+    steps = plan_steps(remedy, NodeAccess(is_talos=True)).steps
+
+    assert "'memqos rebaseline-checkpoint --root DIR --write'" in steps[0].description
