@@ -243,8 +243,9 @@ def intended_side(key: object) -> str | None:
 def resembles_resources(path: str) -> bool:
     """Return whether a JSON path ends in a key like ``resources``, ``requests`` or ``limits``."""
     word = path.rpartition(".")[2].lower()
-    # With another initial, as in ulimits, qosResources or source, it is a name of its own.
-    names = (name for name in ("resources", *SIDES) if word.startswith(name[0]))
+    # A typo can drop or swap the first letter. With any other initial, as in ulimits,
+    # qosResources or source, it is a name of its own.
+    names = (name for name in ("resources", *SIDES) if word.startswith((name[0], name[1])))
     return nearest(word, names, 0.8) is not None
 
 

@@ -120,6 +120,13 @@ def test_near_miss_is_a_warning_for_an_unverified_kubelet() -> None:
     assert (result.code, found(result)) == (0, ["warning unknown-resources-field"])
 
 
+@pytest.mark.parametrize("name", ["esources", "ersources"])
+def test_typo_in_the_first_letter_is_a_near_miss(name: str) -> None:
+    write_files({"app.yaml": deployment().replace("resources:", f"{name}:")})
+
+    assert found(plan()) == ["error unknown-resources-field"]
+
+
 @pytest.mark.parametrize("name", ["ulimits", "qosResources", "source"])
 def test_other_word_is_no_near_miss(name: str) -> None:
     write_files({"app.yaml": deployment() + f"        {name}: []"})
