@@ -17,7 +17,7 @@ from memqos.formats.api_fields import has_type
 from memqos.formats.documents import Document, parse_documents
 from memqos.manifests.names import is_object_name
 from memqos.manifests.pod import Pod
-from memqos.manifests.rendering import has_template_syntax
+from memqos.manifests.rendering import has_template_syntax, is_template_error
 
 
 SIDES = ("requests", "limits")
@@ -43,8 +43,15 @@ _SKIPPED_KEYS = (
 )
 _SIDE_KEY = re.compile(r"""\b(?:requests|limits)["']? *:""")
 _YAML_PATH = re.compile(r"(?:[vV]alues|valuesContent|patch|ya?ml)\W{0,2}$")
-#: The first key of YAML or JSON. In CUE, an opening brace usually ends that line.
-_YAML_START = re.compile(r"""\s*(?:- +)?["']?[\w./-]+["']?:\s(?!\{\n)|[\s\[]*\{\s*["]""")
+_YAML_START = re.compile(
+    r"""
+    \s*(?:-\ +)?["']?[\w./-]+["']?:\s(?!\{\n)  # a key; in CUE, a brace usually ends that line
+    | \s*[\w./-]+\n\ +[\w./-]+:\s              # a key that lacks its colon
+    | [\s\[]*\{(?:\s*"|\ ?\w+:\ )              # JSON, or a flow mapping
+    """,
+    re.VERBOSE,
+)
+_QUOTED_OR_COMMENT = re.compile(rb""""[^"\n]*"|'[^'\n]*'|(?<!\S)#.*""")
 _MAX_STRING_NESTING = 3
 # Each mapping has a copy of its path, so a huge key could exhaust memory.
 _MAX_PATH_LENGTH = 1024
@@ -266,7 +273,7 @@ def _in_string(
     try:
         documents = parse_documents(content, source, allow_repeated_keys=True)
     except InputError as error:
-        if _is_yaml_with_amounts(text, path) and not has_template_syntax(content):
+        if _is_yaml_with_amounts(text, path) and not _is_template(content, error):
             last_line = text.rstrip().count("\n") + 1
             line = locate(f"{path}[{min(error.line or 1, last_line)}]")
             yield StatedResources(
@@ -281,6 +288,12 @@ def _in_string(
         locator = partial(locate_inside, document.locate)
         for item in find_resources(document.data, locator, source, string_nesting=string_nesting):
             yield evolve(item, field=_field(f"{path}.{item.field}".rstrip(".")))
+
+
+def _is_template(content: bytes, error: InputError) -> bool:
+    """Return whether unparsable text is a template. Plain YAML can quote one, as in an alert."""
+    unquoted = _QUOTED_OR_COMMENT.sub(b"", content)
+    return has_template_syntax(unquoted) or is_template_error(error, content)
 
 
 def _is_yaml_with_amounts(text: str, path: str) -> bool:

@@ -145,6 +145,10 @@ def test_other_word_is_no_near_miss(name: str) -> None:
         ("config", '{"limits": {"memory": "1Gi"}\n', 2),
         ("config", "limits:\n\tmemory: 1Gi\n", 3),
         ("values", "resources\n  requests:\n    memory: 1Gi\n", 3),
+        ("config", "resources\n  requests:\n    memory: 1Gi\n", 3),
+        ("config", "{limits: {memory: 1Gi}\n", 2),
+        ("values", 'summary: "{{ $labels.pod }} is down"\n' + BROKEN, 7),
+        ("values", "# Do not use ${HOME}.\n" + BROKEN, 7),
     ],
 )
 def test_broken_yaml_in_a_string_is_a_warning(key: str, text: str, line: int) -> None:
@@ -161,6 +165,7 @@ def test_broken_yaml_in_a_string_is_a_warning(key: str, text: str, line: int) ->
     [
         BROKEN + "  {{- end }}",
         BROKEN + "${EXTRA}",
+        'limits:\n  memory: "{{ index .sizes "web" }}"\n',
         BROKEN.replace("limits", "cache"),
         BROKEN.replace("    memory", "  cache:\n    memory"),
         BROKEN.replace("memory", "# memory"),
