@@ -242,7 +242,7 @@ STALE_THROTTLING = PLAN.add(
     summary="Running containers keep their old `memory.high`.",
     cause="kubelet sets `memory.high` when a container is created. A resize replaces it only if "
     "the new configuration sets a value or turns the gate off.",
-    fix="Restart the containers, a few at a time.",
+    fix="Restart the containers, a few at a time. Recreate pods that have pod-level resources.",
     example="removing `memoryThrottlingFactor` on a node with running pods",
     correction="restarting the containers after the change",
     source="https://github.com/kubernetes/kubernetes/issues/139377",

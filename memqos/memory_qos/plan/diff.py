@@ -112,12 +112,16 @@ def change_findings(old: Plan, new: Plan, changes: Sequence[PlanChange]) -> Iter
 
 def stale_findings(new: Plan, changes: Sequence[PlanChange]) -> Iterator[Finding]:
     """Report the values that running pods and the node keep after a change."""
-    throttled: Counter[When] = Counter()
+    throttled: Counter[tuple[str, When]] = Counter()
     unprotected = set()
     for change in changes:
         kind = change.role.partition(":")[0]
-        if kind == "container" and change.file == "memory.high" and change.before != "max":
-            throttled[change.when] += 1
+        if (
+            kind in ("container", "pod")
+            and change.file == "memory.high"
+            and change.before != "max"
+        ):
+            throttled[kind, change.when] += 1
         elif change.file in ("memory.min", "memory.low"):
             if kind == "pod" and change.before == "0":
                 unprotected.add(change.role)
@@ -134,9 +138,9 @@ def stale_findings(new: Plan, changes: Sequence[PlanChange]) -> Iterator[Finding
         recreate = evolve(recreate, side_effects=(*recreate.side_effects, stall))
     if throttled:
         sentences = [
-            f"The old memory.high remains in {counted(count, 'running container')}. It is "
-            f"replaced {describe_event(event, new.node.runtime)}."
-            for event, count in throttled.items()
+            f"The old memory.high remains in {counted(count, f'running {kind}')}. It is "
+            f"replaced {describe_event(event, new.node.runtime, is_pod=kind == 'pod')}."
+            for (kind, event), count in throttled.items()
         ]
         yield _warning(rules.STALE_THROTTLING, " ".join(sentences), recreate)
     if unprotected:

@@ -20,7 +20,6 @@ from memqos.memory_qos.model import (
     PlanChange,
 )
 from memqos.memory_qos.plan.usage_checks import throttling_targets
-from memqos.memory_qos.updates import When
 
 
 _LEAST_ROOM_ROWS = 5
@@ -36,7 +35,7 @@ def summarize_change(plan: Plan) -> ChangeSummary | None:
         is_protection = change.file in ("memory.min", "memory.low") and not is_reserved
         if change.file == "memory.high" and plan.behavior.throttling.when:
             throttling.append(change)
-            if change.when is When.POD_RECREATE:  # A container restart keeps its pod's value.
+            if change.role.startswith("pod:"):  # A container restart keeps its pod's value.
                 others.append(change)
         elif is_protection and plan.behavior.protection.when:
             protection.append(change)

@@ -94,6 +94,15 @@ def test_pod_level_values_count_for_each_container() -> None:
     ]
 
 
+def test_stale_throttling_counts_pod_level_values() -> None:
+    pods = {"web": pod({}, resources=resources("1Gi", "2Gi"))}
+
+    plan = compare(HALF, {}, {"staging": pods, "production": pods})
+
+    (finding,) = (item for item in plan.report.findings if item.code == "stale-throttling")
+    assert "2 running pods" in finding.message
+
+
 def test_rejected_configuration_is_not_blamed_on_a_target() -> None:
     (finding,) = compare(TIERED | {"featureGates": {"MemoryQoS": False}}, None).report.findings
 
