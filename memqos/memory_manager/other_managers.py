@@ -42,16 +42,15 @@ FIRST_FORMAT: Final = (
 )
 
 
-def check_numa_limit(
-    config: KubeletConfig | None, node_count: int, minor_version: int
-) -> Finding | SkippedCheck | None:
+def check_numa_limit(config: KubeletConfig | None, node_count: int, minor_version: int) -> Report:
     """Check the number of NUMA nodes against the Topology Manager's limit."""
     if config is None or (
         source_of(config).is_partial and config.topology_manager_policy == "none"
     ):
         skipped = SkippedCheck(NUMA_NODE_LIMIT.code, _needed_config(config))
-        return skipped if node_count > DEFAULT_NUMA_LIMIT else None
-    return numa_limit_error(config, minor_version, node_count)
+        return Report(skipped=[skipped] if node_count > DEFAULT_NUMA_LIMIT else [])
+    error = numa_limit_error(config, minor_version, node_count)
+    return decide(config, [error] if error else [])
 
 
 def check_swap(

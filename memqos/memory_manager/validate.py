@@ -407,9 +407,10 @@ def evaluate(
     cpu = check_cpu_settings(
         inputs.config, inputs.online_cpus, has_state=inputs.cpu_checkpoint is not None
     )
-    undecided = settings.undecided + cpu
+    numa = check_numa_limit(inputs.config, len(machine.nodes), inputs.minor_version)
+    undecided = settings.undecided + numa + cpu
     other_checks = (
-        check_numa_limit(inputs.config, len(machine.nodes), inputs.minor_version),
+        *numa.findings,
         next(iter(cpu.findings), None)
         or check_cpu_state(
             inputs.config,

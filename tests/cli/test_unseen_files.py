@@ -193,3 +193,26 @@ def test_static_policies_off_the_node_name_both_state_files(
         assert result.code == expected
         assert all(word in text for word in ("drain", "cpu_manager_state", "memory_manager_state"))
         assert "No action" not in text
+
+
+@pytest.mark.parametrize(
+    ("source", "limit", "code"),
+    [
+        ("complete", None, FAIL),
+        ("drop-in.conf", None, UNKNOWN),
+        ("drop-in.conf", "8", FAIL),
+        ("drop-in.conf", "9", OK),
+    ],
+)
+def test_another_file_can_allow_nine_numa_nodes(
+    source: str, limit: str | None, code: int, tmp_path: Path
+) -> None:
+    fields = {
+        "memoryManagerPolicy": "Static",
+        "reservedMemory": [{"numaNode": node, "limits": {"memory": "100Mi"}} for node in range(9)],
+        "kubeReserved": {"memory": "800Mi"},
+        "topologyManagerPolicy": "restricted",
+        "topologyManagerPolicyOptions": {"max-allowable-numa-nodes": limit} if limit else {},
+    }
+
+    assert codes(write(tmp_path / source, fields)) == {code}

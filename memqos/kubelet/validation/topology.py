@@ -107,7 +107,8 @@ def numa_limit_error(
     if node_count > DEFAULT_NUMA_LIMIT:
         side_effects = ("With more than 8 NUMA nodes, pod admission can be slow.",)
     fields = {"topologyManagerPolicyOptions": raised}
-    return reject(rule, message, fields, side_effects=side_effects)
+    unless = (f"topologyManagerPolicyOptions.{_LIMIT_OPTION}",)
+    return reject(rule, message, fields, side_effects=side_effects, unless=unless)
 
 
 def _option_problem(
