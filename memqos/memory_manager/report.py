@@ -24,6 +24,7 @@ from memqos.memory_manager.remediation.advice import (
     advise,
     advise_failure,
     advise_with_excess,
+    with_unseen_cpu_state,
 )
 from memqos.memory_manager.remediation.steps import NodeAccess, plan_steps, reboot_advice
 from memqos.memory_manager.result import ValidationResult
@@ -226,7 +227,7 @@ def report_validation(
         hidden = None  # The reservations may well fit the node that the checkpoint came from.
         skipped += (SkippedCheck(RESERVATION_FITS, MissingInput.MATCHING_MACHINE),)
     remedy = advise_with_excess(inputs) if hidden else advise(inputs, result)
-    remedy = _with_state_caution(inputs, remedy)
+    remedy = _cover_unseen_state(inputs, remedy)
     risk = _reboot_risk(inputs, result, node)
     if risk and remedy.action is Action.NONE:
         remedy = evolve(remedy, explanation=f"{remedy.explanation} {risk.message}")
@@ -238,7 +239,7 @@ def report_validation(
     if hidden:
         findings += _memory_findings(hidden, remedy, node)
     for failure in result.other_failures:
-        fix = _with_state_caution(inputs, advise_failure(inputs, failure))
+        fix = _cover_unseen_state(inputs, advise_failure(inputs, failure))
         location = None if failure.advice.edits else node.state_location(CPU_CHECKPOINT)
         finding = evolve(failure, message=sentence(failure.message), location=location)
         findings.append(node.with_remedy(finding, fix, explains=False))  # it quotes the failure
@@ -273,9 +274,11 @@ def state_notes(inputs: ValidationInput | None) -> list[Note]:
     return list(map(Note, state_caution(inputs.config, seen_state_files(inputs))))
 
 
-def _with_state_caution(inputs: ValidationInput, remedy: Remedy) -> Remedy:
+def _cover_unseen_state(inputs: ValidationInput, remedy: Remedy) -> Remedy:
     if inputs.config is None or remedy.action in (Action.NONE, Action.REBASELINE):
         return remedy
+    if remedy.action is Action.RESET and remedy.needs_drain and inputs.checkpoint is not None:
+        return with_unseen_cpu_state(inputs, remedy)
     notes = state_notes(evolve(inputs, config=inputs.config.with_fields(remedy.fields)))
     cautions = (sentence(note.message) for note in notes)
     return evolve(remedy, side_effects=(*cautions, *remedy.side_effects))

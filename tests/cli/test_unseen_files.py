@@ -216,3 +216,18 @@ def test_another_file_can_allow_nine_numa_nodes(
     }
 
     assert codes(write(tmp_path / source, fields)) == {code}
+
+
+@pytest.mark.parametrize("command", ["validate-checkpoint", "reserve-memory"])
+@pytest.mark.parametrize("policy", ["static", "none"])
+def test_reset_off_the_node_includes_the_state_of_a_static_cpu_policy(
+    command: str, policy: str, tmp_path: Path
+) -> None:
+    config = write(tmp_path / "complete", {**STATIC_MEMORY, **CPU, "cpuManagerPolicy": policy})
+    checkpoint = tmp_path / "memory_manager_state"
+    checkpoint.write_text('{"policyName":"None","machineState":{},"checksum":4236770233}')
+
+    steps = memqos(command, "--kubelet-config", config, checkpoint, "-o", "json").out
+
+    assert "memory_manager_state.old" in steps
+    assert ("cpu_manager_state.old" in steps) is (policy == "static")

@@ -308,6 +308,21 @@ def reset_needs_drain(inputs: ValidationInput, state_file: str | None = None) ->
     return policy.lower() != "none" or _STATIC_POLICY.search(state or b"") is not None
 
 
+def with_unseen_cpu_state(inputs: ValidationInput, remedy: Remedy) -> Remedy:
+    """Off the node, extend a drain and reset to the state file of a static CPU policy.
+
+    That policy may be new too, and kubelet would then exit on the drained node.
+
+    Source: observed with kubelet 1.34.
+    """
+    config = _with_fields(inputs, remedy.fields).config
+    is_static = config is not None and config.cpu_manager_policy == "static"
+    is_unseen = inputs.cpu_checkpoint is None and not coverage_of(inputs).is_node
+    if remedy.action is Action.RESET and remedy.needs_drain and is_static and is_unseen:
+        return evolve(remedy, state_files=(*remedy.state_files, CPU_CHECKPOINT))
+    return remedy
+
+
 def _choose_remedy(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     reason = decision.reason
     if decision.excess is not None:

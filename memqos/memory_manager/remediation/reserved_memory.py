@@ -12,7 +12,7 @@ from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig, source_of
 from memqos.kubelet.merge import DEFAULT_EVICTION_HARD
 from memqos.kubelet.validation.allocatable import reservation_errors
-from memqos.kubelet.validation.error import CPU_CHECKPOINT, MEMORY_CHECKPOINT
+from memqos.kubelet.validation.error import MEMORY_CHECKPOINT
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
 from memqos.memory_manager.config import (
     excess_reservation,
@@ -26,6 +26,7 @@ from memqos.memory_manager.remediation.advice import (
     Remedy,
     complete_remedy,
     reset_needs_drain,
+    with_unseen_cpu_state,
 )
 from memqos.memory_manager.remediation.config_fixes import (
     explain_reservation,
@@ -116,16 +117,13 @@ class Reservation:
         remedy = complete_remedy(evolve(inputs, checkpoint=None), change)
         if remedy.action is Action.INVESTIGATE:
             return remedy
-        files = [MEMORY_CHECKPOINT, *remedy.state_files]
-        is_unseen = inputs.cpu_checkpoint is None and not coverage_of(inputs).is_node
-        if is_unseen and current.cpu_manager_policy == "static":  # that policy may be new too
-            files.append(CPU_CHECKPOINT)
-        return evolve(
+        reset = evolve(
             remedy,
             action=Action.RESET,
-            state_files=tuple(files),
+            state_files=(MEMORY_CHECKPOINT, *remedy.state_files),
             needs_drain=remedy.needs_drain or reset_needs_drain(inputs),
         )
+        return with_unseen_cpu_state(inputs, reset)
 
 
 def _amounts(reserved: SystemReserved) -> set[tuple[int, str, int]]:
