@@ -200,10 +200,7 @@ def _decide(allocation: Allocation, requests: Mapping[str, int], policy: str) ->
             f"but the {policy} topology policy allows only {max_width} for this request."
         )
     else:
-        message = (
-            "Enough memory is free, but not within one NUMA group. "
-            "kubelet cannot regroup NUMA nodes while containers are pinned to them."
-        )
+        message = "Enough memory is free, but not within one NUMA group."
     candidate_ids = {
         node.id for nodes in large_enough if len(nodes) == preferred_width for node in nodes
     }

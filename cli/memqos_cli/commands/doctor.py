@@ -90,7 +90,7 @@ def command(
     )
     if not diagnosis.report.is_conclusive:  # An area keeps its error to itself.
         ctx = click.get_current_context()
-        refuse_wrong_files(ctx, ctx.meta["arguments"], {kernel_log, *kubelet_config}.__contains__)
+        refuse_wrong_files(ctx, ctx.meta["arguments"], [kernel_log, *kubelet_config])
     finish(
         diagnosis, output, lambda: diagnosis_screen(diagnosis, names, output), hints=DOCTOR_HINTS
     )

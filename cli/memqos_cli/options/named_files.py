@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from typing import Any, NamedTuple
 
 import click
 
-from memqos.errors import FileKind, HostIOError, InputError, MemqosError, WrongFileError
+from memqos.errors import FileKind, HostIOError, InputError, WrongFileError
 from memqos_cli.output.help import GroupedCommand
 
 
@@ -55,24 +55,26 @@ def _explaining_wrong_files(ctx: click.Context, arguments: Sequence[str]) -> Ite
         yield
     except WrongFileError as error:
         raise _redirect(ctx.command, error.kind, error.source) from None
-    except MemqosError as error:
-        if not isinstance(error, HostIOError) or error.errno is None:  # the file was readable
-            message = str(error)
-            refuse_wrong_files(ctx, arguments, lambda name: f"{name}: " in message)
+    except InputError as error:
+        refuse_wrong_files(ctx, arguments, [error.source])
+        raise
+    except HostIOError as error:
+        if error.errno is None:  # the file was readable
+            refuse_wrong_files(ctx, arguments, [error.path])
         raise
 
 
 def refuse_wrong_files(
-    ctx: click.Context, arguments: Sequence[str], is_suspect: Callable[[str], bool]
+    ctx: click.Context, arguments: Sequence[str], suspects: Container[str | None]
 ) -> None:
     """Raise InputError if a suspect file in the arguments belongs to another option or command."""
     command = ctx.command
     probe = click.Context(command, resilient_parsing=True, ignore_unknown_options=True)
     values, _, _ = command.make_parser(probe).parse_args(list(arguments))
     for param in command.params:
-        for name in filter(
-            is_suspect, filter(os.path.isfile, _names(values.get(param.name or "")))
-        ):
+        for name in filter(os.path.isfile, _names(values.get(param.name or ""))):
+            if name not in suspects:
+                continue
             from memqos.adapters.fs.file_kinds import recognize_file  # noqa: PLC0415 - slow
 
             kinds = recognize_file(name)

@@ -51,8 +51,7 @@ def _headline(plan: ReservationPlan) -> str:
     if admission := plan.admission:
         if admission.admitted:
             return "the pod is admitted."
-        reason = sentence(admission.message.partition(". ")[0])
-        return f"the pod is rejected with {admission.rejection}. {reason}"
+        return f"the pod is rejected with {admission.rejection}. {admission.message}"
     if plan.reservation.refusal is not None:
         reason = sentence(plan.reservation.refusal)
         return f"kubelet would reject this reservation under the Static policy. {reason}"
