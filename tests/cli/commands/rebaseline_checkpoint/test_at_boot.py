@@ -145,3 +145,13 @@ def test_kubelets_that_disagree_require_a_configuration(root: Path) -> None:
     assert result.code == 3
     assert "--kubelet-config" in result.err
     assert memqos(*command, "--kubelet-config", root / CONFIG).code == 1
+
+
+def test_missing_configuration_publishes_the_drift_but_no_start(root: Path) -> None:
+    (root / CONFIG).unlink()
+
+    assert boot(root).code == 0
+
+    assert "memqos_kubelet_starts" not in metrics(root)
+    assert metrics(root)['memqos_numa_node_memory_drift_bytes{numa_node="0"}'] == -38559744
+    assert 'reason="configuration-unknown"' in (root / "memqos.prom").read_text()
