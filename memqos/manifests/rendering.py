@@ -50,11 +50,13 @@ class RenderError(InputError):
 
     Attributes:
         cause: Why it does not render.
+        tool_message: The tool's own error, if a tool rejected the target.
     """
 
-    def __init__(self, message: str, cause: Cause) -> None:
+    def __init__(self, message: str, cause: Cause, tool_message: str = "") -> None:
         super().__init__(message)
         self.cause = cause
+        self.tool_message = tool_message
 
 
 def tool_error(tool: str, reason: str) -> RenderError:
@@ -63,7 +65,7 @@ def tool_error(tool: str, reason: str) -> RenderError:
         cause = Cause.DEPENDENCY if "missing in charts/ directory" in reason else Cause.HELM
     else:
         cause = Cause.HELM_CHARTS if "must specify --enable-helm" in reason else Cause.KUSTOMIZE
-    return RenderError(f"{tool} failed: {reason}", cause)
+    return RenderError(f"{tool} failed: {reason}", cause, reason)
 
 
 def has_template_syntax(content: bytes) -> bool:

@@ -29,7 +29,7 @@ CHART_PARTS = (CHART_FILE, "crds", "templates", "values.yaml")
 # A template that is added to each subchart, so that the output shows which ones Helm rendered.
 _MARKER = "# Source: chart/{file}\napiVersion: v1\nkind: ConfigMap\n"
 # Only at the start: an error in a value that a template passes to tpl is nested in another.
-_PARSE_ERROR = re.compile(r"helm failed: parse error at \((.+?):(\d+)\): (.*)")
+_PARSE_ERROR = re.compile(r"parse error at \((.+?):(\d+)\): (.*)")
 
 
 @frozen
@@ -93,7 +93,7 @@ class Chart:
             try:
                 return run_tool([*argv, *arguments], workspace.scratch, stop, noise=noise)
             except RenderError as error:
-                if not (match := _PARSE_ERROR.match(error.message)):
+                if not (match := _PARSE_ERROR.match(error.tool_message)):
                     raise
             # A function that only a later Helm defines is a parse error too.
             version = run_tool([helm, "version", "--short"], workspace.scratch, stop)
