@@ -107,7 +107,9 @@ def settings_in_data(
 
 def first_setting(data: bytes) -> NamedSetting | None:
     """Return the first setting that a file in any format names, or None."""
-    places = _scan_string(data.decode("utf-8-sig", "replace"), (), parses=True)
+    # Terraform and RKE write the names of flags with underscores.
+    text = data.decode("utf-8-sig", "replace").replace("_", "-")
+    places = _scan_string(text, (), parses=True)
     return NamedSetting(*places[0]) if places else None
 
 

@@ -29,6 +29,11 @@ def test_note_about_the_default_does_not_deny_a_threshold_that_is_set() -> None:
     assert all(note.startswith("unless you set one") for note in config.notes)
 
 
+def test_refusal_has_the_line_of_a_setting_with_underscores() -> None:
+    with pytest.raises(InputError, match="line 2 has cpu-manager-policy"):
+        parse_fragment(b'kubelet_config {\n  cpu_manager_policy = "static"\n}\n', "main.tf")
+
+
 def test_gardener_shoot_is_unsupported() -> None:
     """Gardener uses different names for the eviction signals."""
     kubelet = {"evictionHard": {"memoryAvailable": "5%"}}
