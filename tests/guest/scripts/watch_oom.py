@@ -171,7 +171,7 @@ def mechanics() -> dict[str, Any]:
     options = ["--kill", "--config", "oom.yaml", "--protect-uid", next(iter(uids))]
     watch = Watch("mechanics", *options, "--skip-unpopulated")
     answer: dict[str, Any] = {"paths": paths, "before": populated(*paths)}
-    answer["acted"] = watch.acted(3)
+    answer["acted"] = watch.ready() and watch.acted(3)
     answer["after"] = populated(*paths)
     answer["kill"] = watch.stop()
     clear("kubepods.slice")
