@@ -90,7 +90,7 @@ class UnknownReason(StrEnum):
     HUGEPAGES = "hugepages-not-collected"
     KUBELET_VERSION = "kubelet-version-unknown"
     DROP_INS = "drop-ins-not-found"
-    CONFIG = "configuration-unknown"
+    CONFIG = "configuration-not-understood"
 
 
 @frozen

@@ -36,7 +36,7 @@ from memqos.memory_manager.validate import (
     hidden_excess,
     predict_startup,
     seen_state_files,
-    unchecked_notes,
+    startup_doubt,
 )
 from memqos.results import MissingInput, SkippedCheck
 from memqos.rules import memory_manager as rules
@@ -256,7 +256,7 @@ def report_validation(
             findings=findings,
             skipped=skipped,
             notes=notes,
-            unchecked=tuple(unchecked_notes(inputs, result)),
+            unchecked=(*_unchecked(inputs), *result.unchecked),
         ),
         result=result,
         remedy=remedy,
@@ -302,6 +302,21 @@ def _reboot_risk(
         advice=reboot_advice(node.access),
         location=node.state_location(),
     )
+
+
+def _unchecked(inputs: ValidationInput) -> Iterator[Note]:
+    if doubt := startup_doubt(inputs):
+        yield doubt
+    if (
+        coverage_of(inputs).is_node
+        and inputs.config is None
+        and not coverage_of(inputs).config_gap
+    ):
+        yield Note(
+            "the node's kubelet configuration was not found, so a changed policy or reservation "
+            "would go unnoticed",
+            MissingInput.KUBELET_CONFIG,
+        )
 
 
 def report_log(

@@ -14,7 +14,7 @@ from memqos.memory_manager.validate import (
     ValidationInput,
     evaluate,
     predict_startup,
-    unchecked_notes,
+    startup_doubt,
 )
 from memqos.results import MissingInput
 
@@ -56,7 +56,7 @@ def _scenario(inputs: ValidationInput) -> Scenario:
         return Scenario(
             evaluate(inputs), error.reason
         )  # the drift is known even without a verdict
-    doubt = next(unchecked_notes(inputs, result), None)
+    doubt = startup_doubt(inputs) or next(iter(result.unchecked), None)
     if not result.starts or doubt is None:
         return Scenario(result)
     return Scenario(result, _REASONS.get(doubt.needs, UnknownReason.CONFIG))

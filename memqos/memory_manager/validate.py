@@ -481,20 +481,6 @@ def startup_doubt(inputs: ValidationInput) -> Note | None:
     return doubtful_refusal(failures, coverage_of(inputs).assumed_version)
 
 
-def unchecked_notes(inputs: ValidationInput, result: ValidationResult) -> Iterator[Note]:
-    """Yield each reason why passing checks do not show that kubelet starts."""
-    if doubt := startup_doubt(inputs):
-        yield doubt
-    coverage = coverage_of(inputs)
-    if coverage.is_node and inputs.config is None and not coverage.config_gap:
-        yield Note(
-            "the node's kubelet configuration was not found, so a changed policy or reservation "
-            "would go unnoticed",
-            MissingInput.KUBELET_CONFIG,
-        )
-    yield from result.unchecked
-
-
 def depends_on_version(inputs: ValidationInput, result: ValidationResult) -> bool:
     """Return whether the version is assumed, and another one has the opposite outcome.
 

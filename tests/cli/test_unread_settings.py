@@ -128,7 +128,7 @@ def test_unread_setting_blocks_neither_repair_nor_metrics(is_named: bool, tmp_pa
 
     assert checkpoint.read_bytes() != drifted
     metrics = memqos("validate-checkpoint", *options, "-o", "prometheus").out
-    assert 'reason="configuration-unknown"' in metrics
+    assert 'reason="configuration-not-understood"' in metrics
     diagnosis = memqos("doctor", *options, "-o", "json")
     assert diagnosis.code != 0
     assert "topology-manager-policy" in diagnosis.out

@@ -53,4 +53,6 @@ def evaluate_after_update(
     decision = scenarios.configured
     if decision.starts and update.checkpoint is not None and not written:
         return None, scenarios  # do not report success for an update that was not written
+    if decision.starts and inputs.config is None:
+        return None, scenarios  # the re-baseline says that startup was not checked
     return decision, scenarios

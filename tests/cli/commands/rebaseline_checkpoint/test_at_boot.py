@@ -154,4 +154,4 @@ def test_missing_configuration_publishes_the_drift_but_no_start(root: Path) -> N
 
     assert "memqos_kubelet_starts" not in metrics(root)
     assert metrics(root)['memqos_numa_node_memory_drift_bytes{numa_node="0"}'] == -38559744
-    assert 'reason="configuration-unknown"' in (root / "memqos.prom").read_text()
+    assert 'configuration="assumed"' in (root / "memqos.prom").read_text()
