@@ -24,6 +24,8 @@ _FIELDS_BY_FLAG: Final[Mapping[str, str]] = {
     # Bottlerocket
     "memory-manager-reserved-memory": "reservedMemory",
     "memory-swap-behavior": "memorySwap",
+    # RKE
+    "fail_swap_on": "failSwapOn",
 }
 #: Every component has featureGates, so only the gate that decides the cgroup values counts.
 _SETTINGS: Final = {

@@ -107,6 +107,8 @@ SETTING = "memory-manager-policy: Static"
         "[settings.kubernetes]\n[settings.kubernetes.memory-manager-reserved-memory.0]",
         "#!/bin/sh\n# --kube-reserved\nkubelet --memory-manager-policy=Static",
         "kind: Other\nspec:\n  memoryManagerPolicy: Static",
+        f"{SUPPORTED}---\nservices:\n  kubelet:\n    fail_swap_on: false",
+        FOREIGN["cluster-api"] % f"content: |\n    kind: Pod\n    containers: []\n  {SETTING}",
     ],
 )
 def test_refusal_has_the_line_of_the_setting(text: str, tmp_path: Path) -> None:

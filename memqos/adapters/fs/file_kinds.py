@@ -15,6 +15,7 @@ from memqos.memory_manager.kubelet_log import is_kubelet_log
 
 _HEAD_BYTES = 1 << 20
 _KIND = re.compile(rb"""\bkind"?: {0,9}["']?(\w{1,63})""")
+_TOP_LEVEL_KIND = re.compile(rb"(?m)^" + _KIND.pattern)
 _CONTAINERS = re.compile(rb'\bcontainers"?:')
 # The line prefixes of dmesg, dmesg -T, /dev/kmsg, talosctl dmesg and the journal, and an OOM kill.
 _KERNEL_LINE = re.compile(
@@ -67,7 +68,9 @@ def _recognize_text(text: bytes, name: str) -> tuple[FileKind, ...]:
         return () if b"defaultCpuSet" in text else (FileKind.CHECKPOINT,)
     kinds = set(_KIND.findall(text))
     if _CONTAINERS.search(text) or b"PodList" in kinds:
-        return (FileKind.POD_LIST,) if kinds & {b"Pod", b"PodList"} else ()
+        # Another object can embed a pod, as Cluster API does with static pods.
+        outer_kinds = set(_TOP_LEVEL_KIND.findall(text)) - {b"List"} or kinds
+        return (FileKind.POD_LIST,) if outer_kinds & {b"Pod", b"PodList"} else ()
     if not kinds and _KERNEL_LINE.search(text):
         return () if is_kubelet_log(text) else (FileKind.KERNEL_LOG,)
     oom_config = (FileKind.OOM_CONFIG,) if b"OOMConfig" in kinds else ()
