@@ -180,14 +180,19 @@ class Note:
         needs: The input that would make the note unnecessary, if there is one.
         is_essential: Whether the verdict is misleading without the note, so that even quiet
             output must show it.
-        cause: The fact without the names that differ between nodes, if `message` has any. A
-            report on several nodes shows the notes that have the same cause once.
+        is_detail: Whether it is a general fact that needs no action, for verbose output only.
+        cause: The fact without the names that differ between nodes or objects, if `message` has
+            any. A report shows the notes that have the same cause once.
+        skipped: How much input was not used, as a count and a singular noun. Brief output adds
+            these up instead of listing the notes.
     """
 
     message: str
     needs: MissingInput | None = None
     is_essential: bool = field(default=False, kw_only=True)
+    is_detail: bool = field(default=False, kw_only=True, eq=False)
     cause: str | None = field(default=None, kw_only=True, eq=False)
+    skipped: tuple[int, str] | None = field(default=None, kw_only=True, eq=False)
 
     @classmethod
     def for_file(cls, path: str, problem: str) -> Note:

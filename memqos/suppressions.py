@@ -20,6 +20,8 @@ from memqos.rules.manifests import INVALID_IGNORE
 #: The identity of a finding in a baseline: its severity and its values for `_KEY_FIELDS`.
 FindingKey = tuple[Optional[str], ...]
 _KEY_FIELDS = ("code", "pod", "container", "path", "file")
+_UNUSED = "a suppression matches no finding"
+_IGNORED = "findings were ignored"
 
 
 @frozen(kw_only=True)
@@ -114,17 +116,23 @@ def _unused_suppressions(
             _matching_rule(finding, "", alone) for finding in findings
         ):
             subject = "" if rule.pattern == "*" else f" in {rule.pattern}"
-            yield Note(f"the rule for {rule.code}{subject} in {rule.source} matches no finding")
+            yield Note(
+                f"the rule for {rule.code}{subject} in {rule.source} matches no finding",
+                cause=_UNUSED,
+            )
     found = {(finding.pod, finding.code) for finding in findings}
     for pod, rules in suppressions.annotations.items():
         for rule in rules:
             if rule.code in codes and (pod, rule.code) not in found:
-                yield Note(f"the annotation for {rule.code} on {pod} matches no finding")
+                yield Note(
+                    f"the annotation for {rule.code} on {pod} matches no finding", cause=_UNUSED
+                )
     stale = {key[1:] for key in suppressions.baseline} - {_key(item)[1:] for item in findings}
     if stale:
         names = format_names([f"{code} in {pod or 'node'}" for code, pod, *_ in stale])
         yield Note(
-            f"the baseline has {counted(len(stale), 'finding')} no longer reported: {names}"
+            f"the baseline has {counted(len(stale), 'finding')} no longer reported: {names}",
+            cause=_UNUSED,
         )
 
 
@@ -162,8 +170,8 @@ def suppress_for_pods(
 
 def _ignored_note(rule: IgnoreRule | None, count: int) -> Note:
     if rule is None:
-        return Note(f"ignored {counted(count, 'finding')} listed in the baseline")
-    return Note(f"ignored {count} {rule.code}: {rule.reason} ({rule.source})")
+        return Note(f"ignored {counted(count, 'finding')} listed in the baseline", cause=_IGNORED)
+    return Note(f"ignored {count} {rule.code}: {rule.reason} ({rule.source})", cause=_IGNORED)
 
 
 def parse_ignore_rules(

@@ -64,28 +64,41 @@ class Omissions:
         if self.documents:
             documents = counted(len(self.documents), "document")
             files = format_names(set(self.documents))
-            notes.append(f"skipped {documents} without a Kubernetes object in {files}")
+            message = f"skipped {documents} without a Kubernetes object in {files}"
+            notes.append(Note(message, skipped=(len(self.documents), "document")))
         if self.files:
-            notes.append(
+            message = (
                 f"skipped {counted(len(self.files), 'file')} without Kubernetes "
                 f"manifests: {format_names(self.files)}"
             )
-        notes += list_paths("skipped files that cannot be parsed", self.unparsed, complete=verbose)
+            notes.append(Note(message, skipped=(len(self.files), "file")))
+        label = "skipped files that cannot be parsed"
+        notes += list_paths(label, "unparsable file", self.unparsed, complete=verbose)
         if self.kustomizations:
             files = format_names(self.kustomizations)
             notes.append(
-                f"kustomization not applied: {files}; pass the output of 'kustomize build' instead"
+                Note(
+                    f"kustomization not applied: {files}; "
+                    "pass the output of 'kustomize build' instead"
+                )
             )
             skipped.append(SkippedCheck("kustomizations", MissingInput.RENDERED_MANIFESTS))
-        return Report(skipped=skipped, notes=map(Note, notes))
+        return Report(skipped=skipped, notes=notes)
 
 
-def list_paths(label: str, paths: Iterable[str], *, complete: bool) -> Iterator[str]:
-    """Yield the messages that name the first few paths, or all of them."""
+def list_paths(
+    label: str, noun: str | None, paths: Iterable[str], *, complete: bool
+) -> Iterator[Note]:
+    """Yield the notes that name the first few skipped paths, or all of them.
+
+    With a `noun`, brief output may count the paths instead of naming them.
+    """
     names = sorted(paths)
     size = _NAMES_PER_NOTE if complete else len(names) or 1
     for start in range(0, len(names), size):
-        yield f"{label}: {format_names(names[start : start + size], _NAMES_PER_NOTE)}"
+        part = names[start : start + size]
+        skipped = (len(part), noun) if noun else None
+        yield Note(f"{label}: {format_names(part, _NAMES_PER_NOTE)}", skipped=skipped)
 
 
 def load_manifests(

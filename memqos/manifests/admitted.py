@@ -275,13 +275,17 @@ def _no_pods(pod_nodes: Collection[str], node: str | None) -> Note:
 def _input_notes(manifests: ManifestSet) -> Iterator[Note]:
     if not manifests.definitions:
         yield NO_WORKLOADS
-    for kinds in _format_counts(manifests.custom_kinds):
-        yield Note(f"used the pod templates of {kinds}; their operators may change the pods")
-    for kinds in _format_counts(manifests.unknown_kinds):
+    for kinds, _ in _format_counts(manifests.custom_kinds):
+        yield Note(
+            f"used the pod templates of {kinds}; their operators may change the pods",
+            is_detail=True,
+        )
+    for kinds, count in _format_counts(manifests.unknown_kinds):
         yield Note(
             f"skipped unknown kinds: {kinds}; if they create "
             "pods, pass the output of 'kubectl get pods -o yaml' or 'oc process'",
             is_essential=not manifests.definitions,
+            skipped=(count, "unknown kind"),
         )
     yield from manifests.unknown_fields
     if names := [
@@ -292,10 +296,11 @@ def _input_notes(manifests: ManifestSet) -> Iterator[Note]:
     yield from manifests.omitted.notes
 
 
-def _format_counts(kinds: Mapping[str, int]) -> Iterator[str]:
+def _format_counts(kinds: Mapping[str, int]) -> Iterator[tuple[str, int]]:
     entries = [f"{kind} ({count})" for kind, count in sorted(kinds.items())]
     for start in range(0, len(entries), _KINDS_PER_NOTE):
-        yield ", ".join(entries[start : start + _KINDS_PER_NOTE])
+        listed = entries[start : start + _KINDS_PER_NOTE]
+        yield ", ".join(listed), len(listed)
 
 
 def _left_out_notes(reasons: Mapping[str, str], superseded: Sequence[str]) -> Iterator[Note]:
@@ -306,7 +311,7 @@ def _left_out_notes(reasons: Mapping[str, str], superseded: Sequence[str]) -> It
         groups["listed again later with the same UID"] = list(superseded)
     for reason, paths in groups.items():
         message = f"skipped {counted(len(paths), 'object')}: {reason} ({format_names(paths)})"
-        yield Note(message, is_essential=True)
+        yield Note(message, is_essential=True, skipped=(len(paths), "object"))
 
 
 def _total_notes(nodes: Collection[str]) -> Iterator[Note]:

@@ -274,7 +274,9 @@ class _Collector:
         pods = ignore_false_mirrors([workload.pod for workload in workloads.values()])
         notes = list(self.unknown_fields)
         if (unlisted := self.unknown_field_count - _MAX_LISTED) > 0:
-            notes.append(Note(counted(unlisted, "more unknown field")))
+            notes.append(
+                Note(counted(unlisted, "more unknown field"), skipped=(unlisted, "unknown field"))
+            )
         return ManifestSet(
             definitions={
                 path: workload if pod is workload.pod else evolve(workload, pod=pod)
@@ -409,7 +411,9 @@ class _Collector:
             self.unknown_field_count += 1
             if self.unknown_field_count <= _MAX_LISTED:
                 line = document.locate(path)
-                self.unknown_fields.append(Note(str(error.locate(source=source, line=line))))
+                self.unknown_fields.append(
+                    Note(str(error.locate(source=source, line=line)), skipped=(1, "unknown field"))
+                )
         return tuple(about_resources)
 
     def _skip_object(self, item: APIObject, source: str) -> None:

@@ -142,13 +142,18 @@ def admit_container(
         minor_version, Feature.OUT_OF_MEMORY_REASON
     ):
         admission = evolve(admission, rejection=Rejection.OUT_OF_MEMORY)
-    notes = [Note("CPUs and devices are not modeled"), *admission.notes]
+    notes = [Note("CPUs and devices are not modeled", is_detail=True), *admission.notes]
     if config is None:
         notes.append(
             Note("topologyManagerPolicy is assumed to be none", MissingInput.KUBELET_CONFIG)
         )
     elif "prefer-closest-numa-nodes" in config.topology_manager_policy_options:
-        notes.append(Note("NUMA distances are not modeled; kubelet may choose closer NUMA nodes"))
+        notes.append(
+            Note(
+                "NUMA distances are not modeled; kubelet may choose closer NUMA nodes",
+                is_detail=True,
+            )
+        )
     if admission.blocked_by:
         notes.append(
             Note(
@@ -259,7 +264,10 @@ def _admit_best_effort(hints: list[_Affinity], resource_count: int) -> Admission
     narrowest hint that contains the intersection.
     """
     if resource_count > 1 and len(hints) > _MAX_MERGED_HINTS:
-        return evolve(_admit(hints[0]), notes=(Note("kubelet may choose different NUMA nodes"),))
+        return evolve(
+            _admit(hints[0]),
+            notes=(Note("kubelet may choose different NUMA nodes", is_detail=True),),
+        )
     merged = set(hints)
     for _ in range(resource_count - 1):
         merged = {affinity & hint for affinity in merged for hint in hints}

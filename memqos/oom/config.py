@@ -277,7 +277,7 @@ def _choose_version(
             f"the file states Talos {versions[0]}, which has no OOM handler; if the node runs a "
             "newer version, specify that version"
         ) from None
-    return versions[0], (Note(f"the file states Talos {versions[0]}"),)
+    return versions[0], (Note(f"the file states Talos {versions[0]}", is_detail=True),)
 
 
 def _with_single_expression(config: OOMConfig, name: str) -> OOMConfig:

@@ -149,7 +149,9 @@ def check_killable(
     )
     notes = list(ranking_notes(config))
     if any(pod.eligible is False for pod in results):
-        notes.append(Note("the kernel's OOM killer can still kill a pod that Talos spares"))
+        notes.append(
+            Note("the kernel's OOM killer can still kill a pod that Talos spares", is_detail=True)
+        )
     findings = (
         _finding(pod, is_protected=any(map(pod.matches, protected)))
         for pod in sorted(results, key=kill_order)

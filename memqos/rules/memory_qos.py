@@ -549,9 +549,12 @@ UNEXPECTED = AUDIT.add(
 STALE_FIX_TEMPLATE = (
     "Either the input is wrong, or the values are left over or set by another program. Check that "
     "kubelet runs this configuration and that any pod list is current. If so, {command} "
-    "prints the resets. Recreating a pod also clears its values."
+    "prints the resets."
 )
-STALE_FIX = STALE_FIX_TEMPLATE.format(command="`memqos audit-cgroups -v`")
+STALE_ALTERNATIVE = "Recreating a pod also clears its values."
+STALE_FIX = (
+    STALE_FIX_TEMPLATE.format(command="`memqos audit-cgroups -v`") + f" {STALE_ALTERNATIVE}"
+)
 STALE_HIGH = AUDIT.add(
     "stale-high",
     severity=Severity.WARNING,

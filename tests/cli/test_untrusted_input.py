@@ -50,7 +50,7 @@ def test_directory_scan_skips_other_files_but_not_broken_manifests(tmp_path: Pat
     (tmp_path / "pod.yaml").write_text(POD_YAML)
     (tmp_path / "README.md").write_text("# Manifests\n")
     (tmp_path / "tasks.yaml").write_text("- name: {{ item }}\n")
-    result = memqos(*PLAN, "-f", tmp_path)
+    result = memqos(*PLAN, "-f", tmp_path, "-v")
     assert result.code == 0
     assert "README.md" in result.err
     assert "tasks.yaml" in result.err

@@ -322,7 +322,7 @@ def test_plan_treats_the_old_default_factor_as_unset(cluster: ControlPlane) -> N
 def test_list_killable_shows_nodes_and_a_total(cluster: ControlPlane) -> None:
     options = "--all-namespaces=true --as nobody --as-group system:masters"
 
-    result = plugin(cluster, f"list-killable {options}", user="admin")
+    result = plugin(cluster, f"list-killable {options} -v", user="admin")
 
     assert re.search(r"shop/web-b +node-2 ", result.out)
     assert "0 of 3 pods on 2 nodes can be killed." in result.out

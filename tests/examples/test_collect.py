@@ -233,7 +233,7 @@ def test_reset_is_advised_only_with_config_and_version(node: Path, tmp_path: Pat
         result = memqos(*command, *options, stdin=archive)
         assert result.code == 1
         assert not re.search(r"(?i)drain|\bmv |\brm ", result.out)
-        assert f"Pass --kubelet-{hint}" in result.err
+        assert f"Pass --kubelet-{hint}" in result.out + result.err
     assert "mv /data/memory_manager_state" in memqos(*command, config, version, stdin=archive).out
 
 

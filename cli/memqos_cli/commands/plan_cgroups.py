@@ -43,7 +43,9 @@ from memqos_cli.output.report import CI_FORMATS, Output, finish
 from memqos_cli.output.terminal import note
 
 
-_DIFF_NOTE = Note("--diff replaces the whole configuration; omitted fields use defaults")
+_DIFF_NOTE = Note(
+    "--diff replaces the whole configuration; omitted fields use defaults", is_detail=True
+)
 
 
 @click.command(cls=ReportCommand, kind="CgroupPlan")

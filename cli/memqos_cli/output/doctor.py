@@ -56,6 +56,7 @@ def diagnosis_screen(
         shared_cautions=[CLEARS_OOM_GROUP],
         describe=describe,
         has_brief_warnings=True,
+        has_node_fixes=True,
     )
 
 

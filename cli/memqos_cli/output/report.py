@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from time import time as now
 from typing import NoReturn
@@ -26,14 +25,19 @@ from memqos.findings import (
 from memqos.results import Advice, MissingInput, Step
 from memqos_cli.exit_codes import BY_STATUS
 from memqos_cli.output import document
+from memqos_cli.output.notes import print_notes
 from memqos_cli.output.results import (
     HINTS,
     advice_text,
+    brief_advice,
     brief_skipped_text,
     note_text,
+    note_texts,
     skipped_text,
+    steps_text,
 )
 from memqos_cli.output.screen import (
+    counts_text,
     file_location,
     finding_block,
     finding_line,
@@ -41,9 +45,8 @@ from memqos_cli.output.screen import (
     sections,
     sentence,
     status_line,
-    summary_line,
 )
-from memqos_cli.output.terminal import note, printable, write
+from memqos_cli.output.terminal import WIDTH, note, printable, write
 
 
 CI_FORMATS = ("junit", "sarif", "github")
@@ -83,6 +86,10 @@ class Output:
         """Whether to print exact values and complete paths."""
         return self.format == "wide"
 
+    def is_brief(self, finding: Finding) -> bool:
+        """Return whether a finding gets only one short fix, as it does not fail the command."""
+        return not (self.verbose or finding.matches({Severity.ERROR, *self.fail_on}))
+
     def after_saving(self, save: Callable[[], None]) -> Output:
         """Call `save`, which writes a requested file besides the report.
 
@@ -114,7 +121,8 @@ class Screen:
         headline: The text after the verdict. By default, it names the most severe problem.
         subject: What was checked, for a default headline that says OK.
         caveat: A sentence after the headline, about what the verdict does not cover.
-        assumed: An assumed version that decides the verdict, such as ``kubelet 1.37``.
+        assumed: An assumed version that decides the verdict, such as ``kubelet 1.37``. No other
+            part may name it.
         header: Lines directly below the verdict.
         body: Tables and other sections, above the findings.
         findings: The findings to list, if `body` shows the others. By default, all.
@@ -126,7 +134,9 @@ class Screen:
             unless -v is given.
         has_brief_warnings: Whether each warning takes one line if another finding fails the
             command, unless -v is given.
-        footer: Lines above the summary line.
+        has_node_fixes: Whether a warning keeps an alternative that fixes the whole node.
+        closing: A section between the findings and the footer.
+        has_details: Whether -v adds to these parts, so that the footer says so.
         scope: What was checked, such as ``3 pods``. It starts the summary line.
         has_summary: Whether to print the summary line. The answer to a question has none.
         shown_notes: The notes that these parts already show.
@@ -146,7 +156,9 @@ class Screen:
     describe: Describe = describe
     groups_findings: bool = False
     has_brief_warnings: bool = False
-    footer: str = ""
+    has_node_fixes: bool = False
+    closing: str = ""
+    has_details: bool = False
     scope: str = ""
     has_summary: bool = True
     shown_notes: Collection[Note] = ()
@@ -187,18 +199,18 @@ def print_result(
     if output.added != Report():
         result = AmendedResult(result, output.added)
     report = result.report
-    notes = report.notes
+    notes, printed = report.notes, ""
     if output.format in (*DOCUMENT_FORMATS, *CI_FORMATS):
         write_report(result, output, hints, subjects)
         _note_unchecked(report, hints)
     elif isinstance(text := screen(), Screen):
-        write(report_text(report, output, text, hints) + ("\n" if output.is_stream else ""))
+        printed = report_text(report, output, text, hints)
+        write(printed + ("\n" if output.is_stream else ""))
         notes = tuple(item for item in notes if item not in text.shown_notes)
     else:
         write(text)
         _note_omitted(report, output, hints)
-    for item in notes:
-        note(note_text(item, hints), always=item.is_essential)
+    print_notes(notes, hints, printed, verbose=output.verbose)
     status = report.status(output.fail_on)
     # These reports go to a file, so the log of a job would not say why it failed.
     if output.format in ("junit", "sarif") and isinstance(text := screen(), Screen):
@@ -258,38 +270,58 @@ def report_text(
     """Format the verdict, the command's own sections, the findings and the summary."""
     findings = report.findings if screen.findings is None else screen.findings
     visible = _visible(findings, output, screen.always_shown)
-    headline = _qualified_headline(report, output, screen)
     status = report.status(output.fail_on)
-    in_full, brief = visible, []
-    if screen.has_brief_warnings and status is Status.FAIL and not output.verbose:
-        failing = {Severity.ERROR, *output.fail_on}
-        in_full = [finding for finding in visible if finding.matches(failing)]
-        brief = [finding for finding in visible if not finding.matches(failing)]
+    blocks, lines = visible, []
+    if screen.has_brief_warnings and status is Status.FAIL:
+        blocks = [finding for finding in visible if not output.is_brief(finding)]
+        lines = [finding for finding in visible if output.is_brief(finding)]
+    unchecked = "".join(
+        paragraph(f"Not checked: {sentence(text)}", hanging=2)
+        for text in note_texts(report.unchecked, hints)
+    )
+    has_details = not output.verbose and (
+        screen.has_details
+        or len(blocks) < len(findings)
+        or any(item.symptoms or _advice(item, screen, output) != item.advice for item in blocks)
+    )
+    overflow, footer = _footer(report, output, screen, hints, has_details=has_details)
+    return sections(
+        status_line(status, _qualified_headline(report, output, screen)) + screen.header,
+        screen.body,
+        _findings_text(blocks, screen, output),
+        _brief_text(lines, screen) + unchecked + screen.closing + overflow,
+        footer,
+    )
+
+
+def _footer(
+    report: Report,
+    output: Output,
+    screen: Screen,
+    hints: Mapping[MissingInput, str],
+    *,
+    has_details: bool,
+) -> tuple[str, str]:
+    """Return what does not fit in the footer, and its lines: skipped checks and the counts."""
+    overflow = ""
     if output.verbose:
         skipped = skipped_text(report.skipped, hints)
     else:
-        others = [item for item in report.skipped if item.needs not in screen.shown_inputs]
+        asked = {*screen.shown_inputs, *(item.needs for item in report.unchecked)}
+        others = [item for item in report.skipped if item.needs not in asked]
         skipped = brief_skipped_text(others, hints)
-    unchecked = "".join(
-        paragraph(f"Not checked: {sentence(note_text(item, hints))}", hanging=2)
-        for item in report.unchecked
-    )
-    summary = summary_line(
-        screen.scope,
-        (finding.severity for finding in report.findings),
-        hidden=len(findings) - len(visible),
-        suppressed=len(report.suppressed),
-    )
-    return sections(
-        status_line(status, headline) + screen.header,
-        screen.body,
-        _findings_text(in_full, screen, verbose=output.verbose),
-        _brief_text(brief, screen)
-        + unchecked
-        + skipped
-        + screen.footer
-        + (summary if screen.has_summary else ""),
-    )
+        has_details = has_details or skipped != skipped_text(report.skipped, hints)
+        if skipped.count("\n") > 1:
+            overflow, skipped = skipped, ""
+    hint = "Pass -v for details." if has_details else ""
+    if not screen.has_summary:
+        return overflow, skipped + hint
+    counts = counts_text((item.severity for item in report.findings), len(report.suppressed))
+    summary = f"{counts}. {hint}" if hint else counts
+    with_scope = f"{screen.scope}, {summary}" if screen.scope else summary
+    if len(with_scope) > WIDTH and screen.scope:
+        return overflow + paragraph(screen.scope, hanging=2), skipped + paragraph(summary)
+    return overflow, skipped + paragraph(with_scope, hanging=2)
 
 
 def _visible(
@@ -336,12 +368,11 @@ def _headline(report: Report, fail_on: Collection[str], screen: Screen) -> str:
         return f"the check is incomplete: {reason}{more}."
     place = f" in {screen.subject}" if screen.subject else ""
     if warnings := sum(finding.severity is Severity.WARNING for finding in report.findings):
-        count = counted(warnings, "warning")
-        return f"no errors{place}, but {count} (use --fail-on warning to fail)."
+        return f"no errors{place}, but {counted(warnings, 'warning')}."
     return f"no errors or warnings{place}."
 
 
-def _findings_text(findings: Sequence[Finding], screen: Screen, *, verbose: bool) -> str:
+def _findings_text(findings: Sequence[Finding], screen: Screen, output: Output) -> str:
     """Format findings and their fixes, most severe first. Without -v, limit them per code."""
     groups: dict[tuple[str, str | None], list[Finding]] = {}
     for finding in _by_severity(findings):
@@ -351,15 +382,43 @@ def _findings_text(findings: Sequence[Finding], screen: Screen, *, verbose: bool
     blocks: list[str] = []
     said: set[str] = set()
     for (code, _), group in groups.items():
-        is_grouped = screen.groups_findings and not verbose and all(item.pod for item in group)
-        shown = group if verbose else group[: _MAX_PER_GROUP if is_grouped else _MAX_PER_CODE]
+        if output.verbose:
+            blocks += (_verbose_text(finding, screen, said) for finding in group)
+            continue
+        is_grouped = screen.groups_findings and all(item.pod for item in group)
+        shown = group[: _MAX_PER_GROUP if is_grouped else _MAX_PER_CODE]
         if is_grouped:
-            blocks.append(_group_text(shown, screen, said))
+            sets = _partition(
+                shown,
+                lambda item: (item.severity, output.is_brief(item), item.advice.side_effects),
+            )
+            blocks += (_group_text(items, screen, output, said) for items in sets)
         else:
-            blocks += (_finding_text(finding, screen, said, verbose=verbose) for finding in shown)
+            sets = _partition(shown, lambda item: _advice(item, screen, output))
+            blocks += (_shared_text(items, screen, output, said) for items in sets)
         if omitted := len(group) - len(shown):
             blocks.append(_omitted_line(omitted, code))
     return sections(*blocks)
+
+
+def _advice(finding: Finding, screen: Screen, output: Output) -> Advice:
+    if not output.is_brief(finding):
+        return finding.advice
+    advice, alternative = brief_advice(finding.advice), finding.advice.alternative
+    if screen.has_node_fixes and alternative and alternative.command:
+        return evolve(advice, alternative=alternative)
+    return advice
+
+
+def _partition(
+    findings: Sequence[Finding], key: Callable[[Finding], object]
+) -> Iterable[list[Finding]]:
+    """Group a few findings by a key that need not be hashable."""
+    keys = [key(finding) for finding in findings]
+    groups: dict[int, list[Finding]] = {}
+    for finding, value in zip(findings, keys):
+        groups.setdefault(keys.index(value), []).append(finding)
+    return groups.values()
 
 
 def _brief_text(findings: Iterable[Finding], screen: Screen) -> str:
@@ -381,22 +440,39 @@ def _omitted_line(count: int, code: str) -> str:
     return f"... and {count} more with {code} (show with -v)\n"
 
 
-def _group_text(findings: Sequence[Finding], screen: Screen, said: set[str]) -> str:
-    """Format the first finding of a rule in full, and the others without their advice."""
+def _group_text(
+    findings: Sequence[Finding], screen: Screen, output: Output, said: set[str]
+) -> str:
+    """Format the first finding of a rule with its fix, and of the others only what differs."""
     first, *others = findings
-    text = _finding_text(first, screen, said, verbose=False)
+    text = _shared_text([first], screen, output, said)
     if others:
-        text += paragraph("Also in (show each fix with -v):", indent=2)
+        has_steps = any(item.advice.steps and output.is_brief(item) for item in others)
+        text += paragraph(f"Also in{' (show each fix with -v)' if has_steps else ''}:", indent=2)
     for finding in others:
         subject, message = screen.describe(finding)
         if location := finding.location:
             subject += f" ({file_location(location.file, location.line)})"
-        line = subject if finding.message == first.message else f"{subject}: {message}"
+        parts = [] if finding.message == first.message else [message]
+        if finding.advice.explanation != first.advice.explanation:
+            parts.append(finding.advice.explanation)
+        line = f"{subject}: {' '.join(parts)}" if parts else subject
         text += paragraph(line, indent=4, hanging=2)
+        if not output.is_brief(finding) and finding.advice.steps != first.advice.steps:
+            text += steps_text(finding.advice, indent=6)
     return text
 
 
-def _finding_text(finding: Finding, screen: Screen, said: set[str], *, verbose: bool) -> str:
+def _shared_text(
+    findings: Sequence[Finding], screen: Screen, output: Output, said: set[str]
+) -> str:
+    """Format findings that have the same advice, and then that advice."""
+    advice = _without_repeats(_advice(findings[0], screen, output), screen, said)
+    problems = "".join(_problem_text(finding, screen) for finding in findings)
+    return problems + advice_text(advice, indent=2)
+
+
+def _problem_text(finding: Finding, screen: Screen) -> str:
     place = finding.location
     location = file_location(place.file, place.line) if place else None
     text = finding_block(
@@ -406,9 +482,13 @@ def _finding_text(finding: Finding, screen: Screen, said: set[str], *, verbose: 
         text += f" {printable(line)}\n"
     if diagnosis := finding.evidence.get("diagnosis"):
         text += paragraph(f"Cause: {diagnosis}", indent=2, hanging=2)
+    return text
+
+
+def _verbose_text(finding: Finding, screen: Screen, said: set[str]) -> str:
+    """Format a finding with all of its advice, and the other findings with the same cause."""
+    text = _problem_text(finding, screen)
     fixes = advice_text(_without_repeats(finding.advice, screen, said), indent=2)
-    if not verbose:
-        return text + _symptoms_text(finding) + fixes
     actions = _actions(finding.advice)
     for symptom in finding.symptoms:
         subject, _ = screen.describe(symptom)
@@ -436,16 +516,6 @@ def _without_repeats(advice: Advice, screen: Screen, said: set[str]) -> Advice:
     effects = tuple(effect for effect in advice.side_effects if effect not in said)
     said.update(effect for effect in effects if effect in screen.shared_cautions)
     return evolve(advice, side_effects=effects)
-
-
-def _symptoms_text(finding: Finding) -> str:
-    """Format a line that names the other findings with the same cause, if there are any."""
-    counts = Counter(_symptom_name(item, finding) for item in finding.symptoms)
-    names = [
-        name if count == 1 and name != finding.code else f"{name} ({count} more)"
-        for name, count in counts.items()
-    ]
-    return paragraph(f"Same cause: {', '.join(names)}.", indent=2, hanging=2) if names else ""
 
 
 def _symptom_name(symptom: Finding, main: Finding) -> str:

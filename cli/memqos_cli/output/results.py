@@ -5,9 +5,12 @@ from __future__ import annotations
 import json
 import os
 import shlex
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
+from attrs import evolve
+
+from memqos._util import counted
 from memqos.adapters.errors import describe_error
 from memqos.errors import MemqosError
 from memqos.findings import Note
@@ -23,7 +26,7 @@ from memqos.results import (
     SkippedCheck,
     Step,
 )
-from memqos_cli.output.terminal import color, escape, fill
+from memqos_cli.output.terminal import WIDTH, color, escape, fill
 
 
 #: How to supply each input. A command with different options passes ``HINTS | {...}``.
@@ -115,7 +118,6 @@ _MOST_USEFUL: Final = (
     MissingInput.NODE_CAPACITY,
     MissingInput.KUBELET_VERSION,
 )
-_MAX_SKIPPED_LINES: Final = 2
 _LABELS: Final = {
     AdviceType.FIX: "Fix:",
     AdviceType.WORKAROUND: "Workaround:",
@@ -150,9 +152,7 @@ def advice_text(advice: Advice, indent: int = 0) -> str:
     label = _LABELS[advice.type]
     heading = _paragraph(f"{label} {advice.explanation}", indent)
     lines = [heading.replace(label, color(label, bold=True), 1)]
-    is_numbered = len(advice.steps) > 1 and all(step.description for step in advice.steps)
-    for number, step in enumerate(advice.steps, start=1):
-        lines += _step_lines(step, f"{number}. " if is_numbered else "", indent + 2)
+    lines += steps_text(advice, indent + 2).splitlines()
     if advice.side_effects:
         first, *others = advice.side_effects
         lines.append(_paragraph(f"Caution: {first}", indent))
@@ -163,6 +163,31 @@ def advice_text(advice: Advice, indent: int = 0) -> str:
         lines.append(_paragraph("To accept this instead, add the annotation:", indent))
         lines.append(" " * (indent + 2) + advice.annotation)
     return "".join(f"{line}\n" for line in lines)
+
+
+def steps_text(advice: Advice, indent: int) -> str:
+    """Format only the steps of advice. The caller must show its cautions."""
+    is_numbered = _is_numbered(advice)
+    return "".join(
+        f"{line}\n"
+        for number, step in enumerate(advice.steps, start=1)
+        for line in _step_lines(step, f"{number}. " if is_numbered else "", indent)
+    )
+
+
+def brief_advice(advice: Advice) -> Advice:
+    """Reduce advice to one fix, with its edit or command and all of its cautions.
+
+    Numbered steps are left out together, because an edit can be harmful without the drain.
+    """
+    # A manual step with a caution stands in for a command on a node without a shell.
+    is_change = advice.edits or advice.commands or advice.side_effects
+    steps = advice.steps if is_change and not _is_numbered(advice) else ()
+    return evolve(advice, steps=steps, alternative=None, annotation=None)
+
+
+def _is_numbered(advice: Advice) -> bool:
+    return len(advice.steps) > 1 and all(step.description for step in advice.steps)
 
 
 def skipped_text(
@@ -181,21 +206,33 @@ def skipped_text(
 def brief_skipped_text(
     skipped: Sequence[SkippedCheck], hints: Mapping[MissingInput, str] = HINTS
 ) -> str:
-    """Format skipped checks in two lines. If not all fit, name the most useful missing input."""
+    """Format skipped checks in one line. If not all fit, name the most useful missing input."""
     text = skipped_text(skipped, hints)
-    if text.count("\n") <= _MAX_SKIPPED_LINES:
+    if text.count("\n") <= 1:
         return text
     useful = (item for needs in _MOST_USEFUL for item in skipped if item.needs is needs)
     first = next(useful, skipped[0])
     others = {item.check for item in skipped} - {first.check}
     names = f"{first.check} and {len(others)} more" if others else first.check
     hint = hints[first.needs].partition(". ")[0].removesuffix(".")
-    return _paragraph(f"Skipped: {names} (see -v). {hint}.", 0) + "\n"
+    lines = (f"Skipped: {names}. {hint}.", f"Skipped {counted(len(others) + 1, 'check')}. {hint}.")
+    return _paragraph(next((line for line in lines if len(line) <= WIDTH), lines[0]), 0) + "\n"
 
 
 def note_text(note: Note, hints: Mapping[MissingInput, str] = HINTS) -> str:
     """Format a note. If an input is missing, name the option that supplies it."""
     return note.message if note.needs is None else f"{note.message}. {hints[note.needs]}"
+
+
+def note_texts(
+    notes: Iterable[Note], hints: Mapping[MissingInput, str], printed: str = ""
+) -> Iterator[str]:
+    """Format notes, without the hints that `printed` or an earlier note already gives."""
+    said = " ".join(printed.split())
+    for note in notes:
+        text = note.message if note.needs and hints[note.needs] in said else note_text(note, hints)
+        said += text
+        yield text
 
 
 def error_text(error: MemqosError) -> str:

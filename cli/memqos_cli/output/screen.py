@@ -86,21 +86,17 @@ def _color_tag(text: str, tag: str, severity: str) -> str:
     return text.replace(tag, color(tag, _COLORS[severity], bold=True), 1)
 
 
-def summary_line(
-    scope: str, severities: Iterable[str], *, hidden: int = 0, suppressed: int = 0
-) -> str:
-    """Format a summary line, such as ``3 workloads, 0 errors, 2 warnings``.
+def counts_text(severities: Iterable[str], suppressed: int) -> str:
+    """Count findings, as in ``0 errors, 2 warnings``.
 
     Args:
-        scope: What was checked, such as ``3 workloads``. May be empty.
         severities: The severity of every finding, including the hidden ones.
-        hidden: The number of findings that only -v shows.
         suppressed: The number of findings that an ignore rule or a baseline accepted.
     """
     counts = Counter(map(str, severities))
-    parts = [scope, counted(counts["error"], "error"), counted(counts["warning"], "warning")]
+    parts = [counted(counts["error"], "error"), counted(counts["warning"], "warning")]
     if counts["info"]:
         parts.append(f"{counts['info']} info")
-    hint = f" ({hidden} hidden; show with -v)" if hidden else ""
-    ignored = f"{counted(suppressed, 'finding')} suppressed\n" if suppressed else ""
-    return paragraph(", ".join(filter(None, parts)) + hint, hanging=2) + ignored
+    if suppressed:
+        parts.append(f"{counted(suppressed, 'finding')} suppressed")
+    return ", ".join(parts)

@@ -190,15 +190,22 @@ class Scan:
     def report(self) -> Report:
         """What was not rendered, what could not be checked, and what was skipped."""
         notes = [
-            Note(f"skipped {counted(len(paths), noun)}: {format_names(paths)}")
+            Note(
+                f"skipped {counted(len(paths), noun)}: {format_names(paths)}",
+                skipped=(len(paths), noun.rpartition(" ")[2]),
+            )
             for noun, paths in self._skipped.items()
         ]
-        for label, paths in (
-            ("bases and inputs not planned by themselves", self._unplanned),
-            ("amounts not checked in files that were neither parsed nor rendered", self._unread),
+        for label, noun, paths in (
+            ("bases and inputs not planned by themselves", "base", self._unplanned),
+            (
+                "amounts not checked in files that were neither parsed nor rendered",
+                None,
+                self._unread,
+            ),
         ):
-            messages = list_paths(label, paths, complete=self.verbose)
-            notes += (Note(message, is_essential=True) for message in messages)
+            listed = list_paths(label, noun, paths, complete=self.verbose)
+            notes += (evolve(note, is_essential=True) for note in listed)
         notes += filter(None, [self.shortfall])
         findings = (self._warnings[name] for name in sorted(self._warnings))
         return Report(findings=findings, notes=notes, unchecked=self._unchecked)

@@ -281,7 +281,8 @@ def _stale_value(cgroup: AuditedCgroup, file: str, actual: str, node: AuditedNod
 def check_leftovers(node: AuditedNode) -> Advice:
     """Advise on the problem `LEFTOVERS`, without the resets."""
     command = list_resets(is_rollback=not node.plan.config.is_on)
-    return fix(rules.STALE_FIX_TEMPLATE.format(command=command))
+    advice = fix(rules.STALE_FIX_TEMPLATE.format(command=command))
+    return evolve(advice, alternative=Step(rules.STALE_ALTERNATIVE))
 
 
 def reset_advice(stale: Finding, node: AuditedNode) -> Advice:

@@ -166,7 +166,7 @@ def plan_cgroups(
 
 def _version_note(node: NodeFacts) -> Note:
     if node.minor_version:
-        return Note(f"the node reports kubelet {node.kubelet_version}")
+        return Note(f"the node reports kubelet {node.kubelet_version}", is_detail=True)
     message = f"cannot parse the node's kubelet version {node.kubelet_version}"
     return Note(message, MissingInput.KUBELET_VERSION)
 

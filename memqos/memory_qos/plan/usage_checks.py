@@ -33,7 +33,8 @@ ONE_READING: Final = Note(
 )
 NO_TMPFS: Final = Note(
     "the Summary API counts tmpfs and shared memory as page cache, although they cannot be "
-    "reclaimed without swap"
+    "reclaimed without swap",
+    is_detail=True,
 )
 
 _NO_USAGE: Final = SkippedCheck(rules.WOULD_STALL.code, MissingInput.USAGE)

@@ -319,7 +319,7 @@ def _page_size_note(incident: Incident) -> Note | None:
         return None
     if event.tasks and not incident.memory.consumers:
         return Note("the task table is not shown: it is incomplete, or the page size is not 4Ki")
-    return Note("a page size of 4Ki is assumed")
+    return Note("a page size of 4Ki is assumed", is_detail=True)
 
 
 def group_events(events: Iterable[KillExplanation], source: str) -> KillGroup:

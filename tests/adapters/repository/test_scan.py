@@ -332,10 +332,10 @@ def test_suppressions_that_match_nothing_are_reported() -> None:
     write_files({"web.yaml": deployment("512m")})
     rule = "ignore: [{code: limit-below-page, object: Deployment/default/web, reason: test}]"
     write_files({".baseline": plan().out, ".memqos.yaml": f"baseline: .baseline\n{rule}"})
-    in_use = memqos("plan-cgroups", ".").err
+    in_use = memqos("plan-cgroups", ".", "-v").err
 
     write_files({"web.yaml": deployment()})
-    unused = memqos("plan-cgroups", ".").err
+    unused = memqos("plan-cgroups", ".", "-v").err
 
     assert "Deployment/default/web" not in in_use
     assert unused.count("limit-below-page in Deployment/default/web") == 2

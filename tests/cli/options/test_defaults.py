@@ -269,7 +269,7 @@ def test_annotation_with_generate_name_does_not_cover_other_pods(
     (directory / "pod.yaml").write_text(f"{annotated}---\n{POD.format(name='web', ignore='')}")
     result = memqos("plan-cgroups", "-f", "pod.yaml", "--fail-on", "request-below-page")
     assert result.code == 1
-    assert result.out.endswith("\n1 finding suppressed\n")
+    assert ", 1 finding suppressed" in result.out.splitlines()[-1]
 
 
 def test_quiet_still_names_settings_and_counts_suppressions(
@@ -280,7 +280,7 @@ def test_quiet_still_names_settings_and_counts_suppressions(
     monkeypatch.setenv("MEMQOS_KUBELET_VERSION", "1.37")
     monkeypatch.setenv("MEMQOS_CAPACITY", "")
     result = memqos("plan-cgroups", "-f", "pod.yaml", "--quiet")
-    assert result.out.endswith("\n1 finding suppressed\n")
+    assert ", 1 finding suppressed" in result.out.splitlines()[-1]
     assert result.err.splitlines() == [
         "memqos: environment variable MEMQOS_KUBELET_VERSION sets kubelet-version",
         "memqos: .memqos.yaml sets kubelet-config, capacity",

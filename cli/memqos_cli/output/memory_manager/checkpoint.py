@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 from memqos._util import counted
 from memqos.adapters.node.checkpoint_reader import NodeInputs
@@ -60,19 +60,21 @@ def validation_screen(
     allocation = validation.allocation if wide else None
     is_settled = validation.report.is_conclusive and not validation.report.findings
     cautions = state_notes(validation.inputs) if is_settled else []
+    assumed, is_detailed = _decisive_version(validation), wide or output.verbose
     return Screen(
         headline=_headline(validation, output.fail_on),
-        assumed=_decisive_version(validation),
+        assumed=assumed,
         header=assumption_text(result.assumption),
         body=sections(
             drift_table(result, wide=wide),
             tolerance_text(result, validation.image) if validation.inputs else "",
             allocation_text(allocation) if allocation and allocation.nodes else "",
-            _details(inputs, result, validation.remedy) if wide or output.verbose else "",
+            _details(inputs, result, validation.remedy) if is_detailed else "",
             _settled_text(result, validation.remedy, cautions) if is_settled else "",
         ),
         describe=describe_finding,
-        footer=_summary(inputs, result),
+        closing=_summary(inputs, result, is_detailed=is_detailed),
+        scope=_scope(inputs.validation, names_version=not (assumed or result.assumption)),
         shown_notes=[*cautions, result.assumption.note] if result.assumption else cautions,
     )
 
@@ -92,7 +94,7 @@ def contents_screen(contents: CheckpointContents) -> Screen:
             table(("NUMA NODE", "RESOURCE", "TOTAL", "RESERVED"), rows, align_right=(2, 3)),
             allocation_text(contents.allocation),
         ),
-        footer=paragraph(
+        closing=paragraph(
             f"Format {loaded.format}, checksum {loaded.checksum_status}, "
             f"policy {loaded.policy_name}."
         ),
@@ -171,27 +173,38 @@ def _comparison(result: ValidationResult) -> str:
     return "there is no machine state to compare."
 
 
-def _summary(inputs: NodeInputs, result: ValidationResult) -> str:
+def _summary(inputs: NodeInputs, result: ValidationResult, *, is_detailed: bool) -> str:
     validation = inputs.validation
-    lines = ["Only the kubelet log was checked."]
-    if validation:
-        lines = [_checkpoint_summary(validation, result), _kubelet_summary(validation, result)]
-    if inputs.machine_source and result.expected:
-        lines.append(f"NUMA topology: {inputs.machine_source}")
-    if not result.memory_checks_pass:
-        lines.append(f"More: memqos explain {result.failure_codes[0]}")
-    elif validation and validation.loaded:
-        lines.append(f"File: {inputs.checkpoint_path}")
+    lines = []
+    if validation is None:
+        lines.append("Only the kubelet log was checked.")
+    elif is_detailed or result.memory_checks_pass:  # Otherwise, a finding says it.
+        lines.append(_checkpoint_summary(validation, result))
+    if is_detailed:
+        lines += _references(inputs, result)
     return "".join(paragraph(line, hanging=2) for line in lines)
 
 
-def _kubelet_summary(validation: ValidationInput, result: ValidationResult) -> str:
-    version = f"1.{validation.minor_version}"
-    if result.assumption:
-        version = "assumed to have KEP-6232"
-    elif validation.version_assumed:
-        version += " (assumed; override with --kubelet-version)"
-    return f"kubelet {version}, policy {validation.settings.policy_name}."
+def _references(inputs: NodeInputs, result: ValidationResult) -> Iterator[str]:
+    validation = inputs.validation
+    if validation and validation.version_assumed and not result.assumption:
+        yield "Override the version with --kubelet-version."
+    if inputs.machine_source and result.expected:
+        yield f"NUMA topology: {inputs.machine_source}"
+    if not result.memory_checks_pass:
+        yield f"More: memqos explain {result.failure_codes[0]}"
+    elif validation and validation.loaded:
+        yield f"File: {inputs.checkpoint_path}"
+
+
+def _scope(validation: ValidationInput | None, *, names_version: bool) -> str:
+    if validation is None:
+        return ""
+    policy = validation.settings.policy_name
+    if not names_version:
+        return f"Policy {policy}"
+    assumed = " (assumed)" if validation.version_assumed else ""
+    return f"kubelet 1.{validation.minor_version}{assumed}, policy {policy}"
 
 
 def _checkpoint_summary(validation: ValidationInput, result: ValidationResult) -> str:

@@ -35,7 +35,7 @@ def rebaseline_screen(result: CheckpointRebaseline, inputs: NodeInputs, *, wide:
             result.report.findings, key=lambda item: item.rule is not REBASELINE_REFUSED
         ),
         describe=describe_finding,
-        footer=paragraph(_status(inputs, update, outcome)),
+        closing=paragraph(_status(inputs, update, outcome)),
     )
 
 

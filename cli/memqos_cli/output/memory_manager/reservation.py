@@ -39,7 +39,7 @@ def reservation_screen(plan: ReservationPlan, machine_source: str, *, wide: bool
         header=header,
         body=sections(memory, proposal, _steps_text(plan)),
         describe=lambda finding: ("", finding.message),
-        footer=paragraph(
+        closing=paragraph(
             f"NUMA topology: {machine_source or 'only the IDs in reservedMemory and --numa-node'}",
             hanging=2,
         ),

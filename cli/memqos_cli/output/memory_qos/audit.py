@@ -45,9 +45,10 @@ def audit_screen(audit: Audit, names: Mapping[str, DisplayName], output: Output)
     has_result = audit.protected or audit.report.findings or audit.report.unchecked
     screen = Screen(
         headline=None if has_result else "nothing was checked.",
-        header=_state(audit),
+        header=_state(audit, output),
         always_shown=ALWAYS_SHOWN,
         shared_cautions=[CLEARS_OOM_GROUP, INPUT_MAY_BE_WRONG],
+        has_node_fixes=True,
         describe=partial(describe_finding, names=names, wide=output.is_wide),
         scope=counted(len(audit.protected), "cgroup"),
     )
@@ -108,10 +109,13 @@ def _still_on(audit: Audit) -> str:
     return f"{'throttling' if audit.config.throttles else 'protection'} is still on"
 
 
-def _state(audit: Audit) -> str:
+def _state(audit: Audit, output: Output) -> str:
     if audit.has_config:
         return state_text(
-            audit.config, audit.cgroup_version, version_assumed=audit.version_assumed
+            audit.config,
+            audit.cgroup_version,
+            version_assumed=audit.version_assumed,
+            verbose=output.verbose,
         )
     return f"{version_text(audit.config, assumed=audit.version_assumed)}: configuration unknown\n"
 

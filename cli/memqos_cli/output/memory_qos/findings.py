@@ -8,7 +8,6 @@ from attrs import evolve
 
 from memqos._util import counted
 from memqos.findings import Finding, Severity
-from memqos.results import Advice
 from memqos.rules import memory_qos as rules
 from memqos_cli.output.memory_qos.labels import DisplayName, short_path, short_text
 
@@ -48,7 +47,7 @@ def describe_finding(
 def condense(findings: Iterable[Finding], fail_on: Collection[str]) -> Iterator[Finding]:
     """Shorten the visible findings that do not fail the command.
 
-    The first workload stands for all with the same problem, and a fix has only its explanation.
+    The first workload stands for all with the same problem.
     """
     groups: dict[object, list[Finding]] = {}
     for finding in findings:
@@ -61,5 +60,7 @@ def condense(findings: Iterable[Finding], fail_on: Collection[str]) -> Iterator[
             groups.setdefault(finding.code, []).append(finding)
     for first, *others in groups.values():
         more = f" Also in {counted(len(others), 'other place')}." if others else ""
-        advice = Advice(first.advice.type, first.advice.explanation)
+        advice = first.advice
+        if first.rule is rules.THROTTLED_WITHOUT_SWAP:  # Its edit would undo the change.
+            advice = evolve(advice, steps=(), side_effects=())
         yield evolve(first, message=first.message + more, advice=advice)

@@ -88,17 +88,16 @@ def _change_screen(screen: Screen, plan: Plan, summary: ChangeSummary, output: O
     if _lists_values(plan, output):
         return screen
     if plan.usage or not (plan.pods or plan.amounts):  # The reader is about to change a node.
-        hint = "Pass -v for every value.\n" if plan.changes else ""
-        return evolve(screen, footer=screen.footer + hint)
+        return evolve(screen, has_details=bool(plan.changes))
     findings, unrendered = screen.findings or report.findings, ""
     if not any(item.rule is NOT_RENDERED for item in report.failures(output.fail_on)):
         findings = [item for item in findings if item.rule is not NOT_RENDERED]
         unrendered = unrendered_line(item for item in report.findings if item.rule is NOT_RENDERED)
-    hint = "Pass -v for every value and finding, and for the steps and cautions of each fix.\n"
     return evolve(
         screen,
         findings=list(condense(findings, output.fail_on)),
-        footer=unrendered + screen.footer + hint,
+        closing=unrendered + screen.closing,
+        has_details=True,
         scope="",
         has_summary=not is_ok or bool(report.suppressed),  # An OK headline has the counts.
     )
@@ -166,7 +165,7 @@ def _values_screen(plan: Plan, output: Output, *, has_config: bool) -> Screen | 
         return _exact_table(plan, with_paths=False)
     if output.format == "text" and not has_config and _sets_only_limits(plan):
         return _defaults_screen(screen, plan, output)
-    screen = evolve(screen, footer=not_previewed_text(plan), scope=_scope(plan))
+    screen = evolve(screen, closing=not_previewed_text(plan), scope=_scope(plan))
     overview = sections(_summary_text(plan), _usage(plan, wide=output.is_wide))
     if not _lists_values(plan, output):
         return evolve(screen, body=overview)
@@ -184,10 +183,10 @@ def _values_screen(plan: Plan, output: Output, *, has_config: bool) -> Screen | 
         _unknown_high_note(plan),
         _changes(plan, exact=output.is_wide),
     )
-    header = _state(plan)
+    header = _state(plan, output)
     if _sets_only_limits(plan) and plan.node.cgroup_version == 2:
         header += paragraph(f"To try it, pass {_WHAT_IF_OPTIONS}.")
-    return evolve(screen, header=header, body=body)
+    return evolve(screen, assumed="", header=header, body=body)
 
 
 def _sets_only_limits(plan: Plan) -> bool:
@@ -200,6 +199,7 @@ def _defaults_screen(screen: Screen, plan: Plan, output: Output) -> Screen:
     version = version_text(plan.config, assumed=plan.version_assumed)
     return evolve(
         screen,
+        assumed="",
         header=paragraph(
             f"Memory QoS is inactive by default in {version}. To see its values, pass "
             f"{_WHAT_IF_OPTIONS}, or a configuration with --kubelet-config. Of a pod's amounts, "
@@ -216,7 +216,7 @@ def note_plan_state(plan: Plan, output: Output) -> None:
     """Print the state to standard error, if the format has no place for it."""
     if output.format not in (*CI_FORMATS, "table") or not plan.has_values or output.notice:
         return
-    text = _state(plan)
+    text = _state(plan, output)
     if plan.behavior is not None:
         old, new = plan.behavior.minor_versions
         behavior = behavior_text(plan.behavior, plan.node.runtime)
@@ -225,8 +225,13 @@ def note_plan_state(plan: Plan, output: Output) -> None:
         note(line)
 
 
-def _state(plan: Plan) -> str:
-    return state_text(plan.config, plan.node.cgroup_version, version_assumed=plan.version_assumed)
+def _state(plan: Plan, output: Output) -> str:
+    return state_text(
+        plan.config,
+        plan.node.cgroup_version,
+        version_assumed=plan.version_assumed,
+        verbose=output.verbose,
+    )
 
 
 def _usage(plan: Plan, *, wide: bool) -> str:

@@ -26,12 +26,13 @@ def config_screen(check: ConfigCheck, fail_on: Collection[str], *, talos: str) -
         headline = f"Talos accepts the OOMConfig, but {failures[0].summary}."
     else:
         headline = "the OOMConfig is valid."
+    assumed = assumed_talos(check.talos) if check.depends_on_version else ""
     return Screen(
         headline=headline,
-        assumed=assumed_talos(check.talos) if check.depends_on_version else "",
+        assumed=assumed,
         always_shown=[KILLS_LIMITED.code, TRIGGER_CONSTANT.code],
         describe=_describe,
-        scope=talos,
+        scope="" if assumed else talos,
     )
 
 

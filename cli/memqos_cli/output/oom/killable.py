@@ -23,7 +23,8 @@ def killable_screen(result: KillablePods, *, talos: str, assumed: str, is_wide: 
         body=_table(sorted(result.pods, key=kill_order), is_wide=is_wide)
         + _explain_ties(result.pods),
         describe=_describe,
-        scope=talos,
+        groups_findings=True,
+        scope="" if assumed else talos,
     )
 
 

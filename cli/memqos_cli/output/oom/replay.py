@@ -70,12 +70,13 @@ def replay_screen(
         for title, replay in zip(titles, replays)
     )
     cut = [note for note in result.report.notes if note == result.truncation]
-    scope = paragraph(f"{talos}. Cgroups: {'; '.join(cgroups)}", hanging=2)
+    version = "" if assumed else f"{talos}. "
+    scope = paragraph(f"{version}Cgroups: {'; '.join(cgroups)}", hanging=2)
     return Screen(
         headline=f"{verdict}.{victims}",
         assumed=assumed,
         body=sections(*bodies),
-        footer=notes_text(cut) + scope,
+        closing=notes_text(cut) + scope,
         has_summary=False,
         shown_notes=(*cut, *(note for replay in replays for note in replay.summary.report.notes)),
     )
@@ -166,13 +167,13 @@ def actions_screen(
     verdict += victims_text(filter(None, victims), " in the log")
     details = (_action_text(action, cycles, pod_names) for action, cycles in zip(actions, results))
     totals = _action_table(result, pod_names, ("CURRENT", "PROPOSED") if proposed else ("FIRES",))
-    hint = "" if is_detailed else "Pass -v for the clauses of each action.\n"
     notes = result.report.notes
     return Screen(
         headline=verdict,
         assumed=assumed,
         body=sections(totals, *details) if is_detailed else totals,
-        footer=notes_text(notes) + hint,
+        closing=notes_text(notes),
+        has_details=not is_detailed,
         has_summary=False,
         shown_notes=notes,
     )

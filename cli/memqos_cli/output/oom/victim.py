@@ -59,7 +59,7 @@ def selection_screen(
     return Screen(
         headline=verdict,
         body=_table(selection, pod_names, is_wide=is_wide),
-        footer=reason + notes_text(notes) + paragraph(summary),
+        closing=reason + notes_text(notes) + paragraph(summary),
         has_summary=False,
         shown_notes=notes,
     )

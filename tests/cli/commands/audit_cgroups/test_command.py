@@ -434,13 +434,15 @@ def damaged(directory: Path) -> Path:
 
 
 def test_text_lists_errors_first_and_each_cause_once(tmp_path: Path) -> None:
-    result = audit(damaged(tmp_path), pods=pods_of("idle-systemd"), config=TIERED)
+    tree, pods = damaged(tmp_path), pods_of("idle-systemd")
+    result = audit(tree, pods=pods, config=TIERED)
+    verbose = audit(tree, "-v", pods=pods, config=TIERED)
     severities = re.findall(r"^(error|warning|info)\[", result.out, re.MULTILINE)
 
     assert result.code == 1
     assert severities == sorted(severities, key=["error", "warning", "info"].index)
-    assert result.out.count("ineffective-ancestor") == 1
-    assert "Same cause: ineffective-ancestor (6 more)." in result.out
+    assert "ineffective-ancestor" not in result.out
+    assert verbose.out.count("Same cause: ineffective-ancestor") == 6
     assert "error[value-differs] default/b1, container b1\n" in result.out
     assert "memory.high is 230.4Mi, but the inputs imply 243.2Mi" in result.out
     assert result.out.splitlines()[-1].startswith("25 cgroups, ")

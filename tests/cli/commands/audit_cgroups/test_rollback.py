@@ -194,7 +194,7 @@ def test_each_remedy_of_min_equals_max_is_followed_by_its_own_steps(
 ) -> None:
     config = ("--kubelet-config", EXAMPLES / "ci/kubelet-next.yaml", "--kubelet-version", version)
 
-    text = memqos("plan-cgroups", EXAMPLES / "ci/pods.yaml", *config).out
+    text = memqos("plan-cgroups", EXAMPLES / "ci/pods.yaml", *config, "-v").out
 
     advice = text.partition("warning[min-equals-max]")[2]
     assert sorted(order, key=advice.index) == order

@@ -918,8 +918,9 @@ def test_directory_is_read_recursively_in_sorted_order(tmp_path: Path) -> None:
 
     names = ("first", "second", "third", "fourth")
     assert roles(result) == [f"Pod/default/{name}" for name in names]
-    assert "skipped 2 documents without a Kubernetes object" in result.err
-    assert f"Kubernetes object in {tmp_path / 'list.json'}" in result.err
+    assert "skipped 2 documents" in result.err
+    skipped = f"skipped 2 documents without a Kubernetes object in {tmp_path / 'list.json'}"
+    assert any(note["message"].startswith(skipped) for note in result.json["notes"])
     assert strict.code == 3
     assert "list.json" in strict.out
     (tmp_path / "empty").mkdir()

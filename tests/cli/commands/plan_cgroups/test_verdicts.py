@@ -148,7 +148,7 @@ def test_pod_and_its_indirect_owner_count_once(
     ],
 )
 def test_plan_starts_with_the_effective_state(config: Any, version: str, state_line: str) -> None:
-    result = plan(config, [workload()], "--kubelet-version", version, output="text")
+    result = plan(config, [workload()], "--kubelet-version", version, "-v", output="text")
 
     assert state_line in result.out.splitlines()[1]
 
@@ -158,7 +158,7 @@ def test_configuration_alone_passes_and_lists_skipped_checks() -> None:
 
     assert result.code == 0
     assert {item["needs"] for item in result.json["skippedChecks"]} == {"pods", "node-capacity"}
-    assert "Skipped: pod-values. Pass manifests with -f." in plan({}, None, output="text").out
+    assert "pod-values and 1 more. Pass manifests with -f." in plan({}, None, output="text").out
     assert "Skipped: pod-values" in plan({}, None, output="sarif").out
 
 

@@ -310,4 +310,4 @@ def test_lost_memory_is_one_error_with_the_loss_the_bound_and_the_steps() -> Non
     first_line = result.out.splitlines()[0]
     assert re.fullmatch(r"FAIL: .*NUMA node 0 lost 521\.7Mi.* 108Mi\.", first_line)
     assert "kubectl drain" in result.out
-    assert result.out.endswith("1 error, 0 warnings\n")
+    assert result.out.splitlines()[-1].startswith("1 error, 0 warnings")

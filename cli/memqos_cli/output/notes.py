@@ -1,0 +1,52 @@
+"""Print a report's notes to standard error."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+
+from attrs import evolve
+
+from memqos._util import counted
+from memqos.findings import Note
+from memqos.results import MissingInput
+from memqos_cli.output.results import note_texts
+from memqos_cli.output.terminal import QUIET, note
+
+
+_MAX_JOINED_LENGTH = 150  # Two lines on a terminal.
+
+
+def print_notes(
+    notes: Iterable[Note], hints: Mapping[MissingInput, str], printed: str, *, verbose: bool
+) -> None:
+    """Print the notes that follow the screen `printed`.
+
+    Without `verbose`, general facts are left out, and the notes of one kind share a line.
+    """
+    shown = [item for item in notes if item.is_essential or not QUIET.get()]
+    if not verbose:
+        kinds: dict[object, list[Note]] = {}
+        for item in shown:
+            if not item.is_detail:
+                kinds.setdefault("skipped" if item.skipped else item.cause or item, []).append(
+                    item
+                )
+        shown = [_merge(group) for group in kinds.values()]
+    for text in note_texts(shown, hints, "" if verbose else printed):
+        note(text, always=True)
+
+
+def _merge(notes: Sequence[Note]) -> Note:
+    first, *others = notes
+    if not others:
+        return first
+    if len(joined := "; ".join(item.message for item in notes)) <= _MAX_JOINED_LENGTH:
+        return evolve(first, message=joined)
+    counts: Counter[str] = Counter()
+    for count, noun in (item.skipped for item in notes if item.skipped):
+        counts[noun] += count
+    if not counts:
+        return evolve(first, message=f"{first.message} (and {len(others)} more; see -v)")
+    parts = ", ".join(counted(count, noun) for noun, count in counts.items())
+    return Note(f"skipped {parts} (see -v)")

@@ -1,0 +1,100 @@
+"""Tests that the default screens say each thing once, and that -v has the rest."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from memqos.findings import Finding, Note, Report
+from memqos.results import MissingInput, SkippedCheck, Step, fix
+from memqos.rules.memory_qos import MIN_EQUALS_MAX
+from memqos_cli.output.report import Output, Screen, report_text
+from tests.support.examples import EXAMPLES
+from tests.support.program import memqos
+
+
+PLAN = "plan-cgroups ci/pods.yaml --capacity 64Gi --kubelet-config"
+LINE_BUDGETS = {
+    "validate-checkpoint --root worker-1/rebooted": 24,
+    f"{PLAN} ci/kubelet-next.yaml": 19,
+    f"{PLAN} ci/kubelet.yaml --diff ci/kubelet-next.yaml": 34,
+    "list-killable worker-1/pods.json": 17,
+    "select-victim worker-1/after.tar.gz -f worker-1/pods.json": 10,
+    "doctor worker-1/rolled-back.tar.gz": 22,
+}
+TEXT = Output(format="text", command="doctor")
+
+
+@pytest.fixture(autouse=True)
+def _in_examples(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(EXAMPLES)
+
+
+@pytest.mark.parametrize(("command", "budget"), LINE_BUDGETS.items())
+def test_screen_fits_its_budget(command: str, budget: int) -> None:
+    result = memqos(*command.split())
+
+    lines = (result.out + result.err).splitlines()
+    assert lines[0].startswith(("OK: ", "FAIL: "))
+    assert len(lines) <= budget
+    assert "--" not in lines[0]
+    assert result.out.lower().count("assumed") <= 1
+    assert len(result.out.split("\n\n")[-1].splitlines()) <= 2
+
+
+@pytest.mark.parametrize("option", ["", "-v", "--fail-on=warning"])
+def test_warning_has_its_edit_and_cautions_and_other_fixes_on_request(option: str) -> None:
+    command = f"{PLAN} ci/kubelet-next.yaml {option}".split()
+    findings = memqos(*command, "-ojson").json["findings"]
+    advice = next(item["advice"] for item in findings if item["code"] == "min-equals-max")
+
+    text = " ".join(memqos(*command).out.split())
+
+    for part in (*advice["fields"], *advice["sideEffects"]):
+        assert part in text
+    for part in (advice["annotation"], advice["alternative"]["command"]):
+        assert (part in text) == bool(option)
+
+
+def test_findings_share_a_fix_only_if_the_caution_is_the_same() -> None:
+    findings = [
+        Finding(
+            rule=MIN_EQUALS_MAX,
+            pod=pod,
+            message="Problem.",
+            advice=fix("Remedy.", Step("Drain."), Step("Reset."), side_effects=[caution]),
+        )
+        for pod, caution in (("a", "Evicts."), ("b", "Throttles."), ("c", "Evicts."))
+    ]
+
+    text = report_text(Report(findings=findings), TEXT, Screen())
+
+    counts = {"[min-equals-max]": 3, "Remedy.": 2, "Evicts.": 1, "Throttles.": 1, "Drain.": 0}
+    assert {word: text.count(word) for word in counts} == counts
+
+
+def test_unchecked_input_is_always_shown_and_asks_for_an_option_once() -> None:
+    needs = MissingInput.KUBELET_CONFIG
+    report = Report(
+        unchecked=[Note("lacks alpha", needs), Note("lacks beta", needs)],
+        skipped=[SkippedCheck("min-equals-max", needs)],
+    )
+
+    text = report_text(report, TEXT, Screen(headline="incomplete."))
+
+    assert [text.count(word) for word in ("alpha", "beta", "--kubelet-config")] == [1, 1, 1]
+
+
+def test_skipped_input_shares_a_line_and_verbose_names_it(tmp_path: Path) -> None:
+    shutil.copy("ci/pods.yaml", tmp_path)
+    (tmp_path / "LICENSE").write_text("text")
+    (tmp_path / "tool.yaml").write_text("key: value")
+    (tmp_path / ".cache").mkdir()
+    command = ("plan-cgroups", tmp_path)
+
+    brief, verbose = memqos(*command).err, memqos(*command, "-v").err
+
+    (line,) = brief.splitlines()
+    assert "1 document, 1 file" in line
+    assert "LICENSE" in verbose
+    assert "tool.yaml" in verbose
