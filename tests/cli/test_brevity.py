@@ -56,6 +56,18 @@ def test_warning_has_its_edit_and_cautions_and_other_fixes_on_request(option: st
         assert (part in text) == bool(option)
 
 
+def test_rejected_configuration_names_the_assumed_version_once(tmp_path: Path) -> None:
+    config = tmp_path / "kubelet.yaml"
+    config.write_text(
+        "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\n"
+        "featureGates: {MemoryQoS: false}\nmemoryThrottlingFactor: 0.8\n"
+    )
+
+    result = memqos("plan-cgroups", "--kubelet-config", config)
+
+    assert (result.code, result.out.lower().count("assumed")) == (1, 1)
+
+
 def test_findings_share_a_fix_only_if_the_caution_is_the_same() -> None:
     findings = [
         Finding(

@@ -308,6 +308,8 @@ def _footer(
         skipped = skipped_text(report.skipped, hints)
     else:
         asked = {*screen.shown_inputs, *(item.needs for item in report.unchecked)}
+        if asked & {MissingInput.COMPLETE_KUBELET_CONFIG, MissingInput.DROP_INS}:
+            asked.add(MissingInput.KUBELET_CONFIG)  # The same option supplies it.
         others = [item for item in report.skipped if item.needs not in asked]
         skipped = brief_skipped_text(others, hints)
         has_details = has_details or skipped != skipped_text(report.skipped, hints)

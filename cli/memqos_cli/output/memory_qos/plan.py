@@ -11,7 +11,7 @@ from operator import attrgetter
 from attrs import evolve
 
 from memqos._util import counted, parse_int, sentence
-from memqos.findings import Note, Severity, Status
+from memqos.findings import Finding, Note, Severity, Status
 from memqos.memory_qos import Plan, PlannedCgroup
 from memqos.memory_qos.model import UNKNOWN, ChangeSummary, PlanChange
 from memqos.memory_qos.plan.planner import depends_on_version, skipped_for_allocatable
@@ -151,11 +151,12 @@ def _with_shortfall(screen: Screen, plan: Plan, output: Output, shortfall: Note)
 
 def _values_screen(plan: Plan, output: Output, *, has_config: bool) -> Screen | str:
     is_decisive = plan.report.is_conclusive and depends_on_version(plan)
+    version = version_text(plan.config, assumed=plan.version_assumed)
     screen = Screen(
         subject=_subject(plan, has_config=has_config),
         assumed=f"kubelet 1.{plan.config.minor_version}" if is_decisive else "",
         always_shown=ALWAYS_SHOWN | ({THROTTLED_WITHOUT_SWAP.code} if output.is_wide else set()),
-        describe=partial(describe_finding, names={}, wide=False),
+        describe=partial(_describe, known=version if is_decisive and not output.verbose else ""),
         scope="Nothing planned",
         groups_findings=True,
     )
@@ -187,6 +188,12 @@ def _values_screen(plan: Plan, output: Output, *, has_config: bool) -> Screen | 
     if _sets_only_limits(plan) and plan.node.cgroup_version == 2:
         header += paragraph(f"To try it, pass {_WHAT_IF_OPTIONS}.")
     return evolve(screen, assumed="", header=header, body=body)
+
+
+def _describe(finding: Finding, *, known: str) -> tuple[str, str]:
+    """Describe a finding, without the kubelet version `known` that the screen already names."""
+    subject, message = describe_finding(finding, names={}, wide=False)
+    return subject, message.removeprefix(f"{known}: ") if known else message
 
 
 def _sets_only_limits(plan: Plan) -> bool:

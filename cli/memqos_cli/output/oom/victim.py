@@ -15,7 +15,7 @@ from memqos_cli.output.oom.labels import (
     score_label,
 )
 from memqos_cli.output.report import Screen
-from memqos_cli.output.screen import paragraph
+from memqos_cli.output.screen import paragraph, sections
 from memqos_cli.output.terminal import table
 
 
@@ -59,7 +59,7 @@ def selection_screen(
     return Screen(
         headline=verdict,
         body=_table(selection, pod_names, is_wide=is_wide),
-        closing=reason + notes_text(notes) + paragraph(summary),
+        closing=sections(notes_text(notes), reason + paragraph(summary)),
         has_summary=False,
         shown_notes=notes,
     )
