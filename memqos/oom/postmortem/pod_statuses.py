@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Collection, Mapping, Sequence
-from functools import partial
-from math import inf
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from attrs import evolve
@@ -88,29 +86,43 @@ def name_likely_victims(log: ParsedLog, objects: PodObjects) -> ParsedLog:
     `log` is the result of `add_statuses`. The exits that an action explains are removed.
     """
     addresses = {pair for items in objects.values() for pair in nodes_by_address(items)}
-    kills = [item for item in log.events if item.action and item.outcome is KillOutcome.KILLED]
-    ends = [item for item in (*log.exits, *log.events) if item.termination]
+    kills = _Timeline(
+        item for item in log.events if item.action and item.outcome is KillOutcome.KILLED
+    )
+    ends = _Timeline(item for item in (*log.exits, *log.events) if item.termination)
 
-    def coincide(kill: OOMEvent, end: OOMEvent) -> bool:
+    def share_node(kill: OOMEvent, end: OOMEvent) -> bool:
         is_on_node = is_host_of(kill.node, end.node) or (kill.node, end.node) in addresses
-        return (is_on_node or not kill.node) and _seconds_apart(kill, end) <= _SAME_KILL_SECONDS
+        return is_on_node or not kill.node
 
-    events, exits = list(log.events), []
+    named, exits = {}, []
     for end in log.exits:
-        matches = [kill for kill in kills if coincide(kill, end)]
+        matches = [kill for kill in kills.around(end) if share_node(kill, end)]
         # Kills of different programs in quick succession cannot be told apart.
         if len({kill.programs for kill in matches}) == 1:
-            kill = min(matches, key=partial(_seconds_apart, end))
-            if all(other.pod == end.pod for other in ends if coincide(kill, other)):
-                events[log.events.index(kill)] = evolve(kill, pod=end.pod, qos=end.qos)
+            kill = matches[0]
+            if all(other.pod == end.pod for other in ends.around(kill) if share_node(kill, other)):
+                named[id(kill)] = evolve(kill, pod=end.pod, qos=end.qos)
                 continue
         exits.append(end)
-    return evolve(log, events=tuple(events), exits=tuple(exits))
+    events = tuple(named.get(id(event), event) for event in log.events)
+    return evolve(log, events=events, exits=tuple(exits))
 
 
-def _seconds_apart(first: OOMEvent, second: OOMEvent) -> float:
-    start, end = parse_timestamp(first.when), parse_timestamp(second.when)
-    return inf if start is None or end is None else abs(end - start)
+class _Timeline:
+    """An index of events by the second of their timestamp."""
+
+    def __init__(self, events: Iterable[OOMEvent]) -> None:
+        self._by_second: dict[int, list[OOMEvent]] = defaultdict(list)
+        for event in events:
+            if (time := parse_timestamp(event.when)) is not None:
+                self._by_second[int(time)].append(event)
+
+    def around(self, event: OOMEvent) -> Iterator[OOMEvent]:
+        """Yield the events within `_SAME_KILL_SECONDS` of `event`, nearest first."""
+        if (time := parse_timestamp(event.when)) is not None:
+            for offset in sorted(range(-_SAME_KILL_SECONDS, _SAME_KILL_SECONDS + 1), key=abs):
+                yield from self._by_second.get(int(time) + offset, ())
 
 
 def _with_status(logged: OOMEvent, status: OOMEvent) -> OOMEvent:
