@@ -71,18 +71,18 @@ def _open_file_root(name: str) -> Host:
 
 def open_piped(data: bytes) -> Host:
     """Open the snapshot that was read from standard input."""
-    from tempfile import TemporaryFile  # noqa: PLC0415  # slow to import
+    from tempfile import NamedTemporaryFile  # noqa: PLC0415  # slow to import
 
-    with TemporaryFile() as file:
+    # An unnamed file could be reopened only through /proc, which macOS lacks.
+    with NamedTemporaryFile() as file:
         file.write(data)
         file.flush()
-        name = f"/proc/self/fd/{file.fileno()}"
         try:
-            archive = _open_file_root(name)
+            archive = _open_file_root(file.name)
         except HostIOError as error:
             from memqos.adapters.fs.file_kinds import recognize_file  # noqa: PLC0415  # rarely needed
 
-            if kinds := recognize_file(name):
+            if kinds := recognize_file(file.name):
                 raise WrongFileError(kinds[0], source="standard input") from None
             raise HostIOError("standard input", error.message) from None
     archive.root = "-"

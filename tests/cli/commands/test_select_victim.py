@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.cases import CASES
+from tests.support.examples import EXAMPLES
 from tests.support.oom_commands import unwrap
 from tests.support.oom_configs import config, warnings
 from tests.support.program import memqos
@@ -280,3 +281,19 @@ def test_headline_says_that_the_trigger_never_fires(tree: Path) -> None:
     assert result.out.startswith(
         "OK: the trigger never fires. If it did, the victim would be pod1"
     )
+
+
+def test_piped_snapshot_is_read_without_proc(monkeypatch: pytest.MonkeyPatch) -> None:
+    real_open = os.open
+    monkeypatch.setattr(  # as on macOS
+        "os.open",
+        lambda path, *args, **kwargs: real_open(
+            str(path).replace("/proc/self/", "/nonexistent/"), *args, **kwargs
+        ),
+    )
+    snapshot = EXAMPLES / "worker-1" / "after.tar.gz"
+
+    piped = memqos("select-victim", "--root=-", "-o", "json", stdin=snapshot)
+
+    assert piped.code == 0
+    assert piped.json == memqos("select-victim", snapshot, "-o", "json").json
