@@ -122,6 +122,10 @@ class UnreadSettingError(InputError):
     """The input names a kubelet setting in a place that memqos does not read."""
 
 
+class UnexpectedManifestsError(InputError):
+    """Manifests were passed where the state of a node or of running pods is expected."""
+
+
 class WrongFileError(InputError):
     """A file was passed where a different kind of input is expected.
 

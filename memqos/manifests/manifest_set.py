@@ -8,7 +8,7 @@ from collections.abc import Set as AbstractSet
 
 from attrs import Factory, evolve, frozen
 
-from memqos.errors import FileKind, InputError
+from memqos.errors import FileKind, UnexpectedManifestsError
 from memqos.findings import Note, Report
 from memqos.formats.api_fields import FieldValidation
 from memqos.manifests.admission import LimitRangeItem, default_requests
@@ -103,7 +103,7 @@ class ManifestSet:
         ignored -= {item.source for item in workloads if item.is_stored}
         has_only_others = self.has_objects and not pods
         if unused := [name for name in sources if name in ignored or has_only_others]:
-            raise InputError(
+            raise UnexpectedManifestsError(
                 "no pods with a UID found; pass the output of 'kubectl get pods -A -o json'",
                 source=", ".join(unused),
             )

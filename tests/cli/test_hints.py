@@ -46,6 +46,17 @@ def test_mistake_gets_a_hint(command: str, code: int, hint: str) -> None:
     assert hint in result.err
 
 
+@pytest.mark.parametrize("option", ["--root", "-f"])
+@pytest.mark.parametrize("stdin", [b"", b"{", b"rpc error", EXAMPLES / "ci" / "pods.yaml"])
+def test_only_piped_manifests_are_referred_to_list_killable(
+    option: str, stdin: bytes | Path
+) -> None:
+    result = memqos("select-victim", option, "-", stdin=stdin)
+
+    assert result.code == 3
+    assert ("list-killable" in result.err) is isinstance(stdin, Path)
+
+
 def test_two_arguments_of_measure_events_are_snapshots() -> None:
     result = memqos("measure-events", "before.tar.gz", "after.tar.gz")
 

@@ -14,7 +14,7 @@ from memqos.adapters.node.checkpoint_reader import read_pod_names
 from memqos.adapters.node.node_name import read_node_name
 from memqos.adapters.oom.reader import select_host_victim
 from memqos.cgroup.paths import MOUNT
-from memqos.errors import HostIOError, InputError
+from memqos.errors import HostIOError, InputError, UnexpectedManifestsError
 from memqos.oom.candidates import Guards
 from memqos_cli.options.common import (
     cgroup_root_option,
@@ -45,17 +45,19 @@ class _Command(ReportCommand):
             with super().reporting_errors(ctx, arguments):
                 yield
         except (InputError, HostIOError) as error:
-            from memqos.adapters.fs.file_kinds import may_hold_manifests  # noqa: PLC0415 - slow
-
-            name = error.source if isinstance(error, InputError) else error.path
-            if (
-                name is None
-                or name == ctx.params.get("config")
-                or not may_hold_manifests(name.removesuffix(MOUNT))
-            ):
+            if not _is_about_manifests(error, ctx.params.get("config")):
                 raise
             hint = "To check manifests without a node, use 'memqos list-killable'"
             raise InputError(f"{error_text(error).removesuffix('.')}. {hint}") from None
+
+
+def _is_about_manifests(error: InputError | HostIOError, config: str | None) -> bool:
+    from memqos.adapters.fs.file_kinds import may_hold_manifests  # noqa: PLC0415 - slow
+
+    if isinstance(error, UnexpectedManifestsError):
+        return True
+    name = error.source if isinstance(error, InputError) else error.path
+    return name is not None and name != config and may_hold_manifests(name.removesuffix(MOUNT))
 
 
 @click.command(cls=_Command, kind="VictimSelection")

@@ -47,8 +47,8 @@ def may_hold_manifests(name: str) -> bool:
         return not is_node and any(
             any(Path(name).glob(pattern)) for pattern in ("*.y*ml", "*/*.y*ml")
         )
-    if not os.path.isfile(name):
-        return name in ("-", "standard input")
+    if name == "-" or not os.path.isfile(name):
+        return False
     try:
         return bool(_CONTAINERS.search(read_input(name, limit=MAX_LOG_BYTES)[:_HEAD_BYTES]))
     except MemqosError:

@@ -8,7 +8,7 @@ from typing import Union
 
 from memqos.adapters.fs.files import decode_log, open_file, read_input
 from memqos.adapters.fs.host import Host
-from memqos.errors import HostIOError, WrongFileError, require_type
+from memqos.errors import HostIOError, UnexpectedManifestsError, WrongFileError, require_type
 
 
 #: The path of ``/``, a mounted host or a snapshot, or a `Host` that is already open.
@@ -80,10 +80,12 @@ def open_piped(data: bytes) -> Host:
         try:
             archive = _open_file_root(file.name)
         except HostIOError as error:
-            from memqos.adapters.fs.file_kinds import recognize_file  # noqa: PLC0415  # rarely needed
+            from memqos.adapters.fs import file_kinds  # noqa: PLC0415  # rarely needed
 
-            if kinds := recognize_file(file.name):
+            if kinds := file_kinds.recognize_file(file.name):
                 raise WrongFileError(kinds[0], source="standard input") from None
+            if file_kinds.may_hold_manifests(file.name):
+                raise UnexpectedManifestsError(error.message, source="standard input") from None
             raise HostIOError("standard input", error.message) from None
     archive.root = "-"
     return archive
