@@ -40,6 +40,7 @@ from memqos_cli.output.oom.replay_plot import draw
 from memqos_cli.output.plot import plot_option
 from memqos_cli.output.progress import progress
 from memqos_cli.output.report import DOCUMENT_FORMATS, Output, finish
+from memqos_cli.output.terminal import note
 
 
 # The options that need samples or candidates, which an action log lacks.
@@ -162,6 +163,8 @@ def command(
         _reject_recording_options()
         if policy.ranking is not None or policy.strict is not None:
             raise InputError(NO_CANDIDATES)
+        if filenames and not any(action.path for action in result.actions):
+            note("-f is ignored: the log has no pod UIDs; use 'memqos explain-oom'", always=True)
         is_detailed = output.verbose or output.is_wide
         screen = partial(
             actions_screen, result, pod_names, assumed=assumed, is_detailed=is_detailed

@@ -185,6 +185,14 @@ def test_proposal_without_a_version_runs_on_the_current_one(
     assert result.out.count("ignores Guaranteed pods") == 1
 
 
+def test_pod_list_is_not_ignored_silently_with_talos_actions() -> None:
+    result = memqos("replay-oom", ACTIONS, "-f", RECORDINGS / "pods.yaml")
+
+    assert result.code == 0
+    assert "-f is ignored" in result.err
+    assert not memqos("replay-oom", ACTIONS).err
+
+
 def test_example_actions_are_derived_from_the_storm_recording() -> None:
     assert ACTIONS.read_text(encoding="utf-8") == example()
 
