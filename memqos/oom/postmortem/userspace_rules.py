@@ -12,7 +12,7 @@ from memqos._util import counted
 from memqos.errors import InputError, MissingDependencyError
 from memqos.findings import Finding, Location, Report
 from memqos.manifests.pod import ContainerRole, Pod, qos_class, to_bytes
-from memqos.oom.config import parse_config
+from memqos.oom.config import OOMConfig, parse_config
 from memqos.oom.killable import component_limit, control_plane_limit, find_killable
 from memqos.oom.postmortem.events import Eviction, HandlerFailure, Killer, KillOutcome, OOMEvent
 from memqos.oom.postmortem.incident import Incident, diagnosis
@@ -236,9 +236,14 @@ def _choice_by_class(incident: Incident) -> str:
     return _NOT_ELIGIBLE.format(victim="Guaranteed pods or system services")
 
 
-@lru_cache  # Ranking a pod compiles and evaluates an expression.
+@lru_cache  # Compiling its expressions takes much longer than ranking a pod.
+def _default_config() -> OOMConfig:
+    return parse_config()
+
+
+@lru_cache  # Ranking a pod evaluates an expression.
 def _choice_by_manifest(pod: Pod) -> str:
-    (ranking,) = find_killable(parse_config(), [evolve(pod, active=True)])
+    (ranking,) = find_killable(_default_config(), [evolve(pod, active=True)])
     if not ranking.eligible:
         return _NOT_ELIGIBLE.format(victim="this pod, which has a memory limit")
     if qos_class(pod) is QOSClass.BEST_EFFORT:

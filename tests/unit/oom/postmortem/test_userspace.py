@@ -262,7 +262,7 @@ def test_talos_kill_without_pods_uses_the_class_and_skips_the_ranking() -> None:
 
 def test_ranking_is_skipped_without_celpy(monkeypatch: pytest.MonkeyPatch) -> None:
     missing = Mock(side_effect=MissingDependencyError("cel-python"))
-    monkeypatch.setattr("memqos.oom.postmortem.userspace_rules.parse_config", missing)
+    monkeypatch.setattr("memqos.oom.postmortem.userspace_rules._default_config", missing)
     pod = Pod(kind="Pod", namespace="shop", name="web", uid=UID)
 
     (skipped,) = explain_oom(TALOS_PREFIX + talos_kill_line(), [pod]).report.skipped
