@@ -334,7 +334,8 @@ def require_one_stdin(*names: str | None) -> None:
         click.UsageError: More than one input is ``-``.
     """
     values = click.get_current_context().params.values()
-    roots = [value.root for value in values if isinstance(value, Host)]
+    # A set, because a SNAPSHOT argument is also stored as --root.
+    roots = {value.root for value in values if isinstance(value, Host)}
     if [*names, *roots].count("-") > 1:
         raise click.UsageError("only one input can be '-' (standard input)")
 

@@ -297,3 +297,8 @@ def test_piped_snapshot_is_read_without_proc(monkeypatch: pytest.MonkeyPatch) ->
 
     assert piped.code == 0
     assert piped.json == memqos("select-victim", snapshot, "-o", "json").json
+
+
+def test_snapshot_argument_can_be_standard_input() -> None:
+    assert memqos("select-victim", "-", stdin=TABLE).code == 0
+    assert memqos("select-victim", "-", "-f", "-", stdin=TABLE).code == 2
