@@ -191,6 +191,7 @@ class ValidationInput:
         require_optional(self.online_cpus, frozenset, "online_cpus")
         require_optional(self.has_swap, bool, "has_swap")
         require_optional(self.cgroup_version, int, "cgroup_version")
+        require_type(self._coverage, Coverage, "_coverage")
         require_type(self.feature_gates, Mapping, "feature_gates")
         for name, enabled in self.feature_gates.items():
             require_type(name, str, "a key of feature_gates")
