@@ -274,9 +274,8 @@ class _Collector:
         pods = ignore_false_mirrors([workload.pod for workload in workloads.values()])
         notes = list(self.unknown_fields)
         if (unlisted := self.unknown_field_count - _MAX_LISTED) > 0:
-            notes.append(
-                Note(counted(unlisted, "more unknown field"), skipped=(unlisted, "unknown field"))
-            )
+            noun = "more unknown field"
+            notes.append(Note(counted(unlisted, noun), skipped=(unlisted, noun)))
         return ManifestSet(
             definitions={
                 path: workload if pod is workload.pod else evolve(workload, pod=pod)
@@ -412,7 +411,7 @@ class _Collector:
             if self.unknown_field_count <= _MAX_LISTED:
                 line = document.locate(path)
                 self.unknown_fields.append(
-                    Note(str(error.locate(source=source, line=line)), skipped=(1, "unknown field"))
+                    Note(str(error.locate(source=source, line=line)), cause="unknown field")
                 )
         return tuple(about_resources)
 

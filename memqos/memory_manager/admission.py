@@ -148,12 +148,7 @@ def admit_container(
             Note("topologyManagerPolicy is assumed to be none", MissingInput.KUBELET_CONFIG)
         )
     elif "prefer-closest-numa-nodes" in config.topology_manager_policy_options:
-        notes.append(
-            Note(
-                "NUMA distances are not modeled; kubelet may choose closer NUMA nodes",
-                is_detail=True,
-            )
-        )
+        notes.append(Note("NUMA distances are not modeled; kubelet may choose closer NUMA nodes"))
     if admission.blocked_by:
         notes.append(
             Note(

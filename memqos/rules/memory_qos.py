@@ -132,7 +132,7 @@ THROTTLED_WITHOUT_SWAP = PLAN.add(
     "`memory.high`. This is a warning if the kubelet configuration is checked alone or changed, "
     "or if `--fail-on` names it. Otherwise, it is information.",
     fix="Check real usage: run `memqos plan-cgroups` with a node's pods and `--root`. If no stall "
-    "is acceptable, raise `memory.high` to the limit.",
+    "is acceptable, raise `memoryThrottlingFactor`.",
     example="a container with a leak that hangs instead of being OOM-killed",
     correction="`memoryThrottlingFactor: 1.0`, which keeps protection; to keep throttling, enable "
     "swap with LimitedSwap, or accept the risk and ignore this finding",

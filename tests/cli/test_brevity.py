@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from memqos.findings import Finding, Note, Report
-from memqos.results import MissingInput, SkippedCheck, Step, fix
+from memqos.results import Edit, MissingInput, SkippedCheck, Step, fix
 from memqos.rules.memory_qos import MIN_EQUALS_MAX
 from memqos_cli.output.report import Output, Screen, report_text
 from tests.support.examples import EXAMPLES
@@ -83,6 +83,39 @@ def test_findings_share_a_fix_only_if_the_caution_is_the_same() -> None:
 
     counts = {"[min-equals-max]": 3, "Remedy.": 2, "Evicts.": 1, "Throttles.": 1, "Drain.": 0}
     assert {word: text.count(word) for word in counts} == counts
+    assert text.count("steps in -v") == 2
+
+
+def test_warning_keeps_an_edit_that_spans_files() -> None:
+    edits = (Step(f"Set in {file}:", edit=Edit(file, {"field": 1})) for file in "ab")
+    advice = fix("Remedy.", *edits, Step("Reset."), side_effects=["Throttles."])
+    finding = Finding(rule=MIN_EQUALS_MAX, message="Problem.", advice=advice)
+
+    text = report_text(Report(findings=[finding]), TEXT, Screen())
+
+    assert [text.count(word) for word in ("field: 1", "Reset.", "Throttles.")] == [2, 1, 1]
+
+
+@pytest.mark.parametrize(
+    ("command", "name"),
+    [
+        ("plan-cgroups ci/pods.yaml --memory-throttling-factor 0.9", "--capacity"),
+        (f"{PLAN} ci/kubelet.yaml --diff ci/kubelet-next.yaml", "memoryThrottlingFactor"),
+        ("doctor worker-1/rolled-back.tar.gz", "memqos-rebaseline.service"),
+    ],
+)
+def test_screen_names_what_to_change_once(command: str, name: str) -> None:
+    assert memqos(*command.split()).out.count(name) == 1
+
+
+def test_misspelled_field_is_named_beside_other_skipped_input(tmp_path: Path) -> None:
+    (tmp_path / "LICENSE").write_text("text")
+    (tmp_path / "pod.yaml").write_text(
+        "apiVersion: v1\nkind: Pod\nmetadata: {name: a}\n"
+        "spec: {initContainer: [], containers: [{name: a}]}\n"
+    )
+
+    assert "spec.initContainer" in memqos("plan-cgroups", tmp_path).err
 
 
 def test_unchecked_input_is_always_shown_and_asks_for_an_option_once() -> None:

@@ -178,12 +178,15 @@ def steps_text(advice: Advice, indent: int) -> str:
 def brief_advice(advice: Advice) -> Advice:
     """Reduce advice to one fix, with its edit or command and all of its cautions.
 
-    Numbered steps are left out together, because an edit can be harmful without the drain.
+    The steps of a procedure are left out together, because an edit can be harmful without the
+    drain. Edits with at most one other step are not a procedure.
     """
+    brief = evolve(advice, alternative=None, annotation=None)
+    if _is_numbered(advice) and sum(step.edit is None for step in advice.steps) > 1:
+        return evolve(brief, explanation=f"{advice.explanation} Follow the steps in -v.", steps=())
     # A manual step with a caution stands in for a command on a node without a shell.
     is_change = advice.edits or advice.commands or advice.side_effects
-    steps = advice.steps if is_change and not _is_numbered(advice) else ()
-    return evolve(advice, steps=steps, alternative=None, annotation=None)
+    return brief if is_change else evolve(brief, steps=())
 
 
 def _is_numbered(advice: Advice) -> bool:
@@ -212,10 +215,12 @@ def brief_skipped_text(
         return text
     useful = (item for needs in _MOST_USEFUL for item in skipped if item.needs is needs)
     first = next(useful, skipped[0])
-    others = {item.check for item in skipped} - {first.check}
-    names = f"{first.check} and {len(others)} more" if others else first.check
+    checks = {item.check for item in skipped if item.needs is first.needs}
+    names = f"{first.check} and {len(checks) - 1} more" if len(checks) > 1 else first.check
     hint = hints[first.needs].partition(". ")[0].removesuffix(".")
-    lines = (f"Skipped: {names}. {hint}.", f"Skipped {counted(len(others) + 1, 'check')}. {hint}.")
+    if others := {item.check for item in skipped} - checks:  # The hint does not apply to these.
+        hint += f". {len(others)} more skipped"
+    lines = (f"Skipped: {names}. {hint}.", f"Skipped {counted(len(checks), 'check')}. {hint}.")
     return _paragraph(next((line for line in lines if len(line) <= WIDTH), lines[0]), 0) + "\n"
 
 

@@ -115,7 +115,7 @@ def reboot_advice(node: NodeAccess) -> Advice:
             "before you reboot the next node."
         )
         return Advice(AdviceType.WORKAROUND, summary)
-    summary = "Re-baseline the checkpoint before each start of kubelet."
+    summary = "Re-baseline before each start of kubelet with memqos-rebaseline.service."
     return Advice(AdviceType.FIX, summary, (_install_unit(node),))
 
 

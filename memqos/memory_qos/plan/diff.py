@@ -128,7 +128,7 @@ def stale_findings(new: Plan, changes: Sequence[PlanChange]) -> Iterator[Finding
             elif change.when is When.NEVER and change.before != "0":
                 yield _stale_protection(change, new)
     recreate = while_drained(
-        "Recreate the pods under the new configuration.",
+        "Recreate the pods by draining the node.",
         new.node.name,
         Step("Restart kubelet with the new configuration."),
         Step("Recreate the remaining DaemonSet and static pods."),

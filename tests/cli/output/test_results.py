@@ -61,7 +61,7 @@ def test_brief_skipped_text_names_the_most_useful_input() -> None:
 
     text = brief_skipped_text([SkippedCheck(needs, needs) for needs in inputs])
 
-    assert text == "Skipped: pods and 2 more. Pass the pods with -f.\n"
+    assert text == "Skipped: pods. Pass the pods with -f. 2 more skipped.\n"
 
 
 def test_every_missing_input_has_a_hint() -> None:

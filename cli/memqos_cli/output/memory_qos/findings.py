@@ -62,5 +62,6 @@ def condense(findings: Iterable[Finding], fail_on: Collection[str]) -> Iterator[
         more = f" Also in {counted(len(others), 'other place')}." if others else ""
         advice = first.advice
         if first.rule is rules.THROTTLED_WITHOUT_SWAP:  # Its edit would undo the change.
-            advice = evolve(advice, steps=(), side_effects=())
+            explanation = f"{advice.explanation} See the edit in -v."
+            advice = evolve(advice, explanation=explanation, steps=(), side_effects=())
         yield evolve(first, message=first.message + more, advice=advice)

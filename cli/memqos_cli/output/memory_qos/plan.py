@@ -70,7 +70,9 @@ def plan_screen(
         header = paragraph(sentence(label.message), hanging=2) + screen.header
         screen = evolve(screen, header=header, shown_notes=(*screen.shown_notes, label))
         if not has_config:  # A note asks for it.
-            screen = evolve(screen, shown_inputs=[MissingInput.KUBELET_CONFIG])
+            screen = evolve(
+                screen, shown_inputs=[*screen.shown_inputs, MissingInput.KUBELET_CONFIG]
+            )
     if shortfall is not None:
         screen = _with_shortfall(screen, plan, output, shortfall)
     return screen if plan.summary is None else _change_screen(screen, plan, plan.summary, output)
@@ -178,12 +180,11 @@ def _values_screen(plan: Plan, output: Output, *, has_config: bool) -> Screen | 
         values = sections(
             _workload_table(plan, _MAIN_FILES, verbose=output.verbose), _node_table(plan)
         )
-    body = sections(
-        overview,
-        values,
-        _unknown_high_note(plan),
-        _changes(plan, exact=output.is_wide),
-    )
+    if any("memory.high" in cgroup.unknown_files for cgroup in plan.cgroups):
+        needs = next(skipped_for_allocatable(plan)).needs
+        values = sections(values, _unknown_high_note(needs))
+        screen = evolve(screen, shown_inputs=[needs])
+    body = sections(overview, values, _changes(plan, exact=output.is_wide))
     header = _state(plan, output)
     if _sets_only_limits(plan) and plan.node.cgroup_version == 2:
         header += paragraph(f"To try it, pass {_WHAT_IF_OPTIONS}.")
@@ -330,13 +331,10 @@ def _most_relevant(cgroups: Sequence[PlannedCgroup], plan: Plan) -> list[Planned
     return [cgroups[index] for index in sorted(indexes)]
 
 
-def _unknown_high_note(plan: Plan) -> str:
-    if not any("memory.high" in cgroup.unknown_files for cgroup in plan.cgroups):
-        return ""
-    hint = PLAN_HINTS[next(skipped_for_allocatable(plan)).needs]
+def _unknown_high_note(needs: MissingInput) -> str:
     return paragraph(
         f"HIGH is not calculated ({UNKNOWN}) for containers without a limit, because the node's "
-        f"capacity or a reservation is unknown. {hint}"
+        f"capacity or a reservation is unknown. {PLAN_HINTS[needs]}"
     )
 
 

@@ -158,7 +158,7 @@ def test_configuration_alone_passes_and_lists_skipped_checks() -> None:
 
     assert result.code == 0
     assert {item["needs"] for item in result.json["skippedChecks"]} == {"pods", "node-capacity"}
-    assert "pod-values and 1 more. Pass manifests with -f." in plan({}, None, output="text").out
+    assert "pod-values. Pass manifests with -f." in plan({}, None, output="text").out
     assert "Skipped: pod-values" in plan({}, None, output="sarif").out
 
 
