@@ -11,6 +11,7 @@ from memqos.cgroup.paths import MOUNT, is_below
 from memqos.errors import InputError, require_items
 
 
+MOUNT_OPTIONS_ASSUMED = "mount options are unknown; assuming memory_recursiveprot"
 Value = TypeVar("Value")
 
 #: The plain form of a `CgroupTree`: file contents by relative cgroup path and file name. The root
@@ -148,7 +149,7 @@ class CgroupTree:
         """The assumptions that memqos makes about this tree."""
         notes = []
         if self.recursive is None:
-            notes.append("mount options are unknown; assuming memory_recursiveprot")
+            notes.append(MOUNT_OPTIONS_ASSUMED)
         if self.is_subtree:
             notes.append(
                 "only part of the cgroup tree is visible, as in a container; hidden parent "

@@ -153,7 +153,8 @@ def admit_container(
         notes.append(
             Note(
                 "the blocking pods are assumed to be running; kubelet releases the memory of "
-                "deleted pods before it admits the next one"
+                "deleted pods before it admits the next one",
+                is_detail=True,
             )
         )
     return evolve(admission, notes=tuple(notes))

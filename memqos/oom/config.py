@@ -208,7 +208,6 @@ def parse_config(
         problems.append(_invalid(None, f"A duplicate {KIND} document is not allowed."))
     if source is not None and not documents and not document:
         notes.insert(0, f"no {KIND} in this machine configuration: Talos' defaults apply")
-    notes += rules.notes()
     problems += _validate_fields(document)
 
     sources = {
@@ -228,7 +227,7 @@ def parse_config(
         ranking=expressions[RANKING_FIELD],
         strict=is_strict,
         interval_ns=interval if interval_ns is None else interval_ns or DEFAULT_INTERVAL_NS,
-        notes=(*loaded.notes, *version_notes, *map(Note, notes)),
+        notes=(*loaded.notes, *version_notes, *map(Note, notes), *rules.notes()),
         talos=rules,
         default_fields=tuple(name for name in EXPRESSIONS if not sources[name]),
         reset_fields=tuple(name for name in reset_fields if not sources[name]),

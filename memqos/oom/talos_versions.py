@@ -9,6 +9,7 @@ from collections.abc import Iterator
 
 from attrs import frozen
 
+from memqos.findings import Note
 from memqos.oom.layout import OOMClass
 from memqos.versions import (
     TalosFeature,
@@ -73,21 +74,25 @@ class TalosRules:
     legacy_cel: bool = False
     warning: str | None = None
 
-    def notes(self) -> Iterator[str]:
+    def notes(self) -> Iterator[Note]:
         """Describe how this version differs from the newest known one."""
         if self.warning:
-            yield self.warning
+            yield Note(self.warning)
         if self.version and (assumed := assumed_talos_version(self.version)):
-            yield f"Talos {assumed} is assumed; earlier patch releases behave differently"
+            yield Note(f"Talos {assumed} is assumed; earlier patch releases behave differently")
         if not self.has_class_ordering:
-            yield "this Talos version has no strictCgroupClassOrdering, so it ranks by score alone"
+            yield Note(
+                "this Talos version has no strictCgroupClassOrdering, so it ranks by score alone",
+                is_detail=True,
+            )
         if not self.spares_zero_scores:
             when = " and strictCgroupClassOrdering is false" if self.has_class_ordering else ""
-            yield (
-                f"this Talos version may kill a cgroup that scores 0 if none scores higher{when}"
+            yield Note(
+                f"this Talos version may kill a cgroup that scores 0 if none scores higher{when}",
+                is_detail=True,
             )
         for oom_class in self.ignored_classes:
-            yield (
+            yield Note(
                 f"this Talos version ignores {oom_class.label} pods: "
                 "it neither measures nor kills them"
             )

@@ -263,7 +263,8 @@ PROTECTION_DELAYED = PLAN.add(
     severity=Severity.WARNING,
     summary="Running pods get no protection until they are recreated.",
     cause="kubelet does not update existing pod cgroups when it starts.",
-    fix="Recreate the pods.",
+    fix="Drain the node, restart kubelet with the new configuration, recreate the remaining "
+    "DaemonSet and static pods, and uncordon the node. The drain evicts its pods.",
     example="enabling TieredReservation on a node with running pods",
     correction="recreating the pods after the change",
     source="https://github.com/kubernetes/kubernetes/issues/137674",

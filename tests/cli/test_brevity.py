@@ -1,11 +1,12 @@
 """Tests that the default screens say each thing once, and that -v has the rest."""
 
+import json
 import shutil
 from pathlib import Path
 
 import pytest
 
-from memqos.findings import Finding, Note, Report
+from memqos.findings import Finding, Note, Report, Status
 from memqos.results import Edit, MissingInput, SkippedCheck, Step, fix
 from memqos.rules.memory_qos import MIN_EQUALS_MAX
 from memqos_cli.output.report import Output, Screen, report_text
@@ -22,6 +23,7 @@ LINE_BUDGETS = {
     "select-victim worker-1/after.tar.gz -f worker-1/pods.json": 10,
     "doctor worker-1/rolled-back.tar.gz": 22,
 }
+REPORTS = Path(__file__).parents[1] / "data/reports"
 TEXT = Output(format="text", command="doctor")
 
 
@@ -94,6 +96,34 @@ def test_warning_keeps_an_edit_that_spans_files() -> None:
     text = report_text(Report(findings=[finding]), TEXT, Screen())
 
     assert [text.count(word) for word in ("field: 1", "Reset.", "Throttles.")] == [2, 1, 1]
+    assert "1. " not in text
+
+
+def test_explain_has_the_annotation_and_the_steps() -> None:
+    assert 'memqos/ignore: "min-equals-max: REASON"' in memqos("explain", "min-equals-max").out
+    assert "memqos/ignore" not in memqos("explain", "invalid-workload").out
+    assert "uncordon" in memqos("explain", "protection-delayed").out
+
+
+def test_victims_share_their_cause_and_fix() -> None:
+    text = memqos("explain-oom", REPORTS / "explain-oom/talos-kill-storm/log.txt").out
+
+    counts = {"error[talos-pressure]": 5, "Cause:": 1, "--preset=psi": 1, "See the advice": 0}
+    assert {word: text.count(word) for word in counts} == counts
+
+
+@pytest.mark.parametrize(("case", "step"), [("killed-pod-is-gone", 1), ("thrash-at-limit", 0)])
+def test_failing_doctor_keeps_the_advice_for_an_incident(
+    case: str, step: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(REPORTS / "doctor" / case)
+    command = json.loads(Path("case.json").read_text())["steps"][step]["run"]
+    monkeypatch.setattr(Report, "status", lambda *_: Status.FAIL)
+
+    text = memqos(*command).out
+
+    assert "error[" not in text
+    assert "  Fix: " in text
 
 
 @pytest.mark.parametrize(

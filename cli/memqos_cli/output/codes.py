@@ -6,8 +6,15 @@ from collections.abc import Iterable
 from itertools import groupby
 
 from memqos.adapters.package_data import CodeText
+from memqos.manifests.workload import accepting_annotation
+from memqos.rules.catalog import RULES
+from memqos.rules.manifests import INVALID_IGNORE, INVALID_WORKLOAD, NOT_RENDERED
+from memqos.rules.memory_qos import PLAN
 from memqos_cli.output.screen import labeled, paragraph, sections
 from memqos_cli.output.terminal import color
+
+
+_WITHOUT_ANNOTATION = (INVALID_IGNORE, INVALID_WORKLOAD, NOT_RENDERED)
 
 
 def index_text(explanations: Iterable[CodeText]) -> str:
@@ -32,7 +39,15 @@ def entry_text(entry: CodeText) -> str:
     return sections(
         heading + paragraph(_plain(entry.meaning)),
         "".join(labeled(label, _plain(text), 12) for label, text in details.items() if text),
+        _ignore_text(entry),
     )
+
+
+def _ignore_text(entry: CodeText) -> str:
+    if entry.page != PLAN.page or RULES[entry.code] in _WITHOUT_ANNOTATION:
+        return ""
+    text = labeled("Ignore", "If the finding names a workload, you can add this annotation:", 12)
+    return f"{text}{'':12}{accepting_annotation(entry.code)}\n"
 
 
 def _plain(markdown: str) -> str:

@@ -55,9 +55,14 @@ def diagnosis_screen(
         body=table(("AREA", "STATUS", "SUMMARY"), rows),
         shared_cautions=[CLEARS_OOM_GROUP],
         describe=describe,
-        has_brief_warnings=True,
+        is_minor=_is_minor,
         has_node_fixes=True,
     )
+
+
+def _is_minor(warning: Finding) -> bool:
+    """Return false for thrashing, and for a kill whose fix is not confirmed."""
+    return warning.evidence.keys().isdisjoint({"refaulted_bytes", "change"})
 
 
 def _rows(area: Area, output: Output) -> Iterator[tuple[str, str, str]]:

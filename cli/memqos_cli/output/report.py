@@ -31,6 +31,7 @@ from memqos_cli.output.results import (
     advice_text,
     brief_advice,
     brief_skipped_text,
+    node_fix_text,
     note_text,
     note_texts,
     skipped_text,
@@ -132,8 +133,8 @@ class Screen:
         describe: Returns the subject and the message of a finding.
         groups_findings: Whether to show the advice only for the first workload with each code,
             unless -v is given.
-        has_brief_warnings: Whether each warning takes one line if another finding fails the
-            command, unless -v is given.
+        is_minor: Returns whether a warning takes one line if another finding fails the command,
+            unless -v is given.
         has_node_fixes: Whether a warning keeps an alternative that fixes the whole node.
         closing: A section between the findings and the footer.
         has_details: Whether -v adds to these parts, so that the footer says so.
@@ -155,7 +156,7 @@ class Screen:
     shared_cautions: Collection[str] = ()
     describe: Describe = describe
     groups_findings: bool = False
-    has_brief_warnings: bool = False
+    is_minor: Callable[[Finding], bool] | None = None
     has_node_fixes: bool = False
     closing: str = ""
     has_details: bool = False
@@ -271,10 +272,13 @@ def report_text(
     findings = report.findings if screen.findings is None else screen.findings
     visible = _visible(findings, output, screen.always_shown)
     status = report.status(output.fail_on)
-    blocks, lines = visible, []
-    if screen.has_brief_warnings and status is Status.FAIL:
-        blocks = [finding for finding in visible if not output.is_brief(finding)]
-        lines = [finding for finding in visible if output.is_brief(finding)]
+    is_minor = screen.is_minor if status is Status.FAIL else None
+    blocks: list[Finding] = []
+    lines: list[Finding] = []
+    for finding in visible:
+        is_line = is_minor and is_minor(finding) and output.is_brief(finding)
+        (lines if is_line else blocks).append(finding)
+    said: set[str] = set()
     unchecked = "".join(
         paragraph(f"Not checked: {sentence(text)}", hanging=2)
         for text in note_texts(report.unchecked, hints)
@@ -288,8 +292,8 @@ def report_text(
     return sections(
         status_line(status, _qualified_headline(report, output, screen)) + screen.header,
         screen.body,
-        _findings_text(blocks, screen, output),
-        _brief_text(lines, screen) + unchecked + screen.closing + overflow,
+        _findings_text(blocks, screen, output, said),
+        _brief_text(lines, screen, output, said) + unchecked + screen.closing + overflow,
         footer,
     )
 
@@ -374,7 +378,9 @@ def _headline(report: Report, fail_on: Collection[str], screen: Screen) -> str:
     return f"no errors or warnings{place}."
 
 
-def _findings_text(findings: Sequence[Finding], screen: Screen, output: Output) -> str:
+def _findings_text(
+    findings: Sequence[Finding], screen: Screen, output: Output, said: set[str]
+) -> str:
     """Format findings and their fixes, most severe first. Without -v, limit them per code."""
     groups: dict[tuple[str, str | None], list[Finding]] = {}
     for finding in _by_severity(findings):
@@ -382,7 +388,6 @@ def _findings_text(findings: Sequence[Finding], screen: Screen, output: Output) 
         reason = finding.message if finding.code in screen.always_shown else None
         groups.setdefault((finding.code, reason), []).append(finding)
     blocks: list[str] = []
-    said: set[str] = set()
     for (code, _), group in groups.items():
         if output.verbose:
             blocks += (_verbose_text(finding, screen, said) for finding in group)
@@ -423,8 +428,10 @@ def _partition(
     return groups.values()
 
 
-def _brief_text(findings: Iterable[Finding], screen: Screen) -> str:
-    """Format only the summary of each finding, and limit them per code."""
+def _brief_text(
+    findings: Iterable[Finding], screen: Screen, output: Output, said: set[str]
+) -> str:
+    """Format the summaries of findings, limited per code, and any fix for the whole node."""
     groups: dict[str, list[Finding]] = {}
     for finding in findings:
         groups.setdefault(finding.code, []).append(finding)
@@ -435,6 +442,9 @@ def _brief_text(findings: Iterable[Finding], screen: Screen) -> str:
             text += finding_line(finding.severity, code, f"{subject}: {finding.summary}.")
         if omitted := len(group[_MAX_PER_CODE:]):
             text += _omitted_line(omitted, code)
+        advice = _without_repeats(_advice(group[0], screen, output), screen, said)
+        if advice.alternative:
+            text += node_fix_text(advice.alternative, indent=2)
     return text
 
 
@@ -471,7 +481,7 @@ def _shared_text(
     """Format findings that have the same advice, and then that advice."""
     advice = _without_repeats(_advice(findings[0], screen, output), screen, said)
     problems = "".join(_problem_text(finding, screen) for finding in findings)
-    return problems + advice_text(advice, indent=2)
+    return problems + advice_text(advice, indent=2, is_brief=output.is_brief(findings[0]))
 
 
 def _problem_text(finding: Finding, screen: Screen) -> str:

@@ -147,12 +147,15 @@ def edit_lines(edit: Edit) -> list[str]:
     return [f"{name}: {json.dumps(value)}" for name, value in edit.fields.items()]
 
 
-def advice_text(advice: Advice, indent: int = 0) -> str:
-    """Format advice as lines of text. Commands and fields are never wrapped."""
+def advice_text(advice: Advice, indent: int = 0, *, is_brief: bool = False) -> str:
+    """Format advice as lines of text. Commands and fields are never wrapped.
+
+    Brief advice is one fix, so its parts are not numbered.
+    """
     label = _LABELS[advice.type]
     heading = _paragraph(f"{label} {advice.explanation}", indent)
     lines = [heading.replace(label, color(label, bold=True), 1)]
-    lines += steps_text(advice, indent + 2).splitlines()
+    lines += steps_text(advice, indent + 2, is_brief=is_brief).splitlines()
     if advice.side_effects:
         first, *others = advice.side_effects
         lines.append(_paragraph(f"Caution: {first}", indent))
@@ -165,14 +168,21 @@ def advice_text(advice: Advice, indent: int = 0) -> str:
     return "".join(f"{line}\n" for line in lines)
 
 
-def steps_text(advice: Advice, indent: int) -> str:
+def steps_text(advice: Advice, indent: int, *, is_brief: bool = False) -> str:
     """Format only the steps of advice. The caller must show its cautions."""
-    is_numbered = _is_numbered(advice)
+    is_numbered = _is_numbered(advice) and not is_brief
     return "".join(
         f"{line}\n"
         for number, step in enumerate(advice.steps, start=1)
         for line in _step_lines(step, f"{number}. " if is_numbered else "", indent)
     )
+
+
+def node_fix_text(alternative: Step, indent: int) -> str:
+    """Format an alternative on its own. Its description includes its cautions."""
+    text = alternative.description.removeprefix("Or, ")
+    step = evolve(alternative, description=text[:1].upper() + text[1:])
+    return "".join(f"{line}\n" for line in _step_lines(step, "", indent))
 
 
 def brief_advice(advice: Advice) -> Advice:
@@ -252,7 +262,7 @@ def _paragraph(text: str, indent: int, hanging: int = 2) -> str:
 def _step_lines(step: Step, marker: str, indent: int) -> list[str]:
     description = step.description
     literals = []
-    if step.edit and (literals := edit_lines(step.edit)):
+    if step.edit and (literals := edit_lines(step.edit)) and step.edit.target:
         description = description or f"Set in {step.edit.target}:"
     if step.command:
         literals.append(command_line(step.command))

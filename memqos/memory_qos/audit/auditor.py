@@ -11,6 +11,7 @@ from attrs import evolve, field, frozen
 from memqos._util import counted
 from memqos.cgroup import CgroupTree
 from memqos.cgroup.paths import is_below
+from memqos.cgroup.tree import MOUNT_OPTIONS_ASSUMED
 from memqos.cgroup.values import MAX
 from memqos.errors import InputError, require_booleans, require_optional, require_type
 from memqos.findings import Finding, Note, Report, Severity, expand_findings
@@ -581,7 +582,10 @@ def _report(
     return Report(
         findings=(*plan.report.findings, *map(survey.names.add_subject, findings)),
         skipped=skipped,
-        notes=map(Note, (*notes, *survey.tree.notes)),
+        notes=(
+            Note(text, is_detail=text == MOUNT_OPTIONS_ASSUMED)
+            for text in (*notes, *survey.tree.notes)
+        ),
         unchecked=plan.report.unchecked,
     )
 

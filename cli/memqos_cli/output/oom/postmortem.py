@@ -229,9 +229,10 @@ def _storm_texts(groups: Sequence[KillGroup], log: str) -> Iterator[str]:
 def _group_texts(groups: Sequence[KillGroup], log: str) -> Iterator[str]:
     """Describe the largest groups of OOM events.
 
-    A smaller group is described only if it has a cause that has not been shown yet.
+    A smaller group is described only if it has a cause that has not been shown yet. Groups with
+    the same causes and advice share them.
     """
-    shown_advice: dict[Advice, str] = {}
+    by_causes: dict[tuple[tuple[str, Advice], ...], list[KillGroup]] = {}
     shown_codes: set[str] = set()
     hidden = 0
     for rank, group in enumerate(groups):
@@ -241,15 +242,21 @@ def _group_texts(groups: Sequence[KillGroup], log: str) -> Iterator[str]:
             hidden += 1
             continue
         shown_codes |= codes
-        text = _finding(example, _heading(group), log)
-        text += _memory_text(example, is_wide=False)
-        for diagnosis in example.diagnoses:
-            text += _evidence_text(example, diagnosis)
-            if diagnosis.advice in shown_advice:
-                text += _paragraph(f"See the advice for {shown_advice[diagnosis.advice]}.")
+        causes = tuple((_evidence_text(example, item), item.advice) for item in example.diagnoses)
+        by_causes.setdefault(causes, []).append(group)
+    shown_advice: dict[Advice, str] = {}
+    for causes, similar in by_causes.items():
+        text = ""
+        for group in similar:
+            text += _finding(group.example, _heading(group), log)
+            text += _memory_text(group.example, is_wide=False)
+        for evidence, advice in causes:
+            text += evidence
+            if advice in shown_advice:
+                text += _paragraph(f"See the advice for {shown_advice[advice]}.")
             else:
-                shown_advice[diagnosis.advice] = example.workload
-                text += advice_text(diagnosis.advice, 2)
+                shown_advice[advice] = similar[0].example.workload
+                text += advice_text(advice, 2)
         yield text
     if hidden:
         yield f"Details of {counted(hidden, 'more group')} are shown with -o wide.\n"

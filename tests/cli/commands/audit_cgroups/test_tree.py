@@ -68,7 +68,9 @@ def test_ineffective_settings_name_the_limiting_ancestor(tmp_path: Path) -> None
     assert "* memory.min has no effect in 2 cgroups: limited by /kubepods.slice" in lines
     assert "  /kubepods.slice/kubepods-burstable.slice" in lines
     assert "Parent cgroups limit 4 protection settings: 4 ineffective, 0 reduced." in lines
-    assert "mount options are unknown" in result.err
+    assert "mount options" not in result.err
+    verbose = memqos("audit-cgroups", "-v", "--cgroup-root", tmp_path)
+    assert "mount options are unknown" in verbose.err
 
 
 def test_healthy_tree_has_no_markers(tmp_path: Path) -> None:
