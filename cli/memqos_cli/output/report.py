@@ -31,7 +31,6 @@ from memqos_cli.output.results import (
     advice_text,
     brief_advice,
     brief_skipped_text,
-    node_fix_text,
     note_text,
     note_texts,
     skipped_text,
@@ -443,8 +442,8 @@ def _brief_text(
         if omitted := len(group[_MAX_PER_CODE:]):
             text += _omitted_line(omitted, code)
         advice = _without_repeats(_advice(group[0], screen, output), screen, said)
-        if advice.alternative:
-            text += node_fix_text(advice.alternative, indent=2)
+        if advice.alternative:  # It is drastic, so it never appears without the usual fix.
+            text += advice_text(evolve(advice, steps=()), indent=2)
     return text
 
 

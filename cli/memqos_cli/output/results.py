@@ -178,13 +178,6 @@ def steps_text(advice: Advice, indent: int, *, is_brief: bool = False) -> str:
     )
 
 
-def node_fix_text(alternative: Step, indent: int) -> str:
-    """Format an alternative on its own. Its description includes its cautions."""
-    text = alternative.description.removeprefix("Or, ")
-    step = evolve(alternative, description=text[:1].upper() + text[1:])
-    return "".join(f"{line}\n" for line in _step_lines(step, "", indent))
-
-
 def brief_advice(advice: Advice) -> Advice:
     """Reduce advice to one fix, with its edit or command and all of its cautions.
 

@@ -760,7 +760,7 @@ def test_screen_fits_its_budget_and_starts_with_the_cause() -> None:
     brief, verbose = memqos("doctor", snapshot), memqos("doctor", snapshot, "-v").out
 
     lines = (brief.out + brief.err).splitlines()
-    assert len(lines) <= 24 + 5  # The fix for the whole node, with its cautions, takes five.
+    assert len(lines) <= 24 + 9  # The two fixes of min-equals-max and their cautions take nine.
     assert brief.out.count("audit-cgroups --rollback -v") == 1
     assert all(word in lines[0] for word in ("shop/web", "memory.high", "2 more"))
     assert "--print-unit" in verbose
