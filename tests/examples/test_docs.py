@@ -112,7 +112,8 @@ def test_screens_match_in_the_picture_of_doctor(monkeypatch: pytest.MonkeyPatch)
     first_paragraphs = "\n\n".join(str(run_command(command)).split("\n\n")[:3])
 
     console = Console(record=True, width=80, file=io.StringIO())
-    console.print(Text.from_ansi(f"$ {command}\n{first_paragraphs}\n…"))
+    screen = Text.from_ansi(f"$ {command}\n{first_paragraphs}\n…")
+    console.print(screen, no_wrap=True, overflow="ellipsis")  # A cgroup path takes three lines.
     svg = console.export_svg(title="", unique_id="doctor")
     svg = re.sub(r"@font-face {.*?}\s*", "", svg, flags=re.DOTALL)  # Do not load remote fonts.
 
