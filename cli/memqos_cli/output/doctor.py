@@ -15,6 +15,8 @@ from memqos.findings import Finding, Severity, Status
 from memqos.memory_qos.advice import CLEARS_OOM_GROUP
 from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.results import MissingInput
+from memqos.rules.memory_manager import STAYS_DOWN
+from memqos.rules.memory_qos import MIN_EQUALS_MAX
 from memqos_cli.output.memory_qos.findings import describe_finding
 from memqos_cli.output.memory_qos.labels import DisplayName, display_names
 from memqos_cli.output.report import Output, Screen, problem_headline
@@ -55,14 +57,9 @@ def diagnosis_screen(
         body=table(("AREA", "STATUS", "SUMMARY"), rows),
         shared_cautions=[CLEARS_OOM_GROUP],
         describe=describe,
-        is_minor=_is_minor,
+        summarized=[MIN_EQUALS_MAX.code, STAYS_DOWN.code],
         has_node_fixes=True,
     )
-
-
-def _is_minor(warning: Finding) -> bool:
-    """Return false for thrashing, and for a kill whose fix is not confirmed."""
-    return warning.evidence.keys().isdisjoint({"refaulted_bytes", "change"})
 
 
 def _rows(area: Area, output: Output) -> Iterator[tuple[str, str, str]]:

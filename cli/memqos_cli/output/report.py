@@ -22,7 +22,7 @@ from memqos.findings import (
     Severity,
     Status,
 )
-from memqos.results import Advice, MissingInput, Step
+from memqos.results import Advice, MissingInput, Step, fix
 from memqos_cli.exit_codes import BY_STATUS
 from memqos_cli.output import document
 from memqos_cli.output.notes import print_notes
@@ -132,8 +132,8 @@ class Screen:
         describe: Returns the subject and the message of a finding.
         groups_findings: Whether to show the advice only for the first workload with each code,
             unless -v is given.
-        is_minor: Returns whether a warning takes one line if another finding fails the command,
-            unless -v is given.
+        summarized: The codes of warnings whose summary is enough to follow their fix. It replaces
+            the message if another finding fails the command, unless -v is given.
         has_node_fixes: Whether a warning keeps an alternative that fixes the whole node.
         closing: A section between the findings and the footer.
         has_details: Whether -v adds to these parts, so that the footer says so.
@@ -155,7 +155,7 @@ class Screen:
     shared_cautions: Collection[str] = ()
     describe: Describe = describe
     groups_findings: bool = False
-    is_minor: Callable[[Finding], bool] | None = None
+    summarized: Collection[str] = ()
     has_node_fixes: bool = False
     closing: str = ""
     has_details: bool = False
@@ -271,11 +271,11 @@ def report_text(
     findings = report.findings if screen.findings is None else screen.findings
     visible = _visible(findings, output, screen.always_shown)
     status = report.status(output.fail_on)
-    is_minor = screen.is_minor if status is Status.FAIL else None
+    summarized = screen.summarized if status is Status.FAIL else ()
     blocks: list[Finding] = []
     lines: list[Finding] = []
     for finding in visible:
-        is_line = is_minor and is_minor(finding) and output.is_brief(finding)
+        is_line = finding.code in summarized and output.is_brief(finding)
         (lines if is_line else blocks).append(finding)
     said: set[str] = set()
     unchecked = "".join(
@@ -292,7 +292,10 @@ def report_text(
         status_line(status, _qualified_headline(report, output, screen)) + screen.header,
         screen.body,
         _findings_text(blocks, screen, output, said),
-        _brief_text(lines, screen, output, said) + unchecked + screen.closing + overflow,
+        _brief_text(lines, _by_severity(blocks), screen, output, said)
+        + unchecked
+        + screen.closing
+        + overflow,
         footer,
     )
 
@@ -428,22 +431,28 @@ def _partition(
 
 
 def _brief_text(
-    findings: Iterable[Finding], screen: Screen, output: Output, said: set[str]
+    findings: Iterable[Finding],
+    above: Sequence[Finding],
+    screen: Screen,
+    output: Output,
+    said: set[str],
 ) -> str:
-    """Format the summaries of findings, limited per code, and any fix for the whole node."""
+    """Format the summaries of findings, limited per code, each with its fix."""
     groups: dict[str, list[Finding]] = {}
     for finding in findings:
         groups.setdefault(finding.code, []).append(finding)
     text = ""
     for code, group in groups.items():
-        for finding in group[:_MAX_PER_CODE]:
-            subject, _ = screen.describe(finding)
-            text += finding_line(finding.severity, code, f"{subject}: {finding.summary}.")
+        for items in _partition(group[:_MAX_PER_CODE], lambda item: _advice(item, screen, output)):
+            for finding in items:
+                subject, _ = screen.describe(finding)
+                text += finding_line(finding.severity, code, f"{subject}: {finding.summary}.")
+            advice = _advice(items[0], screen, output)
+            if above and advice == above[0].advice:
+                advice = fix("The same as for the first problem.")
+            text += advice_text(_without_repeats(advice, screen, said), indent=2, is_brief=True)
         if omitted := len(group[_MAX_PER_CODE:]):
             text += _omitted_line(omitted, code)
-        advice = _without_repeats(_advice(group[0], screen, output), screen, said)
-        if advice.alternative:  # It is drastic, so it never appears without the usual fix.
-            text += advice_text(evolve(advice, steps=()), indent=2)
     return text
 
 

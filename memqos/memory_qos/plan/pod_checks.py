@@ -38,8 +38,7 @@ FILE_CACHE_KILL = (
 )
 USE_MEBIBYTES = "Use Mi. A plain number means bytes, and m means millibytes."
 _RESET_LEFTOVERS = Step(
-    "The fix is complete only once the running containers are reset or restarted. After kubelet "
-    "restarts, list the resets on the node:",
+    "After kubelet restarts, run the resets that this lists on the node:",
     list_resets(is_rollback=False),
 )
 # Ratios of request to limit: one that leaves almost no range for throttling, and the advised one.

@@ -716,7 +716,17 @@ def test_warning_next_to_an_error_keeps_its_cause(node: Path) -> None:
     result = memqos("doctor", node, "-f", write_pods(node, pod))
 
     assert result.code == 1
-    assert "x2k4p: evicted, because the node was low on memory." in " ".join(result.out.split())
+    warning = " ".join(result.out.partition("warning[eviction]")[2].split())
+    assert all(part in warning for part in ("x2k4p", "below the eviction threshold", "Fix:"))
+
+
+def test_warnings_do_not_repeat_the_fix_of_the_error() -> None:
+    case = DATA / "reports/doctor/node-wide-fix-without-pods"
+
+    text = memqos("doctor", case / "before.tar.gz", "--kernel-log", case / "dmesg.txt").out
+
+    assert text.count("warning[min-equals-max]") == 3
+    assert text.count("request below its limit") == text.count("becomes Burstable") == 1
 
 
 @pytest.mark.parametrize("populated", [0, 1])
@@ -760,7 +770,8 @@ def test_screen_fits_its_budget_and_starts_with_the_cause() -> None:
     brief, verbose = memqos("doctor", snapshot), memqos("doctor", snapshot, "-v").out
 
     lines = (brief.out + brief.err).splitlines()
-    assert len(lines) <= 24 + 9  # The two fixes of min-equals-max and their cautions take nine.
+    assert len(lines) <= 33
+    assert brief.out.count("  Fix: ") == brief.out.count("warning[") == 2
     assert brief.out.count("audit-cgroups --rollback -v") == 1
     assert all(word in lines[0] for word in ("shop/web", "memory.high", "2 more"))
     assert "--print-unit" in verbose
