@@ -84,14 +84,15 @@ def write_root_pages(directory: Path) -> None:
 def write_api(directory: Path) -> None:
     """Write an autodoc page for each public module."""
     directory.mkdir(parents=True)
+    # A name can have only one link target. Put it in the last module that exports the name.
+    targets = {member: name for name in PUBLIC_MODULES for member in import_module(name).__all__}
     for name in PUBLIC_MODULES:
         module = import_module(name)
-        # The subpackages document the same objects as the top-level package.
-        options = "\n   :no-index:" if name == "memqos" else ""
         functions = []
         classes = []
         for member in module.__all__:
             value = getattr(module, member)
+            options = "" if targets[member] == name else "\n   :no-index:"
             if isinstance(value, type):
                 values = "\n   :undoc-members:" if issubclass(value, Enum) else ""
                 classes.append(f".. autoclass:: {member}\n   :members:{values}{options}")
@@ -115,6 +116,23 @@ def link_root_pages(_app: Any, name: str, source: list[str]) -> None:
             source[0] = source[0].replace(f"](../{page}", f"](generated/{page}")
 
 
+def link_details(_app: Any, name: str, source: list[str]) -> None:
+    """Link each Python name and rule to its section. Sphinx warns about a missing target."""
+    if name == "api":
+        # Capture the name, and the last module in the next column.
+        row = r"\[`(\w+)`\]\(\S+\.py\)(?= \|[^|]*`([\w.]+)` \|)"
+        source[0] = re.sub(row, r"[`\1`](#\2.\1)", source[0])
+    elif name == "codes":
+        for group in RULE_GROUPS:
+            for rule in group:
+                link = f"[`{rule.code}`](generated/codes/{group.page}.md#{rule.code})"
+                source[0] = source[0].replace(f"\n| `{rule.code}` |", f"\n| {link} |")
+    else:
+        return
+    if missed := re.search(r"^\| `.*|.*\.py\).*", source[0], re.MULTILINE):
+        raise ValueError(f"{name}.md has a row without a link to its section: {missed[0]}")
+
+
 def list_details(_app: Any, name: str, source: list[str]) -> None:
     """Add the pages that only the site has to the table that a clone has."""
     if name in ("api", "codes", "commands"):
@@ -126,6 +144,7 @@ def setup(app: Any) -> None:
     """Register the Sphinx event handlers."""
     app.connect("autodoc-process-docstring", keep_summary_intact, priority=0)
     app.connect("source-read", link_root_pages)
+    app.connect("source-read", link_details)
     app.connect("source-read", list_details)
 
 

@@ -64,7 +64,7 @@ def api() -> str:
         (classes if isinstance(value, type) else functions).append(row)
     header = ("Name", "Import from", "Summary")
     introduction = (
-        "Each name links to its source, whose docstring gives the arguments, units and errors; "
+        "Each name links to its docstring, which gives the arguments, units and errors; "
         "`help(NAME)` prints it.\nFor an introduction, see [Use the library](library.md)."
     )
     tables = [
