@@ -18,6 +18,7 @@ from memqos.adapters.fs.files import read_input
 from memqos.adapters.repository.boundary import repository_root, require_inside
 from memqos.errors import InputError
 from memqos.formats import fields
+from memqos.rules.catalog import RULES
 from memqos_cli.options.common import ISOLATED
 from memqos_cli.options.source import find_source
 from memqos_cli.output.terminal import note
@@ -104,10 +105,6 @@ def apply_settings(
 def _own_codes(selectors: Any, option: click.Option) -> list[str]:
     """Drop the codes that only other commands report, because all commands share the setting."""
     choices = getattr(option.type, "choices", ())
-    if set(selectors) <= set(choices):
-        return list(selectors)
-    from memqos.rules.catalog import RULES  # noqa: PLC0415  # slow to import
-
     return [name for name in selectors if name in choices or name not in RULES]
 
 

@@ -4,23 +4,19 @@ from __future__ import annotations
 
 import click
 
+from memqos.errors import InputError
 from memqos.memory_qos.plan.what_if import WhatIf
 from memqos.qos import Policy
 from memqos_cli.options.common import option_group
 
 
-def _check_factor(
-    _ctx: click.Context, _param: click.Parameter, value: float | None
-) -> float | None:
-    if value is not None and not 0 < value <= 1:  # click.FloatRange accepts nan
-        raise click.BadParameter("must be greater than 0 and at most 1, such as 0.9")
-    return value
-
-
 def _what_if(factor: float | None, policy: str | None) -> WhatIf | None:
     if factor is None and policy is None:
         return None
-    return WhatIf(factor, None if policy is None else Policy(policy))
+    try:
+        return WhatIf(factor, None if policy is None else Policy(policy))
+    except InputError as error:
+        raise click.BadParameter(str(error), param_hint=["--memory-throttling-factor"]) from None
 
 
 #: Passes a `WhatIf` or None to the command as ``what_if``.
@@ -33,7 +29,6 @@ what_if_options = option_group(
             "factor",
             type=float,
             metavar="FACTOR",
-            callback=_check_factor,
             help="Try this memoryThrottlingFactor, with the feature gate that it needs. Overrides "
             "the configuration, or the proposed one in a comparison.",
         ),

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, NamedTuple
+from typing import Any
+
+from attrs import frozen
 
 from memqos.errors import InputError
 from memqos.findings import Note
@@ -18,11 +20,20 @@ class UnsupportedSettingError(InputError):
     """A setting to try needs a newer kubelet."""
 
 
-class WhatIf(NamedTuple):
-    """A ``memoryThrottlingFactor`` and a ``memoryReservationPolicy``. None keeps the setting."""
+@frozen
+class WhatIf:
+    """A ``memoryThrottlingFactor`` and a ``memoryReservationPolicy``. None keeps the setting.
+
+    Raises:
+        InputError: The factor is not in kubelet's range, (0, 1].
+    """
 
     factor: float | None = None
     policy: Policy | None = None
+
+    def __attrs_post_init__(self) -> None:
+        if self.factor is not None and not 0 < self.factor <= 1:
+            raise InputError("the factor must be greater than 0 and at most 1, such as 0.9")
 
     def fields(self, config: KubeletConfig, minor_version: int | None) -> dict[str, Any]:
         """Return the fields to set in `config`, with the gates that they need and that are off.
