@@ -10,6 +10,7 @@ from typing import Any
 from attrs import Factory, evolve, field, frozen
 
 from memqos.errors import InputError, QuantityError
+from memqos.findings import Note
 from memqos.formats import fields
 from memqos.formats.api_fields import (
     FieldValidation,
@@ -76,6 +77,8 @@ EVICTION_SIGNALS = (
 
 #: The settings in `FIELDS`, and the fields nested in them.
 _SETTINGS = (*FIELDS[2:], "numaNode", "limits", "swapBehavior")
+#: Starts the note that names the default location in which a configuration was found.
+READ_FROM = "kubelet's configuration was read from"
 _KIND = "KubeletConfiguration"
 _MAX_INT32 = 2**31 - 1
 _DEFAULT_EVICTION_HARD = "100Mi"
@@ -263,6 +266,11 @@ class KubeletConfig:
 def source_of(config: KubeletConfig) -> ConfigSource:
     """Return what is known about the input of a configuration."""
     return config._source  # noqa: SLF001 - hidden only from the library's users
+
+
+def config_notes(config: KubeletConfig) -> list[Note]:
+    """Return the notes of a configuration, for a report."""
+    return [Note(text, is_detail=text.startswith(READ_FROM)) for text in config.notes]
 
 
 def with_source(config: KubeletConfig, **changes: Any) -> KubeletConfig:

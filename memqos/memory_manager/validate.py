@@ -20,7 +20,7 @@ from memqos.errors import (
     require_type,
 )
 from memqos.findings import Finding, Note
-from memqos.kubelet.config import KubeletConfig, source_of, unknown_reservations
+from memqos.kubelet.config import KubeletConfig, config_notes, source_of, unknown_reservations
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates, unverified_gates
 from memqos.kubelet.loader import parse_kubelet
 from memqos.kubelet.validation.error import CPU_CHECKPOINT, MEMORY_CHECKPOINT, doubtful_refusal
@@ -236,7 +236,8 @@ class ValidationInput:
     def notes(self) -> tuple[Note, ...]:
         """The assumptions, and the inputs that kubelet ignores or handles unexpectedly."""
         gate_notes = unverified_gates(self.gates, self.minor_version)
-        return (*self._assumptions(), *map(Note, self._warnings()), *gate_notes)
+        parsing = () if self.config is None else config_notes(self.config)
+        return (*self._assumptions(), *parsing, *map(Note, self._warnings()), *gate_notes)
 
     def _assumptions(self) -> Iterator[Note]:
         if self.config is None:
@@ -255,17 +256,13 @@ class ValidationInput:
     def _warnings(self) -> Iterator[str]:
         if isinstance(self.loaded, LoadedCheckpoint) and self.loaded.dropped_pod_entries:
             yield "kubelet drops the podEntries of the checkpoint because it loads the file as v1"
-        if self.config is not None:
-            yield from self.config.notes
-            if (
-                self.config.has_relative_threshold
-                and self.config.memory_manager_policy == "Static"
-            ):
-                yield (
-                    f"evictionHard memory.available of {self.config.memory_available} changes "
-                    "with MemTotal at each boot, so a fixed reservedMemory can become invalid; "
-                    "use an absolute threshold"
-                )
+        config = self.config
+        if config and config.has_relative_threshold and config.memory_manager_policy == "Static":
+            yield (
+                f"evictionHard memory.available of {config.memory_available} changes "
+                "with MemTotal at each boot, so a fixed reservedMemory can become invalid; "
+                "use an absolute threshold"
+            )
         is_rejected = kubelet_has(self.minor_version, Feature.NO_CPU_CHECKPOINT_V1)
         if (self.version_assumed or not is_rejected) and is_first_format(
             self.cpu_checkpoint or b""

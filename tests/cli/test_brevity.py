@@ -1,6 +1,7 @@
 """Tests that the default screens say each thing once, and that -v has the rest."""
 
 import json
+import re
 import shutil
 from pathlib import Path
 
@@ -9,6 +10,7 @@ import pytest
 from memqos.findings import Finding, Note, Report, Status
 from memqos.results import Edit, MissingInput, SkippedCheck, Step, fix
 from memqos.rules.memory_qos import MIN_EQUALS_MAX
+from memqos_cli.output.notes import print_notes
 from memqos_cli.output.report import Output, Screen, report_text
 from tests.support.examples import EXAMPLES
 from tests.support.program import memqos
@@ -88,6 +90,53 @@ def test_findings_share_a_fix_only_if_the_caution_is_the_same() -> None:
     assert text.count("steps in -v") == 2
 
 
+def test_each_listed_workload_has_its_edit_below_one_caution() -> None:
+    findings = [
+        Finding(
+            rule=MIN_EQUALS_MAX,
+            pod=f"web{n}",
+            message="Problem.",
+            advice=fix("Remedy.", Step(edit=Edit(f"web{n}", {"size": n})), side_effects=["Slow."]),
+        )
+        for n in range(7)
+    ]
+
+    text = report_text(Report(findings=findings), TEXT, Screen(groups_findings=True))
+
+    assert re.findall(r"web(\d).*?size: (\d)", text, re.DOTALL) == [(n, n) for n in "01234"]
+    assert [text.count(word) for word in ("web0", "Remedy.", "Slow.", "2 more")] == [1, 1, 1, 1]
+
+
+def test_counts_of_skipped_input_fit_on_one_row(capsys: pytest.CaptureFixture[str]) -> None:
+    nouns = ("folder", "component", "document", "unknown kind", "file", "object")
+    notes = [Note(noun * 9, skipped=(100, noun), is_essential=noun == "object") for noun in nouns]
+
+    print_notes(notes, {}, "", verbose=False)
+
+    (line,) = capsys.readouterr().err.splitlines()
+    assert len(line) <= 80
+    assert "100 objects" in line
+    assert sum(map(int, re.findall(r"\d+", line))) == 600
+
+
+@pytest.mark.parametrize("option", ["", "-v"])
+def test_general_ranking_facts_need_verbose(option: str) -> None:
+    result = memqos(
+        *f"select-victim worker-1/after.tar.gz --talos-version 1.12.0 {option}".split()
+    )
+
+    assert ("strictCgroupClassOrdering" in result.out + result.err) == bool(option)
+
+
+def test_reservation_off_the_node_has_a_short_footer() -> None:
+    config = REPORTS / "reserve-memory/reserve-memory-on-a-workstation/kubelet.yaml"
+
+    footer = memqos("reserve-memory", "--kubelet-config", config).out.split("\n\n")[-1]
+
+    assert "--root" in footer
+    assert len(footer.splitlines()) <= 2
+
+
 def test_warning_keeps_an_edit_that_spans_files() -> None:
     edits = (Step(f"Set in {file}:", edit=Edit(file, {"field": 1})) for file in "ab")
     advice = fix("Remedy.", *edits, Step("Reset."), side_effects=["Throttles."])
@@ -130,7 +179,8 @@ def test_failing_doctor_keeps_the_advice_for_an_incident(
     ("command", "name"),
     [
         ("plan-cgroups ci/pods.yaml --memory-throttling-factor 0.9", "--capacity"),
-        (f"{PLAN} ci/kubelet.yaml --diff ci/kubelet-next.yaml", "memoryThrottlingFactor"),
+        (f"{PLAN} ci/kubelet.yaml --diff ci/kubelet-next.yaml", "memoryThrottlingFactor: 1.0"),
+        (f"{PLAN} ci/kubelet-next.yaml", "StatefulSet/shop/db"),
         ("doctor worker-1/rolled-back.tar.gz", "memqos-rebaseline.service"),
     ],
 )

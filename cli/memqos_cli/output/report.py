@@ -22,7 +22,7 @@ from memqos.findings import (
     Severity,
     Status,
 )
-from memqos.results import Advice, MissingInput, Step, fix
+from memqos.results import KUBELET_CONFIGURATION, Advice, MissingInput, Step, fix
 from memqos_cli.exit_codes import BY_STATUS
 from memqos_cli.output import document
 from memqos_cli.output.notes import print_notes
@@ -53,7 +53,7 @@ CI_FORMATS = ("junit", "sarif", "github")
 DOCUMENT_FORMATS = ("json", "yaml")
 _MAX_PER_CODE = 5
 _SENTENCE_END = re.compile(r"\n|(?<![ .])\. ")  # not the paths . and ..
-# In a group, each finding after the first takes one line.
+# For findings that fail the command. Each after the first takes only a few lines.
 _MAX_PER_GROUP = 25
 
 
@@ -130,8 +130,8 @@ class Screen:
         shared_cautions: The side effects that describe all commands of a kind. Each is shown only
             with the first advice that has it.
         describe: Returns the subject and the message of a finding.
-        groups_findings: Whether to show the advice only for the first workload with each code,
-            unless -v is given.
+        groups_findings: Whether to show the whole advice only for the first workload with each
+            code, and the edits of the others, unless -v is given.
         summarized: The codes of warnings whose summary is enough to follow their fix. It replaces
             the message if another finding fails the command, unless -v is given.
         has_node_fixes: Whether a warning keeps an alternative that fixes the whole node.
@@ -395,7 +395,8 @@ def _findings_text(
             blocks += (_verbose_text(finding, screen, said) for finding in group)
             continue
         is_grouped = screen.groups_findings and all(item.pod for item in group)
-        shown = group[: _MAX_PER_GROUP if is_grouped else _MAX_PER_CODE]
+        is_failing_group = is_grouped and not output.is_brief(group[0])
+        shown = group[: _MAX_PER_GROUP if is_failing_group else _MAX_PER_CODE]
         if is_grouped:
             sets = _partition(
                 shown,
@@ -467,19 +468,20 @@ def _group_text(
     first, *others = findings
     text = _shared_text([first], screen, output, said)
     if others:
-        has_steps = any(item.advice.steps and output.is_brief(item) for item in others)
-        text += paragraph(f"Also in{' (show each fix with -v)' if has_steps else ''}:", indent=2)
-    for finding in others:
+        text += paragraph("Also in:", indent=2)
+    shared, *fixes = (_without_target(_advice(item, screen, output), item) for item in findings)
+    has_own_steps = any(advice.steps != shared.steps for advice in fixes)
+    for finding, advice in zip(others, fixes):
         subject, message = screen.describe(finding)
         if location := finding.location:
             subject += f" ({file_location(location.file, location.line)})"
         parts = [] if finding.message == first.message else [message]
-        if finding.advice.explanation != first.advice.explanation:
-            parts.append(finding.advice.explanation)
+        if advice.explanation != shared.explanation:
+            parts.append(advice.explanation)
         line = f"{subject}: {' '.join(parts)}" if parts else subject
         text += paragraph(line, indent=4, hanging=2)
-        if not output.is_brief(finding) and finding.advice.steps != first.advice.steps:
-            text += steps_text(finding.advice, indent=6)
+        if has_own_steps:
+            text += steps_text(advice, indent=6, is_brief=output.is_brief(finding))
     return text
 
 
@@ -488,8 +490,19 @@ def _shared_text(
 ) -> str:
     """Format findings that have the same advice, and then that advice."""
     advice = _without_repeats(_advice(findings[0], screen, output), screen, said)
+    advice = _without_target(advice, findings[0])
     problems = "".join(_problem_text(finding, screen) for finding in findings)
     return problems + advice_text(advice, indent=2, is_brief=output.is_brief(findings[0]))
+
+
+def _without_target(advice: Advice, finding: Finding) -> Advice:
+    """Omit where to make the only edit, if the finding's heading names that workload or file."""
+    if len(advice.steps) != 1 or (edit := advice.steps[0].edit) is None or finding.path:
+        return advice
+    is_in_config = finding.location and not finding.pod and finding.setting in edit.fields
+    if edit.target != (KUBELET_CONFIGURATION if is_in_config else finding.pod):
+        return advice
+    return evolve(advice, steps=(evolve(advice.steps[0], edit=evolve(edit, target="")),))
 
 
 def _problem_text(finding: Finding, screen: Screen) -> str:

@@ -29,6 +29,7 @@ from memqos.adapters.node.kubelet_flags import (
     read_unit_settings,
 )
 from memqos.errors import HostIOError
+from memqos.kubelet.config import READ_FROM
 from memqos.kubelet.flags import file_has_settings, has_flag, list_flags, parse_flags, split_flags
 from memqos.kubelet.loader import parse_fragment
 from memqos.kubelet.merge import NO_FILE_DEFAULTS, ConfigFragment, find_unread
@@ -208,7 +209,7 @@ def _default_sources(host: Host) -> _Sources | None:
         if sources is not None:
             if not host.has_file(path) and host.exists(f"{path}.d"):
                 path += ".d"
-            note = f"kubelet's configuration was read from /{path}"
+            note = f"{READ_FROM} /{path}"
             return sources._replace(notes=() if path == KUBELET_CONFIGS[0][0] else (note,))
     return None
 

@@ -9,7 +9,7 @@ from attrs import evolve, frozen
 
 from memqos.errors import InputError, require_type
 from memqos.findings import Finding, Note, Report
-from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.config import KubeletConfig, config_notes
 from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.feature_gates import unverified_gates
 from memqos.kubelet.reservations import unknown_total
@@ -242,7 +242,7 @@ def _notes(
 ) -> Iterator[Note]:
     config = inputs.config
     if config is not None:
-        yield from map(Note, config.notes)
+        yield from config_notes(config)
         yield from (Note(finding.message) for finding in misspellings(config))
     if warning := kubelet_warning(inputs.minor_version):
         yield Note(warning)

@@ -96,6 +96,7 @@ _AUDIT_NEEDS = {
 _ROLLBACK_NEEDS = {"cgroup-values": (*PROTECTION, "memory.high")}
 _VERSION_DEPENDENT = SkippedCheck("version-dependent-values", MissingInput.KUBELET_VERSION)
 PREVIEW = Note("the kubelet configuration still enables Memory QoS; previewing a rollback")
+_ONLY_STALE_LISTED = "the values that the kubelet configuration still sets are not listed"
 _OTHER_PODS = Note("none of the listed pods has a cgroup here; pass the pods of this node")
 _NO_CGROUPS = Note("found no cgroups to audit", MissingInput.NODE_ROOT)
 
@@ -583,7 +584,7 @@ def _report(
         findings=(*plan.report.findings, *map(survey.names.add_subject, findings)),
         skipped=skipped,
         notes=(
-            Note(text, is_detail=text == MOUNT_OPTIONS_ASSUMED)
+            Note(text, is_detail=text in (MOUNT_OPTIONS_ASSUMED, _ONLY_STALE_LISTED))
             for text in (*notes, *survey.tree.notes)
         ),
         unchecked=plan.report.unchecked,
@@ -659,7 +660,7 @@ def _rollback_notes(
     if is_preview:
         yield PREVIEW.message
     elif config.is_on:
-        yield "the values that the kubelet configuration still sets are not listed"
+        yield _ONLY_STALE_LISTED
     elif not has_config:
         yield (
             "assuming that the MemoryQoS gate is off; if the gate is on, resizing a pod "

@@ -19,6 +19,8 @@ from memqos_cli.output.terminal import escape, table
 
 RESERVATION_HINTS = HINTS | {
     MissingInput.CHECKPOINT: "Needs the node's memory_manager_state file.",
+    MissingInput.NUMA_TOPOLOGY: "Run on the node, or use a snapshot (--root). It must include "
+    "/sys/devices/system/node.",
 }
 
 

@@ -60,13 +60,4 @@ def condense(findings: Iterable[Finding], fail_on: Collection[str]) -> Iterator[
             groups.setdefault(finding.code, []).append(finding)
     for first, *others in groups.values():
         more = f" Also in {counted(len(others), 'other place')}." if others else ""
-        advice = first.advice
-        if first.rule is rules.THROTTLED_WITHOUT_SWAP:  # Its edit would undo the change.
-            explanation = f"{advice.explanation} See the edit in -v."
-            advice = evolve(advice, explanation=explanation, steps=(), side_effects=())
-        elif (
-            len(advice.steps) == 1 and (edit := advice.steps[0].edit) and edit.target == first.pod
-        ):
-            step = evolve(advice.steps[0], edit=evolve(edit, target=""))  # The heading names it.
-            advice = evolve(advice, steps=(step,))
-        yield evolve(first, message=first.message + more, advice=advice)
+        yield evolve(first, message=first.message + more)

@@ -53,6 +53,7 @@ PLAN_HINTS = HINTS | {
 
 _MAIN_FILES = ("memory.min", "memory.low", "memory.high", "memory.max")
 _MAX_ROWS = 15
+_MAX_ROOM_ROWS = 3
 _WHAT_IF_OPTIONS = "--memory-throttling-factor or --memory-reservation-policy"
 _SWAP_FILE = "memory.swap.max"
 _ALL_FILES = (*_MAIN_FILES, _SWAP_FILE, "memory.oom.group")
@@ -109,7 +110,7 @@ def _lists_values(plan: Plan, output: Output) -> bool:
     return plan.summary is None or output.verbose or output.format != "text"
 
 
-def _summary_text(plan: Plan) -> str:
+def _summary_text(plan: Plan, *, is_brief: bool = False) -> str:
     if plan.summary is None or plan.behavior is None:
         return ""
     old, new = plan.behavior.minor_versions
@@ -118,7 +119,7 @@ def _summary_text(plan: Plan) -> str:
     return sections(
         settings_text(plan, plan.behavior, plan.summary),
         upgrade_text(new) if new != old else "",
-        least_room_text(least_room),
+        least_room_text(least_room[:_MAX_ROOM_ROWS] if is_brief else least_room),
     )
 
 
@@ -169,8 +170,9 @@ def _values_screen(plan: Plan, output: Output, *, has_config: bool) -> Screen | 
     if output.format == "text" and not has_config and _sets_only_limits(plan):
         return _defaults_screen(screen, plan, output)
     screen = evolve(screen, closing=not_previewed_text(plan), scope=_scope(plan))
-    overview = sections(_summary_text(plan), _usage(plan, wide=output.is_wide))
-    if not _lists_values(plan, output):
+    is_brief = not _lists_values(plan, output)
+    overview = sections(_summary_text(plan, is_brief=is_brief), _usage(plan, wide=output.is_wide))
+    if is_brief:
         return evolve(screen, body=overview)
     if output.is_wide:
         values = _exact_table(plan, with_paths=True)

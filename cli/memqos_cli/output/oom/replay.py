@@ -8,7 +8,7 @@ from typing import Any
 
 from memqos._util import counted
 from memqos.cgroup.paths import pod_uid
-from memqos.findings import Note
+from memqos.findings import Note, Report
 from memqos.oom import OOMClass
 from memqos.oom.action_log import ActionOutcome, ActionRecord
 from memqos.oom.expression import SINCE_TRIGGER
@@ -78,8 +78,16 @@ def replay_screen(
         body=sections(*bodies),
         closing=notes_text(cut) + scope,
         has_summary=False,
-        shown_notes=(*cut, *(note for replay in replays for note in replay.summary.report.notes)),
+        shown_notes=(
+            *cut,
+            *(note for replay in replays for note in _notes(replay.summary.report)),
+        ),
     )
+
+
+def _notes(report: Report) -> list[Note]:
+    """Return the notes for the screen. With -v, the general facts go to standard error."""
+    return [note for note in report.notes if not note.is_detail]
 
 
 def _replay_section(replay: Replay, pod_names: Mapping[str, str], *, is_wide: bool) -> str:
@@ -103,7 +111,7 @@ def _replay_section(replay: Replay, pod_names: Mapping[str, str], *, is_wide: bo
     return sections(
         _trigger_table(fired, pod_names, is_wide=is_wide) if fired else "",
         *(_step_text(step, pod_names) for step in detailed),
-        notes_text((*notes, *summary.report.notes))
+        notes_text((*notes, *_notes(summary.report)))
         + f"{counted(summary.steps, 'sample')}: {outcomes}",
     )
 
@@ -167,7 +175,7 @@ def actions_screen(
     verdict += victims_text(filter(None, victims), " in the log")
     details = (_action_text(action, cycles, pod_names) for action, cycles in zip(actions, results))
     totals = _action_table(result, pod_names, ("CURRENT", "PROPOSED") if proposed else ("FIRES",))
-    notes = result.report.notes
+    notes = _notes(result.report)
     return Screen(
         headline=verdict,
         assumed=assumed,

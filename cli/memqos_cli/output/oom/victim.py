@@ -55,7 +55,7 @@ def selection_screen(
         condition = "" if can_fire else "the trigger never fires. If it did, "
         verdict = f"{condition}the victim would be {name}."
         reason = paragraph(_reason(selection))
-    notes = selection.report.notes
+    notes = [note for note in selection.report.notes if not note.is_detail]
     return Screen(
         headline=verdict,
         body=_table(selection, pod_names, is_wide=is_wide),

@@ -389,7 +389,8 @@ def test_rke2_with_only_drop_ins_is_described_correctly(tmp_path: Path) -> None:
     directory = "etc/rancher/rke2/config.yaml.d"
     write_files(root, {f"{directory}/90-agent.yaml": "kubelet-arg+: [max-pods=200]\n"})
 
-    assert f"read from /{directory}\n" in memqos("validate-checkpoint", "--root", root).err
+    assert f"read from /{directory}\n" in memqos("validate-checkpoint", "--root", root, "-v").err
+    assert "read from" not in memqos("validate-checkpoint", "--root", root).err
     assert "by name" in memqos("validate-checkpoint", "--kubelet-config", root / directory).err
 
 
