@@ -27,7 +27,8 @@ CGROUP_V1 = PLAN.add(
     severity=Severity.WARNING,
     summary="Memory QoS has no effect on this node.",
     cause="The memory controller uses cgroup v1.",
-    fix="Boot with `systemd.unified_cgroup_hierarchy=1`.",
+    fix="Drain the node, reboot it with `systemd.unified_cgroup_hierarchy=1`, and uncordon it. "
+    "The drain evicts its pods.",
     example="`/sys/fs/cgroup/memory` on the node",
     correction="`systemd.unified_cgroup_hierarchy=1` on the kernel's command line",
     source="https://kubernetes.io/docs/concepts/architecture/cgroups/",
@@ -38,7 +39,8 @@ KERNEL_LIVELOCK = PLAN.add(
     summary="`memory.high` can hang processes on this kernel.",
     cause="Kernels before 5.9 can throttle a process indefinitely. memqos cannot detect a "
     "backported fix. An audit reports an error if it observes throttling.",
-    fix="Use a newer kernel, or leave `memoryThrottlingFactor` unset.",
+    fix="Drain the node, reboot it into a newer kernel, and uncordon it. The drain evicts its "
+    "pods. Or leave `memoryThrottlingFactor` unset.",
     example="Linux 5.4",
     correction="Linux 5.9 or later",
     source="https://git.kernel.org/torvalds/c/b3ff92916af3",
@@ -138,12 +140,16 @@ THROTTLED_WITHOUT_SWAP = PLAN.add(
     "swap with LimitedSwap, or accept the risk and ignore this finding",
     source="https://github.com/FootprintAI/Containarium/issues/1454",
 )
+_MOVE_ROOT = (
+    "To change `cgroupRoot`, drain the node, restart kubelet, and uncordon the node. The drain "
+    "evicts its pods."
+)
 CGROUP_ROOT_SLICE = PLAN.add(
     "cgroup-root-slice",
     severity=Severity.WARNING,
     summary="The systemd driver adds a second `.slice` suffix to `cgroupRoot`.",
     cause="The field uses cgroupfs syntax with either driver.",
-    fix="Remove the `.slice` suffix.",
+    fix=f"Remove the `.slice` suffix. {_MOVE_ROOT}",
     example="`cgroupRoot: /pods.slice`",
     correction="`cgroupRoot: /pods`",
     source="https://kubernetes.io/docs/reference/config-api/kubelet-config.v1beta1/",
@@ -153,7 +159,8 @@ CGROUP_ROOT_UNPROTECTED = PLAN.add(
     severity=Severity.WARNING,
     summary="Pod protection has no effect because the parent of `kubepods` is unprotected.",
     cause="kubelet does not set `memory.min` or `memory.low` above `kubepods`.",
-    fix="Use the default `cgroupRoot`, or set `MemoryMin` and `MemoryLow` on the parent slice.",
+    fix="Use the default `cgroupRoot`, or set `MemoryMin` and `MemoryLow` on the parent slice. "
+    + _MOVE_ROOT,
     example="`cgroupRoot: /workloads` with `memoryReservationPolicy: TieredReservation`",
     correction="`cgroupRoot: /` with `memoryReservationPolicy: TieredReservation`",
     source="https://docs.kernel.org/admin-guide/cgroup-v2.html",

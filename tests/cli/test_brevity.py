@@ -148,10 +148,23 @@ def test_warning_keeps_an_edit_that_spans_files() -> None:
     assert "1. " not in text
 
 
-def test_explain_has_the_annotation_and_the_steps() -> None:
+def test_explain_has_the_annotation() -> None:
     assert 'memqos/ignore: "min-equals-max: REASON"' in memqos("explain", "min-equals-max").out
     assert "memqos/ignore" not in memqos("explain", "invalid-workload").out
-    assert "uncordon" in memqos("explain", "protection-delayed").out
+
+
+@pytest.mark.parametrize(
+    "code",
+    [
+        "protection-delayed",
+        "cgroup-v1",
+        "kernel-livelock",
+        "cgroup-root-slice",
+        "cgroup-root-unprotected",
+    ],
+)
+def test_explain_has_the_steps_that_a_warning_omits(code: str) -> None:
+    assert "uncordon" in memqos("explain", code).out
 
 
 def test_victims_share_their_cause_and_fix() -> None:
