@@ -76,7 +76,7 @@ class SourceMap:
         if finding.pod is None and config:
             return _locate_in_config(config, [*filter(None, [finding.setting]), *fields])
         # A pod-level finding points at the container that its fix changes.
-        edited = re.match(r"containers\[(.+?)\]", next(iter(fields), ""))
+        edited = re.match(r"(?:containers|initContainers)\[(.+?)\]", next(iter(fields), ""))
         return self.locate_pod(finding.pod, finding.container or (edited[1] if edited else None))
 
     def locate_pod(self, pod: str | None, container: str | None = None) -> Location | None:

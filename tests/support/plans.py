@@ -472,14 +472,10 @@ def follow(advice: Advice, old: Mapping[str, Any], pods_and_node: Mapping[str, A
 
 def set_field(spec: Any, path: str, value: object) -> None:
     """Set a PodSpec field. The path selects containers by name."""
-    if path.startswith("containers["):
-        name, _, path = path.removeprefix("containers[").partition("].")
-        spec = next(
-            item
-            for field in ("containers", "initContainers")
-            for item in spec.get(field, ())
-            if item["name"] == name
-        )
+    if "[" in path:
+        field, _, path = path.partition("[")
+        name, _, path = path.partition("].")
+        (spec,) = (item for item in spec[field] if item["name"] == name)
     *parents, last = path.split(".")
     for parent in parents:
         spec = spec.setdefault(parent, {})

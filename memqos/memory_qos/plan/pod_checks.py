@@ -219,7 +219,7 @@ def _check_init_peak(plan: Plan, pod: Pod) -> Iterator[Finding]:
         if container.role is ContainerRole.SIDECAR:
             sidecars += request
         elif container.role is ContainerRole.INIT and request + sidecars > running_bytes:
-            sizes[memory_field(container.name)] = running_bytes - sidecars
+            sizes[memory_field(container)] = running_bytes - sidecars
     yield Finding(
         rule=rules.INIT_PEAK,
         severity=Severity.INFO,
@@ -291,9 +291,9 @@ def _use_mebibytes(pod: Pod, container: Container) -> Advice:
     sizes = {}
     if request:
         size = min(intended_bytes(request), intended_bytes(limit or request))
-        sizes[memory_field(container.name)] = size
+        sizes[memory_field(container)] = size
     if limit and to_bytes(limit) < _PLAUSIBLE_MIB.stop:
-        sizes[memory_field(container.name, "limits")] = intended_bytes(limit)
+        sizes[memory_field(container, "limits")] = intended_bytes(limit)
     return edit_memory(pod, USE_MEBIBYTES, sizes)
 
 
@@ -326,7 +326,7 @@ def _check_throttling(
         effect = "kubelet sets no memory.high"
         if high:
             effect = f"throttling starts only {format_bytes(limit - high)} below the limit"
-        sizes = {memory_field(container.name): int(limit * _ADVISED_RATIO)}
+        sizes = {memory_field(container): int(limit * _ADVISED_RATIO)}
         yield info(
             rule=rules.REQUEST_NEAR_LIMIT,
             message=f"The request is {request / limit:.0%} of the limit, so {effect}.",

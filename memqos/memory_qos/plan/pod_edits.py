@@ -6,20 +6,26 @@ from collections.abc import Mapping
 
 from attrs import evolve
 
-from memqos.manifests.pod import Pod, Resources, to_bytes
+from memqos.manifests.pod import Container, ContainerRole, Pod, Resources, to_bytes
 from memqos.quantity import bytes_quantity, parse_quantity
 from memqos.results import Advice, Edit, Step, fix
 
 
 _MIB = 1 << 20
+_LISTS = {
+    ContainerRole.APP: "containers",
+    ContainerRole.INIT: "initContainers",
+    ContainerRole.SIDECAR: "initContainers",
+    ContainerRole.EPHEMERAL: "ephemeralContainers",
+}
 
 
-def memory_field(container: str | None, section: str = "requests") -> str:
+def memory_field(container: Container | None, section: str = "requests") -> str:
     """Return the field path of a memory request or limit.
 
     If the container is None, return the path of the pod-level field.
     """
-    prefix = "" if container is None else f"containers[{container}]."
+    prefix = "" if container is None else f"{_LISTS[container.role]}[{container.name}]."
     return f"{prefix}resources.{section}.memory"
 
 
@@ -38,7 +44,7 @@ def edit_memory(pod: Pod, explanation: str, sizes: Mapping[str, int]) -> Advice:
 def scale_requests(pod: Pod, explanation: str, factor: float) -> Advice:
     """Build a fix that multiplies all memory requests of a pod by a factor."""
     requests = {
-        memory_field(item.name): to_bytes(item.requests.memory)
+        memory_field(item): to_bytes(item.requests.memory)
         for item in pod.containers
         if item.requests.memory
     }
@@ -71,7 +77,7 @@ def _scale(requests: Mapping[str, int], factor: float) -> dict[str, int]:
 def apply_edit(pod: Pod, edit: Edit) -> Pod:
     """Return the pod as it would be if it were recreated with an edit from `edit_memory`."""
 
-    def edited(resources: Resources, container: str | None, section: str) -> Resources:
+    def edited(resources: Resources, container: Container | None, section: str) -> Resources:
         quantity = edit.fields.get(memory_field(container, section))
         if quantity is None:
             return resources
@@ -80,8 +86,8 @@ def apply_edit(pod: Pod, edit: Edit) -> Pod:
     containers = tuple(
         evolve(
             item,
-            requests=edited(item.requests, item.name, "requests"),
-            limits=edited(item.limits, item.name, "limits"),
+            requests=edited(item.requests, item, "requests"),
+            limits=edited(item.limits, item, "limits"),
         )
         for item in pod.containers
     )

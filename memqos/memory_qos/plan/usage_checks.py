@@ -261,7 +261,8 @@ def _raise_limit(plan: Plan, target: _Target, item: ContainerUsage) -> Advice:
         return fix(f"{reason} Move the pod to a larger node.")
     margin = _needed_high(item) + plan.node.page_size - target.request
     limit = ceil((target.request + margin / (plan.config.factor or 1)) / _MIB) * _MIB
-    sizes = {memory_field(item.container, "limits"): limit}
+    container = next((each for each in target.pod.containers if each.name == item.container), None)
+    sizes = {memory_field(container, "limits"): limit}
     pod_limit = to_bytes(target.pod.limits.memory) if target.pod.limits else 0
     if item.container and 0 < pod_limit < limit:  # The API server requires this.
         sizes[memory_field(None, "limits")] = limit

@@ -401,3 +401,22 @@ def test_rejected_config_is_an_error_in_every_format(workspace: Path) -> None:
     )
     assert json.loads(run("sarif").out)["runs"][0]["results"][0]["ruleId"] == "factor-range"
     assert {run(output).code for output in ("github", "sarif", "junit")} == {1}
+
+
+def test_finding_about_a_pod_points_at_the_init_container_to_edit(tmp_path: Path) -> None:
+    manifest, config = tmp_path / "pod.yaml", tmp_path / "kubelet.yaml"
+    config.write_text(
+        "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\n"
+        "memoryReservationPolicy: TieredReservation\n"
+    )
+    manifest.write_text(
+        "apiVersion: v1\nkind: Pod\nmetadata: {name: p}\nspec:\n"
+        "  containers: [{name: a, resources: {requests: {memory: 1Gi}}}]\n"
+        "  initContainers: [{name: i, resources: {requests: {memory: 2Gi}}}]\n"
+    )
+
+    result = memqos("plan-cgroups", "-f", manifest, "--kubelet-config", config, "-o", "json")
+
+    (finding,) = (item for item in result.json["findings"] if item["code"] == "init-peak")
+    assert finding["advice"]["fields"] == {"initContainers[i].resources.requests.memory": "1Gi"}
+    assert finding["location"]["line"] == 6

@@ -222,3 +222,18 @@ def test_enforcement_fixes_applied_in_order_do_not_undo_each_other(
 
     assert settings["enforceNodeAllocatable"] == expected
     assert not planned(settings).report.findings
+
+
+@pytest.mark.parametrize("policy", [{}, {"restartPolicy": "Always"}])
+@pytest.mark.parametrize(
+    ("code", "amounts"),
+    [
+        ("min-equals-max", GUARANTEED),
+        ("request-below-page", resources("64m")),
+        ("request-near-limit", resources("99Mi", "100Mi")),
+    ],
+)
+def test_fix_applies_to_init_containers_and_sidecars(code: str, amounts: Any, policy: Any) -> None:
+    workload = pod(GUARANTEED, initContainers=[{"name": "i", "resources": amounts, **policy}])
+
+    assert code in check_fixes(TIERED | FACTOR, {"pods": [workload]})
