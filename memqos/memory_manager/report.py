@@ -58,14 +58,12 @@ class NodeContext:
         source: The checkpoint or log that findings point to. ``-`` is standard input.
         pod_names: The known ``namespace/name`` of each pod, by UID.
         notes: Problems found while reading the node.
-        is_rebaselined: Whether the checkpoint is re-baselined before each start of kubelet.
     """
 
     access: NodeAccess = field(factory=NodeAccess)
     source: str = NodeAccess().checkpoint
     pod_names: Mapping[str, str] = field(factory=dict)
     notes: tuple[Note, ...] = ()
-    is_rebaselined: bool = False
 
     def with_remedy(self, finding: Finding, remedy: Remedy, *, explains: bool) -> Finding:
         """Give a finding the steps of its remedy.
@@ -288,7 +286,7 @@ def _reboot_risk(
     inputs: ValidationInput, result: ValidationResult, node: NodeContext
 ) -> Finding | None:
     """Warn about a Static node that has neither a drift tolerance nor the re-baseline unit."""
-    if inputs.settings.policy_name != "Static" or node.is_rebaselined:
+    if inputs.settings.policy_name != "Static" or coverage_of(inputs).is_rebaselined:
         return None
     tolerance, image = result.tolerance, inputs.kernel_image
     if tolerance is None or tolerance.bytes:

@@ -138,6 +138,7 @@ class Coverage:
         missing_inputs: The inputs that were assumed because the snapshot or copied directory
             lacks them. If there are any, `advise` never recommends removing the checkpoint.
         may_run_guaranteed_pods: False only if it is known that no Guaranteed pod is running.
+        is_rebaselined: Whether the checkpoint is re-baselined before each start of kubelet.
         assumed_version: The minor version whose rules apply if the version is unknown.
     """
 
@@ -146,6 +147,7 @@ class Coverage:
     config_gap: Note | None = None
     missing_inputs: tuple[MissingInput, ...] = ()
     may_run_guaranteed_pods: bool = True
+    is_rebaselined: bool = False
     assumed_version: int = DEFAULT_KUBELET
 
 

@@ -30,6 +30,7 @@ from memqos.adapters.node.kubelet_flags import (
     find_root_dir,
     read_recorded_root_dir,
 )
+from memqos.adapters.node.kubelet_state import is_rebaselined
 from memqos.adapters.node.memory import (
     CHECKPOINT,
     IOMEM,
@@ -430,7 +431,12 @@ def _add_node_state(validation: ValidationInput, host: Host) -> ValidationInput:
     config = validation.config
     has_pods = config is None or may_run_guaranteed_pods(host, config.cgroup_root)
     return evolve(
-        with_coverage(validation, is_node=True, may_run_guaranteed_pods=has_pods),
+        with_coverage(
+            validation,
+            is_node=True,
+            may_run_guaranteed_pods=has_pods,
+            is_rebaselined=is_rebaselined(host),
+        ),
         online_cpus=read_online_cpus(host, (node.id for node in validation.machine.nodes)),
         has_swap=has_swap(host),
         cgroup_version=read_cgroup_version(host),

@@ -14,7 +14,6 @@ from memqos.adapters.node.checkpoint_reader import (
 )
 from memqos.adapters.node.config_files import ConfigFiles
 from memqos.adapters.node.kubelet_config import KubeletReader
-from memqos.adapters.node.kubelet_state import is_rebaselined
 from memqos.adapters.program import find_program
 from memqos.errors import InputError, require_optional
 from memqos.kubelet.edits import fields_to_set_as_flags
@@ -26,7 +25,7 @@ from memqos.memory_manager.report import (
     report_log,
     report_validation,
 )
-from memqos.memory_manager.validate import coverage_of, predict_startup
+from memqos.memory_manager.validate import predict_startup
 from memqos.versions import parse_version_argument
 
 
@@ -81,13 +80,11 @@ def report_node(
     Raises:
         InputError: The verdict depends on unknown data, or the log has no known error.
     """
-    is_node = inputs.validation is not None and coverage_of(inputs.validation).is_node
     node = NodeContext(
         access=node_access(inputs, program),
         source="-" if inputs.is_stdin else inputs.checkpoint_path,
         pod_names=inputs.pod_names,
         notes=inputs.notes,
-        is_rebaselined=is_node and is_rebaselined(inputs.host),
     )
     if inputs.validation is not None:
         result = result or predict_startup(inputs.validation, first_start=first_start)

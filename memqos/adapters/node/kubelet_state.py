@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import re
 from collections.abc import Iterable
 from typing import NamedTuple
@@ -11,7 +12,7 @@ from memqos.adapters.fs.host import Host, list_or_empty
 from memqos.adapters.node.capture_time import read_uptime
 from memqos.adapters.node.kubelet_flags import DISTRIBUTION_UNITS, UNIT_DIRECTORIES, find_root_dir
 from memqos.adapters.node.processes import find_kubelet
-from memqos.errors import MemqosError
+from memqos.errors import HostIOError, MemqosError
 from memqos.kubelet.process import Process, start_time
 
 
@@ -21,6 +22,7 @@ RUNNING_RECORD = "memqos/kubelet-running"
 AGE_RECORD = "memqos/kubelet-age"
 #: Marks a snapshot of a node that re-baselines before each start of kubelet.
 REBASELINED = "etc/systemd/system/kubelet.service.wants/memqos-rebaseline.service"
+_UNIT = "memqos-rebaseline.service"
 _REBASELINE_LINE = re.compile(r"^ExecStartPre=.*\brebaseline-checkpoint\b.* --write", re.MULTILINE)
 
 
@@ -79,10 +81,20 @@ def is_rebaselined(host: Host) -> bool:
 def _wants_rebaseline(host: Host, unit: str) -> bool:
     unit_path = f"etc/systemd/system/{unit}.service"
     for kind in ("wants", "requires"):
-        if host.exists(f"{unit_path}.{kind}/memqos-rebaseline.service"):
+        if host.exists(f"{unit_path}.{kind}/{_UNIT}") and not _is_masked(host):
             return True
     names = list_or_empty(host, f"{unit_path}.d")
     drop_ins = (
         host.find_text(f"{unit_path}.d/{name}") for name in names if name.endswith(".conf")
     )
     return any(_REBASELINE_LINE.search(text) for text in drop_ins)
+
+
+def _is_masked(host: Host) -> bool:
+    """Return whether the unit's file is empty or a link to /dev/null; see systemd.unit(5)."""
+    paths = (f"{directory}/{_UNIT}" for directory in reversed(UNIT_DIRECTORIES))
+    path = next(filter(host.has_file, paths), None)
+    try:
+        return path is not None and not host.read(path)
+    except HostIOError as error:
+        return error.errno != errno.EACCES  # systemd can read what this user cannot.
