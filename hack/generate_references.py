@@ -51,10 +51,13 @@ def codes() -> str:
 def api() -> str:
     """List each public name once, with the modules that export it."""
     exports: dict[tuple[str, Any], list[str]] = {}
+    constants = []
     for module in map(import_module, PUBLIC_MODULES):
         for name in module.__all__:
             if callable(value := getattr(module, name)):
                 exports.setdefault((name, value), []).append(f"`{module.__name__}`")
+            else:
+                constants.append(f"- `{module.__name__}.{name}`\n")
     functions: list[tuple[str, ...]] = []
     classes: list[tuple[str, ...]] = []
     for (name, value), modules in sorted(exports.items(), key=lambda item: item[0][0]):
@@ -70,6 +73,7 @@ def api() -> str:
     tables = [
         f"## Functions\n\n{_table(header, functions)}",
         f"## Classes\n\n{_table(header, classes)}",
+        f"## Constants\n\n{''.join(constants)}",
     ]
     return _page("Python API", introduction, tables)
 

@@ -18,6 +18,9 @@ from memqos.serialize import plain
 
 
 __all__ = [
+    "KERNEL_COMMAND_LINE",
+    "KUBELET_CONFIGURATION",
+    "NODE",
     "Advice",
     "AdviceType",
     "Command",
@@ -28,7 +31,7 @@ __all__ = [
     "Step",
 ]
 
-#: Targets of an `Edit`. Others name kubelet's flags, a file, or a ``Kind/namespace/name``.
+#: Targets of an `Edit`.
 KUBELET_CONFIGURATION: Final = "the KubeletConfiguration"
 KERNEL_COMMAND_LINE: Final = "the kernel's command line"
 NODE: Final = "the node"
@@ -84,9 +87,13 @@ class Edit:
     """A change to a configuration or manifest that a program can apply.
 
     Attributes:
-        target: `KUBELET_CONFIGURATION`, `KERNEL_COMMAND_LINE`, `NODE`, or a workload.
-        fields: The new value of each field; None removes the field. In a workload, a field is a
-            path such as ``containers[NAME].resources.requests.memory``.
+        target: One of the constants `KUBELET_CONFIGURATION`, `KERNEL_COMMAND_LINE` and `NODE` in
+            this module, kubelet's flags, a file, or an object as ``Kind/namespace/name``. The kind
+            of a custom resource is ``Kind.group``, and ``*`` follows a ``generateName``.
+        fields: The new value of each field; None removes the field. In a workload, a path that
+            starts with ``containers[NAME]``, ``initContainers[NAME]`` or ``resources`` is relative
+            to the pod spec. Other paths start at the root of the object or file, as in
+            ``spec.pools[0].resources.limits.memory``.
         as_flags: Whether to write `fields` as kubelet flags instead of configuration fields.
         flag_prefix: What precedes the name of a flag. Empty in a setting such as ``kubelet-arg``,
             whose tool adds the dashes.

@@ -187,12 +187,10 @@ def parse_config(
         The effective configuration, with its expressions compiled.
 
     Raises:
-        ConfigError: Talos rejects the configuration.
-        UnsupportedExpressionError: memqos cannot evaluate one of the expressions.
-        InputError: The text holds neither an OOMConfig nor a complete machine configuration,
-            or the Talos version is malformed or lacks a patch number that decides whether an
-            expression applies.
-        MissingDependencyError: celpy is not installed, as in the zipapp.
+        InputError: Talos rejects the configuration, memqos cannot evaluate an expression, the text
+            holds neither an OOMConfig nor a complete machine configuration, or the Talos version
+            is malformed or lacks a patch number that decides whether an expression applies.
+        MemqosError: celpy is not installed, as in the zipapp.
     """
     require_optional(source, Iterable, "source")
     require_type(patches, Iterable, "patches")
