@@ -11,12 +11,12 @@ from typing import Final
 
 from attrs import evolve, frozen
 
-from memqos._util import format_names, parse_int
+from memqos._util import format_names, parse_int, sentence
 from memqos.cgroup import CgroupTree
 from memqos.cgroup.paths import MOUNT
 from memqos.cgroup.tree import TreeFiles
 from memqos.errors import InputError, require_type
-from memqos.findings import Note, Report
+from memqos.findings import Finding, Note, Report
 from memqos.oom.config import OOMConfig
 from memqos.oom.config_loader import RANKING_FIELD
 from memqos.oom.layout import (
@@ -26,11 +26,12 @@ from memqos.oom.layout import (
     expand_selectors,
     missing_cgroup_warnings,
 )
-from memqos.oom.lint_names import lint_peak, lint_variables
 from memqos.oom.victim import Candidate, ScoredCandidate, Selection, select_victim
 from memqos.quantity import MAX_INT64, format_bytes
+from memqos.rules import oom as rules
 
 
+_NO_PEAK = "the ranking depends on memory.peak, which this node lacks (it needs Linux 5.19)"
 #: Usage values for testing a ranking without a node. The large one exceeds realistic thresholds.
 TYPICAL_BYTES: Final = 1024**3
 LARGE_BYTES: Final = 1024**4
@@ -207,12 +208,26 @@ def select_victim_in_tree(
     unchecked: list[Note] = []
     if unknown := _unknown_usage(tree, selection.scored):
         (unchecked if "memory_current" in config.ranking.names else notes).append(unknown)
-    # The trigger is not evaluated here.
-    findings = [item for item in lint_variables(config) if item.setting == RANKING_FIELD]
+    findings: list[Finding] = []
     if has_real_paths:  # A talosctl table may omit the column, but Talos has the file.
         findings += lint_peak(config, (item.candidate for item in selection.scored))
     report = selection.report + Report(findings=findings, notes=notes, unchecked=unchecked)
     return evolve(selection, layout=node_layout.name, report=report)
+
+
+def lint_peak(config: OOMConfig, candidates: Iterable[Candidate]) -> Iterator[Finding]:
+    """Warn if the ranking needs memory.peak, and a node's cgroups lack it. Talos always has it."""
+    if "memory_peak" not in config.ranking.names or "memory_current" in config.ranking.names:
+        return
+    peaks = [item.memory_peak for item in candidates if item.memory_current is not None]
+    if peaks and all(peak is None for peak in peaks):
+        yield Finding(rule=rules.PEAK_ONLY, setting=RANKING_FIELD, message=sentence(_NO_PEAK))
+
+
+def peak_warnings(config: OOMConfig, candidates: Iterable[Candidate]) -> Iterator[Note]:
+    """Like `lint_peak`, for a log."""
+    for _ in lint_peak(config, candidates):
+        yield Note(f"{_NO_PEAK}; write memory_peak.or(memory_current)")
 
 
 def _unknown_usage(tree: TreeFiles, scored: Sequence[ScoredCandidate]) -> Note | None:

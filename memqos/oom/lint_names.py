@@ -3,17 +3,14 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 
-from memqos._util import sentence
-from memqos.findings import Finding, Note
+from memqos.findings import Finding
 from memqos.oom.config import OOMConfig
 from memqos.oom.config_loader import RANKING_FIELD, TRIGGER_FIELD
-from memqos.oom.victim import Candidate
 from memqos.rules import oom as rules
 
 
-_NO_PEAK = "the ranking depends on memory.peak, which this node lacks (it needs Linux 5.19)"
 # Up to 1.14.0-rc.1, Talos does not store the previous sample of these.
 _ZERO_ON_TALOS = frozenset({"d_qos_memory_current", "d_qos_memory_peak", "d_qos_memory_max"})
 # Every directory name in a Talos cgroup path, except for the pods' own.
@@ -52,21 +49,6 @@ def lint_variables(config: OOMConfig) -> Iterator[Finding]:
             message=f"{literal!r} cannot identify a pod: its cgroup path contains the pod UID, "
             "not the name or namespace.",
         )
-
-
-def lint_peak(config: OOMConfig, candidates: Iterable[Candidate]) -> Iterator[Finding]:
-    """Warn if the ranking needs memory.peak, and a node's cgroups lack it. Talos always has it."""
-    if "memory_peak" not in config.ranking.names or "memory_current" in config.ranking.names:
-        return
-    peaks = [item.memory_peak for item in candidates if item.memory_current is not None]
-    if peaks and all(peak is None for peak in peaks):
-        yield Finding(rule=rules.PEAK_ONLY, setting=RANKING_FIELD, message=sentence(_NO_PEAK))
-
-
-def peak_warnings(config: OOMConfig, candidates: Iterable[Candidate]) -> Iterator[Note]:
-    """Like `lint_peak`, for a log."""
-    for _ in lint_peak(config, candidates):
-        yield Note(f"{_NO_PEAK}; write memory_peak.or(memory_current)")
 
 
 def _looks_like_name(literal: str) -> bool:

@@ -18,7 +18,7 @@ from memqos.errors import InputError, require_type
 from memqos.findings import Note, Report
 from memqos.formats import fields
 from memqos.formats.meminfo import meminfo_bytes
-from memqos.oom.candidates import NO_GUARDS, Guards, guarded_candidates
+from memqos.oom.candidates import NO_GUARDS, Guards, guarded_candidates, peak_warnings
 from memqos.oom.config import OOMConfig
 from memqos.oom.expression import CompiledExpression
 from memqos.oom.handler import (
@@ -36,7 +36,6 @@ from memqos.oom.layout import (
     detect_layout,
     missing_cgroup_warnings,
 )
-from memqos.oom.lint_names import peak_warnings
 from memqos.oom.variables import needs_psi
 from memqos.oom.victim import Candidate, ScoredCandidate, Selection
 from memqos.quantity import MAX_INT64

@@ -13,9 +13,11 @@ from memqos.errors import InputError, require_type
 from memqos.findings import Note, Report
 from memqos.formats import fields
 from memqos.oom.config import OOMConfig, parse_config
+from memqos.oom.config_loader import TRIGGER_FIELD
 from memqos.oom.expression import SINCE_TRIGGER, TRIGGER_NAMES
 from memqos.oom.handler import ClauseValue, CycleOutcome, explain_trigger
 from memqos.oom.layout import OOMClass
+from memqos.oom.lint_names import lint_variables
 from memqos.oom.variables import NEVER_NS
 from memqos.oom.victim import to_oom_class
 
@@ -27,7 +29,8 @@ class TriggerResult:
     Attributes:
         fires: Whether Talos would select a victim. It does not if the expression fails.
         clauses: The operands of the outermost ``&&`` or ``||``, or else the whole expression.
-        report: Notes about the configuration. It is UNKNOWN if the expression failed.
+        report: Notes about the configuration, and a warning for each variable that is always 0 on
+            Talos. It is UNKNOWN if the expression failed.
     """
 
     fires: bool
@@ -73,10 +76,11 @@ def evaluate_trigger(
         raise InputError(f"the trigger reads variables that are missing: {', '.join(missing)}")
     cycle = explain_trigger(config.trigger, values)
     errors = [Note(f"the trigger expression failed: {cycle.error}")] if cycle.error else []
+    findings = [item for item in lint_variables(config) if item.setting == TRIGGER_FIELD]
     return TriggerResult(
         fires=cycle.outcome is CycleOutcome.FIRE,
         clauses=cycle.clauses,
-        report=Report(notes=config.notes, unchecked=errors),
+        report=Report(findings=findings, notes=config.notes, unchecked=errors),
     )
 
 

@@ -18,6 +18,7 @@ from memqos.findings import Note, Report
 from memqos.oom.config import OOMConfig, parse_config, ranking_notes
 from memqos.oom.config_loader import RANKING_FIELD
 from memqos.oom.layout import OOMClass
+from memqos.oom.lint_names import lint_variables
 from memqos.qos import QOSClass
 from memqos.serialize import document, pick
 
@@ -211,13 +212,15 @@ def select_victim(
     errors = [
         Note(f"the ranking expression failed: {item.error}") for item in scored if item.error
     ]
+    findings = [item for item in lint_variables(config) if item.setting == RANKING_FIELD]
     notes = ranking_notes(config)
     if not eligible:
-        report = Report(notes=notes, unchecked=errors)
+        report = Report(findings=findings, notes=notes, unchecked=errors)
         return Selection(victim=None, scored=scored, strict=config.strict, report=report)
     victim = min(eligible, key=_kill_order)
     tied = tuple(item for item in eligible if item.score == victim.score and item is not victim)
-    report = Report(notes=(*notes, *errors))  # Talos also skips these candidates.
+    # Talos also skips the candidates with errors.
+    report = Report(findings=findings, notes=(*notes, *errors))
     return Selection(victim=victim, scored=scored, tied=tied, strict=config.strict, report=report)
 
 

@@ -30,7 +30,7 @@ from memqos.errors import HostIOError, InputError
 from memqos.findings import Note
 from memqos.formats.meminfo import meminfo_bytes
 from memqos.oom.action_log import ActionOutcome, ActionRecord, trigger_context
-from memqos.oom.candidates import Guards, guarded_candidates, unknown_uid_warnings
+from memqos.oom.candidates import Guards, guarded_candidates, peak_warnings, unknown_uid_warnings
 from memqos.oom.config import OOMConfig
 from memqos.oom.handler import (
     Cycle,
@@ -41,7 +41,6 @@ from memqos.oom.handler import (
     run_cycle,
 )
 from memqos.oom.layout import CgroupSelector, Layout, missing_cgroup_warnings
-from memqos.oom.lint_names import peak_warnings
 from memqos.oom.variables import trigger_inputs
 from memqos.oom.victim import Candidate, ScoredCandidate, Selection, select_victim
 

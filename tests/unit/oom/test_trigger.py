@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from memqos import Status, evaluate_trigger
+from memqos import Candidate, Status, evaluate_trigger, select_victim
 from memqos.adapters.oom.reader import read_history
 from memqos.errors import InputError
 from memqos.oom import OOMClass, parse_config
@@ -95,3 +95,17 @@ def test_result_agrees_with_the_handler_on_every_sample(name: str, policy: str |
                 values[variable] = {OOMClass(key).label: item for key, item in value.items()}
         result = evaluate_trigger(values, config)
         assert (result.fires, result.clauses) == (step.fired, step.clauses)
+
+
+def test_trigger_and_ranking_each_warn_about_their_own_variables() -> None:
+    config = parse_config(
+        trigger="d_qos_memory_current[Burstable] > 1.0",
+        ranking='path.contains("postgres") ? 0.0 : 1.0',
+        talos="1.13.6",
+    )
+
+    trigger = evaluate_trigger({"d_qos_memory_current": {"Burstable": 1e9}}, config)
+    selection = select_victim([Candidate("web", "Burstable", 1)], config)
+
+    assert [item.code for item in trigger.report.findings] == ["derivative-always-zero"]
+    assert [item.code for item in selection.report.findings] == ["path-has-no-names"]
