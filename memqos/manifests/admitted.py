@@ -341,7 +341,4 @@ def _admission_notes(manifests: ManifestSet, runtime_classes: set[str]) -> Itera
         )
     if missing := runtime_classes - manifests.overheads.keys():
         names = format_names(missing)
-        yield (
-            f"assuming no overhead for RuntimeClass {names}; add the RuntimeClass object to "
-            "the manifests"
-        )
+        yield f"assuming no overhead for RuntimeClass {names}; add it to the manifests"

@@ -38,7 +38,10 @@ def describe_finding(
     if f"{finding.evidence.get('field', '')}.".startswith(f"{finding.container}."):
         return f"{finding.pod}, field {finding.container}", message
     if finding.path is None:
-        return str(DisplayName(finding.pod or "node", finding.container)), message
+        pod = finding.pod or "node"
+        if finding.location:  # It already tells apart workloads that are named after their files.
+            pod = pod.removesuffix(f"@{finding.location.file}")
+        return str(DisplayName(pod, finding.container)), message
     if wide:
         return finding.path, message
     return str(names.get(finding.path) or short_path(finding.path)), message

@@ -46,7 +46,7 @@ from memqos_cli.output.unrendered import group_unrendered, unrendered_line
 PLAN_HINTS = HINTS | {
     MissingInput.PODS: "Pass manifests with -f.",
     MissingInput.NUMA_TOPOLOGY: "Run validate-checkpoint on a node.",
-    MissingInput.KUBELET_CONFIG: "Pass the complete configuration with --kubelet-config.",
+    MissingInput.KUBELET_CONFIG: "Pass a complete --kubelet-config.",
     MissingInput.COMPLETE_KUBELET_CONFIG: "Pass the other files with --kubelet-config too, or "
     "pass the node's configz.",
 }

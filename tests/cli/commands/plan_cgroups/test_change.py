@@ -66,6 +66,13 @@ def test_steps_are_shown_on_request_or_for_a_failure(option: str) -> None:
     assert "kubectl drain" in preview(option).out
 
 
+def test_file_of_a_workload_with_a_namesake_is_named_once() -> None:
+    write_files({"deploy/copy.yaml": deployment("2Gi, cpu: 1", "db0")})
+
+    assert "db0@deploy/copy.yaml" in preview("-o", "json").out
+    assert preview().out.count("deploy/copy.yaml") == 1
+
+
 def test_annotations_start_with_the_summary_and_end_with_unrendered_targets() -> None:
     lines = preview("-o", "github").out.splitlines()
 
