@@ -15,20 +15,20 @@ from memqos.results import Advice, fix
 _HOLDERS = {
     OOMClass.BESTEFFORT: (
         "BestEffort pods",
-        "Set memory requests and limits on the largest BestEffort pods",
+        "set memory requests and limits on the largest BestEffort pods",
     ),
     OOMClass.BURSTABLE: (
         "Burstable pods",
-        "Shrink the largest Burstable pods, or raise their requests to their usage",
+        "shrink the largest Burstable pods or raise their requests to their usage",
     ),
-    OOMClass.GUARANTEED: ("Guaranteed pods", "Shrink or move the largest Guaranteed pods"),
+    OOMClass.GUARANTEED: ("Guaranteed pods", "shrink or move the largest Guaranteed pods"),
     OOMClass.PODRUNTIME: (
-        "The Podruntime services",
-        "Reduce the usage of kubelet, the container runtime or etcd",
+        "the Podruntime services",
+        "reduce the usage of kubelet, the container runtime or etcd",
     ),
     OOMClass.SYSTEM: (
-        "The System services",
-        "Reduce the usage of the largest system service or extension",
+        "the System services",
+        "reduce the usage of the largest system service or extension",
     ),
 }
 # The default ranking multiplies a pod's usage by these.
@@ -39,30 +39,42 @@ _MIN_STALL_PERCENT = 1.0
 _MIN_SCORE = 64 * 1024
 # Talos ranks the pods after it reads the classes, and a pod can grow in between.
 _MAX_GROWTH = 1.1
+_RAISE_LIMIT = "If a pod stalls at its own limit, raise that limit."
 
 
 def locate_memory(incident: Incident) -> tuple[str, Advice] | None:
     """Say which class held the memory, and what to do. Return None if no record shows that."""
     event, action = incident.event, incident.event.action
-    if action is None or action.largest_class is None:
+    if action is None:
+        return None
+    stalls = run("Find the pod that stalls:", *talosctl(event.node, "cgroups", "--preset=psi"))
+    peaks = run("Compare the peak usage:", *talosctl(event.node, "cgroups", "--preset=memory"))
+    if action.node_stall_percent and not (action.usage_bytes or action.stall_percent):
+        evidence = (
+            f"The record has only the whole node's stall ({action.node_stall_percent:g}%), as in "
+            "Talos 1.12.0 and 1.12.1, whose default trigger can fire with free RAM."
+        )
+        upgrade = "Upgrade to Talos 1.13.6 or 1.12.10, or later."
+        return evidence, fix(
+            f"{upgrade} {_RAISE_LIMIT} If the node is full, reduce its load.", stalls, peaks
+        )
+    if action.largest_class is None:
         return None
     holders, remedy = _HOLDERS[action.largest_class]
-    held = action.usage_bytes[action.largest_class]
-    evidence = f"{holders} held the most memory in the record ({format_bytes(held)})."
-    caveat = ""
-    if not action.usage_bytes[OOMClass.GUARANTEED]:
-        caveat = "First rule out Guaranteed pods, which records omit before Talos 1.14. "
-    peaks = run("Compare the peak usage:", *talosctl(event.node, "cgroups", "--preset=memory"))
-    total = sum(action.usage_bytes.values())
+    held, total = action.usage_bytes[action.largest_class], sum(action.usage_bytes.values())
+    evidence = (
+        f"The record accounts for {format_bytes(total)}, of which {holders} held "
+        f"{format_bytes(held)}."
+    )
     own_class = to_oom_class(incident.qos) if incident.qos else None
     sizes = _victim_sizes(action, own_class) if event.outcome is KillOutcome.KILLED else []
     if sizes and min(sizes) > total / 2:
         evidence += (
             " With the default ranking, the victim's score means that it used most of that."
         )
+        remedy = "reduce the victim's usage, or give it a memory limit that the node can provide"
         return evidence, fix(
-            f"{caveat}Reduce the victim's usage, or give it a memory limit that the node can "
-            "provide.",
+            _if_node_was_full(action, remedy),
             peaks,
             side_effects=["The kernel kills a container that exceeds its limit."],
         )
@@ -74,13 +86,21 @@ def locate_memory(incident: Incident) -> tuple[str, Advice] | None:
             f"{format_bytes(max(sizes))}."
         )
     if _only_pods_stalled(action):
-        return f"{evidence} Pods stalled, but Talos' services hardly did.", fix(
-            "If a pod stalls at its own limit, raise that limit. "
-            f"Otherwise, {remedy[0].lower()}{remedy[1:]}.",
-            run("Find the pod that stalls:", *talosctl(event.node, "cgroups", "--preset=psi")),
-            peaks,
+        return f"{evidence} Talos' services hardly stalled.", fix(
+            f"{_RAISE_LIMIT} {_if_node_was_full(action, remedy)}", stalls, peaks
         )
-    return evidence, fix(f"{caveat}{remedy}. Otherwise, add RAM.", peaks)
+    return evidence, fix(_if_node_was_full(action, f"{remedy}, or add RAM"), peaks)
+
+
+def _if_node_was_full(action: TalosAction, remedy: str) -> str:
+    """Make a remedy conditional, because a record has neither the node's size nor all cgroups."""
+    omitted = "Docker-in-Docker outside kubepods"
+    if not action.usage_bytes[OOMClass.GUARANTEED]:
+        omitted = f"Guaranteed pods before Talos 1.14, or {omitted}"
+    return (
+        f"If the record's total is most of the node's RAM, {remedy}. "
+        f"Otherwise, look for what records omit, such as {omitted}."
+    )
 
 
 def _only_pods_stalled(action: TalosAction) -> bool:
@@ -91,7 +111,9 @@ def _only_pods_stalled(action: TalosAction) -> bool:
     stalled = {
         key for key, percent in action.stall_percent.items() if percent >= _MIN_STALL_PERCENT
     }
-    return bool(stalled) and stalled <= {OOMClass.BURSTABLE, OOMClass.GUARANTEED}
+    if not stalled:  # Before 1.14, only the node's value includes Guaranteed pods.
+        return action.node_stall_percent >= _MIN_STALL_PERCENT
+    return stalled <= {OOMClass.BURSTABLE, OOMClass.GUARANTEED}
 
 
 def _victim_sizes(action: TalosAction, own_class: OOMClass | None) -> list[int]:

@@ -131,7 +131,7 @@ def test_program_suggests_the_field_unless_the_pod_is_known(
 
 
 @pytest.mark.parametrize("guaranteed", [0, 1 << 20])
-def test_advice_starts_with_guaranteed_pods_if_they_may_be_unmeasured(guaranteed: int) -> None:
+def test_advice_names_guaranteed_pods_if_they_may_be_unmeasured(guaranteed: int) -> None:
     record = action(0, 10, qos_memory_current={"2": guaranteed, "3": 900 << 20})
 
     (finding,) = explain_oom(record).report.findings
@@ -150,3 +150,33 @@ def test_limit_is_suspected_if_only_classes_with_limits_stalled(
 
     assert ("own limit" in finding.advice.explanation) is is_suspected
     assert ("add RAM" in finding.advice.explanation) is not is_suspected
+
+
+@pytest.mark.parametrize("score", [1 << 20, 1 << 30], ids=["class", "victim"])
+def test_advice_depends_on_how_much_of_the_node_the_record_shows(score: int) -> None:
+    record = action(0, 10, score=score, qos_memory_current={"1": 2 << 30, "2": 1 << 30})
+
+    (finding,) = explain_oom(record).report.findings
+
+    assert "3Gi" in finding.message
+    assert finding.advice.explanation.startswith("If ")
+    assert "outside kubepods" in finding.advice.explanation
+
+
+def test_limit_is_suspected_if_the_node_stalled_but_no_measured_class_did() -> None:
+    record = action(0, 10, qos_memory_full_avg10={}, memory_full_avg10=80)
+
+    (finding,) = explain_oom(record).report.findings
+
+    assert "own limit" in finding.advice.explanation
+
+
+def test_record_without_classes_points_to_the_trigger_of_early_releases() -> None:
+    record = json.loads(action(0, 10))
+    record["spec"]["triggerContext"] = '{"memory_full_avg10": 12.95}'
+
+    (finding,) = explain_oom(json.dumps(record)).report.findings
+
+    assert "12.95%" in finding.message
+    assert finding.advice.explanation.startswith("Upgrade")
+    assert "own limit" in finding.advice.explanation
