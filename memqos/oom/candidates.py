@@ -158,7 +158,10 @@ def _unclassified_memory_warnings(
     largest_candidate = max((item.candidate.memory_current or 0 for item in scored), default=0)
     if path and sizes[path] > largest_candidate:
         size = format_bytes(sizes[path])
-        yield Note(f"cgroup {path} uses {size} but belongs to no class, so it is never killed")
+        message = f"cgroup {path} uses {size} but belongs to no class, so it is never killed"
+        if layout.name == "talos":
+            message += "; look for a privileged pod that created it"
+        yield Note(message)
 
 
 def select_victim_in_tree(
@@ -167,7 +170,7 @@ def select_victim_in_tree(
     *,
     layout: Callable[[TreeFiles], Layout] = detect_layout,
     guards: Guards = NO_GUARDS,
-    has_real_paths: bool = True,
+    is_table: bool = False,
 ) -> Selection:
     """Find the candidates in a cgroup tree and pass them to `select_victim`.
 
@@ -179,28 +182,26 @@ def select_victim_in_tree(
             ``memory.max``.
         layout: Detects the layout of the tree.
         guards: The restrictions to apply.
-        has_real_paths: False for a ``talosctl cgroups`` table, which replaces UIDs by pod names.
+        is_table: Whether the tree comes from a ``talosctl cgroups`` table.
 
     Returns:
         The victim, if there is one, and the score and eligibility of every candidate.
 
     Raises:
         InputError: The layout is ambiguous, or the ranking expression uses the ``path`` variable
-            while `has_real_paths` is False.
+            and the table has pod names instead of UIDs.
     """
     require_type(config, OOMConfig, "config")
     if isinstance(tree, CgroupTree):
         tree = tree.files
     require_type(tree, Mapping, "tree")
-    if "path" in config.ranking.names and not has_real_paths:
-        raise InputError(
-            "the ranking reads the path variable, but the talosctl table lacks the real cgroup "
-            "paths (it shows pod names instead of UIDs); "
-            "pass a snapshot or the output of 'grep -r . "
-            "/sys/fs/cgroup' instead"
-        )
     node_layout = layout(tree)
-    candidates = guarded_candidates(tree, node_layout, guards)
+    candidates = tuple(guarded_candidates(tree, node_layout, guards))
+    if is_table and "path" in config.ranking.names and any(map(_has_pod_name, candidates)):
+        raise InputError(
+            "the ranking reads the path variable, but the table has pod names instead of UIDs; "
+            "pass the output of 'talosctl cgroups --preset memory --skip-cri-resolve'"
+        )
     selection = select_victim(candidates, config)
     absent = unknown_uid_warnings(guards, [item.path for item in selection.scored])
     unclassified = _unclassified_memory_warnings(node_layout, tree, selection.scored)
@@ -209,7 +210,7 @@ def select_victim_in_tree(
     if unknown := _unknown_usage(tree, selection.scored):
         (unchecked if "memory_current" in config.ranking.names else notes).append(unknown)
     findings: list[Finding] = []
-    if has_real_paths:  # A talosctl table may omit the column, but Talos has the file.
+    if not is_table:  # A talosctl table may omit the column, but Talos has the file.
         findings += lint_peak(config, (item.candidate for item in selection.scored))
     report = selection.report + Report(findings=findings, notes=notes, unchecked=unchecked)
     return evolve(selection, layout=node_layout.name, report=report)
@@ -228,6 +229,11 @@ def peak_warnings(config: OOMConfig, candidates: Iterable[Candidate]) -> Iterato
     """Like `lint_peak`, for a log."""
     for _ in lint_peak(config, candidates):
         yield Note(f"{_NO_PEAK}; write memory_peak.or(memory_current)")
+
+
+def _has_pod_name(candidate: Candidate) -> bool:
+    """Return whether talosctl renamed a pod's cgroup, which is then read as NAMESPACE_NAME."""
+    return candidate.path.startswith(f"{MOUNT}/kubepods/") and "_" in candidate.path
 
 
 def _unknown_usage(tree: TreeFiles, scored: Sequence[ScoredCandidate]) -> Note | None:

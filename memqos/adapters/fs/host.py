@@ -22,7 +22,7 @@ class Host:
 
     #: Whether the files are in an archive, and so have no path on this machine.
     is_archive = False
-    #: Whether sizes are rounded and pods have names instead of UIDs, as in ``talosctl cgroups``.
+    #: Whether sizes are rounded and pods may be listed by name, as in ``talosctl cgroups``.
     is_rounded = False
 
     def __init__(self, root: str | os.PathLike[str] = "/") -> None:

@@ -240,7 +240,7 @@ def read_cgroups(
         raise HostIOError(
             host.root,
             "talosctl rounds sizes, but exact values are needed; "
-            "pass the output of 'grep -r . /sys/fs/cgroup' instead",
+            "run memqos in a pod on the node instead",
         )
     root = None if root is None else os.fspath(root)
     mount = read_mount(host, root=root)

@@ -90,7 +90,7 @@ def select_host_victim(
             read_oom_tree(host, root=root),
             layout=layout,
             guards=guards,
-            has_real_paths=root is not None or not host.is_rounded,
+            is_table=root is None and host.is_rounded,
         )
     except InputError as error:
         raise error.locate(source=root or host.display(CGROUP_MOUNT)) from None

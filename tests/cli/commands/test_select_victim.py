@@ -302,3 +302,15 @@ def test_piped_snapshot_is_read_without_proc(monkeypatch: pytest.MonkeyPatch) ->
 def test_snapshot_argument_can_be_standard_input() -> None:
     assert memqos("select-victim", "-", stdin=TABLE).code == 0
     assert memqos("select-victim", "-", "-f", "-", stdin=TABLE).code == 2
+
+
+def test_ranking_by_path_needs_a_talosctl_table_with_uids() -> None:
+    names = (REPORTS / "talosctl-cgroups.txt").read_bytes()
+    mixed = names.replace(b"kube-system/coredns-b", b"pod5f0c9a1e-0001")
+    uids = mixed.replace(b"kube-system/kube-proxy-a", b"pod5f0c9a1e-0002")
+    command = ("select-victim", "-", '--ranking=path.contains("1e-0001") ? 1.0 : 0.0')
+
+    for table in (names, mixed):
+        refused = memqos(*command, stdin=table)
+        assert (refused.code, "--skip-cri-resolve" in refused.err) == (3, True)
+    assert "5f0c9a1e-0001" in memqos(*command, stdin=uids).out.splitlines()[0]

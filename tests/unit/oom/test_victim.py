@@ -259,8 +259,9 @@ def test_large_unclassified_cgroup_warns() -> None:
         "docker": {"memory.current": str(7 << 20)},
     }
     (warning,) = select_victim_in_tree(parse_config(), tree).report.notes
-    assert (
-        warning.message == "cgroup docker uses 7Mi but belongs to no class, so it is never killed"
+    assert warning.message == (
+        "cgroup docker uses 7Mi but belongs to no class, so it is never killed; "
+        "look for a privileged pod that created it"
     )
     tree["docker"] = {"memory.current": str(4 << 20)}
     assert select_victim_in_tree(parse_config(), tree).report == Report()
