@@ -170,7 +170,7 @@ def kill_order(pod: KillablePod) -> tuple[bool, bool, int, str]:
 
 def _finding(pod: KillablePod, *, is_protected: bool) -> Finding:
     remedy = pod.remedy or ""
-    cautions = [rules.LIMIT_MOVES_KILL] if remedy.startswith(_SET_LIMIT) else []
+    cautions = [rules.LIMIT_MOVES_KILL] if _SET_LIMIT in remedy else []
     return Finding(
         rule=rules.PROTECTED_POD_KILLABLE if is_protected else rules.KILLABLE_POD,
         pod=pod.pod,
@@ -309,5 +309,6 @@ def _remedy(pod: Pod, qos: QOSClass, config: OOMConfig) -> str:
     if qos is QOSClass.BEST_EFFORT and _has_container_limit(pod):
         removal = "remove spec.resources and " if pod.has_empty_resources else ""
         steps = [*(steps if missing else ()), f"{removal}recreate the pod"]
-    upgrade = f", and {_UPGRADE}" if config.kills_zero_scores else ""
-    return ", then ".join(steps) + upgrade
+    if config.kills_zero_scores:  # Once every pod has a limit, this version can kill kubelet.
+        steps.insert(0, _UPGRADE)
+    return ", then ".join(steps)

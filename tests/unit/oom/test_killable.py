@@ -133,3 +133,9 @@ def test_spared_pod_comes_with_a_note_about_the_kernel() -> None:
     result = check_killable(parse_config(), [parse_manifest(pod("a", container(memory="1Gi")))])
 
     assert any("kernel" in note.message for note in result.report.notes)
+
+
+def test_talos_that_kills_zero_scores_is_upgraded_before_limits_are_set() -> None:
+    (result,) = evaluate(pod("agent", container()), talos="1.13.2")
+
+    assert str(result.remedy).index("upgrade") < str(result.remedy).index("limit")

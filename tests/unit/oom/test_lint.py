@@ -133,3 +133,22 @@ def test_ranking_is_not_evaluated_again_after_a_failure() -> None:
     config = evolve(config, ranking=evolve(config.ranking, evaluate=evaluate))
     assert [warning.code for warning in lint_config(config)] == ["ranking-fails"]
     evaluate.assert_called_once()
+
+
+@pytest.mark.parametrize("talos", ["1.12.1", "1.13.2", "1.13.9"])
+def test_advised_upgrade_clears_a_warning_about_the_default(talos: str) -> None:
+    findings = list(lint_config(parse_config(talos=talos)))
+
+    assert findings
+    for finding in findings:
+        version = finding.advice.explanation.partition("Talos ")[2].split()[0]
+        assert finding.code not in {item.code for item in lint_config(parse_config(talos=version))}
+
+
+def test_advised_ranking_makes_an_ignored_trigger_apply() -> None:
+    document = {"triggerExpression": "false"}
+    finding, *_ = lint_config(parse_config(document, talos="1.12.1"))
+
+    document["cgroupRankingExpression"] = finding.advice.explanation.partition(": ")[2]
+
+    assert parse_config(document, talos="1.12.1").is_disabled
