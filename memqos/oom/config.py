@@ -198,14 +198,15 @@ def parse_config(
         require_optional(text, str, name)
     loaded = ConfigSource() if source is None else load_source(source)
     documents = loaded.configs
-    talos, version_notes = _choose_version(talos, loaded.versions)
+    talos, source_notes = _choose_version(talos, loaded.versions)
     rules = TalosRules() if talos is None else talos_rules(talos)
     document, reset_fields, notes = apply_patches(documents[:1], patches)
     problems = []
     if len(documents) > 1:
         problems.append(_invalid(None, f"A duplicate {KIND} document is not allowed."))
     if source is not None and not documents and not document:
-        notes.insert(0, f"no {KIND} in this machine configuration: Talos' defaults apply")
+        message = f"no {KIND} in this machine configuration: Talos' defaults apply"
+        source_notes += (Note(message, is_detail=True),)
     problems += _validate_fields(document)
 
     sources = {
@@ -225,7 +226,7 @@ def parse_config(
         ranking=expressions[RANKING_FIELD],
         strict=is_strict,
         interval_ns=interval if interval_ns is None else interval_ns or DEFAULT_INTERVAL_NS,
-        notes=(*loaded.notes, *version_notes, *map(Note, notes), *rules.notes()),
+        notes=(*loaded.notes, *source_notes, *map(Note, notes), *rules.notes()),
         talos=rules,
         default_fields=tuple(name for name in EXPRESSIONS if not sources[name]),
         reset_fields=tuple(name for name in reset_fields if not sources[name]),
@@ -309,8 +310,13 @@ def _with_single_expression(config: OOMConfig, name: str) -> OOMConfig:
         default_fields=EXPRESSIONS if uses_default else (),
         ignored_field=None if is_harmless else name,
         is_disabled=False,
-        notes=(Note(f"this Talos version {bug}", is_essential=True), *config.notes),
+        notes=(single_expression_note(name), *config.notes),
     )
+
+
+def single_expression_note(name: str) -> Note:
+    """Say what an affected Talos version does if only the expression field `name` is set."""
+    return Note(f"this Talos version {_SINGLE_EXPRESSION_BUGS[name]}", is_essential=True)
 
 
 def _class_ordering(

@@ -12,7 +12,7 @@ from memqos._util import counted
 from memqos.errors import InputError
 from memqos.findings import Note, Report
 from memqos.oom.action_log import ActionRecord, evaluate_actions, logged_values
-from memqos.oom.config import OOMConfig
+from memqos.oom.config import OOMConfig, single_expression_note
 from memqos.oom.expression import CompiledExpression
 from memqos.oom.handler import Cycle, CycleOutcome, explain_trigger
 from memqos.oom.layout import OOMClass
@@ -113,11 +113,13 @@ class ActionsResult:
     """The result of `replay_actions`.
 
     Attributes:
+        configs: The current configuration, and optionally a proposed one.
         actions: The logged actions.
         cycles: For each action, the result of each configuration's trigger.
-        report: It is UNKNOWN if a trigger could not be evaluated for an action.
+        report: It is UNKNOWN if a trigger could not be evaluated for an action, or has no effect.
     """
 
+    configs: Sequence[OOMConfig]
     actions: Sequence[ActionRecord]
     cycles: Sequence[Sequence[Cycle]]
     report: Report
@@ -146,7 +148,8 @@ def replay_actions(
     has_same_victims = current.strict == proposed.strict and _is_same(
         current.ranking, proposed.ranking
     )
-    if _is_same(current.trigger, proposed.trigger) and not has_same_victims:
+    has_same_trigger = _is_same(current.trigger, proposed.trigger) and not proposed.ignored_field
+    if has_same_trigger and not has_same_victims:
         raise InputError(NO_CANDIDATES)
     results = list(zip(*(evaluate_actions(config.trigger, actions) for config in configs)))
     errors = Counter(
@@ -163,7 +166,7 @@ def replay_actions(
         message = f"the node's trigger may differ from the default of Talos {DEFAULT_TALOS}"
         notes.append(Note(message, MissingInput.OOM_CONFIG))
     report = _config_report(configs) + Report(notes=notes, unchecked=unchecked)
-    return ActionsResult(actions=actions, cycles=results, report=report)
+    return ActionsResult(configs=configs, actions=actions, cycles=results, report=report)
 
 
 def _is_same(first: CompiledExpression, second: CompiledExpression) -> bool:
@@ -171,15 +174,20 @@ def _is_same(first: CompiledExpression, second: CompiledExpression) -> bool:
 
 
 def _config_report(configs: Sequence[OOMConfig]) -> Report:
-    """Return the warnings and notes about the current configuration and any proposed one."""
+    """Return the warnings and notes about the current configuration and any proposed one.
+
+    The report is UNKNOWN if Talos ignores an expression of the last one, which is being tested.
+    """
     prefixes = ("current configuration: ", "proposed configuration: ")
     shared = [note for note in configs[0].notes if note in configs[-1].notes]
-    report = Report(notes=shared)
+    field = configs[-1].ignored_field
+    ignored = [single_expression_note(field)] if field else []
+    report = Report(notes=[note for note in shared if note not in ignored])
     for prefix, config in zip(prefixes, configs):
-        own = (note for note in config.notes if note not in shared)
+        own = (note for note in config.notes if note not in (*shared, *ignored))
         notes = (evolve(note, message=prefix + note.message) for note in own)
         report += Report(findings=lint_variables(config), notes=notes)
-    return report
+    return report + Report(unchecked=ignored)
 
 
 def _replay_fields(replay: Replay, *, metrics: bool) -> dict[str, Any]:

@@ -94,7 +94,8 @@ class TalosRules:
         for oom_class in self.ignored_classes:
             yield Note(
                 f"this Talos version ignores {oom_class.label} pods: "
-                "it neither measures nor kills them"
+                "it neither measures nor kills them",
+                is_detail=True,
             )
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from memqos.findings import Finding
-from memqos.oom.config import problem_position
+from memqos.oom.config import problem_position, single_expression_note
 from memqos.oom.config_check import ConfigCheck
 from memqos.rules.oom import KILLS_LIMITED, TRIGGER_CONSTANT
 from memqos_cli.output.oom.labels import assumed_talos
@@ -27,12 +27,14 @@ def config_screen(check: ConfigCheck, fail_on: Collection[str], *, talos: str) -
     else:
         headline = "the OOMConfig is valid."
     assumed = assumed_talos(check.talos) if check.depends_on_version else ""
+    ignored = check.config.ignored_field if check.config else None
     return Screen(
         headline=headline,
         assumed=assumed,
         always_shown=[KILLS_LIMITED.code, TRIGGER_CONSTANT.code],
         describe=_describe,
         scope="" if assumed else talos,
+        shown_notes=[single_expression_note(ignored)] if ignored else [],  # It is a finding.
     )
 
 

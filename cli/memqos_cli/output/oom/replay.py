@@ -9,7 +9,7 @@ from typing import Any
 from memqos._util import counted
 from memqos.cgroup.paths import pod_uid
 from memqos.findings import Note, Report
-from memqos.oom import OOMClass
+from memqos.oom import OOMClass, OOMConfig
 from memqos.oom.action_log import ActionOutcome, ActionRecord
 from memqos.oom.expression import SINCE_TRIGGER
 from memqos.oom.handler import Cycle, CycleOutcome
@@ -73,7 +73,7 @@ def replay_screen(
     version = "" if assumed else f"{talos}. "
     scope = paragraph(f"{version}Cgroups: {'; '.join(cgroups)}", hanging=2)
     return Screen(
-        headline=f"{verdict}.{victims}",
+        headline=_ignored_text(result.configs) or f"{verdict}.{victims}",
         assumed=assumed,
         body=sections(*bodies),
         closing=notes_text(cut) + scope,
@@ -88,6 +88,13 @@ def replay_screen(
 def _notes(report: Report) -> list[Note]:
     """Return the notes for the screen. With -v, the general facts go to standard error."""
     return [note for note in report.notes if not note.is_detail]
+
+
+def _ignored_text(configs: Sequence[OOMConfig]) -> str:
+    """Return the verdict if Talos ignores an expression of the configuration being tested."""
+    field = configs[-1].ignored_field
+    subject = f"the proposed {field}" if len(configs) > 1 else field
+    return f"{subject} has no effect on Talos {configs[-1].talos.version}." if field else ""
 
 
 def _replay_section(replay: Replay, pod_names: Mapping[str, str], *, is_wide: bool) -> str:
@@ -163,7 +170,7 @@ def actions_screen(
     With `is_detailed`, also show the clauses and variables of each trigger for each entry.
     """
     actions, results = result.actions, result.cycles
-    current, *proposed = _count_fires(results) or [0]
+    current, *proposed = _count_fires(results) or ["0"]
     failures = sum(any(cycle.error for cycle in cycles) for cycles in results)
     verdict = f"the trigger would fire for {current} of {counted(len(actions), 'logged action')}"
     verdict += f" (current) and {proposed[0]} of {len(actions)} (proposed)." if proposed else "."
@@ -171,13 +178,11 @@ def actions_screen(
         verdict = "the trigger could not be evaluated for any logged action."
     elif failures:
         verdict += f" Evaluation failed for {counted(failures, 'action')}."
-    victims = (_victim_name(item, pod_names) for item in actions if item.outcome in _WITH_VICTIM)
-    verdict += victims_text(filter(None, victims), " in the log")
     details = (_action_text(action, cycles, pod_names) for action, cycles in zip(actions, results))
     totals = _action_table(result, pod_names, ("CURRENT", "PROPOSED") if proposed else ("FIRES",))
     notes = _notes(result.report)
     return Screen(
-        headline=verdict,
+        headline=_ignored_text(result.configs) or verdict,
         assumed=assumed,
         body=sections(totals, *details) if is_detailed else totals,
         closing=notes_text(notes),
@@ -187,10 +192,13 @@ def actions_screen(
     )
 
 
-def _count_fires(results: Sequence[Sequence[Cycle]]) -> list[int]:
-    """Count the actions for which the trigger fires, for each configuration."""
+def _count_fires(results: Sequence[Sequence[Cycle]]) -> list[str]:
+    """Count the actions for which each trigger fires, or give "-" if it always fails."""
     return [
-        sum(cycle.outcome is CycleOutcome.FIRE for cycle in cycles) for cycles in zip(*results)
+        "-"
+        if all(cycle.error for cycle in cycles)
+        else str(sum(cycle.outcome is CycleOutcome.FIRE for cycle in cycles))
+        for cycles in zip(*results)
     ]
 
 
@@ -211,9 +219,7 @@ def _action_table(
     if others:
         rest = [cycles for _, results in others for cycles in results]
         shown.append((("-", f"{len(others)} more"), rest))
-    rows = (
-        (*names, str(len(results)), *map(str, _count_fires(results))) for names, results in shown
-    )
+    rows = ((*names, str(len(results)), *_count_fires(results)) for names, results in shown)
     return table(("NODE", "VICTIM", "ACTIONS", *titles), rows, align_right=(2, 3, 4))
 
 

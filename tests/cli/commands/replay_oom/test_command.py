@@ -193,7 +193,7 @@ def test_malformed_recording_exits_3_with_one_line(
 def test_notes_of_a_configuration_name_it_and_appear_in_json(tmp_path: Path) -> None:
     path = tmp_path / "oom.yaml"
     path.write_text("{apiVersion: v1alpha1, kind: OOMConfig, cgroupRankingExpression: '1.0'}")
-    command = ("replay-oom", STORM, "--diff", path, "--talos-version=1.13.4")
+    command = ("replay-oom", STORM, "--diff", path)
 
     notes = [note["message"] for note in memqos(*command, "-o", "json").json["notes"]]
 

@@ -208,3 +208,35 @@ def test_example_patch_still_stops_the_storm() -> None:
     ).json
 
     assert result["compared"]["summary"]["fires"] == result["summary"]["fires"] != []
+
+
+@pytest.mark.parametrize("log", [ACTIONS, RECORDINGS / "storm.jsonl.gz"], ids=["log", "recording"])
+@pytest.mark.parametrize("option", ["--config", "--diff"])
+@pytest.mark.parametrize(
+    ("field", "text"), [("triggerExpression", "false"), ("cgroupRankingExpression", "1.0")]
+)
+def test_expression_that_talos_ignores_is_not_tested(
+    tmp_path: Path, log: Path, option: str, field: str, text: str
+) -> None:
+    config = config_file(tmp_path, **{field: text})
+
+    result = memqos("replay-oom", log, option, config, "--talos-version=1.13.2")
+
+    assert result.code == 3
+    assert field in result.out.splitlines()[0]
+    assert (result.out + result.err).count("unless") == 1
+
+
+def test_patch_that_replaces_an_ignored_trigger_is_tested(tmp_path: Path) -> None:
+    current = config_file(tmp_path, triggerExpression="false")
+    options = ("--config", current, "--diff", RECORDINGS / "patch.yaml", "--talos-version=1.13.2")
+
+    assert memqos("replay-oom", ACTIONS, *options).code == 0
+
+
+def test_trigger_that_cannot_be_evaluated_has_no_count() -> None:
+    trigger = "--trigger=memory_full_avg10 > 1.0"
+
+    text = memqos("replay-oom", "-", trigger, stdin=action(0, 0).encode()).out
+
+    assert ["192.0.2.21", "agent", "1", "-"] in map(str.split, text.splitlines())
