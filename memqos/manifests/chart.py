@@ -54,6 +54,12 @@ def is_ignored(patterns: Iterable[str], path: str, is_directory: bool) -> bool:
     return False
 
 
+def lacks_name(document: Document) -> bool:
+    """Return whether the name of a rendered object, or its first part, is an unset value."""
+    name = lookup(document.data, "metadata", "name")
+    return name in (None, "") or str(name).startswith(("-", ".", "%!s(<nil>)"))
+
+
 def require_unique_fields(document: Document) -> None:
     """Raise InputError if a document repeats a key that identifies a workload or sets an amount.
 

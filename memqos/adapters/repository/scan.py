@@ -36,6 +36,7 @@ from memqos.errors import InputError, MemqosError, YAMLSyntaxError, redact_urls
 from memqos.findings import Finding, Note, Report
 from memqos.formats.documents import Document
 from memqos.formats.fields import lookup
+from memqos.manifests.chart import lacks_name
 from memqos.manifests.kustomization import (
     KUSTOMIZATIONS,
     is_component,
@@ -469,6 +470,13 @@ class Scan:
             where = f"{entry.document.template}, rendered for {name}: {error.path or '$'}"
             if is_template_error(error) and not self._is_requested(target):
                 self._add_template(entry.document.template or name, f"{where}: {error.message}")
+            elif (
+                isinstance(target, Chart)
+                and error.path == "$.metadata.name"
+                and lacks_name(entry.document)
+            ):
+                message = f"{entry.document.template} needs a value for metadata.name"
+                self._fail_target(target, name, RenderError(message, Cause.HELM))
             else:
                 self._fail(f"{where}: {error.message}")
 

@@ -223,6 +223,26 @@ def test_listed_chart_or_unparsable_input_exits_3(files: dict[str, str]) -> None
     assert (result.code, len(unchecked(result))) == (3, 1)
 
 
+@pytest.mark.parametrize(
+    "name",
+    [" {{ .Values.a }} ", "'{{ .Values.a }}'", "{{ .Values.a }}-db"],
+)
+def test_chart_that_needs_a_value_for_a_name_is_a_warning_unless_listed(name: str) -> None:
+    write_files(
+        {
+            "chart/Chart.yaml": CHART,
+            "chart/templates/db.yaml": deployment(name=name),
+            "chart/templates/web.yaml": deployment(),
+        }
+    )
+    found = plan()
+    write_files({".memqos.yaml": "charts: [{path: chart}]"})
+
+    assert (found.code, limits(found)) == (0, {"web": 200})
+    assert unrendered(found) == {"chart": "helm-error"}
+    assert plan().code == 3
+
+
 def test_plain_yaml_of_a_chart_that_does_not_render_is_checked() -> None:
     write_files({**REQUIRES, "chart/templates/web.yaml": deployment("512m")})
 
