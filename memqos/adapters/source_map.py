@@ -269,8 +269,9 @@ def _locate_in_config(texts: Mapping[str, str], settings: Sequence[str]) -> Loca
 def _locate_in_template(name: str, kind: str, container: str | None) -> Location:
     """Estimate the line of a Helm template that a finding refers to, without rendering it."""
     lines = _read_or_empty(name).split("\n")
-    if container and (line := _resources_line(lines, container)):
-        return Location(name, line)
+    # Several workloads in a template can have a container of that name.
+    if container and len(found := list(_resources_lines(lines, container))) == 1:
+        return Location(name, found[0])
     patterns = [r"\s*resources:"] if container else []
     patterns.append(rf"kind:\s*{re.escape(kind)}\b")
     for pattern in patterns:
@@ -280,8 +281,8 @@ def _locate_in_template(name: str, kind: str, container: str | None) -> Location
     return Location(name, 1)
 
 
-def _resources_line(lines: list[str], container: str) -> int | None:
-    """Return the line of the ``resources`` key that follows a container's ``name`` key."""
+def _resources_lines(lines: list[str], container: str) -> Iterator[int]:
+    """Yield the line of the first ``resources`` key after each ``name`` key of a container."""
     name_key = re.compile(rf"([\s-]*)name:\s*[\"']?{re.escape(container)}[\"']?\s*$")
     column: int | None = None
     for number, text in enumerate(lines, 1):
@@ -290,9 +291,10 @@ def _resources_line(lines: list[str], container: str) -> int | None:
         elif column is not None and text.lstrip()[:2] not in ("", "{{"):
             indent = len(text) - len(text.lstrip())
             if indent == column and text.startswith("resources:", column):
-                return number
-            column = column if indent >= column else None  # the container has ended
-    return None
+                yield number
+                column = None
+            elif indent < column:  # the container has ended
+                column = None
 
 
 def _read_or_empty(name: str) -> str:

@@ -54,6 +54,20 @@ def is_ignored(patterns: Iterable[str], path: str, is_directory: bool) -> bool:
     return False
 
 
+def referenced_values(template: str) -> set[str]:
+    """Return the paths of the values that a template names, up to ``requests`` or ``limits``.
+
+    The result is empty if the template has several pod specs, since any of them may use a value.
+
+    >>> referenced_values("memory: {{ .Values.db.resources.limits.memory }}")
+    {'db.resources'}
+    """
+    if template.count("containers:") > 1:
+        return set()
+    paths = re.findall(r"\.Values(\.[\w.]+)", template)
+    return {re.split(r"\.(?:requests|limits)\b", path)[0][1:] for path in paths}
+
+
 def lacks_name(document: Document) -> bool:
     """Return whether the name of a rendered object, or its first part, is an unset value."""
     name = lookup(document.data, "metadata", "name")

@@ -41,6 +41,8 @@ class ManifestSet:
         running_pod_files: The files in which `Role.DESIRED_STATE` ignored the UID of a pod.
         validate: How unknown fields were handled.
         source_files: If memqos rendered the documents, the files that they were rendered from.
+        used_values: For the template of each workload of a chart, the paths that it uses in each
+            values file.
         omitted: What the search for the documents left out.
     """
 
@@ -60,6 +62,7 @@ class ManifestSet:
     running_pod_files: frozenset[str]
     validate: FieldValidation
     source_files: frozenset[str]
+    used_values: Mapping[str, Mapping[str, set[str]]] = Factory(dict)
     omitted: Report = Factory(Report)
 
     @property

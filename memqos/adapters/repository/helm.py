@@ -18,8 +18,14 @@ from memqos.adapters.repository.tools import find_tool, run_tool
 from memqos.adapters.repository.workspace import Workspace, open_workspace
 from memqos.errors import InputError, MemqosError
 from memqos.formats.documents import Document, iterate_documents
-from memqos.formats.fields import lookup
-from memqos.manifests.chart import HELMIGNORE, is_ignored, parse_helmignore, require_unique_fields
+from memqos.formats.fields import lookup, member
+from memqos.manifests.chart import (
+    HELMIGNORE,
+    is_ignored,
+    parse_helmignore,
+    referenced_values,
+    require_unique_fields,
+)
 from memqos.manifests.rendering import RenderError
 
 
@@ -112,6 +118,22 @@ class Chart:
             document = evolve(parsed, template=template)
             require_unique_fields(document)
             yield document
+
+    def values_of(self, template: str) -> Iterator[tuple[str, set[str]]]:
+        """Yield each values file that applies to a template, with the paths that it uses there."""
+        try:
+            content = read_file(require_inside(template, self.root))
+        except MemqosError:
+            return
+        paths = referenced_values(content.decode("utf-8", "replace"))
+        subchart = os.path.relpath(template, self.directory).rpartition("/templates/")[0]
+        while subchart:
+            yield os.path.normpath(os.path.join(self.directory, subchart, "values.yaml")), paths
+            charts, name = os.path.split(subchart)
+            paths = {f"{member('', name)}.{path}".strip(".") for path in paths}
+            subchart = os.path.dirname(charts)
+        for file in (os.path.join(self.directory, "values.yaml"), *self.values):
+            yield os.path.normpath(file), paths
 
     def _parse_error(self, match: re.Match[str], version: str) -> InputError:
         template, line, problem = match.groups()

@@ -58,7 +58,7 @@ def check_amounts(plan: Plan, targets: Collection[ManifestSet]) -> Plan:
     """Return the plan with the findings about the amounts in `targets`, and with `Plan.amounts`.
 
     A problem that a planned pod has too is reported once: for the pod, at the line that states
-    the amount.
+    the amount. If nothing shows which line that is, the pod and the lines are reported separately.
     """
     if not targets:
         return plan
@@ -76,12 +76,12 @@ def check_amounts(plan: Plan, targets: Collection[ManifestSet]) -> Plan:
     for target in targets:
         for workload in target.definitions.values():
             for item in workload.amounts:
-                in_pod = evolve(item, owner=workload.pod, is_workload=True)
+                in_pod = evolve(item, owner=workload.pod, origin=workload.origin, is_workload=True)
                 for problem in problems([in_pod]):
-                    merger.add(problem, target.source_files)
+                    merger.add(problem, target)
         if target.source_files:
             for problem in problems(_label_owners(target.amounts)):
-                merger.add(problem, target.source_files)
+                merger.add(problem, target)
     findings = merger.findings()
     if plan.config.minor_version > NEWEST_KUBELET:  # Its pods may have such a field.
         findings = (
@@ -104,37 +104,45 @@ class _Merger:
         }
         self._sources: dict[object, list[_Problem]] = defaultdict(list)
         self._stated: dict[int, Finding] = {}  # by id(), because a finding is not hashable
-        self._duplicates: dict[int, Finding] = {}  # by index
+        self._first_users: dict[object, str] = {}  # by cause
         for problem in sources:
             if not problem.needs_plan:
                 self._sources[problem.key].append(problem)
                 self._stated[id(problem.finding)] = problem.finding
 
-    def add(self, problem: _Problem, files: Collection[str]) -> None:
-        """Add a problem of a workload, or of an object that was rendered from `files`."""
-        candidates = [item for item in self._sources[problem.key] if item.stated.source in files]
-        sources = [item.finding for item in _likeliest(problem.stated, candidates)]
+    def add(self, problem: _Problem, target: ManifestSet) -> None:
+        """Add a problem of a workload or a rendered object in `target`."""
+        rendered = problem.stated
+        candidates = [
+            item
+            for item in self._sources[problem.key]
+            if item.stated.source in target.source_files
+            and (not item.stated.is_workload or item.stated.container == rendered.container)
+        ]
         index = self._planned_index(problem.finding)
         if index is None:
-            if not sources and not problem.needs_plan:
+            if not candidates and not problem.needs_plan:
                 self._stated[id(problem.finding)] = problem.finding
-        elif len(sources) == 1:
-            self._stated.pop(id(sources[0]), None)
-            self._move(index, sources[0])
-        elif problem.needs_plan:
-            return
-        elif sources:  # One of them is the pod's, but nothing shows which.
-            self._duplicates[index] = evolve(self._planned[index], cause=sources[0].cause)
-        else:
+        elif source := _likeliest(rendered, _own_sources(problem, candidates, target)):
+            self._stated.pop(id(source.finding), None)
+            self._move(index, self._claim(source, rendered))
+        elif not problem.needs_plan:
             self._move(index, problem.finding)
 
     def findings(self) -> Iterator[Finding]:
         """Yield all findings. Of those with the same cause, the first describes the problem."""
-        for index, finding in enumerate(self._planned):
-            if index not in self._duplicates:
-                yield finding
+        yield from self._planned
         yield from self._stated.values()
-        yield from self._duplicates.values()
+
+    def _claim(self, source: _Problem, rendered: StatedResources) -> Finding:
+        """Return the finding of a source, with a separate cause for each workload that uses it."""
+        # The overlays of one definition are one workload, whatever they name it.
+        definition = source.stated if _name_match(source.stated, rendered) else rendered
+        user = f"{rendered.origin}:{definition.subject.partition('@')[0]}"
+        cause = source.finding.cause
+        if self._first_users.setdefault(cause, user) == user:
+            return source.finding
+        return evolve(source.finding, cause=(user, str(cause)))
 
     def _move(self, index: int, stated: Finding) -> None:
         planned = self._planned[index]
@@ -148,27 +156,53 @@ class _Merger:
         return next((self._indexes[key] for key in keys if key in self._indexes), None)
 
 
-def _likeliest(rendered: StatedResources, candidates: Sequence[_Problem]) -> list[_Problem]:
-    """Of the mappings with the same problem, return those that a rendered one can come from."""
+def _own_sources(
+    problem: _Problem, candidates: Sequence[_Problem], target: ManifestSet
+) -> Sequence[_Problem]:
+    """Return the candidates that belong to a workload. An equal amount does not show that."""
+    rendered = problem.stated
+    if values := target.used_values.get(rendered.origin or ""):
+        return [
+            item
+            for item in candidates
+            if item.stated.source == rendered.origin
+            or item.stated.field in values.get(item.stated.source, ())
+        ]
+    if problem.needs_plan:  # Its own base or patch is not among the candidates.
+        return []
+    if len(candidates) == 1:  # Kustomize computes no amounts, so some input states this one.
+        return candidates
+    named = [item for item in candidates if _name_match(item.stated, rendered)]
+    if all(item.stated.owner for item in candidates):
+        return named
+    # The amount of webhook may be in a JSON patch, and the name of web matches too.
+    return [item for item in named if item.stated.source == rendered.origin]
+
+
+def _name_match(source: StatedResources, rendered: StatedResources) -> int:
+    """Return the length of the name of a source's object if the rendered name has it, or 0."""
+    own, other = rendered.owner, source.owner
+    # Kustomize can add a prefix or suffix. prod-webhook contains web too, so length counts.
+    if own and other and own.kind == other.kind and other.name in own.name:
+        return len(other.name)
+    return 0
+
+
+def _likeliest(rendered: StatedResources, sources: Sequence[_Problem]) -> _Problem | None:
+    """Return the source that is most like a rendered mapping, or None if there is a tie."""
 
     def likeness(source: StatedResources) -> tuple[object, ...]:
-        own, other = rendered.owner, source.owner
-        # Kustomize can add a prefix or suffix. prod-webhook contains web too, so length counts.
-        is_named = own and other and own.kind == other.kind and other.name in own.name
         return (
-            len(other.name) if other and is_named else 0,
+            _name_match(source, rendered),
+            source.source == rendered.origin,
             source.field == rendered.field,
             _texts(source) == _texts(rendered),
             rendered.container in (source.container, *re.findall(r"[\w-]+", source.field)),
         )
 
-    possible = [
-        (likeness(item.stated), item)
-        for item in candidates
-        if not item.stated.is_workload or item.stated.container == rendered.container
-    ]
-    best = max((score for score, _ in possible), default=None)
-    return [item for score, item in possible if score == best]
+    scores = [likeness(item.stated) for item in sources]
+    best = max(scores, default=())
+    return sources[scores.index(best)] if scores.count(best) == 1 else None
 
 
 def _texts(stated: StatedResources) -> dict[tuple[str, str], str]:

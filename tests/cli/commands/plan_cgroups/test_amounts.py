@@ -301,6 +301,76 @@ def test_guaranteed_pod_of_a_chart_is_one_warning_at_its_values() -> None:
     assert finding["location"] == {"file": "a/values.yaml", "line": 3}
 
 
+def workload(name: str, resources: str) -> str:
+    return deployment(None, name).replace("{}", resources)
+
+
+def locations(code: str) -> dict[str, str]:
+    """Return where each Deployment that is not a duplicate has a finding, with protection on."""
+    Path("../kubelet.yaml").write_text(
+        "{kind: KubeletConfiguration, memoryReservationPolicy: TieredReservation}"
+    )
+    return {
+        item["pod"].split("/")[2]: "{file}:{line}".format(**item["location"])
+        for item in plan("--kubelet-config=../kubelet.yaml").json["findings"]
+        if (item["code"], item["duplicateOf"]) == (code, None) and "Deployment/" in item["pod"]
+    }
+
+
+SAME_AMOUNTS = [
+    ("min-equals-max", "{limits: {cpu: 1, memory: 1Gi}, requests: {cpu: 1, memory: 1Gi}}"),
+    ("limit-below-page", "{limits: {memory: 512m}}"),
+]
+
+
+@pytest.mark.tools
+@pytest.mark.usefixtures("renderers")
+@pytest.mark.parametrize(("code", "amounts"), SAME_AMOUNTS)
+def test_workloads_of_a_chart_point_only_to_values_that_they_use(code: str, amounts: str) -> None:
+    uses = "{{ toJson .Values.%s }}"
+    write_files(
+        {
+            "Chart.yaml": CHART,
+            "values.yaml": f"app: {amounts}\nstore: {amounts}\nsub-chart: {{app: {amounts}}}",
+            "templates/web.yaml": workload("web", uses % "app"),
+            "templates/twin.yaml": workload("twin", uses % "app"),
+            "templates/db.yaml": workload("db", uses % "store"),
+            "templates/fixed.yaml": workload("fixed", amounts) + "{{/* a template */}}",
+            "templates/two.yaml": workload("a", uses % "app") + "---\n" + workload("b", amounts),
+            "charts/sub-chart/Chart.yaml": CHART.replace("shop", "sub-chart"),
+            "charts/sub-chart/templates/a.yaml": workload("sub", uses % "app"),
+        }
+    )
+
+    assert locations(code) == {
+        "web": "values.yaml:1",
+        "twin": "values.yaml:1",
+        "db": "values.yaml:2",
+        "sub": "values.yaml:3",
+        "fixed": "templates/fixed.yaml:11",
+        "a": "templates/two.yaml:1",
+        "b": "templates/two.yaml:1",
+    }
+
+
+@pytest.mark.tools
+@pytest.mark.usefixtures("renderers")
+@pytest.mark.parametrize(("code", "amounts"), SAME_AMOUNTS)
+def test_workloads_of_a_kustomization_point_to_their_own_inputs(code: str, amounts: str) -> None:
+    path = "/spec/template/spec/containers/0/resources"
+    write_files(
+        {
+            "kustomization.yaml": "resources: [web.yaml, webhook.yaml]\n"
+            "patches: [{path: patch.yaml, target: {name: webhook}}]",
+            "web.yaml": workload("web", amounts),
+            "webhook.yaml": deployment(name="webhook"),
+            "patch.yaml": f"- {{op: replace, path: {path}, value: {amounts}}}",
+        }
+    )
+
+    assert locations(code) == {"web": "web.yaml:11", "webhook": "patch.yaml:1"}
+
+
 @pytest.mark.tools
 @pytest.mark.usefixtures("renderers")
 def test_values_of_another_chart_are_not_blamed() -> None:
