@@ -20,9 +20,9 @@ from memqos.results import (
     Step,
     fix,
 )
+from memqos.rules.memory_qos import EVICTS_PODS
 
 
-EVICTS_PODS = "Draining evicts the node's pods, except DaemonSet and static pods."
 #: Observed with runc 1.1.5 and systemd 252.
 CLEARS_OOM_GROUP = (
     "With runc 1.1, systemctl set-property on any container's scope also turns off its "

@@ -11,6 +11,8 @@ from memqos.rules.manifests import (
 )
 
 
+EVICTS_PODS = "Draining evicts the node's pods, except DaemonSet and static pods."
+
 PLAN = RuleGroup(
     page="memory-qos-plan",
     title="Memory QoS: plan findings",
@@ -28,7 +30,8 @@ CGROUP_V1 = PLAN.add(
     summary="Memory QoS has no effect on this node.",
     cause="The memory controller uses cgroup v1.",
     fix="Drain the node, reboot it with `systemd.unified_cgroup_hierarchy=1`, and uncordon it. "
-    "The drain evicts its pods.",
+    f"{EVICTS_PODS} Memory QoS then applies to pods and enforced reservations, so preview its "
+    "values before you switch.",
     example="`/sys/fs/cgroup/memory` on the node",
     correction="`systemd.unified_cgroup_hierarchy=1` on the kernel's command line",
     source="https://kubernetes.io/docs/concepts/architecture/cgroups/",
@@ -39,8 +42,8 @@ KERNEL_LIVELOCK = PLAN.add(
     summary="`memory.high` can hang processes on this kernel.",
     cause="Kernels before 5.9 can throttle a process indefinitely. memqos cannot detect a "
     "backported fix. An audit reports an error if it observes throttling.",
-    fix="Drain the node, reboot it into a newer kernel, and uncordon it. The drain evicts its "
-    "pods. Or leave `memoryThrottlingFactor` unset.",
+    fix=f"Drain the node, reboot it into kernel 5.9 or later, and uncordon it. {EVICTS_PODS} "
+    "With kubelet 1.37 or later, you can instead leave `memoryThrottlingFactor` unset.",
     example="Linux 5.4",
     correction="Linux 5.9 or later",
     source="https://git.kernel.org/torvalds/c/b3ff92916af3",
@@ -141,8 +144,8 @@ THROTTLED_WITHOUT_SWAP = PLAN.add(
     source="https://github.com/FootprintAI/Containarium/issues/1454",
 )
 _MOVE_ROOT = (
-    "To change `cgroupRoot`, drain the node, restart kubelet, and uncordon the node. The drain "
-    "evicts its pods."
+    "To change `cgroupRoot`, drain the node, restart kubelet with the new value, and uncordon "
+    f"the node. {EVICTS_PODS}"
 )
 CGROUP_ROOT_SLICE = PLAN.add(
     "cgroup-root-slice",
