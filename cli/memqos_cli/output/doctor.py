@@ -50,8 +50,8 @@ def diagnosis_screen(
     if status is Status.FAIL:
         headline = problem_headline(problems, describe, output.fail_on)
     elif status is Status.OK and problems:
-        count = counted(len(problems), "warning") + (". First" if problems[1:] else "")
-        headline = f"no errors, but {count}: {problem_headline(problems[:1], describe)}"
+        count = counted(len(problems), "warning") + ("." if problems[1:] else ":")
+        headline = f"no errors, but {count} {problem_headline(problems[:1], describe)}"
     return Screen(
         headline=headline,
         body=table(("AREA", "STATUS", "SUMMARY"), rows),
