@@ -1,6 +1,7 @@
 """Tests that the default screens say each thing once, and that -v has the rest."""
 
 import json
+import math
 import re
 import shutil
 from pathlib import Path
@@ -40,7 +41,7 @@ def test_screen_fits_its_budget(command: str, budget: int) -> None:
 
     lines = (result.out + result.err).splitlines()
     assert lines[0].startswith(("OK: ", "FAIL: "))
-    assert len(lines) <= budget
+    assert sum(math.ceil(len(line) / 80) or 1 for line in lines) <= budget
     assert "--" not in lines[0]
     assert result.out.lower().count("assumed") <= 1
     assert len(result.out.split("\n\n")[-1].splitlines()) <= 2
@@ -107,6 +108,38 @@ def test_each_listed_workload_has_its_edit_below_one_caution() -> None:
     assert [text.count(word) for word in ("web0", "Remedy.", "Slow.", "2 more")] == [1, 1, 1, 1]
 
 
+@pytest.mark.parametrize(("sizes", "shown"), [("111", "1"), ("112", "112"), ("121", "121")])
+def test_workloads_share_an_edit_only_if_all_have_it(sizes: str, shown: str) -> None:
+    findings = [
+        Finding(
+            rule=MIN_EQUALS_MAX,
+            pod=pod,
+            message="Problem.",
+            advice=fix("Remedy.", Step(edit=Edit(pod, {"size": int(size)}))),
+        )
+        for pod, size in zip("abc", sizes, strict=True)
+    ]
+
+    text = report_text(Report(findings=findings), TEXT, Screen(groups_findings=True))
+
+    assert re.findall(r"size: (\d)", text) == list(shown)
+
+
+@pytest.mark.parametrize(
+    ("subject", "has_target"),
+    [("Job/a/b (2 pods)", False), ("Job/a/b, container c", False), ("Job/a/b2", True)],
+)
+def test_edit_names_its_target_unless_the_heading_does(subject: str, has_target: bool) -> None:
+    advice = fix("Remedy.", Step(edit=Edit("Job/a/b", {"size": 1})))
+    finding = Finding(rule=MIN_EQUALS_MAX, pod="Pod/a/b-1", message="Problem.", advice=advice)
+    screen = Screen(describe=lambda item: (subject, item.message))
+
+    text = report_text(Report(findings=[finding]), TEXT, screen)
+
+    assert ("Set in Job/a/b:" in text) is has_target
+    assert "size: 1" in text
+
+
 def test_counts_of_skipped_input_fit_on_one_row(capsys: pytest.CaptureFixture[str]) -> None:
     nouns = ("folder", "component", "document", "unknown kind", "file", "object")
     notes = [Note(noun * 9, skipped=(100, noun), is_essential=noun == "object") for noun in nouns]
@@ -164,7 +197,10 @@ def test_explain_has_the_annotation() -> None:
     ],
 )
 def test_explain_has_the_steps_that_a_warning_omits(code: str) -> None:
-    assert "uncordon" in memqos("explain", code).out
+    text = " ".join(memqos("explain", code).out.split())
+
+    assert "uncordon" in text
+    assert "DaemonSet and static pods" in text
 
 
 def test_victims_share_their_cause_and_fix() -> None:

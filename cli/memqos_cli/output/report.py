@@ -469,7 +469,10 @@ def _group_text(
     text = _shared_text([first], screen, output, said)
     if others:
         text += paragraph("Also in:", indent=2)
-    shared, *fixes = (_without_target(_advice(item, screen, output), item) for item in findings)
+    shared, *fixes = (
+        _without_target(_advice(item, screen, output), item, screen) for item in findings
+    )
+    # All show their steps or none does, so that a workload never seems to need no edit.
     has_own_steps = any(advice.steps != shared.steps for advice in fixes)
     for finding, advice in zip(others, fixes):
         subject, message = screen.describe(finding)
@@ -490,17 +493,24 @@ def _shared_text(
 ) -> str:
     """Format findings that have the same advice, and then that advice."""
     advice = _without_repeats(_advice(findings[0], screen, output), screen, said)
-    advice = _without_target(advice, findings[0])
+    advice = _without_target(advice, findings[0], screen)
     problems = "".join(_problem_text(finding, screen) for finding in findings)
     return problems + advice_text(advice, indent=2, is_brief=output.is_brief(findings[0]))
 
 
-def _without_target(advice: Advice, finding: Finding) -> Advice:
+def _without_target(advice: Advice, finding: Finding, screen: Screen) -> Advice:
     """Omit where to make the only edit, if the finding's heading names that workload or file."""
-    if len(advice.steps) != 1 or (edit := advice.steps[0].edit) is None or finding.path:
+    if len(advice.steps) != 1 or (edit := advice.steps[0].edit) is None:
         return advice
-    is_in_config = finding.location and not finding.pod and finding.setting in edit.fields
-    if edit.target != (KUBELET_CONFIGURATION if is_in_config else finding.pod):
+    if finding.pod:
+        subject, _ = screen.describe(finding)  # It can start with the pod's controller.
+        is_named = edit.target == re.split("[ ,]", subject)[0] or (
+            edit.target == finding.pod and not finding.path
+        )
+    else:
+        is_in_config = bool(finding.location) and finding.setting in edit.fields
+        is_named = is_in_config and not finding.path and edit.target == KUBELET_CONFIGURATION
+    if not is_named:
         return advice
     return evolve(advice, steps=(evolve(advice.steps[0], edit=evolve(edit, target="")),))
 

@@ -199,11 +199,7 @@ class Scan:
         ]
         for label, noun, paths in (
             ("bases and inputs not planned by themselves", "base", self._unplanned),
-            (
-                "amounts not checked in files that were neither parsed nor rendered",
-                None,
-                self._unread,
-            ),
+            ("not parsed, not checked", None, self._unread),
         ):
             listed = list_paths(label, noun, paths, complete=self.verbose)
             notes += (evolve(note, is_essential=True) for note in listed)

@@ -14,7 +14,11 @@ from memqos._util import counted, parse_int, sentence
 from memqos.findings import Finding, Note, Severity, Status
 from memqos.memory_qos import Plan, PlannedCgroup
 from memqos.memory_qos.model import UNKNOWN, ChangeSummary, PlanChange
-from memqos.memory_qos.plan.planner import depends_on_version, skipped_for_allocatable
+from memqos.memory_qos.plan.planner import (
+    DEFAULTS_ASSUMED,
+    depends_on_version,
+    skipped_for_allocatable,
+)
 from memqos.memory_qos.plan.what_if import what_if_note
 from memqos.memory_qos.updates import When, describe_event
 from memqos.qos import QOSClass
@@ -67,16 +71,30 @@ def plan_screen(
     if isinstance(screen, str):
         return screen
     if plan.what_if:
-        label = what_if_note(plan.what_if)
-        header = paragraph(sentence(label.message), hanging=2) + screen.header
-        screen = evolve(screen, header=header, shown_notes=(*screen.shown_notes, label))
-        if not has_config:  # A note asks for it.
-            screen = evolve(
-                screen, shown_inputs=[*screen.shown_inputs, MissingInput.KUBELET_CONFIG]
-            )
+        screen = _what_if_screen(screen, plan, output, has_config=has_config)
     if shortfall is not None:
         screen = _with_shortfall(screen, plan, output, shortfall)
     return screen if plan.summary is None else _change_screen(screen, plan, plan.summary, output)
+
+
+def _what_if_screen(screen: Screen, plan: Plan, output: Output, *, has_config: bool) -> Screen:
+    """Label a what-if, without the values that the screen already has."""
+    label = what_if_note(plan.what_if)
+    text, shown = sentence(label.message), [label]
+    if plan.has_values and not _sets_only_limits(plan) and not output.verbose:
+        text = "A what-if: the options override the configuration."
+        if not has_config and plan.summary is None:
+            text = "A what-if on kubelet's defaults. Pass --kubelet-config to use your own."
+            shown.append(DEFAULTS_ASSUMED)
+        if gates := plan.what_if.get("featureGates"):
+            text += f" Feature gates turned on: {', '.join(gates)}."
+    asked = () if has_config else (MissingInput.KUBELET_CONFIG,)
+    return evolve(
+        screen,
+        header=paragraph(text, hanging=2) + screen.header,
+        shown_notes=(*screen.shown_notes, *shown),
+        shown_inputs=(*screen.shown_inputs, *asked),
+    )
 
 
 def _change_screen(screen: Screen, plan: Plan, summary: ChangeSummary, output: Output) -> Screen:

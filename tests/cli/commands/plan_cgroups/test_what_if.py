@@ -91,6 +91,16 @@ def test_what_if_is_labeled_once_even_if_quiet(output: str) -> None:
     assert (result.out + result.err).lower().count("what-if") == 1
 
 
+def test_what_if_names_each_setting_and_the_missing_file_once() -> None:
+    options = (f"{THROTTLE}=0.85", f"{PROTECT}=TieredReservation", "--kubelet-version=1.36")
+
+    result = memqos("plan-cgroups", "-", "--capacity=8Gi", *options, stdin=pod_list(workload()))
+
+    for word in ("what-if", "0.85", "TieredReservation", "MemoryQoS", "--kubelet-config"):
+        assert result.out.count(word) == 1
+    assert not result.err
+
+
 def test_screens_for_inactive_memory_qos_name_the_options() -> None:
     without_file = memqos("plan-cgroups", "-", stdin=pod_list(workload()))
 
