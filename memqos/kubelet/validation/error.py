@@ -32,6 +32,7 @@ _EFFECT_OF_FIELD = {
 }
 _EFFECT_OF_NO_POLICY = {
     "memoryManagerPolicy": UNPINNED,
+    "memoryReservationPolicy": "Memory requests are not protected.",
     "cpuManagerPolicy": "Guaranteed pods no longer get exclusive CPUs.",
     "topologyManagerPolicy": "CPUs, memory and devices are no longer aligned to NUMA nodes.",
 }
@@ -60,6 +61,7 @@ def reject(
     *,
     setting: str | None = None,
     unless: Iterable[str] = (),
+    alternative: Step | None = None,
 ) -> Finding:
     """Build the finding for a setting that kubelet rejects.
 
@@ -71,12 +73,14 @@ def reject(
         side_effects: What else the correction changes, besides `describe_changes`.
         setting: The rejected field, if it is not the first of `fields`.
         unless: Each ``FIELD`` or ``FIELD.KEY`` that could cure the rejection; see `decide`.
+        alternative: Another correction, which keeps the rejected setting.
     """
     step = Step(edit=Edit(KUBELET_CONFIGURATION, fields))
+    advice = fix(explanation, step, side_effects=(*describe_changes(fields), *side_effects))
     return _Rejection(
         rule=rule,
         message=message,
-        advice=fix(explanation, step, side_effects=(*describe_changes(fields), *side_effects)),
+        advice=evolve(advice, alternative=alternative),
         setting=setting or next(iter(fields), None),
         unless=tuple(unless),
     )
@@ -128,6 +132,8 @@ def describe_changes(fields: Mapping[str, object]) -> tuple[str, ...]:
     for name, effect in _EFFECT_OF_NO_POLICY.items():
         if fields.get(name) in ("None", "none"):
             effects.append(effect)
+    if ("memoryThrottlingFactor", None) in fields.items():
+        effects.append("Containers are not throttled.")
     return tuple(dict.fromkeys(effects))
 
 

@@ -17,6 +17,7 @@ from memqos.kubelet.feature_gates import (
 )
 from memqos.kubelet.validation.error import INVALID, decide, reject
 from memqos.qos import ALPHA_FACTOR, GATED_POLICIES, Policy
+from memqos.results import Step
 from memqos.rules import kubelet as rules
 from memqos.versions import Feature, first_kubelet, kubelet_has
 
@@ -27,6 +28,9 @@ LIMITED_SWAP = "LimitedSwap"
 #: The name of both a swap behavior and its feature gate.
 WORKLOAD_SWAP = "WorkloadControlledSwap"
 _SWAP_BEHAVIOR = "memorySwap.swapBehavior"
+_ENABLE_QOS = Step(f"Or enable the {QOS_GATE} feature gate.")
+# Before 1.37, the gate alone leaves Burstable pods unprotected (kubernetes/kubernetes#140267).
+_UPGRADE = Step(f"Or upgrade to kubelet 1.37, where {QOS_GATE} is on by default.")
 
 
 def gate_errors(
@@ -92,6 +96,7 @@ def factor_errors(config: KubeletConfig, *, enabled: bool, beta: bool) -> Iterat
             "gate to be enabled",
             {"memoryThrottlingFactor": None},
             unless=(f"featureGates.{QOS_GATE}",),
+            alternative=_ENABLE_QOS,
         )
 
 
@@ -110,6 +115,7 @@ def policy_errors(
     fields: dict[str, object] = {"memoryReservationPolicy": str(Policy.NONE)}
     if QOS_GATE in gates:
         fields = {"featureGates": {**config.feature_gates, gate: True}}
+    keep_policy = _ENABLE_QOS if kubelet_has(minor_version, Feature.MEMORY_QOS_BETA) else _UPGRADE
     message = f'memoryReservationPolicy "{policy}" requires {gate} feature gate to be enabled'
     yield reject(
         rules.POLICY_GATE_OFF,
@@ -118,6 +124,7 @@ def policy_errors(
         setting="memoryReservationPolicy",
         # The gate of Hard and Soft depends on MemoryQoS.
         unless=(f"featureGates.{gate if QOS_GATE in gates else QOS_GATE}",),
+        alternative=None if QOS_GATE in gates else keep_policy,
     )
 
 
