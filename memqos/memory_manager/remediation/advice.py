@@ -475,8 +475,15 @@ def _resolve_change(inputs: ValidationInput, decision: ValidationResult) -> Reme
     cause = decision.cause
     if not isinstance(cause, Difference):
         return _reset(inputs, _lost_assignment(cause))
+    drift_bytes = decision.largest_drift_bytes
+    too_large = explain_large_drift(drift_bytes, inputs.kernel_image)
+    if is_crash_kernel_loss(decision.drifts, inputs.kernel_image):
+        too_large = explain_drift(decision.drifts, inputs.kernel_image)
     if cause.reason is Reason.SYSTEM_RESERVED_DIFFERS:
         explanation = "reservedMemory has changed since the checkpoint was written"
+        if drift_bytes:  # A reservation does not change a NUMA node's total.
+            drift = too_large or explain_drift(decision.drifts, inputs.kernel_image)
+            explanation = f"{drift}. Also, {explanation}"
         if fields := repair_config(inputs):
             if not _records_other_reservation(_with_fields(inputs, fields)):
                 explanation += "; restore the values that the checkpoint records"
@@ -484,10 +491,6 @@ def _resolve_change(inputs: ValidationInput, decision: ValidationResult) -> Reme
         return _reset(inputs, explanation)
     if cause.reason in _ASSIGNMENTS and not any(drift.drift_bytes for drift in decision.drifts):
         return _assignments_differ(inputs)
-    drift_bytes = decision.largest_drift_bytes
-    too_large = explain_large_drift(drift_bytes, inputs.kernel_image)
-    if is_crash_kernel_loss(decision.drifts, inputs.kernel_image):
-        too_large = explain_drift(decision.drifts, inputs.kernel_image)
     auto_bytes = inputs.kernel_image.tolerance_bytes if inputs.kernel_image else None
     is_broken = cause.reason is Reason.MEMORY_TABLE_INCONSISTENT
     if cause.resource == MEMORY and auto_bytes is None and not is_broken and not too_large:

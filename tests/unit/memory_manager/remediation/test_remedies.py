@@ -385,3 +385,24 @@ def test_total_that_another_file_may_complete_does_not_hide_another_error() -> N
     remedy = complete_remedy(static_node(config=drop_in, checkpoint=None), correction)
 
     assert (remedy.fields, remedy.side_effects) == ({"featureGates": {}}, ("An effect.",))
+
+
+@pytest.mark.parametrize(
+    ("drifts_mib", "cause"),
+    [
+        ((-900, 0), "has failed"),
+        ((0, -900), "has failed"),
+        ((-512, 0), "kdump"),
+        ((-40, 40), "KASLR"),
+    ],
+)
+def test_changed_reservation_does_not_hide_the_cause_of_a_drift(
+    drifts_mib: tuple[int, int], cause: str
+) -> None:
+    changed = machine((drifts_mib[0] * MIB, drifts_mib[1] * MIB))
+
+    remedy = remedy_for(static_node(LARGER, machine=changed, kernel_image=KDUMP_512MI))
+
+    assert remedy.action is Action.RESET
+    assert cause in remedy.explanation
+    assert "reservedMemory" in remedy.explanation
