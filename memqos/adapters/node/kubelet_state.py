@@ -81,7 +81,7 @@ def is_rebaselined(host: Host) -> bool:
 def _wants_rebaseline(host: Host, unit: str) -> bool:
     unit_path = f"etc/systemd/system/{unit}.service"
     for kind in ("wants", "requires"):
-        if host.exists(f"{unit_path}.{kind}/{_UNIT}") and not _is_masked(host):
+        if _starts_unit(host, f"{unit_path}.{kind}/{_UNIT}"):
             return True
     names = list_or_empty(host, f"{unit_path}.d")
     drop_ins = (
@@ -90,11 +90,21 @@ def _wants_rebaseline(host: Host, unit: str) -> bool:
     return any(_REBASELINE_LINE.search(text) for text in drop_ins)
 
 
-def _is_masked(host: Host) -> bool:
-    """Return whether the unit's file is empty or a link to /dev/null; see systemd.unit(5)."""
+def _starts_unit(host: Host, dependency: str) -> bool:
+    """Return whether an entry of a .wants or .requires directory starts the re-baseline unit."""
+    if not host.exists(dependency):
+        return False
+    # systemd finds the unit by its name, wherever the link points.
     paths = (f"{directory}/{_UNIT}" for directory in reversed(UNIT_DIRECTORIES))
-    path = next(filter(host.has_file, paths), None)
+    unit = next(filter(host.has_file, paths), None)
+    if unit is None:
+        return not host.is_link(dependency)  # A snapshot has only the REBASELINED file.
+    return not _is_masked(host, unit) and not _is_masked(host, dependency)
+
+
+def _is_masked(host: Host, path: str) -> bool:
+    """Return whether a file is empty or a link to /dev/null; see systemd.unit(5)."""
     try:
-        return path is not None and not host.read(path)
+        return not host.read(path)
     except HostIOError as error:
         return error.errno != errno.EACCES  # systemd can read what this user cannot.

@@ -25,7 +25,7 @@ def test_rebaseline_counts_only_if_the_unit_that_runs_kubelet_wants_it(
     assert is_rebaselined(Host())
 
 
-@pytest.mark.parametrize("mask", [None, "empty", "link"])
+@pytest.mark.parametrize("mask", [None, "empty", "link", "dependency", "outside-search-path"])
 def test_enabled_unit_removes_the_reboot_risk_unless_it_is_masked(
     tmp_path: Path, mask: str | None
 ) -> None:
@@ -41,6 +41,13 @@ def test_enabled_unit_removes_the_reboot_risk_unless_it_is_masked(
         (local / name).touch()
     elif mask == "link":
         (local / name).symlink_to("/dev/null")
+    elif mask == "dependency":
+        (wants / name).unlink()
+        (wants / name).touch()
+    elif mask == "outside-search-path":
+        (vendor / name).rename(root / name)
+        (wants / name).unlink()
+        (wants / name).symlink_to(f"/{name}")
 
     for validation in (validate_node(root), validate_checkpoint(read_validation_input(root))):
         assert (validation.reboot_risk is None) == (mask is None)
