@@ -116,7 +116,8 @@ class ActionsResult:
         configs: The current configuration, and optionally a proposed one.
         actions: The logged actions.
         cycles: For each action, the result of each configuration's trigger.
-        report: It is UNKNOWN if a trigger could not be evaluated for an action, or has no effect.
+        report: It is UNKNOWN if a trigger could not be evaluated for an action, or if Talos
+            would ignore a proposed expression.
     """
 
     configs: Sequence[OOMConfig]
@@ -176,11 +177,11 @@ def _is_same(first: CompiledExpression, second: CompiledExpression) -> bool:
 def _config_report(configs: Sequence[OOMConfig]) -> Report:
     """Return the warnings and notes about the current configuration and any proposed one.
 
-    The report is UNKNOWN if Talos ignores an expression of the last one, which is being tested.
+    The report is UNKNOWN if Talos ignores a proposed expression, which is then not tested.
     """
     prefixes = ("current configuration: ", "proposed configuration: ")
     shared = [note for note in configs[0].notes if note in configs[-1].notes]
-    field = configs[-1].ignored_field
+    field = configs[1].ignored_field if len(configs) > 1 else None
     ignored = [single_expression_note(field)] if field else []
     report = Report(notes=[note for note in shared if note not in ignored])
     for prefix, config in zip(prefixes, configs):

@@ -122,8 +122,8 @@ def command(
     Shows when the trigger would fire and which pod would be killed. RECORDING is a file from
     "memqos watch-oom --record", optionally gzipped. It can also be an action log from
     "watch-oom --actions" or "talosctl get oomactions -o yaml". An action log can test only the
-    trigger; -v shows its clauses. Exits 3 if Talos would ignore an expression, or if the trigger
-    cannot be evaluated for any sample or for one of the logged actions.
+    trigger; -v shows its clauses. Exits 3 if Talos would ignore an expression of --diff, or if
+    the trigger cannot be evaluated for any sample or for one of the logged actions.
 
     \b
     Examples:

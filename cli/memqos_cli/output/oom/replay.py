@@ -91,10 +91,10 @@ def _notes(report: Report) -> list[Note]:
 
 
 def _ignored_text(configs: Sequence[OOMConfig]) -> str:
-    """Return the verdict if Talos ignores an expression of the configuration being tested."""
-    field = configs[-1].ignored_field
-    subject = f"the proposed {field}" if len(configs) > 1 else field
-    return f"{subject} has no effect on Talos {configs[-1].talos.version}." if field else ""
+    """Return the verdict if Talos ignores an expression of the proposed configuration."""
+    if len(configs) > 1 and (field := configs[1].ignored_field):
+        return f"the proposed {field} does not work on Talos {configs[1].talos.version}."
+    return ""
 
 
 def _replay_section(replay: Replay, pod_names: Mapping[str, str], *, is_wide: bool) -> str:

@@ -211,19 +211,19 @@ def test_example_patch_still_stops_the_storm() -> None:
 
 
 @pytest.mark.parametrize("log", [ACTIONS, RECORDINGS / "storm.jsonl.gz"], ids=["log", "recording"])
-@pytest.mark.parametrize("option", ["--config", "--diff"])
+@pytest.mark.parametrize(("option", "code"), [("--config", 0), ("--diff", 3)])
 @pytest.mark.parametrize(
     ("field", "text"), [("triggerExpression", "false"), ("cgroupRankingExpression", "1.0")]
 )
-def test_expression_that_talos_ignores_is_not_tested(
-    tmp_path: Path, log: Path, option: str, field: str, text: str
+def test_ignored_expression_is_unknown_only_in_a_proposal(
+    tmp_path: Path, log: Path, option: str, code: int, field: str, text: str
 ) -> None:
     config = config_file(tmp_path, **{field: text})
 
     result = memqos("replay-oom", log, option, config, "--talos-version=1.13.2")
 
-    assert result.code == 3
-    assert field in result.out.splitlines()[0]
+    assert result.code == code
+    assert (field in result.out.splitlines()[0]) is (option == "--diff")
     assert (result.out + result.err).count("unless") == 1
 
 
