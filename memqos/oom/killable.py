@@ -25,6 +25,7 @@ from memqos.oom.config import OOMConfig, ranking_notes
 from memqos.oom.config_loader import RANKING_FIELD
 from memqos.oom.layout import OOMClass
 from memqos.oom.lint_names import lint_variables
+from memqos.oom.talos_versions import upgrade_target
 from memqos.oom.victim import Candidate, Eligibility, score_candidate
 from memqos.qos import QOSClass
 from memqos.quantity import format_bytes
@@ -34,8 +35,6 @@ from memqos.serialize import document, pick
 
 
 _SET_LIMIT = "set a memory limit"
-# 1.13.4 already spares a pod that scores 0, but its default trigger has no cooldown.
-_UPGRADE = "upgrade to Talos 1.13.6 or later"
 _CLASSES = {
     QOSClass.BEST_EFFORT: OOMClass.BESTEFFORT,
     QOSClass.BURSTABLE: OOMClass.BURSTABLE,
@@ -245,7 +244,7 @@ def _evaluate_pod(pod: Pod, config: OOMConfig) -> KillablePod:
             result,
             order=2,
             reason=f"it scores {scored.score:g}, and this Talos version kills it as a last resort",
-            remedy=_UPGRADE,
+            remedy=_upgrade(config),
         )
     if scored.eligible:
         limited = score_candidate(evolve(scored.candidate, memory_max=2 * LARGE_BYTES), config)
@@ -310,5 +309,11 @@ def _remedy(pod: Pod, qos: QOSClass, config: OOMConfig) -> str:
         removal = "remove spec.resources and " if pod.has_empty_resources else ""
         steps = [*(steps if missing else ()), f"{removal}recreate the pod"]
     if config.kills_zero_scores:  # Once every pod has a limit, this version can kill kubelet.
-        steps.insert(0, _UPGRADE)
+        steps.insert(0, _upgrade(config))
     return ", then ".join(steps)
+
+
+def _upgrade(config: OOMConfig) -> str:
+    if config.talos.has_class_ordering:  # It is turned off, and no 1.12 release helps then.
+        return "upgrade to Talos 1.13.6 or later"
+    return f"upgrade to {upgrade_target(config.talos)}"

@@ -17,7 +17,7 @@ from memqos.oom.config_loader import RANKING_FIELD, TRIGGER_FIELD
 from memqos.oom.expression import CompiledExpression
 from memqos.oom.layout import OOMClass
 from memqos.oom.lint_names import lint_variables
-from memqos.oom.talos_versions import DEFAULT_RANKING
+from memqos.oom.talos_versions import DEFAULT_RANKING, TalosRules, upgrade_target
 from memqos.oom.variables import NEVER_NS, Variables
 from memqos.oom.victim import Candidate, ScoredCandidate, score_candidate
 from memqos.results import fix, no_action
@@ -56,7 +56,7 @@ def lint_config(config: OOMConfig) -> Iterator[Finding]:
         A finding for each risk, with its fix. An expression that Talos ignores is an error.
     """
     if config.ignored_field is not None:
-        yield _ignored_expression(config.ignored_field, config.talos.default_trigger)
+        yield _ignored_expression(config.ignored_field, config.talos)
     for field in config.reset_fields:
         yield _warning(
             field,
@@ -76,11 +76,12 @@ def lint_config(config: OOMConfig) -> Iterator[Finding]:
     yield from lint_variables(config)
     for warning in chain(_lint_trigger(config), _lint_ranking(config)):
         if warning.setting in config.default_fields:
-            fixed_in = "1.14" if warning.rule is rules.ROOT_PRESSURE else "1.13.6"
+            is_root = warning.rule is rules.ROOT_PRESSURE
+            target = "Talos 1.14 or later" if is_root else upgrade_target(config.talos)
             yield evolve(
                 warning,
                 message=f"{warning.message} This is the Talos version's default expression.",
-                advice=fix(f"Upgrade to Talos {fixed_in} or later, or override both expressions."),
+                advice=fix(f"Override both expressions, or upgrade to {target}."),
             )
         elif warning.rule is rules.ROOT_PRESSURE and not config.talos.has_qos_variables:
             upgrade = "Upgrade to Talos 1.12.2 or later, which has the qos_* variables."
@@ -92,11 +93,11 @@ def lint_config(config: OOMConfig) -> Iterator[Finding]:
         yield _warning("sampleInterval", rules.INTERVAL_EXTREME, message)
 
 
-def _ignored_expression(field: str, default_trigger: str) -> Finding:
+def _ignored_expression(field: str, talos: TalosRules) -> Finding:
     other, default, effect = (
         (RANKING_FIELD, DEFAULT_RANKING, "uses its default trigger")
         if field == TRIGGER_FIELD
-        else (TRIGGER_FIELD, default_trigger, "kills nothing")
+        else (TRIGGER_FIELD, talos.default_trigger, "kills nothing")
     )
     return Finding(
         rule=rules.INVALID_CONFIG,
@@ -104,7 +105,7 @@ def _ignored_expression(field: str, default_trigger: str) -> Finding:
         summary=f"{field} has no effect",
         message=f"Without {other}, this Talos version ignores {field} and {effect}.",
         advice=fix(
-            f"Also set {other}, or upgrade to Talos 1.13.6 or 1.12.10, or later. "
+            f"Also set {other}, or upgrade to {upgrade_target(talos)}. "
             f"The default is: {' '.join(default.split())}"
         ),
     )

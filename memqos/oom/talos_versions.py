@@ -120,3 +120,10 @@ def talos_rules(text: str) -> TalosRules:
         legacy_cel=not talos_has(version, TalosFeature.ORDERS_NAN),
         warning=talos_warning(version),
     )
+
+
+def upgrade_target(rules: TalosRules) -> str:
+    """Name the nearest release that waits after a kill and accepts a single expression."""
+    if rules.version and parse_talos_version(rules.version) < (1, 12, 10):
+        return "Talos 1.12.10"  # Not "or later": 1.13.0 to 1.13.5 lack these fixes.
+    return "Talos 1.13.6 or later"

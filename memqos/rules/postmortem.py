@@ -187,8 +187,8 @@ TALOS_KILL_STORM = CAUSES.add(
     summary="The Talos OOM handler killed again within five seconds.",
     cause="The trigger does not wait for the pressure to fall. The default trigger waits since "
     "Talos 1.13.6 and 1.12.10.",
-    fix="Upgrade to Talos 1.13.6 or 1.12.10, or later. Then require "
-    '`time_since_trigger > duration("5s")` in every branch of a custom trigger.',
+    fix='Set both OOMConfig expressions, with `time_since_trigger > duration("5s")` in '
+    "every trigger branch, or use the defaults of Talos 1.12.10 or 1.13.6.",
     example="twelve kills 0.5 seconds apart on Talos 1.13.4",
     correction="Talos 1.13.6",
     source="https://github.com/siderolabs/talos/issues/13622",

@@ -54,7 +54,7 @@ def locate_memory(incident: Incident) -> tuple[str, Advice] | None:
             f"The record has only the whole node's stall ({action.node_stall_percent:g}%), as in "
             "Talos 1.12.0 and 1.12.1, whose default trigger can fire with free RAM."
         )
-        upgrade = "Upgrade to Talos 1.13.6 or 1.12.10, or later."
+        upgrade = "Upgrade to Talos 1.12.10."
         return evidence, fix(
             f"{upgrade} {_RAISE_LIMIT} If the node is full, reduce its load.", stalls, peaks
         )

@@ -139,3 +139,11 @@ def test_talos_that_kills_zero_scores_is_upgraded_before_limits_are_set() -> Non
     (result,) = evaluate(pod("agent", container()), talos="1.13.2")
 
     assert str(result.remedy).index("upgrade") < str(result.remedy).index("limit")
+
+
+@pytest.mark.parametrize(("talos", "target"), [("1.12.6", "1.12.10"), ("1.13.2", "1.13.6")])
+def test_advised_patch_release_spares_a_pod_with_a_limit(talos: str, target: str) -> None:
+    limited = pod("db", container(memory="1Gi"))
+
+    assert target in str(evaluate(limited, talos=talos)[0].remedy)
+    assert evaluate(limited, talos=target)[0].eligible is False

@@ -141,7 +141,7 @@ def test_advised_upgrade_clears_a_warning_about_the_default(talos: str) -> None:
 
     assert findings
     for finding in findings:
-        version = finding.advice.explanation.partition("Talos ")[2].split()[0]
+        version = finding.advice.explanation.partition("Talos ")[2].split()[0].rstrip(".")
         assert finding.code not in {item.code for item in lint_config(parse_config(talos=version))}
 
 
