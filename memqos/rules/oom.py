@@ -272,7 +272,7 @@ KILLABLE = RuleGroup(
 
 #: What list-killable and explain-oom both say about a memory limit. It holds for every version:
 #: older ones still kill a pod with a limit if no cgroup scores above 0.
-LIMIT_MOVES_KILL = "By default, a limit moves the kill to another pod, if one has no limit."
+LIMIT_MOVES_KILL = "A limit can move the kill to another pod, so protect important pods first."
 KILLABLE_POD = KILLABLE.add(
     "killable-pod",
     severity=Severity.WARNING,
