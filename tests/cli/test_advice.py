@@ -25,6 +25,7 @@ from tests.support.program import memqos
 pytestmark = pytest.mark.usefixtures("workstation")
 
 LEAKING = CASES / "doctor/leaking-daemon/node.tar.gz"
+TALOS_TABLE = CASES.parent / "inputs/oom/talosctl-cgroups.txt"
 DIRECTORIES = [
     *case_directories(),
     *(EXAMPLES / name for name in (".", "nodes", "worker-1")),
@@ -110,7 +111,9 @@ def check_steps(finding: Any, *, is_rollback: bool) -> set[str]:
             assert UNTHROTTLE.search(text), text
             kinds.add("unthrottle")
         for command in (step["command"] or "").split(" | "):
-            if command.startswith("memqos "):
+            if command == "memqos select-victim -":  # Parsing it already reads the input.
+                assert memqos("select-victim", "-", stdin=TALOS_TABLE.read_bytes()).code == 0
+            elif command.startswith("memqos "):
                 check_command(shlex.split(command)[1:])
                 kinds.add("memqos")
     return kinds

@@ -257,11 +257,12 @@ def _choice_by_manifest(pod: Pod) -> str:
 
 
 def _relieve_pressure(event: OOMEvent) -> Advice:
+    usage = talosctl(event.node, "cgroups", "--preset=memory")
     return fix(
         "Find what caused the pressure (often another pod). Reduce it or add RAM. "
         f"{LIMIT_MOVES_KILL}",
+        Step("", Command(usage, pipe_to=("memqos", "select-victim", "-"))),
         run("", *talosctl(event.node, "cgroups", "--preset=psi")),
-        run("", *talosctl(event.node, "cgroups", "--preset=memory")),
         *([] if event.action else [_records_step(event.node)]),
     )
 

@@ -189,6 +189,12 @@ def test_advice_for_a_talos_kill_leads_with_the_pressure() -> None:
     assert result["notes"] == []
 
 
+def test_advice_for_a_talos_log_starts_with_a_step_that_needs_no_records() -> None:
+    text = memqos("explain-oom", "-", stdin=(TALOS_PREFIX + talos_kill_line()).encode()).out
+
+    assert text.index("--preset=memory | memqos select-victim -") < text.index("oomactions")
+
+
 def test_group_of_processes_is_listed_with_its_largest_member() -> None:
     text = memqos("explain-oom", REAL_LOGS / "shared-mapping.log").out
 
