@@ -62,19 +62,16 @@ def locate_memory(incident: Incident) -> tuple[str, Advice] | None:
         return None
     holders, remedy = _HOLDERS[action.largest_class]
     held, total = action.usage_bytes[action.largest_class], sum(action.usage_bytes.values())
-    evidence = (
-        f"The record accounts for {format_bytes(total)}, of which {holders} held "
-        f"{format_bytes(held)}."
-    )
+    evidence = f"Of {format_bytes(total)} recorded, {holders} held {format_bytes(held)}."
     own_class = to_oom_class(incident.qos) if incident.qos else None
     sizes = _victim_sizes(action, own_class) if event.outcome is KillOutcome.KILLED else []
     if sizes and min(sizes) > total / 2:
         evidence += (
             " With the default ranking, the victim's score means that it used most of that."
         )
-        remedy = "reduce the victim's usage, or give it a memory limit that the node can provide"
         return evidence, fix(
-            _if_node_was_full(action, remedy),
+            "Reduce the victim's usage, or give it a memory limit that fits the node. "
+            f"{_caveat(action)}",
             peaks,
             side_effects=["The kernel kills a container that exceeds its limit."],
         )
@@ -87,20 +84,17 @@ def locate_memory(incident: Incident) -> tuple[str, Advice] | None:
         )
     if _only_pods_stalled(action):
         return f"{evidence} Talos' services hardly stalled.", fix(
-            f"{_RAISE_LIMIT} {_if_node_was_full(action, remedy)}", stalls, peaks
+            f"{_RAISE_LIMIT} {_caveat(action)} Otherwise, {remedy}.", stalls, peaks
         )
-    return evidence, fix(_if_node_was_full(action, f"{remedy}, or add RAM"), peaks)
+    return evidence, fix(f"{_caveat(action)} Otherwise, {remedy}, or add RAM.", peaks)
 
 
-def _if_node_was_full(action: TalosAction, remedy: str) -> str:
-    """Make a remedy conditional, because a record has neither the node's size nor all cgroups."""
-    omitted = "Docker-in-Docker outside kubepods"
+def _caveat(action: TalosAction) -> str:
+    """Qualify a remedy, because a record has neither the node's size nor all cgroups."""
+    omitted = "Docker-in-Docker"
     if not action.usage_bytes[OOMClass.GUARANTEED]:
-        omitted = f"Guaranteed pods before Talos 1.14, or {omitted}"
-    return (
-        f"If the record's total is most of the node's RAM, {remedy}. "
-        f"Otherwise, look for what records omit, such as {omitted}."
-    )
+        omitted += " and, before Talos 1.14, Guaranteed pods"
+    return f"If the node has far more RAM than recorded, first rule out {omitted}."
 
 
 def _only_pods_stalled(action: TalosAction) -> bool:

@@ -159,8 +159,8 @@ def test_advice_depends_on_how_much_of_the_node_the_record_shows(score: int) -> 
     (finding,) = explain_oom(record).report.findings
 
     assert "3Gi" in finding.message
-    assert finding.advice.explanation.startswith("If ")
-    assert "outside kubepods" in finding.advice.explanation
+    assert "more RAM than recorded" in finding.advice.explanation
+    assert "Docker-in-Docker" in finding.advice.explanation
 
 
 def test_limit_is_suspected_if_the_node_stalled_but_no_measured_class_did() -> None:
