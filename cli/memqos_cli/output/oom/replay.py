@@ -178,6 +178,8 @@ def actions_screen(
         verdict = "the trigger could not be evaluated for any logged action."
     elif failures:
         verdict += f" Evaluation failed for {counted(failures, 'action')}."
+    victims = (_victim_name(item, pod_names) for item in actions if item.outcome in _WITH_VICTIM)
+    verdict += victims_text(filter(None, victims), " in the log")
     details = (_action_text(action, cycles, pod_names) for action, cycles in zip(actions, results))
     totals = _action_table(result, pod_names, ("CURRENT", "PROPOSED") if proposed else ("FIRES",))
     notes = _notes(result.report)

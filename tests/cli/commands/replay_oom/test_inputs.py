@@ -149,15 +149,14 @@ def test_action_log_from_watch_oom_can_be_replayed(tmp_path: Path) -> None:
     ("outcome", "is_victim"),
     [("killed", True), ("partly-killed", True), ("dry-run", True), ("held-back", False)],
 )
-def test_table_marks_a_cgroup_that_was_not_killed(
+def test_first_line_names_only_a_cgroup_that_was_or_would_be_killed(
     tmp_path: Path, outcome: str, is_victim: bool
 ) -> None:
     action = {"id": 0, "outcome": outcome, "triggerContext": "{}", "path": "system.slice/backup"}
     path = tmp_path / "actions.jsonl"
     path.write_text(json.dumps(action))
-    text = memqos("replay-oom", path, "--trigger", "true").out
-    assert text.count("system.slice/backup") == 1
-    assert (f"({outcome})" not in text) is is_victim
+    first_line = memqos("replay-oom", path, "--trigger", "true").out.splitlines()[0]
+    assert (action["path"] in first_line.rstrip(".").split()) is is_victim
 
 
 @pytest.mark.parametrize(
