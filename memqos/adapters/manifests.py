@@ -38,6 +38,7 @@ from memqos.results import MissingInput, SkippedCheck
 #: Ten thousand pods take about 20 MiB of YAML.
 MAX_STREAM_BYTES = 256 * 1024 * 1024
 EXTENSIONS = (".yaml", ".yml", ".json")
+_EXCLUDE_HINT = "to skip the file, list it under exclude in .memqos.yaml"
 # A terminal truncates long messages, so a complete list is split into several notes.
 _NAMES_PER_NOTE = 5
 
@@ -214,8 +215,9 @@ def found_entries(
     content = _read_found(path)
     has_manifests = False
     others = []
+    hint = _EXCLUDE_HINT if role is Role.DESIRED_STATE else FORMAT_HINT
     try:
-        for document in iterate_documents(BytesIO(content), path, hint=FORMAT_HINT):
+        for document in iterate_documents(BytesIO(content), path, hint=hint):
             if options.strict or is_manifest(document.data):
                 has_manifests = True
                 yield Entry(

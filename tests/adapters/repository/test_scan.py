@@ -83,6 +83,15 @@ def test_one_run_lists_every_unparsable_file_and_missing_tool() -> None:
     assert "helm is not on PATH" in unchecked(result)[1]
 
 
+def test_unparsable_file_can_be_excluded_only_if_the_search_found_it() -> None:
+    write_files({"a.yaml": "kind: Pod\nspec: [", "b.yaml": deployment()})
+
+    assert "under exclude" in unchecked(plan())[0]
+    assert "exclude" not in memqos("plan-cgroups", "a.yaml").err
+    write_files({".memqos.yaml": "exclude: [a.yaml]"})
+    assert plan().code == 0
+
+
 def test_error_fails_the_run_although_another_file_cannot_be_parsed() -> None:
     write_files({"a.yaml": "kind: Pod\nspec: [", "b.yaml": deployment("512m")})
 
