@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from fnmatch import fnmatchcase
+from typing import NamedTuple
 
 from memqos.errors import InputError
 from memqos.formats.documents import Document
@@ -54,16 +55,37 @@ def is_ignored(patterns: Iterable[str], path: str, is_directory: bool) -> bool:
     return False
 
 
+class Template(NamedTuple):
+    """The text of a template, and the paths that it names in each values file."""
+
+    text: str
+    values: Mapping[str, set[str]]
+
+    @property
+    def has_several_pods(self) -> bool:
+        """Whether it has several pod specs, any of which may use a value that it names."""
+        return self.text.count("containers:") > 1
+
+    def states(self, amount: str) -> bool:
+        """Return whether it has an amount as a literal."""
+        return bool(re.search(rf"(memory|cpu): [\"']?{re.escape(amount)}\b", self.text))
+
+    def names(self, file: str, path: str) -> bool:
+        """Return whether it names a path in a values file."""
+        return path in self.values.get(file, ())
+
+    def names_section(self, file: str, path: str) -> bool:
+        """Return whether it names the parent of a path in a values file, or anything below it."""
+        parent = path[: path.rfind(".") + 1]
+        return any(f"{named}.".startswith(parent) for named in self.values.get(file, ()))
+
+
 def referenced_values(template: str) -> set[str]:
     """Return the paths of the values that a template names, up to ``requests`` or ``limits``.
-
-    The result is empty if the template has several pod specs, since any of them may use a value.
 
     >>> referenced_values("memory: {{ .Values.db.resources.limits.memory }}")
     {'db.resources'}
     """
-    if template.count("containers:") > 1:
-        return set()
     paths = re.findall(r"\.Values(\.[\w.]+)", template)
     return {re.split(r"\.(?:requests|limits)\b", path)[0][1:] for path in paths}
 

@@ -13,6 +13,7 @@ from memqos.findings import Note, Report
 from memqos.formats.api_fields import FieldValidation
 from memqos.manifests.admission import LimitRangeItem, default_requests
 from memqos.manifests.amounts import StatedResources
+from memqos.manifests.chart import Template
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod, Resources
 from memqos.manifests.workload import Workload
@@ -41,8 +42,7 @@ class ManifestSet:
         running_pod_files: The files in which `Role.DESIRED_STATE` ignored the UID of a pod.
         validate: How unknown fields were handled.
         source_files: If memqos rendered the documents, the files that they were rendered from.
-        used_values: For the template of each workload of a chart, the paths that it uses in each
-            values file.
+        templates: The templates of the workloads of a chart, by file.
         omitted: What the search for the documents left out.
     """
 
@@ -62,7 +62,7 @@ class ManifestSet:
     running_pod_files: frozenset[str]
     validate: FieldValidation
     source_files: frozenset[str]
-    used_values: Mapping[str, Mapping[str, set[str]]] = Factory(dict)
+    templates: Mapping[str, Template] = Factory(dict)
     omitted: Report = Factory(Report)
 
     @property

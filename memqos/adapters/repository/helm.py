@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
 from io import BytesIO
@@ -21,6 +21,7 @@ from memqos.formats.documents import Document, iterate_documents
 from memqos.formats.fields import lookup, member
 from memqos.manifests.chart import (
     HELMIGNORE,
+    Template,
     is_ignored,
     parse_helmignore,
     referenced_values,
@@ -119,13 +120,16 @@ class Chart:
             require_unique_fields(document)
             yield document
 
-    def values_of(self, template: str) -> Iterator[tuple[str, set[str]]]:
-        """Yield each values file that applies to a template, with the paths that it uses there."""
-        try:
-            content = read_file(require_inside(template, self.root))
-        except MemqosError:
-            return
-        paths = referenced_values(content.decode("utf-8", "replace"))
+    def read_template(self, template: str, name_of: Callable[[str], str]) -> Template:
+        """Read a template. `name_of` returns the name that a values file is reported under."""
+        text = ""
+        with suppress(MemqosError):
+            text = read_file(require_inside(template, self.root)).decode("utf-8", "replace")
+        values = self._values_of(template, referenced_values(text))
+        return Template(text, {name_of(file): paths for file, paths in values})
+
+    def _values_of(self, template: str, paths: set[str]) -> Iterator[tuple[str, set[str]]]:
+        """Yield each values file that applies to a template, with what its `paths` are there."""
         subchart = os.path.relpath(template, self.directory).rpartition("/templates/")[0]
         while subchart:
             yield os.path.normpath(os.path.join(self.directory, subchart, "values.yaml")), paths

@@ -489,15 +489,9 @@ class Scan:
             return False
         self._accounted |= sources
         if isinstance(target, Chart):
-            used_values = {
-                template: {
-                    self._name_of(file): paths for file, paths in target.values_of(template)
-                }
-                for template in {
-                    item.origin for item in rendered.definitions.values() if item.origin
-                }
-            }
-            rendered = evolve(rendered, used_values=used_values)
+            origins = {item.origin for item in rendered.definitions.values() if item.origin}
+            templates = {file: target.read_template(file, self._name_of) for file in origins}
+            rendered = evolve(rendered, templates=templates)
         # One note then lists the unknown kinds of all targets.
         unknown_kinds = Counter(self.plain.unknown_kinds) + Counter(rendered.unknown_kinds)
         self.targets[""] = evolve(self.plain, unknown_kinds=unknown_kinds)

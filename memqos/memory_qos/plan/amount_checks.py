@@ -10,11 +10,12 @@ from typing import Any, NamedTuple
 
 from attrs import evolve
 
-from memqos._util import sentence
+from memqos._util import format_names, sentence
 from memqos.errors import QuantityError
 from memqos.findings import Finding, Location, Rule, Severity, expand_findings
 from memqos.formats.api_fields import FieldValidation
 from memqos.manifests.amounts import SIDES, StatedResources, intended_side
+from memqos.manifests.chart import Template
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.pod import to_bytes
 from memqos.manifests.workload import accepting_annotation
@@ -30,7 +31,7 @@ from memqos.memory_qos.plan.pod_checks import (
 )
 from memqos.qos import QOSClass
 from memqos.quantity import bytes_quantity, parse_quantity
-from memqos.results import Edit, Step, fix
+from memqos.results import KUBELET_CONFIGURATION, Edit, Step, fix
 from memqos.rules.manifests import INVALID_EMBEDDED_YAML, INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD
 from memqos.rules.memory_qos import LIMIT_TOO_SMALL, MIN_EQUALS_MAX
 from memqos.versions import NEWEST_KUBELET
@@ -58,7 +59,7 @@ def check_amounts(plan: Plan, targets: Collection[ManifestSet]) -> Plan:
     """Return the plan with the findings about the amounts in `targets`, and with `Plan.amounts`.
 
     A problem that a planned pod has too is reported once: for the pod, at the line that states
-    the amount. If nothing shows which line that is, the pod and the lines are reported separately.
+    the amount. If that line of a chart's values is uncertain, the advice lists the possible ones.
     """
     if not targets:
         return plan
@@ -105,6 +106,7 @@ class _Merger:
         self._sources: dict[object, list[_Problem]] = defaultdict(list)
         self._stated: dict[int, Finding] = {}  # by id(), because a finding is not hashable
         self._first_users: dict[object, str] = {}  # by cause
+        self._possible_lines: dict[int, set[str]] = defaultdict(set)  # by index
         for problem in sources:
             if not problem.needs_plan:
                 self._sources[problem.key].append(problem)
@@ -123,7 +125,14 @@ class _Merger:
         if index is None:
             if not candidates and not problem.needs_plan:
                 self._stated[id(problem.finding)] = problem.finding
-        elif source := _likeliest(rendered, _own_sources(problem, candidates, target)):
+            return
+        if template := target.templates.get(rendered.origin or ""):
+            source, possible = _chart_source(problem, candidates, template)
+            places = filter(None, (item.finding.location for item in possible))
+            self._possible_lines[index].update(f"{item.file}:{item.line}" for item in places)
+        else:
+            source = _likeliest(rendered, _own_sources(problem, candidates))
+        if source:
             self._stated.pop(id(source.finding), None)
             self._move(index, self._claim(source, rendered))
         elif not problem.needs_plan:
@@ -131,7 +140,9 @@ class _Merger:
 
     def findings(self) -> Iterator[Finding]:
         """Yield all findings. Of those with the same cause, the first describes the problem."""
-        yield from self._planned
+        for index, finding in enumerate(self._planned):
+            lines = self._possible_lines.get(index)
+            yield _with_possible_lines(finding, lines) if lines else finding
         yield from self._stated.values()
 
     def _claim(self, source: _Problem, rendered: StatedResources) -> Finding:
@@ -156,18 +167,37 @@ class _Merger:
         return next((self._indexes[key] for key in keys if key in self._indexes), None)
 
 
-def _own_sources(
-    problem: _Problem, candidates: Sequence[_Problem], target: ManifestSet
-) -> Sequence[_Problem]:
-    """Return the candidates that belong to a workload. An equal amount does not show that."""
+def _chart_source(
+    problem: _Problem, candidates: Sequence[_Problem], template: Template
+) -> tuple[_Problem | None, Sequence[_Problem]]:
+    """Return the likeliest source of a workload, and all possible ones if it was not traced."""
     rendered = problem.stated
-    if values := target.used_values.get(rendered.origin or ""):
-        return [
-            item
-            for item in candidates
-            if item.stated.source == rendered.origin
-            or item.stated.field in values.get(item.stated.source, ())
-        ]
+    if own := [item for item in candidates if item.stated.source == rendered.origin]:
+        return _likeliest(rendered, own), ()
+    values = [item for item in candidates if item.stated.owner is None]
+    named = [item for item in values if template.names(item.stated.source, item.stated.field)]
+    if not template.has_several_pods and (source := _likeliest(rendered, named)):
+        return source, ()
+    if template.states(str(problem.finding.evidence.get("actual"))):
+        return None, named
+    # A helper, a variable or a `with` block hides the path.
+    near = [
+        item for item in values if template.names_section(item.stated.source, item.stated.field)
+    ]
+    return _likeliest(rendered, named or near or values), named or values
+
+
+def _with_possible_lines(finding: Finding, lines: Collection[str]) -> Finding:
+    advice = finding.advice
+    if advice.edits and advice.edits[0].target == KUBELET_CONFIGURATION:
+        return finding
+    explanation = f"{advice.explanation} The amount may come from {format_names(lines)}."
+    return evolve(finding, advice=evolve(advice, explanation=explanation))
+
+
+def _own_sources(problem: _Problem, candidates: Sequence[_Problem]) -> Sequence[_Problem]:
+    """Return the bases and patches of a workload. An equal amount does not show which they are."""
+    rendered = problem.stated
     if problem.needs_plan:  # Its own base or patch is not among the candidates.
         return []
     if len(candidates) == 1:  # Kustomize computes no amounts, so some input states this one.

@@ -356,6 +356,43 @@ def test_workloads_of_a_chart_point_only_to_values_that_they_use(code: str, amou
 @pytest.mark.tools
 @pytest.mark.usefixtures("renderers")
 @pytest.mark.parametrize(("code", "amounts"), SAME_AMOUNTS)
+def test_untraced_workload_leads_to_the_values_with_its_amount(code: str, amounts: str) -> None:
+    helper = '{{ define "r" }}{{ toJson .Values.b.resources }}{{ end }}'
+    uses = {
+        "direct": "{{ with .Values.b.resources }}{{ toJson . }}{{ end }}",
+        "scope": "{{ with .Values.b }}{{ toJson .resources }}{{ end }}",
+        "tie": '{{ include "r" . }}',
+    }
+    write_files(
+        {
+            "one/Chart.yaml": CHART,
+            "one/values.yaml": f"b: {{resources: {amounts}}}",
+            "one/templates/_helpers.tpl": helper,
+            "one/templates/a.yaml": workload("helper", uses["tie"]),
+            "two/Chart.yaml": CHART,
+            "two/values.yaml": f"a: {{resources: {amounts}}}\nb: {{resources: {amounts}}}",
+            "two/templates/_helpers.tpl": helper,
+            **{f"two/templates/{name}.yaml": workload(name, use) for name, use in uses.items()},
+        }
+    )
+
+    assert locations(code) == {
+        "helper": "one/values.yaml:1",
+        "direct": "two/values.yaml:2",
+        "scope": "two/values.yaml:2",
+        "tie": "two/templates/tie.yaml:11",
+    }
+    advised = {
+        item["pod"].split("/")[2]: re.findall(r"values.yaml:(\d)", item["advice"]["explanation"])
+        for item in plan("--kubelet-config=../kubelet.yaml").json["findings"]
+        if item["code"] == code and "Deployment/" in item["pod"]
+    }
+    assert advised == {"helper": ["1"], "direct": [], "scope": ["1", "2"], "tie": ["1", "2"]}
+
+
+@pytest.mark.tools
+@pytest.mark.usefixtures("renderers")
+@pytest.mark.parametrize(("code", "amounts"), SAME_AMOUNTS)
 def test_workloads_of_a_kustomization_point_to_their_own_inputs(code: str, amounts: str) -> None:
     path = "/spec/template/spec/containers/0/resources"
     write_files(
