@@ -122,7 +122,7 @@ RESOURCE_SET_DIFFERS = CHECKPOINT.add(
 TOTAL_DIFFERS = CHECKPOINT.add(
     "total-differs",
     severity=Severity.ERROR,
-    summary="A NUMA node's total memory differs from the checkpoint.",
+    summary="A NUMA node's total memory or hugepage count differs from the checkpoint.",
     cause="Usually KASLR: after a reboot, the kernel image occupies memory on a different "
     "NUMA node. A changed number of hugepages also has this code. Only the Static policy is "
     "affected.",

@@ -40,7 +40,7 @@ from memqos.memory_manager.remediation.config_fixes import (
 )
 from memqos.memory_manager.remediation.rebaseline import try_rebaseline
 from memqos.memory_manager.result import STARTING, ValidationResult
-from memqos.memory_manager.state import MEMORY
+from memqos.memory_manager.state import MEMORY, memory_map
 from memqos.memory_manager.state_comparison import Difference
 from memqos.memory_manager.validate import ValidationInput, coverage_of, evaluate, require_verdict
 from memqos.quantity import (
@@ -48,7 +48,6 @@ from memqos.quantity import (
     format_bytes,
     format_change,
     is_hugepages,
-    parse_quantity,
 )
 from memqos.results import AdviceType
 
@@ -505,7 +504,7 @@ def _resolve_change(inputs: ValidationInput, decision: ValidationResult) -> Reme
         tolerant = _with_tolerance(inputs, "auto")
         if isinstance(tolerant.cause, AssignmentFailure):
             return _reset(inputs, _lost_assignment(tolerant.cause))
-    return _reset(inputs, _describe_difference(cause, too_large))
+    return _reset(inputs, _describe_difference(inputs, cause, too_large))
 
 
 def explain_large_drift(drift_bytes: int, image: KernelImage | None) -> str | None:
@@ -563,7 +562,26 @@ def _assignments_differ(inputs: ValidationInput) -> Remedy:
     return _reset(inputs, explanation)
 
 
-def _describe_difference(cause: Difference, too_large: str | None) -> str:
+def _hugepage_writes(inputs: ValidationInput) -> list[str]:
+    """Return ``COUNT to PATH`` for each hugepage pool that differs from the checkpoint."""
+    state = inputs.content.machine_state or {}
+    shrinking: list[str] = []
+    growing: list[str] = []
+    for node in inputs.machine.nodes:
+        for pool in node.hugepages or ():
+            recorded = memory_map(state.get(node.id)).get(pool.resource)
+            if recorded is None or recorded.total == pool.total_bytes or not pool.page_size_kib:
+                continue
+            pages = recorded.total // (pool.page_size_kib * 1024)
+            writes = shrinking if pages < pool.pages else growing
+            writes.append(
+                f"{pages} to /sys/devices/system/node/node{node.id}/hugepages/"
+                f"hugepages-{pool.page_size_kib}kB/nr_hugepages"
+            )
+    return shrinking + growing  # One pool may need the memory that another frees.
+
+
+def _describe_difference(inputs: ValidationInput, cause: Difference, too_large: str | None) -> str:
     old = cause.recorded
     new = cause.expected
     if cause.reason in (Reason.NODE_SET_DIFFERS, Reason.RESOURCE_SET_DIFFERS):
@@ -572,15 +590,10 @@ def _describe_difference(cause: Difference, too_large: str | None) -> str:
         changes = [f"{kind}{item} is new" for item in now if item not in (*before, None)]
         changes += [f"{kind}{item} is gone" for item in before if item not in (*now, None)]
         return f"{', '.join(changes)} since the checkpoint was written"
-    if cause.resource is not None and is_hugepages(cause.resource):
-        undo_hint = ""
-        if isinstance(old, int) and cause.field == "total":
-            size = parse_quantity(cause.resource.removeprefix("hugepages-")).value
-            path = f"node{cause.node}/hugepages/hugepages-{size // 1024}kB/nr_hugepages"
-            undo_hint = f"; to keep the checkpoint, write {old // size} to {path} instead"
+    if is_hugepages(cause.resource or "") and (writes := _hugepage_writes(inputs)):
         return (
-            f"the number of {cause.resource} on NUMA node {cause.node} has changed since kubelet "
-            f"wrote the checkpoint{undo_hint}"
+            "the number of hugepages has changed. To keep the checkpoint instead, write "
+            f"{' and '.join(writes)}, then check again and restart kubelet"
         )
     if cause.reason is Reason.KUBELET_WOULD_PANIC:
         return f"the checkpoint is missing an entry for NUMA node {cause.node}"

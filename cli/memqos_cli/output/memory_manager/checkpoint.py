@@ -18,7 +18,7 @@ from memqos.memory_manager.remediation.advice import Remedy
 from memqos.memory_manager.report import CheckpointContents, state_notes
 from memqos.memory_manager.state import memory_map
 from memqos.memory_manager.validate import coverage_of, depends_on_version
-from memqos.quantity import format_bytes, format_change, format_size
+from memqos.quantity import format_bytes, format_change, format_size, is_hugepages
 from memqos.results import no_action
 from memqos_cli.output.memory_manager.allocation import allocation_text
 from memqos_cli.output.memory_manager.formatting import (
@@ -102,8 +102,14 @@ def contents_screen(contents: CheckpointContents) -> Screen:
     )
 
 
+def _hugepages_differ(result: ValidationResult) -> bool:
+    return result.difference is not None and is_hugepages(result.difference.resource or "")
+
+
 def drift_table(result: ValidationResult, *, wide: bool) -> str:
     """Format the recorded and current memory of each NUMA node."""
+    if _hugepages_differ(result) and not result.largest_drift_bytes and not wide:
+        return ""
     tolerance_bytes = result.tolerance.bytes if result.tolerance else None
 
     def total(value: int) -> str:
@@ -159,7 +165,8 @@ def _headline(validation: CheckpointValidation, fail_on: Collection[str]) -> str
     if result.starts:
         return f"{_PASSES}."
     if result.reason in _DRIFT_REASONS:
-        return f"{_REFUSES}. NUMA memory differs from the checkpoint."
+        subject = "The hugepage count" if _hugepages_differ(result) else "NUMA memory"
+        return f"{_REFUSES}. {subject} differs from the checkpoint."
     cause, *_ = (*result.memory_failures, *result.other_failures)
     return f"{_REFUSES}: {cause.summary}."
 

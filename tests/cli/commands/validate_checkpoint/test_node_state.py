@@ -10,6 +10,7 @@ import pytest
 import yaml
 
 from tests.support.cases import CASES
+from tests.support.examples import EXAMPLES
 from tests.support.fixes import first_fix, fixes, other_failures
 from tests.support.nodes import (
     ACTIVE_SWAP,
@@ -520,7 +521,7 @@ def test_cpu_state_checksum_matches_real_kubelet_1_34(
 def test_excess_reservation_is_lowered_to_the_recorded_total(
     fields: dict[str, Any], tmp_path: Path
 ) -> None:
-    root = shutil.copytree(CASES.parents[2] / "examples/before-reboot", tmp_path / "node")
+    root = shutil.copytree(EXAMPLES / "before-reboot", tmp_path / "node")
     configure(root, fields)
 
     finding = memqos("validate-checkpoint", root, "-o", "json").json["findings"][0]
@@ -540,3 +541,19 @@ def test_unknown_field_in_a_checkpoint_is_not_blamed_on_a_version(tmp_path: Path
 
     assert finding["code"] == "checkpoint-corrupt"
     assert "1.21" not in finding["evidence"]["diagnosis"]
+
+
+def test_restoring_the_named_hugepage_pools_keeps_the_checkpoint(tmp_path: Path) -> None:
+    root = shutil.copytree(EXAMPLES / "worker-1/rebooted", tmp_path / "node")
+    memqos("rebaseline-checkpoint", "--root", root, "--write")
+    pool = "sys/devices/system/node/node{}/hugepages/hugepages-{}kB/nr_hugepages".format
+    write_files(root, {pool(0, 2048): "48", pool(1, 2048): "7", pool(1, 1048576): "1"})
+
+    screen = memqos("validate-checkpoint", "--root", root).out
+    writes = re.findall(r"(\d+)\s+to\s+/(\S+/nr_hugepages)", screen)
+    write_files(root, {path: pages for pages, path in writes})
+
+    assert "hugepage" in screen.splitlines()[0]
+    assert "DRIFT" not in screen
+    assert len(writes) == 3
+    assert memqos("validate-checkpoint", "--root", root).out.startswith("OK")

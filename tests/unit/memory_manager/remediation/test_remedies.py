@@ -244,7 +244,9 @@ def test_changed_hugepage_pool_is_undone_with_its_sysfs_file_and_page_count() ->
     remedy = remedy_for(static_node(machine=machine(pages=100)))
 
     assert remedy.action is Action.RESET
-    assert " 512 to node0/hugepages/hugepages-2048kB/nr_hugepages" in remedy.explanation
+    for node in (0, 1):
+        path = f"/sys/devices/system/node/node{node}/hugepages/hugepages-2048kB/nr_hugepages"
+        assert f" 512 to {path}" in remedy.explanation
 
 
 def test_pod_level_assignments_are_kept_by_enabling_their_gate() -> None:
