@@ -29,7 +29,7 @@ _CHECK_FLAGS = (
 )
 _REBASELINE = "rebaseline-checkpoint"
 _DRAIN_EFFECTS = (
-    "The drain evicts the node's pods. Recreated pods get new assignments.",
+    "The drain evicts the node's pods, but they stop only while kubelet runs.",
     (
         "A drain leaves DaemonSet and static pods in place. Remove those that are Guaranteed, "
         "and restore them after kubelet has started and crictl pods no longer lists them. "
@@ -205,7 +205,10 @@ def _state_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
         yield Step("Drain the node.", Command(("kubectl", "drain", name, *_DRAIN_OPTIONS)))
     yield from _talos_steps(remedy, node) if node.is_talos else _stopped_steps(remedy, node)
     if remedy.needs_drain:
-        yield Step("Uncordon the node.", Command(("kubectl", "uncordon", name)))
+        # kubelet assigns memory to evicted pods that still run, and can then reject their
+        # replacements with UnexpectedAdmissionError (observed with 1.34).
+        uncordon = Command(("kubectl", "uncordon", name))
+        yield Step("Uncordon the node once none of its pods is Terminating.", uncordon)
     if is_rebaseline and remedy.suggests_boot_unit:
         yield _install_unit(node)
 

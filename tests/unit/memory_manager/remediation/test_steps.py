@@ -55,6 +55,12 @@ def commands(remedy: Remedy, node: NodeAccess) -> list[tuple[str, bool]]:
     return [(" ".join(item.argv), item.needs_root) for item in plan_steps(remedy, node).commands]
 
 
+def test_node_stays_cordoned_until_the_evicted_pods_release_their_memory() -> None:
+    uncordon = plan_steps(Remedy(action=Action.RESET, explanation=""), LOCAL).steps[-1]
+
+    assert "Terminating" in uncordon.description
+
+
 def test_reset_moves_the_files_while_the_node_is_drained_and_kubelet_is_stopped() -> None:
     files = (MEMORY_CHECKPOINT, "cpu_manager_state")
 
