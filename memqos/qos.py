@@ -24,3 +24,5 @@ class Policy(StrEnum):
 GATED_POLICIES = (Policy.HARD, Policy.SOFT)
 #: The default of memoryThrottlingFactor while MemoryQoS was alpha.
 ALPHA_FACTOR = 0.9
+#: The advised ratio of request to limit, which leaves room to reclaim and to throttle.
+ADVISED_RATIO = 0.9

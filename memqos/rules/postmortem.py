@@ -79,9 +79,10 @@ TMPFS = CAUSES.add(
     summary="Files in tmpfs, or shared memory, used the memory.",
     cause="A memory-backed `emptyDir` or `/dev/shm` counts toward the limit and survives "
     "container restarts.",
-    fix="Set `sizeLimit` below the memory limit, and delete the pod.",
+    fix="Raise the memory limit, or store less and recreate the pod. `sizeLimit` only makes "
+    "further writes fail.",
     example="`shmem 2138046464` in a 2Gi limit",
-    correction="`sizeLimit: 1Gi` on the `emptyDir`",
+    correction="a limit that fits both the files and the processes",
     source="https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/",
 )
 DIRTY_PAGES = CAUSES.add(

@@ -15,7 +15,7 @@ from memqos.memory_qos.advice import with_reset
 from memqos.memory_qos.audit.events import CgroupState, EventDelta
 from memqos.memory_qos.hierarchy import identify
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS
-from memqos.quantity import format_bytes
+from memqos.quantity import bytes_quantity, format_bytes
 from memqos.results import Advice, AdviceType, Command, Step, fix, no_action, workaround
 from memqos.rules import memory_qos as rules
 
@@ -380,18 +380,19 @@ def _stop_throttling(cgroup: _Cgroup) -> Advice:
     return stop_throttling(cgroup.path, in_kubepods=cgroup.in_pod)
 
 
-def stop_throttling(path: str, *, in_kubepods: bool) -> Advice:
+def stop_throttling(path: str, *, in_kubepods: bool, limit: int | None = None) -> Advice:
     """Advise raising or removing the memory.high of a cgroup that was seen throttled.
 
     If the tree starts below the node's root, a pod is not `in_kubepods`. Its path on the node is
-    then unknown, so there is no command.
+    then unknown, so there is no command. `limit` is the lowest limit to advise, in bytes.
     """
     pod = find_pod(path)
     # crun runs a container in a child cgroup. Any other child belongs to the workload itself.
     is_nested = pod is not None and pod.child.partition("/")[2] not in ("", "container")
     if is_nested or not (pod or in_kubepods):
         return fix("Reduce memory usage, or raise memory.high (MemoryHigh= for a systemd unit).")
-    setting = "Raise the memory limit or memoryThrottlingFactor."
+    size = f" to at least {bytes_quantity(limit)}, or raise" if limit else " or"
+    setting = f"Raise the memory limit{size} memoryThrottlingFactor."
     if not in_kubepods:
         return fix(setting)
     effect = (

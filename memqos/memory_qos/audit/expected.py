@@ -77,10 +77,10 @@ class AuditedCgroup:
         limit = min(self.sizes["memory.high"], self.sizes["memory.max"])
         return self.usage is not None and self.usage * 100 >= limit * _AT_LIMIT_PERCENT
 
-    def stat(self, name: str) -> int:
-        """Return a counter in memory.stat, or 0 if it is missing."""
+    def stat(self, name: str, file: str = "memory.stat") -> int:
+        """Return a counter in a flat-keyed file, or 0 if it is missing."""
         files = CgroupFiles(self.path, 0, self.actual or {})
-        return (files.value("memory.stat", parse_flat) or {}).get(name, 0)
+        return (files.value(file, parse_flat) or {}).get(name, 0)
 
     def is_stale(self, file: str) -> bool:
         """Return whether a file has a value, although the kernel's default is expected."""

@@ -13,6 +13,7 @@ from memqos.memory_qos.audit.value_checks import LEFTOVERS, allow_for_startup, c
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS
 from memqos.memory_qos.plan.pod_checks import lower_min, node_wide_fix, use_soft_policy
 from memqos.memory_qos.plan.side_effects import guaranteed_losses, with_side_effects
+from memqos.qos import ADVISED_RATIO
 from memqos.quantity import format_bytes
 from memqos.results import Advice, fix, no_action
 from memqos.rules import memory_qos as rules
@@ -167,8 +168,12 @@ def _check_min_equals_max(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[
     )
     severity = Severity.INFO
     message = f"memory.min equals the {format_bytes(limit)} limit."
-    advice = no_action("Page cache can still be reclaimed at this limit.")
-    if is_filled or node.is_filled_by_itself(cgroup):
+    advice = no_action("Page cache can be reclaimed while its children protect less.")
+    if (
+        is_filled
+        or node.is_filled_by_itself(cgroup)
+        or (not is_stale and _was_killed(cgroup, node))
+    ):
         severity = Severity.WARNING
         message += " Page cache cannot be reclaimed and can cause an OOM kill."
         advice = check_leftovers(node) if is_stale else _lower_min(cgroup, node)
@@ -188,13 +193,23 @@ def _check_min_equals_max(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[
     )
 
 
+def _was_killed(cgroup: AuditedCgroup, node: AuditedNode) -> bool:
+    """Return whether a pod ran out of memory at its own limit, on a node that sets protection.
+
+    A killed container has no cgroup that would show its memory.min until it restarts.
+    """
+    protects = cgroup.kind == "pod" and node.has_config and node.plan.config.protects
+    return protects and cgroup.stat("oom", "memory.events.local") > 0
+
+
 def _lower_min(cgroup: AuditedCgroup, node: AuditedNode) -> Advice:
     if cgroup.pod is not None:
         pod = node.pods[cgroup.pod]
         return with_side_effects(lower_min(node.plan, pod), node.plan, pod)
     if cgroup.kind in ("pod", "container"):
         advice = fix(
-            "Set the pod's memory request below its limit.", side_effects=_burstable_effects(node)
+            f"Set the pod's memory request below its limit, to {ADVISED_RATIO:.0%} of it.",
+            side_effects=_burstable_effects(node),
         )
         if not node.has_config:
             return advice

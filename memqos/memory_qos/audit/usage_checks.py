@@ -13,6 +13,7 @@ from memqos.cgroup.pressure import parse_pressure
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import MAX, parse_flat
 from memqos.findings import Finding, Severity
+from memqos.manifests.pod import to_bytes
 from memqos.memory_qos.audit.event_checks import (
     PRESSURE_LIVELOCK,
     PRESSURE_SIGNIFICANT,
@@ -23,8 +24,10 @@ from memqos.memory_qos.audit.event_checks import (
 from memqos.memory_qos.audit.events import CounterSample, event_delta
 from memqos.memory_qos.audit.expected import AuditedCgroup, AuditedNode
 from memqos.memory_qos.audit.headroom import FREE_SHMEM, reservation_effects
+from memqos.memory_qos.calculator import memory_high
 from memqos.memory_qos.hierarchy import identify
 from memqos.memory_qos.model import KUBE_RESERVED, KUBEPODS, SYSTEM_RESERVED
+from memqos.memory_qos.plan.usage_checks import limit_with_headroom
 from memqos.qos import QOSClass
 from memqos.quantity import format_bytes
 from memqos.results import fix, no_action
@@ -127,7 +130,9 @@ def _check_throttling(cgroup: CgroupFiles, node: AuditedNode) -> Iterator[Findin
         message=message,
         summary="throttled at memory.high",
         evidence={"actual": str(level)},
-        advice=stop_throttling(cgroup.path, in_kubepods=audited.qos is not None),
+        advice=stop_throttling(
+            cgroup.path, in_kubepods=audited.qos is not None, limit=_limit_for_usage(audited, node)
+        ),
         cause=(cgroup.path, "throttling"),
     )
     is_mostly_cache = cache is not None and cache > usage / 2 and not is_stuck
@@ -142,6 +147,24 @@ def _check_throttling(cgroup: CgroupFiles, node: AuditedNode) -> Iterator[Findin
             summary="stalled at memory.high",
         )
     yield finding
+
+
+def _limit_for_usage(cgroup: AuditedCgroup, node: AuditedNode) -> int | None:
+    """Return the limit that lifts memory.high above the usage, which throttling holds down.
+
+    Return None unless the request, the limit and the configured factor explain memory.high.
+    """
+    plan, sizes = node.plan, cgroup.sizes
+    if not (node.has_config and plan.config.throttles and plan.config.factor and cgroup.usage):
+        return None
+    request = sizes["memory.min"] or sizes["memory.low"]
+    for container in node.pods[cgroup.pod].containers if cgroup.pod else ():
+        if container.name == cgroup.container:
+            request = to_bytes(container.requests.memory)
+    high = memory_high(request, sizes["memory.max"], None, plan.config.factor, plan.node.page_size)
+    return (
+        limit_with_headroom(plan, request, cgroup.usage) if high == sizes["memory.high"] else None
+    )
 
 
 def _pressure_findings(tree: CgroupTree) -> Iterator[Finding]:

@@ -25,7 +25,7 @@ from memqos.memory_qos.model import Plan, PlannedCgroup
 from memqos.memory_qos.plan.pod_edits import edit_memory, memory_field, scale_requests
 from memqos.memory_qos.plan.resize_checks import resize_findings
 from memqos.memory_qos.plan.swap_checks import container_swap_findings
-from memqos.qos import Policy, QOSClass
+from memqos.qos import ADVISED_RATIO, Policy, QOSClass
 from memqos.quantity import NANO, format_bytes
 from memqos.results import Advice, Edit, Step, fix, no_action
 from memqos.rules import memory_qos as rules
@@ -41,9 +41,8 @@ _RESET_LEFTOVERS = Step(
     "After kubelet restarts, run the resets that this lists on the node:",
     list_resets(is_rollback=False),
 )
-# Ratios of request to limit: one that leaves almost no range for throttling, and the advised one.
+# A ratio of request to limit that leaves almost no range for throttling.
 _NEAR_LIMIT = 0.95
-_ADVISED_RATIO = 0.9
 # The largest ratio of limit to request in 816 pairs from public repositories is 102.
 _IMPLAUSIBLE_RATIO = 1000
 _MIB = 1 << 20
@@ -69,7 +68,7 @@ def pod_findings(plan: Plan, pod: Pod, cgroups: Sequence[PlannedCgroup]) -> Iter
 
 def lower_min(plan: Plan, pod: Pod) -> Advice:
     """Build the least disruptive fix for a pod whose memory.min reaches its limit."""
-    advice = scale_requests(pod, "Set the memory request below the limit.", _ADVISED_RATIO)
+    advice = scale_requests(pod, "Set the memory request below the limit.", ADVISED_RATIO)
     return use_soft_policy(plan) or evolve(advice, alternative=node_wide_fix(plan.config))
 
 
@@ -326,7 +325,7 @@ def _check_throttling(
         effect = "kubelet sets no memory.high"
         if high:
             effect = f"throttling starts only {format_bytes(limit - high)} below the limit"
-        sizes = {memory_field(container): int(limit * _ADVISED_RATIO)}
+        sizes = {memory_field(container): int(limit * ADVISED_RATIO)}
         yield info(
             rule=rules.REQUEST_NEAR_LIMIT,
             message=f"The request is {request / limit:.0%} of the limit, so {effect}.",

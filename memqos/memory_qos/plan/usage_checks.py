@@ -201,13 +201,13 @@ def _closeness(item: ContainerUsage) -> tuple[float, int]:
     return item.anon_bytes / item.high_bytes if item.high_bytes else -1, item.usage_bytes
 
 
-def _needed_high(item: ContainerUsage) -> int:
-    return ceil(item.anon_bytes * (1 + HEADROOM))
+def _needed_high(usage: int) -> int:
+    return ceil(usage * (1 + HEADROOM))
 
 
 def _lowest_factor(plan: Plan, target: _Target, item: ContainerUsage) -> float | None:
     """Return the lowest factor, in steps of 0.01, that leaves headroom; None if none does."""
-    needed = _needed_high(item)
+    needed = _needed_high(item.anon_bytes)
     estimate = (needed - target.request) / (target.ceiling - target.request)
     for factor in _FACTORS[bisect_left(_FACTORS, estimate) :]:
         high = memory_high(target.request, target.ceiling, None, factor, plan.node.page_size)
@@ -221,7 +221,7 @@ def _check(
 ) -> Iterator[Finding]:
     """Check a throttled container. `factor` is None if no factor leaves it headroom."""
     high = item.high_bytes or 0
-    if _needed_high(item) <= high and item.usage_bytes <= high:
+    if _needed_high(item.anon_bytes) <= high and item.usage_bytes <= high:
         return
     anon = f"Anonymous memory ({format_bytes(item.anon_bytes)})"
     planned = f"the planned memory.high ({format_bytes(high)})"
@@ -232,7 +232,7 @@ def _check(
     elif item.anon_bytes > high:
         rule = rules.NEAR_MEMORY_HIGH
         message = f"{anon} exceeds {planned}, so the container would swap."
-    elif _needed_high(item) > high:
+    elif _needed_high(item.anon_bytes) > high:
         rule = rules.NEAR_MEMORY_HIGH
         message = f"{anon} is only {format_bytes(high - item.anon_bytes)} below {planned}."
     else:
@@ -254,13 +254,18 @@ def _check(
     )
 
 
+def limit_with_headroom(plan: Plan, request: int, usage: int) -> int:
+    """Return the lowest limit whose memory.high leaves headroom, in bytes rounded up to a MiB."""
+    margin = _needed_high(usage) + plan.node.page_size - request
+    return ceil((request + margin / (plan.config.factor or 1)) / _MIB) * _MIB
+
+
 def _raise_limit(plan: Plan, target: _Target, item: ContainerUsage) -> Advice:
     """Build the fix for a container that is too close to its limit for any factor."""
     reason = f"No factor leaves {HEADROOM:.0%} headroom."
     if item.limit_bytes != target.ceiling:
         return fix(f"{reason} Move the pod to a larger node.")
-    margin = _needed_high(item) + plan.node.page_size - target.request
-    limit = ceil((target.request + margin / (plan.config.factor or 1)) / _MIB) * _MIB
+    limit = limit_with_headroom(plan, target.request, item.anon_bytes)
     container = next((each for each in target.pod.containers if each.name == item.container), None)
     sizes = {memory_field(container, "limits"): limit}
     pod_limit = to_bytes(target.pod.limits.memory) if target.pod.limits else 0

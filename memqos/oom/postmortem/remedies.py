@@ -10,7 +10,7 @@ from memqos.kubelet.reservations import with_talos_caution
 from memqos.oom.killable import control_plane_limit
 from memqos.oom.postmortem.events import CONTAINER_ID, KillCause, OOMEvent
 from memqos.oom.postmortem.incident import Incident
-from memqos.qos import QOSClass
+from memqos.qos import ADVISED_RATIO, QOSClass
 from memqos.results import Advice, AdviceType, Command, Step, fix, no_action
 
 
@@ -83,11 +83,9 @@ HUGEPAGES = fix(
     side_effects=["With the Static policy, kubelet does not start with its old checkpoint."],
 )
 POD_TMPFS = fix(
-    "For a database, shrink its shared buffers or raise the limit. Otherwise, keep the total size "
-    "of memory-backed emptyDir volumes and /dev/shm below the limit.",
-    Step("Set sizeLimit on the emptyDir well below the memory limit, or move it to disk."),
-    Step("Delete the pod to free the existing files."),
-    side_effects=["The files are lost, and writes beyond sizeLimit fail."],
+    "Raise the memory limit, so that the files and the processes both fit. Or store less in "
+    "emptyDir volumes, /dev/shm or a database's shared buffers, and recreate the pod.",
+    side_effects=["The files are lost. To stay Guaranteed, raise the request too."],
 )
 HOST_TMPFS = fix(
     "For a database, shrink its shared buffers. Otherwise, delete the files in tmpfs, and limit "
@@ -102,8 +100,7 @@ DIRTY_PAGES = fix(
     side_effects=["Writes slow down, and vm.dirty_bytes affects the whole node."],
 )
 LOWER_REQUEST = fix(
-    "If memqos doctor reports min-equals-max for the pod, Memory QoS protects its page cache. "
-    "Set the pod's memory request below its limit.",
+    f"Set the pod's memory request below its limit, to {ADVISED_RATIO:.0%} of it.",
     side_effects=["The pod can be throttled. A Guaranteed pod loses CPU and NUMA pinning."],
 )
 JVM_HEAP = fix(

@@ -861,3 +861,14 @@ def test_running_pod_without_memory_min_is_a_warning_while_others_have_it(tmp_pa
 
     (kill,) = (item for item in result.json["findings"] if item["code"] == "protected-page-cache")
     assert (kill["severity"], kill["evidence"].get("change")) == ("warning", "no-memory-min")
+
+
+def test_stall_gets_no_size_if_another_factor_set_memory_high(tmp_path: Path) -> None:
+    extract_archive(CASES / "doctor/stall-gets-a-limit/node.tar.gz", tmp_path)
+    config = tmp_path / "var/lib/kubelet/config.yaml"
+    config.write_text(config.read_text().replace("0.7", "0.8"))
+
+    findings = run(tmp_path).json["findings"]
+
+    (stall,) = (item for item in findings if item["code"] == "livelock-suspected")
+    assert "Mi" not in stall["advice"]["explanation"]
