@@ -79,8 +79,8 @@ TMPFS = CAUSES.add(
     summary="Files in tmpfs, or shared memory, used the memory.",
     cause="A memory-backed `emptyDir` or `/dev/shm` counts toward the limit and survives "
     "container restarts.",
-    fix="Raise the memory limit, or store less and recreate the pod. `sizeLimit` only makes "
-    "further writes fail.",
+    fix="Raise the memory limit, or store less and recreate the pod. If the files keep growing, "
+    "set `sizeLimit` below the limit; further writes then fail.",
     example="`shmem 2138046464` in a 2Gi limit",
     correction="a limit that fits both the files and the processes",
     source="https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/",

@@ -83,9 +83,10 @@ HUGEPAGES = fix(
     side_effects=["With the Static policy, kubelet does not start with its old checkpoint."],
 )
 POD_TMPFS = fix(
-    "Raise the memory limit, so that the files and the processes both fit. Or store less in "
-    "emptyDir volumes, /dev/shm or a database's shared buffers, and recreate the pod.",
-    side_effects=["The files are lost. To stay Guaranteed, raise the request too."],
+    "Raise the memory limit (and the request, to stay Guaranteed). Or store less in emptyDir, "
+    "/dev/shm or a database's shared buffers, and recreate the pod. If the files keep growing, "
+    "set sizeLimit below the limit.",
+    side_effects=["A new pod loses the files, and writes beyond sizeLimit fail."],
 )
 HOST_TMPFS = fix(
     "For a database, shrink its shared buffers. Otherwise, delete the files in tmpfs, and limit "
@@ -100,7 +101,8 @@ DIRTY_PAGES = fix(
     side_effects=["Writes slow down, and vm.dirty_bytes affects the whole node."],
 )
 LOWER_REQUEST = fix(
-    f"Set the pod's memory request below its limit, to {ADVISED_RATIO:.0%} of it.",
+    "If Memory QoS is on and the pod's memory request equals its limit, set the request below "
+    f"the limit, to {ADVISED_RATIO:.0%} of it. Otherwise, raise the limit.",
     side_effects=["The pod can be throttled. A Guaranteed pod loses CPU and NUMA pinning."],
 )
 JVM_HEAP = fix(
