@@ -82,7 +82,10 @@ def _with_thrashing(stall: Finding, node: AuditedNode) -> Finding:
     )
     if stall.rule == rules.THROTTLED:  # Its advice already includes a higher limit.
         return stall
-    remedy = "Raise resources.limits.memory, so that the files in use fit in the page cache."
+    remedy = (
+        "Raise resources.limits.memory, so that the files in use fit in the page cache. "
+        "If their size is unknown, double the limit and check again."
+    )
     if in_pod[0].qos is QOSClass.GUARANTEED:
         remedy += " Raise the request with it, so that the pod stays Guaranteed."
     return evolve(stall, summary="thrashes at its memory limit", advice=fix(remedy))
