@@ -29,8 +29,8 @@ if TYPE_CHECKING:  # A healthy node without the Static policy needs few of these
     from memqos.memory_manager.report import CheckpointValidation
     from memqos.memory_qos.audit.auditor import Audit
     from memqos.memory_qos.hierarchy import CgroupNames
-    from memqos.oom.postmortem.changes import CurrentNode
-    from memqos.oom.postmortem.report import KillExplanation, KillGroup, OOMAnalysis
+    from memqos.postmortem.changes import CurrentNode
+    from memqos.postmortem.report import KillExplanation, KillGroup, OOMAnalysis
 
 
 #: An OOM kill counts as a current problem for this long.

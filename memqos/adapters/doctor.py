@@ -34,10 +34,10 @@ from memqos.suppressions import ANNOTATIONS, Suppressions
 if TYPE_CHECKING:
     from memqos.cgroup.tree import CgroupTree
     from memqos.memory_qos.audit.auditor import Audit
-    from memqos.oom.postmortem.changes import CurrentNode
-    from memqos.oom.postmortem.parser import ParsedLog
-    from memqos.oom.postmortem.pod_statuses import PodObjects
-    from memqos.oom.postmortem.report import OOMAnalysis
+    from memqos.postmortem.changes import CurrentNode
+    from memqos.postmortem.parser import ParsedLog
+    from memqos.postmortem.pod_statuses import PodObjects
+    from memqos.postmortem.report import OOMAnalysis
 
 
 # Every kill that reaches the kernel log has one of these words.
@@ -168,10 +168,10 @@ def _read_kills(
     if log is None and not own:
         return None, None, gaps
     # These modules are slow to import.
-    from memqos.oom.postmortem.changes import CurrentNode  # noqa: PLC0415
-    from memqos.oom.postmortem.parser import ParsedLog  # noqa: PLC0415
-    from memqos.oom.postmortem.pod_statuses import add_statuses  # noqa: PLC0415
-    from memqos.oom.postmortem.report import explain_log  # noqa: PLC0415
+    from memqos.postmortem.changes import CurrentNode  # noqa: PLC0415
+    from memqos.postmortem.parser import ParsedLog  # noqa: PLC0415
+    from memqos.postmortem.pod_statuses import add_statuses  # noqa: PLC0415
+    from memqos.postmortem.report import explain_log  # noqa: PLC0415
 
     log = log or ParsedLog((), 0)
     if own:
@@ -209,7 +209,7 @@ def _read_log(host: Host, file: str | None, source: str) -> ParsedLog | None:
         text = read_kernel_log(host)
         if not _MENTIONS_KILL.search(text.lower()):
             return None
-    from memqos.oom.postmortem.parser import parse_log  # noqa: PLC0415 - slow to import
+    from memqos.postmortem.parser import parse_log  # noqa: PLC0415 - slow to import
 
     try:
         log = parse_log(text)

@@ -43,8 +43,8 @@ from memqos.memory_manager.machine import (
 )
 from memqos.memory_qos.plan.usage import parse_summary
 from memqos.oom.action_log import parse_actions
-from memqos.oom.postmortem.report import explain_oom
 from memqos.oom.recording import replay
+from memqos.postmortem.report import explain_oom
 from tests.support.cel_vectors import outcome
 from tests.support.expressions import INPUTS, random_case
 from tests.support.program import memqos

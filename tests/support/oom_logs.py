@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from memqos.errors import InputError
-from memqos.oom.postmortem.report import KillExplanation, explain_oom
+from memqos.postmortem.report import KillExplanation, explain_oom
 
 
 MIB = 1 << 20

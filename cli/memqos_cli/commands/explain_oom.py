@@ -8,7 +8,7 @@ from memqos.adapters.fs.files import MAX_LOG_BYTES, decode_log, read_input
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kernel_log import KMSG, read_kernel_log
 from memqos.errors import InputError
-from memqos.oom.postmortem.report import explain_oom
+from memqos.postmortem.report import explain_oom
 from memqos.rules.postmortem import CAUSES
 from memqos_cli.options.common import (
     explaining_argument,

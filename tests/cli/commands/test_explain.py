@@ -15,8 +15,8 @@ from memqos.memory_manager.reasons import Reason, UnknownReason, Verdict
 from memqos.memory_manager.remediation.advice import Action
 from memqos.oom.action_log import ActionOutcome
 from memqos.oom.handler import CycleOutcome
-from memqos.oom.postmortem.events import KillCause
 from memqos.oom.victim import Eligibility
+from memqos.postmortem.events import KillCause
 from memqos.rules.catalog import RULE_GROUPS, RULES
 from memqos.rules.kubelet import REJECTED
 from memqos.rules.memory_qos import PLAN

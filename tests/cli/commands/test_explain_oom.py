@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from memqos.oom.postmortem.report import explain_oom
+from memqos.postmortem.report import explain_oom
 from tests.support.oom_logs import (
     ID,
     REAL_LOGS,

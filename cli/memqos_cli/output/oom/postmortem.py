@@ -11,10 +11,10 @@ from attrs import evolve
 from memqos._util import counted
 from memqos.findings import Finding
 from memqos.oom.layout import OOMClass
-from memqos.oom.postmortem.accounting import Consumer, MemoryKind
-from memqos.oom.postmortem.events import KillCause, KillOutcome, TalosAction
-from memqos.oom.postmortem.incident import is_certain, uncertainty_label
-from memqos.oom.postmortem.report import (
+from memqos.postmortem.accounting import Consumer, MemoryKind
+from memqos.postmortem.events import KillCause, KillOutcome, TalosAction
+from memqos.postmortem.incident import is_certain, uncertainty_label
+from memqos.postmortem.report import (
     LISTED_CONSUMERS,
     PRESSURE_WITHOUT_EVICTION,
     KillExplanation,

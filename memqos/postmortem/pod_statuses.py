@@ -12,9 +12,9 @@ from attrs import evolve
 from memqos.cgroup.paths import find_pod
 from memqos.formats.timestamps import parse_timestamp
 from memqos.manifests.pod import Pod
-from memqos.oom.postmortem.api_objects import nodes_by_address, parse_api_objects
-from memqos.oom.postmortem.events import CONTAINER_ID, Killer, KillOutcome, OOMEvent
-from memqos.oom.postmortem.parser import ParsedLog
+from memqos.postmortem.api_objects import nodes_by_address, parse_api_objects
+from memqos.postmortem.events import CONTAINER_ID, Killer, KillOutcome, OOMEvent
+from memqos.postmortem.parser import ParsedLog
 from memqos.results import MissingInput, SkippedCheck
 
 

@@ -9,7 +9,7 @@ from attrs import evolve, frozen
 
 from memqos._util import StrEnum
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
-from memqos.oom.postmortem.events import OOMEvent
+from memqos.postmortem.events import OOMEvent
 
 
 # Without one of these Mem-Info counters, the remainder would include known memory.

@@ -11,7 +11,7 @@ from memqos.errors import MissingDependencyError
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
 from memqos.oom.config import parse_config
 from memqos.oom.killable import check_killable
-from memqos.oom.postmortem.report import PRESSURE_WITHOUT_EVICTION, OOMAnalysis, explain_oom
+from memqos.postmortem.report import PRESSURE_WITHOUT_EVICTION, OOMAnalysis, explain_oom
 from memqos.quantity import NANO
 from memqos.results import Advice
 from tests.support.oom_logs import (
@@ -262,7 +262,7 @@ def test_talos_kill_without_pods_uses_the_class_and_skips_the_ranking() -> None:
 
 def test_ranking_is_skipped_without_celpy(monkeypatch: pytest.MonkeyPatch) -> None:
     missing = Mock(side_effect=MissingDependencyError("cel-python"))
-    monkeypatch.setattr("memqos.oom.postmortem.userspace_rules._default_config", missing)
+    monkeypatch.setattr("memqos.postmortem.userspace_rules._default_config", missing)
     pod = Pod(kind="Pod", namespace="shop", name="web", uid=UID)
 
     (skipped,) = explain_oom(TALOS_PREFIX + talos_kill_line(), [pod]).report.skipped

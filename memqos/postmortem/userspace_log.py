@@ -10,7 +10,7 @@ from attrs import evolve
 from memqos._util import parse_int
 from memqos.cgroup.paths import MOUNT
 from memqos.manifests.names import is_pod_reference
-from memqos.oom.postmortem.events import (
+from memqos.postmortem.events import (
     ContainerUsage,
     Eviction,
     HandlerFailure,
@@ -20,7 +20,7 @@ from memqos.oom.postmortem.events import (
     OOMEvent,
     Termination,
 )
-from memqos.oom.postmortem.log_lines import KLOG_HEADER, LogLine
+from memqos.postmortem.log_lines import KLOG_HEADER, LogLine
 
 
 # Patterns are matched at the start of a message, where a pod cannot place text.

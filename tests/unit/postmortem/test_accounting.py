@@ -8,8 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from memqos.errors import InputError
-from memqos.oom.postmortem.accounting import MemoryKind
-from memqos.oom.postmortem.report import KillExplanation, explain_oom
+from memqos.postmortem.accounting import MemoryKind
+from memqos.postmortem.report import KillExplanation, explain_oom
 from memqos.quantity import format_bytes
 from tests.support.examples import EXAMPLES
 from tests.support.oom_logs import (

@@ -15,11 +15,11 @@ from memqos._util import counted
 from memqos.findings import Finding, Rule, Severity
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
 from memqos.manifests.pod import Pod
-from memqos.oom.postmortem import remedies
-from memqos.oom.postmortem.accounting import Consumer, MemoryKind
-from memqos.oom.postmortem.events import KillCause, KilledProcess, KillOutcome
-from memqos.oom.postmortem.incident import Incident, diagnosis, is_certain
-from memqos.oom.postmortem.status_rules import diagnose_termination
+from memqos.postmortem import remedies
+from memqos.postmortem.accounting import Consumer, MemoryKind
+from memqos.postmortem.events import KillCause, KilledProcess, KillOutcome
+from memqos.postmortem.incident import Incident, diagnosis, is_certain
+from memqos.postmortem.status_rules import diagnose_termination
 from memqos.quantity import format_bytes
 from memqos.results import Advice, AdviceType, MissingInput, SkippedCheck
 from memqos.rules import postmortem as rules

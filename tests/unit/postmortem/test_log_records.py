@@ -8,7 +8,7 @@ import yaml
 
 from memqos.adapters.fs.files import decode_log
 from memqos.errors import InputError
-from memqos.oom.postmortem.report import explain_oom
+from memqos.postmortem.report import explain_oom
 from tests.support.oom_logs import (
     POD,
     certain_causes,

@@ -3,7 +3,7 @@
 import pytest
 
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
-from memqos.oom.postmortem.report import explain_oom
+from memqos.postmortem.report import explain_oom
 from memqos.results import Advice, fix, no_action
 from tests.support.oom_logs import (
     CONTAINER,

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from memqos.oom.layout import OOMClass
-from memqos.oom.postmortem.events import KillOutcome, TalosAction
-from memqos.oom.postmortem.incident import Incident
-from memqos.oom.postmortem.remedies import run, talosctl
 from memqos.oom.victim import to_oom_class
+from memqos.postmortem.events import KillOutcome, TalosAction
+from memqos.postmortem.incident import Incident
+from memqos.postmortem.remedies import run, talosctl
 from memqos.quantity import format_bytes
 from memqos.results import Advice, fix
 

@@ -14,8 +14,8 @@ from memqos.errors import require_type
 from memqos.findings import Finding, Location, Note, Report
 from memqos.manifests.owners import workload_name
 from memqos.manifests.pod import Pod
-from memqos.oom.postmortem.accounting import account_memory
-from memqos.oom.postmortem.events import (
+from memqos.postmortem.accounting import account_memory
+from memqos.postmortem.events import (
     CONTAINER_ID,
     KillCause,
     Killer,
@@ -24,23 +24,23 @@ from memqos.oom.postmortem.events import (
     TalosAction,
     classify_trigger,
 )
-from memqos.oom.postmortem.exits import describe_exit, unchecked_exits
-from memqos.oom.postmortem.incident import Incident, is_certain, uncertainty_label
-from memqos.oom.postmortem.kernel_rules import (
+from memqos.postmortem.exits import describe_exit, unchecked_exits
+from memqos.postmortem.incident import Incident, is_certain, uncertainty_label
+from memqos.postmortem.kernel_rules import (
     diagnose_kernel_kill,
     explain_victim_choice,
     missing_statistics,
 )
-from memqos.oom.postmortem.log_lines import seconds_between
-from memqos.oom.postmortem.parser import ParsedLog, parse_log
-from memqos.oom.postmortem.pod_statuses import (
+from memqos.postmortem.log_lines import seconds_between
+from memqos.postmortem.parser import ParsedLog, parse_log
+from memqos.postmortem.pod_statuses import (
     PodObjects,
     add_statuses,
     name_likely_victims,
     nodes_of_log,
 )
-from memqos.oom.postmortem.status_rules import describe_termination
-from memqos.oom.postmortem.userspace_rules import diagnose_talos_nodes, diagnose_userspace_kill
+from memqos.postmortem.status_rules import describe_termination
+from memqos.postmortem.userspace_rules import diagnose_talos_nodes, diagnose_userspace_kill
 from memqos.quantity import format_bytes
 from memqos.results import Advice, MissingInput, SkippedCheck
 from memqos.serialize import document, pick

@@ -14,7 +14,7 @@ from memqos._util import parse_int
 from memqos.errors import InputError
 from memqos.formats.documents import parse_documents
 from memqos.formats.timestamps import format_timestamp
-from memqos.oom.postmortem.log_lines import LogLine, parse_text_log, split_message
+from memqos.postmortem.log_lines import LogLine, parse_text_log, split_message
 
 
 # Field names in order of preference. "output" is late: kubelet logs a probe's output under it.

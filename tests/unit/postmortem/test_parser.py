@@ -6,7 +6,7 @@ from contextlib import suppress
 import pytest
 
 from memqos.errors import InputError
-from memqos.oom.postmortem.report import explain_oom
+from memqos.postmortem.report import explain_oom
 from tests.support.oom_logs import (
     ID,
     certain_causes,

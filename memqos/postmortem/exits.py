@@ -9,11 +9,11 @@ from collections.abc import Iterator
 from memqos._util import format_names, parse_int
 from memqos.findings import Finding, Location, Note
 from memqos.formats.timestamps import parse_timestamp
-from memqos.oom.postmortem.events import OOMEvent, Termination
-from memqos.oom.postmortem.parser import ParsedLog
-from memqos.oom.postmortem.pod_statuses import is_host_of
-from memqos.oom.postmortem.remedies import talosctl
-from memqos.oom.postmortem.status_rules import describe_termination
+from memqos.postmortem.events import OOMEvent, Termination
+from memqos.postmortem.parser import ParsedLog
+from memqos.postmortem.pod_statuses import is_host_of
+from memqos.postmortem.remedies import talosctl
+from memqos.postmortem.status_rules import describe_termination
 from memqos.rules import postmortem as rules
 
 

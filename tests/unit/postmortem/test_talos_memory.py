@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from memqos import parse_manifests
-from memqos.oom.postmortem.report import OOMAnalysis, explain_oom, find_bursts
+from memqos.postmortem.report import OOMAnalysis, explain_oom, find_bursts
 from tests.support.talos_actions import action, timestamp
 
 

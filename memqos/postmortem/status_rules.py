@@ -6,9 +6,9 @@ from attrs import evolve
 
 from memqos._util import counted
 from memqos.findings import Finding
-from memqos.oom.postmortem import remedies
-from memqos.oom.postmortem.events import Termination
-from memqos.oom.postmortem.incident import Incident, diagnosis
+from memqos.postmortem import remedies
+from memqos.postmortem.events import Termination
+from memqos.postmortem.incident import Incident, diagnosis
 from memqos.quantity import format_bytes
 from memqos.rules import postmortem as rules
 

@@ -18,10 +18,10 @@ from memqos.manifests.owners import owner_name
 from memqos.manifests.pod import to_bytes
 from memqos.oom.action_log import ActionOutcome, logged_values, parse_action
 from memqos.oom.layout import OOMClass
-from memqos.oom.postmortem.events import Killer, KillOutcome, OOMEvent, TalosAction, Termination
-from memqos.oom.postmortem.kernel_log import KernelLogParser
-from memqos.oom.postmortem.log_lines import LogLine
-from memqos.oom.postmortem.userspace_log import (
+from memqos.postmortem.events import Killer, KillOutcome, OOMEvent, TalosAction, Termination
+from memqos.postmortem.kernel_log import KernelLogParser
+from memqos.postmortem.log_lines import LogLine
+from memqos.postmortem.userspace_log import (
     is_runtime_kill,
     parse_eviction_message,
     runtime_kill,

@@ -19,8 +19,8 @@ from attrs import define, evolve, field
 
 from memqos._util import parse_int
 from memqos.cgroup.paths import is_below
-from memqos.oom.postmortem.events import KilledProcess, KillOutcome, OOMEvent, Task
-from memqos.oom.postmortem.log_lines import LogLine, seconds_between
+from memqos.postmortem.events import KilledProcess, KillOutcome, OOMEvent, Task
+from memqos.postmortem.log_lines import LogLine, seconds_between
 
 
 _NUMBER = r"([0-9]{1,18})"

@@ -14,11 +14,11 @@ from memqos.findings import Finding, Location, Report
 from memqos.manifests.pod import ContainerRole, Pod, qos_class, to_bytes
 from memqos.oom.config import OOMConfig, parse_config
 from memqos.oom.killable import component_limit, control_plane_limit, find_killable
-from memqos.oom.postmortem.events import Eviction, HandlerFailure, Killer, KillOutcome, OOMEvent
-from memqos.oom.postmortem.incident import Incident, diagnosis
-from memqos.oom.postmortem.log_lines import seconds_between
-from memqos.oom.postmortem.remedies import fit_pod_to_node, run, talosctl
-from memqos.oom.postmortem.talos_memory import locate_memory
+from memqos.postmortem.events import Eviction, HandlerFailure, Killer, KillOutcome, OOMEvent
+from memqos.postmortem.incident import Incident, diagnosis
+from memqos.postmortem.log_lines import seconds_between
+from memqos.postmortem.remedies import fit_pod_to_node, run, talosctl
+from memqos.postmortem.talos_memory import locate_memory
 from memqos.qos import QOSClass
 from memqos.quantity import format_bytes, parse_quantity
 from memqos.results import Advice, Command, MissingInput, SkippedCheck, Step, fix

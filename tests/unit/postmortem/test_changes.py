@@ -5,9 +5,9 @@ from collections.abc import Collection
 import pytest
 
 from memqos.cgroup import CgroupFiles, CgroupTree
-from memqos.oom.postmortem.changes import CurrentNode
-from memqos.oom.postmortem.parser import parse_log
-from memqos.oom.postmortem.report import explain_log
+from memqos.postmortem.changes import CurrentNode
+from memqos.postmortem.parser import parse_log
+from memqos.postmortem.report import explain_log
 from tests.support.oom_logs import (
     CONTAINER,
     ID,

@@ -11,12 +11,12 @@ from attrs import evolve, field, frozen
 from memqos.errors import InputError
 from memqos.formats.terminal import strip_colors
 from memqos.manifests.names import is_object_name
-from memqos.oom.postmortem.api_objects import has_pod_history, is_api_object, parse_api_objects
-from memqos.oom.postmortem.events import HandlerFailure, Killer, OOMEvent
-from memqos.oom.postmortem.kernel_log import KILLED_PROCESS, KernelLogParser
-from memqos.oom.postmortem.log_lines import KLOG_HEADER, LogLine, parse_text_log, seconds_between
-from memqos.oom.postmortem.log_records import extract_messages, parse_records
-from memqos.oom.postmortem.userspace_log import RUNTIME_KILLED, UserspaceLogParser
+from memqos.postmortem.api_objects import has_pod_history, is_api_object, parse_api_objects
+from memqos.postmortem.events import HandlerFailure, Killer, OOMEvent
+from memqos.postmortem.kernel_log import KILLED_PROCESS, KernelLogParser
+from memqos.postmortem.log_lines import KLOG_HEADER, LogLine, parse_text_log, seconds_between
+from memqos.postmortem.log_records import extract_messages, parse_records
+from memqos.postmortem.userspace_log import RUNTIME_KILLED, UserspaceLogParser
 from memqos.results import MissingInput, SkippedCheck
 
 

@@ -8,8 +8,8 @@ from attrs import evolve
 
 from memqos.kubelet.reservations import with_talos_caution
 from memqos.oom.killable import control_plane_limit
-from memqos.oom.postmortem.events import CONTAINER_ID, KillCause, OOMEvent
-from memqos.oom.postmortem.incident import Incident
+from memqos.postmortem.events import CONTAINER_ID, KillCause, OOMEvent
+from memqos.postmortem.incident import Incident
 from memqos.qos import ADVISED_RATIO, QOSClass
 from memqos.results import Advice, AdviceType, Command, Step, fix, no_action
 

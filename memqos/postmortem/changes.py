@@ -11,9 +11,9 @@ from memqos.cgroup.paths import find_pod, is_kubepods
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import MAX, parse_size
 from memqos.findings import Finding, Severity
-from memqos.oom.postmortem import remedies
-from memqos.oom.postmortem.events import KillCause
-from memqos.oom.postmortem.report import (
+from memqos.postmortem import remedies
+from memqos.postmortem.events import KillCause
+from memqos.postmortem.report import (
     KillExplanation,
     KillGroup,
     OOMAnalysis,

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from memqos.oom.postmortem.report import explain_oom
+from memqos.postmortem.report import explain_oom
 from tests.support.oom_logs import (
     CONTAINER,
     DMESG_PREFIX,
