@@ -33,7 +33,7 @@ PUBLIC_MODULES = (
     "memqos.memory_manager",
     "memqos.memory_qos",
     "memqos.oom",
-    "memqos.results",
+    "memqos.advice",
 )
 
 

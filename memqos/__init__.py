@@ -49,7 +49,7 @@ if TYPE_CHECKING:
         evaluate_trigger,
         select_victim,
     )
-    from memqos.qos import Policy, QOSClass
+    from memqos.qos import QOSClass, ReservationPolicy
 
 
 __all__ = [
@@ -62,9 +62,9 @@ __all__ = [
     "KernelImage",
     "OOMConfig",
     "Plan",
-    "Policy",
     "QOSClass",
     "Report",
+    "ReservationPolicy",
     "Rule",
     "ScoredCandidate",
     "Selection",
@@ -102,6 +102,6 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
             "parse_quantity plan_cgroups",
             "oom": "Candidate OOMConfig ScoredCandidate Selection TriggerResult "
             "evaluate_trigger select_victim",
-            "qos": "Policy QOSClass",
+            "qos": "ReservationPolicy QOSClass",
         },
     )

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from attrs import evolve, field, frozen
 
 from memqos._util import StrEnum, counted
+from memqos.advice import Advice, Command, MissingInput, SkippedCheck, Step, fix
 from memqos.cgroup.paths import find_pod, parent_of
 from memqos.findings import Finding, Note, Report, Rule, Severity, Status, expand_findings
 from memqos.formats.timestamps import parse_timestamp
@@ -18,7 +19,6 @@ from memqos.kubelet.config import ALLOCATABLE_AVAILABLE, MEMORY_AVAILABLE
 from memqos.memory_qos.calculator import request_protection
 from memqos.qos import QOSClass
 from memqos.quantity import format_bytes
-from memqos.results import Advice, Command, MissingInput, SkippedCheck, Step, fix
 from memqos.rules import memory_qos as rules
 from memqos.rules.kubelet import NOT_RUNNING
 from memqos.rules.memory_manager import STAYS_DOWN

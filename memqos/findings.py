@@ -10,8 +10,7 @@ from typing import Any, NamedTuple, Protocol
 from attrs import Factory, evolve, field, frozen
 
 from memqos._util import StrEnum, did_you_mean, nearest
-from memqos.errors import InputError, MemqosError, NodeRequestError, require_type
-from memqos.results import (
+from memqos.advice import (
     Advice,
     AdviceType,
     MissingFileError,
@@ -20,6 +19,7 @@ from memqos.results import (
     SkippedCheck,
     fix,
 )
+from memqos.errors import InputError, MemqosError, NodeRequestError, require_type
 from memqos.rules import LEVELS, Rule, Severity
 from memqos.rules.catalog import RULES
 from memqos.serialize import pick, plain

@@ -11,7 +11,7 @@ class QOSClass(StrEnum):
     BEST_EFFORT = "BestEffort"
 
 
-class Policy(StrEnum):
+class ReservationPolicy(StrEnum):
     """The values of ``memoryReservationPolicy``."""
 
     NONE = "None"
@@ -21,7 +21,7 @@ class Policy(StrEnum):
 
 
 #: The policies that need the NodeMemoryReservationPolicy feature gate.
-GATED_POLICIES = (Policy.HARD, Policy.SOFT)
+GATED_POLICIES = (ReservationPolicy.HARD, ReservationPolicy.SOFT)
 #: The default of memoryThrottlingFactor while MemoryQoS was alpha.
 ALPHA_FACTOR = 0.9
 #: The advised ratio of request to limit, which leaves room to reclaim and to throttle.

@@ -15,10 +15,10 @@ from memqos.errors import InputError, MemqosError
 from memqos.manifests.node import parse_node
 from memqos.memory_manager.validate import NothingCheckedError, predict_startup
 from memqos_cli.options.kubelet import read_node
+from memqos_cli.output.advice import error_text
 from memqos_cli.output.memory_manager.metrics import validation_metrics
 from memqos_cli.output.memory_qos.metrics import audit_metrics
 from memqos_cli.output.prometheus import counter, gauge, render
-from memqos_cli.output.results import error_text
 from memqos_cli.output.terminal import note
 
 

@@ -84,7 +84,7 @@ def _run(arguments: list[str], name: str, dispatch: Callable[[list[str], str], i
     except BrokenPipeError:
         return BROKEN_PIPE
     except MemqosError as error:
-        from memqos_cli.output.results import error_text  # noqa: PLC0415 - slows down --help
+        from memqos_cli.output.advice import error_text  # noqa: PLC0415 - slows down --help
 
         return _fail(f"memqos: {error_text(error)}", UNKNOWN)
     except MemoryError:

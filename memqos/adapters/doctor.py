@@ -22,12 +22,12 @@ from memqos.adapters.node.kernel_log import KMSG, has_kernel_log, read_kernel_lo
 from memqos.adapters.node.kubelet_config import KubeletReader
 from memqos.adapters.node.kubelet_state import is_rebaselined, read_kubelet_state
 from memqos.adapters.node.node_name import read_node_name
+from memqos.advice import MissingInput, MissingInputError
 from memqos.doctor import Area, AreaName, NodeDiagnosis
 from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.findings import Report
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups, node_of
-from memqos.results import MissingInput, MissingInputError
 from memqos.suppressions import ANNOTATIONS, Suppressions
 
 

@@ -20,6 +20,7 @@ from memqos.adapters.fs.files import (
     open_file,
     standard_input,
 )
+from memqos.advice import MissingInput, SkippedCheck
 from memqos.errors import HostIOError, InputError, MemqosError, WrongFileError
 from memqos.findings import Note, Report
 from memqos.formats.compression import GZIP_MAGIC
@@ -32,7 +33,6 @@ from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.objects import is_manifest
 from memqos.manifests.reader import DEFAULT_OPTIONS, Entry, ReadOptions, Role, read_manifests
 from memqos.manifests.rendering import Cause, RenderError, is_template_error
-from memqos.results import MissingInput, SkippedCheck
 
 
 #: Ten thousand pods take about 20 MiB of YAML.

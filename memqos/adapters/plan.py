@@ -20,6 +20,7 @@ from memqos.adapters.node.startup_fixes import complete_fixes
 from memqos.adapters.node.usage import read_usage
 from memqos.adapters.repository.scan import Scan
 from memqos.adapters.source_map import SourceMap
+from memqos.advice import MissingInput, MissingInputError
 from memqos.errors import HostIOError, InputError
 from memqos.findings import Note, Report
 from memqos.formats.api_fields import FieldValidation
@@ -33,7 +34,6 @@ from memqos.memory_qos.plan.planner import doubt_refusal, tolerate_misspellings
 from memqos.memory_qos.plan.targets import ProposedChange, plan_targets, suppress_plan
 from memqos.memory_qos.plan.usage import NodeUsage
 from memqos.memory_qos.plan.what_if import WhatIf
-from memqos.results import MissingInput, MissingInputError
 from memqos.suppressions import ANNOTATIONS, Suppressions
 from memqos.versions import DEFAULT_KUBELET
 

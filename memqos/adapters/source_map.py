@@ -14,6 +14,7 @@ from memqos.adapters.fs.files import read_file
 from memqos.adapters.node.kubelet_config import find_last_flag, find_last_key
 from memqos.adapters.repository.boundary import is_file_inside, repository_root
 from memqos.adapters.repository.kustomize import KustomizationLoader, Patch
+from memqos.advice import MissingInput
 from memqos.errors import HostIOError, InputError
 from memqos.findings import Finding, Location, Note, Report, expand_findings
 from memqos.formats.documents import Document, parse_documents
@@ -22,7 +23,6 @@ from memqos.manifests.amounts import StatedResources
 from memqos.manifests.kustomization import iterate_containers
 from memqos.manifests.pod import Pod
 from memqos.manifests.workload import Workload
-from memqos.results import MissingInput
 
 
 _MEMORY_PATH = re.compile(r"/resources(/(limits|requests)(/memory)?)?$")

@@ -16,7 +16,7 @@ from memqos.kubelet.distributions import (
     is_foreign,
     parse_rancher_arguments,
 )
-from memqos.kubelet.merge import ConfigFragment
+from memqos.kubelet.fragment import ConfigFragment
 from memqos.versions import parse_kubelet_version
 
 

@@ -28,7 +28,7 @@ from memqos.kubelet.flags import (
     root_dir_flag,
     split_words,
 )
-from memqos.kubelet.merge import (
+from memqos.kubelet.fragment import (
     API_VERSION,
     KIND,
     TALOS_CONFLICT,

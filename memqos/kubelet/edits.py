@@ -7,10 +7,10 @@ from collections.abc import Collection, Mapping
 
 from attrs import evolve
 
+from memqos.advice import KUBELET_CONFIGURATION, Advice, Edit
 from memqos.kubelet.config import FIELDS, KubeletConfig, source_of
 from memqos.kubelet.flags import flag_name
-from memqos.kubelet.merge import ConfigFragment
-from memqos.results import KUBELET_CONFIGURATION, Advice, Edit
+from memqos.kubelet.fragment import ConfigFragment
 
 
 _FLAGS = "kubelet's flags"

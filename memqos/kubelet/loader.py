@@ -27,7 +27,7 @@ from memqos.kubelet.clusters import stated_version, tool_defaults
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.distributions import Field, RefusedSettingError, extract, require_one_pool
 from memqos.kubelet.flags import FlagError
-from memqos.kubelet.merge import (
+from memqos.kubelet.fragment import (
     CONFIGZ_HINT,
     KIND,
     SETTINGS_HINT,

@@ -17,7 +17,7 @@ from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.formats.documents import parse_documents
 from memqos.kubelet.config import FIELDS, parse_kubelet_config
-from memqos.kubelet.merge import (
+from memqos.kubelet.fragment import (
     NO_FILE_DEFAULTS,
     ConfigFragment,
     apply_overlay,

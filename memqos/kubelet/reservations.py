@@ -11,6 +11,7 @@ from typing import Final
 from attrs import evolve
 
 from memqos._util import nearest
+from memqos.advice import Advice, MissingInput, MissingInputError
 from memqos.errors import InputError, QuantityError
 from memqos.kubelet.config import (
     RESERVABLE,
@@ -28,7 +29,6 @@ from memqos.quantity import (
     nearest_quantity,
     parse_quantity,
 )
-from memqos.results import Advice, MissingInput, MissingInputError
 from memqos.versions import Feature, first_kubelet, kubelet_has
 
 

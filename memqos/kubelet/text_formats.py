@@ -26,7 +26,7 @@ from memqos.kubelet.flags import (
     split_command,
     split_words,
 )
-from memqos.kubelet.merge import ConfigFragment, find_unread
+from memqos.kubelet.fragment import ConfigFragment, find_unread
 from memqos.kubelet.systemd import format_environment, parse_environment, parse_unit
 from memqos.kubelet.unread import settings_in_text
 

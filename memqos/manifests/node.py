@@ -9,12 +9,12 @@ from typing import NamedTuple
 from attrs import asdict, evolve, frozen
 
 from memqos._util import format_names, parse_int
+from memqos.advice import MissingInput
 from memqos.errors import InputError, require_optional, require_page_size, require_unsigned
 from memqos.findings import Note
 from memqos.formats import fields
 from memqos.manifests.names import node_argument, parse_name
 from memqos.quantity import format_bytes, is_hugepages
-from memqos.results import MissingInput
 
 
 @frozen(kw_only=True)

@@ -17,7 +17,6 @@ from memqos.formats import fields
 from memqos.formats.api_fields import FieldValidation, has_known_field, has_type, unknown_fields
 from memqos.formats.documents import Document
 from memqos.manifests.admission import LimitRangeItem, parse_limit_range, parse_overhead
-from memqos.manifests.admitted import admit_valid
 from memqos.manifests.amounts import (
     HUGE_LIMIT_BYTES,
     MEMORY_KEY,
@@ -35,6 +34,7 @@ from memqos.manifests.node import NodeFacts, parse_node
 from memqos.manifests.objects import APIObject, is_manifest, iterate_objects
 from memqos.manifests.pod import Container, Pod, Resources, ignore_false_mirrors
 from memqos.manifests.pod_spec import namespace_of
+from memqos.manifests.resolve import admit_valid
 from memqos.manifests.workload import Workload, identify, origin_of, parse_workload
 from memqos.quantity import NANO
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 
 from memqos._util import StrEnum, sentence
+from memqos.advice import Advice, Command, Step, fix
 from memqos.errors import (
     InputError,
     MemqosError,
@@ -13,7 +14,6 @@ from memqos.errors import (
     YAMLSyntaxError,
 )
 from memqos.findings import Finding, Location
-from memqos.results import Advice, Command, Step, fix
 from memqos.rules.manifests import NOT_RENDERED
 
 

@@ -7,13 +7,13 @@ from collections.abc import Iterable, Mapping
 from attrs import evolve, field, frozen
 
 from memqos._util import StrEnum
+from memqos.advice import MissingInput, MissingInputError
 from memqos.errors import InputError
 from memqos.findings import Note, Report
 from memqos.kubelet.config import KubeletConfig, MemoryReservation, unknown_reservations
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
 from memqos.kubelet.reservations import allocatable_reservation
 from memqos.kubelet.validation import cpu_and_topology_errors, validate_config
-from memqos.kubelet.validation.error import decide
 from memqos.kubelet.validation.memory_manager import static_policy_doubt, static_policy_error
 from memqos.kubelet.validation.node import capacity_errors
 from memqos.kubelet.validation.policy_options import (
@@ -21,13 +21,13 @@ from memqos.kubelet.validation.policy_options import (
     option_error,
     policy_option_errors,
 )
+from memqos.kubelet.validation.rejections import decide
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
 from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.machine import Hugepages, Machine, NUMANode, SystemReserved
 from memqos.memory_manager.reasons import ConfigRejection, Reason
 from memqos.memory_manager.state import MEMORY, MachineState, memory_map
 from memqos.quantity import Quantity, is_hugepages, parse_quantity
-from memqos.results import MissingInput, MissingInputError
 from memqos.versions import DEFAULT_KUBELET, NEWEST_KUBELET, may_have_kep_6232
 
 

@@ -14,6 +14,7 @@ from typing import NamedTuple
 from attrs import evolve, frozen
 
 from memqos._util import parse_int
+from memqos.advice import MissingInput, MissingInputError, SkippedCheck
 from memqos.errors import InputError, require_type
 from memqos.memory_manager.drift_cause import BOOT_NOISE_BYTES, explain_drift, is_crash_kernel_loss
 from memqos.memory_manager.iomem import KernelImage
@@ -24,7 +25,6 @@ from memqos.memory_manager.result import NodeDrift, ValidationResult
 from memqos.memory_manager.state import MEMORY
 from memqos.memory_manager.state_comparison import Difference
 from memqos.quantity import format_bytes, format_change
-from memqos.results import MissingInput, MissingInputError, SkippedCheck
 from memqos.versions import Feature, first_kubelet
 
 

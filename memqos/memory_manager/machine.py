@@ -8,11 +8,11 @@ from collections.abc import Mapping
 from attrs import frozen
 
 from memqos._util import parse_int
+from memqos.advice import MissingInput, MissingInputError
 from memqos.errors import InputError, require_booleans, require_items, require_unsigned
 from memqos.formats import fields
 from memqos.memory_manager.state import MEMORY, UINT64, MachineState, MemoryTable, NUMANodeState
 from memqos.quantity import bytes_quantity
-from memqos.results import MissingInput, MissingInputError
 
 
 _MEM_TOTAL = r"MemTotal:\s*([0-9]+) kB"

@@ -11,6 +11,7 @@ from typing import Final
 
 from attrs import evolve
 
+from memqos.advice import MissingInput, SkippedCheck, fix
 from memqos.errors import InputError
 from memqos.findings import Finding, Report
 from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
@@ -20,16 +21,15 @@ from memqos.kubelet.validation.cpu_manager import (
     reserved_cpu_count,
     unreserved_cpu_errors,
 )
-from memqos.kubelet.validation.error import CPU_CHECKPOINT, decide, describe_changes, reject
 from memqos.kubelet.validation.node import (
     active_swap_error,
     cgroup_v1_errors,
     requires_cgroup_v2,
     systemd_driver_errors,
 )
+from memqos.kubelet.validation.rejections import CPU_CHECKPOINT, decide, describe_changes, reject
 from memqos.kubelet.validation.topology import DEFAULT_NUMA_LIMIT, numa_limit_error
 from memqos.memory_manager.checkpoint.cpu import CPUState, is_first_format, parse_cpu_state
-from memqos.results import MissingInput, SkippedCheck, fix
 from memqos.rules.kubelet import CGROUP_V1_REFUSED, NUMA_NODE_LIMIT, SWAP_REFUSED
 from memqos.rules.memory_manager import CPU_MANAGER_STATE
 from memqos.versions import Feature, first_kubelet

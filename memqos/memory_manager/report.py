@@ -9,10 +9,11 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from attrs import evolve, field, frozen
 
 from memqos._util import sentence
+from memqos.advice import MissingInput, SkippedCheck
 from memqos.findings import Finding, Location, Note, Report
 from memqos.kubelet.config import source_of
 from memqos.kubelet.validation import misspellings
-from memqos.kubelet.validation.error import CPU_CHECKPOINT, POOL_ASSUMPTION, state_caution
+from memqos.kubelet.validation.rejections import CPU_CHECKPOINT, POOL_ASSUMPTION, state_caution
 from memqos.memory_manager.checkpoint.encoder import machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
 from memqos.memory_manager.config import ToleranceSource
@@ -38,7 +39,6 @@ from memqos.memory_manager.validate import (
     seen_state_files,
     startup_doubt,
 )
-from memqos.results import MissingInput, SkippedCheck
 from memqos.rules import memory_manager as rules
 from memqos.rules.kubelet import CONFIG_DIR_MISSING
 from memqos.serialize import document, pick

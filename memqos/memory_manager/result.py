@@ -5,6 +5,7 @@ from __future__ import annotations
 from attrs import field, frozen
 
 from memqos._util import counted
+from memqos.advice import SkippedCheck
 from memqos.findings import Finding, Note
 from memqos.memory_manager.assignments import AssignmentFailure
 from memqos.memory_manager.checkpoint.encoder import machine_state_document
@@ -21,7 +22,6 @@ from memqos.memory_manager.reasons import (
 from memqos.memory_manager.state import MachineState, memory_map
 from memqos.memory_manager.state_comparison import Difference
 from memqos.quantity import format_bytes, format_change
-from memqos.results import SkippedCheck
 from memqos.rules import kubelet as kubelet_rules
 from memqos.rules import memory_manager as rules
 

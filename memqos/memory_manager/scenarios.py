@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from attrs import evolve
 
+from memqos.advice import MissingInput
 from memqos.memory_manager.reasons import UnknownReason
 from memqos.memory_manager.result import ValidationResult
 from memqos.memory_manager.validate import (
@@ -16,7 +17,6 @@ from memqos.memory_manager.validate import (
     predict_startup,
     startup_doubt,
 )
-from memqos.results import MissingInput
 
 
 _REASONS: Mapping[MissingInput | None, UnknownReason] = {

@@ -13,6 +13,7 @@ from typing import Any
 
 from attrs import evolve, field, frozen
 
+from memqos.advice import MissingInput, MissingInputError, SkippedCheck
 from memqos.errors import (
     InputError,
     require_booleans,
@@ -23,9 +24,13 @@ from memqos.findings import Finding, Note
 from memqos.kubelet.config import KubeletConfig, config_notes, source_of, unknown_reservations
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates, unverified_gates
 from memqos.kubelet.loader import parse_kubelet
-from memqos.kubelet.validation.error import CPU_CHECKPOINT, MEMORY_CHECKPOINT, doubtful_refusal
 from memqos.kubelet.validation.memory_manager import policy_error
 from memqos.kubelet.validation.policy_options import option_error
+from memqos.kubelet.validation.rejections import (
+    CPU_CHECKPOINT,
+    MEMORY_CHECKPOINT,
+    doubtful_refusal,
+)
 from memqos.memory_manager.assignments import (
     Assignment,
     AssignmentFailure,
@@ -66,7 +71,6 @@ from memqos.memory_manager.result import CORRUPT, STARTING, NodeDrift, Validatio
 from memqos.memory_manager.state import CheckpointContent, MachineState, memory_map, memory_totals
 from memqos.memory_manager.state_comparison import Difference, compare_exactly, compare_within
 from memqos.quantity import is_hugepages
-from memqos.results import MissingInput, MissingInputError, SkippedCheck
 from memqos.rules.kubelet import NUMA_NODE_LIMIT
 from memqos.versions import (
     DEFAULT_KUBELET,

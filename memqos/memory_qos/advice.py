@@ -6,12 +6,7 @@ import re
 
 from attrs import evolve
 
-from memqos.cgroup.paths import MOUNT, find_pod
-from memqos.findings import Report, expand_findings
-from memqos.kubelet.reservations import with_talos_caution
-from memqos.manifests.names import is_object_name, node_argument
-from memqos.memory_qos.model import KERNEL_DEFAULTS
-from memqos.results import (
+from memqos.advice import (
     KERNEL_COMMAND_LINE,
     KUBELET_CONFIGURATION,
     Advice,
@@ -20,6 +15,11 @@ from memqos.results import (
     Step,
     fix,
 )
+from memqos.cgroup.paths import MOUNT, find_pod
+from memqos.findings import Report, expand_findings
+from memqos.kubelet.reservations import with_talos_caution
+from memqos.manifests.names import is_object_name, node_argument
+from memqos.memory_qos.model import KERNEL_DEFAULTS
 from memqos.rules.memory_qos import EVICTS_PODS
 
 

@@ -6,7 +6,7 @@ from typing import TypeVar
 
 from memqos._util import StrEnum
 from memqos.errors import InputError, require_type
-from memqos.qos import ALPHA_FACTOR, GATED_POLICIES, Policy
+from memqos.qos import ALPHA_FACTOR, GATED_POLICIES, ReservationPolicy
 from memqos.quantity import MAX_INT64
 from memqos.versions import (
     DEFAULT_KUBELET,
@@ -39,9 +39,13 @@ def validate_choice(choices: type[_Choice], value: str, name: str) -> _Choice:
         raise InputError(f"{name} must be one of {', '.join(choices)}, not {value!r}") from None
 
 
-def validate_policy(name: str | None, minor_version: int) -> Policy:
+def validate_policy(name: str | None, minor_version: int) -> ReservationPolicy:
     """Return the reservation policy, which this kubelet version must support."""
-    policy = Policy.NONE if name is None else validate_choice(Policy, name, "reservation_policy")
+    policy = (
+        ReservationPolicy.NONE
+        if name is None
+        else validate_choice(ReservationPolicy, name, "reservation_policy")
+    )
     if policy in GATED_POLICIES and not kubelet_has(minor_version, Feature.HARD_AND_SOFT):
         first = first_kubelet(Feature.HARD_AND_SOFT)
         raise InputError(

@@ -19,7 +19,7 @@ from memqos.memory_qos.arguments import (
     validate_sizes,
     validate_version,
 )
-from memqos.qos import Policy, QOSClass
+from memqos.qos import QOSClass, ReservationPolicy
 from memqos.versions import (
     Feature,
     kubelet_has,
@@ -74,7 +74,7 @@ def container_memory(
     request_bytes: int | None = None,
     limit_bytes: int | None = None,
     throttling_factor: float | None = None,
-    reservation_policy: Policy
+    reservation_policy: ReservationPolicy
     | Literal["None", "TieredReservation", "Hard", "Soft"]
     | None = None,
     node_allocatable_bytes: int | None = None,
@@ -190,18 +190,18 @@ def is_throttled(
 
 
 def request_protection(
-    request: int, policy: Policy, qos: QOSClass, minor_version: int
+    request: int, policy: ReservationPolicy, qos: QOSClass, minor_version: int
 ) -> dict[str, int]:
     """Return the memory.min or memory.low value that protects a memory request."""
     if not request:
         return {}
     if not kubelet_has(minor_version, Feature.RESERVATION_POLICY):
         return {_MIN: request}
-    if policy is Policy.TIERED:
+    if policy is ReservationPolicy.TIERED:
         return {_MIN if qos is QOSClass.GUARANTEED else _LOW: request}
-    if policy is Policy.NONE or qos is QOSClass.BEST_EFFORT:
+    if policy is ReservationPolicy.NONE or qos is QOSClass.BEST_EFFORT:
         return {}
-    return {_MIN if policy is Policy.HARD else _LOW: request}
+    return {_MIN if policy is ReservationPolicy.HARD else _LOW: request}
 
 
 def container_max(limit: int, dra_limit: int, pod_limit_bytes: int | None) -> int | None:

@@ -9,6 +9,7 @@ from typing import Any, Final
 from attrs import evolve, field, frozen
 
 from memqos._util import counted, format_names, parse_int
+from memqos.advice import MissingInput
 from memqos.errors import InputError, MemqosError
 from memqos.findings import Finding, Note, Report, Severity, group_notes
 from memqos.formats.api_fields import FieldValidation
@@ -16,7 +17,7 @@ from memqos.formats.documents import Document
 from memqos.kubelet.config import find_misspelled_fields, with_source
 from memqos.kubelet.configz import parse_configz
 from memqos.kubelet.edits import edited_fields
-from memqos.kubelet.merge import ConfigFragment, apply_overlay
+from memqos.kubelet.fragment import ConfigFragment, apply_overlay
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.objects import APIObject
 from memqos.manifests.pod import Pod
@@ -34,7 +35,6 @@ from memqos.memory_qos.plan.usage_checks import (
 )
 from memqos.memory_qos.updates import When
 from memqos.qos import ALPHA_FACTOR
-from memqos.results import MissingInput
 from memqos.rules import memory_qos as rules
 from memqos.serialize import document, pick
 from memqos.suppressions import (

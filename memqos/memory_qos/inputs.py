@@ -11,12 +11,12 @@ from memqos.findings import Report
 from memqos.kubelet.config import KubeletConfig, source_of
 from memqos.kubelet.loader import parse_kubelet
 from memqos.manifests import Manifests, NodeFacts
-from memqos.manifests.admitted import admit, select_pods
 from memqos.manifests.clients import ManifestInput, NodeInput, as_node, is_object
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.node import resolve_node
 from memqos.manifests.pod import Pod
 from memqos.manifests.reader import ParsedPods, read_argument
+from memqos.manifests.resolve import admit, select_pods
 from memqos.manifests.workload import replicate
 
 

@@ -14,7 +14,7 @@ from memqos.manifests.pod import Pod
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.updates import When
-from memqos.qos import Policy, QOSClass
+from memqos.qos import QOSClass, ReservationPolicy
 from memqos.rules import kubelet as kubelet_rules
 from memqos.rules.memory_qos import THROTTLED_WITHOUT_SWAP
 from memqos.serialize import document, pick
@@ -447,9 +447,9 @@ class Plan:
         hard, soft = self.guaranteed_bytes, self.burstable_bytes
         if not self.config.protects or self.node.cgroup_version != 2:
             hard, soft = 0, 0
-        elif self.config.policy is Policy.HARD:
+        elif self.config.policy is ReservationPolicy.HARD:
             hard, soft = hard + soft, 0
-        elif self.config.policy is Policy.SOFT:
+        elif self.config.policy is ReservationPolicy.SOFT:
             hard, soft = 0, hard + soft
         return {
             "kubelet_memory_qos_node_memory_min_bytes": hard,

@@ -10,6 +10,7 @@ from typing import Any
 from attrs import evolve, frozen
 
 from memqos._util import counted
+from memqos.advice import fix
 from memqos.errors import InputError, require_type
 from memqos.findings import Finding, Note, Report
 from memqos.manifests.pod import (
@@ -24,12 +25,11 @@ from memqos.oom.candidates import EXAMPLE_UID, LARGE_BYTES, PARENTS, TYPICAL_BYT
 from memqos.oom.config import OOMConfig, ranking_notes
 from memqos.oom.config_loader import RANKING_FIELD
 from memqos.oom.layout import OOMClass
-from memqos.oom.lint_names import lint_variables
+from memqos.oom.lint_variables import lint_variables
 from memqos.oom.talos_versions import upgrade_target
 from memqos.oom.victim import Candidate, Eligibility, score_candidate
 from memqos.qos import QOSClass
 from memqos.quantity import format_bytes
-from memqos.results import fix
 from memqos.rules import oom as rules
 from memqos.serialize import document, pick
 

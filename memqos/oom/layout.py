@@ -9,11 +9,11 @@ from functools import lru_cache
 
 from attrs import evolve, frozen
 
+from memqos.advice import MissingInput, MissingInputError
 from memqos.cgroup.paths import is_kubepods
 from memqos.cgroup.tree import TreeFiles
 from memqos.errors import InputError
 from memqos.findings import Note
-from memqos.results import MissingInput, MissingInputError
 
 
 class OOMClass(IntEnum):

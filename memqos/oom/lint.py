@@ -9,6 +9,7 @@ from math import inf
 
 from attrs import evolve
 
+from memqos.advice import fix, no_action
 from memqos.cel.errors import EvaluationError
 from memqos.findings import Finding, Rule, Severity
 from memqos.oom.candidates import EXAMPLE_UID, LARGE_BYTES, PARENTS, TYPICAL_BYTES
@@ -16,11 +17,10 @@ from memqos.oom.config import OOMConfig
 from memqos.oom.config_loader import RANKING_FIELD, TRIGGER_FIELD
 from memqos.oom.expression import CompiledExpression
 from memqos.oom.layout import OOMClass
-from memqos.oom.lint_names import lint_variables
+from memqos.oom.lint_variables import lint_variables
 from memqos.oom.talos_versions import DEFAULT_RANKING, TalosRules, upgrade_target
 from memqos.oom.variables import NEVER_NS, Variables
 from memqos.oom.victim import Candidate, ScoredCandidate, score_candidate
-from memqos.results import fix, no_action
 from memqos.rules import oom as rules
 
 

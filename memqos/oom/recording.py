@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 from attrs import evolve, frozen
 
 from memqos._util import counted
+from memqos.advice import MissingInput
 from memqos.cgroup.paths import MOUNT, is_below
 from memqos.cgroup.tree import TreeFiles
 from memqos.cgroup.values import MGLRU, has_mglru
@@ -39,7 +40,6 @@ from memqos.oom.layout import (
 from memqos.oom.variables import needs_psi
 from memqos.oom.victim import Candidate, ScoredCandidate, Selection
 from memqos.quantity import MAX_INT64
-from memqos.results import MissingInput
 
 
 # Larger than any real clock value.

@@ -17,7 +17,7 @@ from memqos.oom.config_loader import TRIGGER_FIELD
 from memqos.oom.expression import SINCE_TRIGGER, TRIGGER_NAMES
 from memqos.oom.handler import ClauseValue, CycleOutcome, explain_trigger
 from memqos.oom.layout import OOMClass
-from memqos.oom.lint_names import lint_variables
+from memqos.oom.lint_variables import lint_variables
 from memqos.oom.variables import NEVER_NS
 from memqos.oom.victim import to_oom_class
 

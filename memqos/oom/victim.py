@@ -18,7 +18,7 @@ from memqos.findings import Note, Report
 from memqos.oom.config import OOMConfig, parse_config, ranking_notes
 from memqos.oom.config_loader import RANKING_FIELD
 from memqos.oom.layout import OOMClass
-from memqos.oom.lint_names import lint_variables
+from memqos.oom.lint_variables import lint_variables
 from memqos.qos import QOSClass
 from memqos.serialize import document, pick
 

@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from attrs import evolve
 
+from memqos.advice import Advice, no_action
 from memqos.cgroup.paths import find_pod, is_kubepods
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import MAX, parse_size
@@ -21,7 +22,6 @@ from memqos.postmortem.report import (
     group_events,
 )
 from memqos.quantity import format_bytes
-from memqos.results import Advice, no_action
 from memqos.rules.postmortem import PROTECTED_PAGE_CACHE
 
 

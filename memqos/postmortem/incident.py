@@ -6,13 +6,13 @@ from collections.abc import Mapping
 
 from attrs import evolve, field, frozen
 
+from memqos.advice import Advice
 from memqos.cgroup.paths import find_pod
 from memqos.findings import Finding, Rule
 from memqos.manifests.pod import Pod
 from memqos.postmortem.accounting import MemoryAccount
 from memqos.postmortem.events import KillCause, OOMEvent
 from memqos.qos import QOSClass
-from memqos.results import Advice
 from memqos.rules.postmortem import PROTECTED_PAGE_CACHE, UNDETERMINED
 
 

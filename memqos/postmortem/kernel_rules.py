@@ -12,6 +12,7 @@ from functools import partial
 from attrs import evolve
 
 from memqos._util import counted
+from memqos.advice import Advice, AdviceType, MissingInput, SkippedCheck
 from memqos.findings import Finding, Rule, Severity
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
 from memqos.manifests.pod import Pod
@@ -21,7 +22,6 @@ from memqos.postmortem.events import KillCause, KilledProcess, KillOutcome
 from memqos.postmortem.incident import Incident, diagnosis, is_certain
 from memqos.postmortem.status_rules import diagnose_termination
 from memqos.quantity import format_bytes
-from memqos.results import Advice, AdviceType, MissingInput, SkippedCheck
 from memqos.rules import postmortem as rules
 
 

@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 
 from attrs import evolve, field, frozen
 
+from memqos.advice import MissingInput, SkippedCheck
 from memqos.errors import InputError
 from memqos.formats.terminal import strip_colors
 from memqos.manifests.names import is_object_name
@@ -17,7 +18,6 @@ from memqos.postmortem.kernel_log import KILLED_PROCESS, KernelLogParser
 from memqos.postmortem.log_lines import KLOG_HEADER, LogLine, parse_text_log, seconds_between
 from memqos.postmortem.log_records import extract_messages, parse_records
 from memqos.postmortem.userspace_log import RUNTIME_KILLED, UserspaceLogParser
-from memqos.results import MissingInput, SkippedCheck
 
 
 _USE_KERNEL_LOG = "pass the node's kernel log (dmesg or journalctl -k, as root)"

@@ -9,13 +9,13 @@ from typing import Any
 
 from attrs import evolve
 
+from memqos.advice import MissingInput, SkippedCheck
 from memqos.cgroup.paths import find_pod
 from memqos.formats.timestamps import parse_timestamp
 from memqos.manifests.pod import Pod
 from memqos.postmortem.api_objects import nodes_by_address, parse_api_objects
 from memqos.postmortem.events import CONTAINER_ID, Killer, KillOutcome, OOMEvent
 from memqos.postmortem.parser import ParsedLog
-from memqos.results import MissingInput, SkippedCheck
 
 
 _ADDRESS = re.compile(r"[0-9.]+|[0-9a-f]*:[0-9a-f:]+")

@@ -6,12 +6,12 @@ import re
 
 from attrs import evolve
 
+from memqos.advice import Advice, AdviceType, Command, Step, fix, no_action
 from memqos.kubelet.reservations import with_talos_caution
 from memqos.oom.killable import control_plane_limit
 from memqos.postmortem.events import CONTAINER_ID, KillCause, OOMEvent
 from memqos.postmortem.incident import Incident
 from memqos.qos import ADVISED_RATIO, QOSClass
-from memqos.results import Advice, AdviceType, Command, Step, fix, no_action
 
 
 _NODE_ADDRESS = re.compile(r"\w[\w.:-]*", re.ASCII)

@@ -9,6 +9,7 @@ from typing import Any
 from attrs import asdict, evolve, frozen
 
 from memqos._util import counted
+from memqos.advice import Advice, MissingInput, SkippedCheck
 from memqos.cgroup.paths import find_pod
 from memqos.errors import require_type
 from memqos.findings import Finding, Location, Note, Report
@@ -42,7 +43,6 @@ from memqos.postmortem.pod_statuses import (
 from memqos.postmortem.status_rules import describe_termination
 from memqos.postmortem.userspace_rules import diagnose_talos_nodes, diagnose_userspace_kill
 from memqos.quantity import format_bytes
-from memqos.results import Advice, MissingInput, SkippedCheck
 from memqos.serialize import document, pick
 
 

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+from memqos.advice import Advice, fix
 from memqos.oom.layout import OOMClass
 from memqos.oom.victim import to_oom_class
 from memqos.postmortem.events import KillOutcome, TalosAction
 from memqos.postmortem.incident import Incident
 from memqos.postmortem.remedies import run, talosctl
 from memqos.quantity import format_bytes
-from memqos.results import Advice, fix
 
 
 # The members of each class, and what to do if they held the most memory.

@@ -9,6 +9,7 @@ from functools import lru_cache
 from attrs import evolve
 
 from memqos._util import counted
+from memqos.advice import Advice, Command, MissingInput, SkippedCheck, Step, fix
 from memqos.errors import InputError, MissingDependencyError
 from memqos.findings import Finding, Location, Report
 from memqos.manifests.pod import ContainerRole, Pod, qos_class, to_bytes
@@ -21,7 +22,6 @@ from memqos.postmortem.remedies import fit_pod_to_node, run, talosctl
 from memqos.postmortem.talos_memory import locate_memory
 from memqos.qos import QOSClass
 from memqos.quantity import format_bytes, parse_quantity
-from memqos.results import Advice, Command, MissingInput, SkippedCheck, Step, fix
 from memqos.rules import postmortem as rules
 from memqos.rules.oom import LIMIT_MOVES_KILL
 

@@ -11,7 +11,7 @@ import pytest
 from memqos.adapters import manifests as manifest_files
 from memqos.adapters.manifests import load_manifests
 from memqos.errors import HostIOError
-from memqos.manifests.admitted import admit
+from memqos.manifests.resolve import admit
 
 
 POD = "kind: Pod\nmetadata: {{name: {}}}\nspec: {{containers: [{{name: c}}]}}\n"

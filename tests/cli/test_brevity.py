@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from memqos.advice import Edit, MissingInput, SkippedCheck, Step, fix
 from memqos.findings import Finding, Note, Report, Status
-from memqos.results import Edit, MissingInput, SkippedCheck, Step, fix
 from memqos.rules.memory_qos import MIN_EQUALS_MAX
 from memqos_cli.output.notes import print_notes
 from memqos_cli.output.report import Output, Screen, report_text

@@ -13,9 +13,9 @@ from typing import Any
 
 from memqos.errors import InputError
 from memqos.manifests import NodeFacts
-from memqos.manifests.admitted import admit_valid
 from memqos.manifests.pod import Container, Pod, qos_class, to_bytes
 from memqos.manifests.reader import read_argument
+from memqos.manifests.resolve import admit_valid
 from tests.support.control_plane import VERSION, ControlPlane
 
 

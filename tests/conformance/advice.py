@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping
 from random import Random
 from typing import Any
 
+from memqos.advice import KUBELET_CONFIGURATION
 from memqos.kubelet.config import parse_kubelet_config
 from memqos.memory_manager import ValidationInput, parse_iomem
 from memqos.memory_manager.remediation.advice import advise
@@ -18,7 +19,6 @@ from memqos.memory_manager.remediation.reserved_memory import reserve_memory
 from memqos.memory_manager.validate import evaluate
 from memqos.memory_qos import Plan
 from memqos.quantity import parse_quantity
-from memqos.results import KUBELET_CONFIGURATION
 from tests.conformance.queries import Query, random_cgroups, random_gates
 from tests.support.conformance import plan_query
 from tests.support.vectors import machine_of

@@ -7,7 +7,7 @@ import pytest
 from memqos.cel.errors import CompileError, EvaluationError, UnsupportedError
 from memqos.oom import parse_config
 from memqos.oom.expression import TRIGGER, compile_expression, expression_names
-from memqos.oom.lint_names import lint_variables
+from memqos.oom.lint_variables import lint_variables
 from tests.support.screens import PAGES, code_blocks
 
 

@@ -9,8 +9,8 @@ from functools import reduce
 from typing import Any, TypeAlias
 
 from memqos.kubelet.config import MemoryReservation, parse_kubelet_config
+from memqos.kubelet.fragment import apply_overlay
 from memqos.kubelet.loader import parse_fragment
-from memqos.kubelet.merge import apply_overlay
 from memqos.manifests import NodeFacts
 from memqos.manifests.admission import default_requests
 from memqos.manifests.pod_spec import parse_pod

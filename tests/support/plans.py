@@ -4,11 +4,11 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
+from memqos.advice import Advice
 from memqos.kubelet.config import parse_kubelet_config
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_qos import Driver, Plan, plan_cgroups
-from memqos.results import Advice
 
 
 TIERED: dict[str, Any] = {"memoryReservationPolicy": "TieredReservation"}

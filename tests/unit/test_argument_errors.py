@@ -103,7 +103,12 @@ VALID_ARGUMENTS: dict[str, dict[str, Any]] = {
 }
 RETURNED_RECORDS = {"DriftResult", "KernelImage", "OOMConfig", "TriggerResult", "ValidationResult"}
 RETURNED_RECORDS |= {"Audit", "ContainerMemory", "Plan", "ScoredCandidate", "Selection"}
-RETURNED_RECORDS |= {"CheckpointValidation", "Policy", "QOSClass", *memqos.findings.__all__}
+RETURNED_RECORDS |= {
+    "CheckpointValidation",
+    "ReservationPolicy",
+    "QOSClass",
+    *memqos.findings.__all__,
+}
 
 
 @pytest.mark.parametrize("name", sorted({*memqos.__all__} - RETURNED_RECORDS - {"__version__"}))

@@ -6,9 +6,9 @@ import pytest
 from attrs import evolve
 
 from memqos import Finding, Report, Severity, Status
+from memqos.advice import MissingInput, SkippedCheck
 from memqos.errors import InputError
 from memqos.findings import Note
-from memqos.results import MissingInput, SkippedCheck
 from memqos.rules.catalog import RULES
 from memqos.rules.kubelet import FACTOR_RANGE
 from memqos.rules.memory_qos import MIN_EQUALS_MAX

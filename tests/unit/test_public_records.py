@@ -8,10 +8,10 @@ from enum import Enum
 from importlib import import_module
 from typing import Any
 
-from memqos.results import Advice
+from memqos.advice import Advice
 
 
-PACKAGES = ("adapters", "kubelet", "manifests", "memory_manager", "memory_qos", "oom", "results")
+PACKAGES = ("adapters", "advice", "kubelet", "manifests", "memory_manager", "memory_qos", "oom")
 
 
 def referenced_by(definition: Any) -> Iterator[Any]:

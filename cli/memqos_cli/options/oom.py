@@ -36,7 +36,7 @@ from memqos_cli.options.common import (
     size_option,
 )
 from memqos_cli.output import document
-from memqos_cli.output.results import note_text
+from memqos_cli.output.advice import note_text
 from memqos_cli.output.terminal import note, printable, write
 
 

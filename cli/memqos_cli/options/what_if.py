@@ -6,7 +6,7 @@ import click
 
 from memqos.errors import InputError
 from memqos.memory_qos.plan.what_if import WhatIf
-from memqos.qos import Policy
+from memqos.qos import ReservationPolicy
 from memqos_cli.options.common import option_group
 
 
@@ -14,7 +14,7 @@ def _what_if(factor: float | None, policy: str | None) -> WhatIf | None:
     if factor is None and policy is None:
         return None
     try:
-        return WhatIf(factor, None if policy is None else Policy(policy))
+        return WhatIf(factor, None if policy is None else ReservationPolicy(policy))
     except InputError as error:
         raise click.BadParameter(str(error), param_hint=["--memory-throttling-factor"]) from None
 
@@ -35,7 +35,7 @@ what_if_options = option_group(
         "policy": click.option(
             "--memory-reservation-policy",
             "policy",
-            type=click.Choice([str(policy) for policy in Policy]),
+            type=click.Choice([str(policy) for policy in ReservationPolicy]),
             help="Try this memoryReservationPolicy in the same way.",
         ),
     },

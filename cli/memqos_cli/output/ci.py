@@ -14,9 +14,9 @@ from attrs import evolve
 
 from memqos import __version__
 from memqos._util import counted, format_names
+from memqos.advice import MissingInput
 from memqos.findings import Finding, Location, Report, Rule, Severity
-from memqos.results import MissingInput
-from memqos_cli.output.results import advice_text, note_text
+from memqos_cli.output.advice import advice_text, note_text
 from memqos_cli.output.screen import file_location, sentence
 from memqos_cli.output.terminal import printable, utc
 from memqos_cli.output.unrendered import group_unrendered

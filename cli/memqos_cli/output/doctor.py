@@ -9,18 +9,18 @@ from textwrap import wrap
 from attrs import evolve
 
 from memqos._util import counted
+from memqos.advice import MissingInput
 from memqos.cgroup.paths import parent_of
 from memqos.doctor import Area, AreaName, NodeDiagnosis
 from memqos.findings import Finding, Severity, Status
 from memqos.memory_qos.advice import CLEARS_OOM_GROUP
 from memqos.memory_qos.hierarchy import CgroupNames
-from memqos.results import MissingInput
 from memqos.rules.memory_manager import STAYS_DOWN
 from memqos.rules.memory_qos import MIN_EQUALS_MAX
+from memqos_cli.output.advice import HINTS
 from memqos_cli.output.memory_qos.findings import describe_finding
 from memqos_cli.output.memory_qos.labels import DisplayName, display_names
 from memqos_cli.output.report import Output, Screen, problem_headline
-from memqos_cli.output.results import HINTS
 from memqos_cli.output.terminal import table
 
 

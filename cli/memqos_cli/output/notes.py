@@ -8,9 +8,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from attrs import evolve
 
 from memqos._util import counted
+from memqos.advice import MissingInput
 from memqos.findings import Note
-from memqos.results import MissingInput
-from memqos_cli.output.results import note_texts
+from memqos_cli.output.advice import note_texts
 from memqos_cli.output.terminal import QUIET, WIDTH, note
 
 

@@ -11,6 +11,7 @@ from attrs import Factory, evolve, frozen
 from click.exceptions import Exit
 
 from memqos._util import counted
+from memqos.advice import KUBELET_CONFIGURATION, Advice, MissingInput, Step, fix
 from memqos.errors import HostIOError
 from memqos.findings import (
     AmendedResult,
@@ -22,11 +23,9 @@ from memqos.findings import (
     Severity,
     Status,
 )
-from memqos.results import KUBELET_CONFIGURATION, Advice, MissingInput, Step, fix
 from memqos_cli.exit_codes import BY_STATUS
 from memqos_cli.output import document
-from memqos_cli.output.notes import print_notes
-from memqos_cli.output.results import (
+from memqos_cli.output.advice import (
     HINTS,
     advice_text,
     brief_advice,
@@ -36,6 +35,7 @@ from memqos_cli.output.results import (
     skipped_text,
     steps_text,
 )
+from memqos_cli.output.notes import print_notes
 from memqos_cli.output.screen import (
     counts_text,
     file_location,

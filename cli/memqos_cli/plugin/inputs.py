@@ -21,7 +21,7 @@ from memqos.adapters.cluster.reader_pod import (
 from memqos.errors import HostIOError, MemqosError
 from memqos.findings import Note
 from memqos.kubelet.configz import parse_configz
-from memqos.kubelet.merge import ConfigFragment
+from memqos.kubelet.fragment import ConfigFragment
 from memqos.manifests import NodeFacts
 from memqos.manifests.node import parse_node
 from memqos_cli.options.plugin import (

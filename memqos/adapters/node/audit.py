@@ -20,6 +20,7 @@ from memqos.adapters.node.kubelet_config import KubeletReader
 from memqos.adapters.node.kubelet_flags import find_root_dir
 from memqos.adapters.node.memory import locate_checkpoint, read_checkpoint
 from memqos.adapters.node.startup_fixes import complete_fixes
+from memqos.advice import MissingInput, MissingInputError
 from memqos.cgroup.tree import CgroupTree
 from memqos.errors import InputError, MemqosError
 from memqos.findings import Finding, Note, Report, expand_findings
@@ -35,7 +36,6 @@ from memqos.memory_qos.config import known_minor_version
 from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_audit
 from memqos.memory_qos.model import KUBEPODS
-from memqos.results import MissingInput, MissingInputError
 from memqos.rules.memory_qos import CODES
 from memqos.suppressions import ANNOTATIONS, Suppressions, suppress_for_pods
 from memqos.versions import NEWEST_KUBELET

@@ -17,12 +17,12 @@ from memqos.adapters.node.capture_time import read_capture_time
 from memqos.adapters.node.cgroup_mount import CGROUP_MOUNT, MOUNT_TABLES, read_mount
 from memqos.adapters.node.node_name import read_node_name
 from memqos.adapters.node.page_size import read_page_size
+from memqos.advice import MissingFileError, MissingInput
 from memqos.cgroup import CgroupFiles, CgroupTree
 from memqos.cgroup.paths import MOUNT
 from memqos.cgroup.values import MGLRU, has_mglru
 from memqos.errors import HostIOError
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE, meminfo_bytes
-from memqos.results import MissingFileError, MissingInput
 
 
 if TYPE_CHECKING:

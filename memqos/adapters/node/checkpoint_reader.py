@@ -45,6 +45,7 @@ from memqos.adapters.node.memory import (
 from memqos.adapters.node.node_name import read_node_name
 from memqos.adapters.node.processes import find_kubelet
 from memqos.adapters.node.swap import has_swap
+from memqos.advice import MissingInput, MissingInputError
 from memqos.errors import HostIOError, InputError, UnreadSettingError
 from memqos.findings import Note
 from memqos.formats.documents import parse_documents
@@ -63,7 +64,6 @@ from memqos.memory_manager.validate import (
     require_matching_machine,
     with_coverage,
 )
-from memqos.results import MissingInput, MissingInputError
 
 
 _LOCAL_MACHINE = Note(

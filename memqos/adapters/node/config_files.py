@@ -11,11 +11,11 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kubelet_config import find_edit_target, locate_setting
 from memqos.adapters.node.kubelet_sources import find_node_config
 from memqos.adapters.node.memory import KUBELET_CONFIG
+from memqos.advice import KUBELET_CONFIGURATION, Advice, Step
 from memqos.errors import MemqosError
 from memqos.findings import Finding, Location, Report
 from memqos.kubelet.edits import config_source_in_log, edited_fields, locate_edits
-from memqos.kubelet.merge import ConfigFragment
-from memqos.results import KUBELET_CONFIGURATION, Advice, Step
+from memqos.kubelet.fragment import ConfigFragment
 
 
 _NODE_CONFIG = "the node's kubelet configuration"

@@ -10,7 +10,7 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.node.memory import CHECKPOINT_LIMIT
 from memqos.errors import HostIOError, InputError
 from memqos.formats.cpu_list import parse_cpu_list
-from memqos.kubelet.validation.error import CPU_CHECKPOINT
+from memqos.kubelet.validation.rejections import CPU_CHECKPOINT
 
 
 ONLINE_CPUS = "sys/devices/system/cpu/online"

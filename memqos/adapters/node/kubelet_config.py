@@ -15,14 +15,14 @@ from memqos.adapters.fs.files import files_below, read_input
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kubelet_sources import find_node_config, find_overrides, parse_file
 from memqos.adapters.node.kubelet_version import read_kubelet_version
+from memqos.advice import MissingInput, MissingInputError
 from memqos.errors import HostIOError, MemqosError, UnreadSettingError
 from memqos.findings import Location, Note
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import KubeletConfig, source_of, with_source
 from memqos.kubelet.flags import flag_name
-from memqos.kubelet.merge import ConfigFragment, apply_overlay, find_unread
+from memqos.kubelet.fragment import ConfigFragment, apply_overlay, find_unread
 from memqos.kubelet.overrides import DROP_IN_SUFFIX, is_drop_in
-from memqos.results import MissingInput, MissingInputError
 from memqos.versions import unsupported_config
 
 

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from memqos.adapters.fs.host import Host, list_or_empty
 from memqos.adapters.node.processes import find_kubelet
+from memqos.advice import MissingInput, MissingInputError
 from memqos.errors import HostIOError, InputError
 from memqos.formats.documents import Document, parse_documents
 from memqos.kubelet.flags import FLAGS, list_flags, split_flags
@@ -19,7 +20,6 @@ from memqos.kubelet.systemd import (
     split_flag_file,
 )
 from memqos.kubelet.unread import NamedSetting, settings_in_data, settings_in_text
-from memqos.results import MissingInput, MissingInputError
 
 
 #: The values of each flag, by its name without the dashes.

@@ -31,8 +31,8 @@ from memqos.adapters.node.kubelet_flags import (
 from memqos.errors import HostIOError
 from memqos.kubelet.config import READ_FROM
 from memqos.kubelet.flags import file_has_settings, has_flag, list_flags, parse_flags, split_flags
+from memqos.kubelet.fragment import NO_FILE_DEFAULTS, ConfigFragment, find_unread
 from memqos.kubelet.loader import parse_fragment
-from memqos.kubelet.merge import NO_FILE_DEFAULTS, ConfigFragment, find_unread
 from memqos.kubelet.overrides import DROP_IN_SUFFIX, Overrides, decode_overrides
 from memqos.kubelet.unread import NamedSetting
 

@@ -70,9 +70,9 @@ from memqos.adapters.node.swap import SWAPS
 from memqos.errors import HostIOError, InputError, MemqosError, UnreadSettingError
 from memqos.findings import Note, Report
 from memqos.kubelet.distributions import OPENSHIFT_CA
-from memqos.kubelet.merge import ConfigFragment
+from memqos.kubelet.fragment import ConfigFragment
 from memqos.kubelet.overrides import encode_overrides, used_fields
-from memqos.kubelet.validation.error import CPU_CHECKPOINT
+from memqos.kubelet.validation.rejections import CPU_CHECKPOINT
 from memqos.memory_manager import parse_iomem
 from memqos.serialize import document
 

@@ -9,10 +9,10 @@ from attrs import evolve
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.config_files import ConfigFiles
 from memqos.adapters.node.kubelet_config import KubeletReader
+from memqos.advice import Advice
 from memqos.errors import MemqosError
 from memqos.findings import Finding
 from memqos.kubelet.edits import edited_fields, fields_to_set_as_flags
-from memqos.results import Advice
 
 
 def complete_fixes(

@@ -9,8 +9,8 @@ from attrs import evolve
 from memqos.adapters.manifests import load_manifests
 from memqos.adapters.source_map import SourceMap
 from memqos.errors import InputError
-from memqos.manifests.admitted import admit_valid
 from memqos.manifests.reader import ReadOptions
+from memqos.manifests.resolve import admit_valid
 from memqos.oom.config_check import ConfigCheck
 from memqos.oom.killable import KillablePods, check_killable
 

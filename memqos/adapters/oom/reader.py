@@ -25,6 +25,7 @@ from memqos.adapters.node.cgroups import (
     reject_empty_files,
     require_cgroups,
 )
+from memqos.advice import MissingInput, MissingInputError
 from memqos.cgroup import CgroupTree
 from memqos.cgroup.paths import is_kubepods
 from memqos.cgroup.tree import TreeFiles
@@ -36,7 +37,6 @@ from memqos.oom.config import OOMConfig, parse_config
 from memqos.oom.layout import MAX_DEPTH, CgroupSelector, Layout, detect_layout, expand_selectors
 from memqos.oom.recording import Sample, parse_sample
 from memqos.oom.victim import Selection
-from memqos.results import MissingInput, MissingInputError
 
 
 _MAX_FILE_BYTES = 64 * 1024

@@ -13,12 +13,12 @@ from memqos.kubelet.validation.allocatable import (
     reservation_errors,
 )
 from memqos.kubelet.validation.cpu_manager import cpu_manager_errors
-from memqos.kubelet.validation.error import decide
 from memqos.kubelet.validation.eviction import eviction_errors
 from memqos.kubelet.validation.features import gate_errors, gated_field_errors, swap_errors
 from memqos.kubelet.validation.memory_manager import memory_manager_errors, reserved_memory_errors
 from memqos.kubelet.validation.node import capacity_errors
 from memqos.kubelet.validation.policy_options import policy_option_errors
+from memqos.kubelet.validation.rejections import decide
 from memqos.kubelet.validation.topology import numa_limit_error, topology_errors
 from memqos.rules.kubelet import CONFIG_DIR_MISSING, UNKNOWN_KUBELET_FIELD
 from memqos.versions import NEWEST_KUBELET

@@ -9,7 +9,7 @@ from memqos._util import nearest
 from memqos.findings import Finding, Rule
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.reservations import repair_reservation, reservation_error
-from memqos.kubelet.validation.error import INVALID, decide, reject
+from memqos.kubelet.validation.rejections import INVALID, decide, reject
 from memqos.rules import kubelet as rules
 from memqos.versions import Feature, kubelet_has
 

@@ -8,7 +8,7 @@ from memqos.errors import InputError
 from memqos.findings import Finding
 from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
 from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.validation.error import RESERVED_CPU, reject
+from memqos.kubelet.validation.rejections import RESERVED_CPU, reject
 from memqos.quantity import Quantity, parse_quantity
 from memqos.rules import kubelet as rules
 

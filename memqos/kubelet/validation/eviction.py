@@ -15,7 +15,7 @@ from memqos.kubelet.config import (
     eviction_threshold_bytes,
     parse_percentage,
 )
-from memqos.kubelet.validation.error import reject
+from memqos.kubelet.validation.rejections import reject
 from memqos.quantity import nearest_quantity
 from memqos.rules import kubelet as rules
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator
 
 from memqos._util import nearest
+from memqos.advice import Step
 from memqos.findings import Finding
 from memqos.formats.fields import number_text, redact
 from memqos.kubelet.config import QOS_GATE, KubeletConfig
@@ -15,9 +16,8 @@ from memqos.kubelet.feature_gates import (
     repair_gates,
     resolve_gates,
 )
-from memqos.kubelet.validation.error import INVALID, decide, reject
-from memqos.qos import ALPHA_FACTOR, GATED_POLICIES, Policy
-from memqos.results import Step
+from memqos.kubelet.validation.rejections import INVALID, decide, reject
+from memqos.qos import ALPHA_FACTOR, GATED_POLICIES, ReservationPolicy
 from memqos.rules import kubelet as rules
 from memqos.versions import Feature, first_kubelet, kubelet_has
 
@@ -104,15 +104,17 @@ def policy_errors(
     config: KubeletConfig, gates: Collection[str], minor_version: int
 ) -> Iterator[Finding]:
     """Validate ``memoryReservationPolicy`` against the enabled feature gates."""
-    policy = config.memory_reservation_policy or Policy.NONE
+    policy = config.memory_reservation_policy or ReservationPolicy.NONE
     has_gated_policies = kubelet_has(minor_version, Feature.HARD_AND_SOFT)
-    if policy not in tuple(Policy) or (policy in GATED_POLICIES and not has_gated_policies):
+    if policy not in tuple(ReservationPolicy) or (
+        policy in GATED_POLICIES and not has_gated_policies
+    ):
         yield _unknown_policy(policy, gates, minor_version)
         return
     gate = POLICY_GATE if policy in GATED_POLICIES else QOS_GATE
-    if policy == Policy.NONE or gate in gates:
+    if policy == ReservationPolicy.NONE or gate in gates:
         return
-    fields: dict[str, object] = {"memoryReservationPolicy": str(Policy.NONE)}
+    fields: dict[str, object] = {"memoryReservationPolicy": str(ReservationPolicy.NONE)}
     if QOS_GATE in gates:
         fields = {"featureGates": {**config.feature_gates, gate: True}}
     keep_policy = _ENABLE_QOS if kubelet_has(minor_version, Feature.MEMORY_QOS_BETA) else _UPGRADE
@@ -129,9 +131,9 @@ def policy_errors(
 
 
 def _unknown_policy(policy: str, gates: Collection[str], minor_version: int) -> Finding:
-    valid = [Policy.NONE, Policy.TIERED]
+    valid = [ReservationPolicy.NONE, ReservationPolicy.TIERED]
     if POLICY_GATE in gates:
-        valid += [Policy.SOFT, Policy.HARD]
+        valid += [ReservationPolicy.SOFT, ReservationPolicy.HARD]
     prefix = "" if kubelet_has(minor_version, Feature.HARD_AND_SOFT) else "option "
     message = (
         f'{INVALID}{prefix}"{redact(policy)}" specified for memoryReservationPolicy. '
@@ -141,7 +143,7 @@ def _unknown_policy(policy: str, gates: Collection[str], minor_version: int) -> 
         message += f"; {policy} requires kubelet 1.{first_kubelet(Feature.HARD_AND_SOFT)}"
     names = {name.lower(): name for name in valid}
     similar = nearest(policy.lower(), names, 0.5)
-    replacement = names[similar] if similar and QOS_GATE in gates else Policy.NONE
+    replacement = names[similar] if similar and QOS_GATE in gates else ReservationPolicy.NONE
     return reject(rules.POLICY_UNKNOWN, message, {"memoryReservationPolicy": str(replacement)})
 
 

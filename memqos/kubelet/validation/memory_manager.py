@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from memqos._util import sentence
+from memqos.advice import MissingInput, MissingInputError
 from memqos.findings import Finding
 from memqos.formats.fields import redact
 from memqos.kubelet.config import (
@@ -20,9 +21,13 @@ from memqos.kubelet.reservations import (
     split_evenly,
     unknown_total,
 )
-from memqos.kubelet.validation.error import POOL_ASSUMPTION, ManagerError, reject, state_caution
+from memqos.kubelet.validation.rejections import (
+    POOL_ASSUMPTION,
+    ManagerError,
+    reject,
+    state_caution,
+)
 from memqos.quantity import Quantity, bytes_quantity, is_hugepages, parse_quantity
-from memqos.results import MissingInput, MissingInputError
 from memqos.rules import kubelet as rules
 
 

@@ -15,8 +15,8 @@ from memqos.kubelet.reservations import (
     without_reservation,
 )
 from memqos.kubelet.validation.allocatable import enforceable_keys
-from memqos.kubelet.validation.error import reject
 from memqos.kubelet.validation.features import LIMITED_SWAP, WORKLOAD_SWAP
+from memqos.kubelet.validation.rejections import reject
 from memqos.quantity import bytes_quantity, format_bytes
 from memqos.rules import kubelet as rules
 from memqos.versions import Feature, kubelet_has

@@ -10,7 +10,7 @@ from memqos.errors import QuantityError
 from memqos.findings import Finding
 from memqos.kubelet.config import KubeletConfig, source_of
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE
-from memqos.kubelet.validation.error import ManagerError, reject
+from memqos.kubelet.validation.rejections import ManagerError, reject
 from memqos.quantity import parse_quantity
 from memqos.rules import kubelet as rules
 

@@ -9,7 +9,7 @@ from memqos._util import nearest, parse_int
 from memqos.findings import Finding
 from memqos.formats.fields import redact
 from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.validation.error import INVALID, reject
+from memqos.kubelet.validation.rejections import INVALID, reject
 from memqos.rules import kubelet as rules
 from memqos.versions import NEWEST_KUBELET, Feature, kubelet_has
 

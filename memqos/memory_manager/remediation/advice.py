@@ -8,18 +8,19 @@ from collections.abc import Mapping
 from attrs import Factory, evolve, field, frozen
 
 from memqos._util import StrEnum, sentence
+from memqos.advice import AdviceType
 from memqos.errors import require_type
 from memqos.findings import Finding
 from memqos.kubelet.config import source_of
 from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.feature_gates import describe_gate_repair
-from memqos.kubelet.validation.error import (
+from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE
+from memqos.kubelet.validation.rejections import (
     CPU_CHECKPOINT,
     MEMORY_CHECKPOINT,
     UNPINNED,
     describe_changes,
 )
-from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE
 from memqos.memory_manager.assignments import AssignmentFailure
 from memqos.memory_manager.checkpoint.loader import LoadFailure
 from memqos.memory_manager.config import POD_LEVEL_GATE, reservation_doubt
@@ -49,7 +50,6 @@ from memqos.quantity import (
     format_change,
     is_hugepages,
 )
-from memqos.results import AdviceType
 
 
 # Correcting one setting can reveal an error in another.

@@ -7,6 +7,16 @@ from typing import Any
 
 from attrs import evolve, frozen
 
+from memqos.advice import (
+    KUBELET_CONFIGURATION,
+    Advice,
+    Edit,
+    MissingInput,
+    MissingInputError,
+    SkippedCheck,
+    Step,
+    fix,
+)
 from memqos.errors import InputError, require_type
 from memqos.findings import Finding, Note, Report
 from memqos.kubelet.config import KubeletConfig, config_notes
@@ -14,11 +24,11 @@ from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.feature_gates import unverified_gates
 from memqos.kubelet.reservations import unknown_total
 from memqos.kubelet.validation import misspellings, validate_config
-from memqos.kubelet.validation.error import state_caution
-from memqos.memory_manager.admission import Admission, admit_container
+from memqos.kubelet.validation.rejections import state_caution
 from memqos.memory_manager.allocation import Allocation, summarize_allocation
 from memqos.memory_manager.checkpoint.loader import LoadFailure
 from memqos.memory_manager.config import placeholder_machine, recorded_reservations
+from memqos.memory_manager.numa_admission import Admission, admit_container
 from memqos.memory_manager.reasons import Reason
 from memqos.memory_manager.remediation.advice import Remedy
 from memqos.memory_manager.remediation.numa_split import image_headroom
@@ -37,16 +47,6 @@ from memqos.memory_manager.validate import (
     startup_doubt,
 )
 from memqos.quantity import format_bytes
-from memqos.results import (
-    KUBELET_CONFIGURATION,
-    Advice,
-    Edit,
-    MissingInput,
-    MissingInputError,
-    SkippedCheck,
-    Step,
-    fix,
-)
 from memqos.rules import memory_manager as rules
 from memqos.serialize import document, pick
 from memqos.versions import kubelet_warning

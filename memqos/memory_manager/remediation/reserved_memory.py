@@ -8,11 +8,12 @@ from typing import Any
 
 from attrs import evolve, frozen
 
+from memqos.advice import MissingInput, SkippedCheck
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig, source_of
-from memqos.kubelet.merge import DEFAULT_EVICTION_HARD
+from memqos.kubelet.fragment import DEFAULT_EVICTION_HARD
 from memqos.kubelet.validation.allocatable import reservation_errors
-from memqos.kubelet.validation.error import MEMORY_CHECKPOINT
+from memqos.kubelet.validation.rejections import MEMORY_CHECKPOINT
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
 from memqos.memory_manager.config import (
     excess_reservation,
@@ -43,7 +44,6 @@ from memqos.memory_manager.remediation.numa_split import (
 from memqos.memory_manager.state import MEMORY, CheckpointContent
 from memqos.memory_manager.validate import ValidationInput, coverage_of, evaluate
 from memqos.quantity import format_bytes
-from memqos.results import MissingInput, SkippedCheck
 from memqos.versions import DEFAULT_KUBELET
 
 

@@ -7,10 +7,10 @@ from collections.abc import Iterator
 
 from attrs import evolve, frozen
 
-from memqos.kubelet.validation.error import MEMORY_CHECKPOINT
+from memqos.advice import KUBELET_CONFIGURATION, Advice, AdviceType, Command, Edit, Step
+from memqos.kubelet.validation.rejections import MEMORY_CHECKPOINT
 from memqos.manifests.names import node_argument
 from memqos.memory_manager.remediation.advice import Action, Remedy
-from memqos.results import KUBELET_CONFIGURATION, Advice, AdviceType, Command, Edit, Step
 
 
 # While kubelet is down, nothing confirms that a pod is deleted, and a plain drain waits forever.

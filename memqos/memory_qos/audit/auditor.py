@@ -9,6 +9,7 @@ from typing import Any
 from attrs import evolve, field, frozen
 
 from memqos._util import counted
+from memqos.advice import MissingInput, MissingInputError, SkippedCheck, fix
 from memqos.cgroup import CgroupTree
 from memqos.cgroup.paths import is_below
 from memqos.cgroup.tree import MOUNT_OPTIONS_ASSUMED
@@ -79,7 +80,6 @@ from memqos.memory_qos.plan.planner import (
 )
 from memqos.memory_qos.plan.resize_checks import resize_findings
 from memqos.memory_qos.protection import EffectiveProtection, effective_protection
-from memqos.results import MissingInput, MissingInputError, SkippedCheck, fix
 from memqos.rules import memory_qos as rules
 from memqos.serialize import document, pick
 

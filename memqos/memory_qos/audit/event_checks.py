@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from attrs import frozen
 
 from memqos._util import counted
+from memqos.advice import Advice, AdviceType, Command, Step, fix, no_action, workaround
 from memqos.cgroup.paths import find_pod, is_below, parent_of
 from memqos.cgroup.values import MAX
 from memqos.findings import Finding, Rule, Severity, merge_findings
@@ -16,7 +17,6 @@ from memqos.memory_qos.audit.events import CgroupState, EventDelta
 from memqos.memory_qos.hierarchy import identify
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS
 from memqos.quantity import bytes_quantity, format_bytes
-from memqos.results import Advice, AdviceType, Command, Step, fix, no_action, workaround
 from memqos.rules import memory_qos as rules
 
 

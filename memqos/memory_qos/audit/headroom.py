@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from attrs import evolve, frozen
 
+from memqos.advice import Advice, Command, MissingInput, SkippedCheck, Step, fix, workaround
 from memqos.cgroup.paths import is_below, parent_of
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import MAX, parse_flat, parse_size
@@ -24,7 +25,6 @@ from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.memory_qos.model import KUBEPODS
 from memqos.qos import QOSClass
 from memqos.quantity import format_bytes
-from memqos.results import Advice, Command, MissingInput, SkippedCheck, Step, fix, workaround
 from memqos.rules import memory_qos as rules
 from memqos.serialize import pick
 

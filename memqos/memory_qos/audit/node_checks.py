@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from memqos._util import counted
+from memqos.advice import Command, Step, fix, no_action, workaround
 from memqos.cgroup import CgroupTree
 from memqos.cgroup.paths import MOUNT
 from memqos.cgroup.values import MAX
@@ -14,7 +15,6 @@ from memqos.memory_qos.audit.expected import PROTECTION, AuditedCgroup, AuditedN
 from memqos.memory_qos.hierarchy import stray_containers
 from memqos.memory_qos.plan.node_checks import kernel_livelock
 from memqos.quantity import format_bytes
-from memqos.results import Command, Step, fix, no_action, workaround
 from memqos.rules import memory_qos as rules
 
 

@@ -6,13 +6,13 @@ from collections.abc import Iterator, Mapping
 
 from attrs import frozen
 
+from memqos.advice import MissingInput, SkippedCheck, fix
 from memqos.cgroup.values import MAX
 from memqos.findings import Finding, Report, Severity
 from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
 from memqos.memory_qos.audit.expected import AuditedCgroup, AuditedNode
 from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.qos import QOSClass
-from memqos.results import MissingInput, SkippedCheck, fix
 from memqos.rules import memory_qos as rules
 
 

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from attrs import evolve
 
+from memqos.advice import Advice, fix, no_action
 from memqos.cgroup.values import MAX
 from memqos.findings import Finding, Severity
 from memqos.memory_qos.audit.expected import PROTECTION, AuditedCgroup, AuditedNode
@@ -15,7 +16,6 @@ from memqos.memory_qos.plan.pod_checks import lower_min, node_wide_fix, use_soft
 from memqos.memory_qos.plan.side_effects import guaranteed_losses, with_side_effects
 from memqos.qos import ADVISED_RATIO
 from memqos.quantity import format_bytes
-from memqos.results import Advice, fix, no_action
 from memqos.rules import memory_qos as rules
 
 

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from attrs import evolve
 
 from memqos._util import counted
+from memqos.advice import fix, no_action
 from memqos.cgroup.paths import parent_of
 from memqos.cgroup.pressure import parse_pressure
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
@@ -30,7 +31,6 @@ from memqos.memory_qos.model import KUBE_RESERVED, KUBEPODS, SYSTEM_RESERVED
 from memqos.memory_qos.plan.usage_checks import limit_with_headroom
 from memqos.qos import QOSClass
 from memqos.quantity import format_bytes
-from memqos.results import fix, no_action
 from memqos.rules import memory_qos as rules
 
 

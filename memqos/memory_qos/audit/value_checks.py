@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from attrs import evolve
 
 from memqos._util import counted
+from memqos.advice import Advice, Command, Step, fix, workaround
 from memqos.cgroup.tree import CgroupFiles
 from memqos.cgroup.values import parse_size
 from memqos.findings import Finding, Rule, Severity
@@ -26,7 +27,6 @@ from memqos.memory_qos.plan.usage import cgroup_usage
 from memqos.memory_qos.plan.values import page_floor
 from memqos.memory_qos.updates import When, describe_event, update_event
 from memqos.quantity import format_bytes
-from memqos.results import Advice, Command, Step, fix, workaround
 from memqos.rules import memory_qos as rules
 
 

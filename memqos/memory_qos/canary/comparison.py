@@ -10,11 +10,11 @@ from typing import Any
 from attrs import evolve, frozen
 
 from memqos._util import StrEnum
+from memqos.advice import MissingInput, SkippedCheck
 from memqos.errors import InputError
 from memqos.memory_qos.audit.events import Window
 from memqos.memory_qos.canary.measurement import POD_LEVEL, ContainerSample, Measurement
 from memqos.quantity import format_bytes
-from memqos.results import MissingInput, SkippedCheck
 from memqos.serialize import pick
 
 

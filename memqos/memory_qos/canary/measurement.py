@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from attrs import evolve, frozen
 
+from memqos.advice import MissingInput, SkippedCheck
 from memqos.cgroup import CgroupTree
 from memqos.cgroup.paths import is_below
 from memqos.cgroup.values import MAX
@@ -21,7 +22,6 @@ from memqos.memory_qos.audit.events import (
 )
 from memqos.memory_qos.audit.gaps import skipped_for_gaps
 from memqos.memory_qos.hierarchy import CgroupNames
-from memqos.results import MissingInput, SkippedCheck
 from memqos.rules import memory_qos as rules
 
 

@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 from attrs import evolve
 
 from memqos._util import format_names, sentence
+from memqos.advice import KUBELET_CONFIGURATION, Edit, Step, fix
 from memqos.errors import QuantityError
 from memqos.findings import Finding, Location, Rule, Severity, expand_findings
 from memqos.formats.api_fields import FieldValidation
@@ -31,7 +32,6 @@ from memqos.memory_qos.plan.pod_checks import (
 )
 from memqos.qos import QOSClass
 from memqos.quantity import bytes_quantity, parse_quantity
-from memqos.results import KUBELET_CONFIGURATION, Edit, Step, fix
 from memqos.rules.manifests import INVALID_EMBEDDED_YAML, INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD
 from memqos.rules.memory_qos import LIMIT_TOO_SMALL, MIN_EQUALS_MAX
 from memqos.versions import NEWEST_KUBELET

@@ -11,6 +11,7 @@ from collections.abc import Iterator, Sequence
 from attrs import evolve
 
 from memqos._util import counted, parse_int
+from memqos.advice import Advice, Step, fix
 from memqos.cgroup.values import parse_size
 from memqos.findings import Finding, Rule
 from memqos.kubelet.edits import edited_fields
@@ -25,7 +26,6 @@ from memqos.memory_qos.model import (
 )
 from memqos.memory_qos.updates import When, describe_event, update_event
 from memqos.quantity import format_bytes
-from memqos.results import Advice, Step, fix
 from memqos.rules import memory_qos as rules
 
 

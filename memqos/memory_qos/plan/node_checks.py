@@ -8,11 +8,11 @@ from collections.abc import Iterator, Sequence
 from attrs import evolve
 
 from memqos._util import parse_int
+from memqos.advice import KUBELET_CONFIGURATION, NODE, Advice, Edit, Step, fix, no_action
 from memqos.findings import Finding, Report, Rule, Severity
 from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.validation import cpu_and_topology_errors, manager_errors
 from memqos.kubelet.validation.cpu_manager import unreserved_cpu_errors
-from memqos.kubelet.validation.error import decide
 from memqos.kubelet.validation.features import DRA_GATE
 from memqos.kubelet.validation.node import (
     active_swap_error,
@@ -20,6 +20,7 @@ from memqos.kubelet.validation.node import (
     requires_cgroup_v2,
     systemd_driver_errors,
 )
+from memqos.kubelet.validation.rejections import decide
 from memqos.manifests import NodeFacts
 from memqos.manifests.affinity import NodeRequirement, NodeTerms, can_match
 from memqos.manifests.pod import Pod, object_path, pod_request, to_bytes
@@ -29,7 +30,6 @@ from memqos.memory_qos.paths import Driver, kubepods_path
 from memqos.memory_qos.plan.pod_checks import fits_node
 from memqos.memory_qos.plan.swap_checks import stall_findings, unused_swap_findings
 from memqos.quantity import format_bytes
-from memqos.results import KUBELET_CONFIGURATION, NODE, Advice, Edit, Step, fix, no_action
 from memqos.rules import kubelet as kubelet_rules
 from memqos.rules import memory_qos as rules
 from memqos.versions import Feature, kubelet_has

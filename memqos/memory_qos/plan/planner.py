@@ -7,13 +7,14 @@ from typing import Literal
 
 from attrs import evolve
 
+from memqos.advice import KUBELET_CONFIGURATION, Advice, AdviceType, MissingInput, SkippedCheck
 from memqos.errors import InputError, require_booleans
 from memqos.findings import Finding, Note, Report
 from memqos.kubelet.config import QOS_GATE, KubeletConfig, source_of, with_source
 from memqos.kubelet.edits import fields_to_set_as_flags, redirect_to_flags
 from memqos.kubelet.validation import misspellings, validate_config
-from memqos.kubelet.validation.error import doubtful_refusal
 from memqos.kubelet.validation.memory_manager import static_policy_doubt
+from memqos.kubelet.validation.rejections import doubtful_refusal
 from memqos.manifests import NodeFacts
 from memqos.manifests.clients import NodeInput
 from memqos.manifests.pod import Pod
@@ -35,7 +36,6 @@ from memqos.memory_qos.plan.pod_checks import pod_findings
 from memqos.memory_qos.plan.side_effects import SideEffectCache, with_side_effects
 from memqos.memory_qos.plan.values import plan_files
 from memqos.qos import ALPHA_FACTOR
-from memqos.results import KUBELET_CONFIGURATION, Advice, AdviceType, MissingInput, SkippedCheck
 from memqos.rules import kubelet as kubelet_rules
 from memqos.rules import memory_qos as rules
 from memqos.rules.kubelet import SWAP_REFUSED

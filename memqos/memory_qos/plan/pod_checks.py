@@ -8,6 +8,7 @@ from functools import partial
 from attrs import evolve
 
 from memqos._util import counted, parse_int
+from memqos.advice import Advice, Edit, Step, fix, no_action
 from memqos.findings import Finding, Rule, Severity
 from memqos.kubelet.validation.features import POLICY_GATE
 from memqos.manifests.amounts import HUGE_LIMIT_BYTES, RUNTIME_MINIMUM_BYTES
@@ -25,9 +26,8 @@ from memqos.memory_qos.model import Plan, PlannedCgroup
 from memqos.memory_qos.plan.pod_edits import edit_memory, memory_field, scale_requests
 from memqos.memory_qos.plan.resize_checks import resize_findings
 from memqos.memory_qos.plan.swap_checks import container_swap_findings
-from memqos.qos import ADVISED_RATIO, Policy, QOSClass
+from memqos.qos import ADVISED_RATIO, QOSClass, ReservationPolicy
 from memqos.quantity import NANO, format_bytes
-from memqos.results import Advice, Edit, Step, fix, no_action
 from memqos.rules import memory_qos as rules
 from memqos.versions import Feature, kubelet_has
 
@@ -99,7 +99,7 @@ def use_soft_policy(plan: Plan) -> Advice | None:
         f"The feature gate {POLICY_GATE} is alpha.",
         "The kernel can then reclaim the requests of all pods on the node as a last resort.",
         "Running pods get their memory.low only when they are recreated.",
-        memoryReservationPolicy=str(Policy.SOFT),
+        memoryReservationPolicy=str(ReservationPolicy.SOFT),
         featureGates={**plan.config.kubelet.feature_gates, POLICY_GATE: True},
     )
     return evolve(

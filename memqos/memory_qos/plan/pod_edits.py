@@ -6,9 +6,9 @@ from collections.abc import Mapping
 
 from attrs import evolve
 
+from memqos.advice import Advice, Edit, Step, fix
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources, to_bytes
 from memqos.quantity import bytes_quantity, parse_quantity
-from memqos.results import Advice, Edit, Step, fix
 
 
 _MIB = 1 << 20

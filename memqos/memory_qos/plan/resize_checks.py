@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 
+from memqos.advice import Advice, Step, fix, no_action
 from memqos.findings import Finding, Severity
 from memqos.manifests.pod import (
     NO_RESOURCES,
@@ -17,7 +18,6 @@ from memqos.manifests.pod import (
 )
 from memqos.memory_qos.advice import pod_command
 from memqos.quantity import Quantity, QuantityFormat, bytes_quantity
-from memqos.results import Advice, Step, fix, no_action
 from memqos.rules import memory_qos as rules
 
 

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from attrs import evolve
 
+from memqos.advice import Advice
 from memqos.errors import InputError
 from memqos.findings import Report
 from memqos.kubelet.config import KubeletConfig
@@ -16,7 +17,6 @@ from memqos.memory_qos.plan.pod_checks import pod_findings
 from memqos.memory_qos.plan.pod_edits import apply_edit
 from memqos.memory_qos.plan.values import plan_files
 from memqos.qos import QOSClass
-from memqos.results import Advice
 
 
 #: Side effects under one plan, by the pod before and after an edit.

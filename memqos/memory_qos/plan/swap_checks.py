@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from attrs import evolve
 
 from memqos._util import counted
+from memqos.advice import no_action
 from memqos.cgroup.values import parse_size
 from memqos.findings import Finding, Severity
 from memqos.kubelet.validation.features import WORKLOAD_SWAP
@@ -16,7 +17,6 @@ from memqos.memory_qos.model import Plan, PlannedCgroup
 from memqos.memory_qos.plan.values import plan_files
 from memqos.memory_qos.swap import explicit_swap_limit
 from memqos.qos import QOSClass
-from memqos.results import no_action
 from memqos.rules import memory_qos as rules
 
 

@@ -12,10 +12,10 @@ from attrs import evolve
 from memqos._util import counted
 from memqos.findings import Finding, Report
 from memqos.kubelet.config import KubeletConfig, source_of, with_source
-from memqos.manifests.admitted import NO_WORKLOADS, admit
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod
+from memqos.manifests.resolve import NO_WORKLOADS, admit
 from memqos.manifests.workload import replicate
 from memqos.memory_qos.inputs import with_stated_version
 from memqos.memory_qos.model import Plan

@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 from attrs import evolve
 
 from memqos._util import counted
+from memqos.advice import Advice, MissingInput, SkippedCheck, fix, no_action
 from memqos.cgroup.values import parse_size
 from memqos.findings import Finding, Note, Report
 from memqos.manifests.pod import ContainerRole, Pod, pod_request, to_bytes
@@ -22,7 +23,6 @@ from memqos.memory_qos.plan.usage import NodeUsage
 from memqos.memory_qos.protection import CgroupMemory, protect
 from memqos.qos import QOSClass
 from memqos.quantity import format_bytes
-from memqos.results import Advice, MissingInput, SkippedCheck, fix, no_action
 from memqos.rules import memory_qos as rules
 
 

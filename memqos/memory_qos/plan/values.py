@@ -43,7 +43,7 @@ from memqos.memory_qos.model import (
 )
 from memqos.memory_qos.paths import Driver, kubepods_path, pod_path, qos_path, reserved_path
 from memqos.memory_qos.swap import container_swap_max, pod_swap_max
-from memqos.qos import Policy, QOSClass
+from memqos.qos import QOSClass, ReservationPolicy
 from memqos.quantity import MAX_INT64
 from memqos.rules import kubelet as kubelet_rules
 from memqos.versions import Feature, kubelet_has
@@ -147,10 +147,10 @@ def _qos_protection(
     reset = {_MIN: 0, _LOW: 0}
     if not config.protects:
         values = {KUBEPODS: dict(reset), BURSTABLE: dict(reset), BESTEFFORT: dict(reset)}
-    elif config.policy is Policy.TIERED:
+    elif config.policy is ReservationPolicy.TIERED:
         values = {KUBEPODS: {_MIN: total, _LOW: burstable}, BURSTABLE: {_MIN: 0, _LOW: burstable}}
     else:
-        file = _MIN if config.policy is Policy.HARD else _LOW
+        file = _MIN if config.policy is ReservationPolicy.HARD else _LOW
         values = {KUBEPODS: {**reset, file: total}, BURSTABLE: {**reset, file: burstable}}
     if not kubelet_has(config.minor_version, Feature.QOS_CGROUP_RESET):
         del values[BURSTABLE][_MIN]

@@ -12,7 +12,7 @@ from memqos.findings import Note
 from memqos.kubelet.config import QOS_GATE, KubeletConfig
 from memqos.kubelet.feature_gates import resolve_gates
 from memqos.kubelet.validation.features import POLICY_GATE
-from memqos.qos import GATED_POLICIES, Policy
+from memqos.qos import GATED_POLICIES, ReservationPolicy
 from memqos.versions import DEFAULT_KUBELET, Feature, first_kubelet, kubelet_has
 
 
@@ -29,7 +29,7 @@ class WhatIf:
     """
 
     factor: float | None = None
-    policy: Policy | None = None
+    policy: ReservationPolicy | None = None
 
     def __attrs_post_init__(self) -> None:
         if self.factor is not None and not 0 < self.factor <= 1:
@@ -52,7 +52,7 @@ class WhatIf:
             feature = Feature.HARD_AND_SOFT if is_gated else Feature.RESERVATION_POLICY
             _require(feature, minor_version, f"the reservation policy {self.policy}")
             fields["memoryReservationPolicy"] = str(self.policy)
-            if self.policy is not Policy.NONE:
+            if self.policy is not ReservationPolicy.NONE:
                 gates += [QOS_GATE, POLICY_GATE] if is_gated else [QOS_GATE]
         enabled = resolve_gates(config.feature_gates, minor_version or DEFAULT_KUBELET).on
         if missing := {gate: True for gate in gates if gate not in enabled}:

@@ -18,7 +18,7 @@ from memqos.memory_manager.reasons import Reason, Verdict
 from memqos.memory_qos.audit.events import CgroupState
 from memqos.memory_qos.updates import When
 from memqos.oom.victim import Eligibility
-from memqos.qos import Policy, QOSClass
+from memqos.qos import QOSClass, ReservationPolicy
 from memqos.rules.catalog import RULES
 from tests.support.program import memqos
 
@@ -61,7 +61,7 @@ AUDIT = ("CgroupAudit", "EventDeltas")
         ("CgroupPlan", "$defs.severity", Severity),
         ("CgroupPlan", "$defs.change.properties.when", When),
         ("CgroupPlan", "$defs.cgroup.properties.qosClass", [*QOSClass, None]),
-        ("CgroupPlan", "properties.memoryReservationPolicy", Policy),
+        ("CgroupPlan", "properties.memoryReservationPolicy", ReservationPolicy),
         *((kind, "$defs.severity", Severity) for kind in AUDIT),
         ("EventDeltas", "properties.cgroups.items.properties.state", CgroupState),
         ("VictimSelection", "$defs.candidate.properties.reason", Eligibility),

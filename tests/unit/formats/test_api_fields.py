@@ -8,8 +8,8 @@ import pytest
 from memqos.errors import InputError
 from memqos.formats.api_fields import _TYPES, FieldValidation, unknown_fields
 from memqos.formats.documents import Document
-from memqos.manifests.admitted import admit
 from memqos.manifests.reader import Entry, ReadOptions, read_argument, read_manifests
+from memqos.manifests.resolve import admit
 from tests.support.kubernetes import FILE
 
 

@@ -14,8 +14,8 @@ import pytest
 from memqos.errors import InputError
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import source_of, unknown_reservations
+from memqos.kubelet.fragment import apply_overlay
 from memqos.kubelet.loader import parse_fragment, parse_kubelet
-from memqos.kubelet.merge import apply_overlay
 from memqos.memory_manager import parse_iomem
 
 

@@ -8,11 +8,12 @@ from typing import Any
 import pytest
 from attrs import evolve
 
+from memqos.advice import MissingInput
 from memqos.findings import Note
 from memqos.kubelet.config import KubeletConfig, parse_kubelet_config
 from memqos.kubelet.edits import edited_fields
+from memqos.kubelet.fragment import ConfigFragment, apply_overlay
 from memqos.kubelet.loader import parse_fragment
-from memqos.kubelet.merge import ConfigFragment, apply_overlay
 from memqos.manifests import NodeFacts
 from memqos.memory_manager import (
     Machine,
@@ -26,7 +27,6 @@ from memqos.memory_manager.remediation.advice import advise
 from memqos.memory_manager.report import NodeContext, report_validation
 from memqos.memory_manager.validate import Coverage, predict_startup
 from memqos.memory_qos import plan_cgroups
-from memqos.results import MissingInput
 from tests.conformance.manager_cases import CAPACITY_BYTES, random_settings
 from tests.support.plans import REFUSED, SYSTEM
 

@@ -6,12 +6,12 @@ import pytest
 
 from memqos.errors import InputError
 from memqos.formats.documents import Document
-from memqos.manifests.admitted import admit, admit_valid
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.objects import is_manifest
 from memqos.manifests.pod import to_bytes
 from memqos.manifests.reader import Entry, ReadOptions, Role, read_manifests
+from memqos.manifests.resolve import admit, admit_valid
 
 
 POD: dict[str, Any] = {

@@ -2,9 +2,9 @@
 
 import pytest
 
+from memqos.advice import Advice, fix, no_action
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
 from memqos.postmortem.report import explain_oom
-from memqos.results import Advice, fix, no_action
 from tests.support.oom_logs import (
     CONTAINER,
     HEADER,

@@ -7,13 +7,13 @@ from unittest.mock import Mock
 import pytest
 import yaml
 
+from memqos.advice import Advice
 from memqos.errors import MissingDependencyError
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
 from memqos.oom.config import parse_config
 from memqos.oom.killable import check_killable
 from memqos.postmortem.report import PRESSURE_WITHOUT_EVICTION, OOMAnalysis, explain_oom
 from memqos.quantity import NANO
-from memqos.results import Advice
 from tests.support.oom_logs import (
     MIB,
     POD,

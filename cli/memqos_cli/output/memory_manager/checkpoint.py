@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterator, Sequence
 
 from memqos._util import counted
 from memqos.adapters.node.checkpoint_reader import NodeInputs
+from memqos.advice import no_action
 from memqos.findings import Note
 from memqos.memory_manager import (
     CheckpointValidation,
@@ -19,7 +20,7 @@ from memqos.memory_manager.report import CheckpointContents, state_notes
 from memqos.memory_manager.state import memory_map
 from memqos.memory_manager.validate import coverage_of, depends_on_version
 from memqos.quantity import format_bytes, format_change, format_size, is_hugepages
-from memqos.results import no_action
+from memqos_cli.output.advice import advice_text
 from memqos_cli.output.memory_manager.allocation import allocation_text
 from memqos_cli.output.memory_manager.formatting import (
     assumption_text,
@@ -28,7 +29,6 @@ from memqos_cli.output.memory_manager.formatting import (
 )
 from memqos_cli.output.memory_manager.tolerance import tolerance_text
 from memqos_cli.output.report import Output, Screen
-from memqos_cli.output.results import advice_text
 from memqos_cli.output.screen import (
     labeled,
     paragraph,

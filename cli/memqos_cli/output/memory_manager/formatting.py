@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from memqos.advice import MissingInput
 from memqos.findings import Finding, Note
 from memqos.memory_manager.config import DriftAssumption
-from memqos.results import MissingInput
 from memqos_cli.output.screen import paragraph, sentence
 
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from memqos.advice import MissingInput
 from memqos.memory_manager import KernelImage, Reason, ValidationResult
 from memqos.memory_manager.iomem import ImageStatus
 from memqos.quantity import format_bytes
-from memqos.results import MissingInput
+from memqos_cli.output.advice import HINTS
 from memqos_cli.output.report import Screen
-from memqos_cli.output.results import HINTS
 from memqos_cli.output.screen import paragraph, sections
 from memqos_cli.output.terminal import table
 

@@ -9,6 +9,7 @@ from functools import partial
 from typing import Final
 
 from memqos._util import counted
+from memqos.advice import MissingInput
 from memqos.findings import Finding, Severity, Status
 from memqos.memory_qos.cluster import (
     ClusterStatus,
@@ -18,7 +19,6 @@ from memqos.memory_qos.cluster import (
     abbreviate_names,
 )
 from memqos.memory_qos.updates import When
-from memqos.results import MissingInput
 from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN
 from memqos_cli.output.memory_qos.preview import behavior_text, upgrade_text, usage_text
 from memqos_cli.output.report import Output, Screen, describe

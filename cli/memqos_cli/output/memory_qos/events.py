@@ -6,16 +6,16 @@ from collections.abc import Mapping
 from functools import partial
 
 from memqos._util import counted
+from memqos.advice import MissingInput
 from memqos.memory_qos.advice import CLEARS_OOM_GROUP
 from memqos.memory_qos.audit.events import CgroupState, EventDelta
 from memqos.memory_qos.canary.report import MeasuredEvents
-from memqos.results import MissingInput
+from memqos_cli.output.advice import HINTS
 from memqos_cli.output.memory_qos.comparison import comparison_summary, comparison_text
 from memqos_cli.output.memory_qos.findings import describe_finding
 from memqos_cli.output.memory_qos.labels import DisplayName, row_name
 from memqos_cli.output.prometheus import gauge, render
 from memqos_cli.output.report import Output, Screen
-from memqos_cli.output.results import HINTS
 from memqos_cli.output.screen import paragraph
 from memqos_cli.output.terminal import table
 

@@ -11,6 +11,7 @@ from operator import attrgetter
 from attrs import evolve
 
 from memqos._util import counted, parse_int, sentence
+from memqos.advice import MissingInput
 from memqos.findings import Finding, Note, Severity, Status
 from memqos.memory_qos import Plan, PlannedCgroup
 from memqos.memory_qos.model import UNKNOWN, ChangeSummary, PlanChange
@@ -22,9 +23,9 @@ from memqos.memory_qos.plan.planner import (
 from memqos.memory_qos.plan.what_if import what_if_note
 from memqos.memory_qos.updates import When, describe_event
 from memqos.qos import QOSClass
-from memqos.results import MissingInput
 from memqos.rules.manifests import NOT_RENDERED
 from memqos.rules.memory_qos import THROTTLED_WITHOUT_SWAP
+from memqos_cli.output.advice import HINTS
 from memqos_cli.output.memory_qos.change import (
     affected_text,
     least_room_text,
@@ -41,7 +42,6 @@ from memqos_cli.output.memory_qos.preview import (
 )
 from memqos_cli.output.memory_qos.state import state_text, version_text
 from memqos_cli.output.report import CI_FORMATS, Output, Screen
-from memqos_cli.output.results import HINTS
 from memqos_cli.output.screen import paragraph, sections
 from memqos_cli.output.terminal import note, printable, table
 from memqos_cli.output.unrendered import group_unrendered, unrendered_line

@@ -10,7 +10,7 @@ from memqos.findings import Note
 from memqos.oom import OOMClass
 from memqos.quantity import format_bytes
 from memqos.versions import assumed_talos_version
-from memqos_cli.output.results import note_text
+from memqos_cli.output.advice import note_text
 from memqos_cli.output.screen import paragraph
 
 

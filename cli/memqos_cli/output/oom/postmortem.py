@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence
 from attrs import evolve
 
 from memqos._util import counted
+from memqos.advice import Advice, MissingInput
 from memqos.findings import Finding
 from memqos.oom.layout import OOMClass
 from memqos.postmortem.accounting import Consumer, MemoryKind
@@ -23,13 +24,12 @@ from memqos.postmortem.report import (
     find_bursts,
 )
 from memqos.quantity import format_bytes
-from memqos.results import Advice, MissingInput
-from memqos_cli.output.oom.labels import class_label, victims_text
-from memqos_cli.output.report import Screen
-from memqos_cli.output.results import (
+from memqos_cli.output.advice import (
     HINTS,
     advice_text,
 )
+from memqos_cli.output.oom.labels import class_label, victims_text
+from memqos_cli.output.report import Screen
 from memqos_cli.output.screen import (
     file_location,
     finding_block,

@@ -17,9 +17,9 @@ from memqos.errors import HostIOError
 from memqos.findings import Note, Status
 from memqos.oom.action_log import ActionOutcome, ActionRecord
 from memqos.oom.handler import CycleOutcome
+from memqos_cli.output.advice import note_text
 from memqos_cli.output.oom.labels import cgroup_label, score_label
 from memqos_cli.output.prometheus import counter, render
-from memqos_cli.output.results import note_text
 from memqos_cli.output.screen import status_line
 from memqos_cli.output.terminal import error_lines, printable, write_nonblocking
 

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
+from memqos.advice import no_action
 from memqos.findings import Finding, Severity
 from memqos.memory_qos.advice import pod_command
-from memqos.results import no_action
 from memqos.rules import memory_qos as rules
 from tests.support.audit_command import pod_list
 from tests.support.plans import REFUSED

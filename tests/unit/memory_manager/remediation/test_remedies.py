@@ -4,8 +4,9 @@ from typing import Any
 
 import pytest
 
+from memqos.advice import AdviceType, MissingInput
 from memqos.kubelet.config import parse_kubelet_config, with_source
-from memqos.kubelet.validation.error import UNPINNED
+from memqos.kubelet.validation.rejections import UNPINNED
 from memqos.memory_manager import ValidationInput, parse_iomem
 from memqos.memory_manager.reasons import Reason, Verdict
 from memqos.memory_manager.remediation.advice import (
@@ -19,7 +20,6 @@ from memqos.memory_manager.remediation.advice import (
     reset_needs_drain,
 )
 from memqos.memory_manager.validate import predict_startup, with_coverage
-from memqos.results import AdviceType, MissingInput
 from tests.support.static_node import (
     GIB,
     IOMEM,

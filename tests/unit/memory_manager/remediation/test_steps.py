@@ -3,10 +3,10 @@
 import pytest
 from attrs import evolve
 
-from memqos.kubelet.validation.error import MEMORY_CHECKPOINT
+from memqos.advice import KUBELET_CONFIGURATION, Advice, AdviceType, Edit
+from memqos.kubelet.validation.rejections import MEMORY_CHECKPOINT
 from memqos.memory_manager.remediation.advice import Action, Remedy
 from memqos.memory_manager.remediation.steps import NodeAccess, plan_steps, reboot_advice
-from memqos.results import KUBELET_CONFIGURATION, Advice, AdviceType, Edit
 
 
 LOCAL = NodeAccess(name="n1", checkpoint="/data/state", unit="k3s", is_local=True)

@@ -5,10 +5,10 @@ from typing import Any
 import pytest
 
 from memqos import audit_cgroups, plan_cgroups
+from memqos.advice import MissingInput, SkippedCheck
 from memqos.cgroup import CgroupFiles, CgroupTree
 from memqos.findings import Status
 from memqos.manifests import NodeFacts
-from memqos.results import MissingInput, SkippedCheck
 
 
 GIB = 1 << 30

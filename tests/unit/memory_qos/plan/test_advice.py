@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
+from memqos.advice import AdviceType
 from memqos.memory_qos.advice import reset_file
 from memqos.memory_qos.plan.planner import compare_plans
-from memqos.results import AdviceType
-from memqos_cli.output.results import command_line
+from memqos_cli.output.advice import command_line
 from tests.conformance.manager_cases import random_settings
 from tests.support.plans import (
     CASES,

@@ -12,10 +12,7 @@ from attrs import evolve
 
 from memqos._util import counted
 from memqos.adapters.errors import describe_error
-from memqos.errors import MemqosError
-from memqos.findings import Note
-from memqos.kubelet.flags import format_flag
-from memqos.results import (
+from memqos.advice import (
     KERNEL_COMMAND_LINE,
     NODE,
     Advice,
@@ -26,6 +23,9 @@ from memqos.results import (
     SkippedCheck,
     Step,
 )
+from memqos.errors import MemqosError
+from memqos.findings import Note
+from memqos.kubelet.flags import format_flag
 from memqos_cli.output.terminal import WIDTH, color, escape, fill
 
 

@@ -11,6 +11,7 @@ from typing import TypeVar
 from attrs import evolve, frozen
 
 from memqos._util import counted, format_names
+from memqos.advice import MissingInput, SkippedCheck
 from memqos.errors import FileKind, InputError
 from memqos.findings import Finding, Location, Note, Report, Rule, Severity
 from memqos.manifests.admission import LimitRangeItem, admit_pod, default_requests
@@ -20,7 +21,6 @@ from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import NO_RESOURCES, Pod
 from memqos.manifests.pod_spec import NULL_AMOUNT_HINT
 from memqos.manifests.workload import Workload, accepting_annotation
-from memqos.results import MissingInput, SkippedCheck
 from memqos.rules.manifests import INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD
 from memqos.versions import DEFAULT_KUBELET
 

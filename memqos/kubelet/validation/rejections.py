@@ -7,9 +7,9 @@ from typing import NamedTuple
 
 from attrs import evolve, frozen
 
+from memqos.advice import KUBELET_CONFIGURATION, Edit, MissingInput, SkippedCheck, Step, fix
 from memqos.findings import Finding, Note, Report, Rule
 from memqos.kubelet.config import ConfigSource, KubeletConfig, source_of
-from memqos.results import KUBELET_CONFIGURATION, Edit, MissingInput, SkippedCheck, Step, fix
 from memqos.versions import DEFAULT_KUBELET
 
 

@@ -14,6 +14,7 @@ from typing import Final
 from attrs import evolve, frozen
 
 from memqos._util import StrEnum
+from memqos.advice import MissingInput
 from memqos.errors import InputError
 from memqos.findings import Note
 from memqos.kubelet.config import KubeletConfig
@@ -21,7 +22,6 @@ from memqos.kubelet.validation.topology import TOPOLOGY_POLICIES
 from memqos.memory_manager.allocation import Allocation, Holding, NUMAUsage
 from memqos.memory_manager.state import MEMORY
 from memqos.quantity import bytes_quantity, is_hugepages, parse_quantity
-from memqos.results import MissingInput
 from memqos.versions import DEFAULT_KUBELET, Feature, kubelet_has
 
 

@@ -4,8 +4,8 @@ import shlex
 
 import pytest
 
-from memqos.results import Advice, AdviceType, Command, Edit, MissingInput, SkippedCheck, Step
-from memqos_cli.output.results import (
+from memqos.advice import Advice, AdviceType, Command, Edit, MissingInput, SkippedCheck, Step
+from memqos_cli.output.advice import (
     HINTS,
     advice_text,
     brief_skipped_text,
