@@ -15,7 +15,7 @@ from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_manager import ValidationInput, Verdict, rebaseline
-from memqos.memory_manager.validate import predict_startup
+from memqos.memory_manager.prediction import predict_startup
 from memqos.memory_qos import Driver, Plan, audit_cgroups, plan_cgroups
 from memqos.memory_qos.protection import effective_protection
 from memqos.oom import parse_config

@@ -13,7 +13,7 @@ from memqos.adapters.node.kubelet_config import KubeletReader
 from memqos.adapters.node.scenarios import evaluate_scenarios
 from memqos.errors import InputError, MemqosError
 from memqos.manifests.node import parse_node
-from memqos.memory_manager.validate import NothingCheckedError, predict_startup
+from memqos.memory_manager.prediction import NothingCheckedError, predict_startup
 from memqos_cli.options.kubelet import read_node
 from memqos_cli.output.advice import error_text
 from memqos_cli.output.memory_manager.metrics import validation_metrics

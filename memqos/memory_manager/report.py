@@ -18,6 +18,12 @@ from memqos.memory_manager.checkpoint.encoder import machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
 from memqos.memory_manager.config import ToleranceSource
 from memqos.memory_manager.iomem import KernelImage
+from memqos.memory_manager.prediction import (
+    OtherMachineError,
+    hidden_excess,
+    predict_startup,
+    startup_doubt,
+)
 from memqos.memory_manager.reasons import WRONG_TOTAL
 from memqos.memory_manager.remediation.advice import (
     Action,
@@ -31,13 +37,9 @@ from memqos.memory_manager.remediation.steps import NodeAccess, plan_steps, rebo
 from memqos.memory_manager.result import ValidationResult
 from memqos.memory_manager.validate import (
     RESERVATION_FITS,
-    OtherMachineError,
     ValidationInput,
     coverage_of,
-    hidden_excess,
-    predict_startup,
     seen_state_files,
-    startup_doubt,
 )
 from memqos.rules import memory_manager as rules
 from memqos.rules.kubelet import CONFIG_DIR_MISSING

@@ -8,15 +8,10 @@ from typing import NamedTuple
 from attrs import evolve
 
 from memqos.advice import MissingInput
+from memqos.memory_manager.prediction import UnknownVerdictError, predict_startup, startup_doubt
 from memqos.memory_manager.reasons import UnknownReason
 from memqos.memory_manager.result import ValidationResult
-from memqos.memory_manager.validate import (
-    UnknownVerdictError,
-    ValidationInput,
-    evaluate,
-    predict_startup,
-    startup_doubt,
-)
+from memqos.memory_manager.validate import ValidationInput, evaluate
 
 
 _REASONS: Mapping[MissingInput | None, UnknownReason] = {

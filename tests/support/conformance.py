@@ -18,7 +18,8 @@ from memqos.memory_manager import Machine, NUMANode, ValidationInput
 from memqos.memory_manager.checkpoint.encoder import machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure, load
 from memqos.memory_manager.config import MemoryManagerConfig, check_reserved_memory
-from memqos.memory_manager.validate import check_memory_manager, predict_startup
+from memqos.memory_manager.prediction import predict_startup
+from memqos.memory_manager.static_policy import check_memory_manager
 from memqos.memory_qos import Driver, Plan, plan_cgroups
 from memqos.memory_qos.config import resolve_config
 from memqos.quantity import parse_quantity

@@ -10,8 +10,8 @@ import click
 from memqos.adapters.fs.metrics_file import MetricsFile
 from memqos.adapters.node.checkpoint_report import report_node
 from memqos.errors import InputError
+from memqos.memory_manager.prediction import NothingCheckedError, OtherMachineError
 from memqos.memory_manager.report import CheckpointContents
-from memqos.memory_manager.validate import NothingCheckedError, OtherMachineError
 from memqos.rules.kubelet import REJECTED
 from memqos.rules.memory_manager import CHECKPOINT
 from memqos_cli.installation import standalone_program

@@ -15,8 +15,8 @@ from memqos.adapters.node.kubelet_config import KubeletReader
 from memqos.adapters.node.memory import IOMEM
 from memqos.errors import InputError
 from memqos.kubelet.flags import parse_flag
+from memqos.memory_manager.prediction import UnknownVerdictError
 from memqos.memory_manager.reasons import UnknownReason
-from memqos.memory_manager.validate import UnknownVerdictError
 from memqos_cli.options.common import (
     combine,
     drift_tolerance_option,

@@ -56,14 +56,13 @@ from memqos.memory_manager.checkpoint.detect import extract_checkpoint
 from memqos.memory_manager.config import placeholder_machine, recorded_machine
 from memqos.memory_manager.machine import find_logged_machine, parse_machine_info
 from memqos.memory_manager.memory_loss import memory_loss_warnings
-from memqos.memory_manager.remediation.steps import NodeAccess
-from memqos.memory_manager.validate import (
-    Coverage,
+from memqos.memory_manager.prediction import (
     choose_version,
     fails_on_any_machine,
     require_matching_machine,
-    with_coverage,
 )
+from memqos.memory_manager.remediation.steps import NodeAccess
+from memqos.memory_manager.validate import Coverage, with_coverage
 
 
 _LOCAL_MACHINE = Note(

@@ -18,6 +18,7 @@ from memqos.adapters.program import find_program
 from memqos.errors import InputError, require_optional
 from memqos.kubelet.edits import fields_to_set_as_flags
 from memqos.memory_manager import ValidationResult
+from memqos.memory_manager.prediction import predict_startup
 from memqos.memory_manager.remediation.steps import NodeAccess
 from memqos.memory_manager.report import (
     CheckpointValidation,
@@ -25,7 +26,6 @@ from memqos.memory_manager.report import (
     report_log,
     report_validation,
 )
-from memqos.memory_manager.validate import predict_startup
 from memqos.versions import parse_version_argument
 
 

@@ -26,6 +26,7 @@ from memqos.memory_manager.checkpoint.loader import LoadFailure
 from memqos.memory_manager.config import POD_LEVEL_GATE, reservation_doubt
 from memqos.memory_manager.drift_cause import explain_drift, is_crash_kernel_loss
 from memqos.memory_manager.iomem import ImageStatus, KernelImage
+from memqos.memory_manager.prediction import require_verdict
 from memqos.memory_manager.reasons import (
     OPTION_ERRORS,
     POLICY_ERRORS,
@@ -43,7 +44,7 @@ from memqos.memory_manager.remediation.rebaseline import try_rebaseline
 from memqos.memory_manager.result import STARTING, ValidationResult
 from memqos.memory_manager.state import MEMORY, memory_map
 from memqos.memory_manager.state_comparison import Difference
-from memqos.memory_manager.validate import ValidationInput, coverage_of, evaluate, require_verdict
+from memqos.memory_manager.validate import ValidationInput, coverage_of, evaluate
 from memqos.quantity import (
     bytes_quantity,
     format_bytes,

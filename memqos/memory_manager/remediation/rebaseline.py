@@ -16,15 +16,12 @@ from memqos.memory_manager.checkpoint.encoder import (
 )
 from memqos.memory_manager.checkpoint.loader import Format, LoadedCheckpoint, load
 from memqos.memory_manager.config import ToleranceSource
+from memqos.memory_manager.prediction import require_verdict
 from memqos.memory_manager.reasons import Reason, Verdict
 from memqos.memory_manager.result import STARTING, ValidationResult
 from memqos.memory_manager.state import MachineState
-from memqos.memory_manager.validate import (
-    ValidationInput,
-    check_memory_manager,
-    evaluate,
-    require_verdict,
-)
+from memqos.memory_manager.static_policy import check_memory_manager
+from memqos.memory_manager.validate import ValidationInput, evaluate
 from memqos.quantity import format_bytes
 from memqos.versions import NEWEST_KUBELET, Feature, kubelet_has
 

@@ -29,6 +29,7 @@ from memqos.memory_manager.allocation import Allocation, summarize_allocation
 from memqos.memory_manager.checkpoint.loader import LoadFailure
 from memqos.memory_manager.config import placeholder_machine, recorded_reservations
 from memqos.memory_manager.numa_admission import Admission, admit_container
+from memqos.memory_manager.prediction import startup_doubt
 from memqos.memory_manager.reasons import Reason
 from memqos.memory_manager.remediation.advice import Remedy
 from memqos.memory_manager.remediation.numa_split import image_headroom
@@ -39,13 +40,7 @@ from memqos.memory_manager.remediation.reserved_memory import (
     reserve_memory,
 )
 from memqos.memory_manager.remediation.steps import NodeAccess, plan_steps
-from memqos.memory_manager.validate import (
-    ValidationInput,
-    coverage_of,
-    evaluate,
-    seen_state_files,
-    startup_doubt,
-)
+from memqos.memory_manager.validate import ValidationInput, coverage_of, evaluate, seen_state_files
 from memqos.quantity import format_bytes
 from memqos.rules import memory_manager as rules
 from memqos.serialize import document, pick

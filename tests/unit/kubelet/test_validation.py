@@ -23,9 +23,10 @@ from memqos.memory_manager import (
     ValidationResult,
 )
 from memqos.memory_manager.config import placeholder_machine
+from memqos.memory_manager.prediction import predict_startup
 from memqos.memory_manager.remediation.advice import advise
 from memqos.memory_manager.report import NodeContext, report_validation
-from memqos.memory_manager.validate import Coverage, predict_startup
+from memqos.memory_manager.validate import Coverage
 from memqos.memory_qos import plan_cgroups
 from tests.conformance.manager_cases import CAPACITY_BYTES, random_settings
 from tests.support.plans import REFUSED, SYSTEM

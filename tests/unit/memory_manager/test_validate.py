@@ -18,6 +18,7 @@ from memqos.memory_manager.config import (
 )
 from memqos.memory_manager.iomem import parse_iomem
 from memqos.memory_manager.machine import Machine, NUMANode, default_state
+from memqos.memory_manager.prediction import predict_startup
 from memqos.memory_manager.reasons import ConfigRejection, Reason, Verdict
 from memqos.memory_manager.result import ValidationResult
 from memqos.memory_manager.state import (
@@ -27,7 +28,7 @@ from memqos.memory_manager.state import (
     MemoryTable,
     NUMANodeState,
 )
-from memqos.memory_manager.validate import check_memory_manager, predict_startup
+from memqos.memory_manager.static_policy import check_memory_manager
 from tests.support import vectors as of
 from tests.support.vectors import Case, named, vectors
 

@@ -15,10 +15,11 @@ from memqos.memory_manager import (
     ValidationResult,
     Verdict,
 )
+from memqos.memory_manager.prediction import depends_on_version
 from memqos.memory_manager.remediation.advice import Remedy
 from memqos.memory_manager.report import CheckpointContents, state_notes
 from memqos.memory_manager.state import memory_map
-from memqos.memory_manager.validate import coverage_of, depends_on_version
+from memqos.memory_manager.validate import coverage_of
 from memqos.quantity import format_bytes, format_change, format_size, is_hugepages
 from memqos_cli.output.advice import advice_text
 from memqos_cli.output.memory_manager.allocation import allocation_text

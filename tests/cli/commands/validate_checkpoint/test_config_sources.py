@@ -10,7 +10,8 @@ import pytest
 from attrs import evolve
 
 from memqos.memory_manager.config import placeholder_machine
-from memqos.memory_manager.validate import ValidationInput, predict_startup
+from memqos.memory_manager.prediction import predict_startup
+from memqos.memory_manager.validate import ValidationInput
 from tests.support.fixes import other_failures
 from tests.support.nodes import (
     ACTIVE_SWAP,

@@ -8,9 +8,9 @@ from attrs import evolve
 from memqos.errors import InputError
 from memqos.kubelet.config import parse_kubelet_config
 from memqos.memory_manager import ValidationInput, parse_iomem
+from memqos.memory_manager.prediction import predict_startup
 from memqos.memory_manager.remediation.advice import Action, advise
 from memqos.memory_manager.remediation.steps import NodeAccess, plan_steps
-from memqos.memory_manager.validate import predict_startup
 from tests.support import vectors as of
 
 

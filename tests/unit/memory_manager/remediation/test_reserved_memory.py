@@ -14,8 +14,8 @@ from memqos.memory_manager import (
     parse_iomem,
 )
 from memqos.memory_manager.machine import parse_machine_info
+from memqos.memory_manager.prediction import predict_startup
 from memqos.memory_manager.remediation.reserved_memory import reserve_memory
-from memqos.memory_manager.validate import predict_startup
 
 
 MIB = 1024 * 1024
