@@ -13,10 +13,11 @@ from memqos import doctor
 from memqos.adapters.errors import describe_error
 from memqos.adapters.fs.files import MAX_LOG_BYTES, decode_log, read_input
 from memqos.adapters.fs.host import Host
+from memqos.adapters.node.access import find_unit, is_talos
 from memqos.adapters.node.audit import AuditInput, read_audit_input, require_node
 from memqos.adapters.node.capture_time import read_capture_time, read_uptime
 from memqos.adapters.node.cgroups import POD_LOGS, read_log_names
-from memqos.adapters.node.checkpoint_reader import find_unit, is_talos, read_node_inputs
+from memqos.adapters.node.checkpoint_reader import read_node_inputs
 from memqos.adapters.node.checkpoint_report import report_node
 from memqos.adapters.node.kernel_log import KMSG, has_kernel_log, read_kernel_log
 from memqos.adapters.node.kubelet_config import KubeletReader

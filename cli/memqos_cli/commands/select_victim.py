@@ -10,7 +10,7 @@ from typing import Any
 import click
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.checkpoint_reader import read_pod_names
+from memqos.adapters.node.access import read_pod_names
 from memqos.adapters.node.node_name import read_node_name
 from memqos.adapters.oom.reader import select_host_victim
 from memqos.cgroup.paths import MOUNT

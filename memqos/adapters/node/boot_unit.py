@@ -11,7 +11,7 @@ from typing import NamedTuple
 from memqos.adapters.fs.files import host_io_error
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.ownership import is_replaceable, traverse
-from memqos.adapters.node.checkpoint_reader import is_talos, read_node_access
+from memqos.adapters.node.access import is_talos, read_node_access
 from memqos.adapters.node.kubelet_flags import DEFAULT_ROOT_DIR, DISTRIBUTION_UNITS
 from memqos.errors import InputError
 

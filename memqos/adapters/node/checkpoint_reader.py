@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, NamedTuple
@@ -18,15 +17,15 @@ from memqos.adapters.fs.files import (
     open_file,
     read_input,
 )
-from memqos.adapters.fs.host import Host, list_or_empty
+from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import Root, open_host
+from memqos.adapters.node.access import find_unit, is_talos, read_pod_names
 from memqos.adapters.node.cgroup_mount import may_run_guaranteed_pods, read_cgroup_version
 from memqos.adapters.node.checkpoint_backups import read_backups
 from memqos.adapters.node.cpus import read_cpu_checkpoint, read_online_cpus
 from memqos.adapters.node.kubelet_config import KubeletReader
 from memqos.adapters.node.kubelet_flags import (
     DEFAULT_ROOT_DIR,
-    DISTRIBUTION_UNITS,
     find_root_dir,
     read_recorded_root_dir,
 )
@@ -39,7 +38,6 @@ from memqos.adapters.node.memory import (
     read_checkpoint,
     read_image,
     read_image_file,
-    read_kernel,
     read_machine,
 )
 from memqos.adapters.node.node_name import read_node_name
@@ -61,7 +59,6 @@ from memqos.memory_manager.prediction import (
     fails_on_any_machine,
     require_matching_machine,
 )
-from memqos.memory_manager.remediation.steps import NodeAccess
 from memqos.memory_manager.validate import Coverage, with_coverage
 
 
@@ -402,17 +399,6 @@ def _machine_source(host: Host, machine_info: str | None) -> str:
     return {"/": "this machine", "-": "standard input"}.get(source, source)
 
 
-def is_talos(host: Host, config: KubeletConfig | None) -> bool:
-    """Return whether a node, or the configuration that was passed for it, is that of Talos."""
-    if config is not None and source_of(config).is_talos:
-        return True
-    if kernel := read_kernel(host):
-        return kernel.endswith("-talos")
-    # Files that were read with talosctl. Other distributions use this path too.
-    release = host.find_text("etc/os-release")
-    return host.exists("etc/kubernetes/kubelet.yaml") and (not release or "talos" in release)
-
-
 def _read_cpu_checkpoint(host: Host, root_dir: str, checkpoint: str | None) -> bytes | None:
     """Read the ``cpu_manager_state`` that is next to the Memory Manager's checkpoint."""
     if checkpoint is None:
@@ -440,31 +426,6 @@ def _add_node_state(validation: ValidationInput, host: Host) -> ValidationInput:
         has_swap=has_swap(host),
         cgroup_version=read_cgroup_version(host),
     )
-
-
-def read_node_access(host: Host, configured_dir: str | None = None) -> NodeAccess:
-    """Find the checkpoint's path on the node, and the unit that runs kubelet.
-
-    `configured_dir` is the ``--root-dir`` in a configuration that the user supplied.
-    """
-    location = locate_checkpoint(
-        read_recorded_root_dir(host) or find_root_dir(host, configured_dir)
-    )
-    return NodeAccess(
-        name=read_node_name(host),
-        checkpoint=f"/{location}",
-        unit=find_unit(host),
-        is_local=host.root == "/",
-    )
-
-
-def read_pod_names(host: Host) -> Mapping[str, str]:
-    """Return each pod's ``namespace/name``, keyed by pod UID.
-
-    The values come from the directory names in /var/log/pods.
-    """
-    directories = [name.split("_") for name in list_or_empty(host, "var/log/pods")]
-    return {parts[2]: f"{parts[0]}/{parts[1]}" for parts in directories if len(parts) == 3}
 
 
 def is_checkpoint_file(path: str) -> bool:
@@ -582,21 +543,6 @@ def read_reservation_input(
         source = _machine_source(host, checkpoint or host.display(locate_checkpoint(root_dir)))
         return evolve(inputs, machine=recorded_machine(inputs.stored_state)), source
     return inputs, ""
-
-
-def find_unit(host: Host) -> str | None:
-    """Find the running or enabled systemd unit for kubelet. Return None without systemd."""
-    if not host.exists("run/systemd/system"):
-        return None
-    processes = find_kubelet(host).verified
-    cgroup = processes[0].cgroup if processes else ""
-    match = re.search(r"/([\w@.-]+)\.service", cgroup)
-    if match:
-        return match[1]
-    for unit in DISTRIBUTION_UNITS:
-        if host.is_link(f"etc/systemd/system/multi-user.target.wants/{unit}.service"):
-            return unit
-    return "kubelet"
 
 
 def _read_checkpoint(

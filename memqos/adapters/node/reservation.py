@@ -8,12 +8,8 @@ from typing import Any
 from attrs import evolve
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.checkpoint_reader import (
-    is_talos,
-    read_node_access,
-    read_pod_names,
-    read_reservation_input,
-)
+from memqos.adapters.node.access import is_talos, read_node_access, read_pod_names
+from memqos.adapters.node.checkpoint_reader import read_reservation_input
 from memqos.adapters.node.config_files import ConfigFiles
 from memqos.kubelet.config import KubeletConfig, source_of
 from memqos.kubelet.edits import fields_to_set_as_flags

@@ -9,10 +9,10 @@ from attrs import evolve
 from pyfakefs.fake_filesystem import FakeFilesystem
 
 from memqos.adapters.fs.host import Host
+from memqos.adapters.node.access import find_unit
 from memqos.adapters.node.checkpoint_reader import (
     _check_local_machine,
     find_origin,
-    find_unit,
     read_node_inputs,
     read_validation_input,
 )
