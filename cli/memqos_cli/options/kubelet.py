@@ -10,7 +10,12 @@ import click
 from memqos._util import did_you_mean
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import ARCHIVES, open_host
-from memqos.adapters.node.checkpoint_reader import NodeInputs, is_checkpoint_file, read_node_inputs
+from memqos.adapters.node.checkpoint_reader import (
+    NodeInputs,
+    ReadOptions,
+    is_checkpoint_file,
+    read_node_inputs,
+)
 from memqos.adapters.node.kubelet_config import KubeletReader
 from memqos.adapters.node.memory import IOMEM
 from memqos.errors import InputError
@@ -193,11 +198,10 @@ def read_node(
     gates = fields.get("featureGates")
     if not kubelet_config and fields.keys() == {"featureGates"}:
         fields = {}  # gates alone do not describe a kubelet
-    return read_node_inputs(
-        host,
-        KubeletReader(
-            host, kubelet_config, flags=fields, version=kubelet_version, allow_unread=allow_unread
-        ),
+    kubelet = KubeletReader(
+        host, kubelet_config, flags=fields, version=kubelet_version, allow_unread=allow_unread
+    )
+    options = ReadOptions(
         drift_tolerance=drift_tolerance,
         feature_gates=gates,
         checkpoint=checkpoint,
@@ -206,3 +210,4 @@ def read_node(
         iomem=iomem,
         needs_node=needs_node,
     )
+    return read_node_inputs(host, kubelet, options)

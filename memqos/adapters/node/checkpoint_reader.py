@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from attrs import evolve
 
@@ -59,7 +59,7 @@ from memqos.memory_manager.prediction import (
     fails_on_any_machine,
     require_matching_machine,
 )
-from memqos.memory_manager.validate import Coverage, with_coverage
+from memqos.memory_manager.validate import Coverage, coverage_of, with_coverage
 
 
 _LOCAL_MACHINE = Note(
@@ -113,6 +113,42 @@ def find_origin(
     )
 
 
+class ReadOptions(NamedTuple):
+    """The files and settings that `read_node_inputs` uses instead of the node's own.
+
+    Any file name can be ``-`` for standard input.
+
+    Attributes:
+        checkpoint: A checkpoint file or a kubelet log.
+        first_start: Whether `checkpoint` may be missing.
+        machine_info: A cAdvisor MachineInfo file to read instead of ``/sys``.
+        iomem: A file to read instead of ``/proc/iomem``.
+        drift_tolerance: A ``memory-drift-tolerance`` to simulate.
+        feature_gates: Overrides for the feature gates, which apply even without a configuration.
+        needs_node: Whether the ``--root-dir`` in a supplied configuration must exist even on a
+            machine without kubelet.
+    """
+
+    checkpoint: str | None = None
+    first_start: bool = False
+    machine_info: str | None = None
+    iomem: str | None = None
+    drift_tolerance: str | None = None
+    feature_gates: Mapping[str, bool] | None = None
+    needs_node: bool = True
+
+
+class _Source(NamedTuple):
+    """The file that holds the checkpoint or the kubelet log. `data` is None if it is missing."""
+
+    data: bytes | None
+    path: str
+    writable_path: str | None
+    root_dir: str
+    is_log: bool
+    origin: Origin
+
+
 class NodeInputs(NamedTuple):
     """The inputs of checkpoint validation, and their sources.
 
@@ -153,8 +189,8 @@ class NodeInputs(NamedTuple):
     pod_names: Mapping[str, str]
     version_source: str
     notes: tuple[Note, ...]
-    machine_source: str = ""
-    is_talos: bool = False
+    machine_source: str
+    is_talos: bool
 
     @property
     def shows_flags(self) -> bool:
@@ -188,34 +224,14 @@ def read_validation_input(root: Root = "/") -> ValidationInput:
 
 
 def read_node_inputs(
-    host: Host,
-    kubelet: KubeletReader | None = None,
-    *,
-    drift_tolerance: str | None = None,
-    feature_gates: Mapping[str, bool] | None = None,
-    checkpoint: str | None = None,
-    first_start: bool = False,
-    machine_info: str | None = None,
-    iomem: str | None = None,
-    needs_node: bool = True,
+    host: Host, kubelet: KubeletReader | None = None, options: ReadOptions | None = None
 ) -> NodeInputs:
     """Read the inputs of checkpoint validation from a node.
-
-    A file that is passed as an argument is read instead of the node's corresponding file.
-
-    Any file name can be ``-`` for standard input.
 
     Args:
         host: The node's root filesystem.
         kubelet: Reads the configuration and version of `host`. By default, both are detected.
-        drift_tolerance: A ``memory-drift-tolerance`` to simulate.
-        feature_gates: Overrides for the feature gates, which apply even without a configuration.
-        checkpoint: A checkpoint file or a kubelet log.
-        first_start: Whether `checkpoint` may be missing.
-        machine_info: A cAdvisor MachineInfo file to read instead of ``/sys``.
-        iomem: A file to read instead of ``/proc/iomem``.
-        needs_node: Whether the ``--root-dir`` in a supplied configuration must exist even on a
-            machine without kubelet.
+        options: The files and settings to use instead of the node's own.
 
     Raises:
         HostIOError: A file cannot be read.
@@ -223,72 +239,90 @@ def read_node_inputs(
     """
     host.check()
     kubelet = kubelet or KubeletReader(host)
-    configured_dir = kubelet.given_root_dir
-    root_dir = find_root_dir(host, configured_dir) if checkpoint is None else DEFAULT_ROOT_DIR
-    if checkpoint is None and configured_dir and not (needs_node or _may_be_node(host, root_dir)):
-        data, path, file = None, host.display(locate_checkpoint(root_dir)), None
-    else:
-        data, path, file = _read_checkpoint(
-            host, checkpoint, root_dir, directory_required=not (kubelet.files or kubelet.flags)
-        )
-    is_log = data is not None and checkpoint is not None and _is_log(data)
-    origin = find_origin(host, checkpoint, machine_info, root_dir=root_dir, is_log=is_log)
-    image, image_note = _read_image(host, iomem, is_remote=origin.is_remote)
-    files = {"kubelet-config": kubelet.files, "machine-info": [machine_info], "iomem": [iomem]}
-    flags = {**kubelet.flags, **({"featureGates": feature_gates} if feature_gates else {})}
-    inputs = NodeInputs(
+    options = options or ReadOptions()
+    source = _read_source(host, kubelet, options)
+    image, image_note = _read_image(host, options.iomem, is_remote=source.origin.is_remote)
+    validation, notes = (
+        (None, ()) if source.is_log else _read_validation(host, kubelet, options, source, image)
+    )
+    has_machine = validation is not None and coverage_of(validation).machine_known
+    if image_note and _needs_image(validation, options):
+        notes += (image_note,)
+    # Rewriting a checkpoint that was extracted from other text would discard that text.
+    is_extracted = validation is not None and validation.checkpoint != source.data
+    return NodeInputs(
         host=host,
         config_files=kubelet.files,
-        arguments=tuple(_arguments(host, checkpoint, files, flags, kubelet.requested_version)),
-        is_stdin=checkpoint == "-",
-        validation=None,
-        log=decode_log(data or b"", path) if is_log else None,
+        arguments=tuple(_arguments(host, kubelet, options)),
+        is_stdin=options.checkpoint == "-",
+        validation=validation,
+        log=decode_log(source.data or b"", source.path) if source.is_log else None,
         image=image,
-        checkpoint_path=path,
-        checkpoint_file=file,
-        node_checkpoint="/" + locate_checkpoint(read_recorded_root_dir(host) or root_dir),
-        is_copy=origin.is_copy,
-        node_name=read_node_name(host) if origin.describes_node else None,
-        unit=None if origin.is_remote else find_unit(host),
+        checkpoint_path=source.path,
+        checkpoint_file=None if is_extracted else source.writable_path,
+        node_checkpoint="/" + locate_checkpoint(read_recorded_root_dir(host) or source.root_dir),
+        is_copy=source.origin.is_copy,
+        node_name=read_node_name(host) if source.origin.describes_node else None,
+        unit=None if source.origin.is_remote else find_unit(host),
         pod_names=read_pod_names(host),
-        version_source="",
-        notes=(image_note,) if image_note and (iomem or not is_log) else (),
+        version_source=_version_source(kubelet, validation) if validation else "",
+        notes=notes,
+        machine_source=_machine_source(host, options.machine_info) if has_machine else "",
+        is_talos=is_talos(host, validation.config if validation else kubelet.given_config),
     )
-    if is_log:
-        return inputs._replace(is_talos=is_talos(host, kubelet.given_config))
-    if len(data or b"") > MAX_INPUT_BYTES:
+
+
+def _read_source(host: Host, kubelet: KubeletReader, options: ReadOptions) -> _Source:
+    """Read the checkpoint or log that `options` names, or else the node's own checkpoint."""
+    name, configured_dir = options.checkpoint, kubelet.given_root_dir
+    root_dir = find_root_dir(host, configured_dir) if name is None else DEFAULT_ROOT_DIR
+    if (
+        name is None
+        and configured_dir
+        and not (options.needs_node or _may_be_node(host, root_dir))
+    ):
+        data, path, writable_path = None, host.display(locate_checkpoint(root_dir)), None
+    else:
+        data, path, writable_path = _read_checkpoint(
+            host, name, root_dir, directory_required=not (kubelet.files or kubelet.flags)
+        )
+    is_log = data is not None and name is not None and _is_log(data)
+    if not is_log and len(data or b"") > MAX_INPUT_BYTES:
         raise HostIOError(path, f"larger than {MAX_INPUT_BYTES} bytes")
-    content, notes = _check_checkpoint(
-        data,
-        path,
-        is_explicit=checkpoint is not None,
-        missing_ok=first_start,
+    origin = find_origin(host, name, options.machine_info, root_dir=root_dir, is_log=is_log)
+    return _Source(data, path, writable_path, root_dir, is_log, origin)
+
+
+def _read_validation(
+    host: Host,
+    kubelet: KubeletReader,
+    options: ReadOptions,
+    source: _Source,
+    image: KernelImage | None,
+) -> tuple[ValidationInput, tuple[Note, ...]]:
+    """Combine a checkpoint with its configuration and machine, and return any notes about them."""
+    origin = source.origin
+    content, checkpoint_notes = _check_checkpoint(
+        source.data,
+        source.path,
+        is_explicit=options.checkpoint is not None,
+        missing_ok=options.first_start,
         is_live=origin.is_live,
     )
-    if content != data:  # rewriting would discard the surrounding text
-        inputs = inputs._replace(checkpoint_file=None)
-    try:
-        if content is None and not kubelet.allow_unread:
-            config, config_gap = _select_config(kubelet, origin), None
-        elif kubelet.files or content is None:
-            config, config_gap = kubelet.skip_unsupported(_select_config(kubelet, origin))
-        else:  # the checkpoint alone shows the drift
-            config, config_gap = kubelet.config_or_gap()
-    except UnreadSettingError as error:
-        config, config_gap = kubelet.skip_unread(error)
+    config, config_gap = _read_config(kubelet, origin, has_checkpoint=content is not None)
     is_unrelated = host.root == "/" and origin.is_copy and fails_on_any_machine(content, config)
-    machine, machine_warnings = _find_machine(
-        host, machine_info, config, has_kubelet=origin.has_kubelet and not is_unrelated
+    machine, warnings = _find_machine(
+        host, options.machine_info, config, has_kubelet=origin.has_kubelet and not is_unrelated
     )
     validation = ValidationInput(
         machine=machine or placeholder_machine(config),
         checkpoint=content,
         kernel_image=image,
         config=config,
-        feature_gates=feature_gates or {},
+        feature_gates=options.feature_gates or {},
         kubelet_version=kubelet.version,
-        drift_tolerance=drift_tolerance,
-        cpu_checkpoint=_read_cpu_checkpoint(host, root_dir, checkpoint),
+        drift_tolerance=options.drift_tolerance,
+        cpu_checkpoint=_read_cpu_checkpoint(host, source.root_dir, options.checkpoint),
         _coverage=Coverage(
             machine_known=machine is not None,
             config_gap=config_gap,
@@ -297,27 +331,38 @@ def read_node_inputs(
     )
     if origin.describes_node and origin.has_kubelet:
         validation = choose_version(_add_node_state(validation, host))
-    if machine is None:
-        notes, inputs = (), inputs._replace(notes=())
-    notes += (
-        *map(Note, machine_warnings),
-        *map(Note, memory_loss_warnings(validation, read_backups(file) if file else ())),
-        *(
-            ()
-            if is_unrelated
-            else _check_local_machine(host, checkpoint, machine_info, validation)
-        ),
-    )
-    if validation.settings.policy_name == "Static":  # other policies ignore the kernel image
-        notes += inputs.notes
+    backups = read_backups(source.writable_path) if source.writable_path else ()
+    notes = () if machine is None else checkpoint_notes
+    notes += tuple(map(Note, (*warnings, *memory_loss_warnings(validation, backups))))
+    if not is_unrelated:
+        notes += _check_local_machine(host, options.checkpoint, options.machine_info, validation)
+    return validation, notes
+
+
+def _read_config(
+    kubelet: KubeletReader, origin: Origin, *, has_checkpoint: bool
+) -> tuple[KubeletConfig | None, Note | None]:
+    """Return kubelet's configuration, and the reason if the check must do without it."""
+    try:
+        if not has_checkpoint and not kubelet.allow_unread:
+            return _select_config(kubelet, origin), None
+        if kubelet.files or not has_checkpoint:
+            return kubelet.skip_unsupported(_select_config(kubelet, origin))
+        return kubelet.config_or_gap()  # The checkpoint alone shows the drift.
+    except UnreadSettingError as error:
+        return kubelet.skip_unread(error)
+
+
+def _needs_image(validation: ValidationInput | None, options: ReadOptions) -> bool:
+    """Return whether the user must know about a problem with the kernel image's size."""
+    if validation is None:
+        return bool(options.iomem)
+    return coverage_of(validation).machine_known and validation.settings.policy_name == "Static"
+
+
+def _version_source(kubelet: KubeletReader, validation: ValidationInput) -> str:
     is_stated = kubelet.version is None and not validation.version_assumed
-    return inputs._replace(
-        validation=validation,
-        version_source="stated in the configuration" if is_stated else kubelet.version_source,
-        notes=notes,
-        machine_source=_machine_source(host, machine_info) if machine else "",
-        is_talos=is_talos(host, config),
-    )
+    return "stated in the configuration" if is_stated else kubelet.version_source
 
 
 def _select_config(kubelet: KubeletReader, origin: Origin) -> KubeletConfig | None:
@@ -325,25 +370,23 @@ def _select_config(kubelet: KubeletReader, origin: Origin) -> KubeletConfig | No
     return kubelet.given_config if kubelet.files and not origin.describes_node else kubelet.config
 
 
-def _arguments(
-    host: Host,
-    checkpoint: str | None,
-    files: Mapping[str, Sequence[str | None]],
-    flags: Mapping[str, Any],
-    kubelet_version: int | None,
-) -> Iterator[str]:
+def _arguments(host: Host, kubelet: KubeletReader, options: ReadOptions) -> Iterator[str]:
     """Spell the arguments of `read_node_inputs` as those of a memqos command."""
-    if checkpoint is not None:
+    if (checkpoint := options.checkpoint) is not None:
         yield f"./{checkpoint}" if checkpoint.startswith("-") else checkpoint
     if host.root != "/":
         yield from ("--root", host.root)
-    for option, names in files.items():
-        for name in filter(None, names):
-            yield from (f"--{option}", name)
-    for field, value in flags.items():
+    for name in filter(None, kubelet.files):
+        yield from ("--kubelet-config", name)
+    if options.machine_info:
+        yield from ("--machine-info", options.machine_info)
+    if options.iomem:
+        yield from ("--iomem", options.iomem)
+    gates = {"featureGates": options.feature_gates} if options.feature_gates else {}
+    for field, value in {**kubelet.flags, **gates}.items():
         yield from f"--{format_flag(field, value)}".split("=", 1)
-    if kubelet_version is not None:
-        yield from ("--kubelet-version", f"1.{kubelet_version}")
+    if kubelet.requested_version is not None:
+        yield from ("--kubelet-version", f"1.{kubelet.requested_version}")
 
 
 def _missing_inputs(
@@ -496,8 +539,8 @@ def read_reservation_input(
 
     This machine counts as the node only if it has kubelet's root directory. Without its /sys,
     the topology is what the checkpoint records, or a placeholder. Only root can read the node's
-    own checkpoint, so a failure is an error only if `needs_checkpoint` is set. The other arguments
-    and the errors are the same as for `read_node_inputs`.
+    own checkpoint, so a failure is an error only if `needs_checkpoint` is set. See `ReadOptions`
+    for the other arguments, and `read_node_inputs` for the errors.
     """
     host.check()
     kubelet = KubeletReader(host, kubelet_config, version=kubelet_version)

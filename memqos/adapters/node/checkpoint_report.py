@@ -8,10 +8,7 @@ from collections.abc import Sequence
 from attrs import evolve
 
 from memqos.adapters.fs.roots import Root, open_host
-from memqos.adapters.node.checkpoint_reader import (
-    NodeInputs,
-    read_node_inputs,
-)
+from memqos.adapters.node.checkpoint_reader import NodeInputs, ReadOptions, read_node_inputs
 from memqos.adapters.node.config_files import ConfigFiles
 from memqos.adapters.node.kubelet_config import KubeletReader
 from memqos.adapters.program import find_program
@@ -141,4 +138,4 @@ def read_root(
     version = None if kubelet_version is None else parse_version_argument(kubelet_version)
     host = open_host(root)
     kubelet = KubeletReader(host, version=version, allow_unread=allow_unread)
-    return read_node_inputs(host, kubelet, drift_tolerance=drift_tolerance)
+    return read_node_inputs(host, kubelet, ReadOptions(drift_tolerance=drift_tolerance))

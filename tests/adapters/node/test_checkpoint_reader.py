@@ -11,6 +11,7 @@ from pyfakefs.fake_filesystem import FakeFilesystem
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.access import find_unit
 from memqos.adapters.node.checkpoint_reader import (
+    ReadOptions,
     _check_local_machine,
     find_origin,
     read_node_inputs,
@@ -87,11 +88,11 @@ def test_checkpoint_next_to_pods_is_compared_with_this_machine(fs: FakeFilesyste
 
 def test_snapshot_passed_as_a_checkpoint_raises(tmp_path: Path) -> None:
     with pytest.raises(InputError, match="is a directory"):
-        read_node_inputs(Host("/"), checkpoint=str(tmp_path))
+        read_node_inputs(Host("/"), options=ReadOptions(checkpoint=str(tmp_path)))
     for kind in ("tar", "gztar"):
         archive = shutil.make_archive(str(tmp_path / "node"), kind, "examples/kep-6232")
         with pytest.raises(InputError, match="is a snapshot"):
-            read_node_inputs(Host("/"), checkpoint=archive)
+            read_node_inputs(Host("/"), options=ReadOptions(checkpoint=archive))
 
 
 @pytest.mark.parametrize(
