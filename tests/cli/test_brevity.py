@@ -11,8 +11,9 @@ import pytest
 from memqos.advice import Edit, MissingInput, SkippedCheck, Step, fix
 from memqos.findings import Finding, Note, Report, Status
 from memqos.rules.memory_qos import MIN_EQUALS_MAX
+from memqos_cli.output.model import Output, Screen
 from memqos_cli.output.notes import print_notes
-from memqos_cli.output.report import Output, Screen, report_text
+from memqos_cli.output.report import report_text
 from tests.support.examples import EXAMPLES
 from tests.support.program import memqos
 

@@ -11,7 +11,8 @@ from memqos.findings import Status
 from memqos.manifests import NodeFacts
 from memqos.memory_qos.cluster import ClusterStatus, Proposal, cluster_status
 from memqos_cli.output.memory_qos.cluster import STATUS_HINTS, status_screen
-from memqos_cli.output.report import Output, report_text
+from memqos_cli.output.model import Output
+from memqos_cli.output.report import report_text
 from tests.support.cluster import TIERED, pod_object
 from tests.support.program import CommandResult
 

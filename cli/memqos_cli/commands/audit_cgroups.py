@@ -36,7 +36,8 @@ from memqos_cli.options.suppressions import (
 from memqos_cli.output.memory_qos.audit import audit_screen
 from memqos_cli.output.memory_qos.labels import display_names
 from memqos_cli.output.memory_qos.metrics import audit_metrics
-from memqos_cli.output.report import Output, finish
+from memqos_cli.output.model import Output
+from memqos_cli.output.report import finish
 
 
 @click.command(cls=ReportCommand, kind="CgroupAudit")

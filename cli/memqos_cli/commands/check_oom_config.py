@@ -14,9 +14,10 @@ from memqos_cli.options.common import require_one_stdin, verbosity_options
 from memqos_cli.options.oom import Policy, policy_options, talos_label
 from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.output import document
+from memqos_cli.output.model import CI_FORMATS, Output
 from memqos_cli.output.oom.config import config_screen
 from memqos_cli.output.oom.variables import names_text
-from memqos_cli.output.report import CI_FORMATS, Output, finish
+from memqos_cli.output.report import finish
 from memqos_cli.output.terminal import write
 
 

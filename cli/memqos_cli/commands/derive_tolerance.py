@@ -19,7 +19,8 @@ from memqos_cli.options.common import (
 )
 from memqos_cli.options.report import ReportCommand, answer_options
 from memqos_cli.output.memory_manager.tolerance import tolerance_screen
-from memqos_cli.output.report import Output, finish
+from memqos_cli.output.model import Output
+from memqos_cli.output.report import finish
 
 
 @click.command(cls=ReportCommand, kind="DriftTolerance")

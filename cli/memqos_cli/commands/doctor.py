@@ -29,7 +29,8 @@ from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.options.source import Source, pass_source
 from memqos_cli.options.suppressions import load_suppressions
 from memqos_cli.output.doctor import DOCTOR_HINTS, diagnosis_screen
-from memqos_cli.output.report import Output, finish
+from memqos_cli.output.model import Output
+from memqos_cli.output.report import finish
 from memqos_cli.output.terminal import note
 
 

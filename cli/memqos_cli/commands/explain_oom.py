@@ -19,8 +19,9 @@ from memqos_cli.options.common import (
 )
 from memqos_cli.options.pod_names import load_pods
 from memqos_cli.options.report import ReportCommand, report_options
+from memqos_cli.output.model import Output
 from memqos_cli.output.oom.postmortem import LOG_HINTS, analysis_screen
-from memqos_cli.output.report import Output, finish
+from memqos_cli.output.report import finish
 from memqos_cli.output.terminal import note
 
 

@@ -13,10 +13,11 @@ from memqos_cli.options.named_files import config_files
 from memqos_cli.options.oom import Policy, policy_options, talos_label
 from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.options.source import Source, pass_source
+from memqos_cli.output.model import CI_FORMATS, Output
 from memqos_cli.output.oom.config import config_screen
 from memqos_cli.output.oom.killable import killable_screen
 from memqos_cli.output.oom.labels import assumed_talos
-from memqos_cli.output.report import CI_FORMATS, Output, finish
+from memqos_cli.output.report import finish
 
 
 @click.command(cls=ReportCommand, kind="KillablePods")

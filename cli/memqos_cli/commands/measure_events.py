@@ -29,8 +29,9 @@ from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.output.advice import HINTS
 from memqos_cli.output.memory_qos.events import COMPARISON_HINTS, event_metrics, events_screen
 from memqos_cli.output.memory_qos.labels import display_names
+from memqos_cli.output.model import Output
 from memqos_cli.output.progress import progress
-from memqos_cli.output.report import Output, finish, print_result
+from memqos_cli.output.report import finish, print_result
 
 
 _SNAPSHOT_HINT = "compare two snapshots with --before and --after"

@@ -37,9 +37,10 @@ from memqos_cli.output.memory_qos.plan import (
     plan_screen,
 )
 from memqos_cli.output.memory_qos.usage_plot import draw_usage
+from memqos_cli.output.model import CI_FORMATS, Output
 from memqos_cli.output.plot import plot_option
 from memqos_cli.output.progress import start_stage
-from memqos_cli.output.report import CI_FORMATS, Output, finish
+from memqos_cli.output.report import finish
 from memqos_cli.output.terminal import note
 
 

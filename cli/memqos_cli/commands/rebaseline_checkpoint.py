@@ -36,7 +36,8 @@ from memqos_cli.output.memory_manager.rebaseline import (
     rebaseline_screen,
 )
 from memqos_cli.output.memory_manager.tolerance import image_hints
-from memqos_cli.output.report import DOCUMENT_FORMATS, Output, finish
+from memqos_cli.output.model import DOCUMENT_FORMATS, Output
+from memqos_cli.output.report import finish
 from memqos_cli.output.terminal import note, write
 
 

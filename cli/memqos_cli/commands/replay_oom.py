@@ -34,12 +34,13 @@ from memqos_cli.options.oom import (
 )
 from memqos_cli.options.pod_names import load_pod_names, pod_names_option
 from memqos_cli.options.report import ReportCommand, answer_options
+from memqos_cli.output.model import DOCUMENT_FORMATS, Output
 from memqos_cli.output.oom.labels import assumed_talos
 from memqos_cli.output.oom.replay import actions_screen, replay_screen
 from memqos_cli.output.oom.replay_plot import draw
 from memqos_cli.output.plot import plot_option
 from memqos_cli.output.progress import progress
-from memqos_cli.output.report import DOCUMENT_FORMATS, Output, finish
+from memqos_cli.output.report import finish
 from memqos_cli.output.terminal import note
 
 

@@ -14,7 +14,8 @@ from memqos_cli.options.common import kubelet_version_option, parsed_with, requi
 from memqos_cli.options.kubelet import open_source, reservation_options
 from memqos_cli.options.report import ReportCommand, answer_options
 from memqos_cli.output.memory_manager.reservation import RESERVATION_HINTS, reservation_screen
-from memqos_cli.output.report import Output, finish
+from memqos_cli.output.model import Output
+from memqos_cli.output.report import finish
 
 
 @click.command(cls=ReportCommand, kind="MemoryReservation")

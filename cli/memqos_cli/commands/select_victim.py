@@ -32,8 +32,9 @@ from memqos_cli.options.oom import (
 from memqos_cli.options.pod_names import load_pod_names, pod_names_option
 from memqos_cli.options.report import ReportCommand, answer_options
 from memqos_cli.output.advice import error_text
+from memqos_cli.output.model import Output
 from memqos_cli.output.oom.victim import selection_screen
-from memqos_cli.output.report import Output, finish
+from memqos_cli.output.report import finish
 
 
 class _Command(ReportCommand):

@@ -26,7 +26,8 @@ from memqos_cli.options.common import (
     verbosity_options,
 )
 from memqos_cli.options.report import ReportCommand, answer_options
-from memqos_cli.output.report import Output, Screen, finish
+from memqos_cli.output.model import Output, Screen
+from memqos_cli.output.report import finish
 from memqos_cli.output.terminal import note, note_replaced, printable, write_bytes
 
 

@@ -23,7 +23,8 @@ from memqos_cli.output.memory_manager.checkpoint import (
 )
 from memqos_cli.output.memory_manager.metrics import validation_metrics
 from memqos_cli.output.memory_manager.tolerance import image_hints
-from memqos_cli.output.report import CI_FORMATS, Output, Screen, finish
+from memqos_cli.output.model import CI_FORMATS, Output, Screen
+from memqos_cli.output.report import finish
 
 
 @click.command(cls=CheckpointCommand, kind="CheckpointValidation")

@@ -17,7 +17,8 @@ from memqos.serialize import document
 from memqos_cli.options.common import VERBOSE, Command, option_group, output_option
 from memqos_cli.options.named_files import FileCommand
 from memqos_cli.options.source import find_source
-from memqos_cli.output.report import CI_FORMATS, DOCUMENT_FORMATS, Output, write_report
+from memqos_cli.output.model import CI_FORMATS, DOCUMENT_FORMATS, Output
+from memqos_cli.output.report import write_report
 
 
 def report_options(groups: Sequence[RuleGroup], *formats: str) -> Callable[[Command], Command]:

@@ -20,7 +20,8 @@ from memqos.rules.memory_qos import MIN_EQUALS_MAX
 from memqos_cli.output.advice import HINTS
 from memqos_cli.output.memory_qos.findings import describe_finding
 from memqos_cli.output.memory_qos.labels import DisplayName, display_names
-from memqos_cli.output.report import Output, Screen, problem_headline
+from memqos_cli.output.model import Output, Screen
+from memqos_cli.output.report import problem_headline
 from memqos_cli.output.terminal import table
 
 

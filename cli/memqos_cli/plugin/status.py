@@ -31,8 +31,9 @@ from memqos_cli.options.common import (
 from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.output.help import CONTEXT_SETTINGS
 from memqos_cli.output.memory_qos.cluster import STATUS_HINTS, status_screen
+from memqos_cli.output.model import Output
 from memqos_cli.output.progress import progress, start_stage
-from memqos_cli.output.report import Output, finish
+from memqos_cli.output.report import finish
 
 
 _ACTIVE_PODS: Final = "status.phase!=Succeeded,status.phase!=Failed"

@@ -29,7 +29,7 @@ from memqos_cli.output.memory_manager.formatting import (
     doubt_headline,
 )
 from memqos_cli.output.memory_manager.tolerance import tolerance_text
-from memqos_cli.output.report import Output, Screen
+from memqos_cli.output.model import Output, Screen
 from memqos_cli.output.screen import (
     labeled,
     paragraph,

@@ -12,7 +12,7 @@ from memqos_cli.output.memory_manager.checkpoint import (
 )
 from memqos_cli.output.memory_manager.formatting import describe_finding
 from memqos_cli.output.memory_manager.tolerance import tolerance_text
-from memqos_cli.output.report import Screen
+from memqos_cli.output.model import Screen
 from memqos_cli.output.screen import labeled, paragraph, sections, sentence
 from memqos_cli.output.terminal import table
 

@@ -12,7 +12,7 @@ from memqos.memory_manager.remediation.reserved_memory import Reservation
 from memqos.quantity import format_bytes, format_size
 from memqos_cli.output.advice import HINTS, advice_text, edit_lines
 from memqos_cli.output.memory_manager.allocation import admission_text
-from memqos_cli.output.report import Screen
+from memqos_cli.output.model import Screen
 from memqos_cli.output.screen import paragraph, sections, sentence
 from memqos_cli.output.terminal import escape, table
 

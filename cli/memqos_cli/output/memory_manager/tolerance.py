@@ -9,7 +9,7 @@ from memqos.memory_manager import KernelImage, Reason, ValidationResult
 from memqos.memory_manager.iomem import ImageStatus
 from memqos.quantity import format_bytes
 from memqos_cli.output.advice import HINTS
-from memqos_cli.output.report import Screen
+from memqos_cli.output.model import Screen
 from memqos_cli.output.screen import paragraph, sections
 from memqos_cli.output.terminal import table
 

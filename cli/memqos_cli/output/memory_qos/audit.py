@@ -26,7 +26,7 @@ from memqos_cli.output.memory_qos.labels import (
 )
 from memqos_cli.output.memory_qos.protection import protection_tree
 from memqos_cli.output.memory_qos.state import state_text, version_text
-from memqos_cli.output.report import Output, Screen
+from memqos_cli.output.model import Output, Screen
 from memqos_cli.output.screen import labeled, sections
 from memqos_cli.output.terminal import table
 

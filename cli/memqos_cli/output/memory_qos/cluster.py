@@ -21,7 +21,7 @@ from memqos.memory_qos.cluster import (
 from memqos.memory_qos.updates import When
 from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN
 from memqos_cli.output.memory_qos.preview import behavior_text, upgrade_text, usage_text
-from memqos_cli.output.report import Output, Screen, describe
+from memqos_cli.output.model import Output, Screen, describe
 from memqos_cli.output.screen import paragraph, sections
 from memqos_cli.output.terminal import table
 

@@ -14,8 +14,8 @@ from memqos_cli.output.advice import HINTS
 from memqos_cli.output.memory_qos.comparison import comparison_summary, comparison_text
 from memqos_cli.output.memory_qos.findings import describe_finding
 from memqos_cli.output.memory_qos.labels import DisplayName, row_name
+from memqos_cli.output.model import Output, Screen
 from memqos_cli.output.prometheus import gauge, render
-from memqos_cli.output.report import Output, Screen
 from memqos_cli.output.screen import paragraph
 from memqos_cli.output.terminal import table
 

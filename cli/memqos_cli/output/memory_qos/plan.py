@@ -41,7 +41,7 @@ from memqos_cli.output.memory_qos.preview import (
     usage_text,
 )
 from memqos_cli.output.memory_qos.state import state_text, version_text
-from memqos_cli.output.report import CI_FORMATS, Output, Screen
+from memqos_cli.output.model import CI_FORMATS, Output, Screen
 from memqos_cli.output.screen import paragraph, sections
 from memqos_cli.output.terminal import note, printable, table
 from memqos_cli.output.unrendered import group_unrendered, unrendered_line

@@ -8,8 +8,8 @@ from memqos.findings import Finding
 from memqos.oom.config import problem_position, single_expression_note
 from memqos.oom.config_check import ConfigCheck
 from memqos.rules.oom import KILLS_LIMITED, TRIGGER_CONSTANT
+from memqos_cli.output.model import Screen
 from memqos_cli.output.oom.labels import assumed_talos
-from memqos_cli.output.report import Screen
 
 
 def config_screen(check: ConfigCheck, fail_on: Collection[str], *, talos: str) -> Screen:

@@ -9,8 +9,8 @@ from memqos.findings import Finding
 from memqos.oom.killable import KillablePod, KillablePods, kill_order
 from memqos.quantity import format_size
 from memqos.rules.oom import PROTECTED_POD_KILLABLE
+from memqos_cli.output.model import Screen
 from memqos_cli.output.oom.labels import class_label
-from memqos_cli.output.report import Screen
 from memqos_cli.output.screen import paragraph
 from memqos_cli.output.terminal import table
 

@@ -28,8 +28,8 @@ from memqos_cli.output.advice import (
     HINTS,
     advice_text,
 )
+from memqos_cli.output.model import Screen
 from memqos_cli.output.oom.labels import class_label, victims_text
-from memqos_cli.output.report import Screen
 from memqos_cli.output.screen import (
     file_location,
     finding_block,

@@ -17,6 +17,7 @@ from memqos.oom.recording import Step
 from memqos.oom.replay_results import ActionsResult, RecordingResult, Replay
 from memqos.oom.variables import NEVER_NS
 from memqos.quantity import format_size
+from memqos_cli.output.model import Screen
 from memqos_cli.output.oom.labels import (
     cgroup_label,
     class_label,
@@ -24,7 +25,6 @@ from memqos_cli.output.oom.labels import (
     score_label,
     victims_text,
 )
-from memqos_cli.output.report import Screen
 from memqos_cli.output.screen import paragraph, sections
 from memqos_cli.output.terminal import table, utc
 

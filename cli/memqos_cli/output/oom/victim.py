@@ -8,13 +8,13 @@ from memqos._util import counted
 from memqos.oom import Eligibility, Selection
 from memqos.oom.victim import in_kill_order
 from memqos.quantity import format_size
+from memqos_cli.output.model import Screen
 from memqos_cli.output.oom.labels import (
     cgroup_label,
     class_label,
     notes_text,
     score_label,
 )
-from memqos_cli.output.report import Screen
 from memqos_cli.output.screen import paragraph, sections
 from memqos_cli.output.terminal import table
 

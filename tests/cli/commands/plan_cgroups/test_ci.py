@@ -9,7 +9,7 @@ from xml.etree import ElementTree as ET
 import pytest
 from jsonschema import Draft4Validator, FormatChecker
 
-from memqos_cli.output import report
+from memqos_cli.output import model, report
 from tests.support.program import CommandResult, memqos
 from tests.support.tools import run_tool
 
@@ -101,7 +101,8 @@ def test_junit_fails_cases_that_match_fail_on() -> None:
 
 @pytest.mark.usefixtures("workspace")
 def test_junit_has_the_attributes_for_gitlab_and_jenkins(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(report, "now", iter([1e9, 1e9 + 2.5]).__next__)
+    monkeypatch.setattr(model, "now", lambda: 1e9)
+    monkeypatch.setattr(report, "now", lambda: 1e9 + 2.5)
 
     (suite,) = ET.fromstring(run("junit").out)
 

@@ -1,0 +1,129 @@
+"""What a command passes to `finish`: its output options and its own parts of the screen."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Sequence
+from time import time as now
+
+from attrs import Factory, evolve, frozen
+
+from memqos.advice import MissingInput
+from memqos.errors import HostIOError
+from memqos.findings import (
+    Finding,
+    Note,
+    Report,
+    Severity,
+)
+
+
+CI_FORMATS = ("junit", "sarif", "github")
+DOCUMENT_FORMATS = ("json", "yaml")
+
+
+@frozen(kw_only=True, eq=False, repr=False)  # fewer methods to compile at each start
+class Output:
+    """The options that decide how a report is printed.
+
+    Attributes:
+        format: The value of -o.
+        command: The name of the command.
+        fail_on: The codes and severities that fail the command, besides errors.
+        verbose: Whether to list informational findings and all details.
+        is_stream: Whether the command prints one report after another.
+        start_time: When the command started, in seconds since the epoch.
+        added: The notes that the check cannot know, such as a plot that was not written.
+        notice: A summary that precedes the GitHub annotations.
+    """
+
+    format: str
+    command: str
+    fail_on: tuple[str, ...] = ()
+    verbose: bool = False
+    is_stream: bool = False
+    start_time: float = Factory(lambda: now())  # noqa: PLW0108 - tests replace the clock
+    added: Report = Factory(Report)
+    notice: str = ""
+
+    @property
+    def is_wide(self) -> bool:
+        """Whether to print exact values and complete paths."""
+        return self.format == "wide"
+
+    def is_brief(self, finding: Finding) -> bool:
+        """Return whether a finding gets only one short fix, as it does not fail the command."""
+        return not (self.verbose or finding.matches({Severity.ERROR, *self.fail_on}))
+
+    def after_saving(self, save: Callable[[], None]) -> Output:
+        """Call `save`, which writes a requested file besides the report.
+
+        If it fails, the report keeps its findings, but is never OK.
+        """
+        try:
+            save()
+        except HostIOError as error:
+            failure = Note(f"cannot write {error}")
+            return evolve(self, added=self.added + Report(unchecked=[failure]))
+        return self
+
+
+#: Returns the subject and the message of a finding.
+Describe = Callable[[Finding], tuple[str, str]]
+
+
+def describe(finding: Finding) -> tuple[str, str]:
+    """Return the subject and the message that a screen shows by default."""
+    pod = " ".join(part for part in (finding.pod, finding.container) if part)
+    return pod or finding.path or finding.setting or "node", finding.message
+
+
+@frozen(kw_only=True, eq=False, repr=False)  # fewer methods to compile at each start
+class Screen:
+    """A command's own parts of the text output.
+
+    Attributes:
+        headline: The text after the verdict. By default, it names the most severe problem.
+        subject: What was checked, for a default headline that says OK.
+        caveat: A sentence after the headline, about what the verdict does not cover.
+        assumed: An assumed version that decides the verdict, such as ``kubelet 1.37``. No other
+            part may name it.
+        header: Lines directly below the verdict.
+        body: Tables and other sections, above the findings.
+        findings: The findings to list, if `body` shows the others. By default, all.
+        always_shown: The codes of informational findings that are listed without -v.
+        shared_cautions: The side effects that describe all commands of a kind. Each is shown only
+            with the first advice that has it.
+        describe: Returns the subject and the message of a finding.
+        groups_findings: Whether to show the whole advice only for the first workload with each
+            code, and the edits of the others, unless -v is given.
+        summarized: The codes of warnings whose summary is enough to follow their fix. It replaces
+            the message if another finding fails the command, unless -v is given.
+        has_node_fixes: Whether a warning keeps an alternative that fixes the whole node.
+        closing: A section between the findings and the footer.
+        has_details: Whether -v adds to these parts, so that the footer says so.
+        scope: What was checked, such as ``3 pods``. It starts the summary line.
+        has_summary: Whether to print the summary line. The answer to a question has none.
+        shown_notes: The notes that these parts already show.
+        shown_inputs: The missing inputs that these parts already ask for. Only -v lists the checks
+            that need them.
+    """
+
+    headline: str | None = None
+    subject: str = ""
+    caveat: str = ""
+    assumed: str = ""
+    header: str = ""
+    body: str = ""
+    findings: Sequence[Finding] | None = None
+    always_shown: Collection[str] = ()
+    shared_cautions: Collection[str] = ()
+    describe: Describe = describe
+    groups_findings: bool = False
+    summarized: Collection[str] = ()
+    has_node_fixes: bool = False
+    closing: str = ""
+    has_details: bool = False
+    scope: str = ""
+    has_summary: bool = True
+    shown_notes: Collection[Note] = ()
+    shown_inputs: Collection[MissingInput] = ()
