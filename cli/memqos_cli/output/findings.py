@@ -35,45 +35,132 @@ _MAX_PER_CODE = 5
 _MAX_PER_GROUP = 25
 
 
-def findings_text(
-    findings: Sequence[Finding], screen: Screen, output: Output, said: set[str]
-) -> str:
-    """Format findings and their fixes, most severe first. Without -v, limit them per code."""
-    groups: dict[tuple[str, str | None], list[Finding]] = {}
-    for finding in by_severity(findings):
-        # The limit must not hide a different reason.
-        reason = finding.message if finding.code in screen.always_shown else None
-        groups.setdefault((finding.code, reason), []).append(finding)
-    blocks: list[str] = []
-    for (code, _), group in groups.items():
-        if output.verbose:
-            blocks += (_verbose_text(finding, screen, said) for finding in group)
-            continue
-        is_grouped = screen.groups_findings and all(item.pod for item in group)
-        is_failing_group = is_grouped and not output.is_brief(group[0])
-        shown = group[: _MAX_PER_GROUP if is_failing_group else _MAX_PER_CODE]
-        if is_grouped:
-            sets = _partition(
-                shown,
-                lambda item: (item.severity, output.is_brief(item), item.advice.side_effects),
-            )
-            blocks += (_group_text(items, screen, output, said) for items in sets)
-        else:
-            sets = _partition(shown, lambda item: shown_advice(item, screen, output))
-            blocks += (_shared_text(items, screen, output, said) for items in sets)
-        if omitted := len(group) - len(shown):
-            blocks.append(_omitted_line(omitted, code))
-    return sections(*blocks)
+class FindingFormatter:
+    """Formats the findings of one screen in order, and remembers what it has already said."""
 
+    def __init__(self, screen: Screen, output: Output) -> None:
+        self._screen = screen
+        self._output = output
+        self._said: set[str] = set()
 
-def shown_advice(finding: Finding, screen: Screen, output: Output) -> Advice:
-    """Return the part of a finding's advice that the screen shows."""
-    if not output.is_brief(finding):
-        return finding.advice
-    advice, alternative = brief_advice(finding.advice), finding.advice.alternative
-    if screen.has_node_fixes and alternative and alternative.command:
-        return evolve(advice, alternative=alternative)
-    return advice
+    def blocks(self, findings: Sequence[Finding]) -> str:
+        """Format findings and their fixes, most severe first. Without -v, limit them per code."""
+        groups: dict[tuple[str, str | None], list[Finding]] = {}
+        for finding in by_severity(findings):
+            # The limit must not hide a different reason.
+            reason = finding.message if finding.code in self._screen.always_shown else None
+            groups.setdefault((finding.code, reason), []).append(finding)
+        blocks: list[str] = []
+        for (code, _), group in groups.items():
+            if self._output.verbose:
+                blocks += (self._verbose_text(finding) for finding in group)
+                continue
+            is_grouped = self._screen.groups_findings and all(item.pod for item in group)
+            is_failing_group = is_grouped and not self._output.is_brief(group[0])
+            shown = group[: _MAX_PER_GROUP if is_failing_group else _MAX_PER_CODE]
+            if is_grouped:
+                sets = _partition(
+                    shown,
+                    lambda item: (
+                        item.severity,
+                        self._output.is_brief(item),
+                        item.advice.side_effects,
+                    ),
+                )
+                blocks += (self._group_text(items) for items in sets)
+            else:
+                sets = _partition(shown, self.advice)
+                blocks += (self._shared_text(items) for items in sets)
+            if omitted := len(group) - len(shown):
+                blocks.append(_omitted_line(omitted, code))
+        return sections(*blocks)
+
+    def summaries(self, findings: Iterable[Finding], above: Sequence[Finding]) -> str:
+        """Format the summaries of findings, limited per code, each with its fix."""
+        groups: dict[str, list[Finding]] = {}
+        for finding in findings:
+            groups.setdefault(finding.code, []).append(finding)
+        text = ""
+        for code, group in groups.items():
+            for items in _partition(group[:_MAX_PER_CODE], self.advice):
+                for finding in items:
+                    subject, _ = self._screen.describe(finding)
+                    text += finding_line(finding.severity, code, f"{subject}: {finding.summary}.")
+                advice = self.advice(items[0])
+                if above and advice == above[0].advice:
+                    advice = fix("The same as for the first problem.")
+                text += advice_text(self._without_repeats(advice), indent=2, is_brief=True)
+            if omitted := len(group[_MAX_PER_CODE:]):
+                text += _omitted_line(omitted, code)
+        return text
+
+    def _group_text(self, findings: Sequence[Finding]) -> str:
+        """Format the first finding of a rule with its fix, and of the others only what differs."""
+        first, *others = findings
+        text = self._shared_text([first])
+        if others:
+            text += paragraph("Also in:", indent=2)
+        shared, *fixes = (
+            _without_target(self.advice(item), item, self._screen) for item in findings
+        )
+        # All show their steps or none does, so that a workload never seems to need no edit.
+        has_own_steps = any(advice.steps != shared.steps for advice in fixes)
+        for finding, advice in zip(others, fixes):
+            subject, message = self._screen.describe(finding)
+            if location := finding.location:
+                subject += f" ({file_location(location.file, location.line)})"
+            parts = [] if finding.message == first.message else [message]
+            if advice.explanation != shared.explanation:
+                parts.append(advice.explanation)
+            line = f"{subject}: {' '.join(parts)}" if parts else subject
+            text += paragraph(line, indent=4, hanging=2)
+            if has_own_steps:
+                text += steps_text(advice, indent=6, is_brief=self._output.is_brief(finding))
+        return text
+
+    def _shared_text(self, findings: Sequence[Finding]) -> str:
+        """Format findings that have the same advice, and then that advice."""
+        advice = self._without_repeats(self.advice(findings[0]))
+        advice = _without_target(advice, findings[0], self._screen)
+        problems = "".join(_problem_text(finding, self._screen) for finding in findings)
+        return problems + advice_text(
+            advice, indent=2, is_brief=self._output.is_brief(findings[0])
+        )
+
+    def _verbose_text(self, finding: Finding) -> str:
+        """Format a finding with all of its advice, and the other findings with the same cause."""
+        text = _problem_text(finding, self._screen)
+        fixes = advice_text(self._without_repeats(finding.advice), indent=2)
+        actions = _actions(finding.advice)
+        for symptom in finding.symptoms:
+            subject, _ = self._screen.describe(symptom)
+            name = _symptom_name(symptom, finding)
+            line = paragraph(f"Same cause: {name} in {subject}.", indent=2, hanging=2)
+            if _actions(symptom.advice) <= actions:
+                text += line
+            else:
+                fixes += line + advice_text(self._without_repeats(symptom.advice), indent=4)
+                actions |= _actions(symptom.advice)
+        return text + fixes
+
+    def _without_repeats(self, advice: Advice) -> Advice:
+        """Omit the shared cautions and node-wide fixes that were shown, and record the others."""
+        if (alternative := advice.alternative) and alternative.command:
+            if alternative.description in self._said:
+                advice = evolve(advice, alternative=None)
+            self._said.add(alternative.description)
+        effects = tuple(effect for effect in advice.side_effects if effect not in self._said)
+        self._said.update(effect for effect in effects if effect in self._screen.shared_cautions)
+        return evolve(advice, side_effects=effects)
+
+    def advice(self, finding: Finding) -> Advice:
+        """Return the part of a finding's advice that the screen shows."""
+        if not self._output.is_brief(finding):
+            return finding.advice
+        advice, alternative = brief_advice(finding.advice), finding.advice.alternative
+        if self._screen.has_node_fixes and alternative and alternative.command:
+            return evolve(advice, alternative=alternative)
+        return advice
 
 
 def _partition(
@@ -87,73 +174,8 @@ def _partition(
     return groups.values()
 
 
-def brief_text(
-    findings: Iterable[Finding],
-    above: Sequence[Finding],
-    screen: Screen,
-    output: Output,
-    said: set[str],
-) -> str:
-    """Format the summaries of findings, limited per code, each with its fix."""
-    groups: dict[str, list[Finding]] = {}
-    for finding in findings:
-        groups.setdefault(finding.code, []).append(finding)
-    text = ""
-    for code, group in groups.items():
-        for items in _partition(
-            group[:_MAX_PER_CODE], lambda item: shown_advice(item, screen, output)
-        ):
-            for finding in items:
-                subject, _ = screen.describe(finding)
-                text += finding_line(finding.severity, code, f"{subject}: {finding.summary}.")
-            advice = shown_advice(items[0], screen, output)
-            if above and advice == above[0].advice:
-                advice = fix("The same as for the first problem.")
-            text += advice_text(_without_repeats(advice, screen, said), indent=2, is_brief=True)
-        if omitted := len(group[_MAX_PER_CODE:]):
-            text += _omitted_line(omitted, code)
-    return text
-
-
 def _omitted_line(count: int, code: str) -> str:
     return f"... and {count} more with {code} (show with -v)\n"
-
-
-def _group_text(
-    findings: Sequence[Finding], screen: Screen, output: Output, said: set[str]
-) -> str:
-    """Format the first finding of a rule with its fix, and of the others only what differs."""
-    first, *others = findings
-    text = _shared_text([first], screen, output, said)
-    if others:
-        text += paragraph("Also in:", indent=2)
-    shared, *fixes = (
-        _without_target(shown_advice(item, screen, output), item, screen) for item in findings
-    )
-    # All show their steps or none does, so that a workload never seems to need no edit.
-    has_own_steps = any(advice.steps != shared.steps for advice in fixes)
-    for finding, advice in zip(others, fixes):
-        subject, message = screen.describe(finding)
-        if location := finding.location:
-            subject += f" ({file_location(location.file, location.line)})"
-        parts = [] if finding.message == first.message else [message]
-        if advice.explanation != shared.explanation:
-            parts.append(advice.explanation)
-        line = f"{subject}: {' '.join(parts)}" if parts else subject
-        text += paragraph(line, indent=4, hanging=2)
-        if has_own_steps:
-            text += steps_text(advice, indent=6, is_brief=output.is_brief(finding))
-    return text
-
-
-def _shared_text(
-    findings: Sequence[Finding], screen: Screen, output: Output, said: set[str]
-) -> str:
-    """Format findings that have the same advice, and then that advice."""
-    advice = _without_repeats(shown_advice(findings[0], screen, output), screen, said)
-    advice = _without_target(advice, findings[0], screen)
-    problems = "".join(_problem_text(finding, screen) for finding in findings)
-    return problems + advice_text(advice, indent=2, is_brief=output.is_brief(findings[0]))
 
 
 def _without_target(advice: Advice, finding: Finding, screen: Screen) -> Advice:
@@ -186,37 +208,9 @@ def _problem_text(finding: Finding, screen: Screen) -> str:
     return text
 
 
-def _verbose_text(finding: Finding, screen: Screen, said: set[str]) -> str:
-    """Format a finding with all of its advice, and the other findings with the same cause."""
-    text = _problem_text(finding, screen)
-    fixes = advice_text(_without_repeats(finding.advice, screen, said), indent=2)
-    actions = _actions(finding.advice)
-    for symptom in finding.symptoms:
-        subject, _ = screen.describe(symptom)
-        name = _symptom_name(symptom, finding)
-        line = paragraph(f"Same cause: {name} in {subject}.", indent=2, hanging=2)
-        if _actions(symptom.advice) <= actions:
-            text += line
-        else:
-            fixes += line + advice_text(_without_repeats(symptom.advice, screen, said), indent=4)
-            actions |= _actions(symptom.advice)
-    return text + fixes
-
-
 def _actions(advice: Advice) -> set[Step]:
     """Return the commands, and the manual steps that replace them on a node without a shell."""
     return {step for step in advice.steps if step.edit is None}
-
-
-def _without_repeats(advice: Advice, screen: Screen, said: set[str]) -> Advice:
-    """Omit the shared cautions and node-wide fixes that are in `said`, and add the others."""
-    if (alternative := advice.alternative) and alternative.command:
-        if alternative.description in said:
-            advice = evolve(advice, alternative=None)
-        said.add(alternative.description)
-    effects = tuple(effect for effect in advice.side_effects if effect not in said)
-    said.update(effect for effect in effects if effect in screen.shared_cautions)
-    return evolve(advice, side_effects=effects)
 
 
 def _symptom_name(symptom: Finding, main: Finding) -> str:

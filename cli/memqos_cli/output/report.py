@@ -30,7 +30,10 @@ from memqos_cli.output.advice import (
     note_texts,
     skipped_text,
 )
-from memqos_cli.output.findings import brief_text, by_severity, findings_text, shown_advice
+from memqos_cli.output.findings import (
+    FindingFormatter,
+    by_severity,
+)
 from memqos_cli.output.model import (
     CI_FORMATS,
     DOCUMENT_FORMATS,
@@ -165,7 +168,7 @@ def report_text(
     for finding in visible:
         is_line = finding.code in summarized and output.is_brief(finding)
         (lines if is_line else blocks).append(finding)
-    said: set[str] = set()
+    formatter = FindingFormatter(screen, output)
     unchecked = "".join(
         paragraph(f"Not checked: {sentence(text)}", hanging=2)
         for text in note_texts(report.unchecked, hints)
@@ -173,19 +176,14 @@ def report_text(
     has_details = not output.verbose and (
         screen.has_details
         or len(blocks) < len(findings)
-        or any(
-            item.symptoms or shown_advice(item, screen, output) != item.advice for item in blocks
-        )
+        or any(item.symptoms or formatter.advice(item) != item.advice for item in blocks)
     )
     overflow, footer = _footer(report, output, screen, hints, has_details=has_details)
     return sections(
         status_line(status, _qualified_headline(report, output, screen)) + screen.header,
         screen.body,
-        findings_text(blocks, screen, output, said),
-        brief_text(lines, by_severity(blocks), screen, output, said)
-        + unchecked
-        + screen.closing
-        + overflow,
+        formatter.blocks(blocks),
+        formatter.summaries(lines, by_severity(blocks)) + unchecked + screen.closing + overflow,
         footer,
     )
 
