@@ -88,6 +88,12 @@ POD_TMPFS = fix(
     "set sizeLimit below the limit.",
     side_effects=["A new pod loses the files, and writes beyond sizeLimit fail."],
 )
+RECREATE_POD = fix(
+    "If the container still cannot start, recreate the pod to free its shared memory. If the new "
+    "pod fills up too, make the program remove its old files and shared memory segments, or "
+    "raise the memory limit.",
+    side_effects=["Recreating the pod will delete the files in its emptyDir volumes."],
+)
 HOST_TMPFS = fix(
     "For a database, shrink its shared buffers. Otherwise, delete the files in tmpfs, and limit "
     "its size with the size= mount option, or with sizeLimit for an emptyDir.",

@@ -5,7 +5,9 @@ from __future__ import annotations
 from attrs import evolve
 
 from memqos._util import counted
-from memqos.findings import Finding
+from memqos.advice import Advice
+from memqos.findings import Finding, Rule
+from memqos.manifests.pod import to_bytes
 from memqos.postmortem import remedies
 from memqos.postmortem.events import Termination
 from memqos.postmortem.incident import Incident, diagnosis
@@ -14,6 +16,8 @@ from memqos.rules import postmortem as rules
 
 
 _TIME_UNITS = (("day", 86400), ("hour", 3600), ("minute", 60))
+# A runtime needs several MiB to start a container, so a limit above this leaves it ample room.
+_AMPLE_RUNTIME_BYTES = 32 << 20
 _KERNEL_LOG = evolve(
     remedies.COLLECT_LOG,
     description="The node's kernel log shows whether a limit or the node ran out, and whether "
@@ -27,8 +31,7 @@ def diagnose_termination(incident: Incident) -> Finding | None:
     if termination is None:
         return None
     if termination.is_during_start:
-        rule, advice = rules.LIMIT_BELOW_RUNTIME, None
-        evidence = "The memory limit was too low for the container runtime to start the container."
+        rule, advice, evidence = _failed_start(limit or _lowest_limit(incident))
     elif termination.has_limit:
         rule, advice = rules.PROCESS_MEMORY, remedies.resize(incident)
         evidence = "The memory limit was reached. The status does not show what used the memory."
@@ -42,6 +45,32 @@ def diagnose_termination(incident: Incident) -> Finding | None:
         evidence += f" The current limit is {size}."
     finding = diagnosis(rule, evidence, advice, certain=False)
     return evolve(finding, advice=evolve(finding.advice, steps=(_KERNEL_LOG,)))
+
+
+def _failed_start(limit_bytes: int | None) -> tuple[Rule, Advice | None, str]:
+    """Return the cause, the advice and the evidence for an OOM kill of the container runtime."""
+    if limit_bytes is not None and limit_bytes > _AMPLE_RUNTIME_BYTES:
+        evidence = (
+            "Leftover shared memory, or files in /dev/shm or a memory-backed emptyDir, filled the "
+            "pod's limit. They survive container restarts, and the runtime needs only a few MiB."
+        )
+        return rules.TMPFS, remedies.RECREATE_POD, evidence
+    evidence = "The memory limit was too low for the container runtime to start the container."
+    if limit_bytes is None:
+        evidence += (
+            f" If the limit is above {format_bytes(_AMPLE_RUNTIME_BYTES)}, suspect leftover "
+            "shared memory instead, which recreating the pod frees."
+        )
+    return rules.LIMIT_BELOW_RUNTIME, None, evidence
+
+
+def _lowest_limit(incident: Incident) -> int | None:
+    """Return the pod's lowest memory limit in bytes, for an event that names no container."""
+    pod = incident.manifest
+    if pod is None:
+        return None
+    limits = (pod.limits, *(container.limits for container in pod.containers))
+    return min((to_bytes(item.memory) for item in limits if item and item.memory), default=None)
 
 
 def describe_termination(

@@ -456,6 +456,19 @@ def test_kill_of_the_runtime_is_recognized(text: str) -> None:
     assert (kill.pod, kill.diagnoses[0].code) == ("shop/web", "limit-below-runtime")
 
 
+@pytest.mark.parametrize(("mebibytes", "code"), [(4, "limit-below-runtime"), (64, "tmpfs")])
+def test_logged_kill_of_the_runtime_is_judged_by_the_lowest_limit_of_the_pod(
+    mebibytes: int, code: str
+) -> None:
+    limit = Resources(memory=mebibytes * MIB * NANO)
+    proxy = Container("proxy", ContainerRole.APP, limit, limit)
+    pod = Pod(kind="Pod", name="web", namespace="shop", containers=(LIMITED, proxy))
+
+    (finding,) = explain_oom(sync_error(RUNTIME_ERROR), [pod]).report.findings
+
+    assert finding.code == code
+
+
 KILLED_INIT = "container init was OOM-killed (memory limit too low?)"
 RUNC = "runc create failed: unable to start container process: "
 SHIM = "failed to create containerd task: failed to create shim task: OCI runtime create failed: "
