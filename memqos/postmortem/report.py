@@ -41,7 +41,11 @@ from memqos.postmortem.pod_statuses import (
     nodes_of_log,
 )
 from memqos.postmortem.status_rules import describe_termination
-from memqos.postmortem.userspace_rules import diagnose_talos_nodes, diagnose_userspace_kill
+from memqos.postmortem.userspace_rules import (
+    diagnose_talos_nodes,
+    diagnose_userspace_kill,
+    find_runaway,
+)
 from memqos.quantity import format_bytes
 from memqos.serialize import document, pick
 
@@ -471,8 +475,13 @@ def _group_key(kill: KillExplanation) -> Hashable:
     # The limits of a single-container pod and its container are equal, and either can trigger.
     trigger = KillCause.POD_LIMIT if kill.cause is KillCause.CONTAINER_LIMIT else kill.cause
     eviction = event.eviction
-    # A pod above its request needs other advice than one within it.
-    reason = eviction and (eviction.resource, eviction.reason, bool(eviction.containers))
+    # The advice differs for a pod within its request, above it, and far above it.
+    reason = eviction and (
+        eviction.resource,
+        eviction.reason,
+        bool(eviction.containers),
+        bool(find_runaway(eviction)),
+    )
     holder = event.action and event.action.largest_class
     return kill.workload, identity, event.killer, trigger, reason, holder, kill.diagnoses[0].code
 

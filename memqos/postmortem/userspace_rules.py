@@ -15,7 +15,14 @@ from memqos.findings import Finding, Location, Report
 from memqos.manifests.pod import ContainerRole, Pod, qos_class, to_bytes
 from memqos.oom.config import OOMConfig, parse_config
 from memqos.oom.killable import component_limit, control_plane_limit, find_killable
-from memqos.postmortem.events import Eviction, HandlerFailure, Killer, KillOutcome, OOMEvent
+from memqos.postmortem.events import (
+    ContainerUsage,
+    Eviction,
+    HandlerFailure,
+    Killer,
+    KillOutcome,
+    OOMEvent,
+)
 from memqos.postmortem.incident import Incident, diagnosis
 from memqos.postmortem.log_lines import seconds_between
 from memqos.postmortem.remedies import fit_pod_to_node, run, talosctl
@@ -37,6 +44,9 @@ _HANDLER_ADVICE = {
 }
 # How long the default trigger waits after a kill, since Talos 1.13.6 and 1.12.10.
 _TALOS_WAIT_SECONDS = 5
+# An evicted container may leak if it used at least this much, and this many times its request.
+_RUNAWAY_BYTES = 1 << 30
+_RUNAWAY_RATIO = 4
 _BEST_EFFORT = "By default, BestEffort pods like this one have the highest weight."
 _NOT_ELIGIBLE = (
     "The default ranking does not choose {victim}. The node may use a custom ranking, or the "
@@ -127,7 +137,9 @@ def _eviction(incident: Incident, eviction: Eviction) -> Finding:
         ]
         evidence = " ".join(["Available memory fell below the eviction threshold.", *usages])
         advice = fit_pod_to_node(incident)
-        if not usages and incident.qos in (None, QOSClass.BURSTABLE):
+        if incident.qos is not QOSClass.GUARANTEED and (runaway := find_runaway(eviction)):
+            advice = _limit_runaway(runaway, incident)
+        elif not usages and incident.qos in (None, QOSClass.BURSTABLE):
             # kubelet's message names each container that is above its request.
             evidence += " The input names no container that exceeded its request."
             advice = fix(
@@ -158,12 +170,40 @@ def _eviction(incident: Incident, eviction: Eviction) -> Finding:
     return finding
 
 
+def find_runaway(eviction: Eviction) -> ContainerUsage | None:
+    """Return the largest container whose usage was too far above its request to be normal."""
+    runaways = (
+        item
+        for item in eviction.containers
+        if _bytes(item.usage) >= max(_RUNAWAY_BYTES, _RUNAWAY_RATIO * _bytes(item.request))
+    )
+    return max(runaways, key=lambda item: _bytes(item.usage), default=None)
+
+
+def _limit_runaway(container: ContainerUsage, incident: Incident) -> Advice:
+    subject = f"container {container.name}" if incident.names_container else "the container"
+    side_effects = ["The kernel will kill the container if it reaches the limit."]
+    if not _bytes(container.request):
+        side_effects.append("With a request, fewer pods will fit, and the QoS class can change.")
+    return fix(
+        f"Look for a memory leak in {subject}, and set its resources.limits.memory to a size that "
+        "the node can provide. Base resources.requests.memory on its normal usage, not on this "
+        "peak.",
+        side_effects=side_effects,
+    )
+
+
+def _bytes(quantity: str) -> int:
+    """Return the bytes of a quantity in kubelet's message, or 0 if it is malformed."""
+    try:
+        return to_bytes(parse_quantity(quantity).nanos)
+    except InputError:
+        return 0
+
+
 def _size(quantity: str) -> str:
     """Convert a quantity in kubelet's message, such as ``9437184Ki``, to the usual unit."""
-    try:
-        size = to_bytes(parse_quantity(quantity).nanos)
-    except InputError:
-        return quantity
+    size = _bytes(quantity)
     return format_bytes(size) if size > 0 else quantity
 
 

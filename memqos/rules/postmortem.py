@@ -243,8 +243,9 @@ EVICTION = CAUSES.add(
     summary="kubelet evicted the pod because the node was low on memory, disk space or PIDs.",
     cause="The resource fell below its eviction threshold. Pods that exceed their requests are "
     "evicted first.",
-    fix="If the pod exceeded its memory request, set the request to its real usage. Otherwise, "
-    "find what else used the node's memory.",
+    fix="If the pod exceeded its memory request, set the request to its normal usage. If it "
+    "used many times its request, set a limit and look for a leak. If it stayed within its "
+    "request, find what else used the node's memory.",
     example="`The node was low on resource: memory`",
     correction="`requests.memory` at the pod's real usage",
     source="https://kubernetes.io/docs/concepts/scheduling-eviction/node-pressure-eviction/",

@@ -106,6 +106,20 @@ def test_event_table_row_gives_the_reason(reason: str, advice: str) -> None:
     assert advice in kill.diagnoses[0].advice.explanation
 
 
+@pytest.mark.parametrize(
+    ("usage", "requested", "may_leak"),
+    [("12Gi", "256Mi", True), ("12Gi", "0", True), ("12Gi", "8Gi", False), ("90Mi", "8Mi", False)],
+)
+def test_leak_is_suspected_for_gigabytes_and_many_times_the_request(
+    usage: str, requested: str, may_leak: bool
+) -> None:
+    message = f"{WITHIN_REQUEST}Container web was using {usage}, request is {requested}."
+
+    (kill,) = explain(f"5m  Warning  Evicted  pod/web-0  {message}", prefix="")
+
+    assert ("leak" in kill.diagnoses[0].advice.explanation) is may_leak
+
+
 def test_each_pod_of_a_round_of_evictions_is_reported_once() -> None:
     kills = explain(EVICTED, f'{PODS_EVICTED}["shop/web","shop/db"]', prefix=KLOG)
 
