@@ -41,6 +41,7 @@ from memqos.postmortem.pod_statuses import (
     nodes_of_log,
 )
 from memqos.postmortem.status_rules import describe_termination
+from memqos.postmortem.talos_memory import fired_on_node_pressure
 from memqos.postmortem.userspace_rules import (
     diagnose_talos_nodes,
     diagnose_userspace_kill,
@@ -482,7 +483,7 @@ def _group_key(kill: KillExplanation) -> Hashable:
         bool(eviction.containers),
         bool(find_runaway(eviction)),
     )
-    holder = event.action and event.action.largest_class
+    holder = event.action and (event.action.largest_class, fired_on_node_pressure(event.action))
     return kill.workload, identity, event.killer, trigger, reason, holder, kill.diagnoses[0].code
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from memqos.advice import Advice, fix
+from memqos.advice import Advice, Step, fix
 from memqos.oom.layout import OOMClass
 from memqos.oom.victim import to_oom_class
 from memqos.postmortem.events import KillOutcome, TalosAction
@@ -39,6 +39,9 @@ _MIN_STALL_PERCENT = 1.0
 _MIN_SCORE = 64 * 1024
 # Talos ranks the pods after it reads the classes, and a pod can grow in between.
 _MAX_GROWTH = 1.1
+# The thresholds of the default trigger before Talos 1.14, for the node and for Talos' services.
+_NODE_CLAUSE_PERCENT = 75.0
+_SERVICES_CLAUSE_PERCENT = 5.0
 _RAISE_LIMIT = "If a pod stalls at its own limit, raise that limit."
 
 
@@ -58,6 +61,8 @@ def locate_memory(incident: Incident) -> tuple[str, Advice] | None:
         return evidence, fix(
             f"{upgrade} {_RAISE_LIMIT} If the node is full, reduce its load.", stalls, peaks
         )
+    if fired_on_node_pressure(action):
+        return _node_pressure(action, stalls)
     if action.largest_class is None:
         return None
     holders, remedy = _HOLDERS[action.largest_class]
@@ -89,6 +94,33 @@ def locate_memory(incident: Incident) -> tuple[str, Advice] | None:
     return evidence, fix(f"{_caveat(action)} Otherwise, {remedy}, or add RAM.", peaks)
 
 
+def fired_on_node_pressure(action: TalosAction) -> bool:
+    """Return whether only the node-wide clause of the default trigger before Talos 1.14 held."""
+    if not action.stall_percent:
+        return False
+    services = action.stall_percent[OOMClass.SYSTEM] + action.stall_percent[OOMClass.PODRUNTIME]
+    return (
+        action.node_stall_percent > _NODE_CLAUSE_PERCENT and services <= _SERVICES_CLAUSE_PERCENT
+    )
+
+
+def _node_pressure(action: TalosAction, find_stalls: Step) -> tuple[str, Advice]:
+    evidence = (
+        f"The node stalled {action.node_stall_percent:g}% of the time, but Talos' services hardly "
+        "stalled. Before Talos 1.14, the default trigger also fires on node-wide pressure above "
+        f"{_NODE_CLAUSE_PERCENT:g}%. One pod at its own limit can cause that, so the victim may "
+        "be unrelated."
+    )
+    return evidence, fix(
+        f"{_RAISE_LIMIT} To keep such stalls from killing other pods, upgrade to Talos 1.14, or "
+        "set a triggerExpression without the clause "
+        f"'memory_full_avg10 > {_NODE_CLAUSE_PERCENT}' in the OOMConfig. Set "
+        "cgroupRankingExpression with it, because some releases ignore a trigger alone.",
+        find_stalls,
+        side_effects=["Without that clause, Talos will act only when its own services stall."],
+    )
+
+
 def _caveat(action: TalosAction) -> str:
     """Qualify a remedy, because a record has neither the node's size nor all cgroups."""
     omitted = "Docker-in-Docker"
@@ -98,10 +130,7 @@ def _caveat(action: TalosAction) -> str:
 
 
 def _only_pods_stalled(action: TalosAction) -> bool:
-    """Return whether the stalls can come from one pod's limit, on a node with free memory.
-
-    Before Talos 1.14, that fires the default trigger.
-    """
+    """Return whether the stalls can come from one pod's limit, on a node with free memory."""
     stalled = {
         key for key, percent in action.stall_percent.items() if percent >= _MIN_STALL_PERCENT
     }

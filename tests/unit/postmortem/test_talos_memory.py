@@ -180,3 +180,18 @@ def test_record_without_classes_points_to_the_trigger_of_early_releases() -> Non
     assert "12.95%" in finding.message
     assert finding.advice.explanation.startswith("Upgrade")
     assert "own limit" in finding.advice.explanation
+
+
+@pytest.mark.parametrize(
+    ("node", "runtime", "is_node_wide"), [(75.1, 3, True), (75, 3, False), (90, 3.1, False)]
+)
+def test_large_victim_is_not_blamed_if_only_the_node_wide_clause_held(
+    node: float, runtime: float, is_node_wide: bool
+) -> None:
+    stalls = {"1": 90, "3": runtime, "4": 2}
+    record = action(0, 10, score=5 << 30, memory_full_avg10=node, qos_memory_full_avg10=stalls)
+
+    (finding,) = explain_oom(record).report.findings
+
+    assert ("triggerExpression" in finding.advice.explanation) is is_node_wide
+    assert ("victim" in finding.advice.explanation) is not is_node_wide
