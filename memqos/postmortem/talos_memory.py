@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from memqos.advice import Advice, Step, fix
+from memqos.oom.killable import component_limit, control_plane_limit
 from memqos.oom.layout import OOMClass
 from memqos.oom.victim import to_oom_class
 from memqos.postmortem.events import KillOutcome, TalosAction
@@ -34,6 +35,7 @@ _HOLDERS = {
 # The default ranking multiplies a pod's usage by these.
 _WEIGHTS = {OOMClass.BESTEFFORT: 1.0, OOMClass.BURSTABLE: 0.5}
 _SMALL_SHARE = 0.25
+_SMALL_NODE_BYTES = 16 << 30
 _MIN_STALL_PERCENT = 1.0
 # A lower score is not the size of a pod, so it comes from a custom ranking.
 _MIN_SCORE = 64 * 1024
@@ -74,12 +76,7 @@ def locate_memory(incident: Incident) -> tuple[str, Advice] | None:
         evidence += (
             " With the default ranking, the victim's score means that it used most of that."
         )
-        return evidence, fix(
-            "Reduce the victim's usage, or give it a memory limit that fits the node. "
-            f"{_caveat(action)}",
-            peaks,
-            side_effects=["The kernel kills a container that exceeds its limit."],
-        )
+        return evidence, _fit_victim(incident, action, peaks)
     if own_class is not None and action.usage_bytes[own_class] < held * _SMALL_SHARE:
         evidence += f" The victim's class held only {format_bytes(action.usage_bytes[own_class])}."
     elif sizes and max(sizes) < total * _SMALL_SHARE:
@@ -118,6 +115,26 @@ def _node_pressure(action: TalosAction, find_stalls: Step) -> tuple[str, Advice]
         "cgroupRankingExpression with it, because some releases ignore a trigger alone.",
         find_stalls,
         side_effects=["Without that clause, Talos will act only when its own services stall."],
+    )
+
+
+def _fit_victim(incident: Incident, action: TalosAction, compare_peaks: Step) -> Advice:
+    """Return advice for a victim that held most of the recorded memory."""
+    pod = incident.manifest
+    if not (control_plane_limit(pod) if pod else component_limit(incident.event.programs)):
+        return fix(
+            "Reduce the victim's usage, or give it a memory limit that fits the node. "
+            f"{_caveat(action)}",
+            compare_peaks,
+            side_effects=["The kernel kills a container that exceeds its limit."],
+        )
+    remedy = "Reduce the load on the control plane, such as large list requests or many objects."
+    if sum(action.usage_bytes.values()) <= _SMALL_NODE_BYTES:
+        remedy = "The node may need more RAM to run the control plane."
+    return fix(
+        f"{remedy} With a memory limit alone, the kernel would kill the component instead. "
+        f"{_caveat(action)}",
+        compare_peaks,
     )
 
 

@@ -195,3 +195,17 @@ def test_large_victim_is_not_blamed_if_only_the_node_wide_clause_held(
 
     assert ("triggerExpression" in finding.advice.explanation) is is_node_wide
     assert ("victim" in finding.advice.explanation) is not is_node_wide
+
+
+@pytest.mark.parametrize(("gibibytes", "is_small"), [(7, True), (60, False)])
+def test_more_ram_is_advised_for_a_control_plane_that_fills_a_small_node(
+    gibibytes: int, is_small: bool
+) -> None:
+    size = gibibytes << 30
+    record = action(
+        0, 10, program="kube-apiserver", score=size / 2, qos_memory_current={"1": size}
+    )
+
+    (finding,) = explain_oom(record).report.findings
+
+    assert ("need more RAM" in finding.advice.explanation) is is_small
