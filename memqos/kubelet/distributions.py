@@ -443,12 +443,23 @@ def _talos(document: Field, settings: Field, arguments: Field, notes: list[str])
     if machine_type:
         is_control_plane = machine_type in ("controlplane", "init")
         reserved = TALOS_MEMORY["controlplane" if is_control_plane else "worker"]
-        note = f"if systemReserved is not set, memqos assumes the Talos default of {reserved}"
         defaults = {**config.defaults, "systemReserved": {**TALOS_RESERVED, "memory": reserved}}
-        config = evolve(config, defaults=defaults, notes=(note, *config.notes))
+        config = evolve(config, defaults=defaults)
     elif not settings.get("systemReserved").value:  # a patch fits either type
         config = evolve(config, added_reservations=("systemReserved",))
     return evolve(reserialize(config), is_talos=True, is_pool=not config.is_partial)
+
+
+def _talos_workload_resources(document: Field) -> ConfigFragment | None:
+    """Mark ``systemReserved`` as unknown, because Talos 1.15 derives it from this document."""
+    if all(document.get(key, "memory").value in (None, {}) for key in ("kubepods", "reserved")):
+        return None
+    return ConfigFragment(
+        added_reservations=("systemReserved",),
+        has_workload_memory=True,
+        is_partial=True,
+        is_talos=True,
+    )
 
 
 def _talos_resource(document: Field) -> ConfigFragment | None:
@@ -472,6 +483,7 @@ _BY_KIND: Final[Mapping[str, Extractor]] = {
     "EC2NodeClass": _karpenter_node_class,
     "NodePool": _karpenter_node_pool,
     "ClusterConfig": _cluster_config,
+    "WorkloadResourceConfig": _talos_workload_resources,
 }
 
 #: The first key in this table that a document has selects its extractor.

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Final
 
 from attrs import Factory, evolve, frozen
 
 from memqos.errors import InputError, UnreadSettingError
 from memqos.formats.api_fields import FieldValidation
-from memqos.formats.fields import mapping, require_literal
+from memqos.formats.fields import lookup, mapping, require_literal
 from memqos.kubelet.config import (
     FIELDS,
     QOS_GATE,
@@ -69,6 +69,8 @@ class ConfigFragment:
         extends_file: Whether these flags go with a configuration file that they do not name.
         is_talos: Whether the source is a Talos machine configuration or resource.
         talos_sections: Which of Talos' two places for kubelet's settings the source has.
+        has_workload_memory: Whether a WorkloadResourceConfig of Talos sets memory, which makes
+            the memory in ``systemReserved`` unknown.
         shows_defaults: Whether the source lists kubelet's defaults as if they were set.
         shows_flags: See `ConfigSource`.
         missing_config_dir: See `ConfigSource`.
@@ -94,6 +96,7 @@ class ConfigFragment:
     extends_file: bool = False
     is_talos: bool = False
     talos_sections: frozenset[str] = frozenset()
+    has_workload_memory: bool = False
     shows_defaults: bool = False
     shows_flags: bool = False
     missing_config_dir: str | None = None
@@ -121,7 +124,11 @@ class ConfigFragment:
         }
         if self.is_talos and set_fields.get("systemReserved") == {}:
             del set_fields["systemReserved"]  # Talos' default applies if it is empty after patches
-        document = {**self.defaults, **set_fields, **self.flags}
+        document = {**self.defaults, **set_fields}
+        reserved = document.get("systemReserved")
+        if self.has_workload_memory and isinstance(reserved, dict):
+            document["systemReserved"] = _merge_patch(reserved, {"memory": None})
+        document.update(self.flags)
         if self.is_merged or "evictionHard" in self.flags:
             # kubelet merges the default thresholds before it applies drop-ins and flags.
             document["mergeDefaultEvictionSettings"] = False
@@ -151,7 +158,7 @@ class ConfigFragment:
             f"kubelet also reads {file}, which was not provided; pass that file too"
             for file in self.referenced_files
         )
-        notes = dict.fromkeys([*self.notes, *missing])
+        notes = dict.fromkeys([*self._talos_notes(), *self.notes, *missing])
         try:
             for name in FIELDS:
                 if name in document:
@@ -176,6 +183,16 @@ class ConfigFragment:
         except InputError as error:
             line = self.locate(error.path) if self.locate and error.path else None
             raise error.locate(source=source, line=line) from None
+
+    def _talos_notes(self) -> Iterator[str]:
+        """Say where Talos gets the memory in ``systemReserved``."""
+        if self.has_workload_memory:
+            yield (
+                "the WorkloadResourceConfig sets memory, so only the node's configz shows the "
+                "reservation; do not add systemReserved.memory, which Talos can then reject"
+            )
+        elif default := lookup(self.defaults, "systemReserved", "memory"):
+            yield f"if systemReserved is not set, memqos assumes the Talos default of {default}"
 
     def _tool_reservations(self, document: Mapping[str, Any]) -> tuple[str, ...]:
         """Return the fields to which a provisioning tool can add memory."""
@@ -209,6 +226,7 @@ def apply_overlay(base: ConfigFragment, overlay: ConfigFragment) -> ConfigFragme
             root_dir=overlay.root_dir or base.root_dir,
             minor_version=overlay.minor_version or base.minor_version,
             is_pool=base.is_pool or overlay.is_pool,
+            has_workload_memory=base.has_workload_memory or overlay.has_workload_memory,
         )
     fields = base.fields if base.is_merged else _serialized(base.fields)
     return evolve(
@@ -225,6 +243,7 @@ def apply_overlay(base: ConfigFragment, overlay: ConfigFragment) -> ConfigFragme
         is_merged=True,
         is_partial=base.is_partial and overlay.is_partial,
         is_pool=base.is_pool or overlay.is_pool,
+        has_workload_memory=base.has_workload_memory or overlay.has_workload_memory,
         talos_sections=base.talos_sections | overlay.talos_sections,
         shows_defaults=base.shows_defaults or overlay.shows_defaults,
     )

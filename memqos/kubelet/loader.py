@@ -118,7 +118,7 @@ def parse_fragment(data: bytes, source: str, *, is_drop_in: bool = False) -> Con
             error.message += f"; {_what_to_pass(error, data)}"
         raise error.locate(source=source) from None
     config = evolve(config, unread=tuple(place._replace(source=source) for place in config.unread))
-    if config.fields is None and not config.notes and not config.referenced_files:
+    if config.fields is None and not (config.notes or config.referenced_files or config.is_talos):
         return evolve(config, notes=(_FLAGS_ONLY_NOTE,))
     return config
 

@@ -102,8 +102,8 @@ HINTS: Final = {
     MissingInput.RUNTIME_CGROUP: "Pass --runtime-cgroup.",
     MissingInput.SIMULATED_KILLS: "Pass --follow-kills to see the next victim.",
     MissingInput.TRIGGER_VALUES: "Show the values with --metrics -o json.",
-    MissingInput.RESERVATIONS: "State the amount in the configuration, or pass the node's "
-    "configz with --kubelet-config. Get it with 'kubectl get --raw "
+    MissingInput.RESERVATIONS: "State the amount in the configuration if its tool allows that, "
+    "or pass the node's configz with --kubelet-config. Get it with 'kubectl get --raw "
     "/api/v1/nodes/NODE/proxy/configz'.",
     MissingInput.RESERVED_CPUS: "Needs reservedSystemCPUs in the kubelet configuration.",
     MissingInput.USAGE: "Needs both the node (--root) and its running pods (-f).",

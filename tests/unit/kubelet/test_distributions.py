@@ -7,6 +7,7 @@ import pytest
 
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig, source_of, unknown_reservations
+from memqos.kubelet.fragment import apply_overlay
 from memqos.kubelet.loader import parse_fragment, parse_kubelet
 
 
@@ -32,6 +33,28 @@ def test_note_about_the_default_does_not_deny_a_threshold_that_is_set() -> None:
 def test_refusal_has_the_line_of_a_setting_with_underscores() -> None:
     with pytest.raises(InputError, match="line 2 has cpu-manager-policy"):
         parse_fragment(b'kubelet_config {\n  cpu_manager_policy = "static"\n}\n', "main.tf")
+
+
+@pytest.mark.parametrize(
+    ("sections", "memory"),
+    [
+        ("kubepods: {memory: {limit: 50%}}", None),
+        ("reserved: {memory: 2GiB}", None),
+        ("virtualMachines: {memory: {limit: 50%}}", "384Mi"),
+    ],
+)
+def test_workload_resources_of_talos_replace_its_default_reservation(
+    sections: str, memory: str | None
+) -> None:
+    machine = b"version: v1alpha1\nmachine: {type: worker}\n"
+    resources = f"---\napiVersion: v1alpha1\nkind: WorkloadResourceConfig\n{sections}\n".encode()
+    patch = parse_fragment(b"machine: {kubelet: {}}\n" + resources, "patch")
+    patched = apply_overlay(parse_fragment(machine, "f"), patch)
+
+    for fragment in (parse_fragment(machine + resources, "f"), patched):
+        config = fragment.parse("f")
+        assert config.system_reserved.get("memory") == memory
+        assert unknown_reservations(config) == (() if memory else ("systemReserved",))
 
 
 def test_gardener_shoot_is_unsupported() -> None:
