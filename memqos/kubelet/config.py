@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import re
 import struct
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
-from attrs import Factory, evolve, field, frozen
+from attrs import Factory, evolve, field, fields_dict, frozen
 
 from memqos.errors import InputError, QuantityError
 from memqos.findings import Note
@@ -20,42 +20,6 @@ from memqos.formats.api_fields import (
 )
 from memqos.quantity import Quantity, bytes_quantity, parse_quantity
 
-
-#: The KubeletConfiguration fields that memqos reads.
-FIELDS = (
-    "apiVersion",
-    "kind",
-    "memoryManagerPolicy",
-    "memoryManagerPolicyOptions",
-    "reservedMemory",
-    "cpuManagerPolicy",
-    "cpuManagerPolicyOptions",
-    "reservedSystemCPUs",
-    "topologyManagerPolicy",
-    "topologyManagerPolicyOptions",
-    "topologyManagerScope",
-    "qosReserved",
-    "systemReserved",
-    "kubeReserved",
-    "evictionHard",
-    "evictionSoft",
-    "evictionSoftGracePeriod",
-    "evictionMinimumReclaim",
-    "mergeDefaultEvictionSettings",
-    "featureGates",
-    "memoryThrottlingFactor",
-    "memoryReservationPolicy",
-    "cgroupsPerQOS",
-    "cgroupDriver",
-    "cgroupRoot",
-    "enforceNodeAllocatable",
-    "systemReservedCgroup",
-    "kubeReservedCgroup",
-    "singleProcessOOMKill",
-    "memorySwap",
-    "failSwapOn",
-    "failCgroupV1",
-)
 
 QOS_GATE = "MemoryQoS"
 #: The valid resources in ``systemReserved`` and ``kubeReserved``.
@@ -75,8 +39,6 @@ EVICTION_SIGNALS = (
     ALLOCATABLE_AVAILABLE,
 )
 
-#: The settings in `FIELDS`, and the fields nested in them.
-_SETTINGS = (*FIELDS[2:], "numaNode", "limits", "swapBehavior")
 #: Starts the note that names the default location in which a configuration was found.
 READ_FROM = "kubelet's configuration was read from"
 _KIND = "KubeletConfiguration"
@@ -165,6 +127,45 @@ class ConfigSource:
         return path not in self.stated and not is_replaced
 
 
+def _from(name: str, read: Callable[[object, str], object]) -> dict[str, object]:
+    """Declare the field that sets an attribute, and the function that reads its value."""
+    return {"name": name, "read": read}
+
+
+def _reservations(value: object, path: str) -> tuple[MemoryReservation, ...]:
+    items = fields.items(value, path)
+    return tuple(_reservation(item, f"{path}[{index}]") for index, item in enumerate(items))
+
+
+def _reservation(value: object, path: str) -> MemoryReservation:
+    item = fields.mapping(value, path)
+    limits = fields.mapping(item.get("limits"), f"{path}.limits")
+    return MemoryReservation(
+        fields.integer(item.get("numaNode") or 0, f"{path}.numaNode", low=0, high=_MAX_INT32),
+        {
+            name: fields.quantity(amount, fields.member(f"{path}.limits", name))
+            for name, amount in limits.items()
+        },
+    )
+
+
+def _gates(value: object, path: str) -> Mapping[str, bool]:
+    gates = fields.mapping(value, path)
+    return {name: fields.boolean(gates[name], fields.member(path, name)) for name in gates}
+
+
+def _driver(value: object, path: str) -> str:
+    driver = fields.string(value, path)
+    if driver not in ("", "systemd", "cgroupfs"):
+        raise InputError("expected systemd or cgroupfs", path=path)
+    return driver
+
+
+def _swap_behavior(value: object, path: str) -> str:
+    behavior = fields.mapping(value, path).get("swapBehavior")
+    return "" if behavior is None else fields.string(behavior, f"{path}.swapBehavior")
+
+
 @frozen(kw_only=True)
 class KubeletConfig:
     """The memory-related settings of a KubeletConfiguration, with kubelet's defaults.
@@ -188,36 +189,84 @@ class KubeletConfig:
         root_dir: The value of kubelet's ``--root-dir`` flag, or None.
     """
 
-    memory_manager_policy: str = "None"
-    memory_manager_policy_options: Mapping[str, str] = Factory(dict)
-    reserved_memory: tuple[MemoryReservation, ...] = ()
-    cpu_manager_policy: str = "none"
-    cpu_manager_policy_options: Mapping[str, str] = Factory(dict)
-    reserved_system_cpus: str = ""
-    topology_manager_policy: str = "none"
-    topology_manager_policy_options: Mapping[str, str] = Factory(dict)
-    topology_manager_scope: str = "container"
-    qos_reserved: Mapping[str, str] = Factory(dict)
-    system_reserved: Mapping[str, str] = Factory(dict)
-    kube_reserved: Mapping[str, str] = Factory(dict)
-    eviction_hard: Mapping[str, str] | None = None
-    eviction_soft: Mapping[str, str] = Factory(dict)
-    eviction_soft_grace_period: Mapping[str, str] = Factory(dict)
-    eviction_minimum_reclaim: Mapping[str, str] = Factory(dict)
-    merge_default_eviction_settings: bool = False
-    feature_gates: Mapping[str, bool] = Factory(dict)
-    memory_throttling_factor: float | None = None
-    memory_reservation_policy: str = ""
-    cgroups_per_qos: bool = True
-    cgroup_driver: str = ""
-    cgroup_root: str = "/"
-    enforce_node_allocatable: tuple[str, ...] = ("pods",)
-    system_reserved_cgroup: str = ""
-    kube_reserved_cgroup: str = ""
-    single_process_oom_kill: bool | None = None
-    swap_behavior: str = ""
-    fail_swap_on: bool = True
-    fail_cgroup_v1: bool | None = None
+    memory_manager_policy: str = field(
+        default="None", metadata=_from("memoryManagerPolicy", fields.string)
+    )
+    memory_manager_policy_options: Mapping[str, str] = field(
+        factory=dict, metadata=_from("memoryManagerPolicyOptions", fields.string_map)
+    )
+    reserved_memory: tuple[MemoryReservation, ...] = field(
+        default=(), metadata=_from("reservedMemory", _reservations)
+    )
+    cpu_manager_policy: str = field(
+        default="none", metadata=_from("cpuManagerPolicy", fields.string)
+    )
+    cpu_manager_policy_options: Mapping[str, str] = field(
+        factory=dict, metadata=_from("cpuManagerPolicyOptions", fields.string_map)
+    )
+    reserved_system_cpus: str = field(
+        default="", metadata=_from("reservedSystemCPUs", fields.string)
+    )
+    topology_manager_policy: str = field(
+        default="none", metadata=_from("topologyManagerPolicy", fields.string)
+    )
+    topology_manager_policy_options: Mapping[str, str] = field(
+        factory=dict, metadata=_from("topologyManagerPolicyOptions", fields.string_map)
+    )
+    topology_manager_scope: str = field(
+        default="container", metadata=_from("topologyManagerScope", fields.string)
+    )
+    qos_reserved: Mapping[str, str] = field(
+        factory=dict, metadata=_from("qosReserved", fields.string_map)
+    )
+    system_reserved: Mapping[str, str] = field(
+        factory=dict, metadata=_from("systemReserved", fields.string_map)
+    )
+    kube_reserved: Mapping[str, str] = field(
+        factory=dict, metadata=_from("kubeReserved", fields.string_map)
+    )
+    eviction_hard: Mapping[str, str] | None = field(
+        default=None, metadata=_from("evictionHard", fields.string_map)
+    )
+    eviction_soft: Mapping[str, str] = field(
+        factory=dict, metadata=_from("evictionSoft", fields.string_map)
+    )
+    eviction_soft_grace_period: Mapping[str, str] = field(
+        factory=dict, metadata=_from("evictionSoftGracePeriod", fields.string_map)
+    )
+    eviction_minimum_reclaim: Mapping[str, str] = field(
+        factory=dict, metadata=_from("evictionMinimumReclaim", fields.string_map)
+    )
+    merge_default_eviction_settings: bool = field(
+        default=False, metadata=_from("mergeDefaultEvictionSettings", fields.boolean)
+    )
+    feature_gates: Mapping[str, bool] = field(factory=dict, metadata=_from("featureGates", _gates))
+    memory_throttling_factor: float | None = field(
+        default=None, metadata=_from("memoryThrottlingFactor", fields.number)
+    )
+    memory_reservation_policy: str = field(
+        default="", metadata=_from("memoryReservationPolicy", fields.string)
+    )
+    cgroups_per_qos: bool = field(default=True, metadata=_from("cgroupsPerQOS", fields.boolean))
+    cgroup_driver: str = field(default="", metadata=_from("cgroupDriver", _driver))
+    cgroup_root: str = field(default="/", metadata=_from("cgroupRoot", fields.string))
+    enforce_node_allocatable: tuple[str, ...] = field(
+        default=("pods",), metadata=_from("enforceNodeAllocatable", fields.strings)
+    )
+    system_reserved_cgroup: str = field(
+        default="", metadata=_from("systemReservedCgroup", fields.string)
+    )
+    kube_reserved_cgroup: str = field(
+        default="", metadata=_from("kubeReservedCgroup", fields.string)
+    )
+    single_process_oom_kill: bool | None = field(
+        default=None, metadata=_from("singleProcessOOMKill", fields.boolean)
+    )
+    swap_behavior: str = field(default="", metadata=_from("memorySwap", _swap_behavior))
+    fail_swap_on: bool = field(default=True, metadata=_from("failSwapOn", fields.boolean))
+    fail_cgroup_v1: bool | None = field(
+        default=None, metadata=_from("failCgroupV1", fields.boolean)
+    )
     root_dir: str | None = None
     _source: ConfigSource = field(factory=ConfigSource, alias="_source", eq=False, repr=False)
 
@@ -250,7 +299,7 @@ class KubeletConfig:
         'Static'
         """
         parsed = parse_kubelet_config(dict(fields))
-        changed = [_attribute(name) for name in FIELDS[2:] if name in fields]
+        changed = [_ATTRIBUTES[name].name for name in fields if name in _ATTRIBUTES]
         values = {name: getattr(parsed, name) for name in changed}
         old, new = self._source, source_of(parsed)
         kept = {path for path in old.stated if path.partition(".")[0] not in fields}
@@ -261,6 +310,18 @@ class KubeletConfig:
             misspelled_fields={**old.misspelled_fields, **new.misspelled_fields},
             stated=(new.stated - removed) | kept,
         )
+
+
+#: The attribute of `KubeletConfig` that holds each KubeletConfiguration field.
+_ATTRIBUTES = {
+    attribute.metadata["name"]: attribute
+    for attribute in fields_dict(KubeletConfig).values()
+    if attribute.metadata
+}
+#: The KubeletConfiguration fields that memqos reads.
+FIELDS: tuple[str, ...] = ("apiVersion", "kind", *_ATTRIBUTES)
+#: The settings in `FIELDS`, and the fields nested in them.
+_SETTINGS: tuple[str, ...] = (*_ATTRIBUTES, "numaNode", "limits", "swapBehavior")
 
 
 def source_of(config: KubeletConfig) -> ConfigSource:
@@ -293,15 +354,6 @@ def unknown_reservations(config: KubeletConfig) -> tuple[str, ...]:
     )
 
 
-def _attribute(name: str) -> str:
-    """Return the name of the `KubeletConfig` attribute that holds a KubeletConfiguration field."""
-    if name == "memorySwap":
-        return "swap_behavior"
-    if name == "reservedSystemCPUs":
-        return "reserved_system_cpus"
-    return re.sub("(?<=[a-z])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])", "_", name).lower()
-
-
 def parse_kubelet_config(
     document: object,
     *,
@@ -331,71 +383,25 @@ def parse_kubelet_config(
     if validate is FieldValidation.IGNORE:
         unknown = []
     others = [error for error in unknown if error.similar not in _SETTINGS]
-    driver = _string(config, "cgroupDriver")
-    if driver not in ("", "systemd", "cgroupfs"):
-        raise InputError("expected systemd or cgroupfs", path="$.cgroupDriver")
-    eviction = config.get("evictionHard")
-    enforced = config.get("enforceNodeAllocatable")
-    if enforced is None:
-        enforced = ["pods"]
-    gates = fields.mapping(config.get("featureGates"), "$.featureGates")
     return KubeletConfig(
-        memory_manager_policy=_string(config, "memoryManagerPolicy") or "None",
-        memory_manager_policy_options=fields.string_map(
-            config.get("memoryManagerPolicyOptions"), "$.memoryManagerPolicyOptions"
-        ),
-        reserved_memory=tuple(
-            _reservation(item, f"$.reservedMemory[{index}]")
-            for index, item in enumerate(
-                fields.items(config.get("reservedMemory"), "$.reservedMemory")
-            )
-        ),
-        cpu_manager_policy=_string(config, "cpuManagerPolicy") or "none",
-        cpu_manager_policy_options=fields.string_map(
-            config.get("cpuManagerPolicyOptions"), "$.cpuManagerPolicyOptions"
-        ),
-        reserved_system_cpus=_string(config, "reservedSystemCPUs"),
-        topology_manager_policy=_string(config, "topologyManagerPolicy") or "none",
-        topology_manager_policy_options=fields.string_map(
-            config.get("topologyManagerPolicyOptions"), "$.topologyManagerPolicyOptions"
-        ),
-        topology_manager_scope=_string(config, "topologyManagerScope") or "container",
-        qos_reserved=fields.string_map(config.get("qosReserved"), "$.qosReserved"),
-        system_reserved=fields.string_map(config.get("systemReserved"), "$.systemReserved"),
-        kube_reserved=fields.string_map(config.get("kubeReserved"), "$.kubeReserved"),
-        eviction_hard=None if eviction is None else fields.string_map(eviction, "$.evictionHard"),
-        eviction_soft=fields.string_map(config.get("evictionSoft"), "$.evictionSoft"),
-        eviction_soft_grace_period=fields.string_map(
-            config.get("evictionSoftGracePeriod"), "$.evictionSoftGracePeriod"
-        ),
-        eviction_minimum_reclaim=fields.string_map(
-            config.get("evictionMinimumReclaim"), "$.evictionMinimumReclaim"
-        ),
-        merge_default_eviction_settings=_boolean(config, "mergeDefaultEvictionSettings") is True,
-        feature_gates={
-            name: fields.boolean(value, fields.member("$.featureGates", name))
-            for name, value in gates.items()
-        },
-        memory_throttling_factor=_number(config, "memoryThrottlingFactor"),
-        memory_reservation_policy=_string(config, "memoryReservationPolicy"),
-        cgroups_per_qos=_boolean(config, "cgroupsPerQOS") is not False,
-        cgroup_driver=driver,
-        cgroup_root=_string(config, "cgroupRoot") or "/",
-        enforce_node_allocatable=fields.strings(enforced, "$.enforceNodeAllocatable"),
-        system_reserved_cgroup=_string(config, "systemReservedCgroup"),
-        kube_reserved_cgroup=_string(config, "kubeReservedCgroup"),
-        single_process_oom_kill=_boolean(config, "singleProcessOOMKill"),
-        swap_behavior=_string(
-            fields.mapping(config.get("memorySwap"), "$.memorySwap"), "swapBehavior"
-        ),
-        fail_swap_on=_boolean(config, "failSwapOn") is not False,
-        fail_cgroup_v1=_boolean(config, "failCgroupV1"),
+        **_read_settings(config),
         _source=ConfigSource(
             notes=(*notes, *(str(error.locate(source=_KIND)) for error in others)),
             misspelled_fields=find_misspelled_fields(config) if unknown else {},
             stated=frozenset(_stated_paths(config)),
         ),
     )
+
+
+def _read_settings(config: Mapping[str, object]) -> dict[str, Any]:
+    """Read the attributes that a document sets. Null and an empty string leave the default."""
+    values = {}
+    # The order decides which of several errors is reported.
+    for name in dict.fromkeys(("cgroupDriver", "featureGates", *_ATTRIBUTES)):
+        if config.get(name) is not None:
+            attribute = _ATTRIBUTES[name]
+            values[attribute.name] = attribute.metadata["read"](config[name], f"$.{name}")
+    return {name: value for name, value in values.items() if value != ""}
 
 
 def _stated_paths(config: Mapping[str, object]) -> Iterator[str]:
@@ -419,33 +425,6 @@ def find_misspelled_fields(config: Mapping[str, object]) -> dict[str, str]:
         for error in unknown_fields(_KIND, dict(config))
         if error.similar in _SETTINGS
     }
-
-
-def _string(config: Mapping[str, object], name: str) -> str:
-    value = config.get(name)
-    return "" if value is None else fields.string(value, f"$.{name}")
-
-
-def _boolean(config: Mapping[str, object], name: str) -> bool | None:
-    value = config.get(name)
-    return None if value is None else fields.boolean(value, f"$.{name}")
-
-
-def _number(config: Mapping[str, object], name: str) -> float | None:
-    value = config.get(name)
-    return None if value is None else fields.number(value, f"$.{name}")
-
-
-def _reservation(value: object, path: str) -> MemoryReservation:
-    item = fields.mapping(value, path)
-    limits = fields.mapping(item.get("limits"), f"{path}.limits")
-    return MemoryReservation(
-        fields.integer(item.get("numaNode") or 0, f"{path}.numaNode", low=0, high=_MAX_INT32),
-        {
-            name: fields.quantity(amount, fields.member(f"{path}.limits", name))
-            for name, amount in limits.items()
-        },
-    )
 
 
 def eviction_threshold_bytes(threshold: str | None, capacity_bytes: int) -> int:

@@ -1,9 +1,11 @@
 """Tests for parsing KubeletConfiguration fields."""
 
+import attrs
 import pytest
 
 from memqos.errors import InputError
 from memqos.kubelet.config import (
+    KubeletConfig,
     eviction_threshold_bytes,
     parse_kubelet_config,
 )
@@ -72,3 +74,15 @@ def test_wrong_type_raises_with_the_json_path(document: object, path: str) -> No
     with pytest.raises(InputError) as caught:
         parse_kubelet_config(document)
     assert caught.value.path == path
+
+
+def test_each_setting_is_read_as_the_type_of_its_attribute() -> None:
+    settings = [attribute for attribute in attrs.fields(KubeletConfig) if attribute.metadata]
+    read = {item.name: item.metadata["read"].__annotations__["return"] for item in settings}
+    assert read == {item.name: str(item.type).removesuffix(" | None") for item in settings}
+
+
+def test_an_error_in_a_nested_setting_names_its_whole_path() -> None:
+    with pytest.raises(InputError) as caught:
+        parse_kubelet_config({"memorySwap": {"swapBehavior": 1}})
+    assert caught.value.path == "$.memorySwap.swapBehavior"
