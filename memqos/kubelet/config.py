@@ -68,51 +68,60 @@ class MemoryReservation:
 
 
 @frozen(kw_only=True)
-class ConfigSource:
-    """What is known about the input of a `KubeletConfig`. This is not public API.
+class SourceFacts:
+    """What is known about a source of kubelet's settings, both before and after it is parsed.
 
     Attributes:
-        flag_fields: The fields that are set by command-line flags. Changing these fields in the
-            configuration file has no effect.
         minor_version: The kubelet version that the source states, such as 34, or None.
-        is_flags_only: Whether the source has only flags, and no configuration file.
         notes: Assumptions made and input skipped during parsing.
-        misspelled_fields: The unknown fields that resemble a setting in `FIELDS`. Maps each name
-            to the one that it resembles.
         is_partial: Whether kubelet may have settings that the input does not show.
+        is_pool: Whether the source describes a whole node pool. Its provisioning tool sets neither
+            the Memory Manager's policy nor ``reservedMemory`` by itself.
         is_talos: Whether the source is a Talos machine configuration or resource.
         shows_defaults: Whether the source lists kubelet's defaults as if they were set, as
             ``/configz`` does.
         shows_flags: Whether kubelet's flags were seen: in its process, in its unit or in the
             input itself.
+        missing_config_dir: The path in ``--config-dir``, if that directory does not exist.
+        added_reservations: The fields among ``systemReserved``, ``kubeReserved`` and
+            ``evictionHard`` that come from a provisioning tool, unless stated.
+    """
+
+    minor_version: int | None = None
+    notes: tuple[str, ...] = ()
+    is_partial: bool = False
+    is_pool: bool = False
+    is_talos: bool = False
+    shows_defaults: bool = False
+    shows_flags: bool = False
+    missing_config_dir: str | None = None
+    added_reservations: tuple[str, ...] = ()
+
+
+@frozen(kw_only=True)
+class ConfigSource(SourceFacts):
+    """What is known about the input of a `KubeletConfig`. This is not public API.
+
+    Attributes:
+        flag_fields: The fields that are set by command-line flags. Changing these fields in the
+            configuration file has no effect.
+        is_flags_only: Whether the source has only flags, and no configuration file.
+        misspelled_fields: The unknown fields that resemble a setting in `FIELDS`. Maps each name
+            to the one that it resembles.
         may_hide_reserved_cpu: Whether a node may reserve CPU in a place that was not seen. Its
             flags are not visible, or its CPU Manager has already run with the static policy.
-        missing_config_dir: The path in ``--config-dir``, if that directory does not exist.
-        is_pool: Whether the source describes a whole node pool. Its provisioning tool sets neither
-            the Memory Manager's policy nor ``reservedMemory`` by itself.
         stated: The fields that the input sets, and the entries of its maps as ``FIELD.KEY``.
         missing_files: The files that kubelet reads according to a pool or a piece, but that were
             not supplied.
-        added_reservations: The fields among ``systemReserved``, ``kubeReserved`` and
-            ``evictionHard`` that come from a provisioning tool, unless stated.
         lacks_main_file: Whether the input has only flags for a file that was not supplied.
     """
 
     flag_fields: frozenset[str] = frozenset()
-    minor_version: int | None = None
     is_flags_only: bool = False
-    notes: tuple[str, ...] = ()
     misspelled_fields: Mapping[str, str] = Factory(dict)
-    is_partial: bool = False
-    is_talos: bool = False
-    shows_defaults: bool = False
-    shows_flags: bool = False
     may_hide_reserved_cpu: bool = False
-    missing_config_dir: str | None = None
-    is_pool: bool = False
     stated: frozenset[str] = frozenset()
     missing_files: tuple[str, ...] = ()
-    added_reservations: tuple[str, ...] = ()
     lacks_main_file: bool = False
 
     @property

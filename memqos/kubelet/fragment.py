@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Final
 
-from attrs import Factory, evolve, frozen
+from attrs import Factory, evolve, fields_dict, frozen
 
 from memqos.errors import InputError, UnreadSettingError
 from memqos.formats.api_fields import FieldValidation
@@ -14,6 +14,7 @@ from memqos.kubelet.config import (
     FIELDS,
     QOS_GATE,
     KubeletConfig,
+    SourceFacts,
     parse_kubelet_config,
     with_source,
 )
@@ -44,7 +45,7 @@ NO_FILE_DEFAULTS: Final[Mapping[str, Any]] = {"evictionHard": {}}
 
 
 @frozen(kw_only=True)
-class ConfigFragment:
+class ConfigFragment(SourceFacts):
     """The kubelet settings from one source, or from several merged sources.
 
     Attributes:
@@ -54,26 +55,17 @@ class ConfigFragment:
         flags_setting: The distribution's setting that holds the flags, such as ``kubelet-arg``.
         defaults: The distribution's defaults for fields that are not set otherwise.
         unread: The settings that the source names, but that were not read. `parse` refuses them.
-        added_reservations: See `ConfigSource.added_reservations`.
-        notes: Assumptions made during parsing.
         referenced_files: Other files that kubelet reads according to this source.
         node_files: The paths of the merged files, in merge order. Each path is relative to the
             node's root directory.
         fields_by_file: The names of the fields that each merged file sets, in merge order.
         root_dir: The value of ``--root-dir``, or None if it is not set.
-        minor_version: The kubelet version that the source states, such as 34, or None.
         locate: Returns the line of a JSON path such as ``$.evictionHard``.
         is_merged: Whether drop-ins have been applied.
-        is_partial: Whether kubelet may have settings that the source does not show.
-        is_pool: See `ConfigSource`.
         extends_file: Whether these flags go with a configuration file that they do not name.
-        is_talos: Whether the source is a Talos machine configuration or resource.
         talos_sections: Which of Talos' two places for kubelet's settings the source has.
         has_workload_memory: Whether a WorkloadResourceConfig of Talos sets memory, which makes
             the memory in ``systemReserved`` unknown.
-        shows_defaults: Whether the source lists kubelet's defaults as if they were set.
-        shows_flags: See `ConfigSource`.
-        missing_config_dir: See `ConfigSource`.
     """
 
     fields: Mapping[str, Any] | None = None
@@ -82,24 +74,15 @@ class ConfigFragment:
     flags_setting: str | None = None
     defaults: Mapping[str, Any] = Factory(dict)
     unread: tuple[NamedSetting, ...] = ()
-    added_reservations: tuple[str, ...] = ()
-    notes: tuple[str, ...] = ()
     referenced_files: tuple[str, ...] = ()
     node_files: tuple[str, ...] = ()
     fields_by_file: Mapping[str, frozenset[str]] = Factory(dict)
     root_dir: str | None = None
-    minor_version: int | None = None
     locate: Callable[[str], int | None] | None = None
     is_merged: bool = False
-    is_partial: bool = False
-    is_pool: bool = False
     extends_file: bool = False
-    is_talos: bool = False
     talos_sections: frozenset[str] = frozenset()
     has_workload_memory: bool = False
-    shows_defaults: bool = False
-    shows_flags: bool = False
-    missing_config_dir: str | None = None
 
     @property
     def stated_settings(self) -> set[str]:
@@ -164,21 +147,16 @@ class ConfigFragment:
                 if name in document:
                     require_literal(document[name], f"$.{name}", hint=SETTINGS_HINT)
             config = parse_kubelet_config(document, notes=notes, validate=validate)
+            facts = {name: getattr(self, name) for name in fields_dict(SourceFacts)}
+            facts.update(notes=config.notes, added_reservations=self._tool_reservations(document))
             return with_source(
                 evolve(config, root_dir=self.root_dir),
-                is_pool=self.is_pool,
+                **facts,
                 missing_files=self.referenced_files if self.is_partial or self.is_pool else (),
-                added_reservations=self._tool_reservations(document),
                 lacks_main_file=not self.fields
                 and (bool(self.referenced_files) or self.extends_file),
-                minor_version=self.minor_version,
                 flag_fields=frozenset(self.flags),
                 is_flags_only=self.fields is None,
-                is_partial=self.is_partial,
-                is_talos=self.is_talos,
-                shows_defaults=self.shows_defaults,
-                shows_flags=self.shows_flags,
-                missing_config_dir=self.missing_config_dir,
             )
         except InputError as error:
             line = self.locate(error.path) if self.locate and error.path else None
