@@ -6,14 +6,15 @@ never become shell syntax.
 
 from __future__ import annotations
 
+import re
 import shlex
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
 from attrs import frozen
 
 from memqos._util import StrEnum
-from memqos.errors import HostIOError, InputError
+from memqos.errors import HostIOError, InputError, require_type
 from memqos.serialize import plain
 
 
@@ -35,6 +36,8 @@ __all__ = [
 KUBELET_CONFIGURATION: Final = "the KubeletConfiguration"
 KERNEL_COMMAND_LINE: Final = "the kernel's command line"
 NODE: Final = "the node"
+_OBJECT_TARGET: Final = r"[A-Z][\w.-]*/[^/]+/[^/]+(?:@.*)?"
+_POD_FIELD: Final = r"(?:(\w*[cC]ontainers)\[(.+)\]\.)?(resources(?:\.[\w-]+)*)"
 
 
 class AdviceType(StrEnum):
@@ -103,6 +106,70 @@ class Edit:
     fields: Mapping[str, object]
     as_flags: bool = False
     flag_prefix: str = "--"
+
+    def json_patch(self, pod: dict[str, Any]) -> list[dict[str, Any]]:
+        """Return the JSON Patch operations (RFC 6902) that apply this edit to a pod.
+
+        Args:
+            pod: The JSON of the Pod that was checked. It is not modified.
+
+        Raises:
+            InputError: The edit is not about a pod, or `pod` is not a Pod with those containers.
+            TypeError: `pod` is not a dict.
+        """
+        require_type(pod, dict, "pod")
+        patched = plain(pod)  # This copy gains the blocks that earlier operations add.
+        operations: list[dict[str, Any]] = []
+        for field, value in self.fields.items():
+            # A path that starts at the root of a Pod has a container's index instead of its name.
+            path = field.removeprefix("spec.") if self.target.startswith("Pod/") else field
+            match = re.fullmatch(_POD_FIELD, path)
+            if not match or not re.fullmatch(_OBJECT_TARGET, self.target):
+                raise InputError(f"the edit of {field} in {self.target} is not about a pod")
+            parent, pointer = _find_in_pod(patched, match[1], match[2], by_index=path != field)
+            operations += _set_field(parent, pointer, match[3].split("."), plain(value))
+        return operations
+
+
+def _find_in_pod(
+    pod: dict[str, Any], section: str | None, key: str | None, *, by_index: bool
+) -> tuple[dict[str, Any], str]:
+    """Return a container and its JSON Pointer, or the pod's spec if `section` is None."""
+    spec = pod.get("spec")
+    if not isinstance(spec, dict) or "containers" not in spec:
+        raise InputError("the object is not a Pod, because it has no spec.containers")
+    if section is None:
+        return spec, "/spec"
+    containers = spec.get(section)
+    for index, container in enumerate(containers if isinstance(containers, list) else ()):
+        if isinstance(container, dict) and key == str(
+            index if by_index else container.get("name")
+        ):
+            return container, f"/spec/{section}/{index}"
+    raise InputError(f"the pod has no spec.{section}[{key}]")
+
+
+def _set_field(
+    parent: dict[str, Any], pointer: str, keys: list[str], value: object
+) -> Iterator[dict[str, Any]]:
+    """Set or remove a field below `parent`, and yield the operations that do the same."""
+    *blocks, name = keys
+    for key in blocks:
+        pointer += f"/{key}"
+        if parent.get(key) is None:
+            if value is None:
+                return
+            parent[key] = {}
+            yield {"op": "add", "path": pointer, "value": {}}
+        if not isinstance(parent[key], dict):
+            raise InputError(f"{pointer} in the pod is not an object")
+        parent = parent[key]
+    if value is not None:  # An "add" operation also replaces an existing value.
+        parent[name] = value
+        yield {"op": "add", "path": f"{pointer}/{name}", "value": value}
+    elif name in parent:
+        del parent[name]
+        yield {"op": "remove", "path": f"{pointer}/{name}"}
 
 
 @frozen
