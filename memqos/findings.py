@@ -84,6 +84,8 @@ class Finding:
         rule: The kind of finding.
         severity: Defaults to the rule's. A finding that needs no action must be informational.
         message: The problem, in complete sentences.
+        short_message: `message` without the kubelet version, for output that already names it.
+            None if the message has no such form.
         summary: The problem as a short lowercase clause, for a line that also names the subject.
             Defaults to the rule's summary.
         advice: The fix or workaround. Defaults to the rule's fix.
@@ -105,6 +107,7 @@ class Finding:
     rule: Rule
     severity: Severity = Factory(_usual_severity, takes_self=True)
     message: str
+    short_message: str | None = field(default=None, eq=False)
     summary: str = field(default=Factory(_usual_summary, takes_self=True), eq=False)
     advice: Advice = Factory(_usual_advice, takes_self=True)
     pod: str | None = None

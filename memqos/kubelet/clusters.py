@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
+from enum import Enum
 from typing import Final
 
 from attrs import evolve
@@ -20,13 +21,22 @@ from memqos.kubelet.fragment import ConfigFragment
 from memqos.versions import parse_kubelet_version
 
 
+class _Tool(Enum):
+    KUBEADM = "kubeadm"
+    EKSCTL = "eksctl"
+    EKS = "EKS"
+    K0S = "k0s"
+    KARPENTER = "Karpenter"
+    RANCHER = "k3s or RKE2"
+
+
 #: The tools whose objects are supported, by API group.
 _TOOLS: Final = {
-    "kubeadm.k8s.io": "kubeadm",
-    "eksctl.io": "eksctl",
-    "node.eks.aws": "EKS",
-    "k0s.k0sproject.io": "k0s",
-    "karpenter.k8s.aws": "Karpenter",
+    "kubeadm.k8s.io": _Tool.KUBEADM,
+    "eksctl.io": _Tool.EKSCTL,
+    "node.eks.aws": _Tool.EKS,
+    "k0s.k0sproject.io": _Tool.K0S,
+    "karpenter.k8s.aws": _Tool.KARPENTER,
 }
 #: Common keys of the config.yaml of k3s and RKE2 that other programs do not use.
 _K3S_KEYS: Final = frozenset(
@@ -74,17 +84,17 @@ def tool_defaults(objects: Sequence[Field]) -> ConfigFragment | None:
     tool = tools.pop() if len(tools) == 1 else None
     if tool is None:
         return None
-    config = parse_rancher_arguments([]) if tool == "k3s or RKE2" else ConfigFragment()
-    if tool in ("EKS", "eksctl", "Karpenter"):
+    config = parse_rancher_arguments([]) if tool is _Tool.RANCHER else ConfigFragment()
+    if tool in (_Tool.EKS, _Tool.EKSCTL, _Tool.KARPENTER):
         config = ConfigFragment(added_reservations=EKS_RESERVATIONS)
-    note = f"the {tool} configuration has no kubelet settings, so the defaults are assumed"
-    is_pool = tool != "kubeadm"
+    note = f"the {tool.value} configuration has no kubelet settings, so the defaults are assumed"
+    is_pool = tool is not _Tool.KUBEADM
     return evolve(config, fields={}, notes=(note, *config.notes), is_partial=True, is_pool=is_pool)
 
 
-def _tool(item: Field) -> str | None:
+def _tool(item: Field) -> _Tool | None:
     body = item.value
     if "kind" in body:
         return _TOOLS.get(item.group)
     is_agent = "server" in body and not body.keys().isdisjoint(("token", "token-file"))
-    return "k3s or RKE2" if is_agent or not _K3S_KEYS.isdisjoint(body) else None
+    return _Tool.RANCHER if is_agent or not _K3S_KEYS.isdisjoint(body) else None

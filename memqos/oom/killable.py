@@ -34,7 +34,6 @@ from memqos.rules import oom as rules
 from memqos.serialize import document, pick
 
 
-_SET_LIMIT = "set a memory limit"
 _CLASSES = {
     QOSClass.BEST_EFFORT: OOMClass.BESTEFFORT,
     QOSClass.BURSTABLE: OOMClass.BURSTABLE,
@@ -63,6 +62,7 @@ class KillablePod:
         reason: An explanation of `eligible`.
         remedy: How to protect the pod, or None if it is already protected.
         node: The node that runs the pod, or None if it is not scheduled.
+        needs_limit: Whether `remedy` includes setting a memory limit.
     """
 
     pod: str
@@ -73,6 +73,7 @@ class KillablePod:
     reason: str
     remedy: str | None
     node: str | None = None
+    needs_limit: bool = False
 
     @property
     def name(self) -> str:
@@ -169,7 +170,7 @@ def kill_order(pod: KillablePod) -> tuple[bool, bool, int, str]:
 
 def _finding(pod: KillablePod, *, is_protected: bool) -> Finding:
     remedy = pod.remedy or ""
-    cautions = [rules.LIMIT_MOVES_KILL] if _SET_LIMIT in remedy else []
+    cautions = [rules.LIMIT_MOVES_KILL] if pod.needs_limit else []
     return Finding(
         rule=rules.PROTECTED_POD_KILLABLE if is_protected else rules.KILLABLE_POD,
         pod=pod.pod,
@@ -254,7 +255,7 @@ def _evaluate_pod(pod: Pod, config: OOMConfig) -> KillablePod:
                 reason="the ranking does not exempt it, even with a memory limit",
                 remedy="change the ranking or the pod's QoS class; a limit does not protect it",
             )
-        return evolve(result, reason=_why_unlimited(pod, qos), remedy=_remedy(pod, qos, config))
+        return _with_remedy(evolve(result, reason=_why_unlimited(pod, qos)), pod, config)
     if scored.eligibility is Eligibility.LIMITED:
         return evolve(result, reason=f"it has a memory limit of {format_bytes(limit)}")
     return evolve(result, reason=f"class {oom_class.label} scores {scored.score:g}")
@@ -301,16 +302,19 @@ def component_limit(names: Iterable[str]) -> str | None:
     return None
 
 
-def _remedy(pod: Pod, qos: QOSClass, config: OOMConfig) -> str:
+def _with_remedy(result: KillablePod, pod: Pod, config: OOMConfig) -> KillablePod:
     missing = ", ".join(_without_limit(pod))
     field = control_plane_limit(pod)
-    steps = [f"{_SET_LIMIT} with {field}" if field else f"{_SET_LIMIT} on {missing or 'the pod'}"]
-    if qos is QOSClass.BEST_EFFORT and _has_container_limit(pod):
+    place = f"with {field}" if field else f"on {missing or 'the pod'}"
+    ignores_limits = result.oom_class is OOMClass.BESTEFFORT and _has_container_limit(pod)
+    needs_limit = bool(missing) or not ignores_limits
+    steps = [f"set a memory limit {place}"] if needs_limit else []
+    if ignores_limits:
         removal = "remove spec.resources and " if pod.has_empty_resources else ""
-        steps = [*(steps if missing else ()), f"{removal}recreate the pod"]
+        steps.append(f"{removal}recreate the pod")
     if config.kills_zero_scores:  # Once every pod has a limit, this version can kill kubelet.
         steps.insert(0, _upgrade(config))
-    return ", then ".join(steps)
+    return evolve(result, remedy=", then ".join(steps), needs_limit=needs_limit)
 
 
 def _upgrade(config: OOMConfig) -> str:

@@ -20,7 +20,7 @@ from memqos.rules.memory_qos import MIN_EQUALS_MAX
 from memqos_cli.output.advice import HINTS
 from memqos_cli.output.memory_qos.findings import describe_finding
 from memqos_cli.output.memory_qos.labels import DisplayName, display_names
-from memqos_cli.output.model import Output, Screen
+from memqos_cli.output.model import NODE_SUBJECT, Output, Screen
 from memqos_cli.output.report import problem_headline
 from memqos_cli.output.terminal import table
 
@@ -89,7 +89,7 @@ def _describe(
 ) -> tuple[str, str]:
     if finding.path is None:
         pod = finding.pod and finding.pod.removeprefix("Pod/")
-        subject = DisplayName(pod, finding.container) if pod else finding.setting or "node"
+        subject = DisplayName(pod, finding.container) if pod else finding.setting or NODE_SUBJECT
         return str(subject), finding.message
     # The cgroup of an OOM-killed container is gone, but that of its pod usually remains.
     parent = parent_of(finding.path)

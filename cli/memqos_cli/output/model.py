@@ -19,6 +19,8 @@ from memqos.findings import (
 
 CI_FORMATS = ("junit", "sarif", "github")
 DOCUMENT_FORMATS = ("json", "yaml")
+#: The subject of a finding that is about the whole node.
+NODE_SUBJECT = "node"
 
 
 @frozen(kw_only=True, eq=False, repr=False)  # fewer methods to compile at each start
@@ -74,7 +76,7 @@ Describe = Callable[[Finding], tuple[str, str]]
 def describe(finding: Finding) -> tuple[str, str]:
     """Return the subject and the message that a screen shows by default."""
     pod = " ".join(part for part in (finding.pod, finding.container) if part)
-    return pod or finding.path or finding.setting or "node", finding.message
+    return pod or finding.path or finding.setting or NODE_SUBJECT, finding.message
 
 
 @frozen(kw_only=True, eq=False, repr=False)  # fewer methods to compile at each start

@@ -37,6 +37,7 @@ from memqos_cli.output.findings import (
 from memqos_cli.output.model import (
     CI_FORMATS,
     DOCUMENT_FORMATS,
+    NODE_SUBJECT,
     Describe,
     Output,
     Screen,
@@ -238,7 +239,7 @@ def problem_headline(
     failing = {Severity.ERROR, *fail_on}
     first, *others = sorted(by_severity(problems), key=lambda item: not item.matches(failing))
     subject, _ = describe(first)
-    text = first.summary if subject == "node" else f"{subject}: {first.summary}"
+    text = first.summary if subject == NODE_SUBJECT else f"{subject}: {first.summary}"
     return f"{text}; {counted(len(others), 'more problem')}." if others else f"{text}."
 
 

@@ -48,7 +48,7 @@ def labeled(label: str, text: str, width: int = 10) -> str:
 
 def file_location(file: str, line: int | None) -> str:
     """Format ``file:line``, or only the file if the line is unknown."""
-    name = "stdin" if file in ("-", "standard input") else file
+    name = "stdin" if file == "-" else file
     return name if line is None else f"{name}:{line}"
 
 

@@ -196,7 +196,8 @@ def _name_version(finding: Finding, config: MemoryQOSConfig) -> Finding:
     if not finding.prevents_startup or finding.rule is kubelet_rules.CGROUP_V1_REFUSED:
         return finding  # That rule's own message has the version.
     version = f"1.{config.minor_version}{' (assumed)' if config.version_assumed else ''}"
-    return evolve(finding, message=f"kubelet {version}: {finding.message}")
+    message = f"kubelet {version}: {finding.message}"
+    return evolve(finding, message=message, short_message=finding.message)
 
 
 def _preview_fix(finding: Finding, plan: Plan, pods: Sequence[Pod], *, colocated: bool) -> Finding:
@@ -397,6 +398,7 @@ def compare_plans(current: Plan, proposed: Plan) -> Plan:
             evolve(
                 finding,
                 message=f"With the current configuration, {finding.message}",
+                short_message=None,
                 evidence={**finding.evidence, "config": "current"},
             )
             for finding in current.report.findings

@@ -10,6 +10,7 @@ from memqos._util import counted
 from memqos.findings import Finding, Severity
 from memqos.rules import memory_qos as rules
 from memqos_cli.output.memory_qos.labels import DisplayName, short_path, short_text
+from memqos_cli.output.model import NODE_SUBJECT
 
 
 #: The values in the table would be misleading without these informational findings.
@@ -38,7 +39,7 @@ def describe_finding(
     if f"{finding.evidence.get('field', '')}.".startswith(f"{finding.container}."):
         return f"{finding.pod}, field {finding.container}", message
     if finding.path is None:
-        pod = finding.pod or "node"
+        pod = finding.pod or NODE_SUBJECT
         if finding.location:  # It already tells apart workloads that are named after their files.
             pod = pod.removesuffix(f"@{finding.location.file}")
         return str(DisplayName(pod, finding.container)), message

@@ -172,12 +172,11 @@ def _with_shortfall(screen: Screen, plan: Plan, output: Output, shortfall: Note)
 
 def _values_screen(plan: Plan, output: Output, *, has_config: bool) -> Screen | str:
     is_decisive = plan.report.is_conclusive and depends_on_version(plan)
-    version = version_text(plan.config, assumed=plan.version_assumed)
     screen = Screen(
         subject=_subject(plan, has_config=has_config),
         assumed=f"kubelet 1.{plan.config.minor_version}" if is_decisive else "",
         always_shown=ALWAYS_SHOWN | ({THROTTLED_WITHOUT_SWAP.code} if output.is_wide else set()),
-        describe=partial(_describe, known=version if is_decisive and not output.verbose else ""),
+        describe=partial(_describe, omits_version=is_decisive and not output.verbose),
         scope="Nothing planned",
         groups_findings=True,
     )
@@ -211,10 +210,11 @@ def _values_screen(plan: Plan, output: Output, *, has_config: bool) -> Screen | 
     return evolve(screen, assumed="", header=header, body=body)
 
 
-def _describe(finding: Finding, *, known: str) -> tuple[str, str]:
-    """Describe a finding, without the kubelet version `known` that the screen already names."""
-    subject, message = describe_finding(finding, names={}, wide=False)
-    return subject, message.removeprefix(f"{known}: ") if known else message
+def _describe(finding: Finding, *, omits_version: bool) -> tuple[str, str]:
+    """Describe a finding, optionally without the kubelet version that the screen already names."""
+    if omits_version and finding.short_message:
+        finding = evolve(finding, message=finding.short_message)
+    return describe_finding(finding, names={}, wide=False)
 
 
 def _sets_only_limits(plan: Plan) -> bool:

@@ -98,6 +98,7 @@ class _Line(NamedTuple):
     name: str
     color: str
     values: list[float]
+    width: float = 1.8
 
 
 def _pressures(steps: Sequence[Step]) -> dict[str, list[_Line]]:
@@ -114,7 +115,7 @@ def _pressures(steps: Sequence[Step]) -> dict[str, list[_Line]]:
             for oom_class in reversed(OOMClass)
         ]
 
-    node = _Line("whole node", INK, [sample["memory_full_avg10"] for sample in values])
+    node = _Line("whole node", INK, [sample["memory_full_avg10"] for sample in values], width=1.2)
     return {
         _AVERAGE: [*class_series("qos_memory_full_avg10", 1.0), node],
         "stalled (% of time)": class_series("d_qos_memory_full_total", 1e4),
@@ -146,8 +147,7 @@ def _draw_panels(
     times = [step.seconds for step in measured[0]]
     for axes, (label, lines) in zip(rows, panels.items()):
         for line in lines:
-            width = 1.2 if line.name == "whole node" else 1.8
-            (drawn,) = axes.plot(times, line.values, color=line.color, linewidth=width)
+            (drawn,) = axes.plot(times, line.values, color=line.color, linewidth=line.width)
             legend.setdefault(line.name, drawn)
         axes.set_ylabel(label)
         if label == _AVERAGE:
