@@ -305,7 +305,18 @@ def test_only_a_kill_within_the_last_hour_fails(node: Path, age: int | None, cod
     assert ("numa-exhausted", "error" if code else "warning") in problems(result)
 
 
-@pytest.mark.parametrize(("captured_at", "code"), [(1_767_225_700, 1), (1_767_235_700, 0)])
+@pytest.mark.parametrize(
+    ("captured_at", "code"),
+    [
+        (1_767_225_700, 1),
+        (1_767_235_700, 0),
+        (1_767_225_600 + 3600, 1),
+        (1_767_225_600 + 3601, 0),
+        # A log can be saved after the snapshot, but a much later kill has an unknown age.
+        (1_767_225_600 - 3600, 1),
+        (1_767_225_600 - 3601, 0),
+    ],
+)
 def test_calendar_time_is_compared_with_the_time_of_the_snapshot(
     node: Path, captured_at: int, code: int
 ) -> None:
@@ -316,10 +327,13 @@ def test_calendar_time_is_compared_with_the_time_of_the_snapshot(
     assert run(node, "--kernel-log", log).code == code
 
 
-@pytest.mark.parametrize(("counter", "is_reported"), [(1, False), (37, True)])
+@pytest.mark.parametrize(
+    ("counter", "is_reported"), [(1, False), (2, False), (3, True), (37, True)]
+)
 def test_counter_is_reported_only_if_the_log_lacks_kills(
     node: Path, counter: int, is_reported: bool
 ) -> None:
+    """The log has one group kill, whose victim the kernel can count twice."""
     (node / KILLED_POD / "memory.events").write_text(f"oom_kill {counter}\n")
 
     result = run(node, "--kernel-log", KILL_LOG)

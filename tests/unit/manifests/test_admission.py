@@ -110,6 +110,86 @@ def test_invalid_resources_are_rejected(pod_spec: Any, limit: Any, problem: str)
         admitted(pod_spec, limit)
 
 
+def memory(request: int | None, limit: int | None) -> dict[str, Any]:
+    """Build a resources block from a memory request and limit in bytes."""
+    sizes = {"requests": request, "limits": limit}
+    return {side: {"memory": size} for side, size in sizes.items() if size is not None}
+
+
+@pytest.mark.parametrize("kind", ["Container", "Pod"])
+@pytest.mark.parametrize(
+    ("bound", "accepted", "rejected"),
+    [
+        ({"min": {"memory": 100}}, memory(100, 200), memory(99, 200)),
+        ({"max": {"memory": 200}}, memory(100, 200), memory(100, 201)),
+        ({"maxLimitRequestRatio": {"memory": 2}}, memory(100, 200), memory(100, 201)),
+        ({"maxLimitRequestRatio": {"memory": 2}}, memory(None, 200), memory(100, None)),
+        ({"maxLimitRequestRatio": {"memory": 2}}, memory(1, 1), memory(0, 0)),
+    ],
+)
+def test_limit_range_includes_its_bounds(
+    kind: str, bound: Any, accepted: Any, rejected: Any
+) -> None:
+    """The source is minConstraint, maxConstraint and limitRequestRatioConstraint."""
+    admitted(spec(accepted), {"type": kind, **bound})
+    with pytest.raises(InputError, match="LimitRange"):
+        admitted(spec(rejected), {"type": kind, **bound})
+
+
+@pytest.mark.parametrize(
+    ("container", "sizes", "expected"),
+    [
+        ({}, {"min": 100}, (100, 0)),
+        ({}, {"min": 100, "max": 400}, (400, 400)),
+        ({}, {"min": 100, "max": 400, "default": 300}, (300, 300)),
+        ({}, {"min": 100, "max": 400, "default": 300, "defaultRequest": 200}, (200, 300)),
+        (memory(None, 250), {"default": 300, "defaultRequest": 200}, (250, 250)),
+        (memory(0, None), {"default": 300, "defaultRequest": 200}, (0, 300)),
+    ],
+)
+def test_most_specific_default_applies(
+    container: Any, sizes: dict[str, int], expected: tuple[int, int]
+) -> None:
+    """The source is SetDefaults_LimitRangeItem and SetDefaults_Pod."""
+    item = {name: {"memory": size} for name, size in sizes.items()}
+
+    (result,) = admitted(spec(container), {"type": "Container", **item}).containers
+
+    assert (to_bytes(result.requests.memory), to_bytes(result.limits.memory)) == expected
+
+
+def test_limit_range_for_pods_gives_containers_no_default() -> None:
+    with pytest.raises(InputError, match="requires a memory limit"):
+        admitted(spec({}), {"type": "Pod", "max": {"memory": 200}})
+
+
+@pytest.mark.parametrize("rejected", [memory(101, 200), memory(100, 201)])
+def test_container_may_use_all_pod_level_resources_but_no_more(rejected: Any) -> None:
+    admitted(spec(memory(100, 200), resources=memory(100, 200)))
+    with pytest.raises(InputError, match="more than the pod's"):
+        admitted(spec(rejected, resources=memory(100, 200)))
+
+
+@pytest.mark.parametrize(
+    ("container", "pod_level", "expected"),
+    [
+        (memory(100, 200), memory(None, 300), (100, 300)),
+        ({}, memory(None, 300), (300, 300)),
+        (memory(100, 200), memory(150, None), (150, 200)),
+        (memory(100, 200), memory(250, None), (250, 250)),
+        (memory(100, None), memory(150, None), (150, 0)),
+    ],
+)
+def test_missing_pod_level_value_follows_from_the_containers(
+    container: Any, pod_level: Any, expected: tuple[int, int]
+) -> None:
+    pod = admitted(spec(container, resources=pod_level), minor_version=37)
+
+    assert pod.requests is not None
+    assert pod.limits is not None
+    assert (to_bytes(pod.requests.memory), to_bytes(pod.limits.memory)) == expected
+
+
 def test_qos_class_from_the_status_of_a_new_pod_is_reported() -> None:
     pod = {"kind": "Pod", "metadata": {"name": "p"}, "spec": spec()}
     (note,) = parse_manifests({**pod, "status": {"qosClass": "Burstable"}}).notes

@@ -24,6 +24,7 @@ SERVICE = "/system.slice/batch.service"
 RESTARTED, SIBLING = "a" * 64, "b" * 64
 NAMES = {ID: "app", RESTARTED: "app", SIBLING: "proxy"}
 SAME, HIGHER = {"memory.max": str(512 * MIB)}, {"memory.max": str(1024 * MIB)}
+LOWER = {"memory.max": str(256 * MIB)}
 Cgroups = dict[str, dict[str, str]]
 
 
@@ -75,6 +76,12 @@ def test_node_wide_kill_is_not_compared() -> None:
         (SERVICE, {SERVICE: {"memory.max": "max", "cgroup.events": "populated 0"}}, False),
         (CONTAINER, {CONTAINER: {}, f"{CONTAINER}/container": {"memory.max": "max"}}, False),
         (SERVICE, {"/system.slice": HIGHER}, False),
+        (CONTAINER, {CONTAINER: LOWER}, False),
+        (POD, {POD: LOWER}, False),
+        (SERVICE, {SERVICE: LOWER}, False),
+        (SERVICE, {SERVICE: {"memory.max": str(512 * MIB + 4096)}}, True),
+        (SERVICE, {SERVICE: HIGHER | {"cgroup.events": "populated 0"}}, True),
+        (CONTAINER, {CONTAINER: HIGHER, f"{POD}/{RESTARTED}": SAME}, False),
     ],
 )
 def test_only_the_same_limit_is_compared(limited: str, cgroups: Cgroups, is_raised: bool) -> None:

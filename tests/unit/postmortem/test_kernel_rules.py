@@ -221,6 +221,70 @@ def test_diagnosis_follows_the_evidence(name: str) -> None:
 
 
 @pytest.mark.parametrize(
+    ("lines", "code", "is_certain"),
+    [
+        # More than 30% of the memory is a possible cause, and more than 50% is the cause.
+        (node_report(slab_unreclaimable=2400), "kernel-memory", None),
+        (node_report(slab_unreclaimable=2401), "kernel-memory", False),
+        (node_report(slab_unreclaimable=4000), "kernel-memory", False),
+        (node_report(slab_unreclaimable=4001), "kernel-memory", True),
+        (node_report(slab_unreclaimable=2001, pagetables=2000), "kernel-memory", True),
+        (node_report(2400), "process-memory", None),
+        (node_report(2401), "process-memory", False),
+        (node_report(4000), "process-memory", False),
+        (node_report(4001), "process-memory", True),
+        (cgroup_report(anon=256), "process-memory", False),
+        (cgroup_report(anon=257), "process-memory", True),
+        (cgroup_report(anon=9, file=500, file_dirty=129, file_writeback=128), "dirty-pages", True),
+        # memory.stat includes tmpfs and dirty pages in "file", but they are not clean cache.
+        (
+            cgroup_report(POD, anon=9, file=500, shmem=400, file_dirty=0),
+            "protected-page-cache",
+            None,
+        ),
+        (cgroup_report(POD, anon=9, file=500, file_dirty=400), "protected-page-cache", None),
+        # memory.min does not apply at a cgroup's own limit.
+        (cgroup_report(CONTAINER, anon=9, file=500, file_dirty=0), "protected-page-cache", None),
+        # A victim is a bystander if another process was at least twice as large.
+        (node_report(2100, [("leaker", 4199)]), "bystander", None),
+        (node_report(2100, [("leaker", 4200)]), "bystander", True),
+        # Without statistics, only a process of at least 1Gi is a suspect.
+        ([killed_line(mib=1023, by_limit=False)], "process-memory", None),
+        ([killed_line(mib=1024, by_limit=False)], "process-memory", False),
+    ],
+)
+def test_size_of_a_consumer_decides_whether_it_is_the_cause(
+    lines: list[str], code: str, is_certain: bool | None
+) -> None:
+    """`is_certain` is None if the cause must not be reported at all."""
+    (kill,) = explain(*lines)
+
+    assert {item.code: item.evidence["certain"] for item in kill.diagnoses}.get(code) is is_certain
+
+
+@pytest.mark.parametrize(
+    ("first_mib", "next_mib", "seconds", "code"),
+    [
+        (5, 1024, 60, "bystander"),
+        (5, 1024, 61, "undetermined"),
+        (5, 1023, 1, "undetermined"),
+        (600, 1200, 1, "bystander"),
+        (600, 1199, 1, "undetermined"),
+    ],
+)
+def test_next_victim_is_blamed_if_it_is_much_larger_and_follows_within_a_minute(
+    first_mib: int, next_mib: int, seconds: int, code: str
+) -> None:
+    first, _ = explain(
+        f"[ 1.0] {killed_line(8, 'app', first_mib, by_limit=False)}",
+        f"[ {1 + seconds}.0] {killed_line(9, 'leaker', next_mib, by_limit=False)}",
+        prefix="",
+    )
+
+    assert first.diagnoses[0].code == code
+
+
+@pytest.mark.parametrize(
     ("cgroup", "limit_kib", "ending", "code"),
     [
         (POD, 4, [NO_VICTIM], "limit-below-runtime"),
@@ -228,6 +292,8 @@ def test_diagnosis_follows_the_evidence(name: str) -> None:
         (CONTAINER, 2048, [killed_line(7, "app", 2)], "process-memory"),
         (POD, 2048, ["[7] 0 7 256 256 4096 0 -1000 app", NO_VICTIM], "nothing-killable"),
         (POD, 65536, [NO_VICTIM], "nothing-killable"),
+        (POD, 6140, [NO_VICTIM], "limit-below-runtime"),
+        (POD, 6144, [NO_VICTIM], "nothing-killable"),  # Docker accepts a limit of 6Mi.
         ("/system.slice/app.service", 4, [NO_VICTIM], "nothing-killable"),
     ],
 )
@@ -251,7 +317,9 @@ def test_oom_score_adj_is_blamed_only_if_the_task_table_shows_it(adjustments: li
     assert ("-1000" in finding.message) is (adjustments == [-1000])
 
 
-@pytest.mark.parametrize(("mebibytes", "stops"), [(7000, True), (20, False)])
+@pytest.mark.parametrize(
+    ("mebibytes", "stops"), [(7000, True), (2401, True), (2400, False), (20, False)]
+)
 def test_unkillable_process_is_stopped_only_if_it_is_large(mebibytes: int, stops: bool) -> None:
     report = node_report(1, [("daemon", mebibytes)], slab_unreclaimable=7500 - mebibytes)[:-2]
 

@@ -573,7 +573,13 @@ def test_talos_kill_of_an_empty_cgroup_is_reported(processes: str, code: str) ->
 
 
 @pytest.mark.parametrize(
-    ("node", "second", "codes"), [("a", 14, ["talos-kill-storm"]), ("a", 15, []), ("b", 11, [])]
+    ("node", "second", "codes"),
+    [
+        ("a", 14, ["talos-kill-storm"]),
+        ("a", 10, ["talos-kill-storm"]),
+        ("a", 15, []),
+        ("b", 11, []),
+    ],
 )
 def test_talos_kills_within_five_seconds_are_a_storm(
     node: str, second: int, codes: list[str]

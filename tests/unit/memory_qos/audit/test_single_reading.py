@@ -65,12 +65,14 @@ def skipped(result: Audit, code: str) -> list[str]:
     return [item.needs for item in result.report.skipped if item.check == code]
 
 
-def throttled(current: int, cache: int, some: float, full: float) -> dict[str, object]:
+def throttled(
+    current: int, cache: int, some: float, full: float, shmem: int = 0
+) -> dict[str, object]:
     averages = "avg60=0.00 avg300=0.00 total=1"
     return {
         "memory.current": current * MIB,
         "memory.high": 100 * MIB,
-        "memory.stat": flat(file=cache * MIB, shmem=0),
+        "memory.stat": flat(file=(cache + shmem) * MIB, shmem=shmem * MIB),
         "memory.pressure": f"some avg10={some} {averages}\nfull avg10={full} {averages}",
     }
 
@@ -85,6 +87,24 @@ def throttled(current: int, cache: int, some: float, full: float) -> dict[str, o
         (throttled(101, 90, 1, 1), [("throttled", "info")]),
         (throttled(101, 90, 0, 0), []),
         (throttled(50, 0, 15, 15), [("pressure", "warning")]),
+        # KEP-2570 calls more than 5% significant, and suspects a livelock above 10%.
+        (throttled(101, 0, 5, 5), [("throttled", "info")]),
+        (throttled(101, 0, 5.01, 5.01), [("throttled", "warning")]),
+        (throttled(101, 0, 10, 10), [("throttled", "warning")]),
+        (throttled(101, 0, 10.01, 10.01), [("livelock-suspected", "error")]),
+        (throttled(50, 0, 5, 5), []),
+        (throttled(50, 0, 5.01, 5.01), [("pressure", "warning")]),
+        # The kernel throttles only above memory.high.
+        (throttled(100, 0, 15, 15), [("pressure", "warning")]),
+        (throttled(110, 10, 90, 0), []),
+        (throttled(110, 9, 90, 0), [("livelock-suspected", "error")]),
+        # Page cache excuses a stall if it is most of the usage, and the rest fits.
+        (throttled(102, 51, 15, 15), [("livelock-suspected", "error")]),
+        (throttled(102, 52, 15, 15), [("throttled", "warning")]),
+        (throttled(300, 199, 15, 15), [("livelock-suspected", "error")]),
+        # memory.stat includes tmpfs in "file", but the kernel cannot drop it.
+        (throttled(101, 0, 15, 15, shmem=90), [("livelock-suspected", "error")]),
+        (throttled(110, 5, 90, 0, shmem=90), [("livelock-suspected", "error")]),
     ],
 )
 def test_throttling_needs_usage_above_high_and_pressure(files: Any, expected: Any) -> None:
@@ -109,6 +129,52 @@ def test_write_needs_a_container_whose_path_on_the_node_is_known(
 
     files = [command.output_file for command in finding.advice.commands]
     assert files == [f"/sys/fs/cgroup{path}/memory.high"] * has_command
+
+
+@pytest.mark.parametrize(
+    ("sizes", "code", "severities"),
+    [
+        ({"high": 99, "max": 100}, "high-not-below-max", []),
+        ({"high": 100, "max": 100}, "high-not-below-max", ["info"]),
+        ({"high": 100, "min": 100, "low": 100}, "high-below-protection", []),
+        ({"high": 100, "min": 101, "low": 1}, "high-below-protection", ["error"]),
+        ({"high": 100, "min": 1, "low": 101}, "high-below-protection", ["error"]),
+    ],
+)
+def test_memory_high_must_lie_between_the_protection_and_the_limit(
+    sizes: dict[str, int], code: str, severities: list[str]
+) -> None:
+    files = {f"memory.{name}": size * MIB for name, size in sizes.items()}
+
+    assert [item.severity for item in found(audit({CONTAINER: files}), code)] == severities
+
+
+@pytest.mark.parametrize("file", ["memory.min", "memory.low"])
+@pytest.mark.parametrize(("second", "severities"), [(40, []), (41, ["warning"])])
+def test_children_may_claim_all_of_their_parents_protection(
+    file: str, second: int, severities: list[str]
+) -> None:
+    sizes = {"/kubepods": 100, POD: 60, f"{POD[:-1]}1": second}
+
+    result = audit({path: {file: size * MIB} for path, size in sizes.items()})
+
+    assert [item.severity for item in found(result, "protection-overcommit")] == severities
+
+
+@pytest.mark.parametrize(
+    ("protected", "severities"),
+    [(8900, []), (8901, ["warning"]), (9000, ["warning"]), (9001, ["error"])],
+)
+def test_protection_is_an_error_only_above_the_limit_of_kubepods(
+    protected: int, severities: list[str]
+) -> None:
+    """The limit is 9000Mi, of which the eviction threshold leaves 8900Mi allocatable."""
+    config = {"memoryReservationPolicy": "TieredReservation", "kubeReserved": {"memory": "1000Mi"}}
+
+    result = audit({"/kubepods": {"memory.min": protected * MIB}}, config)
+
+    findings = found(result, "protection-exceeds-allocatable")
+    assert [item.severity for item in findings] == severities
 
 
 def test_stall_below_a_throttled_pod_is_one_problem() -> None:
@@ -176,6 +242,13 @@ SOFT = {
         (600, {}, []),
         (599, {}, ["warning"]),
         (99, {}, ["error"]),
+        (100, {}, ["warning"]),  # kubelet evicts only below the threshold.
+        (2501, SOFT, []),
+        (2499, SOFT, ["warning"]),
+        (99, SOFT, ["error"]),
+        (2999, SOFT | {"evictionHard": {"memory.available": "3000Mi"}}, ["error"]),
+        (600, {"evictionSoft": {"memory.available": "100%"}}, []),
+        (500, {"evictionHard": {"memory.available": "100%"}}, []),
         (1500, SOFT, ["warning"]),
         (20, {"evictionHard": {"nodefs.available": "5%"}}, ["warning"]),
         (20, None, ["warning"]),
@@ -208,6 +281,7 @@ ALLOCATABLE = "allocatableMemory.available"
         (5000, 600, {}, []),
         (5000, 599, {}, [(ALLOCATABLE, "warning")]),
         (5000, 99, {}, [(ALLOCATABLE, "error")]),
+        (5000, 100, {}, [(ALLOCATABLE, "warning")]),
         (300, 200, {}, [(ALLOCATABLE, "warning")]),
         (200, 300, {}, [("memory.available", "warning")]),
         (5000, 99, {"enforceNodeAllocatable": ["none"]}, []),
@@ -240,7 +314,9 @@ def test_kubepods_of_an_earlier_cgroup_driver_does_not_hide_the_signal(old: str,
     assert finding.advice.type == "workaround"  # No pod holds the cache.
 
 
-@pytest.mark.parametrize(("held", "is_named"), [(3000, True), (1, False)])
+@pytest.mark.parametrize(
+    ("held", "is_named"), [(3000, True), (1499, True), (1498, False), (1, False)]
+)
 def test_limit_is_advised_only_for_a_pod_that_holds_the_cache(held: int, is_named: bool) -> None:
     other = f"{POD[:-1]}1"
     cgroups = {"/": root(5000), "/kubepods": kubepods(200, cache=3000)}
@@ -318,6 +394,7 @@ def test_daemons_are_compared_with_the_reservation() -> None:
     assert finding.evidence == {"actual": str(800 * MIB), "expected": str(799 * MIB)}
     assert not any(map(str.isdigit, finding.advice.explanation))
     assert not found(audit(cgroups, {"kubeReserved": {"memory": "1Gi"}}), "reservation-exceeded")
+    assert not found(audit(cgroups, {"kubeReserved": {"memory": "800Mi"}}), "reservation-exceeded")
 
 
 def test_largest_daemons_are_the_units_in_a_slice() -> None:
@@ -341,7 +418,14 @@ def test_largest_daemons_are_the_units_in_a_slice() -> None:
 
 
 @pytest.mark.parametrize(
-    ("pods", "moves"), [(usage(9000), True), (usage(9000, inactive=8000), False), ({}, False)]
+    ("pods", "moves"),
+    [
+        (usage(9000), True),
+        (usage(9000, inactive=8000), False),
+        ({}, False),
+        (usage(4950), False),
+        (usage(4951), True),
+    ],
 )
 def test_moving_pods_is_advised_only_if_they_use_the_memory(pods: Any, moves: bool) -> None:
     (finding,) = found(audit({"/": root(9900), "/kubepods": pods}, {}), "eviction-headroom")
@@ -459,7 +543,15 @@ def test_kernel_with_less_memory_than_kubelet_sees_is_a_warning(
 
 
 @pytest.mark.parametrize(
-    ("active", "available", "is_named"), [(8000, 8300, True), (200, 700, False), (900, 400, False)]
+    ("active", "available", "is_named"),
+    [
+        (8000, 8300, True),
+        (200, 700, False),
+        (900, 400, False),
+        (600, 600, True),
+        (599, 600, False),
+        (600, 599, False),
+    ],
 )
 def test_active_cache_is_named_only_if_it_explains_the_shortage(
     active: int, available: int, is_named: bool
@@ -481,6 +573,10 @@ OTHER_UID = UID.replace("0", "1")
         (9800, 4000, True, ["default/a", "default/b"]),  # b is within its request
         (9800, 3001, False, None),  # its own limit explains the stall
         (9000, 4000, False, None),
+        (9500, 4000, False, None),  # Exactly 5% of the node is available.
+        (9501, 4000, False, [f"pod{OTHER_UID}", f"pod{UID}"]),
+        (9800, 3333, False, None),  # The pod uses just over 90% of its limit.
+        (9800, 3334, False, [f"pod{OTHER_UID}", f"pod{UID}"]),
     ],
 )
 def test_stall_below_the_limit_names_the_largest_pods_of_a_full_node(
@@ -524,6 +620,7 @@ def test_cause_of_a_stall_while_page_cache_counts_as_available(
         (["pods", "system-reserved"], 512, 0, "/system.slice"),
         (["pods"], 512, 0, None),
         (["pods", "system-reserved"], 400, 0, None),  # not kubelet's value
+        (["pods", "system-reserved"], 513, 0, None),
         (["pods", "system-reserved"], 512, 3, None),  # the service has a limit of its own
     ],
 )

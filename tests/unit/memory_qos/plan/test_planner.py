@@ -48,6 +48,61 @@ def test_finding_is_reported_only_for_its_trigger(case: Any) -> None:
         assert code not in findings(settings, *options.get("pods", ()), **_without_pods(options))
 
 
+@pytest.mark.parametrize(
+    ("requested", "limit", "code", "severity"),
+    [
+        ("4Ki", "4Ki", "limit-too-small", "error"),
+        ("4Ki", "1023Ki", "limit-too-small", "error"),
+        ("4Ki", "1Mi", "limit-too-small", "warning"),
+        ("4Ki", "12287Ki", "limit-too-small", "warning"),
+        ("4Ki", "12Mi", "limit-too-small", None),
+        ("4095", "4095", "limit-too-small", None),
+        ("4095", "4095", "limit-below-page", "error"),
+        # The limit must be at least 64Gi, and at least 1,000 times the request.
+        ("1Mi", "64Gi", "limit-far-above-request", "warning"),
+        ("1Mi", "65535Mi", "limit-far-above-request", None),
+        ("100Mi", "100000Mi", "limit-far-above-request", "warning"),
+        ("100Mi", "99999Mi", "limit-far-above-request", None),
+        ("0", "64Gi", "limit-far-above-request", None),
+        # The eviction threshold of 100Mi leaves 16284Mi of the node for requests.
+        ("16285Mi", None, "request-above-allocatable", "warning"),
+        ("16285Mi", None, "protection-exceeds-allocatable", "warning"),
+        ("16385Mi", None, "protection-exceeds-allocatable", "error"),
+    ],
+)
+def test_severity_changes_exactly_at_the_bound_of_a_size(
+    requested: str, limit: str | None, code: str, severity: str | None
+) -> None:
+    finding = findings(TIERED, pod(resources(requested, limit))).get(code)
+
+    assert (finding.severity if finding else None) == severity
+
+
+@pytest.mark.parametrize(
+    ("second", "node", "severity"),
+    [
+        ("8092Mi", "a", None),
+        ("8093Mi", "a", "warning"),
+        ("8192Mi", "a", "warning"),
+        ("8193Mi", "a", "error"),
+        ("8193Mi", "b", None),
+    ],
+)
+def test_requests_on_one_node_add_up_to_its_protection(
+    second: str, node: str, severity: str | None
+) -> None:
+    specs = [pod(resources("8Gi"), nodeName="a"), pod(resources(second), nodeName=node)]
+    pods = [
+        {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": f"p{number}"}, **spec}
+        for number, spec in enumerate(specs)
+    ]
+
+    plan = plan_cgroups(TIERED, NodeFacts(capacity_bytes=16 << 30), pods)
+
+    severities = {item.code: item.severity for item in plan.report.findings}
+    assert severities.get("protection-exceeds-allocatable") == severity
+
+
 def _without_pods(options: Mapping[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in options.items() if name != "pods"}
 

@@ -62,6 +62,11 @@ def usage_fixes(plan: Plan) -> dict[str, Mapping[str, object]]:
     [
         (150, 200, {}, 0.33),
         (150, 280, {"cache-above-high": {}}, 0.33),
+        (150, 201, {"cache-above-high": {}}, 0.33),
+        (181, 181, {}, 0.5),  # 10% more is 199.1Mi.
+        (182, 182, {"near-memory-high": {"memoryThrottlingFactor": 0.51}}, 0.51),
+        (201, 201, {"would-stall": {"memoryThrottlingFactor": 0.61}}, 0.61),
+        (272, 272, {"would-stall": {"memoryThrottlingFactor": 1.0}}, 1.0),
         (190, 280, {"near-memory-high": {"memoryThrottlingFactor": 0.55}}, 0.55),
         (200, 200, {"near-memory-high": {"memoryThrottlingFactor": 0.61}}, 0.61),
         (250, 250, {"would-stall": {"memoryThrottlingFactor": 0.88}}, 0.88),
@@ -79,10 +84,14 @@ def test_usage_is_compared_with_the_planned_high(
     assert bool(plan.report.failures()) == ("would-stall" in expected)
 
 
-@pytest.mark.parametrize(("swap_gib", "code"), [(16, "near-memory-high"), (1, "would-stall")])
+@pytest.mark.parametrize(
+    ("swap_gib", "code"),
+    [(16, "near-memory-high"), (8, "near-memory-high"), (7, "would-stall"), (1, "would-stall")],
+)
 def test_container_stalls_unless_its_swap_limit_covers_the_excess(
     swap_gib: int, code: str
 ) -> None:
+    """With 8Gi of swap on a 16Gi node, a request of 100Mi gets exactly the missing 50Mi."""
     plan = planned(HALF | SWAP, WEB, swap_bytes=swap_gib << 30)
 
     assert list(usage_fixes(measured(plan, 250))) == [code]

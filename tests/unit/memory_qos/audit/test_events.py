@@ -1,0 +1,104 @@
+"""Tests for the change between two readings of a cgroup, and for the severity of its stalls."""
+
+import pytest
+
+from memqos.cgroup.pressure import parse_pressure
+from memqos.findings import expand_findings
+from memqos.memory_qos.audit.event_checks import event_findings
+from memqos.memory_qos.audit.events import CounterSample, Window, event_delta
+
+
+THROTTLED = {"throttled": "warning"}
+STALLED = THROTTLED | {"pressure": "warning"}
+LIVELOCKED = STALLED | {"livelock-suspected": "error"}
+
+
+def severities(
+    stall: float, window: int | None, avg10: float = 0, **events: int
+) -> dict[str, str]:
+    """Return the severity of each code, for a stall and a window that are given in seconds."""
+    line = f"avg10={avg10:.2f} avg60=0.00 avg300=0.00 total={round(stall * 1e6)}"
+    sample = CounterSample(events=events, pressure=parse_pressure(f"some {line}\nfull {line}\n"))
+    delta = event_delta(None, sample, Window(0, window) if window else None)
+    findings = expand_findings(tuple(event_findings({"/app.service": delta})))
+    return {item.code: item.severity for item in findings}
+
+
+@pytest.mark.parametrize(
+    ("stall", "window", "avg10", "expected"),
+    [
+        # A negligible stall is below both 1% and 10 seconds.
+        (0.99, 100, 0, {"throttled": "info"}),
+        (1, 100, 0, THROTTLED),
+        (9.99, 10_000, 0, {"throttled": "info"}),
+        (10, 10_000, 0, THROTTLED),
+        # KEP-2570 calls more than 5% significant, and suspects a livelock above 10%.
+        (5, 100, 0, THROTTLED),
+        (5.01, 100, 0, STALLED),
+        (10, 100, 0, STALLED),
+        (10.01, 100, 0, LIVELOCKED),
+        # The last 10 seconds count only as far as the stall happened within the window.
+        (1, 100, 90, STALLED),
+        (1.01, 100, 90, LIVELOCKED),
+        # No stall is negligible in a window of unknown length.
+        (0.01, None, 0, THROTTLED),
+        (9.99, None, 0, THROTTLED),
+        (10, None, 0, STALLED),
+    ],
+)
+def test_severity_of_throttling_follows_the_stall(
+    stall: float, window: int | None, avg10: float, expected: dict[str, str]
+) -> None:
+    assert severities(stall, window, avg10, high=1) == expected
+
+
+@pytest.mark.parametrize("event", ["max", "oom", "oom_kill"])
+def test_cgroup_that_reaches_its_limit_is_not_in_a_livelock(event: str) -> None:
+    found = severities(50, 100, high=1, **{event: 1})
+
+    assert found.keys() & LIVELOCKED.keys() == STALLED.keys()
+
+
+@pytest.mark.parametrize(
+    ("stall", "ooms", "kills", "severity"),
+    [(0.99, 0, 0, "info"), (1, 0, 0, "warning"), (0, 1, 0, "warning"), (0, 0, 1, "warning")],
+)
+def test_reaching_the_limit_is_harmless_without_a_stall_or_an_oom(
+    stall: float, ooms: int, kills: int, severity: str
+) -> None:
+    assert severities(stall, 100, max=1, oom=ooms, oom_kill=kills)["max-hit"] == severity
+
+
+@pytest.mark.parametrize(("seconds", "percent"), [(10, 25), (40, 100), (100, 100), (101, None)])
+def test_stall_may_exceed_the_window_by_a_minute(seconds: int, percent: int | None) -> None:
+    assert Window(1000, 1040).percent(seconds * 1_000_000) == percent
+
+
+@pytest.mark.parametrize(
+    ("stat", "swap_max", "reclaimable"),
+    [
+        ({"file": 700, "shmem": 600}, 0, 100),
+        ({"file": 700}, 0, 700),
+        ({"file": 700, "shmem": 600}, 4096, None),
+        ({"file": 700, "shmem": 600}, None, None),
+        ({"shmem": 600}, 0, None),
+    ],
+)
+def test_tmpfs_is_not_reclaimable_without_swap(
+    stat: dict[str, int], swap_max: int | None, reclaimable: int | None
+) -> None:
+    sample = CounterSample(stat=stat, swap_max=swap_max)
+
+    assert event_delta(None, sample).reclaimable == reclaimable
+
+
+@pytest.mark.parametrize(
+    ("inode", "count", "state", "increase"),
+    [("1", 5, "same", 0), ("1", 4, "reset", 4), ("2", 7, "reset", 7), (None, 7, "same", 2)],
+)
+def test_counters_of_a_recreated_cgroup_start_at_zero(
+    inode: str | None, count: int, state: str, increase: int
+) -> None:
+    delta = event_delta(CounterSample("1", {"high": 5}), CounterSample(inode, {"high": count}))
+
+    assert (delta.state, delta.events) == (state, {"high": increase})
