@@ -13,6 +13,7 @@ RUNTIME_STAMP := $(VENV)/.runtime-installed
 CONSTRAINTS := hack/constraints.txt
 PIP := $(BIN)/python -m pip --disable-pip-version-check -qq
 INSTALL := $(PIP) install --constraint $(CONSTRAINTS)
+ONLY_PYTHON := not tools and not guest and not cluster
 
 # Make builds reproducible. Without Git, as in a source archive, use 1980.
 export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 315532800)
@@ -21,8 +22,8 @@ export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: docs help demo test test-tools test-cluster test-guest conformance coverage fuzz mutants lint format bench
-.PHONY: screens interface constraints zipapp binary release clean
+.PHONY: docs help demo test test-slow test-tools test-cluster test-guest conformance coverage fuzz mutants lint
+.PHONY: format bench screens interface constraints zipapp binary release clean
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -30,8 +31,11 @@ help: ## Show this list
 demo: $(RUNTIME_STAMP) ## Show drift tolerance, Memory QoS and the Talos OOM handler
 	@PATH="$(CURDIR)/$(BIN):$$PATH" bash examples/demo.sh
 
-test: lint ## Run the linters and the tests that need only Python
-	$(BIN)/python -m pytest -m "not tools and not guest and not cluster" $(PYTEST_ARGS)
+test: lint ## Run the linters and the fast tests that need only Python
+	$(BIN)/python -m pytest -m "$(ONLY_PYTHON) and not slow" $(PYTEST_ARGS)
+
+test-slow: $(STAMP) ## Run the exhaustive and slow tests that need only Python
+	$(BIN)/python -m pytest -m "$(ONLY_PYTHON) and slow" $(PYTEST_ARGS)
 
 test-tools: $(STAMP) ## Run the tests that need other tools, such as Helm
 	$(BIN)/python -m pytest -m tools $(PYTEST_ARGS)
@@ -50,8 +54,8 @@ conformance: $(STAMP) ## Compare with real kubelets (the first build takes an ho
 	$(BIN)/python -m tests.conformance.cpu_loader_cases
 	$(BIN)/python -m pytest -m source_build tests/guest/test_real_kubelet.py
 
-coverage: $(STAMP) ## Report test coverage
-	$(BIN)/python -m pytest -m "not tools and not guest and not cluster" --cov $(PYTEST_ARGS)
+coverage: $(STAMP) ## Report the coverage of test and test-slow together
+	$(BIN)/python -m pytest -m "$(ONLY_PYTHON)" --cov $(PYTEST_ARGS)
 
 fuzz: $(STAMP) ## Fuzz the parsers and commands (SECONDS=60, SEED=0)
 	@$(INSTALL) --only-binary atheris --group fuzz || echo "atheris is not available for this Python"

@@ -130,6 +130,7 @@ for path in sorted(Path(root, "tests/unit").rglob("test_*.py")):
 """
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("removed", SUBSYSTEMS)
 def test_unit_tests_import_without_the_other_subsystem(removed: str) -> None:
     program = BLOCK_SUBSYSTEM_SCRIPT.replace("SUBSYSTEMS", repr(SUBSYSTEMS))

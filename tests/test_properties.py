@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from random import Random
 from typing import Any
 
+import pytest
 from attrs import evolve
 from hypothesis import HealthCheck, assume, given, settings
 from hypothesis import strategies as st
@@ -58,6 +59,7 @@ def make_inputs(rng: Random, minor: int = 38) -> ValidationInput:
     )
 
 
+@pytest.mark.slow
 @settings(max_examples=20)
 @with_rng
 def test_rebaselined_checkpoint_matches_exactly(rng: Random) -> None:
@@ -194,6 +196,7 @@ def test_effective_protection_is_limited_by_parent_and_own_value(rng: Random) ->
 # --- victims -------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @with_rng
 def test_victim_does_not_depend_on_cgroup_order(rng: Random) -> None:
     tree = {

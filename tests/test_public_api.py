@@ -123,6 +123,7 @@ def test_guide_and_examples_import_only_public_names() -> None:
     assert imported - PUBLIC.keys() == set()
 
 
+@pytest.mark.slow
 def test_programs_outside_the_repository_pass_strict_mypy(tmp_path: Path) -> None:
     sources = [MISTAKES, *code_blocks(GUIDE, "python"), *(path.read_text() for path in EXAMPLES)]
     for number, source in enumerate(sources):
@@ -134,6 +135,7 @@ def test_programs_outside_the_repository_pass_strict_mypy(tmp_path: Path) -> Non
     assert output.startswith("Success")
 
 
+@pytest.mark.slow
 def test_concurrent_calls_give_the_same_results_as_sequential_ones(tmp_path: Path) -> None:
     run_python(tmp_path, "-c", THREADS, str(ROOT / "examples/worker-1"))
 

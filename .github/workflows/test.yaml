@@ -21,3 +21,4 @@ jobs:
       with:
         python-version: ${{ matrix.python }}
     - run: make test PYTHON=python
+    - run: make test-slow PYTHON=python

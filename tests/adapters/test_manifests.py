@@ -84,6 +84,7 @@ class Stdin:
         return text if self.left >= 0 else b""
 
 
+@pytest.mark.slow
 def test_yaml_stream_is_not_held_in_memory(monkeypatch: pytest.MonkeyPatch) -> None:
     """Parsing 16 MB of ConfigMaps allocates less than 2 MB."""
     monkeypatch.setattr(sys, "stdin", Stdin(1))

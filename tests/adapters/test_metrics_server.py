@@ -114,6 +114,7 @@ def peak_kib(pid: int) -> int:
     return int(re.findall(r"VmHWM:\s+(\d+)", Path(f"/proc/{pid}/status").read_text())[0])
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("command", ["serve-metrics", "watch-oom"])
 def test_large_headers_do_not_grow_the_server(command: str, tmp_path: Path) -> None:
     headers = b"".join(b"X%d: %s\r\n" % (number, b"a" * 65000) for number in range(98))

@@ -139,6 +139,7 @@ def check_settings(node: Path, findings: list[Any]) -> int:
     return len(edits)
 
 
+@pytest.mark.sweep(keep=12)
 @pytest.mark.parametrize("directory", DIRECTORIES, ids=lambda path: path.name)
 def test_advice_is_safe_to_follow(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Cgroup writes are of two kinds, memqos commands parse, and settings let kubelet start."""
@@ -153,6 +154,7 @@ def test_advice_is_safe_to_follow(directory: Path, monkeypatch: pytest.MonkeyPat
             check_settings(directory / arguments[1], findings)
 
 
+@pytest.mark.sweep(keep=5)
 @pytest.mark.usefixtures("as_root")
 @pytest.mark.parametrize(
     "directory",

@@ -137,6 +137,7 @@ def test_closed_pipe_exits_141_silently() -> None:
     assert (result.returncode, result.stderr) == (141, "")
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("arguments", [["--help"], ["plan-cgroups", "--help"]])
 def test_plugin_help_handles_a_closed_pipe_and_a_full_disk(arguments: list[str]) -> None:
     plugin = [str(PROGRAM.with_name("kubectl-memqos")), *arguments]
@@ -186,6 +187,7 @@ def test_plugin_with_a_closed_stream_prints_no_traceback(
     assert (result.returncode, "Traceback" in result.stderr) == (code, False)
 
 
+@pytest.mark.sweep(keep=2)
 @pytest.mark.parametrize("descriptor", [0, 1, 2])
 @pytest.mark.parametrize(
     "arguments", [DERIVE, ("derive-tolerance", "--iomem", "-"), ("--version",)]

@@ -53,6 +53,7 @@ def test_documented_table_lists_every_option_and_format() -> None:
     }
 
 
+@pytest.mark.sweep(keep=17)
 @pytest.mark.parametrize("option", OPTIONS)
 @pytest.mark.parametrize("name", INPUTS)
 def test_input_is_accepted_only_where_documented(name: str, option: str, tmp_path: Path) -> None:

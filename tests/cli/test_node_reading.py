@@ -78,6 +78,7 @@ def readings(*options: str | Path) -> dict[str, tuple[KubeletConfig, int | None]
     return found
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("replaces_file", [False, True], ids=["own", "--kubelet-config"])
 @pytest.mark.parametrize("is_snapshot", [False, True], ids=["root", "snapshot"])
 @pytest.mark.parametrize("name", NODES)

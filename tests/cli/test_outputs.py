@@ -97,6 +97,7 @@ def test_arguments_cover_every_command_with_output_formats() -> None:
     assert set(ARGUMENTS) == {name for name in COMMANDS if outputs(name)}
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("name", ARGUMENTS)
 def test_exit_code_and_document_match_across_formats(name: str, tmp_path: Path) -> None:
     for number in range(ROUNDS):
@@ -121,6 +122,7 @@ SNAPSHOTS = (WORKER / "before.tar.gz", WORKER / "after.tar.gz")
 PREVIEW = (WORKER / "pods.json", "--root", SNAPSHOTS[1], "--diff", WORKER / "low-factor.yaml")
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize(
     ("arguments", "option", "code"),
     [

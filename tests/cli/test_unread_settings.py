@@ -84,6 +84,7 @@ def with_unread_setting(text: str) -> list[str]:
     return [f"{text}MORE='{UNREAD}'\n"]
 
 
+@pytest.mark.sweep(keep=5)
 @pytest.mark.parametrize("command", ["plan-cgroups", "validate-checkpoint"])
 @pytest.mark.parametrize("name", KUBELET_FORMATS)
 def test_unread_setting_is_refused_in_every_format(

@@ -91,6 +91,7 @@ def skips_more(result: CommandResult, complete: CommandResult) -> bool:
     return any(item not in complete.json["skippedChecks"] for item in result.json["skippedChecks"])
 
 
+@pytest.mark.sweep(keep=8)
 @COMMANDS
 def test_unreadable_forbidden_or_malformed_input_is_never_ok(
     directory: Path, arguments: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -110,6 +111,7 @@ def test_unreadable_forbidden_or_malformed_input_is_never_ok(
         original.rename(path)
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize(("line", "patterns"), FAILING_SNAPSHOTS.items(), ids=FAILING_SNAPSHOTS)
 def test_file_in_a_snapshot_is_never_ok_if_damaged_and_is_reported_if_missing(
     line: str, patterns: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -134,6 +136,7 @@ def test_file_in_a_snapshot_is_never_ok_if_damaged_and_is_reported_if_missing(
         path.write_bytes(original)
 
 
+@pytest.mark.sweep(keep=8)
 @COMMANDS
 def test_omitted_input_is_ok_only_with_a_skipped_check(
     directory: Path, arguments: list[str], monkeypatch: pytest.MonkeyPatch

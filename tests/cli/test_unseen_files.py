@@ -88,6 +88,7 @@ def codes(*files: Path, version: str = "1.38") -> set[int]:
     return {memqos(command, *options).code for command in ("plan-cgroups", "validate-checkpoint")}
 
 
+@pytest.mark.sweep(keep=4)
 @pytest.mark.parametrize(
     ("name", "source"),
     [
@@ -163,6 +164,7 @@ VALID = [
 ]
 
 
+@pytest.mark.slow
 @settings(max_examples=40, deadline=None, suppress_health_check=list(HealthCheck))
 @given(groups=st.lists(st.sampled_from(VALID), min_size=1), data=st.data())
 def test_drop_in_of_a_valid_configuration_never_fails(

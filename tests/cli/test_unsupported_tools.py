@@ -52,6 +52,7 @@ for version, kind, spec in OBJECTS:
     FILES[f"{prefix}-in-list"] = f"{SUPPORTED}---\nkind: List\nitems: [{text}]"
 
 
+@pytest.mark.sweep(keep=23)
 @pytest.mark.parametrize(
     "command",
     [

@@ -211,6 +211,7 @@ def disguised(document: object, noise: str, random: Random) -> str:
     return "\n".join(lines).replace("\n", random.choice(["\n", "\r\n"]))
 
 
+@pytest.mark.slow
 @settings(max_examples=40, deadline=None)
 @given(config=CONFIGS, noise=STRINGS, random=st.randoms(use_true_random=True))
 def test_presentation_never_changes_a_verdict_or_value(

@@ -267,6 +267,7 @@ def test_hostile_cgroup_names_are_copied_literally(node: Path) -> None:
             assert archive.getmember(f"./{CGROUP}/{name}/memory.max").size == 4
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("path", [f"{CGROUP}/memory.min", CGROUP, "proc/mounts", "var/log/pods"])
 def test_unreadable_path_is_reported_and_not_saved_empty(path: str, node: Path) -> None:
     (node / "var/log/pods").mkdir(parents=True)

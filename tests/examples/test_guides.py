@@ -70,6 +70,7 @@ def test_files_read_with_talosctl_are_enough_to_explain_drift(tmp_path: Path) ->
     assert "talosctl service kubelet restart" in output
 
 
+@pytest.mark.slow
 def test_talos_guide_leads_from_the_actions_to_an_applied_patch(tmp_path: Path) -> None:
     shutil.copy(EXAMPLES / "recordings/patch.yaml", tmp_path)
     tools = f"""

@@ -31,6 +31,7 @@ CONTAINERS = [*POD["initContainers"], *POD["containers"]]
 BY_NAME = [pytest.param(container, id=container["name"]) for container in CONTAINERS]
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize(
     "manifest",
     [*MANIFESTS, *WATCH_MANIFESTS],
@@ -145,6 +146,7 @@ NOT_MOUNTED = re.compile(
 )
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("command", ["serve-metrics", "watch-oom"])
 def test_each_file_that_is_read_is_mounted(command: str, tmp_path: Path) -> None:
     host = make_cgroup_host(tmp_path / "host")

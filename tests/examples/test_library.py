@@ -122,6 +122,7 @@ def test_writing_to_an_archive_is_an_error() -> None:
         adapters.rebaseline_node(SNAPSHOT, write=True)
 
 
+@pytest.mark.sweep(keep=5)
 @pytest.mark.parametrize("root", NODES, ids=lambda root: root.name)
 @pytest.mark.parametrize(
     "settings", [{}, {"kubelet_version": "v1.36.2", "drift_tolerance": "1Mi"}]

@@ -1,6 +1,7 @@
 """A pytest plugin that selects the tests that can run, and fails a skipped one if CI=true."""
 
 import os
+from collections import defaultdict
 from collections.abc import Generator
 from typing import TypeVar
 
@@ -12,8 +13,10 @@ Report = TypeVar("Report", pytest.TestReport, pytest.CollectReport)
 _IN_CI = os.environ.get("CI") == "true"
 
 
+@pytest.hookimpl(tryfirst=True)  # The option -m must see the new marks.
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Deselect the tests that need root without it, and in CI, those that need a source build."""
+    """Mark the slow cases of each sweep, and deselect the tests that cannot run here."""
+    _mark_sweeps(items)
     deselected = [
         item
         for item in items
@@ -22,6 +25,20 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     ]
     config.hook.pytest_deselected(items=deselected)
     items[:] = [item for item in items if item not in deselected]
+
+
+def _mark_sweeps(items: list[pytest.Item]) -> None:
+    """Mark the cases of each sweep as slow, except for `keep` evenly spaced ones."""
+    sweeps = defaultdict(list)
+    for item in items:
+        if marker := item.get_closest_marker("sweep"):
+            test = item.nodeid.partition("[")[0]
+            sweeps[test, marker.kwargs.get("keep", 1)].append(item)
+    for (_test, keep), cases in sweeps.items():
+        kept = {number * len(cases) // keep for number in range(keep)}
+        for index, case in enumerate(cases):
+            if index not in kept:
+                case.add_marker("slow")
 
 
 @pytest.hookimpl(wrapper=True)

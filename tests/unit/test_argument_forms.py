@@ -119,6 +119,7 @@ FUNCTIONS: dict[str, Callable[..., Any]] = {
 }
 
 
+@pytest.mark.sweep(keep=7)
 @pytest.mark.parametrize(("function", "manifests"), list(product(FUNCTIONS, MANIFESTS)))
 def test_every_form_gives_the_same_result(function: str, manifests: str) -> None:
     def outcome(arguments: dict[str, Any]) -> object:

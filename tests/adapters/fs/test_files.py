@@ -116,6 +116,7 @@ def test_standard_input_has_the_size_limit(monkeypatch: pytest.MonkeyPatch) -> N
         read_input("-", limit=4)
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize(
     "arguments",
     [

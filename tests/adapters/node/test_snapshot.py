@@ -83,6 +83,7 @@ def test_archive_links_stay_inside(tmp_path: Path) -> None:
         host.read("var/loop")
 
 
+@pytest.mark.slow
 def test_hard_links_count_toward_the_memory_limit(tmp_path: Path) -> None:
     """The archive has about 15 kB, and its links expand to 450 MB."""
     with tarfile.open(tmp_path / "x.tar.gz", "w:gz") as tar:
@@ -219,6 +220,7 @@ def test_last_duplicate_member_wins(tmp_path: Path) -> None:
     assert (host.read("a/b"), host.list("a")) == (b"3", ["b"])
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("name", ["x.tar", "x.tar.gz"])
 def test_truncated_archive_is_rejected(tmp_path: Path, name: str) -> None:
     path = tmp_path / name
@@ -284,6 +286,7 @@ HUGE = b"%011o" % (1 << 32)
 NEGATIVE = b"\xff" * 10 + b"\xfe\x00"  # -512
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("size", [HUGE, NEGATIVE], ids=["huge", "negative"])
 @pytest.mark.parametrize("kind", [b"0", b"L", b"x", b"g", b"S"])
 def test_negative_or_huge_member_size_is_rejected(
@@ -366,6 +369,7 @@ def make_large(path: Path, kind: str) -> None:
                 tar.addfile(entry, io.BytesIO(bytes(entry.size)))
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("kind", ["deep", "many", "bomb", "nameless"])
 def test_archive_over_the_memory_limit_is_rejected(
     tmp_path: Path, kind: str, monkeypatch: pytest.MonkeyPatch
@@ -383,6 +387,7 @@ def test_archive_over_the_memory_limit_is_rejected(
         tracemalloc.stop()
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("last", ["x", "é", "\U0001f600"])
 def test_link_targets_count_toward_the_memory_limit(
     tmp_path: Path, last: str, monkeypatch: pytest.MonkeyPatch
@@ -408,6 +413,7 @@ def small_files(number: int) -> Snapshot:
     return Snapshot(files={f"tree/é{n:05}/memory.current": b"4096\n" for n in range(number)})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("limit", "values"),
     [
@@ -470,6 +476,7 @@ def test_extended_header_is_written_only_when_needed(
     assert Archive(str(path)).read(name) == b"1\n"
 
 
+@pytest.mark.slow
 def test_archive_is_streamed(tmp_path: Path) -> None:
     snapshot, path = small_files(2_000), tmp_path / "x.tar"
     tracemalloc.start()

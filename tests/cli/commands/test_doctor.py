@@ -112,6 +112,7 @@ HEALTHY = [
 ]
 
 
+@pytest.mark.sweep(keep=5)
 @pytest.mark.parametrize("root", HEALTHY, ids=lambda root: f"{root.parent.name}/{root.name}")
 def test_healthy_node_passes_with_and_without_its_pod_list(root: Path) -> None:
     assert run(root).code == 0

@@ -110,6 +110,7 @@ def test_pod_list_names_the_container(status: dict[str, Any], tmp_path: Path) ->
     assert "limits.memory of container main" in kill["diagnoses"][0]["advice"]["explanation"]
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize(
     ("killer", "has_pods"), [("kernel", True), ("kernel", False), ("talos", True)]
 )

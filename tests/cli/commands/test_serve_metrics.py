@@ -25,6 +25,7 @@ def scrape(address: str) -> str:
         return connection.getresponse().read().decode()
 
 
+@pytest.mark.slow
 @needs_loopback
 def test_failed_collector_drops_its_metrics_until_it_recovers(tmp_path: Path) -> None:
     host = make_cgroup_host(tmp_path / "host")

@@ -138,6 +138,7 @@ def outcome(command: list[str], root: Path) -> tuple[int, Any]:
     return result.code, json.loads(json.dumps(fields).replace(str(root), "ROOT"))
 
 
+@pytest.mark.sweep(keep=2)
 @pytest.mark.parametrize("name", CHANGES)
 def test_checkpoint_results_match_the_node(name: str, tmp_path: Path) -> None:
     root = tmp_path / "host"
@@ -205,6 +206,7 @@ TREES: dict[str, Change] = {
 }
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("name", TREES)
 def test_cgroup_results_match_the_node(name: str, tmp_path: Path) -> None:
     root = make_cgroup_host(tmp_path / "host")
@@ -262,6 +264,7 @@ REQUIRED_BY = {
 }
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("top", ["kubepods.slice", "."])
 @pytest.mark.parametrize("name", REQUIRED_BY)
 def test_unreadable_cgroup_file_fails_the_same_commands_as_on_the_node(
@@ -358,6 +361,7 @@ def make_capture(directory: Path, kind: str) -> Path:
     return target
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize(
     ("kind", "message"),
     [

@@ -127,6 +127,7 @@ def test_dry_run_reports_the_victim_on_every_output(mount: Path, tmp_path: Path)
     assert replayed.json["summary"]["outcomes"] == {"fire": 2}
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("kind", ["pipe", "text"])
 def test_dry_run_tolerates_an_invalid_cgroup_procs(mount: Path, tmp_path: Path, kind: str) -> None:
     path = mount / VICTIM / "cgroup.procs"
@@ -261,6 +262,7 @@ def test_listen_accepts_a_bracketed_ipv6_address(mount: Path, tmp_path: Path) ->
     assert re.fullmatch(r"memqos: serving metrics on \[::1\]:[0-9]+\n", result.err)
 
 
+@pytest.mark.slow
 def test_reload_notifies_systemd_with_a_timestamp(
     mount: Path, tmp_path: Path, systemd: socket.socket
 ) -> None:
@@ -318,6 +320,7 @@ def test_directory_without_cgroups_exits_3(tmp_path: Path) -> None:
     )
 
 
+@pytest.mark.slow
 def test_layout_is_detected_when_kubelet_starts_later(tmp_path: Path) -> None:
     root = tmp_path / "cgroup"
     (root / "system.slice").mkdir(parents=True)
@@ -386,6 +389,7 @@ def test_cgroup_v1_exits_3(mount: Path) -> None:
     assert "cgroup v1" in result.err
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("output", ["full", "pipe"])
 def test_stdout_failure_does_not_affect_the_action_log(
     mount: Path, tmp_path: Path, output: str
@@ -413,6 +417,7 @@ def test_stdout_failure_does_not_affect_the_action_log(
     assert len(actions.read_text().splitlines()) == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_socket", [False, True])
 def test_full_stdout_buffer_does_not_block_the_watcher(
     mount: Path, tmp_path: Path, is_socket: bool
@@ -446,6 +451,7 @@ def test_full_stdout_buffer_does_not_block_the_watcher(
             os.close(writer)
 
 
+@pytest.mark.slow
 def test_closed_pipe_stops_a_dry_run_without_other_outputs(mount: Path, tmp_path: Path) -> None:
     reader, writer = os.pipe()
     os.close(reader)
@@ -486,6 +492,7 @@ def test_missing_action_log_directory_fails_at_startup(mount: Path, tmp_path: Pa
     assert result.err == f"memqos: {path}: No such file or directory\n"
 
 
+@pytest.mark.slow
 def test_cycles_continue_during_a_sighup_flood(mount: Path, tmp_path: Path) -> None:
     config = config_file(tmp_path)
     actions = tmp_path / "a.jsonl"
@@ -549,6 +556,7 @@ def test_missing_pressure_warns_once_and_exits_3(mount: Path, tmp_path: Path) ->
     assert (result.code, result.err) == (3, NO_PRESSURE)
 
 
+@pytest.mark.slow
 def test_warning_is_repeated_after_a_different_one(mount: Path, tmp_path: Path) -> None:
     pressure = mount / "memory.pressure"
     pressure.unlink()
@@ -737,6 +745,7 @@ def test_mglru_warns_only_with_the_default_trigger(
     )
 
 
+@pytest.mark.slow
 def test_reloaded_shorter_interval_applies_immediately(mount: Path, tmp_path: Path) -> None:
     config = config_file(tmp_path, interval="1h")
     with watching("--cgroup-root", mount, "--config", config) as process:
@@ -746,6 +755,7 @@ def test_reloaded_shorter_interval_applies_immediately(mount: Path, tmp_path: Pa
         read_until(process, "would kill")
 
 
+@pytest.mark.slow
 def test_reload_rejects_an_empty_file_but_accepts_a_machine_config(
     mount: Path, tmp_path: Path
 ) -> None:
@@ -763,6 +773,7 @@ def test_reload_rejects_an_empty_file_but_accepts_a_machine_config(
         assert line.endswith("in this machine configuration: Talos' defaults apply\n")
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize(("number", "code"), [(signal.SIGINT, 130), (signal.SIGTERM, 0)])
 def test_first_signal_determines_the_exit_code(
     mount: Path, tmp_path: Path, systemd: socket.socket, number: signal.Signals, code: int
@@ -815,6 +826,7 @@ sys.exit(run(sys.argv[1:]))
 """
 
 
+@pytest.mark.slow
 def test_kill_is_reported_despite_sigterm(mount: Path, tmp_path: Path) -> None:
     metrics, actions = tmp_path / "m.prom", tmp_path / "a.jsonl"
     command = [sys.executable, "-P", "-c", TERMINATE_DURING_KILL, "watch-oom", "--kill"]
@@ -838,6 +850,7 @@ print(status, sorted(sys.modules.keys() - loaded))
 """
 
 
+@pytest.mark.slow
 def test_nothing_is_imported_after_memory_is_locked(mount: Path, tmp_path: Path) -> None:
     config = config_file(tmp_path, "string(memory_full_avg10).matches('0')")
     command = [sys.executable, "-P", "-c", LIST_LATE_IMPORTS, "watch-oom", "--once", "--kill"]
@@ -847,6 +860,7 @@ def test_nothing_is_imported_after_memory_is_locked(mount: Path, tmp_path: Path)
     assert output.splitlines()[-1] == "1 []"
 
 
+@pytest.mark.slow
 def test_watcher_collects_garbage_promptly(mount: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     uncollected = []
 

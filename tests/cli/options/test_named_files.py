@@ -67,6 +67,7 @@ def in_examples(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(EXAMPLES)
 
 
+@pytest.mark.sweep(keep=2)
 @pytest.mark.parametrize(
     ("command", "option"),
     [(command, option) for command in COMMANDS for option in COMMANDS[command]],

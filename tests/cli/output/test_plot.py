@@ -103,6 +103,7 @@ def test_plot_in_the_memory_qos_guide_is_current(tmp_path: Path) -> None:
     assert svg_labels((tmp_path / "p.svg").read_text("utf-8")) == svg_labels(shown)
 
 
+@pytest.mark.slow
 def test_axis_includes_a_threshold_far_above_the_pressure(tmp_path: Path) -> None:
     recording = ROOT / "examples" / "recordings" / "throttled.jsonl.gz"
     options = ("--trigger", "memory_full_avg10 > 75.0", "--plot", tmp_path / "p.svg")
@@ -148,6 +149,7 @@ def test_html_is_self_contained(tmp_path: Path) -> None:
     assert re.findall(r"https?://[^\"\s<]*", page) == namespaces
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ending", ["svg", "html"])
 def test_plot_is_reproducible_across_processes(ending: str, tmp_path: Path) -> None:
     program = (

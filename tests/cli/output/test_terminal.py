@@ -73,6 +73,7 @@ def read(screen: int, until: str | None = None) -> str:
     return data.decode().replace("\r\n", "\n")
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize(
     ("function", "command", "label"),
     [
@@ -191,6 +192,7 @@ def test_bar_runs_while_idle_unless_input_may_be_typed(statements: str, is_runni
     assert f"{is_running}\n" in text
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize(
     ("trigger", "expected"),
     [

@@ -71,6 +71,7 @@ def test_zipapp_validates_a_checkpoint_without_creating_files(archive: Path) -> 
     assert [path.name for path in archive.parent.iterdir()] == [archive.name]
 
 
+@pytest.mark.slow
 def test_zipapp_diagnoses_a_node(archive: Path) -> None:
     node, log = ROOT / "examples/worker-1/after.tar.gz", ROOT / "examples/dmesg.txt"
 
@@ -82,6 +83,7 @@ def test_zipapp_diagnoses_a_node(archive: Path) -> None:
     assert codes >= {"livelock-suspected", "bystander", "stays-down"}
 
 
+@pytest.mark.slow
 def test_suggested_command_works_without_memqos_on_path(archive: Path, tmp_path: Path) -> None:
     root = shutil.copytree(NODE, tmp_path / "node")
     options = ("--root", root, "--drift-tolerance", "off", "-o", "json")
@@ -94,11 +96,13 @@ def test_suggested_command_works_without_memqos_on_path(archive: Path, tmp_path:
     assert python(archive, "validate-checkpoint", *options).returncode == 0
 
 
+@pytest.mark.slow
 def test_zipapp_loads_every_command(archive: Path) -> None:
     result = python("-c", ALL_COMMANDS, archive, *cli.list_commands(None))  # type: ignore[arg-type]  # it needs no context
     assert (result.returncode, result.stderr) == (0, "[]\n")
 
 
+@pytest.mark.slow
 def test_zipapp_renders_metrics(archive: Path) -> None:
     """prometheus-client is bundled."""
     result = python(archive, "validate-checkpoint", "--root", NODE, "-o", "prometheus")

@@ -68,6 +68,7 @@ def test_deepest_expression_runs_without_changing_the_recursion_limit(template: 
         sys.setrecursionlimit(original_limit)
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("text", ["{0: 1.0}[class]", "double(1 / 0)", "[1.0][class + 1]"])
 def test_repeated_evaluation_retains_no_objects(text: str) -> None:
     expression = compile_ranking(text)

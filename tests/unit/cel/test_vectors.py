@@ -2,6 +2,8 @@
 
 from typing import Any
 
+import pytest
+
 from memqos.cel.errors import CompileError, EvaluationError, UnsupportedError
 from memqos.oom.expression import compile_ranking, compile_trigger
 from tests.support.cel_vectors import cases, check_vectors, ranking_values, trigger_values
@@ -25,6 +27,7 @@ def error_message(case: dict[str, Any]) -> str | None:
     return "no error"
 
 
+@pytest.mark.slow
 def test_vectors_are_never_wrong_and_95_percent_supported() -> None:
     check_vectors()
 

@@ -153,6 +153,7 @@ def test_invalid_integer_records_an_error_and_keeps_the_current_value(
         assert (errors.first is not None) == (expected is None)
 
 
+@pytest.mark.slow
 @given(
     st.recursive(
         st.none() | st.booleans() | st.integers() | st.text(),

@@ -77,6 +77,7 @@ def test_node_pools_are_accepted_only_if_identical() -> None:
         read({"nodeGroups": pools})
 
 
+@pytest.mark.slow
 def test_unrelated_object_with_a_huge_key_raises() -> None:
     with pytest.raises(InputError, match="kind 'X'"):
         read({"kind": "X", "x" * 1_000_000: [0] * 300_000})

@@ -100,6 +100,7 @@ def apply_fixes(inputs: ValidationInput) -> set[str]:
     return fixed
 
 
+@pytest.mark.sweep
 @NODES
 def test_plan_and_checkpoint_validation_reject_the_same_configurations_with_the_same_codes(
     minor_version: int | None, machine: Machine | None
@@ -129,6 +130,7 @@ def checkpoints() -> list[bytes | None]:
     return [b'{"policyName":', *(node.with_new_checkpoint().checkpoint for node in nodes)]
 
 
+@pytest.mark.slow
 def test_checkpoint_does_not_hide_the_code_of_a_rejected_configuration() -> None:
     node = NodeFacts(capacity_bytes=CAPACITY_BYTES)
     files = checkpoints()
@@ -190,6 +192,7 @@ def test_excess_is_corrected_even_if_the_order_of_pods_matters() -> None:
     assert "kubeReserved" in advise(inputs, result).fields
 
 
+@pytest.mark.sweep
 @NODES
 def test_checkpoint_advice_fixes_every_rejected_configuration(
     minor_version: int | None, machine: Machine | None

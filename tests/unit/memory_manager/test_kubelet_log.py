@@ -253,6 +253,7 @@ def test_ellipsized_line_suggests_no_pager() -> None:
         explain_log(line, None)
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize(
     "line",
     [

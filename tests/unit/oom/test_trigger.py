@@ -80,6 +80,7 @@ def test_failing_expression_does_not_fire_and_is_unknown() -> None:
     assert (result.fires, result.report.status()) == (False, Status.UNKNOWN)
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("name", ["calm", "storm", "throttled"])
 @pytest.mark.parametrize("policy", [None, "node-pressure.yaml"])
 def test_result_agrees_with_the_handler_on_every_sample(name: str, policy: str | None) -> None:

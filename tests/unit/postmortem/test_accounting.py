@@ -151,6 +151,7 @@ def logged_sizes(text: str) -> set[int]:
     return sizes
 
 
+@pytest.mark.slow
 def test_every_printed_process_size_is_a_value_of_the_log() -> None:
     checked = 0
     for path in [*REAL_LOGS.parent.rglob("*"), *EXAMPLES.glob("*.txt")]:
@@ -211,6 +212,7 @@ SIZES = st.integers(0, 8000)
 COUNTERS = ("active_anon", "active_file", "shmem", "slab_unreclaimable", "dirty", "unevictable")
 
 
+@pytest.mark.slow
 @given(
     victim_mib=SIZES,
     tasks=st.lists(st.tuples(st.sampled_from(["app", "db", "php"]), SIZES, SIZES), max_size=12),

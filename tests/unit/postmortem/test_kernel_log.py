@@ -84,6 +84,7 @@ def test_trigger_follows_the_limited_cgroup(limited: str, cause: str) -> None:
     assert explain(*cgroup_report(limited))[0].cause == cause
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("lines", [cgroup_report(), cgroup_report("/kubepods"), node_report()])
 def test_truncation_within_a_line_does_not_change_the_trigger(lines: list[str]) -> None:
     text = log_text(lines)

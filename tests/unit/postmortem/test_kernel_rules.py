@@ -402,6 +402,7 @@ def test_real_log_yields_the_provoked_cause(scenario: str) -> None:
     assert certain_causes(report.events[0]) == PROVOKED_CAUSES[scenario]
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("scenario", PROVOKED_CAUSES)
 def test_truncated_real_log_yields_no_other_certain_cause(scenario: str) -> None:
     lines = (REAL_LOGS / f"{scenario}.log").read_text().splitlines()

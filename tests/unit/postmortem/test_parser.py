@@ -117,6 +117,7 @@ def test_reversed_talos_log_is_reported_oldest_first() -> None:
     assert [kill.event.when for kill in kills] == ["1.0", "2.0", "3.0", "4.0"]
 
 
+@pytest.mark.sweep(keep=2)
 @pytest.mark.parametrize(
     "part",
     [
@@ -141,6 +142,7 @@ def test_megabyte_line_does_not_hang_a_pattern(part: str) -> None:
         assert len(explain(part * repeats, "x")) <= 1
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize(
     "text",
     [

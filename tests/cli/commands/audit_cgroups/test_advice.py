@@ -160,6 +160,7 @@ def resolve_each_finding(make: Callable[[Path], Node], directory: Path) -> set[s
     return {item["code"] for item in findings}
 
 
+@pytest.mark.sweep(keep=4)
 @VECTOR
 def test_advice_resolves_every_vector_finding(case: Any, tmp_path: Path) -> None:
 

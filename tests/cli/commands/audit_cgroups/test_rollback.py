@@ -102,6 +102,7 @@ def test_rounding_to_pages_does_not_hide_leftovers_that_fill_the_limit(
     assert ({"lim", "eq"} <= {item["container"] for item in active}) == is_active
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("has_pods", [True, False])
 @pytest.mark.parametrize("has_config", [True, False])
 def test_unprotected_totals_are_first_checked_again_after_a_minute(

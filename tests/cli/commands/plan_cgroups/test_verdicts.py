@@ -281,6 +281,7 @@ def test_invalid_pod_name_gets_no_command(name: str) -> None:
     assert pod_command("delete", "shop", name) is None
 
 
+@pytest.mark.sweep(keep=6)
 @pytest.mark.parametrize(("config", "codes"), REFUSED)
 def test_validate_checkpoint_rejects_the_same_configurations(
     config: Any, codes: list[str]

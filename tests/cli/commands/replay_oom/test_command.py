@@ -111,6 +111,7 @@ def test_metrics_use_class_names_and_nanoseconds() -> None:
     assert metrics["time_since_trigger"] == 2**63 - 1
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("output", ["wide", "json", "yaml"])
 @pytest.mark.parametrize("character", [0xDCFF, 0xD800, 0x1B])
 def test_unprintable_cgroup_name_is_escaped(tmp_path: Path, character: int, output: str) -> None:
@@ -127,6 +128,7 @@ def test_unprintable_cgroup_name_is_escaped(tmp_path: Path, character: int, outp
     assert f"would kill pod{shown} (" in "".join(svg.itertext())
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("ending", ["svg", "html"])
 def test_plot_is_valid_svg_and_names_the_victim(tmp_path: Path, ending: str) -> None:
     path = tmp_path / f"storm.{ending}"

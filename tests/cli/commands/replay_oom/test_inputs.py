@@ -176,6 +176,7 @@ def test_malformed_action_log_exits_3(tmp_path: Path, text: str) -> None:
     assert (result.code, result.out, result.err.count("\n")) == (3, "", 1)
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize(
     ("arguments", "line", "option"),
     [

@@ -69,6 +69,7 @@ REFUSED = [
 ]
 
 
+@pytest.mark.sweep(keep=7)
 @pytest.mark.parametrize("case", REFUSED)
 def test_fixes_resolve_each_failing_vector(case: Case, tmp_path: Path) -> None:
     assert repair(inputs(case, tmp_path), tmp_path / "kubelet.json")

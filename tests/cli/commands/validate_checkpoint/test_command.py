@@ -121,6 +121,7 @@ def test_textfile_reports_unknown_when_iomem_is_hidden(tmp_path: Path) -> None:
     assert metrics["memqos_numa_node_memory_drift_bytes"] == {("0",): -38559744, ("1",): 38559744}
 
 
+@pytest.mark.sweep(keep=6)
 @pytest.mark.usefixtures("as_root")
 @pytest.mark.parametrize("case", SEEN)
 def test_vector_has_the_expected_result_in_every_format(case: Case, tmp_path: Path) -> None:
@@ -152,6 +153,7 @@ def test_vector_has_the_expected_result_in_every_format(case: Case, tmp_path: Pa
         }
 
 
+@pytest.mark.sweep(keep=12)
 @pytest.mark.parametrize("case", SEEN)
 def test_vector_has_the_expected_result_with_kubelet_flags(case: Case, tmp_path: Path) -> None:
     options = of.policy_options(case)
@@ -234,6 +236,7 @@ def verdict(old: Boot, new: Boot, tolerance: str, directory: Path) -> str:
     return outcome
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("config", configs())
 def test_verdict_for_two_boots_of_a_machine_matches_the_reference(
     config: str, tmp_path: Path
@@ -256,6 +259,7 @@ def test_tolerance_equal_to_the_drift_is_just_enough(tmp_path: Path) -> None:
     assert verdict(old, new, str(worst - 1), tmp_path) == "rejected"
 
 
+@pytest.mark.slow
 def test_verdict_for_different_machines_matches_the_reference(tmp_path: Path) -> None:
     first_boots = [boots(config)[0] for config in configs()]
     seen = set()
@@ -289,6 +293,7 @@ VALID_CHECKPOINT = json.dumps(
 )
 
 
+@pytest.mark.sweep(keep=2)
 @pytest.mark.parametrize(
     ("data", "reason"),
     [
@@ -347,6 +352,7 @@ def make_socket(path: Path) -> None:
         os.chdir(cwd)
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize(
     ("create", "message"),
     [
@@ -424,6 +430,7 @@ def test_malformed_input_exits_3_with_its_location(
     assert location in result.err
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("location", ["", "--machine-info=", "--iomem=", "--kubelet-config="])
 def test_permission_error_exits_3_and_names_the_file(
     location: str, root: Path, tmp_path: Path

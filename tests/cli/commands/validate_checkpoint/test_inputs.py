@@ -52,6 +52,7 @@ def test_pod_counted_twice_is_reported_as_an_assignment_mismatch(gate: str, deta
 CPU_STATE = '{"policyName":"static","defaultCpuSet":"0-3","checksum":1}'
 
 
+@pytest.mark.sweep(keep=2)
 @pytest.mark.parametrize(
     ("text", "message"),
     [

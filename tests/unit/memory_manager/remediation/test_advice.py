@@ -3,6 +3,7 @@
 from random import Random
 from typing import Any
 
+import pytest
 from attrs import evolve
 
 from memqos.errors import InputError
@@ -37,6 +38,7 @@ def random_config(rng: Random) -> dict[str, Any]:
     return {name: value for name, value in fields.items() if rng.random() < 0.6}
 
 
+@pytest.mark.slow
 def test_advised_configuration_needs_no_second_round() -> None:
     rng = Random(1)
     advised = 0

@@ -114,6 +114,7 @@ def test_fixes_make_a_rejected_configuration_valid(settings: Any) -> None:
         check_rejection_is_fixed(extra | settings, {"pods": [SMALL]})
 
 
+@pytest.mark.slow
 def test_fixes_make_random_configurations_valid() -> None:
     rng = Random(1)
     for _ in range(300):

@@ -238,6 +238,7 @@ def random_resources(rng: Random) -> Mapping[str, Any]:
 ROLLOUT = {"stale-throttling", "stale-protection", "protection-delayed"}
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("seed", range(4))
 def test_advice_converges_in_any_order(seed: int) -> None:
     rng = Random(seed)
