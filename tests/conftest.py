@@ -17,7 +17,11 @@ from memqos.adapters.fs.host import Host
 # Makes the helpers in tests/support importable from every test directory.
 sys.path.append(str(Path(__file__).parents[1]))
 
-pytest_plugins = ["tests.support.ci_plugin", "tests.support.repository_fixtures"]
+pytest_plugins = [
+    "tests.support.archives",
+    "tests.support.ci_plugin",
+    "tests.support.repository_fixtures",
+]
 
 # A shell starts jobs in the background with SIGINT ignored, and programs under test inherit that.
 signal.signal(signal.SIGINT, signal.default_int_handler)
