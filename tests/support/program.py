@@ -6,7 +6,7 @@ import os
 import subprocess
 import sys
 from contextlib import redirect_stderr, redirect_stdout
-from functools import cache
+from functools import cache, lru_cache
 from pathlib import Path
 from typing import Any, BinaryIO
 
@@ -32,17 +32,20 @@ class CommandResult:
     @property
     def json(self) -> Any:
         """The JSON document on stdout, checked against the schema of its kind."""
-        document = json.loads(self.out)
-        validator(document["kind"]).validate(document)
-        return document
+        _check_document(self.out)
+        return json.loads(self.out)
+
+
+@lru_cache  # Validation often takes longer than the command, and tests read a result repeatedly.
+def _check_document(text: str) -> None:
+    document = json.loads(text)
+    validator(document["kind"]).validate(document)
 
 
 @cache
 def validator(kind: str) -> Draft202012Validator:
-    """Return the validator of an output kind."""
-    schema = json.loads(schema_text(kind))
-    Draft202012Validator.check_schema(schema)
-    return Draft202012Validator(schema)
+    """Return the validator of an output kind. test_schema.py checks the schema itself."""
+    return Draft202012Validator(json.loads(schema_text(kind)))
 
 
 def memqos(*arguments: str | Path, stdin: bytes | Path = b"") -> CommandResult:

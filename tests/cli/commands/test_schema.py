@@ -31,7 +31,6 @@ def test_schema_without_an_argument_lists_the_kinds() -> None:
     assert {"CheckpointValidation", "DriftTolerance"} <= set(schema_kinds())
 
 
-@pytest.mark.sweep
 @pytest.mark.parametrize("kind", schema_kinds())
 def test_schema_is_valid_and_rejects_unknown_fields(kind: str) -> None:
     result = memqos("schema", kind)
