@@ -11,7 +11,7 @@ import shlex
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
-from attrs import frozen
+from attrs import field, frozen
 
 from memqos._util import StrEnum
 from memqos.errors import HostIOError, InputError, require_type
@@ -103,7 +103,7 @@ class Edit:
     """
 
     target: str
-    fields: Mapping[str, object]
+    fields: Mapping[str, object] = field(hash=False)
     as_flags: bool = False
     flag_prefix: str = "--"
 
@@ -120,13 +120,13 @@ class Edit:
         require_type(pod, dict, "pod")
         patched = plain(pod)  # This copy gains the blocks that earlier operations add.
         operations: list[dict[str, Any]] = []
-        for field, value in self.fields.items():
+        for name, value in self.fields.items():
             # A path that starts at the root of a Pod has a container's index instead of its name.
-            path = field.removeprefix("spec.") if self.target.startswith("Pod/") else field
+            path = name.removeprefix("spec.") if self.target.startswith("Pod/") else name
             match = re.fullmatch(_POD_FIELD, path)
             if not match or not re.fullmatch(_OBJECT_TARGET, self.target):
-                raise InputError(f"the edit of {field} in {self.target} is not about a pod")
-            parent, pointer = _find_in_pod(patched, match[1], match[2], by_index=path != field)
+                raise InputError(f"the edit of {name} in {self.target} is not about a pod")
+            parent, pointer = _find_in_pod(patched, match[1], match[2], by_index=path != name)
             operations += _set_field(parent, pointer, match[3].split("."), plain(value))
         return operations
 

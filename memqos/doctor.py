@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
 from typing import TYPE_CHECKING, Any
@@ -14,7 +13,7 @@ from memqos._util import StrEnum, counted
 from memqos.advice import Advice, Command, MissingInput, SkippedCheck, Step, fix
 from memqos.cgroup.paths import find_pod, parent_of
 from memqos.findings import Finding, Note, Report, Rule, Severity, Status, expand_findings
-from memqos.formats.timestamps import parse_timestamp
+from memqos.formats.timestamps import parse_log_time
 from memqos.kubelet.config import ALLOCATABLE_AVAILABLE, MEMORY_AVAILABLE
 from memqos.memory_qos.calculator import request_protection
 from memqos.qos import QOSClass
@@ -37,9 +36,10 @@ if TYPE_CHECKING:  # A healthy node without the Static policy needs few of these
 RECENT_SECONDS = 3600
 #: A kubelet in a crash loop runs for a moment at each attempt. An older process has started.
 _STARTUP_SECONDS = 60
-_SECONDS = re.compile(r"[0-9]{1,12}\.[0-9]+")
 _FIRST_EPOCH_SECONDS = 1e9  # No uptime is this long.
 _LISTED_LIMITS = 3
+#: Thrashing is an error above this share of both the last 10 and the last 60 seconds.
+_THRASHING_STALL_PERCENT = 10
 _SHORTAGES = (rules.THROTTLED, rules.PRESSURE, rules.EVICTION_HEADROOM)
 _RISKS = (rules.MIN_EQUALS_MAX, rules.RESERVATION_EXCEEDED, STAYS_DOWN)
 #: These only show that a value differs from the expected one. Nothing has happened to the node.
@@ -251,7 +251,8 @@ def cgroups_area(audit: Audit, analysis: OOMAnalysis | None, startup: Area) -> A
         lambda item: item.rule != rules.OOM_KILL or not is_accounted_for(item)
     )
     is_down = startup.report.status() is Status.FAIL
-    report = evolve(report, findings=_lower_differences(report, is_kubelet_down=is_down))
+    findings = _lower_differences(report, is_kubelet_down=is_down)
+    report = evolve(report, findings=map(_raise_thrashing, findings))
     # The area for kubelet's startup describes a rejected configuration.
     problems = [item for item in report.failures([Severity.WARNING]) if not item.prevents_startup]
     summary = counted(len(audit.protected), "cgroup")
@@ -278,6 +279,13 @@ def _lower_differences(report: Report, *, is_kubelet_down: bool) -> Iterator[Fin
         if is_missing and (finding.pod is not None or is_kubelet_down):
             continue
         yield _as_warning(finding) if is_missing or finding.rule in _DIFFERENCES else finding
+
+
+def _raise_thrashing(finding: Finding) -> Finding:
+    """Make it an error if a container that thrashes has stalled for a sustained time."""
+    if finding.evidence.get("thrashing_stall_percent", 0) > _THRASHING_STALL_PERCENT:
+        return evolve(finding, severity=Severity.ERROR)
+    return finding
 
 
 def min_equals_max(audit: Audit) -> dict[str, Advice | None]:
@@ -381,7 +389,11 @@ def _kill_findings(
         ages = (_age(when, now, uptime) for when in (kill.event.when, kill.event.status_time))
         return next((age for age in ages if age is not None), None)
 
-    groups = node.split(analysis, age_of) if node else [(item, None) for item in analysis.groups]
+    groups = (
+        node.split(analysis, age_of, RECENT_SECONDS)
+        if node
+        else [(item, None) for item in analysis.groups]
+    )
     ages = [(_latest(map(age_of, group.events)), group, change) for group, change in groups]
     for age, group, change in sorted(ages, key=lambda it: math.inf if it[0] is None else it[0]):
         kill = group.example
@@ -448,7 +460,7 @@ def _as_warning(finding: Finding) -> Finding:
 
 def _age(when: str, now: float | None, uptime: float | None) -> float | None:
     """Return the age of a log timestamp in seconds, or None if it has no year or time zone."""
-    moment = float(when) if _SECONDS.fullmatch(when) else parse_timestamp(when)
+    moment = parse_log_time(when)
     if moment is None:
         return None
     reference = now if moment >= _FIRST_EPOCH_SECONDS else uptime

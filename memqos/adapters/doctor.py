@@ -170,6 +170,7 @@ def _read_kills(
         return None, None, gaps
     # These modules are slow to import.
     from memqos.postmortem.changes import CurrentNode  # noqa: PLC0415
+    from memqos.postmortem.incident import KnownNode  # noqa: PLC0415
     from memqos.postmortem.parser import ParsedLog  # noqa: PLC0415
     from memqos.postmortem.pod_statuses import add_statuses  # noqa: PLC0415
     from memqos.postmortem.report import explain_log  # noqa: PLC0415
@@ -178,13 +179,20 @@ def _read_kills(
     if own:
         log = add_statuses(log, own, objects, [node] if node else [])
     logged = name_cgroups((), logs=read_log_names(host))
+    known = KnownNode(
+        pod_names=logged.pods,
+        container_names=logged.containers,
+        running_pods={item.uid for item in names.identities.values() if item.uid} if names else (),
+        capacity_bytes=audit.memory.capacity_bytes if audit else None,
+        allocatable_bytes=audit.memory.allocatable_bytes if audit else None,
+    )
     analysis = explain_log(
         log,
         pods,
         source=source,
         is_talos=is_talos(host, None),
         min_equals_max=doctor.min_equals_max(audit) if audit else None,
-        container_names=logged.containers,
+        node=known,
     )
     if tree is None:
         return analysis, None, gaps

@@ -15,7 +15,7 @@ from memqos.errors import InputError
 from memqos.formats.timestamps import parse_timestamp
 from memqos.manifests.names import is_object_name, is_pod_reference
 from memqos.manifests.owners import owner_name
-from memqos.manifests.pod import to_bytes
+from memqos.manifests.pod import ContainerRole, to_bytes
 from memqos.oom.action_log import ActionOutcome, logged_values, parse_action
 from memqos.oom.layout import OOMClass
 from memqos.postmortem.events import Killer, KillOutcome, OOMEvent, TalosAction, Termination
@@ -113,6 +113,7 @@ def _parse_pod(pod: Mapping[str, Any]) -> Iterator[OOMEvent]:
     is_stopping = bool(eviction or metadata.get("deletionTimestamp") or status.get("reason"))
     for status_key, spec_key in _STATUS_LISTS.items():
         specs = {_text(item, "name"): item for item in _mappings(_mapping(pod, "spec"), spec_key)}
+        role = ContainerRole.INIT if spec_key == "initContainers" else ContainerRole.APP
         for container in _mappings(status, status_key):
             name = _text(container, "name")
             if not is_object_name(name):
@@ -121,7 +122,7 @@ def _parse_pod(pod: Mapping[str, Any]) -> Iterator[OOMEvent]:
             limit = _memory_limit(container, specs.get(name), _mapping(pod, "spec"))
             has_limit = None if limit is None or name not in specs else limit > 0
             is_pod_limit = bool(has_limit) and not _memory_limit(specs[name])
-            limits = Termination(has_limit=has_limit, is_pod_limit=is_pod_limit)
+            limits = Termination(has_limit=has_limit, is_pod_limit=is_pod_limit, role=role)
             named = evolve(event, container=name, limit_bytes=limit or None)
             for kill in _parse_states(named, container, limits):
                 if not (is_stopping and kill.killer is Killer.UNKNOWN):

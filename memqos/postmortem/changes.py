@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Mapping
+import math
+from collections.abc import Callable, Collection, Hashable, Iterator, Mapping
 from typing import NamedTuple
 
 from attrs import evolve
 
+from memqos._util import counted
 from memqos.advice import Advice, no_action
 from memqos.cgroup.paths import find_pod, is_kubepods
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
@@ -14,6 +16,7 @@ from memqos.cgroup.values import MAX, parse_size
 from memqos.findings import Finding, Severity
 from memqos.postmortem import remedies
 from memqos.postmortem.events import KillCause
+from memqos.postmortem.recurrence import Series, find_series, series_key
 from memqos.postmortem.report import (
     KillExplanation,
     KillGroup,
@@ -29,7 +32,7 @@ _OWN_LIMITS = (KillCause.CONTAINER_LIMIT, KillCause.POD_LIMIT, KillCause.OTHER_L
 
 
 class Change(NamedTuple):
-    """What has changed since a kill, so that it is no longer an error.
+    """What has happened since a kill, which decides whether it is still an error.
 
     Attributes:
         name: The value of ``change`` in the evidence.
@@ -99,11 +102,15 @@ class CurrentNode:
         self._is_live = is_live
 
     def split(
-        self, analysis: OOMAnalysis, age_of: Callable[[KillExplanation], float | None]
+        self,
+        analysis: OOMAnalysis,
+        age_of: Callable[[KillExplanation], float | None],
+        recent_seconds: float,
     ) -> Iterator[tuple[KillGroup, Change | None]]:
         """Split groups by what has changed. A fixed replica must not hide one that is not.
 
         `age_of` returns the seconds from a kill until the node was read, or None if unknown.
+        A series of killed pods is over after `recent_seconds` at the latest.
         """
         at_limit = [kill for kill in analysis.events if kill.cause in _OWN_LIMITS]
         if None not in map(age_of, at_limit):  # Rotated logs are often joined newest first.
@@ -115,10 +122,12 @@ class CurrentNode:
             for holder, kill in last_kills.items()
             if self._is_live or (age_of(kill) or 0) >= 0
         }
+        series = find_series(at_limit, age_of, recent_seconds)
         for group in analysis.groups:
+            changes = [self._change_since(kill, last_limits) for kill in group.events]
             parts: dict[Change | None, list[KillExplanation]] = {}
-            for kill in group.events:
-                parts.setdefault(self._change_since(kill, last_limits), []).append(kill)
+            for kill, change in zip(group.events, _with_recurrence(group, changes, series)):
+                parts.setdefault(change, []).append(kill)
             for change, kills in parts.items():
                 yield group_events(kills, self._source), change
 
@@ -158,6 +167,33 @@ class CurrentNode:
         limits = [_limit_of(cgroup) for cgroup in cgroups if cgroup]
         known = [limit for limit in limits if limit is not None]
         return min(known, default=None) if known == limits else None
+
+
+def _with_recurrence(
+    group: KillGroup, changes: list[Change | None], series: Mapping[Hashable, Series]
+) -> list[Change | None]:
+    """Revise the change of each kill, because a deleted pod can be part of an ongoing problem."""
+    kills = list(zip(group.events, changes))
+    for kill, change in reversed(kills):
+        if change is _POD_GONE and (ongoing := series.get(series_key(kill))):
+            recurring = _recurring(kill, ongoing)
+            return [recurring if item in (None, _POD_GONE) else item for item in changes]
+    if any(kill.may_leak and change is None for kill, change in kills):
+        return [None if item is _POD_GONE else item for item in changes]
+    return changes
+
+
+def _recurring(kill: KillExplanation, series: Series) -> Change:
+    limit = format_bytes(kill.event.limit_bytes or 0)
+    minutes = counted(math.ceil(series.quiet_seconds / 60), "minute")
+    return Change(
+        "recurring",
+        Severity.ERROR,
+        f"OOM-killed at {limit} in {series.pods} successive pods",
+        f"The same program was killed at {limit} in {series.pods} successive pods, so the next "
+        f"pod will probably be killed too. This stays an error for up to {minutes} after the "
+        "last kill.",
+    )
 
 
 def _limit_of(cgroup: CgroupFiles) -> int | None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from attrs import evolve, field, frozen
 
@@ -37,6 +37,28 @@ def is_certain(finding: Finding) -> bool:
 
 
 @frozen(kw_only=True)
+class KnownNode:
+    """What was read from the node of a log. Unknown values are None or empty.
+
+    Attributes:
+        pod_names: The ``namespace/name`` of the pods in /var/log/pods, by UID.
+        container_names: The names in /var/log/containers, by container ID.
+        running_pods: The UIDs of the pods that have a cgroup.
+        capacity_bytes: The node's memory.
+        allocatable_bytes: The part of it that pods can use.
+    """
+
+    pod_names: Mapping[str, str] = field(factory=dict)
+    container_names: Mapping[str, str] = field(factory=dict)
+    running_pods: Collection[str] = ()
+    capacity_bytes: int | None = None
+    allocatable_bytes: int | None = None
+
+
+UNKNOWN_NODE = KnownNode()
+
+
+@frozen(kw_only=True)
 class Incident:
     """An OOM event with its context.
 
@@ -47,12 +69,14 @@ class Incident:
         pod: The ``namespace/name`` of the victim's pod, or the pod's UID if the name is unknown.
             None if the victim is not in a pod.
         container: The victim's container name, or its short ID if the name is unknown.
+        has_container_name: Whether `container` is a name.
+        node: What was read from the node.
         manifest: The victim's pod, if the caller supplied it.
         is_unlisted: Whether a pod list was supplied, but lacks the victim's pod.
         pinned: A description of the container or cgroup that `OOMEvent.cpuset` names.
         next_kills: The node-level kills that followed within a minute on the same node.
         min_equals_max: See `explain_oom`.
-        names_container: Whether `subject` includes the container's name.
+        names_container: Whether advice includes the container's name and the size of its limit.
     """
 
     event: OOMEvent
@@ -60,6 +84,8 @@ class Incident:
     memory: MemoryAccount
     pod: str | None = None
     container: str | None = None
+    has_container_name: bool = False
+    node: KnownNode = UNKNOWN_NODE
     manifest: Pod | None = None
     is_unlisted: bool = False
     pinned: str | None = None
@@ -73,12 +99,23 @@ class Incident:
         return self.cause in (KillCause.NODE, KillCause.PODS_LIMIT)
 
     @property
-    def is_pod_limit(self) -> bool:
-        """Whether the limit that was reached is known to be the one in ``spec.resources``."""
+    def is_own_limit(self) -> bool:
+        """Whether the victim's container or pod reached its limit, or its status suggests so."""
         if self.event.termination:
-            return self.event.termination.is_pod_limit
-        limits = self.manifest.limits if self.manifest else None
-        return self.cause is KillCause.POD_LIMIT and bool(limits and limits.memory)
+            return bool(self.event.termination.has_limit)
+        return self.cause in (KillCause.CONTAINER_LIMIT, KillCause.POD_LIMIT)
+
+    @property
+    def pod_name(self) -> str | None:
+        """The ``namespace/name`` of the victim's pod, if any input shows it."""
+        if self.manifest or self.event.pod:
+            return self.pod
+        return self.node.pod_names.get(self.pod or "")
+
+    @property
+    def pod_exists(self) -> bool:
+        """Whether the victim's pod is known to exist."""
+        return bool(self.manifest or self.event.termination) or self.pod in self.node.running_pods
 
     @property
     def qos(self) -> QOSClass | None:

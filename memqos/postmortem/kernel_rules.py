@@ -231,7 +231,8 @@ def _dirty_pages(incident: Incident) -> Finding | None:
     size = incident.memory.size_of(MemoryKind.DIRTY)
     holder = "Dirty and writeback pages"
     detail = "The kernel cannot reclaim dirty pages until they are written to disk."
-    return _by_share(incident, rules.DIRTY_PAGES, size, holder, remedies.DIRTY_PAGES, detail)
+    advice = remedies.reduce_dirty_pages(incident)
+    return _by_share(incident, rules.DIRTY_PAGES, size, holder, advice, detail)
 
 
 def _protected_page_cache(incident: Incident) -> Finding | None:

@@ -8,6 +8,7 @@ from attrs import evolve
 
 from memqos.advice import Advice, AdviceType, Command, Step, fix, no_action
 from memqos.kubelet.reservations import with_talos_caution
+from memqos.memory_qos.sizing import ReachedLimit, double_limit, only_if
 from memqos.oom.killable import control_plane_limit
 from memqos.postmortem.events import CONTAINER_ID, KillCause, OOMEvent
 from memqos.postmortem.incident import Incident
@@ -31,6 +32,8 @@ _TALOS_COMMANDS = {
     "ipcs": ("read", "/proc/sysvipc/shm"),
     "numastat": ("read", "/proc/zoneinfo"),
 }
+# Ordinary writes can fill a limit below this size before the disk catches up.
+_SMALL_LIMIT_BYTES = 1 << 30
 _FEWER_PODS = "Fewer pods fit on the node."
 
 
@@ -100,12 +103,6 @@ HOST_TMPFS = fix(
     run("Find the full tmpfs:", "df", "-h", "-t", "tmpfs", needs_root=True),
     run("Check System V shared memory:", "ipcs", "-m", needs_root=True),
 )
-DIRTY_PAGES = fix(
-    "Make the process that writes the files sync regularly or use direct I/O. Alternatively, "
-    "lower vm.dirty_bytes. On cgroup v1, migrate to cgroup v2, which throttles "
-    "writers per cgroup.",
-    side_effects=["Writes slow down, and vm.dirty_bytes affects the whole node."],
-)
 LOWER_REQUEST = fix(
     "If Memory QoS is on and the pod's memory request equals its limit, set the request below "
     f"the limit, to {ADVISED_RATIO:.0%} of it. Otherwise, raise the limit.",
@@ -156,7 +153,7 @@ def shrink_shared_memory(incident: Incident, name: str) -> Advice:
     """Return advice for a process that maps nearly all shared memory."""
     more = "add memory" if incident.is_shared else "raise the limit"
     if incident.cause in (KillCause.CONTAINER_LIMIT, KillCause.POD_LIMIT):
-        more = f"raise {_limit_field(incident)}"
+        more = f"raise {_reached_limit(incident).field}"
     return fix(
         f"Reduce the shared memory of {name}, such as the RAM of a virtual machine or the shared "
         f"buffers of a database, or {more}."
@@ -199,39 +196,62 @@ def resize(incident: Incident) -> Advice:
     if incident.is_shared:
         return fit_pod_to_node(incident) if incident.pod else _fit_service_to_node(incident)
     if incident.cause is KillCause.OTHER_LIMIT:
-        return _raise_other_limit(incident.event)
-    if incident.pod is None:
-        return fix("Reduce the usage, or raise the limit.")
-    if incident.qos is QOSClass.GUARANTEED:
-        return fix(
-            f"Reduce the usage, or raise {_limit_field(incident)}. Raise the request with it, so "
-            "that the pod stays Guaranteed.",
-            side_effects=[_FEWER_PODS],
-        )
-    return fix(f"Reduce the usage, or raise {_limit_field(incident)}.")
+        return _raise_other_limit(incident)
+    return double_limit(_reached_limit(incident))
+
+
+def reduce_dirty_pages(incident: Incident) -> Advice:
+    """Return advice for memory that was full of data on its way to the disk."""
+    event = incident.event
+    sync = "the process that writes the files sync regularly or use direct I/O."
+    if not event.is_cgroup_v2:
+        sync += " On cgroup v1, migrate to cgroup v2, which throttles writers per cgroup."
+    if incident.is_own_limit and event.limit_bytes and event.limit_bytes < _SMALL_LIMIT_BYTES:
+        advice = resize(incident)
+        return evolve(advice, explanation=f"{advice.explanation} Alternatively, make {sync}")
+    return fix(
+        f"Make {sync} Alternatively, lower vm.dirty_bytes.",
+        side_effects=["Writes slow down, and vm.dirty_bytes affects the whole node."],
+    )
 
 
 def raise_limit_unless(incident: Incident, condition: str) -> Advice:
     """Return advice for a kill whose likely cause, the clause `condition`, does not hold now."""
-    advice = resize(incident)
-    remedy = advice.explanation[:1].lower() + advice.explanation[1:]
-    explanation = f"If {condition} then, that cause is gone. Otherwise, {remedy}"
-    return evolve(advice, explanation=explanation)
+    return only_if(f"If {condition} then, that cause is gone. Otherwise", resize(incident))
 
 
-def _limit_field(incident: Incident) -> str:
-    if field := control_plane_limit(incident.manifest):
-        return field
-    if incident.is_pod_limit:
-        return "spec.resources.limits.memory of the pod"
+def _reached_limit(incident: Incident) -> ReachedLimit:
+    event, termination = incident.event, incident.event.termination
+    container, unnamed = _container_to_resize(incident)
+    return ReachedLimit(
+        size_bytes=event.limit_bytes if incident.names_container else None,
+        is_pod_cgroup=incident.cause is KillCause.POD_LIMIT,
+        is_pod_level=termination is not None and termination.is_pod_limit,
+        pod=incident.pod_name,
+        manifest=incident.manifest,
+        qos=incident.qos,
+        container=container,
+        role=termination.role if termination else None,
+        unnamed=unnamed,
+        setting=control_plane_limit(incident.manifest) if incident.pod else "the limit",
+        node_bytes=incident.node.allocatable_bytes,
+    )
+
+
+def _container_to_resize(incident: Incident) -> tuple[str | None, str]:
+    """Return the name of the container that used the memory, if known, and a description."""
     victim, consumers = incident.event.victim, incident.memory.consumers
-    subject = incident.subject
+    if not incident.names_container:
+        return None, "the container"
+    if incident.manifest and len(incident.manifest.containers) == 1:
+        return incident.manifest.containers[0].name, "the container"
     if incident.cause is KillCause.POD_LIMIT and victim:  # The kernel kills in any container.
         if consumers and consumers[0] != incident.memory.victim:
-            subject = f"the container that runs {consumers[0].name}"
-        elif victim.name == "pause":
-            subject = "the pod's containers"
-    return f"resources.limits.memory of {subject}"
+            return None, f"the container that runs {consumers[0].name}"
+        if victim.name == "pause":
+            return None, "the pod's containers"
+    name = incident.container if incident.has_container_name else None
+    return name, f"the container that runs {victim.name}" if victim else "the container"
 
 
 def fit_pod_to_node(incident: Incident) -> Advice:
@@ -270,7 +290,8 @@ def _fit_service_to_node(incident: Incident) -> Advice:
     return fix(f"Reduce the usage of {subject}, or cap it with {_limit_setting(subject)}.")
 
 
-def _raise_other_limit(event: OOMEvent) -> Advice:
+def _raise_other_limit(incident: Incident) -> Advice:
+    event = incident.event
     cgroup = event.limited_cgroup or ""
     if reservation := _talos_reservation(cgroup):
         return fix(
@@ -289,7 +310,13 @@ def _raise_other_limit(event: OOMEvent) -> Advice:
     setting = _limit_setting(cgroup)
     if event.combined_limit_bytes:
         setting = "memory.memsw.limit_in_bytes (--memory-swap of docker or podman)"
-    return fix(f"Reduce the usage, or raise the limit with {setting}.")
+    size = event.combined_limit_bytes or event.limit_bytes
+    limit = ReachedLimit(
+        size_bytes=size if incident.names_container else None,
+        setting=setting,
+        node_bytes=incident.node.capacity_bytes,
+    )
+    return double_limit(limit)
 
 
 def _talos_reservation(cgroup: str) -> str | None:
@@ -301,7 +328,7 @@ def collect_log(incident: Incident) -> Advice:
     node = incident.event.node or "the node"
     explanation = f"Collect the unfiltered kernel log of {node}, and analyze it again."
     if incident.cause in (KillCause.CONTAINER_LIMIT, KillCause.POD_LIMIT):
-        explanation += f" If the usage is normal, raise {_limit_field(incident)}."
+        explanation += f" If the usage is normal, raise {_reached_limit(incident).field}."
     elif reservation := _talos_reservation(incident.event.limited_cgroup or ""):
         explanation += f" If the usage is normal, raise {reservation}, which sets this limit."
         return fix(explanation, COLLECT_LOG, setting=reservation)

@@ -26,7 +26,13 @@ from memqos.postmortem.events import (
     classify_trigger,
 )
 from memqos.postmortem.exits import describe_exit, unchecked_exits
-from memqos.postmortem.incident import Incident, is_certain, uncertainty_label
+from memqos.postmortem.incident import (
+    UNKNOWN_NODE,
+    Incident,
+    KnownNode,
+    is_certain,
+    uncertainty_label,
+)
 from memqos.postmortem.kernel_rules import (
     diagnose_kernel_kill,
     explain_victim_choice,
@@ -40,6 +46,7 @@ from memqos.postmortem.pod_statuses import (
     name_likely_victims,
     nodes_of_log,
 )
+from memqos.postmortem.recurrence import as_possible_leak, find_rising_limits
 from memqos.postmortem.status_rules import describe_termination
 from memqos.postmortem.talos_memory import fired_on_node_pressure
 from memqos.postmortem.userspace_rules import (
@@ -48,6 +55,7 @@ from memqos.postmortem.userspace_rules import (
     find_runaway,
 )
 from memqos.quantity import format_bytes
+from memqos.rules.postmortem import PROCESS_MEMORY
 from memqos.serialize import document, pick
 
 
@@ -80,6 +88,11 @@ class KillExplanation(Incident):
     workload: str
     message: str
     diagnoses: tuple[Finding, ...]
+
+    @property
+    def may_leak(self) -> bool:
+        """Whether the workload was already killed at a lower limit."""
+        return "earlier_limit_bytes" in self.diagnoses[0].evidence
 
     def general_advice(self) -> tuple[Advice, ...]:
         """Return the advice of each diagnosis, worded so that it applies to several containers."""
@@ -125,7 +138,7 @@ class KillGroup:
         """The event with the most complete diagnosis. The latest event wins a tie."""
         return max(
             reversed(self.events),
-            key=lambda item: (is_certain(item.diagnoses[0]), len(item.diagnoses)),
+            key=lambda item: (item.may_leak, is_certain(item.diagnoses[0]), len(item.diagnoses)),
         )
 
 
@@ -269,18 +282,18 @@ def explain_log(
     source: str,
     is_talos: bool,
     min_equals_max: Mapping[str, Advice | None] | None,
-    container_names: Mapping[str, str] | None = None,
+    node: KnownNode = UNKNOWN_NODE,
 ) -> OOMAnalysis:
     """Diagnose the events of a log that is already parsed. See `explain_oom`.
 
-    `pods` is None without a pod list. `container_names` has further names by container ID.
+    `pods` is None without a pod list. `node` is what was read from the node itself.
     """
     pod_index = {
         key: pod for pod in pods or () for key in (pod.uid, f"{pod.namespace}/{pod.name}") if key
     }
     logged = [evolve(event, is_talos=True) for event in log.events] if is_talos else log.events
     incidents = [
-        _build_incident(logged, index, pod_index, min_equals_max or {}, container_names or {})
+        _build_incident(logged, index, pod_index, min_equals_max or {}, node)
         for index in range(len(logged))
     ]
     if pods is not None:
@@ -289,10 +302,11 @@ def explain_log(
             for item in incidents
         ]
     reports = list(map(_diagnose, incidents))
-    explanations = tuple(map(_explain, incidents, reports))
+    keyed = _with_group_keys(list(map(_explain, incidents, reports)))
+    explanations = tuple(explanation for _, explanation in keyed)
     by_key: dict[Hashable, list[KillExplanation]] = defaultdict(list)
-    for explanation in explanations:
-        by_key[_group_key(explanation)].append(explanation)
+    for key, explanation in keyed:
+        by_key[key].append(explanation)
     grouped = (group_events(events, source) for events in by_key.values())
     groups = tuple(sorted(grouped, key=lambda group: group.count, reverse=True))
     notes = list(filter(None, map(_page_size_note, incidents)))
@@ -352,6 +366,7 @@ def _group_findings(group: KillGroup, source: str) -> Iterator[Finding]:
                 **finding.evidence,
                 "workload": example.workload,
                 "count": group.count,
+                "limit_bytes": example.event.limit_bytes,
             },
         )
 
@@ -375,16 +390,17 @@ def _build_incident(
     index: int,
     pods: Mapping[str, Pod],
     min_equals_max: Mapping[str, Advice | None],
-    container_names: Mapping[str, str],
+    node: KnownNode,
 ) -> Incident:
     event = events[index]
     cause = classify_trigger(event)
     in_pod = find_pod(event.cgroup or event.limited_cgroup or "")
     pod = in_pod.uid if in_pod else event.pod
     manifest = pods.get(pod or "")
-    container = event.container
+    container, short_id = event.container, None
     if in_pod and in_pod.child:
-        container = container_name(in_pod.child, manifest, container_names)
+        short_id = container_name(in_pod.child, None, {})
+        container = container_name(in_pod.child, manifest, node.container_names)
         if manifest and len(manifest.containers) == 1:  # The status has only the last two IDs.
             container = manifest.containers[0].name
     elif event.eviction and len(event.eviction.containers) == 1:
@@ -397,6 +413,8 @@ def _build_incident(
         memory=account_memory(event),
         pod=f"{manifest.namespace}/{manifest.name}" if manifest else pod,
         container=container,
+        has_container_name=container != short_id,
+        node=node,
         manifest=manifest,
         pinned=event.cpuset and _describe_cpuset(event.cpuset, pods.values()),
         min_equals_max=min_equals_max,
@@ -465,6 +483,24 @@ def _workload(incident: Incident) -> str:
         return f"pod {incident.pod[:_SHORT_UID_LENGTH]}"
     unnamed = "unknown process" if event.outcome is KillOutcome.KILLED else "<none>"
     return event.cgroup or event.limited_cgroup or ",".join(event.programs) or unnamed
+
+
+def _with_group_keys(kills: Sequence[KillExplanation]) -> list[tuple[Hashable, KillExplanation]]:
+    """Give each kill the key of its group. Kills at rising limits are one possible leak."""
+    keyed = [(_group_key(kill), kill) for kill in kills]
+    candidates = {
+        index: kill for index, kill in enumerate(kills) if kill.diagnoses[0].rule is PROCESS_MEMORY
+    }
+    for *earlier, latest in find_rising_limits(candidates):
+        key = _group_key(kills[max(latest.kills)])
+        for stage in earlier:
+            for index in stage.kills:
+                keyed[index] = key, kills[index]
+        for index in latest.kills:
+            cause, *others = kills[index].diagnoses
+            cause = as_possible_leak(cause, kills[index], earlier[-1])
+            keyed[index] = key, evolve(kills[index], diagnoses=(cause, *others))
+    return keyed
 
 
 def _group_key(kill: KillExplanation) -> Hashable:

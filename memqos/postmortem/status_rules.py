@@ -44,7 +44,9 @@ def diagnose_termination(incident: Incident) -> Finding | None:
         size = format_bytes(limit) if limit >= 1024 else counted(limit, "byte")
         evidence += f" The current limit is {size}."
     finding = diagnosis(rule, evidence, advice, certain=False)
-    return evolve(finding, advice=evolve(finding.advice, steps=(_KERNEL_LOG,)))
+    return evolve(
+        finding, advice=evolve(finding.advice, steps=(*finding.advice.steps, _KERNEL_LOG))
+    )
 
 
 def _failed_start(limit_bytes: int | None) -> tuple[Rule, Advice | None, str]:

@@ -726,9 +726,11 @@ PRESSURE = AUDIT.add(
     summary="All tasks of a cgroup waited for memory for more than 5% of the window, or of its "
     "last 10 seconds.",
     cause="The cgroup is at its limit, is throttled, or runs on a node that is low on memory. If "
-    "the length of the window is unknown, any stall of 10 seconds or more is reported.",
-    fix="Run `memqos measure-events` to find the cause, then raise the limit or free memory on "
-    "the node.",
+    "the length of the window is unknown, any stall of 10 seconds or more is reported. In "
+    "`doctor`, it is an error if a container thrashes at its limit and stalls for more than 10% "
+    "of both the last 10 and the last 60 seconds.",
+    fix="If a container rereads its files at its limit, double the limit. Otherwise, run "
+    "`memqos measure-events` to find the cause, then raise the limit or free memory on the node.",
     example="`All tasks stalled for 14.10s (23.5% of the window)`",
     correction="a limit above the working set",
     source="https://docs.kernel.org/accounting/psi.html",

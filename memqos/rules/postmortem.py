@@ -16,7 +16,8 @@ PROCESS_MEMORY = CAUSES.add(
     severity=Severity.ERROR,
     summary="The workload's own processes used the memory.",
     cause="The workload has a memory leak, or needs more memory than is available to it.",
-    fix="Reduce its usage, or match its request and limit to the usage.",
+    fix="If it reached its limit, double the limit as a starting point. If it is killed again, "
+    "look for a leak. If the node ran out of memory, match its request and limit to its usage.",
     example="63Mi of anonymous memory in a 64Mi limit",
     correction="a limit above the peak usage, or a fix for the leak",
     source="https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/",
@@ -90,7 +91,8 @@ DIRTY_PAGES = CAUSES.add(
     severity=Severity.ERROR,
     summary="Data waiting to be written to disk used the memory.",
     cause="A process writes faster than the disk, and dirty pages cannot be reclaimed.",
-    fix="Sync regularly, use direct I/O, or migrate to cgroup v2.",
+    fix="Double a limit that is below 1Gi. Otherwise, sync regularly, use direct I/O, or migrate "
+    "to cgroup v2.",
     example="`dirty:503316KB` in a 512Mi limit",
     correction="a writer that calls `fsync` regularly",
     source="https://docs.kernel.org/admin-guide/cgroup-v2.html",

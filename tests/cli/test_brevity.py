@@ -211,7 +211,7 @@ def test_victims_share_their_cause_and_fix() -> None:
     assert {word: text.count(word) for word in counts} == counts
 
 
-@pytest.mark.parametrize(("case", "step"), [("killed-pod-is-gone", 1), ("thrash-at-limit", 0)])
+@pytest.mark.parametrize(("case", "step"), [("killed-pod-is-gone", 1), ("thrashing-is-not-ok", 1)])
 def test_failing_doctor_keeps_the_advice_for_an_incident(
     case: str, step: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -389,7 +389,8 @@ def test_doctor_fails_for_an_oom_kill_until_the_pod_is_replaced(node: Standalone
         item["advice"]["explanation"] for item in report["findings"] if item["severity"] == "error"
     }
     # The container's name needs its log link, which kubelet may already have removed.
-    assert "raise resources.limits.memory of" in advice
+    assert "resources.limits.memory of" in advice
+    assert "64Mi" in advice
 
     # The edited pod gets a new UID. kubelet removes the old logs within a minute or so.
     uid = node.pods()["leak"]["metadata"]["uid"]

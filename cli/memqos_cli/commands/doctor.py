@@ -28,7 +28,7 @@ from memqos_cli.options.named_files import refuse_wrong_files
 from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.options.source import Source, pass_source
 from memqos_cli.options.suppressions import load_suppressions
-from memqos_cli.output.doctor import DOCTOR_HINTS, diagnosis_screen
+from memqos_cli.output.doctor import DOCTOR_HINTS, diagnosis_screen, summarize_deleted_pods
 from memqos_cli.output.model import Output
 from memqos_cli.output.report import finish
 from memqos_cli.output.terminal import note
@@ -66,7 +66,8 @@ def command(
 
     Exits 1 if something is wrong now. A risk, or a value that differs from the expected one, is a
     warning. So is an OOM kill or eviction that is older than an hour or whose time is unknown.
-    A kill at a limit no longer fails once that limit is higher or the pod is gone.
+    A kill at a limit no longer fails once that limit is higher or the pod is gone, unless one new
+    pod after another is killed.
     Otherwise, exits 3 if an area cannot be read.
 
     \b
@@ -92,6 +93,8 @@ def command(
     if not diagnosis.report.is_conclusive:  # An area keeps its error to itself.
         ctx = click.get_current_context()
         refuse_wrong_files(ctx, ctx.meta["arguments"], [kernel_log, *kubelet_config])
+    if output.format == "text" and not output.verbose:
+        diagnosis = summarize_deleted_pods(diagnosis)
     finish(
         diagnosis, output, lambda: diagnosis_screen(diagnosis, names, output), hints=DOCTOR_HINTS
     )

@@ -497,7 +497,7 @@ def _audit(
         evolve(item, advice=reset_advice(item, audited))
         if item.cause == LEFTOVERS and item.rule in rules.STALE and item.file in reset_files
         else item
-        for item in _run_checks(audited)
+        for item in _run_checks(audited, names)
     ]
     memory, resources = check_headroom(audited, names)
     resources += check_pinning(audited, names, assignments)
@@ -543,7 +543,7 @@ def _rollback(survey: _Survey, config: MemoryQOSConfig, *, is_preview: bool) -> 
     else:
         cgroups = expect_nothing(tree, identities, plan)
     audited = audited_node(tree, plan, cgroups, survey.pods, has_config=plan.kubelet_starts)
-    findings = list(_rollback_findings(audited, is_preview=is_preview))
+    findings = list(_rollback_findings(audited, survey.names, is_preview=is_preview))
     undecided = set_by_other_versions(plan.config)
     skipped = [_VERSION_DEPENDENT] if any(item.file in undecided for item in findings) else []
     report = _report(
@@ -639,7 +639,7 @@ def _turned_off(config: MemoryQOSConfig) -> MemoryQOSConfig:
     )
 
 
-def _run_checks(node: AuditedNode) -> Iterator[Finding]:
+def _run_checks(node: AuditedNode, names: CgroupNames) -> Iterator[Finding]:
     findings: list[Finding] = []
     for cgroup in node.cgroups:
         findings += value_findings(cgroup, node)
@@ -649,7 +649,7 @@ def _run_checks(node: AuditedNode) -> Iterator[Finding]:
             resizes = resize_findings(node.pods[cgroup.pod])
             findings += (evolve(item, path=cgroup.path) for item in resizes)
     findings += oom_group_findings(node)
-    findings += usage_findings(node)
+    findings += usage_findings(node, names)
     yield from environment_findings(node, findings)
     yield from findings
 
@@ -668,9 +668,11 @@ def _rollback_notes(
         )
 
 
-def _rollback_findings(node: AuditedNode, *, is_preview: bool) -> Iterator[Finding]:
+def _rollback_findings(
+    node: AuditedNode, names: CgroupNames, *, is_preview: bool
+) -> Iterator[Finding]:
     """Report each stale value separately. A value that is in effect is an error."""
-    for finding in _run_checks(node):
+    for finding in _run_checks(node, names):
         is_value = finding.rule in rules.STALE
         if finding.cause != LEFTOVERS or not (is_value or finding.severity > Severity.INFO):
             continue

@@ -56,6 +56,7 @@ class NodeMemory:
         allocatable_threshold_bytes: The threshold of that signal.
         daemons_bytes: The working set of the cgroups outside kubepods.
         reserved_bytes: The sum of ``kubeReserved`` and ``systemReserved``.
+        allocatable_bytes: The most that all pods together can use.
     """
 
     capacity_bytes: int | None = None
@@ -65,6 +66,7 @@ class NodeMemory:
     allocatable_threshold_bytes: int | None = None
     daemons_bytes: int | None = None
     reserved_bytes: int | None = None
+    allocatable_bytes: int | None = None
 
     def to_dict(self) -> dict[str, int | None]:
         """Convert the figures to JSON."""
@@ -119,6 +121,7 @@ def check_headroom(node: AuditedNode, names: CgroupNames) -> tuple[NodeMemory, R
         allocatable_threshold_bytes=allocatable.threshold if allocatable else None,
         daemons_bytes=None if daemons is None else sum(daemons.values()),
         reserved_bytes=reserved if is_known else None,
+        allocatable_bytes=allocatable_bytes(node),
     )
     findings = [
         *_check_eviction(signals, memory, node, names),
@@ -126,6 +129,17 @@ def check_headroom(node: AuditedNode, names: CgroupNames) -> tuple[NodeMemory, R
         *_check_daemons(memory, daemons, node),
     ]
     return memory, Report(findings=findings, skipped=_skipped_checks(memory))
+
+
+def allocatable_bytes(node: AuditedNode) -> int | None:
+    """Return the lowest known bound on the memory of all pods, or None if there is none."""
+    kubepods = _active_kubepods(node)
+    bounds = (
+        node.plan.node.capacity_bytes,
+        node.plan.allocatable.status if _has_full_config(node) else None,
+        kubepods.value("memory.max", parse_size) if kubepods else None,
+    )
+    return min((size for size in bounds if size and size < MAX), default=None)
 
 
 def _has_full_config(node: AuditedNode) -> bool:

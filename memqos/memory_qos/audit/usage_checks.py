@@ -24,12 +24,12 @@ from memqos.memory_qos.audit.event_checks import (
 )
 from memqos.memory_qos.audit.events import CounterSample, event_delta
 from memqos.memory_qos.audit.expected import AuditedCgroup, AuditedNode
-from memqos.memory_qos.audit.headroom import FREE_SHMEM, reservation_effects
+from memqos.memory_qos.audit.headroom import FREE_SHMEM, allocatable_bytes, reservation_effects
 from memqos.memory_qos.calculator import memory_high
-from memqos.memory_qos.hierarchy import identify
+from memqos.memory_qos.hierarchy import CgroupNames, identify
 from memqos.memory_qos.model import KUBE_RESERVED, KUBEPODS, SYSTEM_RESERVED
 from memqos.memory_qos.plan.usage_checks import limit_with_headroom
-from memqos.qos import QOSClass
+from memqos.memory_qos.sizing import ReachedLimit, double_limit, only_if
 from memqos.quantity import format_bytes
 from memqos.rules import memory_qos as rules
 
@@ -38,10 +38,15 @@ from memqos.rules import memory_qos as rules
 _THRASHING_RATIO = 3
 
 
-def usage_findings(node: AuditedNode) -> Iterator[Finding]:
+def usage_findings(node: AuditedNode, names: CgroupNames) -> Iterator[Finding]:
     """Check for throttling, for stalls with other causes, and for earlier OOM kills."""
-    throttling = [item for cgroup in node.tree.cgroups for item in _check_throttling(cgroup, node)]
-    yield from (_with_thrashing(item, node) for item in throttling)
+    node_bytes = allocatable_bytes(node)
+    throttling = [
+        _with_own_limit(item, node, names, node_bytes)
+        for cgroup in node.tree.cgroups
+        for item in _check_throttling(cgroup, node)
+    ]
+    yield from throttling
     causes = {item.path: item for item in throttling if item.severity > Severity.INFO}
     for stall in _pressure_findings(node.tree):
         # The tasks of a cgroup are also throttled by the memory.high of its ancestors.
@@ -53,7 +58,7 @@ def usage_findings(node: AuditedNode) -> Iterator[Finding]:
             yield evolve(stall, cause=cause.cause, advice=cause.advice)
         else:
             summarized = evolve(stall, summary=_summarize_stall(stall, node))
-            yield _with_enforced_limit(_with_thrashing(summarized, node), node)
+            yield _with_enforced_limit(_with_own_limit(summarized, node, names, node_bytes), node)
     for kill in _check_kills(node.tree):
         yield _with_enforced_limit(kill, node)
 
@@ -65,30 +70,55 @@ def _summarize_stall(stall: Finding, node: AuditedNode) -> str:
     return "stalled at its memory limit"
 
 
-def _with_thrashing(stall: Finding, node: AuditedNode) -> Finding:
-    """Name the cause of a container's stall, if it keeps rereading files at its limit."""
-    in_pod = [item for item in node.lineage(stall.path or "") if item.qos is not None]
-    limit = min((item.sizes["memory.max"] for item in in_pod if item.is_at_limit), default=MAX)
-    if stall.severity is not Severity.WARNING or limit == MAX:
+def _with_own_limit(
+    stall: Finding, node: AuditedNode, names: CgroupNames, node_bytes: int | None
+) -> Finding:
+    """Advise a higher limit for a container that stalls at its limit, and say if it thrashes."""
+    in_pod = [item for item in node.lineage(stall.path or "") if item.kind in ("pod", "container")]
+    full = [item for item in in_pod if item.is_at_limit and item.sizes["memory.max"] < MAX]
+    if stall.severity is not Severity.WARNING or not full:
         return stall
-    refaulted = in_pod[0].stat("workingset_refault_file") * node.plan.node.page_size
-    if refaulted < _THRASHING_RATIO * limit:
-        return stall
-    stall = evolve(
-        stall,
-        message=f"{stall.message} It thrashes: it has reread {format_bytes(refaulted)} of files "
-        f"that the kernel had reclaimed, with a limit of {format_bytes(limit)}.",
-        evidence={**stall.evidence, "refaulted_bytes": refaulted},
+    limited = min(full, key=lambda item: item.sizes["memory.max"])
+    limit, identity = limited.sizes["memory.max"], names.identities[in_pod[0].path]
+    reached = ReachedLimit(
+        size_bytes=limit,
+        is_pod_cgroup=limited.kind == "pod",
+        pod=names.pods.get(identity.uid or ""),
+        manifest=node.pods.get(in_pod[-1].pod or ""),
+        qos=limited.qos,
+        container=names.containers.get(identity.container_id or ""),
+        node_bytes=node_bytes,
     )
+    stalled = node.by_path[stall.path or ""]
+    refaulted = stalled.stat("workingset_refault_file") * node.plan.node.page_size
+    if refaulted >= _THRASHING_RATIO * limit:
+        return evolve(
+            stall,
+            summary="thrashes at its memory limit",
+            message=f"{stall.message} It thrashes: it has reread {format_bytes(refaulted)} of "
+            f"files that the kernel had reclaimed, with a limit of {format_bytes(limit)}.",
+            evidence={
+                **stall.evidence,
+                "refaulted_bytes": refaulted,
+                "thrashing_stall_percent": _sustained_stall_percent(stalled),
+            },
+            advice=double_limit(reached),
+        )
     if stall.rule == rules.THROTTLED:  # Its advice already includes a higher limit.
         return stall
-    remedy = (
-        "Raise resources.limits.memory, so that the files in use fit in the page cache. "
-        "If their size is unknown, double the limit and check again."
+    condition = "A container that only streams files needs no change. If it rereads its files"
+    return evolve(
+        stall,
+        message=f"{stall.message} It is at its {format_bytes(limit)} limit.",
+        advice=only_if(condition, double_limit(reached)),
     )
-    if in_pod[0].qos is QOSClass.GUARANTEED:
-        remedy += " Raise the request with it, so that the pod stays Guaranteed."
-    return evolve(stall, summary="thrashes at its memory limit", advice=fix(remedy))
+
+
+def _sustained_stall_percent(cgroup: AuditedCgroup) -> float:
+    """Return the lower of the shares of the last 10 and 60 seconds in which all tasks stalled."""
+    files = CgroupFiles(cgroup.path, 0, cgroup.actual or {})
+    pressure = files.value("memory.pressure", parse_pressure)
+    return min(pressure.full.avg10, pressure.full.avg60) if pressure else 0
 
 
 def has_unexplained_stall(node: AuditedNode) -> bool:

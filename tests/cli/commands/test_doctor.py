@@ -80,6 +80,40 @@ def kmsg(monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[[str], None]]:
         yield log
 
 
+@pytest.mark.parametrize(
+    ("avg10", "avg60", "severity"), [(11, 11, "error"), (30, 10, "warning"), (10, 30, "warning")]
+)
+def test_thrashing_is_an_error_only_if_both_averages_exceed_ten_percent(
+    avg10: int, avg60: int, severity: str, tmp_path: Path
+) -> None:
+    extract_archive(CASES / "doctor/thrashing-is-not-ok/node.tar.gz", tmp_path)
+    for file in tmp_path.rglob("memory.pressure"):
+        averages = f"avg10={avg10}.00 avg60={avg60}.00"
+        file.write_text(re.sub(r"avg10=2\d\S+ avg60=\S+", averages, file.read_text()))
+
+    findings = run(tmp_path).json["findings"]
+
+    assert [item["severity"] for item in findings if item["container"] == "db"] == [severity]
+
+
+def test_limit_that_the_node_cannot_hold_is_not_advised(tmp_path: Path) -> None:
+    case, log = CASES / "doctor/crash-loop-fix-has-a-size", tmp_path / "dmesg.txt"
+    text = (case / "loop-dmesg.txt").read_text().replace("98304kB", "1048576kB")
+    log.write_text(re.sub(r"\] anon \d+", f"] anon {1023 << 20}", text))
+
+    finding = run(case / "loop.tar.gz", "--kernel-log", log).json["findings"][0]
+
+    assert (finding["code"], finding["advice"]["fields"]) == ("process-memory", None)
+    assert "larger node" in finding["advice"]["explanation"]
+
+
+def test_summary_of_deleted_pods_can_still_fail_the_command() -> None:
+    case = CASES / "doctor/gone-pods-take-one-line"
+    arguments = case / "fixed.tar.gz", "--kernel-log", case / "fixed-dmesg.txt"
+
+    assert memqos("doctor", *arguments, "--fail-on", "process-memory").code == 1
+
+
 def test_risk_at_the_next_reboot_is_only_a_warning() -> None:
     result = run(PINNED)
 

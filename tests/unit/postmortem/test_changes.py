@@ -6,6 +6,7 @@ import pytest
 
 from memqos.cgroup import CgroupFiles, CgroupTree
 from memqos.postmortem.changes import CurrentNode
+from memqos.postmortem.incident import KnownNode
 from memqos.postmortem.parser import parse_log
 from memqos.postmortem.report import explain_log
 from tests.support.oom_logs import (
@@ -33,11 +34,18 @@ def changes(
 ) -> list[str | None]:
     log = parse_log(log_text(lines))
     analysis = explain_log(
-        log, None, source="-", is_talos=False, min_equals_max={POD: None}, container_names=NAMES
+        log,
+        None,
+        source="-",
+        is_talos=False,
+        min_equals_max={POD: None},
+        node=KnownNode(container_names=NAMES),
     )
     files = (CgroupFiles(path, 0, item) for path, item in {**cgroups, "/kubepods": {}}.items())
     node = CurrentNode(CgroupTree(cgroups=tuple(files)), "-", logged, NAMES, is_live=False)
-    return [change.name if change else None for _, change in node.split(analysis, lambda _: None)]
+    return [
+        change.name if change else None for _, change in node.split(analysis, lambda _: None, 3600)
+    ]
 
 
 def test_pod_is_gone_only_if_the_cgroups_and_the_logs_lack_it() -> None:

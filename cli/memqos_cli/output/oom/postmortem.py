@@ -205,9 +205,12 @@ def _storm_texts(groups: Sequence[KillGroup], log: str) -> Iterator[str]:
     Under each cause, show the evidence for the workloads that were affected most.
     """
     causes: dict[tuple[str, Advice], dict[tuple[str, str], list[KillExplanation]]] = {}
-    for group in groups:
+    for rank, group in enumerate(groups):
         example = group.example
-        for diagnosis, advice in zip(example.diagnoses, example.general_advice()):
+        # Each limit needs its own size, so only the largest groups can get one.
+        has_size = rank < _LISTED_NAMES and example.is_own_limit
+        for diagnosis, general in zip(example.diagnoses, example.general_advice()):
+            advice = diagnosis.advice if has_size else general
             evidence = causes.setdefault((diagnosis.code, advice), {})
             label = uncertainty_label(diagnosis, example.event)
             text = f"{diagnosis.message} ({label}.)" if label else diagnosis.message

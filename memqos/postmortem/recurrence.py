@@ -1,0 +1,182 @@
+"""Recognize kills that repeat, either at a higher limit or in one new pod after another."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
+from typing import NamedTuple, TypeVar
+
+from attrs import evolve
+
+from memqos.findings import Finding
+from memqos.formats.timestamps import parse_log_time
+from memqos.manifests.owners import workload_name
+from memqos.memory_qos.sizing import only_if
+from memqos.postmortem.events import KillCause
+from memqos.postmortem.incident import Incident
+from memqos.quantity import format_bytes
+
+
+_MIN_SERIES_PODS = 3
+# A series is over after this multiple of its longest gap.
+_QUIET_GAPS = 3
+_MAX_COMPARED_LIMITS = 20  # This keeps the analysis linear in an OOM storm.
+_Kill = TypeVar("_Kill", bound=Incident)
+
+
+class KillsAtLimit(NamedTuple):
+    """The kills of one workload at one limit, by their index in the log."""
+
+    limit_bytes: int
+    kills: dict[int, Incident]
+
+
+def find_rising_limits(kills: Mapping[int, Incident]) -> Iterator[list[KillsAtLimit]]:
+    """Yield the history of each workload that was killed again at a higher limit, oldest first.
+
+    `kills` has the kills whose cause is process memory, by their index in the log.
+    """
+    by_process: dict[str, dict[Hashable, KillsAtLimit]] = defaultdict(dict)
+    for index, kill in kills.items():
+        event, limit = kill.event, kill.event.limit_bytes
+        if limit and kill.is_own_limit and (event.victim or parse_log_time(event.when)):
+            stages = by_process[event.victim.name if event.victim else ""]
+            workload = _owner(kill) or (kill.pod_name and workload_name(kill.pod_name))
+            stages.setdefault((workload, limit), KillsAtLimit(limit, {})).kills[index] = kill
+    for stages in by_process.values():
+        yield from (history for history in _histories(list(stages.values())) if len(history) > 1)
+
+
+def _histories(stages: Sequence[KillsAtLimit]) -> list[list[KillsAtLimit]]:
+    """Append the kills at each limit to the latest history that they continue."""
+    times = _times({index: kill for stage in stages for index, kill in stage.kills.items()})
+
+    def start(stage: KillsAtLimit) -> float:
+        return min(times[index] for index in stage.kills)
+
+    histories: list[list[KillsAtLimit]] = []
+    for stage in sorted(stages, key=start):
+        for history in reversed(histories[-_MAX_COMPARED_LIMITS:]):
+            last = history[-1]
+            is_later = max(times[index] for index in last.kills) < start(stage)
+            if is_later and last.limit_bytes < stage.limit_bytes and _is_one_workload(last, stage):
+                history.append(stage)
+                break
+        else:
+            histories.append([stage])
+    return histories
+
+
+def _times(kills: Mapping[int, Incident]) -> Mapping[int, float]:
+    """Return the time of each kill, or its index if any timestamp cannot be compared."""
+    times = {index: parse_log_time(kill.event.when) for index, kill in kills.items()}
+    known = {index: time for index, time in times.items() if time is not None}
+    return known if len(known) == len(kills) else {index: index for index in kills}
+
+
+def _is_one_workload(earlier: KillsAtLimit, later: KillsAtLimit) -> bool:
+    """Return whether the kills at two limits are probably those of the same container."""
+    before, after = earlier.kills.values(), later.kills.values()
+    old_names, new_names = (
+        {kill.container for kill in kills if kill.has_container_name} for kills in (before, after)
+    )
+    if old_names and new_names and old_names.isdisjoint(new_names):
+        return False
+    if {kill.pod for kill in before} & {kill.pod for kill in after}:
+        # The pod was either resized, or has several containers that run the same program.
+        return not _limited(before).isdisjoint(_limited(after))
+    old, new = next(iter(before)), next(iter(after))
+    if _owner(old) and _owner(new):
+        return _owner(old) == _owner(new)
+    if any(kill.pod_exists for kill in before):
+        return False
+    return old.pod_name is None or workload_name(old.pod_name) == workload_name(new.pod_name or "")
+
+
+def _limited(kills: Iterable[Incident]) -> set[tuple[str | None, str | None]]:
+    """Identify the limits that were reached, as (pod, container). A pod's has no container."""
+    limits = set()
+    for kill in kills:
+        is_only_container = kill.manifest is not None and len(kill.manifest.containers) == 1
+        is_whole_pod = kill.cause is KillCause.POD_LIMIT or is_only_container
+        limits.add((kill.pod, None if is_whole_pod else kill.container))
+    return limits
+
+
+def _owner(kill: Incident) -> str | None:
+    owner = kill.manifest.owner if kill.manifest else kill.event.owner
+    return workload_name(kill.pod, owner) if kill.pod and owner else None
+
+
+def as_possible_leak(cause: Finding, kill: Incident, earlier: KillsAtLimit) -> Finding:
+    """Add to the cause of a kill that its workload was already killed at a lower limit."""
+    old = next(iter(earlier.kills.values()))
+    subject = "The workload was"
+    if old.pod_name is None and old.pod != kill.pod:
+        subject = "An earlier pod ran the same program, so the workload was probably"
+    return evolve(
+        cause,
+        summary="killed again at a higher limit, so it may leak",
+        message=f"{cause.message} {subject} killed at {format_bytes(earlier.limit_bytes)} and "
+        f"again at {format_bytes(kill.event.limit_bytes or 0)}. It may leak memory.",
+        advice=only_if(
+            "Check whether the usage keeps growing, because a higher limit only delays the next "
+            "kill if it does. If the usage levels off",
+            cause.advice,
+        ),
+        evidence={**cause.evidence, "earlier_limit_bytes": earlier.limit_bytes},
+    )
+
+
+class Series(NamedTuple):
+    """Pods that were killed one after another, such as the runs of a CronJob.
+
+    Attributes:
+        pods: The number of pods.
+        quiet_seconds: How long after its last kill the series is over.
+    """
+
+    pods: int
+    quiet_seconds: float
+
+
+def series_key(kill: Incident) -> tuple[str, int] | None:
+    """Return the process and the limit of a kill, or None if it cannot be part of a series."""
+    victim, limit = kill.event.victim, kill.event.limit_bytes
+    return (victim.name, limit) if kill.is_own_limit and victim and limit else None
+
+
+def find_series(
+    kills: Iterable[_Kill], age_of: Callable[[_Kill], float | None], max_seconds: float
+) -> dict[Hashable, Series]:
+    """Return the series that are not over yet, by their `series_key`.
+
+    Args:
+        kills: The kills of one node.
+        age_of: Returns the seconds since a kill. A kill of unknown age is not part of a series.
+        max_seconds: The time without a kill after which any series is over.
+    """
+    ages: dict[Hashable, dict[str | None, list[float]]] = defaultdict(dict)
+    for kill in kills:
+        key, age = series_key(kill), age_of(kill)
+        if key and age is not None:
+            ages[key].setdefault(kill.pod, []).append(age)
+    series = {}
+    for shared, pods in ages.items():
+        gaps = _gaps(pods.values())
+        if len(gaps) + 1 >= _MIN_SERIES_PODS:
+            quiet_seconds = min(_QUIET_GAPS * max(gaps), max_seconds)
+            if min(map(min, pods.values())) <= quiet_seconds:
+                series[shared] = Series(len(pods), quiet_seconds)
+    return series
+
+
+def _gaps(ages_by_pod: Iterable[list[float]]) -> list[float]:
+    """Return the seconds between successive pods. Pods whose kills overlap count as one."""
+    oldest, *others = sorted(ages_by_pod, key=max, reverse=True)
+    gaps, latest = [], min(oldest)
+    for ages in others:
+        if max(ages) < latest:
+            gaps.append(latest - max(ages))
+        latest = min(latest, *ages)
+    return gaps

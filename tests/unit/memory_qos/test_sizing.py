@@ -1,0 +1,76 @@
+"""Tests for the advice to double a limit."""
+
+from typing import Any
+
+import pytest
+
+from memqos.advice import Advice
+from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
+from memqos.memory_qos.sizing import ReachedLimit, double_limit
+from memqos.qos import QOSClass
+from memqos.quantity import NANO
+
+
+MIB = 1 << 20
+LIMIT, REQUEST = "resources.limits.memory", "resources.requests.memory"
+APP = "containers[app]."
+
+
+def advise(reached_mib: int, app_mib: int = 100, pod_mib: int = 0, **facts: Any) -> Advice:
+    """Advise on the container app, in a pod that also has a 20Mi sidecar."""
+
+    def limits(mib: int) -> Resources:
+        return Resources(memory=mib * MIB * NANO or None)
+
+    containers = (
+        Container("app", ContainerRole.APP, limits=limits(app_mib)),
+        Container("proxy", ContainerRole.SIDECAR, limits=limits(20)),
+    )
+    pod = Pod(kind="Pod", namespace="a", name="b", containers=containers, limits=limits(pod_mib))
+    facts = {"pod": "a/b", "manifest": pod, "container": "app", **facts}
+    return double_limit(ReachedLimit(size_bytes=reached_mib * MIB, **facts))
+
+
+@pytest.mark.parametrize(
+    ("reached_mib", "facts", "paths", "size"),
+    [
+        (100, {}, [APP + LIMIT], "200Mi"),
+        (120, {"is_pod_cgroup": True}, [APP + LIMIT], "200Mi"),
+        (20, {"container": "proxy"}, [f"initContainers[proxy].{LIMIT}"], "40Mi"),
+        (100, {"qos": QOSClass.GUARANTEED}, [APP + LIMIT, APP + REQUEST], "200Mi"),
+        (100, {"pod_mib": 500}, [APP + LIMIT], "200Mi"),
+        (110, {"pod_mib": 110, "is_pod_cgroup": True}, [LIMIT], "220Mi"),
+        (
+            110,
+            {"pod_mib": 110, "app_mib": 0, "qos": QOSClass.GUARANTEED},
+            [LIMIT, REQUEST],
+            "220Mi",
+        ),
+        (100, {"pod_mib": 100}, [LIMIT, APP + LIMIT], "200Mi"),
+        (100, {"node_bytes": 220 * MIB}, [APP + LIMIT], "200Mi"),
+    ],
+)
+def test_edit_doubles_the_limit_that_was_reached(
+    reached_mib: int, facts: dict[str, Any], paths: list[str], size: str
+) -> None:
+    (edit,) = advise(reached_mib, **facts).edits
+
+    assert (edit.target, edit.fields) == ("Pod/a/b", dict.fromkeys(paths, size))
+
+
+@pytest.mark.parametrize(
+    ("facts", "size"),
+    [
+        ({"node_bytes": 219 * MIB}, "219Mi"),
+        ({"app_mib": 300}, "300Mi"),
+        ({"pod_mib": 150}, "150Mi"),
+        ({"container": None}, "200Mi"),
+        ({"container": "a].b", "manifest": None}, "200Mi"),
+    ],
+    ids=["node-too-small", "already-raised", "above-pod-level", "unnamed", "hostile-name"],
+)
+def test_edit_that_would_be_wrong_is_left_out(facts: dict[str, Any], size: str) -> None:
+    advice = advise(100, **facts)
+
+    assert advice.edits == ()
+    assert size in advice.explanation

@@ -1,0 +1,70 @@
+"""Tests for kills that repeat. A kill is written as (seconds since boot, pod, limit in MiB)."""
+
+from collections.abc import Iterable
+
+import pytest
+
+from memqos.postmortem.incident import UNKNOWN_NODE, KnownNode
+from memqos.postmortem.parser import parse_log
+from memqos.postmortem.recurrence import find_series
+from memqos.postmortem.report import OOMAnalysis, explain_log
+from tests.support.oom_logs import MIB, POD, UID, cgroup_report, log_text
+
+
+Kills = Iterable[tuple[int, str, int]]
+A, B, C = (UID[:-1] + letter for letter in "abc")
+DOUBLED = [(10, A, 64), (20, B, 128)]
+
+
+def analyze(kills: Kills, node: KnownNode = UNKNOWN_NODE) -> OOMAnalysis:
+    text = ""
+    for time, uid, mib in kills:
+        report = log_text(cgroup_report(POD, pid=time, anon=mib - 4), f"[{time:5}.000000] ")
+        text += report.replace(UID, uid).replace("524288kB", f"{mib << 10}kB")
+    log = parse_log(text)
+    return explain_log(log, None, source="-", is_talos=False, min_equals_max=None, node=node)
+
+
+@pytest.mark.parametrize(
+    ("kills", "node", "earlier_mib"),
+    [
+        (DOUBLED, UNKNOWN_NODE, [64]),
+        (DOUBLED[::-1], UNKNOWN_NODE, [64]),
+        ([*DOUBLED, (30, C, 256)], UNKNOWN_NODE, [128]),
+        ([(10, A, 64), (20, A, 128)], KnownNode(running_pods={A}), [64]),
+        (DOUBLED, KnownNode(pod_names={A: "a/web-x2x7k", B: "a/web-b4b9z"}), [64]),
+        (DOUBLED, KnownNode(pod_names={A: "a/web", B: "a/db"}), [0, 0]),
+        (DOUBLED, KnownNode(running_pods={A, B}), [0, 0]),
+        ([*DOUBLED, (30, A, 64)], UNKNOWN_NODE, [0, 0]),
+        ([(10, A, 128), (20, B, 64)], UNKNOWN_NODE, [0, 0]),
+    ],
+)
+def test_only_one_workload_at_rising_limits_may_leak(
+    kills: Kills, node: KnownNode, earlier_mib: list[int]
+) -> None:
+    findings = analyze(kills, node).report.findings
+
+    assert [item.evidence.get("earlier_limit_bytes", 0) // MIB for item in findings] == earlier_mib
+
+
+@pytest.mark.parametrize(
+    ("kills", "now", "is_ongoing"),
+    [
+        ([(100, A, 64), (200, B, 64), (250, C, 64)], 550, True),
+        ([(100, A, 64), (200, B, 64), (250, C, 64)], 551, False),
+        ([(100, A, 64), (200, B, 64), (250, C, 64)], None, False),
+        ([(100, A, 64), (3000, B, 64), (6000, C, 64)], 9600, True),
+        ([(100, A, 64), (3000, B, 64), (6000, C, 64)], 9601, False),
+        ([(100, A, 64), (200, B, 64), (250, B, 64)], 250, False),
+        ([(100, A, 64), (200, B, 64), (250, C, 32)], 250, False),
+        ([(100, A, 64), (200, B, 64), (210, A, 64), (250, C, 64)], 250, False),
+    ],
+)
+def test_series_needs_three_successive_pods_and_ends_after_three_gaps(
+    kills: Kills, now: int | None, is_ongoing: bool
+) -> None:
+    events = analyze(kills).events
+
+    series = find_series(events, lambda kill: now and now - float(kill.event.when), 3600)
+
+    assert list(series) == ([("app", 64 * MIB)] if is_ongoing else [])
