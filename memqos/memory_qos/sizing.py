@@ -113,9 +113,12 @@ def double_limit(limit: ReachedLimit) -> Advice:
             "Reduce the usage, or move the workload to a larger node. This node cannot hold it "
             f"with twice the limit, because it can provide only {format_bytes(limit.node_bytes)}."
         )
+    quantity = str(bytes_quantity(size))
+    if limit.setting and limit.manifest is None:  # systemd and the kernel reject Mi and Gi.
+        quantity += f" ({quantity.removesuffix('i')} outside Kubernetes)"
     explanation = (
-        f"Raise {limit.field} to {bytes_quantity(size)}. Twice the limit is a starting point, so "
-        "check the usage afterward."
+        f"Raise {limit.field} to {quantity}. Twice the limit is a starting point, so check the "
+        "usage afterward."
     )
     if not limit.edits_pod_level and 0 < limit.pod_level_bytes < size:
         return fix(

@@ -74,3 +74,9 @@ def test_edit_that_would_be_wrong_is_left_out(facts: dict[str, Any], size: str) 
 
     assert advice.edits == ()
     assert size in advice.explanation
+
+
+def test_size_of_a_service_has_a_unit_that_systemd_accepts() -> None:
+    advice = double_limit(ReachedLimit(size_bytes=100 * MIB, setting="MemoryMax="))
+
+    assert "200M " in advice.explanation
