@@ -239,15 +239,20 @@ class Scan:
             except OSError as error:
                 self._fail(str(host_io_error(directory, error)))
                 continue
-            if CHART_FILE in entries:
+            markers = {
+                name
+                for name in (CHART_FILE, *KUSTOMIZATIONS)
+                if name in entries and not os.path.isdir(entries[name])
+            }
+            if CHART_FILE in markers:
                 self._add_chart(directory, root)
-            if entries.keys() & KUSTOMIZATIONS and not in_chart:
+            if markers.intersection(KUSTOMIZATIONS) and not in_chart:
                 yield from self._add_kustomization(loader.load(directory))
             subdirectories = []
             for name, entry in sorted(entries.items()):
                 path = os.path.normpath(entry.path)
                 is_directory = entry.is_dir(follow_symlinks=False)
-                is_part = in_chart or (CHART_FILE in entries and name in CHART_PARTS)
+                is_part = in_chart or (CHART_FILE in markers and name in CHART_PARTS)
                 if name == ".git":
                     continue
                 if self._is_excluded(path):
