@@ -174,6 +174,11 @@ class Pod:
     has_null_amount: bool = False
 
     @property
+    def is_unscheduled(self) -> bool:
+        """Whether the pod was created in a cluster, but has no node and therefore no cgroup."""
+        return self.node is None and self.uid is not None and self.mirror_uid is None
+
+    @property
     def path(self) -> str:
         """The identifier ``Kind/namespace/name``, followed by ``@definition`` if that is set."""
         path = f"{self.kind}/{self.namespace}/{self.name}"

@@ -138,6 +138,8 @@ def _why_not_running(pod: Pod, node: str | None) -> str | None:
         return "finished, scaled to zero, or Windows-only"
     if pod.node is not None and node not in (None, pod.node):
         return f"pods on other nodes, not on {node}"
+    if node is not None and pod.is_unscheduled:
+        return "pods that are not scheduled on any node"
     return None
 
 

@@ -17,7 +17,7 @@ OPTIONS = {
     "`--machine-info`": (*STATE, "--iomem", "{iomem}", "--machine-info", "{}"),
     "`--iomem`": (*STATE, "--machine-info", "{machine}", "--iomem", "{}"),
     "`plan-cgroups -f`": ("plan-cgroups", "--capacity", "memory=16Gi", "--quiet", "-f", "{}"),
-    "`--node-file`": ("plan-cgroups", "-f", "{pods}", "--node-file", "{}"),
+    "`--node-file`": ("plan-cgroups", "-f", "{pods}", "--allow-empty", "--node-file", "{}"),
     "`check-oom-config`": ("check-oom-config", "{}"),
     "`replay-oom`": ("replay-oom", "{}"),
     "`explain-oom`": ("explain-oom", "{}"),
