@@ -230,7 +230,7 @@ BURSTABLE_PROTECTION_INEFFECTIVE = PLAN.add(
     severity=Severity.ERROR,
     summary="The `memory.low` of Burstable pods has no effect with this kubelet.",
     cause="kubelet 1.36 leaves `memory.low` of `kubepods` at 0, which cancels the "
-    "values below it.",
+    "values below it. This is a warning if the input has no pods.",
     fix="Upgrade to kubelet 1.37.",
     example="`--kubelet-version 1.36` with TieredReservation",
     correction="`--kubelet-version 1.37`",

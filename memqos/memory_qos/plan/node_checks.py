@@ -139,7 +139,7 @@ def node_findings(
         yield from _check_total(
             plan, _requests_on_one_node(plan, schedulable_pods, colocated=colocated)
         )
-        yield from _check_protection(plan)
+        yield from _check_protection(plan, has_pods=bool(pods))
 
 
 def _finding(
@@ -363,7 +363,7 @@ def _check_total(plan: Plan, protected: int) -> Iterator[Finding]:
         )
 
 
-def _check_protection(plan: Plan) -> Iterator[Finding]:
+def _check_protection(plan: Plan, *, has_pods: bool) -> Iterator[Finding]:
     if plan.guaranteed_bytes or plan.burstable_bytes:
         yield _finding(
             rules.PROTECTION_NODE_WIDE,
@@ -373,10 +373,14 @@ def _check_protection(plan: Plan) -> Iterator[Finding]:
             no_action("Protection is a node-wide setting."),
             "memoryReservationPolicy",
         )
-    if plan.config.has_policy and not plan.config.is_beta and plan.burstable_bytes:
+    if (
+        plan.config.has_policy
+        and not plan.config.is_beta
+        and (plan.burstable_bytes or not has_pods)
+    ):
         yield _finding(
             rules.BURSTABLE_PROTECTION_INEFFECTIVE,
-            Severity.ERROR,
+            Severity.ERROR if has_pods else Severity.WARNING,
             f"kubelet 1.{plan.config.minor_version} leaves memory.low of kubepods at 0, so the "
             "memory.low of every Burstable pod has no effect (kubernetes/kubernetes#140267).",
             fix(
