@@ -1,4 +1,4 @@
-"""A pipe that no argument reads is a usage error, in plan-cgroups and explain-oom only."""
+"""A pipe that no argument reads is a usage error if the command lacks its main input."""
 
 import json
 import os
@@ -101,12 +101,18 @@ def test_explain_oom_ignores_an_empty_pipe_and_names_what_it_checked(
 
 
 @pytest.mark.parametrize(
-    "arguments",
-    [["--allow-empty"], [EXAMPLES / "ci/pods.yaml"], ["--root", EXAMPLES / "nodes/drifted"]],
+    ("arguments", "data"),
+    [
+        (["--allow-empty"], b""),
+        ([EXAMPLES / "ci/pods.yaml"], MANIFESTS),
+        (["--root", EXAMPLES / "nodes/drifted"], b""),
+    ],
     ids=["allow-empty", "manifests", "root"],
 )
-def test_plan_ignores_the_pipe_if_its_arguments_say_what_to_plan(arguments: list[str]) -> None:
-    with pipe(MANIFESTS, is_open=True) as stdin:
+def test_plan_ignores_a_pipe_that_cannot_hold_its_missing_manifests(
+    arguments: list[str], data: bytes
+) -> None:
+    with pipe(data, is_open=True) as stdin:
         result = run_program(*PLAN, *arguments, stdin=stdin)
 
     assert result.returncode == memqos(*PLAN, *arguments).code != USAGE_ERROR

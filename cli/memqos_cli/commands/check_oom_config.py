@@ -10,7 +10,7 @@ from attrs import evolve
 from memqos.findings import Location
 from memqos.oom.expression import expression_names
 from memqos.rules.oom import LINT
-from memqos_cli.options.common import require_one_stdin, verbosity_options
+from memqos_cli.options.common import refuse_unread_input, require_one_stdin, verbosity_options
 from memqos_cli.options.oom import Policy, policy_options, talos_label
 from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.output import document
@@ -54,6 +54,7 @@ def command(file: str | None, list_names: bool, policy: Policy, output: Output) 
         write(names_text(names) if is_text else document.render(names, output.format))
         return
     if file is None:
+        refuse_unread_input(*policy.patches)
         raise click.UsageError("Missing argument 'FILE'.")
     require_one_stdin(file, *policy.patches)
     check = evolve(policy, config=file).check()

@@ -8,7 +8,12 @@ import click
 
 from memqos.adapters.oom.killable import check_manifests
 from memqos.rules.oom import KILLABLE, LINT
-from memqos_cli.options.common import filenames_option, require_one_stdin, verbosity_options
+from memqos_cli.options.common import (
+    filenames_option,
+    refuse_unread_input,
+    require_one_stdin,
+    verbosity_options,
+)
 from memqos_cli.options.named_files import config_files
 from memqos_cli.options.oom import Policy, policy_options, talos_label
 from memqos_cli.options.report import ReportCommand, report_options
@@ -57,6 +62,7 @@ def command(
     """
     filenames = (*paths, *filenames)
     if not filenames:
+        refuse_unread_input(policy.config)
         raise click.UsageError("no manifests; pass them as PATH or with -f")
     require_one_stdin(*filenames, policy.config)
     for pattern in protect:

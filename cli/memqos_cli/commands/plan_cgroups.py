@@ -140,9 +140,12 @@ def command(
       memqos plan-cgroups --root node.tar.gz --diff-version 1.38
       memqos plan-cgroups pods.json --root / --diff kubelet-next.yaml
     """
-    if not manifests.names and not manifests.allow_empty and root is None:
-        # Helm may not have written anything yet.
-        refuse_unread_input(*kubelet_config, node.file, diff, baseline, includes_idle=True)
+    if not manifests.names:
+        # Helm may not have written anything yet. On a node, an idle pipe is usually that of ssh.
+        expects_manifests = root is None and not manifests.allow_empty
+        refuse_unread_input(
+            *kubelet_config, node.file, diff, baseline, root, includes_idle=expects_manifests
+        )
     if not manifests.names and not kubelet_config and root is None:
         raise click.UsageError(
             "nothing to plan; pass manifests with -f, a configuration with --kubelet-config, "

@@ -20,6 +20,7 @@ from memqos.oom.replay_results import NO_CANDIDATES, ActionsResult
 from memqos_cli.options.common import (
     duration_option,
     file_option,
+    refuse_unread_input,
     require_one_stdin,
     require_rereadable,
     size_option,
@@ -64,7 +65,12 @@ _RECORDING_OPTIONS = frozenset(
 
 
 @click.command(cls=ReportCommand, kind="OOMReplay")
-@click.argument("recording", type=click.Path(readable=False, allow_dash=True))
+@click.argument(
+    "recording",
+    metavar="RECORDING",
+    type=click.Path(readable=False, allow_dash=True),
+    required=False,
+)
 @pod_names_option
 @policy_options("config", "talos", "trigger", "ranking", "strict", "interval_ns")
 @file_option("--diff", help="A second OOMConfig to replay and compare.")
@@ -103,7 +109,7 @@ _RECORDING_OPTIONS = frozenset(
 @answer_options("wide")
 @verbosity_options
 def command(
-    recording: str,
+    recording: str | None,
     filenames: tuple[str, ...],
     policy: Policy,
     diff: str | None,
@@ -133,6 +139,9 @@ def command(
       memqos replay-oom storm.jsonl.gz --config now.yaml --diff next.yaml
       talosctl get oomactions -o yaml | memqos replay-oom - --config oom.yaml
     """
+    if recording is None:
+        refuse_unread_input(*filenames, policy.config, diff)
+        raise click.UsageError("Missing argument 'RECORDING'.")
     require_one_stdin(recording, *filenames, policy.config, diff)
     if diff is not None:
         require_rereadable(recording)
