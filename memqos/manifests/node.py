@@ -24,6 +24,8 @@ class NodeFacts:
     Attributes:
         name: The name of the node.
         capacity_bytes: The memory capacity.
+        allocatable_bytes: The memory in the Node's ``status.allocatable``. A plan uses it if the
+            kubelet configuration does not give the reservations.
         hugepage_bytes: The memory in hugepages of all sizes.
         hugepages_by_size: Pairs of a resource name, such as ``hugepages-2Mi``, and bytes.
         swap_bytes: The swap capacity.
@@ -40,6 +42,7 @@ class NodeFacts:
 
     name: str | None = None
     capacity_bytes: int | None = None
+    allocatable_bytes: int | None = None
     hugepage_bytes: int | None = None
     hugepages_by_size: tuple[tuple[str, int], ...] | None = None
     swap_bytes: int | None = None
@@ -55,7 +58,7 @@ class NodeFacts:
     def __attrs_post_init__(self) -> None:
         for name in ("name", "kernel", "kubelet_version", "runtime", "system"):
             require_optional(getattr(self, name), str, name)
-        for name in ("capacity_bytes", "hugepage_bytes", "swap_bytes"):
+        for name in ("capacity_bytes", "allocatable_bytes", "hugepage_bytes", "swap_bytes"):
             if (size := getattr(self, name)) is not None:
                 require_unsigned(size, name)
         require_page_size(self.page_size)
@@ -99,6 +102,7 @@ def parse_node(document: object, path: str = "$") -> NodeFacts:
     meta = fields.mapping(node.get("metadata"), f"{path}.metadata")
     status = fields.mapping(node.get("status"), f"{path}.status")
     capacity = fields.mapping(status.get("capacity"), f"{path}.status.capacity")
+    allocatable = fields.mapping(status.get("allocatable"), f"{path}.status.allocatable")
     info = fields.mapping(status.get("nodeInfo"), f"{path}.status.nodeInfo")
     swap = fields.mapping(info.get("swap"), f"{path}.status.nodeInfo.swap")
     sizes = {
@@ -111,13 +115,16 @@ def parse_node(document: object, path: str = "$") -> NodeFacts:
         value = body.get(name)
         return value if isinstance(value, str) and value else None
 
-    swap_bytes = None
+    allocatable_bytes = swap_bytes = None
+    if "memory" in allocatable:
+        allocatable_bytes = _size(allocatable["memory"], f"{path}.status.allocatable.memory")
     if "capacity" in swap:
         swap_path = f"{path}.status.nodeInfo.swap.capacity"
         swap_bytes = fields.integer(swap["capacity"], swap_path, low=0, high=2**63)
     facts = NodeFacts(
         name=parse_name(meta["name"], f"{path}.metadata.name") if meta.get("name") else None,
         capacity_bytes=sizes.pop("memory", None),
+        allocatable_bytes=allocatable_bytes,
         hugepage_bytes=sum(sizes.values()) if sizes else None,
         hugepages_by_size=tuple(sizes.items()) or None,
         swap_bytes=swap_bytes,
@@ -220,7 +227,14 @@ def resolve_node(
     nodes = select_nodes(nodes, name=overrides.name, pod_node=pod_node)
     detected = detected or NodeFacts()
     nodes = select_nodes(nodes, pod_node=detected.name)
-    nodes = sorted(nodes, key=lambda node: (node.system == "windows", -_regular_memory(node)))
+    nodes = sorted(
+        nodes,
+        key=lambda node: (
+            node.system == "windows",
+            -_regular_memory(node),
+            -(node.allocatable_bytes or 0),
+        ),
+    )
     facts = merge_node_facts(detected, *nodes[:1], overrides)
     if len(nodes) > 1:
         note = f"using the largest of {len(nodes)} nodes ({nodes[0].name or 'unnamed'})"
@@ -251,13 +265,18 @@ def select_nodes(
 def merge_node_facts(base: NodeFacts, *overrides: NodeFacts) -> NodeFacts:
     """Merge node facts. Fields that are set in later arguments take precedence.
 
+    Another amount of memory or hugepages discards the allocatable memory that a Node reported.
+
     Raises:
         InputError: The node runs Windows.
     """
     facts = base
     for override in overrides:
         changes = asdict(override, filter=lambda field, value: value != field.default)
-        facts = evolve(facts, **changes)
+        merged = evolve(facts, **changes)
+        if _regular_memory(merged) != _regular_memory(facts):
+            merged = evolve(merged, allocatable_bytes=override.allocatable_bytes)
+        facts = merged
     if facts.system == "windows":
         raise InputError(f"node {facts.name} runs Windows, which has no cgroups")
     return facts

@@ -384,6 +384,7 @@ def _evaluate_node(
     unknown = NodeStatus(node=node, report=Report())
     if isinstance(configz, MemqosError):
         return _with_error(unknown, configz)
+    node = evolve(node, allocatable_bytes=None)  # configz gives every reservation.
     pods = [] if isinstance(workloads, MemqosError) else [workload.pod for workload in workloads]
     try:
         config = parse_configz(configz, node.minor_version)

@@ -272,18 +272,21 @@ class UsagePreview:
 
 @frozen(kw_only=True)
 class Allocatable:
-    """Node allocatable memory in bytes. All values are None if the capacity is unknown.
+    """Node allocatable memory in bytes. A value is None if it is unknown.
 
     Attributes:
         status: The schedulable memory, as reported in the Node's ``status.allocatable``.
         absolute: Capacity minus systemReserved and kubeReserved. kubelet uses this for
             memory.high, without subtracting the eviction threshold or hugepages.
         kubepods_max: memory.max of kubepods.
+        is_estimate: Whether the Node's ``status.allocatable`` stands in for `absolute`, because
+            the reservations were not given. The real value is higher.
     """
 
     status: int | None
     absolute: int | None
     kubepods_max: int | None
+    is_estimate: bool = False
 
 
 @frozen(kw_only=True)

@@ -338,6 +338,7 @@ def audit_cgroups(
     detected = NodeFacts(page_size=tree.page_size or DEFAULT_PAGE_SIZE, swap_bytes=tree.swap_bytes)
     # A Node object does not report the page size, whether it is parsed or not.
     node = detected if node is None else merge_node_facts(detected, as_node(node))
+    node = evolve(node, allocatable_bytes=None)  # An estimate cannot show that a value is wrong.
     if node.is_assumed:
         raise MissingInputError(
             MissingInput.NODE_NAME, "cannot tell which Node these cgroups belong to"

@@ -199,7 +199,7 @@ def _check_unplanned_gates(plan: Plan) -> Iterator[Finding]:
 
 def _check_pods_enforced(plan: Plan) -> Iterator[Finding]:
     allocatable, kubelet = plan.allocatable, plan.config.kubelet
-    if not kubelet.cgroups_per_qos or allocatable.kubepods_max == allocatable.absolute:
+    if not kubelet.cgroups_per_qos or allocatable.kubepods_max in (None, allocatable.absolute):
         return
     keys, side_effects = _enforce_only_cpu(plan)
     yield _finding(

@@ -52,6 +52,12 @@ from memqos.versions import (
 #: Stands in for a configuration that was not supplied.
 DEFAULT_CONFIG = with_source(KubeletConfig(), is_partial=True)
 DEFAULTS_ASSUMED = Note("kubelet's defaults are assumed", MissingInput.KUBELET_CONFIG)
+HIGH_ESTIMATED = Note(
+    "memory.high of containers without a limit is an estimate from the Node's allocatable memory, "
+    "which also excludes the eviction threshold and hugepages, so the real value is higher",
+    MissingInput.KUBELET_CONFIG,
+    is_essential=True,
+)
 _GATE_ALONE = Note(
     f"kubelets before 1.{first_kubelet(Feature.MEMORY_QOS_BETA)} throttle with the {QOS_GATE} "
     f"gate alone, at factor {ALPHA_FACTOR}",
@@ -151,6 +157,8 @@ def plan_cgroups(
     )
     if not has_config:
         notes += (DEFAULTS_ASSUMED,)
+    if _estimates_high(plan):
+        notes += (HIGH_ESTIMATED,)
     has_only_gate = kubelet.feature_gates.get(QOS_GATE) and settings.factor is None
     if settings.version_assumed and has_only_gate and node.cgroup_version == 2:
         notes += (_GATE_ALONE,)
@@ -162,6 +170,14 @@ def plan_cgroups(
     if not use_ignores:
         return plan
     return evolve(plan, report=suppress_for_pods(plan.report, plan.objects, rules.CODES))
+
+
+def _estimates_high(plan: Plan) -> bool:
+    if not (plan.allocatable.is_estimate and plan.config.throttles):
+        return False
+    return any(
+        "memory.high" in item.files and "memory.max" not in item.files for item in plan.cgroups
+    )
 
 
 def _version_note(node: NodeFacts) -> Note:

@@ -32,6 +32,7 @@ from memqos.memory_qos.plan.summary import count_unplanned_amounts, summarize_ch
 from memqos.memory_qos.plan.swap_checks import stall_findings
 from memqos.memory_qos.plan.usage import NodeUsage
 from memqos.memory_qos.plan.usage_checks import preview_usage
+from memqos.memory_qos.plan.values import node_after_change
 from memqos.memory_qos.plan.what_if import WhatIf, override, what_if_note
 from memqos.rules.memory_qos import CODES, PLAN, STALE_PROTECTION
 from memqos.suppressions import Suppressions, suppress_for_pods
@@ -111,12 +112,12 @@ def plan_targets(
         proposed = override(base, overrides)
 
     def plan_target(pods: Sequence[Pod]) -> Plan:
-        plan = make_plan(proposed, node, pods, kubelet_version=version)
         if change is None and usage is None:
-            return plan
-        current = plan
+            return make_plan(proposed, node, pods, kubelet_version=version)
+        plan = current = make_plan(config, node, pods, kubelet_version=kubelet_version)
         if change or what_if:
-            current = make_plan(config, node, pods, kubelet_version=kubelet_version)
+            changed_node = node_after_change(current, proposed or DEFAULT_CONFIG)
+            plan = make_plan(proposed, changed_node, pods, kubelet_version=version)
         return preview_usage(
             compare_plans(current, plan) if change else plan, usage, current=current
         )

@@ -9,8 +9,15 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from functools import lru_cache
 
+from attrs import evolve
+
 from memqos._util import parse_int
-from memqos.kubelet.config import eviction_threshold_bytes, unknown_reservations
+from memqos.kubelet.config import (
+    KubeletConfig,
+    eviction_threshold_bytes,
+    source_of,
+    unknown_reservations,
+)
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import (
     NO_DRA_MEMORY,
@@ -54,6 +61,40 @@ _SWAP_MAX = "memory.swap.max"
 
 
 def node_allocatable(config: MemoryQOSConfig, node: NodeFacts) -> Allocatable:
+    """Calculate node allocatable memory, or use the Node's if the reservations are not given."""
+    calculated, reported = _calculate_allocatable(config, node), node.allocatable_bytes
+    if reported is None or _gives_reservations(config.kubelet):
+        return calculated
+    if calculated.status is not None and calculated.status <= reported:
+        return calculated  # The Node shows no reservation that the configuration lacks.
+    is_enforced = "pods" in config.kubelet.enforce_node_allocatable
+    return Allocatable(
+        status=reported,
+        absolute=reported,
+        kubepods_max=None if is_enforced else node.capacity_bytes,
+        is_estimate=True,
+    )
+
+
+def node_after_change(current: Plan, proposed: KubeletConfig) -> NodeFacts:
+    """Return the node of a plan, without its allocatable memory if a change can outdate that."""
+    keeps_reservations = _reserved_memory(current.config.kubelet) == _reserved_memory(proposed)
+    if current.allocatable.is_estimate and keeps_reservations:
+        return current.node
+    return evolve(current.node, allocatable_bytes=None)
+
+
+def _reserved_memory(config: KubeletConfig) -> tuple[str | None, str | None]:
+    return config.system_reserved.get("memory"), config.kube_reserved.get("memory")
+
+
+def _gives_reservations(config: KubeletConfig) -> bool:
+    if "kubeReserved" in unknown_reservations(config):  # A tool or a missing file adds it.
+        return False
+    return any(_reserved_memory(config)) or source_of(config).shows_defaults
+
+
+def _calculate_allocatable(config: MemoryQOSConfig, node: NodeFacts) -> Allocatable:
     """Calculate node allocatable memory. An invalid reservation or threshold counts as 0."""
     capacity = node.capacity_bytes
     reserved = config.system_reserved_bytes + config.kube_reserved_bytes

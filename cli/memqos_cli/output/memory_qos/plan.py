@@ -17,6 +17,7 @@ from memqos.memory_qos import Plan, PlannedCgroup
 from memqos.memory_qos.model import UNKNOWN, ChangeSummary, PlanChange
 from memqos.memory_qos.plan.planner import (
     DEFAULTS_ASSUMED,
+    HIGH_ESTIMATED,
     depends_on_version,
     skipped_for_allocatable,
 )
@@ -146,7 +147,8 @@ def change_notice(plan: Plan, shortfall: Note | None) -> str:
     if plan.summary is None:
         return ""
     version = version_text(plan.config, assumed=plan.version_assumed)
-    notes = (what_if_note(plan.what_if) if plan.what_if else None, shortfall)
+    estimate = HIGH_ESTIMATED if HIGH_ESTIMATED in plan.report.notes else None
+    notes = (what_if_note(plan.what_if) if plan.what_if else None, shortfall, estimate)
     clauses = (
         f"with {version}, {affected_text(plan.summary)}",
         *(item.message for item in notes if item),
