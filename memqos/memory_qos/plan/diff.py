@@ -114,17 +114,20 @@ def stale_findings(new: Plan, changes: Sequence[PlanChange]) -> Iterator[Finding
     """Report the values that running pods and the node keep after a change."""
     throttled: Counter[tuple[str, When]] = Counter()
     unprotected = set()
+    # A template does not show how many pods run, so it adds nothing to a count.
+    running = {pod.path for pod in new.pods if pod.uid and pod.node}
     for change in changes:
-        kind = change.role.partition(":")[0]
+        kind, _, name = change.role.partition(":")
         if (
             kind in ("container", "pod")
             and change.file == "memory.high"
             and change.before != "max"
         ):
-            throttled[kind, change.when] += 1
+            pod = name if kind == "pod" else name.rpartition("/")[0]
+            throttled[kind, change.when] += pod in running
         elif change.file in ("memory.min", "memory.low"):
             if kind == "pod" and change.before == "0":
-                unprotected.add(change.role)
+                unprotected.add(name)
             elif change.when is When.NEVER and change.before != "0":
                 yield _stale_protection(change, new)
     recreate = while_drained(
@@ -138,18 +141,23 @@ def stale_findings(new: Plan, changes: Sequence[PlanChange]) -> Iterator[Finding
         recreate = evolve(recreate, side_effects=(*recreate.side_effects, stall))
     if throttled:
         sentences = [
-            f"The old memory.high remains in {counted(count, f'running {kind}')}. It is "
+            f"The old memory.high remains in {_existing(count, kind)}. It is "
             f"replaced {describe_event(event, new.node.runtime, is_pod=kind == 'pod')}."
             for (kind, event), count in throttled.items()
         ]
         yield _warning(rules.STALE_THROTTLING, " ".join(sentences), recreate)
     if unprotected:
+        pods = _existing(len(unprotected & running), "pod").capitalize()
         yield _warning(
             rules.PROTECTION_DELAYED,
-            f"{counted(len(unprotected), 'running pod')} will lack the new protection until "
+            f"{pods} will lack the new protection until "
             "recreated. kubelet does not update existing pod cgroups when it starts.",
             recreate,
         )
+
+
+def _existing(running: int, kind: str) -> str:
+    return counted(running, f"running {kind}") if running else f"existing {kind}s"
 
 
 def _lowers_high(change: PlanChange) -> bool:

@@ -31,7 +31,11 @@ def compare(old: Any, new: Any, targets: Any = TARGETS) -> Plan:
     manifests = {}
     for target, pods in targets.items():
         items = [
-            {"kind": "Pod", "metadata": {"name": name}, "spec": item["spec"]}
+            {
+                "kind": "Pod",
+                "metadata": {"name": name, "uid": f"{target}{name}"},
+                "spec": {**item["spec"], "nodeName": "node-1"},
+            }
             for name, item in pods.items()
         ]
         manifests[target] = read_argument(json.dumps({"kind": "List", "items": items}), target)
