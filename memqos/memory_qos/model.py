@@ -179,6 +179,15 @@ class ContainerRoom:
         return self.high_bytes - self.request_bytes
 
 
+@frozen
+class ContainerMin:
+    """A new memory.min in bytes. `container` is None for a pod with pod-level resources."""
+
+    pod: str
+    container: str | None
+    min_bytes: int
+
+
 @frozen(kw_only=True)
 class ChangeSummary:
     """The totals of a change over all targets.
@@ -195,6 +204,7 @@ class ChangeSummary:
         other_changes: The remaining changes.
         least_room: Up to five containers whose new memory.high is closest to their request. Equal
             replicas and definitions of a workload are listed once.
+        largest_min: Up to five of the largest new values of memory.min, listed in the same way.
     """
 
     containers: int
@@ -203,6 +213,7 @@ class ChangeSummary:
     protection_containers: int
     other_changes: tuple[OtherChange, ...]
     least_room: tuple[ContainerRoom, ...]
+    largest_min: tuple[ContainerMin, ...]
 
     def to_dict(self) -> dict[str, Any]:
         """Convert the summary to JSON."""
@@ -212,6 +223,7 @@ class ChangeSummary:
             **pick(self, counts),
             "otherChanges": [pick(item, "cgroup file when count") for item in self.other_changes],
             "leastRoom": [pick(item, room) for item in self.least_room],
+            "largestMin": [pick(item, "pod container min_bytes") for item in self.largest_min],
         }
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator
-from heapq import nsmallest
+from heapq import nlargest, nsmallest
 
 from memqos._util import parse_int
 from memqos.manifests.amounts import SIDES, StatedResources
@@ -14,6 +14,7 @@ from memqos.memory_qos.model import (
     KUBE_RESERVED,
     SYSTEM_RESERVED,
     ChangeSummary,
+    ContainerMin,
     ContainerRoom,
     OtherChange,
     Plan,
@@ -22,7 +23,7 @@ from memqos.memory_qos.model import (
 from memqos.memory_qos.plan.usage_checks import throttling_targets
 
 
-_LEAST_ROOM_ROWS = 5
+_MAX_ROWS = 5
 
 
 def summarize_change(plan: Plan) -> ChangeSummary | None:
@@ -58,6 +59,7 @@ def summarize_change(plan: Plan) -> ChangeSummary | None:
         protection_containers=count(protection),
         other_changes=tuple(_other_changes(others)),
         least_room=_least_room(plan, plan.changes),
+        largest_min=_largest_min(plan.changes, pod_level),
     )
 
 
@@ -81,10 +83,32 @@ def _least_room(plan: Plan, changes: Iterable[PlanChange]) -> tuple[ContainerRoo
     for pod, cgroup, request, *_ in throttling_targets(plan) if highs else ():
         if high := highs.get(cgroup.role):
             limit = parse_int(cgroup.files.get("memory.max", "0")) or None
-            # Equal replicas and overlays of one workload would crowd out the others.
-            key = (object_path(pod.path).partition("#")[0], cgroup.container, request, high)
+            key = (_workload(pod.path), cgroup.container, request, high)
             rows.setdefault(key, ContainerRoom(pod.path, cgroup.container, request, high, limit))
-    return tuple(nsmallest(_LEAST_ROOM_ROWS, rows.values(), key=lambda row: row.room_bytes))
+    return tuple(nsmallest(_MAX_ROWS, rows.values(), key=lambda row: row.room_bytes))
+
+
+def _largest_min(
+    changes: Iterable[PlanChange], pod_level: Collection[str]
+) -> tuple[ContainerMin, ...]:
+    rows: dict[object, ContainerMin] = {}
+    for change in changes:
+        if change.file != "memory.min" or change.after is None or change.after == "0":
+            continue
+        kind, _, pod = change.role.partition(":")
+        container = None
+        if kind == "container":
+            pod, _, container = pod.rpartition("/")
+        elif pod not in pod_level:
+            continue
+        size = parse_int(change.after)
+        rows.setdefault((_workload(pod), container, size), ContainerMin(pod, container, size))
+    return tuple(nlargest(_MAX_ROWS, rows.values(), key=lambda row: row.min_bytes))
+
+
+def _workload(pod: str) -> str:
+    """Return the name that replicas and overlays share, so that they do not crowd out others."""
+    return object_path(pod).partition("#")[0]
 
 
 def count_unplanned_amounts(plan: Plan, targets: Collection[ManifestSet]) -> int:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from memqos._util import counted
 from memqos.manifests.pod import object_path
@@ -11,6 +11,7 @@ from memqos.memory_qos.config import LEGACY_POLICY
 from memqos.memory_qos.model import (
     BehaviorChange,
     ChangeSummary,
+    ContainerMin,
     ContainerRoom,
     OtherChange,
     Plan,
@@ -84,19 +85,34 @@ def least_room_text(containers: Sequence[ContainerRoom]) -> str:
     """Format the containers that are throttled soonest."""
     if not containers:
         return ""
-    names = {item.pod: object_path(item.pod).partition("/")[2] for item in containers}
-    counts = Counter((names[item.pod], item.container) for item in containers)
     rows = (
-        (
-            names[item.pod] if counts[names[item.pod], item.container] == 1 else item.pod,
-            item.container or "(pod)",
-            *map(size_cell, (item.request_bytes, item.high_bytes, item.limit_bytes)),
-        )
-        for item in containers
+        (*names, *map(size_cell, (item.request_bytes, item.high_bytes, item.limit_bytes)))
+        for names, item in zip(_name_cells(containers), containers)
     )
     header = ("WORKLOAD", "CONTAINER", "REQUEST", "HIGH", "LIMIT")
     title = "Least room between the request and the new memory.high:\n"
     return title + table(header, rows, align_right=(2, 3, 4))
+
+
+def largest_min_text(containers: Sequence[ContainerMin]) -> str:
+    """Format the containers that get the most memory that cannot be reclaimed."""
+    if not containers:
+        return ""
+    rows = (
+        (*names, size_cell(item.min_bytes))
+        for names, item in zip(_name_cells(containers), containers)
+    )
+    title = "Largest new values of memory.min, which the kernel never reclaims:\n"
+    return title + table(("WORKLOAD", "CONTAINER", "MIN"), rows, align_right=[2])
+
+
+def _name_cells(containers: Sequence[ContainerRoom | ContainerMin]) -> Iterator[tuple[str, str]]:
+    """Yield the workload and container of each row. An ambiguous workload keeps its full name."""
+    names = {item.pod: object_path(item.pod).partition("/")[2] for item in containers}
+    counts = Counter((names[item.pod], item.container) for item in containers)
+    for item in containers:
+        is_unique = counts[names[item.pod], item.container] == 1
+        yield names[item.pod] if is_unique else item.pod, item.container or "(pod)"
 
 
 def not_previewed_text(plan: Plan) -> str:

@@ -29,6 +29,7 @@ from memqos.rules.memory_qos import THROTTLED_WITHOUT_SWAP
 from memqos_cli.output.advice import HINTS
 from memqos_cli.output.memory_qos.change import (
     affected_text,
+    largest_min_text,
     least_room_text,
     not_previewed_text,
     settings_text,
@@ -58,7 +59,7 @@ PLAN_HINTS = HINTS | {
 
 _MAIN_FILES = ("memory.min", "memory.low", "memory.high", "memory.max")
 _MAX_ROWS = 15
-_MAX_ROOM_ROWS = 3
+_MAX_BRIEF_ROWS = 3
 _WHAT_IF_OPTIONS = "--memory-throttling-factor or --memory-reservation-policy"
 _SWAP_FILE = "memory.swap.max"
 _ALL_FILES = (*_MAIN_FILES, _SWAP_FILE, "memory.oom.group")
@@ -135,10 +136,12 @@ def _summary_text(plan: Plan, *, is_brief: bool = False) -> str:
     old, new = plan.behavior.minor_versions
     # Measured usage is a better guide than the request.
     least_room = () if plan.usage else plan.summary.least_room
+    rows = _MAX_BRIEF_ROWS if is_brief else None
     return sections(
         settings_text(plan, plan.behavior, plan.summary),
         upgrade_text(new) if new != old else "",
-        least_room_text(least_room[:_MAX_ROOM_ROWS] if is_brief else least_room),
+        largest_min_text(plan.summary.largest_min[:rows]),
+        least_room_text(least_room[:rows]),
     )
 
 

@@ -87,6 +87,15 @@ def test_least_room_is_empty_without_a_new_memory_high(new: Any) -> None:
     assert compare(HALF, new).to_dict()["summary"]["leastRoom"] == []
 
 
+def test_largest_min_is_sorted_and_lists_equal_definitions_once() -> None:
+    small, large = ({"limits": {"memory": size, "cpu": "1"}} for size in ("1Gi", "2Gi"))
+    pods = {"a": pod(small), "b": pod({}, resources=large), "c": SMALL}
+
+    plan = compare({}, TIERED, {"staging": pods, "production": pods})
+
+    assert [row["minBytes"] >> 30 for row in plan.to_dict()["summary"]["largestMin"]] == [2, 1]
+
+
 def test_pod_level_values_count_for_each_container() -> None:
     targets = {"": {"web": pod({}, {}, resources=resources("1Gi", "2Gi"))}}
 
