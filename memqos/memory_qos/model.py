@@ -397,14 +397,9 @@ class Plan:
         The finding follows from the node's configuration, so the author of a workload cannot act
         on it. It is information unless the configuration is the subject of the check.
         """
-        code = THROTTLED_WITHOUT_SWAP.code
-        if code not in codes:
+        if THROTTLED_WITHOUT_SWAP.code not in codes:
             return self
-        findings = (
-            evolve(item, severity=Severity.WARNING) if item.code == code else item
-            for item in self.report.findings
-        )
-        return evolve(self, report=evolve(self.report, findings=findings))
+        return with_stall_severity(self, Severity.WARNING)
 
     def without_pods(self, pods: Collection[str]) -> Plan:
         """Return the plan without the given pods, each named as ``Kind/namespace/name``.
@@ -470,3 +465,12 @@ class Plan:
             "kubelet_memory_qos_node_memory_min_bytes": hard,
             "kubelet_memory_qos_node_memory_low_bytes": soft,
         }
+
+
+def with_stall_severity(plan: Plan, severity: Severity) -> Plan:
+    """Return the plan with another severity for ``throttled-without-swap``."""
+    findings = (
+        evolve(item, severity=severity) if item.code == THROTTLED_WITHOUT_SWAP.code else item
+        for item in plan.report.findings
+    )
+    return evolve(plan, report=evolve(plan.report, findings=findings))

@@ -134,8 +134,9 @@ THROTTLED_WITHOUT_SWAP = PLAN.add(
     severity=Severity.WARNING,
     summary="Throttled containers may stall instead of being OOM-killed promptly.",
     cause="Without swap, the kernel cannot reclaim anonymous memory to bring usage below "
-    "`memory.high`. This is a warning if the kubelet configuration is checked alone or changed, "
-    "or if `--fail-on` names it. Otherwise, it is information.",
+    "`memory.high`. This is a warning if the kubelet configuration is checked alone, if a change "
+    "starts or tightens throttling or takes away swap, or if `--fail-on` names it. "
+    "Otherwise, it is information.",
     fix="Check real usage: run `memqos plan-cgroups` with a node's pods and `--root`. If no stall "
     "is acceptable, raise `memoryThrottlingFactor`.",
     example="a container with a leak that hangs instead of being OOM-killed",

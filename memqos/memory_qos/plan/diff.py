@@ -92,6 +92,25 @@ def changes_between(old: Plan, new: Plan) -> tuple[PlanChange, ...]:
     return tuple(changes)
 
 
+def tightens_throttling(old: Plan, new: Plan, changes: Sequence[PlanChange]) -> bool:
+    """Return whether a change starts throttling, lowers a memory.high, or takes away swap."""
+    (old_factor, _), (factor, _) = _behavior(old), _behavior(new)
+    if factor is None:
+        return False
+    if old_factor is None or factor < old_factor or not old.has_values:
+        return True
+    if old.config.allows_swap and not new.config.allows_swap:
+        return True
+    # Without a limit, memory.high follows the reservations, even where it was not calculated.
+    reserves_more = new.config.reserved_bytes > old.config.reserved_bytes
+    if not new.pods:
+        adds_best_effort = new.config.is_beta and not old.config.is_beta
+        return reserves_more or adds_best_effort
+    if reserves_more and any("memory.high" in item.unknown_files for item in new.cgroups):
+        return True
+    return any(_lowers_high(change) for change in changes if change.before != UNKNOWN)
+
+
 def change_findings(old: Plan, new: Plan, changes: Sequence[PlanChange]) -> Iterator[Finding]:
     """Report throttling or protection that is lost, delayed or stale after a change."""
     was_default = old.config.throttles and old.config.kubelet.memory_throttling_factor is None

@@ -9,7 +9,7 @@ from attrs import evolve
 
 from memqos.advice import KUBELET_CONFIGURATION, Advice, AdviceType, MissingInput, SkippedCheck
 from memqos.errors import InputError, require_booleans
-from memqos.findings import Finding, Note, Report
+from memqos.findings import Finding, Note, Report, Severity
 from memqos.kubelet.config import QOS_GATE, KubeletConfig, source_of, with_source
 from memqos.kubelet.edits import fields_to_set_as_flags, redirect_to_flags
 from memqos.kubelet.validation import misspellings, validate_config
@@ -27,10 +27,15 @@ from memqos.memory_qos.config import (
     source_notes,
 )
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_plan
-from memqos.memory_qos.model import Plan, PlannedCgroup
+from memqos.memory_qos.model import Plan, PlannedCgroup, with_stall_severity
 from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.amount_checks import check_amounts
-from memqos.memory_qos.plan.diff import behavior_change, change_findings, changes_between
+from memqos.memory_qos.plan.diff import (
+    behavior_change,
+    change_findings,
+    changes_between,
+    tightens_throttling,
+)
 from memqos.memory_qos.plan.node_checks import node_findings, startup_errors, swap_rejection
 from memqos.memory_qos.plan.pod_checks import pod_findings
 from memqos.memory_qos.plan.side_effects import SideEffectCache, with_side_effects
@@ -397,8 +402,10 @@ def compare_plans(current: Plan, proposed: Plan) -> Plan:
         proposed plan has a known kubelet version, nothing is compared and the result is never OK.
     """
     old, new = current.config, proposed.config
-    if (old.kubelet, old.minor_version) != (new.kubelet, new.minor_version):
-        proposed = proposed.escalate([rules.THROTTLED_WITHOUT_SWAP.code])
+    has_values = current.has_values and proposed.has_values
+    changes = changes_between(current, proposed) if has_values else ()
+    is_tighter = tightens_throttling(current, proposed, changes)
+    proposed = with_stall_severity(proposed, Severity.WARNING if is_tighter else Severity.INFO)
     if current.version_assumed and not proposed.version_assumed:
         message = "nothing was compared, because the current kubelet version is unknown"
         unknown = Report(unchecked=[Note(message, MissingInput.KUBELET_VERSION)])
@@ -429,7 +436,6 @@ def compare_plans(current: Plan, proposed: Plan) -> Plan:
         report = Report(findings=swap_rejection(proposed, may_have_flag=False)) + others
         if proposed.config.kubelet.fail_swap_on and proposed.node.swap_bytes is None:
             report += Report(skipped=[SkippedCheck(SWAP_REFUSED.code, MissingInput.SWAP_CAPACITY)])
-    changes = changes_between(current, proposed)
     stale = Report(findings=change_findings(current, proposed, changes))
     report = (
         for_talos(stale) if proposed.node.is_talos or source_of(old.kubelet).is_talos else stale

@@ -242,7 +242,9 @@ def _node_findings(
         seen: Counter[object] = Counter()
         for finding in plan.report.findings:
             if finding.pod is None:
-                key = (finding.codes, finding.severity, finding.path, finding.setting)
+                # A total covers all targets, although a change may affect only some of them.
+                severity = None if finding.code in totals else finding.severity
+                key = (finding.codes, severity, finding.path, finding.setting)
                 seen[key] += 1
                 groups.setdefault((key, seen[key]), []).append((name, finding))
     # A finding that changes without pods is about one target, even if all targets agree on it.
@@ -259,6 +261,7 @@ def _node_findings(
             effects = dict.fromkeys(text for _, item in group for text in item.advice.side_effects)
             yield evolve(
                 finding,
+                severity=max(item.severity for _, item in group),
                 message=total.message,
                 advice=evolve(finding.advice, side_effects=tuple(effects)),
                 evidence={**total.evidence, "targets": names},

@@ -97,7 +97,7 @@ def _gives_reservations(config: KubeletConfig) -> bool:
 def _calculate_allocatable(config: MemoryQOSConfig, node: NodeFacts) -> Allocatable:
     """Calculate node allocatable memory. An invalid reservation or threshold counts as 0."""
     capacity = node.capacity_bytes
-    reserved = config.system_reserved_bytes + config.kube_reserved_bytes
+    reserved = config.reserved_bytes
     if capacity is None or unknown_reservations(config.kubelet):
         return Allocatable(status=None, absolute=None, kubepods_max=None)
     is_invalid = any(error.code == kubelet_rules.EVICTION_INVALID.code for error in config.errors)

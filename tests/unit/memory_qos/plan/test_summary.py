@@ -147,3 +147,10 @@ def test_hidden_pods_are_not_counted() -> None:
     plan = suppress_plan(compare({}, HALF), ANNOTATIONS, hidden_pods=["Pod/default/search"])
 
     assert counts(plan) == [3, 3, 0]
+
+
+def test_change_that_tightens_one_target_gives_one_stall_warning() -> None:
+    plan = compare(HALF, HALF | {"kubeReserved": {"memory": "1Gi"}})
+
+    (finding,) = (item for item in plan.report.findings if item.code == "throttled-without-swap")
+    assert finding.severity == "warning"

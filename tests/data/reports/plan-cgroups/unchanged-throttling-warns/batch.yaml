@@ -1,0 +1,5 @@
+apiVersion: v1
+kind: Pod
+metadata: {name: batch}
+spec:
+  containers: [{name: batch, image: batch}]
