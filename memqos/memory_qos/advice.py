@@ -52,12 +52,6 @@ def configure(explanation: str, /, *side_effects: str, **fields: object) -> Advi
     return fix(explanation, step, side_effects=side_effects)
 
 
-def set_factor(explanation: str, factor: float) -> Advice:
-    """Build a fix that sets memoryThrottlingFactor."""
-    effect = "Running containers keep their memory.high until they restart."
-    return configure(explanation, effect, memoryThrottlingFactor=factor)
-
-
 def enable_cgroup_v2(node: str | None) -> Advice:
     """Build the fix for a node that uses cgroup v1."""
     edit = Edit(KERNEL_COMMAND_LINE, {"systemd.unified_cgroup_hierarchy": 1})

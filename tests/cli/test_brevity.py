@@ -229,7 +229,7 @@ def test_failing_doctor_keeps_the_advice_for_an_incident(
     ("command", "name"),
     [
         ("plan-cgroups ci/pods.yaml --memory-throttling-factor 0.9", "--capacity"),
-        (f"{PLAN} ci/kubelet.yaml --diff ci/kubelet-next.yaml", "memoryThrottlingFactor: 1.0"),
+        (f"{PLAN} ci/kubelet.yaml --diff ci/kubelet-next.yaml", "resources.requests.memory"),
         (f"{PLAN} ci/kubelet-next.yaml", "StatefulSet/shop/db"),
         ("doctor worker-1/rolled-back.tar.gz", "memqos-rebaseline.service"),
     ],

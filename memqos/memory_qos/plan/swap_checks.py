@@ -7,12 +7,11 @@ from collections.abc import Iterator, Sequence
 from attrs import evolve
 
 from memqos._util import counted
-from memqos.advice import no_action
+from memqos.advice import fix, no_action
 from memqos.cgroup.values import parse_size
 from memqos.findings import Finding, Severity
 from memqos.kubelet.validation.features import WORKLOAD_SWAP
 from memqos.manifests.pod import Container, Pod
-from memqos.memory_qos.advice import set_factor
 from memqos.memory_qos.model import Plan, PlannedCgroup
 from memqos.memory_qos.plan.values import plan_files
 from memqos.memory_qos.swap import explicit_swap_limit
@@ -64,7 +63,7 @@ def stall_findings(plan: Plan, pods: Sequence[Pod]) -> Iterator[Finding]:
         message=f"{subject} may stall above memory.high instead of being "
         f"OOM-killed promptly, for lack of swap ({reason}).",
         evidence={"containers": count} if count else {},
-        advice=set_factor(rules.THROTTLED_WITHOUT_SWAP.fix.replace("`", ""), 1.0),
+        advice=fix(rules.THROTTLED_WITHOUT_SWAP.fix.replace("`", "")),
     )
 
 
@@ -74,7 +73,7 @@ def after_usage_check(finding: Finding) -> Finding:
         return finding
     explanation = (
         "To keep throttling, leave headroom above peak usage. If no stall is acceptable, raise "
-        "memory.high to the limit."
+        "memoryThrottlingFactor."
     )
     return evolve(finding, advice=evolve(finding.advice, explanation=explanation))
 

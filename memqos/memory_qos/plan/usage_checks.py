@@ -14,7 +14,7 @@ from memqos.advice import Advice, MissingInput, SkippedCheck, fix, no_action
 from memqos.cgroup.values import parse_size
 from memqos.findings import Finding, Note, Report
 from memqos.manifests.pod import ContainerRole, Pod, pod_request, to_bytes
-from memqos.memory_qos.advice import set_factor
+from memqos.memory_qos.advice import configure
 from memqos.memory_qos.calculator import memory_high
 from memqos.memory_qos.model import ContainerUsage, Plan, PlannedCgroup, UsagePreview
 from memqos.memory_qos.plan.pod_edits import edit_memory, memory_field
@@ -135,10 +135,11 @@ def postpone_restarts(finding: Finding) -> Finding:
 
 def raise_factor(factor: float) -> Advice:
     """Build the fix that gives the measured containers headroom below memory.high."""
-    return set_factor(
+    return configure(
         f"Raise the factor. {factor} is the lowest that leaves {HEADROOM:.0%} headroom for every "
         "container whose limit allows it.",
-        factor,
+        "Running containers keep their memory.high until they restart.",
+        memoryThrottlingFactor=factor,
     )
 
 

@@ -31,7 +31,12 @@ from tests.support.plans import (
 
 
 SET = "systemctl set-property --runtime "
-MANUAL_FIXES = ("protection-exceeds-allocatable", "limit-too-small", "limit-far-above-request")
+MANUAL_FIXES = (
+    "protection-exceeds-allocatable",
+    "limit-too-small",
+    "limit-far-above-request",
+    "throttled-without-swap",
+)
 
 
 @pytest.mark.parametrize(

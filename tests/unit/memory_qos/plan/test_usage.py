@@ -264,7 +264,10 @@ def test_advice_converges_in_any_order(seed: int) -> None:
             ]
             if not problems:
                 break
-            settings, inputs = follow(rng.choice(problems).advice, settings, inputs)
+            problem = rng.choice(problems)
+            settings, inputs = follow(problem.advice, settings, inputs)
+            if problem.code == "throttled-without-swap":  # It leaves the choice to the reader.
+                settings["memoryThrottlingFactor"] = 1.0
 
 
 def test_no_node_is_drained_while_a_container_on_another_would_stall() -> None:
