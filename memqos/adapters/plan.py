@@ -33,7 +33,7 @@ from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.planner import doubt_refusal, tolerate_misspellings
 from memqos.memory_qos.plan.targets import ProposedChange, plan_targets, suppress_plan
 from memqos.memory_qos.plan.usage import NodeUsage
-from memqos.memory_qos.plan.what_if import WhatIf
+from memqos.memory_qos.plan.what_if import WhatIf, mark_existing
 from memqos.suppressions import ANNOTATIONS, Suppressions
 from memqos.versions import DEFAULT_KUBELET
 
@@ -120,7 +120,10 @@ class PlanInput:
 def _current_config(kubelet: KubeletReader) -> KubeletConfig | None:
     """Return the configuration, with what the node's ``cpu_manager_state`` says about it."""
     config, host = kubelet.config, kubelet.host
-    if config is None or host is None or not any(unreserved_cpu_errors(config)):
+    if config is None or host is None:
+        return config
+    config = mark_existing(config, config)
+    if not any(unreserved_cpu_errors(config)):
         return config
     with suppress(HostIOError, InputError):  # only root can read it, and it may be damaged
         data = read_cpu_checkpoint(host, find_root_dir(host, kubelet.given_root_dir))

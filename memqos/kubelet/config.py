@@ -114,6 +114,7 @@ class ConfigSource(SourceFacts):
         missing_files: The files that kubelet reads according to a pool or a piece, but that were
             not supplied.
         lacks_main_file: Whether the input has only flags for a file that was not supplied.
+        existing_fields: The Memory QoS fields that the node has already, with the same value.
     """
 
     flag_fields: frozenset[str] = frozenset()
@@ -123,6 +124,7 @@ class ConfigSource(SourceFacts):
     stated: frozenset[str] = frozenset()
     missing_files: tuple[str, ...] = ()
     lacks_main_file: bool = False
+    existing_fields: frozenset[str] = frozenset()
 
     @property
     def is_piece(self) -> bool:

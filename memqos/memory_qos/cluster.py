@@ -33,6 +33,7 @@ from memqos.memory_qos.plan.usage_checks import (
     preview_usage,
     raise_factor,
 )
+from memqos.memory_qos.plan.what_if import mark_existing
 from memqos.memory_qos.updates import When
 from memqos.qos import ALPHA_FACTOR
 from memqos.rules import memory_qos as rules
@@ -399,6 +400,7 @@ def _evaluate_node(
             kubelet = with_source(
                 kubelet, misspelled_fields=find_misspelled_fields(proposal.patch)
             )
+            kubelet = mark_existing(kubelet, plan.config.kubelet)
             proposed = plan_cgroups(
                 kubelet, node, pods, kubelet_version=proposal.minor_version, use_ignores=False
             )
@@ -432,9 +434,8 @@ def _apply_annotations(result: NodeStatus, workloads: Iterable[Workload]) -> Nod
 def _plan_running_node(config: ConfigFragment, node: NodeFacts, pods: Sequence[Pod]) -> Plan:
     if node.minor_version is None or node.capacity_bytes is None:
         raise InputError("the node does not report its kubelet version and memory capacity")
-    plan = plan_cgroups(
-        config.parse("configz", FieldValidation.IGNORE), node, pods, use_ignores=False
-    )
+    kubelet = config.parse("configz", FieldValidation.IGNORE)
+    plan = plan_cgroups(mark_existing(kubelet, kubelet), node, pods, use_ignores=False)
     if not plan.kubelet_starts:
         # This kubelet is running, so its validation must differ from upstream.
         reason = plan.report.findings[0].message

@@ -86,7 +86,7 @@ FACTOR_GATE_OFF = REJECTED.add(
     severity=Severity.ERROR,
     summary="kubelet rejects `memoryThrottlingFactor` without the MemoryQoS gate.",
     cause="The gate is disabled.",
-    fix="Remove the factor, or enable the gate.",
+    fix="Enable the gate, or remove the factor.",
     example="`memoryThrottlingFactor: 0.8` with `featureGates: {MemoryQoS: false}`",
     correction="`memoryThrottlingFactor: 0.8` with `featureGates: {MemoryQoS: true}`",
     source="https://kep.k8s.io/2570",
@@ -98,7 +98,7 @@ POLICY_GATE_OFF = REJECTED.add(
     summary="kubelet rejects `memoryReservationPolicy` without its feature gate.",
     cause="`TieredReservation` needs `MemoryQoS`. `Hard` and `Soft` also need "
     "`NodeMemoryReservationPolicy`.",
-    fix="Remove the policy, or enable the gate.",
+    fix="Upgrade to kubelet 1.37 or later and enable the gate, or remove the policy.",
     example="`memoryReservationPolicy: TieredReservation` with `featureGates: {MemoryQoS: false}`",
     correction="`memoryReservationPolicy: TieredReservation` with `featureGates: {MemoryQoS: "
     "true}`",

@@ -91,7 +91,8 @@ SETTING_IGNORED = PLAN.add(
     summary="kubelet ignores a Memory QoS setting.",
     cause="The MemoryQoS gate is off (the default before 1.37), or this kubelet version does not "
     "have the setting.",
-    fix="Enable the gate, or remove the setting.",
+    fix="For the factor, enable the gate. For the policy, upgrade to kubelet 1.37. "
+    "Alternatively, remove the setting.",
     example="`memoryThrottlingFactor: 0.8` with kubelet 1.36",
     correction="`memoryThrottlingFactor: 0.8` and `featureGates: {MemoryQoS: true}` with kubelet "
     "1.36",

@@ -180,7 +180,7 @@ def _check_ignored_settings(plan: Plan) -> Iterator[Finding]:
             rules.SETTING_IGNORED,
             Severity.INFO,
             f"kubelet 1.{config.minor_version} ignores memoryReservationPolicy.",
-            configure("Remove the field until you upgrade to 1.36.", memoryReservationPolicy=None),
+            configure("Remove the field until you upgrade to 1.37.", memoryReservationPolicy=None),
         )
 
 

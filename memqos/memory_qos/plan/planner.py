@@ -7,7 +7,14 @@ from typing import Literal
 
 from attrs import evolve
 
-from memqos.advice import KUBELET_CONFIGURATION, Advice, AdviceType, MissingInput, SkippedCheck
+from memqos.advice import (
+    KUBELET_CONFIGURATION,
+    NODE,
+    Advice,
+    AdviceType,
+    MissingInput,
+    SkippedCheck,
+)
 from memqos.errors import InputError, require_booleans
 from memqos.findings import Finding, Note, Report, Severity
 from memqos.kubelet.config import QOS_GATE, KubeletConfig, source_of, with_source
@@ -40,6 +47,7 @@ from memqos.memory_qos.plan.node_checks import node_findings, startup_errors, sw
 from memqos.memory_qos.plan.pod_checks import pod_findings
 from memqos.memory_qos.plan.side_effects import SideEffectCache, with_side_effects
 from memqos.memory_qos.plan.values import plan_files
+from memqos.memory_qos.plan.what_if import keep_new_setting
 from memqos.qos import ALPHA_FACTOR
 from memqos.rules import kubelet as kubelet_rules
 from memqos.rules import memory_qos as rules
@@ -63,6 +71,7 @@ HIGH_ESTIMATED = Note(
     MissingInput.KUBELET_CONFIG,
     is_essential=True,
 )
+PLAN_AGAIN = "This fix will change the values of pods, so plan again before you roll it out."
 _GATE_ALONE = Note(
     f"kubelets before 1.{first_kubelet(Feature.MEMORY_QOS_BETA)} throttle with the {QOS_GATE} "
     f"gate alone, at factor {ALPHA_FACTOR}",
@@ -149,7 +158,9 @@ def plan_cgroups(
             plan, report=Report(skipped=[SkippedCheck("pod-values", needs)]) + plan.report
         )
     findings = tuple(
-        _name_version(_preview_fix(item, plan, active, colocated=colocated), settings)
+        _name_version(
+            _preview_fix(_choose_fix(item, plan), plan, active, colocated=colocated), settings
+        )
         for item in (*plan.report.findings, *misspellings(kubelet, minor_version))
     )
     if flag_fields := fields_to_set_as_flags(kubelet):
@@ -221,19 +232,32 @@ def _name_version(finding: Finding, config: MemoryQOSConfig) -> Finding:
     return evolve(finding, message=message, short_message=finding.message)
 
 
+def _choose_fix(finding: Finding, plan: Plan) -> Finding:
+    """Prefer the fix that makes a rejected or ignored setting work, which needs cgroup v2."""
+    is_ignored = finding.rule is rules.SETTING_IGNORED
+    if not (is_ignored or finding.prevents_startup) or plan.node.cgroup_version != 2:
+        return finding
+    advice = keep_new_setting(finding.advice, plan.config)
+    if is_ignored and advice is not finding.advice:  # A simulation would plan every pod twice.
+        advice = evolve(advice, side_effects=(*advice.side_effects, PLAN_AGAIN))
+    return evolve(finding, advice=advice)
+
+
 def _preview_fix(finding: Finding, plan: Plan, pods: Sequence[Pod], *, colocated: bool) -> Finding:
     """Simulate a node-level fix, and list any new findings as its side effects."""
     if not finding.prevents_startup and finding.rule != rules.CGROUP_V1:
         return finding
     if not finding.advice.edits:
         return finding
-    (edit,) = finding.advice.edits
     kubelet, node = plan.config.kubelet, plan.node
-    if edit.target == KUBELET_CONFIGURATION:
-        kubelet = kubelet.with_fields(edit.fields)
-    else:  # the only other fix is a kernel parameter
-        node = evolve(node, cgroup_version=2)
     version = None if plan.config.version_assumed else plan.config.minor_version
+    for edit in finding.advice.edits:
+        if edit.target == KUBELET_CONFIGURATION:
+            kubelet = kubelet.with_fields(edit.fields)
+        elif edit.target == NODE:
+            version = known_minor_version(edit.fields["kubelet"])
+        else:  # the only other fix is a kernel parameter
+            node = evolve(node, cgroup_version=2)
     try:
         config = resolve_config(kubelet, minor_version=version)
     except InputError:  # the fix enables Memory QoS on an unsupported version

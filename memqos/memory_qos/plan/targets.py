@@ -33,7 +33,7 @@ from memqos.memory_qos.plan.swap_checks import stall_findings
 from memqos.memory_qos.plan.usage import NodeUsage
 from memqos.memory_qos.plan.usage_checks import preview_usage
 from memqos.memory_qos.plan.values import node_after_change
-from memqos.memory_qos.plan.what_if import WhatIf, override, what_if_note
+from memqos.memory_qos.plan.what_if import WhatIf, mark_existing, override, what_if_note
 from memqos.rules.memory_qos import CODES, PLAN, STALE_PROTECTION
 from memqos.suppressions import Suppressions, suppress_for_pods
 
@@ -151,6 +151,8 @@ def _proposal(
     proposed, version = change or ProposedChange()
     if config and proposed and source_of(proposed).minor_version is None:
         proposed = with_source(proposed, minor_version=source_of(config).minor_version)
+    if config and change:
+        proposed = mark_existing(proposed or config, config)
     return ProposedChange(proposed or config, version or kubelet_version)
 
 

@@ -1,19 +1,25 @@
-"""Try Memory QoS settings that are in no configuration file."""
+"""Try new Memory QoS settings, and find the feature gates and the version that they need."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from typing import Any
 
-from attrs import frozen
+from attrs import evolve, frozen
 
+from memqos.advice import KUBELET_CONFIGURATION, NODE, Advice, Edit, Step, fix
 from memqos.errors import InputError
 from memqos.findings import Note
-from memqos.kubelet.config import QOS_GATE, KubeletConfig
+from memqos.kubelet.config import QOS_GATE, KubeletConfig, source_of, with_source
+from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.feature_gates import resolve_gates
 from memqos.kubelet.validation.features import POLICY_GATE
+from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.qos import GATED_POLICIES, ReservationPolicy
 from memqos.versions import DEFAULT_KUBELET, Feature, first_kubelet, kubelet_has
+
+
+_FACTOR, _POLICY = "memoryThrottlingFactor", "memoryReservationPolicy"
 
 
 class UnsupportedSettingError(InputError):
@@ -45,13 +51,13 @@ class WhatIf:
         gates = []
         if self.factor is not None:
             _require(Feature.MEMORY_QOS, minor_version, "a preview of throttling")
-            fields["memoryThrottlingFactor"] = self.factor
+            fields[_FACTOR] = self.factor
             gates.append(QOS_GATE)
         if self.policy is not None:
             is_gated = self.policy in GATED_POLICIES
             feature = Feature.HARD_AND_SOFT if is_gated else Feature.RESERVATION_POLICY
             _require(feature, minor_version, f"the reservation policy {self.policy}")
-            fields["memoryReservationPolicy"] = str(self.policy)
+            fields[_POLICY] = str(self.policy)
             if self.policy is not ReservationPolicy.NONE:
                 gates += [QOS_GATE, POLICY_GATE] if is_gated else [QOS_GATE]
         enabled = resolve_gates(config.feature_gates, minor_version or DEFAULT_KUBELET).on
@@ -79,3 +85,61 @@ def what_if_note(fields: Mapping[str, Any]) -> Note:
     settings = [f"{name} {value}" for name, value in fields.items() if name != "featureGates"]
     settings += (f"feature gate {gate} on" for gate in fields.get("featureGates", ()))
     return Note(f"a what-if with {', '.join(settings)}", is_essential=True)
+
+
+def mark_existing(config: KubeletConfig, current: KubeletConfig) -> KubeletConfig:
+    """Record which Memory QoS settings of `config` are not new, because `current` has them too."""
+    is_same = {
+        _FACTOR: config.memory_throttling_factor == current.memory_throttling_factor,
+        _POLICY: config.memory_reservation_policy == current.memory_reservation_policy,
+    }
+    return with_source(config, existing_fields=frozenset(filter(is_same.get, is_same)))
+
+
+def keep_new_setting(advice: Advice, config: MemoryQOSConfig) -> Advice:
+    """Replace a fix that removes a new setting with the upgrade or the gates that make it work.
+
+    The removal becomes the alternative. It stays the fix for an existing setting, because a
+    rollback or a downgrade needs it, and it is the quickest way to start a node's kubelet.
+    """
+    kubelet = config.kubelet
+    wanted = _removed_new_setting(advice, kubelet)
+    if wanted is None:
+        return advice
+    version = config.minor_version
+    if wanted.policy is not None:
+        # Before the beta, Burstable pods stay unprotected (kubernetes/kubernetes#140267).
+        is_gated = wanted.policy in GATED_POLICIES
+        feature = Feature.HARD_AND_SOFT if is_gated else Feature.MEMORY_QOS_BETA
+        version = max(version, first_kubelet(feature))
+    missing = wanted.fields(kubelet, version).get("featureGates", {})
+    gates = {**kubelet.feature_gates, **missing}
+    if resolve_gates(gates, version).errors:
+        return advice
+    actions, steps, effects = [], [], []
+    if version != config.minor_version:
+        actions.append(f"upgrade to kubelet 1.{version}")
+        steps.append(Step(edit=Edit(NODE, {"kubelet": f"1.{version}"})))
+    if missing:
+        plural = "s" if len(missing) > 1 else ""
+        actions.append(f"enable the {' and '.join(missing)} feature gate{plural}")
+        steps.append(Step(edit=Edit(KUBELET_CONFIGURATION, {"featureGates": gates})))
+    if not kubelet_has(version, Feature.RESERVATION_POLICY):
+        effects.append(f"kubelet 1.{version} will also protect every request with memory.min.")
+    if config.throttles and kubelet.memory_throttling_factor is None:
+        effects.append(f"The upgrade will end throttling unless you set {_FACTOR}.")
+    explanation = f"To use {wanted.policy or _FACTOR}, {' and '.join(actions)}."
+    removal = Step("Or do without the setting:", edit=advice.edits[0])
+    return evolve(fix(explanation, *steps, side_effects=effects), alternative=removal)
+
+
+def _removed_new_setting(advice: Advice, config: KubeletConfig) -> WhatIf | None:
+    """Return the setting that a fix removes, if it is new and has a valid value."""
+    removed = {name for name, value in edited_fields(advice).items() if value in (None, "None")}
+    removed -= source_of(config).existing_fields
+    factor, policy = config.memory_throttling_factor, config.memory_reservation_policy
+    if _POLICY in removed and policy in (ReservationPolicy.TIERED, *GATED_POLICIES):
+        return WhatIf(policy=ReservationPolicy(policy))
+    if _FACTOR in removed and factor is not None and 0 < factor <= 1:
+        return WhatIf(factor=factor)
+    return None

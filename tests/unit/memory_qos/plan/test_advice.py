@@ -9,7 +9,7 @@ import pytest
 
 from memqos.advice import AdviceType
 from memqos.memory_qos.advice import reset_file
-from memqos.memory_qos.plan.planner import compare_plans
+from memqos.memory_qos.plan.planner import PLAN_AGAIN, compare_plans
 from memqos_cli.output.advice import command_line
 from tests.conformance.manager_cases import random_settings
 from tests.support.plans import (
@@ -86,6 +86,8 @@ def check_fixes(settings: Any, inputs: Mapping[str, Any]) -> set[str]:
             assert finding.message not in [item.message for item in after.report.findings], (
                 settings
             )
+        if finding.code == "setting-ignored" and changes:  # Its fix is not simulated.
+            changes = [PLAN_AGAIN]
         for change in changes:
             assert str(change) in " ".join(finding.advice.side_effects), (finding.code, settings)
         fixed.add(finding.code)

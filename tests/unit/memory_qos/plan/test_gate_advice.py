@@ -5,22 +5,56 @@ from typing import Any
 import pytest
 
 from memqos import plan_cgroups
+from memqos.manifests import NodeFacts
+from memqos.memory_qos.inputs import as_config
+from memqos.memory_qos.plan.targets import ProposedChange, plan_targets
 from tests.support.plans import OFF, TIERED
 
 
+FACTOR = {"memoryThrottlingFactor": 0.8}
+HARD = {"memoryReservationPolicy": "Hard"}
+QOS_GATE = {"featureGates": {"MemoryQoS": True}}
+POLICY_GATE = {"featureGates": {"NodeMemoryReservationPolicy": True}}
+
+
 @pytest.mark.parametrize(
-    ("config", "version", "loss", "alternative"),
+    ("config", "version", "edits"),
     [
-        (TIERED, "1.36", "not protected", "1.37"),
-        (OFF | TIERED, "1.37", "not protected", "enable"),
-        (OFF | {"memoryThrottlingFactor": 0.8}, "1.37", "not throttled", "enable"),
+        (TIERED, 35, [{"kubelet": "1.37"}]),
+        (TIERED, 36, [{"kubelet": "1.37"}]),
+        (OFF | TIERED, 36, [{"kubelet": "1.37"}, QOS_GATE]),
+        (OFF | TIERED, 37, [QOS_GATE]),
+        (FACTOR, 36, [QOS_GATE]),
+        (OFF | FACTOR, 37, [QOS_GATE]),
+        (HARD, 37, [{"kubelet": "1.38"}, POLICY_GATE]),
+        (HARD | POLICY_GATE, 37, [{"kubelet": "1.38"}]),
     ],
 )
-def test_fix_that_drops_a_setting_names_the_loss_and_a_way_to_keep_it(
-    config: dict[str, Any], version: str, loss: str, alternative: str
+def test_first_fix_makes_a_new_setting_work(
+    config: dict[str, Any], version: int, edits: list[object]
 ) -> None:
     (finding,) = plan_cgroups(config, kubelet_version=version).report.findings
 
-    assert loss in finding.advice.side_effects[0]
+    assert [edit.fields for edit in finding.advice.edits] == edits
     assert finding.advice.alternative is not None
-    assert alternative in finding.advice.alternative.description
+
+
+@pytest.mark.parametrize(
+    ("current", "proposed", "version", "fields"),
+    [
+        (TIERED, TIERED, 36, {"memoryReservationPolicy": "None"}),
+        (TIERED, OFF | TIERED, 37, {"memoryReservationPolicy": "None"}),
+        (FACTOR, OFF | FACTOR, 37, {"memoryThrottlingFactor": None}),
+    ],
+)
+def test_first_fix_completes_a_rollback_or_a_downgrade(
+    current: dict[str, Any], proposed: dict[str, Any], version: int, fields: object
+) -> None:
+    change = ProposedChange(as_config(proposed), version)
+
+    plan = plan_targets(as_config(current), NodeFacts(), {}, kubelet_version=37, change=change)
+
+    (finding,) = plan.report.findings
+    assert [edit.fields for edit in finding.advice.edits] == [fields]
+    assert finding.advice.side_effects
+    assert finding.advice.alternative is not None
