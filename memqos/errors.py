@@ -113,7 +113,9 @@ class FileKind(Enum):
     KUBELET_CONFIG = "a kubelet configuration"
     OOM_CONFIG = "an OOMConfig"
     POD_LIST = "a pod list"
+    MANIFESTS = "a set of manifests"
     KERNEL_LOG = "a kernel log"
+    STARTUP_LOG = "the log of a kubelet that failed to start"
     SNAPSHOT = "a snapshot"
     CHECKPOINT = "a Memory Manager checkpoint"
 

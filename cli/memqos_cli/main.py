@@ -7,7 +7,7 @@ from importlib import import_module
 import click
 
 from memqos import __version__
-from memqos._util import did_you_mean
+from memqos._util import did_you_mean, nearest
 from memqos_cli.output.help import CONTEXT_SETTINGS, GroupedCommand
 
 
@@ -50,6 +50,8 @@ COMMAND_GROUPS = {
 COMMANDS = {name: summary for group in COMMAND_GROUPS.values() for name, summary in group.items()}
 #: The main help omits these commands, which few people type.
 HIDDEN = ("help", "schema", "version")
+#: The similarity of a typo. Click's 0.6 takes --node for --debug.
+TYPO_SIMILARITY = 0.75
 
 #: These commands change or diagnose a node, or gate its startup, so a stray settings
 #: file or environment variable must not set their options.
@@ -60,6 +62,17 @@ WITHOUT_SETTINGS = (
     "validate-checkpoint",
     "watch-oom",
 )
+
+
+def _unknown_command_text(arguments: list[str]) -> str:
+    """Correct a misspelled command. For a guessed one, name the command that reads its file."""
+    from memqos_cli.options.named_files import suggest_command  # noqa: PLC0415 - slow
+
+    name, known = arguments[0], [*COMMANDS, "status"]
+    is_typo = nearest(name, known, TYPO_SIMILARITY) is not None
+    if not is_typo and (hint := suggest_command(arguments)):
+        return f"unknown command {name!r}. {hint}"
+    return f"unknown command {name!r}; {did_you_mean(name, known)}".rstrip("; ")
 
 
 class _LazyGroup(click.Group):
@@ -88,8 +101,7 @@ class _LazyGroup(click.Group):
         if args[:1] == ["status"]:
             ctx.fail("status is a command of the kubectl plugin; run 'kubectl memqos status'")
         if args and args[0] not in COMMANDS and not args[0].startswith("-"):
-            hint = did_you_mean(args[0], [*COMMANDS, "status"])
-            ctx.fail(f"unknown command {args[0]!r}; {hint}".rstrip("; "))
+            ctx.fail(_unknown_command_text(args))
         name, command, rest = super().resolve_command(ctx, args)
         wants_help = name == "help" or not set(ctx.help_option_names).isdisjoint(rest)
         if (

@@ -7,13 +7,12 @@ import re
 import click
 
 from memqos._util import did_you_mean, format_names, nearest
-from memqos_cli.main import COMMANDS, cli
+from memqos_cli.main import COMMANDS, TYPO_SIMILARITY, cli
 from memqos_cli.options.common import argument_hint
+from memqos_cli.options.named_files import suggest_command
 from memqos_cli.options.plugin import COMMAND_INPUTS, PLUGIN_OPTIONS, long_name
 
 
-#: The similarity of a typo. Click's 0.6 takes --node for --debug.
-_TYPO_SIMILARITY = 0.75
 _LISTED_COMMANDS = 3
 
 
@@ -23,7 +22,9 @@ def usage_text(error: click.UsageError) -> str:
     if error.ctx and isinstance(error, click.NoSuchOption):
         return _explain_unknown_option(error.option_name, error.ctx)
     if error.ctx and text.startswith("Got unexpected extra argument"):
-        return f"{text}. {argument_hint(error.ctx)}".removesuffix(". ")
+        extra = text.partition("(")[2].removesuffix(")").split()
+        hint = suggest_command(extra) or argument_hint(error.ctx)
+        return f"{text}. {hint}".removesuffix(". ")
     return _suggest_choice(text).removesuffix(".")
 
 
@@ -64,7 +65,7 @@ def _suggest_spelling(name: str, options: list[str]) -> str:
     if len(word) > 2 and longer:
         return did_you_mean(word, longer)
     # The dashes that all options start with would make any two short names similar.
-    match = nearest(word, (item[2:] for item in options if item[1] == "-"), _TYPO_SIMILARITY)
+    match = nearest(word, (item[2:] for item in options if item[1] == "-"), TYPO_SIMILARITY)
     return f"did you mean --{match}?" if match else ""
 
 

@@ -24,6 +24,8 @@ _SUPPORTED_KINDS = {
     "Rollout": ("argoproj.io",),
     "DeploymentConfig": ("apps.openshift.io",),
 }
+#: The supported kinds that define a pod.
+WORKLOAD_KINDS = _SUPPORTED_KINDS.keys() - {"LimitRange", "Node", "RuntimeClass"}
 
 # Built-in kinds that create no pods. They are skipped silently.
 _KINDS_WITHOUT_PODS = {

@@ -224,6 +224,17 @@ def is_kubelet_log(data: bytes) -> bool:
     return _parse_error(text) is not None
 
 
+def shows_failed_start(text: str) -> bool:
+    """Return whether the Memory Manager stopped kubelet during the last start in a log."""
+    if not any(name in text for name in ("memorymanager", "memory manager", "memory_manager")):
+        return False  # Most logs do not need to be parsed.
+    try:
+        explain_log(text)
+    except InputError:
+        return False
+    return True
+
+
 def explain_log(text: str, image: KernelImage | None = None) -> LogDiagnosis:
     """Explain why kubelet failed to start, using only its log.
 

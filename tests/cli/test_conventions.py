@@ -95,7 +95,7 @@ def test_option_that_is_no_typo_gets_only_the_commands_that_have_it(
         ("doctor node worker-7", 2, "kubectl memqos doctor --node NAME"),
         ("explain-oom pod/web", 3, "| memqos explain-oom -"),
         ("explain-oom pod web", 2, "| memqos explain-oom -"),
-        ("explain-oom .", 3, "| memqos explain-oom -"),
+        ("explain-oom /proc/sys", 3, "| memqos explain-oom -"),
         ("validate-checkpoint worker-7", 3, "not the name of a node"),
     ],
 )

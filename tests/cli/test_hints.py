@@ -22,8 +22,8 @@ def in_example_node(monkeypatch: pytest.MonkeyPatch) -> None:
         ("doctor --json", 2, "'-o json'"),
         ("plan-cgroups --yaml", 2, "'-o yaml'"),
         ("explain --json", 2, "No such option"),
-        ("explain ../dmesg.txt", 2, "memqos explain-oom FILE"),
-        ("explain kubelet.log", 2, "memqos validate-checkpoint FILE"),
+        ("explain ../dmesg.txt", 2, "memqos explain-oom ../dmesg.txt"),
+        ("explain kubelet.log", 2, "memqos validate-checkpoint kubelet.log"),
         ("explain -", 2, "memqos explain-oom FILE"),
         ("audit-cgroups pods.json", 3, "pass it with -f"),
         ("select-victim pods.json", 3, "list-killable"),
@@ -32,6 +32,14 @@ def in_example_node(monkeypatch: pytest.MonkeyPatch) -> None:
         ("select-victim -f ../ci/pods.yaml", 3, "list-killable"),
         ("watch-oom --once --record -", 2, "pass a file name"),
         ("watch-oom --once --actions -", 2, "pass a file name"),
+        ("../ci", 2, "memqos plan-cgroups ../ci"),
+        ("../dmesg.txt", 2, "memqos explain-oom ../dmesg.txt"),
+        ("lint kubelet.yaml", 2, "memqos plan-cgroups --kubelet-config kubelet.yaml"),
+        ("audit-cgroup after.tar.gz", 2, "did you mean audit-cgroups?"),
+        ("doctor kubelet.log", 3, "memqos validate-checkpoint kubelet.log"),
+        ("plan-cgroups kubelet.log", 3, "memqos validate-checkpoint kubelet.log"),
+        ("doctor after.tar.gz -f ../ci/pods.yaml", 3, "memqos plan-cgroups"),
+        ("watch-oom ../ci/pods.yaml", 2, "memqos plan-cgroups ../ci/pods.yaml"),
         ("doctor pods.json", 3, "pass it with -f"),
         ("audit-cgroups after.tar.gz --pod other/thing", 3, "shop/db-worker-1, "),
         ("measure-events after.tar.gz", 2, "pass two snapshots"),
@@ -44,6 +52,27 @@ def test_mistake_gets_a_hint(command: str, code: int, hint: str) -> None:
 
     assert result.code == code
     assert hint in result.err
+
+
+@pytest.mark.parametrize("path", ["../ci", "../ci/pods.yaml"])
+@pytest.mark.parametrize(
+    "command",
+    [
+        "audit-cgroups",
+        "check-oom-config",
+        "derive-tolerance",
+        "doctor",
+        "explain-oom",
+        "measure-events",
+        "rebaseline-checkpoint",
+        "replay-oom",
+        "reserve-memory",
+        "select-victim",
+        "validate-checkpoint",
+    ],
+)
+def test_command_that_rejects_manifests_names_plan_cgroups(command: str, path: str) -> None:
+    assert f"memqos plan-cgroups {path}" in memqos(command, path).err
 
 
 @pytest.mark.parametrize("option", ["--root", "-f"])

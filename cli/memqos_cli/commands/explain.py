@@ -10,6 +10,7 @@ from memqos._util import did_you_mean
 from memqos.adapters.package_data import CodeText, code_texts
 from memqos.memory_manager.kubelet_log import is_kubelet_log
 from memqos_cli.options.common import verbosity_options
+from memqos_cli.options.named_files import suggest_command
 from memqos_cli.output.codes import entry_text, index_text
 from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.screen import sections
@@ -61,7 +62,9 @@ def _look_up(code: str) -> list[CodeText]:
     if similar := [entry for entry in entries if _normalize(entry.code) == _normalize(code)]:
         return similar
     if code == "-" or "\n" in code or os.path.exists(code):  # noqa: PTH110  # Path can raise.
-        raise click.UsageError(f"expected a code, not a file; {_LOG_HINT}")
+        raise click.UsageError(
+            f"expected a code, not a file; {suggest_command([code]) or _LOG_HINT}"
+        )
     if is_kubelet_log(code.encode(errors="replace")):
         raise click.UsageError(
             "this is an error from kubelet, not a code; to find its cause, run "

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import click
+from attrs import evolve
 
 from memqos.adapters.fs.files import MAX_LOG_BYTES, decode_log, read_input
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kernel_log import KMSG, read_kernel_log
 from memqos.errors import InputError
+from memqos.findings import Report
 from memqos.postmortem.report import explain_oom
 from memqos.rules.postmortem import CAUSES
 from memqos_cli.options.common import (
@@ -17,6 +19,7 @@ from memqos_cli.options.common import (
     require_one_stdin,
     verbosity_options,
 )
+from memqos_cli.options.named_files import failed_start_notes
 from memqos_cli.options.pod_names import load_pods
 from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.output.model import Output
@@ -66,6 +69,8 @@ def command(log: str | None, filenames: tuple[str, ...], output: Output) -> None
         analysis = explain_oom(text, pods, source=log, pod_objects=pod_objects)
     except InputError as error:
         raise error.locate(source=log) from None
+    if not analysis.events:
+        output = evolve(output, added=output.added + Report(notes=failed_start_notes(text, log)))
     finish(
         analysis,
         output,

@@ -25,6 +25,7 @@ from memqos_cli.options.common import (
     verbosity_options,
 )
 from memqos_cli.options.comparison import ComparisonOptions, comparison_options
+from memqos_cli.options.named_files import refuse_wrong_files
 from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.output.advice import HINTS
 from memqos_cli.output.memory_qos.events import COMPARISON_HINTS, event_metrics, events_screen
@@ -91,6 +92,8 @@ def command(
     """
     if before is None and after is None and any(map(is_snapshot, paths)):
         if len(paths) != 2:
+            ctx = click.get_current_context()
+            refuse_wrong_files(ctx, ctx.meta["arguments"], paths)
             raise click.UsageError(
                 "pass two snapshots, the earlier one first; to also select a PATH, pass them "
                 "with --before and --after"

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable
 from functools import partial
 from typing import Any
 
@@ -13,8 +12,6 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.node.access import read_pod_names
 from memqos.adapters.node.node_name import read_node_name
 from memqos.adapters.oom.reader import select_host_victim
-from memqos.cgroup.paths import MOUNT
-from memqos.errors import HostIOError, InputError, UnexpectedManifestsError
 from memqos.oom.candidates import Guards
 from memqos_cli.options.common import (
     cgroup_root_option,
@@ -31,37 +28,12 @@ from memqos_cli.options.oom import (
 )
 from memqos_cli.options.pod_names import load_pod_names, pod_names_option
 from memqos_cli.options.report import ReportCommand, answer_options
-from memqos_cli.output.advice import error_text
 from memqos_cli.output.model import Output
 from memqos_cli.output.oom.victim import selection_screen
 from memqos_cli.output.report import finish
 
 
-class _Command(ReportCommand):
-    """Points to list-killable if it is given manifests, which have no usage to rank."""
-
-    @contextmanager
-    def reporting_errors(self, ctx: click.Context, arguments: Sequence[str]) -> Iterator[None]:
-        try:
-            with super().reporting_errors(ctx, arguments):
-                yield
-        except (InputError, HostIOError) as error:
-            if not _is_about_manifests(error, ctx.params.get("config")):
-                raise
-            hint = "To check manifests without a node, use 'memqos list-killable'"
-            raise InputError(f"{error_text(error).removesuffix('.')}. {hint}") from None
-
-
-def _is_about_manifests(error: InputError | HostIOError, config: str | None) -> bool:
-    from memqos.adapters.fs.file_kinds import may_hold_manifests  # noqa: PLC0415 - slow
-
-    if isinstance(error, UnexpectedManifestsError):
-        return True
-    name = error.source if isinstance(error, InputError) else error.path
-    return name is not None and name != config and may_hold_manifests(name.removesuffix(MOUNT))
-
-
-@click.command(cls=_Command, kind="VictimSelection")
+@click.command(cls=ReportCommand, kind="VictimSelection")
 @snapshot_options
 @cgroup_root_option
 @pod_names_option

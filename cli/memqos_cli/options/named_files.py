@@ -2,15 +2,24 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import re
-from collections.abc import Container, Iterator, Sequence
+import shlex
+from collections.abc import Container, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from typing import Any, NamedTuple
 
 import click
 
-from memqos.errors import FileKind, HostIOError, InputError, WrongFileError
+from memqos.errors import (
+    FileKind,
+    HostIOError,
+    InputError,
+    UnexpectedManifestsError,
+    WrongFileError,
+)
+from memqos.findings import Note
 from memqos_cli.output.help import GroupedCommand
 
 
@@ -21,16 +30,32 @@ class _Place(NamedTuple):
         parameters: The options and arguments that take it, by their names in the help. The first
             that exists is suggested.
         command: The command to suggest if none of them exists.
+        only_in: The commands in which `parameters` take it. By default, they do in every command.
+        also_read_by: Other parameters that accept it, but that are never suggested.
     """
 
     parameters: tuple[str, ...]
     command: str
+    only_in: tuple[str, ...] = ()
+    also_read_by: tuple[str, ...] = ()
 
 
 _PLACES = {
     FileKind.KUBELET_CONFIG: _Place(("--kubelet-config",), "plan-cgroups --kubelet-config"),
     FileKind.OOM_CONFIG: _Place(("--config", "--config-patch", "FILE"), "check-oom-config"),
     FileKind.POD_LIST: _Place(("--filename", "PATH", "LOG"), "plan-cgroups"),
+    FileKind.MANIFESTS: _Place(
+        ("--filename", "PATH"),
+        "plan-cgroups",
+        only_in=("plan-cgroups", "list-killable"),
+        also_read_by=("--source-dir", "--exclude"),
+    ),
+    FileKind.STARTUP_LOG: _Place(
+        ("CHECKPOINT",),
+        "validate-checkpoint",
+        only_in=("validate-checkpoint",),
+        also_read_by=("--kernel-log", "--machine-info", "LOG"),
+    ),
     FileKind.KERNEL_LOG: _Place(("--kernel-log", "LOG"), "explain-oom"),
     FileKind.SNAPSHOT: _Place(
         ("--before", "--root", "--after", "SNAPSHOT", "CHECKPOINT", "BEFORE"), "doctor"
@@ -54,32 +79,59 @@ def _explaining_wrong_files(ctx: click.Context, arguments: Sequence[str]) -> Ite
     try:
         yield
     except WrongFileError as error:
-        raise _redirect(ctx.command, error.kind, error.source) from None
+        raise _redirect(ctx, error.kind, error.source) from None
+    except UnexpectedManifestsError as error:
+        message = f"{error.message}. To check manifests, use 'memqos plan-cgroups'"
+        raise InputError(message + _killable_hint(ctx), source=error.source) from None
     except InputError as error:
         refuse_wrong_files(ctx, arguments, [error.source])
         raise
     except HostIOError as error:
-        if error.errno is None:  # the file was readable
-            refuse_wrong_files(ctx, arguments, [error.path])
+        was_readable = error.errno in (None, errno.EISDIR)
+        refuse_wrong_files(ctx, arguments, [error.path] if was_readable else [])
         raise
 
 
 def refuse_wrong_files(
     ctx: click.Context, arguments: Sequence[str], suspects: Container[str | None]
 ) -> None:
-    """Raise InputError if a suspect file in the arguments belongs to another option or command."""
+    """Raise InputError if a suspect file in the arguments belongs to another option or command.
+
+    A directory that is passed as a node is always suspect, because errors name the files below it.
+    """
     command = ctx.command
     probe = click.Context(command, resilient_parsing=True, ignore_unknown_options=True)
     values, _, _ = command.make_parser(probe).parse_args(list(arguments))
     for param in command.params:
-        for name in filter(os.path.isfile, _names(values.get(param.name or ""))):
-            if name not in suspects:
-                continue
-            from memqos.adapters.fs.file_kinds import recognize_file  # noqa: PLC0415 - slow
+        takes_node = not _labels(param).isdisjoint(_PLACES[FileKind.SNAPSHOT].parameters)
+        for name in _names(values.get(param.name or "")):
+            is_root = takes_node and os.path.isdir(name)  # noqa: PTH112 - Path can raise
+            kinds = _recognize(name) if is_root or name in suspects else ()
+            if kinds and not any(_takes(ctx, param, kind) for kind in kinds):
+                raise _redirect(ctx, kinds[0], name) from None
 
-            kinds = recognize_file(name)
-            if kinds and not any(_takes(command, param, kind) for kind in kinds):
-                raise _redirect(command, kinds[0], name) from None
+
+def suggest_command(arguments: Iterable[str]) -> str:
+    """Name the command that reads the first recognized file among the arguments, or return ""."""
+    for name in arguments:
+        if kinds := _recognize(name):
+            return f"{name} is {kinds[0].value}; {_run_hint(kinds[0], name)}"
+    return ""
+
+
+def failed_start_notes(text: str, name: str) -> list[Note]:
+    """Name the command that explains a log, if the log shows that kubelet failed to start."""
+    from memqos.memory_manager.kubelet_log import shows_failed_start  # noqa: PLC0415 - slow
+
+    kind = FileKind.STARTUP_LOG
+    note = Note(f"this is {kind.value}; {_run_hint(kind, name)}", is_essential=True)
+    return [note] if shows_failed_start(text) else []
+
+
+def _recognize(name: str) -> tuple[FileKind, ...]:
+    from memqos.adapters.fs.file_kinds import recognize_file  # noqa: PLC0415 - slow
+
+    return recognize_file(name)
 
 
 def _names(value: object) -> list[str]:
@@ -93,28 +145,47 @@ def _labels(param: click.Parameter) -> set[str]:
     return set(re.findall("[A-Z]+", f"{param.metavar or ''} {str(param.name).upper()}"))
 
 
-def _takes(command: click.Command, param: click.Parameter, kind: FileKind) -> bool:
+def _parameters(ctx: click.Context, kind: FileKind) -> tuple[str, ...]:
+    place = _PLACES[kind]
+    return place.parameters if not place.only_in or ctx.info_name in place.only_in else ()
+
+
+def _takes(ctx: click.Context, param: click.Parameter, kind: FileKind) -> bool:
     if param.name == "diff":  # it takes what the command's configuration option takes
         is_config = kind in (FileKind.KUBELET_CONFIG, FileKind.OOM_CONFIG)
-        return is_config and _find_parameter(command, kind) is not None
-    return not _labels(param).isdisjoint((*_PLACES[kind].parameters, *_OUTPUTS))
+        return is_config and _find_parameter(ctx, kind) is not None
+    labels = (*_parameters(ctx, kind), *_PLACES[kind].also_read_by, *_OUTPUTS)
+    return not _labels(param).isdisjoint(labels)
 
 
-def _find_parameter(command: click.Command, kind: FileKind) -> click.Parameter | None:
-    inputs = (param for param in command.params if _labels(param).isdisjoint(_OUTPUTS))
+def _find_parameter(ctx: click.Context, kind: FileKind) -> click.Parameter | None:
+    inputs = (param for param in ctx.command.params if _labels(param).isdisjoint(_OUTPUTS))
     params = {label: param for param in inputs for label in _labels(param)}
-    return next((params[name] for name in _PLACES[kind].parameters if name in params), None)
+    return next((params[name] for name in _parameters(ctx, kind) if name in params), None)
 
 
-def _redirect(command: click.Command, kind: FileKind, name: str | None) -> InputError:
-    param = _find_parameter(command, kind)
+def _redirect(ctx: click.Context, kind: FileKind, name: str | None) -> InputError:
+    param = _find_parameter(ctx, kind)
     if param is None:
-        place = f"to 'memqos {_PLACES[kind].command}'"
+        hint = _run_hint(kind, name)
     elif isinstance(param, click.Option):
-        place = f"with {param.opts[0]}"
+        hint = f"pass it with {param.opts[0]}"
     else:
-        place = "as the argument, without an option"
-    return InputError(f"is {kind.value}; pass it {place}", source=name)
+        hint = "pass it as the argument, without an option"
+    if kind in (FileKind.MANIFESTS, FileKind.POD_LIST):
+        hint += _killable_hint(ctx)
+    return InputError(f"is {kind.value}; {hint}", source=name)
+
+
+def _run_hint(kind: FileKind, name: str | None) -> str:
+    argument = shlex.quote(name) if name and os.path.lexists(name) else "-"
+    return f"to check it, run 'memqos {_PLACES[kind].command} {argument}'"
+
+
+def _killable_hint(ctx: click.Context) -> str:
+    """Name the counterpart of select-victim for manifests, which have no usage to rank."""
+    hint = ". To see which of the pods can be killed, use 'memqos list-killable'"
+    return hint if ctx.info_name == "select-victim" else ""
 
 
 class FileCommand(GroupedCommand):

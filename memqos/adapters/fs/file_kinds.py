@@ -4,16 +4,24 @@ from __future__ import annotations
 
 import os
 import re
-from pathlib import Path
+from collections.abc import Iterator
+from contextlib import suppress
+from itertools import islice
 
 from memqos.adapters.fs.archive import Archive
-from memqos.adapters.fs.files import MAX_LOG_BYTES, read_input
+from memqos.adapters.fs.files import MAX_LOG_BYTES, decode_log, read_input
 from memqos.errors import FileKind, MemqosError
 from memqos.kubelet.loader import parse_fragment
-from memqos.memory_manager.kubelet_log import is_kubelet_log
+from memqos.manifests.kinds import WORKLOAD_KINDS
+from memqos.manifests.kustomization import KUSTOMIZATIONS
+from memqos.memory_manager.kubelet_log import is_kubelet_log, shows_failed_start
 
 
 _HEAD_BYTES = 1 << 20
+_MAX_SEARCHED = 200
+_NODE_PATHS = ("proc", "sys", "var/lib", "etc/kubernetes", "memory.stat", "memory_manager_state")
+_OTHER_INPUTS = {b"KubeletConfig", b"KubeletConfiguration", b"Node", b"OOMConfig"}
+_CREATED = re.compile(rb'\b(?:uid|phase|containerStatuses)"?:')
 _KIND = re.compile(rb"""\bkind"?: {0,9}["']?(\w{1,63})""")
 _TOP_LEVEL_KIND = re.compile(rb"(?m)^" + _KIND.pattern)
 _CONTAINERS = re.compile(rb'\bcontainers"?:')
@@ -26,33 +34,43 @@ _KERNEL_LINE = re.compile(
 
 
 def recognize_file(name: str) -> tuple[FileKind, ...]:
-    """Return what a file can be used as. The result is empty if that is unknown.
+    """Return what a file or directory can be used as. The result is empty if that is unknown.
 
     Standard input and pipes are never recognized, because they cannot be read again.
     """
+    if os.path.isdir(name):
+        return (FileKind.MANIFESTS,) if _holds_manifests(name) else ()
     if name == "-" or not os.path.isfile(name):
         return ()
     if _is_snapshot(name):
         return (FileKind.SNAPSHOT,)
     try:
-        return _recognize_text(read_input(name, limit=MAX_LOG_BYTES)[:_HEAD_BYTES], name)
+        data = read_input(name, limit=MAX_LOG_BYTES)
+        if shows_failed_start(decode_log(data, name)):
+            return (FileKind.STARTUP_LOG,)
+        return _recognize_text(data[:_HEAD_BYTES], name)
     except MemqosError:
         return ()
 
 
-def may_hold_manifests(name: str) -> bool:
-    """Return whether an input that failed as a node's files or pod list could be manifests."""
-    if os.path.isdir(name):
-        is_node = os.path.exists(f"{name}/sys")
-        return not is_node and any(
-            any(Path(name).glob(pattern)) for pattern in ("*.y*ml", "*/*.y*ml")
-        )
-    if name == "-" or not os.path.isfile(name):
+def _holds_manifests(directory: str) -> bool:
+    """Return whether a directory is not a copy of a node, and its first files show a workload."""
+    if any(os.path.exists(os.path.join(directory, path)) for path in _NODE_PATHS):
         return False
-    try:
-        return bool(_CONTAINERS.search(read_input(name, limit=MAX_LOG_BYTES)[:_HEAD_BYTES]))
-    except MemqosError:
-        return False
+    for path in islice(_manifest_candidates(directory), _MAX_SEARCHED):
+        if os.path.basename(path) in ("Chart.yaml", *KUSTOMIZATIONS):
+            return True
+        with suppress(MemqosError):
+            if _recognize_pods(read_input(path, limit=_HEAD_BYTES)) == (FileKind.MANIFESTS,):
+                return True
+    return False
+
+
+def _manifest_candidates(directory: str) -> Iterator[str]:
+    for parent, folders, files in islice(os.walk(directory), _MAX_SEARCHED):
+        folders[:] = sorted(name for name in folders if not name.startswith("."))
+        names = sorted(name for name in files if name.endswith((".yaml", ".yml", ".json")))
+        yield from filter(os.path.isfile, (os.path.join(parent, name) for name in names))
 
 
 def _is_snapshot(name: str) -> bool:
@@ -68,9 +86,7 @@ def _recognize_text(text: bytes, name: str) -> tuple[FileKind, ...]:
         return () if b"defaultCpuSet" in text else (FileKind.CHECKPOINT,)
     kinds = set(_KIND.findall(text))
     if _CONTAINERS.search(text) or b"PodList" in kinds:
-        # Another object can embed a pod, as Cluster API does with static pods.
-        outer_kinds = set(_TOP_LEVEL_KIND.findall(text)) - {b"List"} or kinds
-        return (FileKind.POD_LIST,) if outer_kinds & {b"Pod", b"PodList"} else ()
+        return _recognize_pods(text)
     if not kinds and _KERNEL_LINE.search(text):
         return () if is_kubelet_log(text) else (FileKind.KERNEL_LOG,)
     oom_config = (FileKind.OOM_CONFIG,) if b"OOMConfig" in kinds else ()
@@ -80,3 +96,16 @@ def _recognize_text(text: bytes, name: str) -> tuple[FileKind, ...]:
         return oom_config
     # A Talos machine configuration is both.
     return (FileKind.KUBELET_CONFIG, *((FileKind.OOM_CONFIG,) if config.is_talos else oom_config))
+
+
+def _recognize_pods(text: bytes) -> tuple[FileKind, ...]:
+    """Tell a list of pods from a cluster apart from manifests."""
+    kinds = set(_KIND.findall(text))
+    # Another object can embed a pod, as Cluster API does with static pods.
+    outer_kinds = set(_TOP_LEVEL_KIND.findall(text)) - {b"List"} or kinds
+    if b"PodList" in outer_kinds or (b"Pod" in outer_kinds and _CREATED.search(text)):
+        return (FileKind.POD_LIST,)
+    has_workload = any(kind.decode() in WORKLOAD_KINDS for kind in outer_kinds)
+    # An error about one of these objects must not be replaced with a hint.
+    has_other_input = kinds & _OTHER_INPUTS or re.search(rb"(?m)^ *machine:$", text)
+    return (FileKind.MANIFESTS,) if has_workload and not has_other_input else ()

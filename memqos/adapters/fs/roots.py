@@ -8,7 +8,7 @@ from typing import Union
 
 from memqos.adapters.fs.files import decode_log, open_file, read_input
 from memqos.adapters.fs.host import Host
-from memqos.errors import HostIOError, UnexpectedManifestsError, WrongFileError, require_type
+from memqos.errors import HostIOError, WrongFileError, require_type
 
 
 #: The path of ``/``, a mounted host or a snapshot, or a `Host` that is already open.
@@ -84,8 +84,6 @@ def open_piped(data: bytes) -> Host:
 
             if kinds := file_kinds.recognize_file(file.name):
                 raise WrongFileError(kinds[0], source="standard input") from None
-            if file_kinds.may_hold_manifests(file.name):
-                raise UnexpectedManifestsError(error.message, source="standard input") from None
             raise HostIOError("standard input", error.message) from None
     archive.root = "-"
     return archive

@@ -78,7 +78,7 @@ def test_file_of_the_wrong_kind_is_refused(command: str, option: str) -> None:
 
         assert result.code == 3, kind
         if kind in RECOGNIZED:
-            assert f"is {RECOGNIZED[kind]}; pass it " in " ".join(result.err.split()), kind
+            assert f"is {RECOGNIZED[kind]}; " in " ".join(result.err.split()), kind
 
 
 @pytest.mark.parametrize(
@@ -86,17 +86,19 @@ def test_file_of_the_wrong_kind_is_refused(command: str, option: str) -> None:
     [
         ("doctor {dmesg}", "with --kernel-log"),
         ("doctor {pods}", "with -f"),
-        ("doctor {checkpoint}", "to 'memqos validate-checkpoint'"),
-        ("audit-cgroups {dmesg}", "to 'memqos explain-oom'"),
+        ("doctor {checkpoint}", "'memqos validate-checkpoint {checkpoint}'"),
+        ("audit-cgroups {dmesg}", "'memqos explain-oom {dmesg}'"),
         ("plan-cgroups {pods} {kubelet}", "with --kubelet-config"),
         ("plan-cgroups {snapshot}", "with --root"),
-        ("plan-cgroups {pods} {policy}", "to 'memqos check-oom-config'"),
+        ("plan-cgroups {pods} {policy}", "'memqos check-oom-config {policy}'"),
         ("replay-oom {recording} -f {policy}", "with --config"),
-        ("watch-oom --config {kubelet}", "to 'memqos plan-cgroups --kubelet-config'"),
+        ("watch-oom --config {kubelet}", "'memqos plan-cgroups --kubelet-config {kubelet}'"),
     ],
 )
 def test_error_names_the_place_of_the_file(command: str, place: str) -> None:
-    assert " ".join(memqos(*command.format(**FILES).split()).err.split()).endswith(place)
+    error = memqos(*command.format(**FILES).split()).err
+
+    assert " ".join(error.split()).endswith(place.format(**FILES))
 
 
 @pytest.mark.parametrize(
