@@ -81,7 +81,7 @@ def is_rebaselined(host: Host) -> bool:
 def _wants_rebaseline(host: Host, unit: str) -> bool:
     unit_path = f"etc/systemd/system/{unit}.service"
     for kind in ("wants", "requires"):
-        if _starts_unit(host, f"{unit_path}.{kind}/{_UNIT}"):
+        if _starts_unit(host, f"{unit}.service.{kind}/{_UNIT}"):
             return True
     names = list_or_empty(host, f"{unit_path}.d")
     drop_ins = (
@@ -90,16 +90,26 @@ def _wants_rebaseline(host: Host, unit: str) -> bool:
     return any(_REBASELINE_LINE.search(text) for text in drop_ins)
 
 
-def _starts_unit(host: Host, dependency: str) -> bool:
-    """Return whether an entry of a .wants or .requires directory starts the re-baseline unit."""
-    if not host.exists(dependency):
+def _starts_unit(host: Host, entry: str) -> bool:
+    """Return whether an entry of a .wants or .requires directory starts the re-baseline unit.
+
+    systemd ignores an entry that is not a symbolic link. It finds the unit by the link's name,
+    wherever the link points. Source: ``process_deps`` in ``load-dropin.c``.
+    """
+    dependency = _find_unit_file(host, entry)
+    if dependency is None:
         return False
-    # systemd finds the unit by its name, wherever the link points.
-    paths = (f"{directory}/{_UNIT}" for directory in reversed(UNIT_DIRECTORIES))
-    unit = next(filter(host.has_file, paths), None)
-    if unit is None:
-        return not host.is_link(dependency)  # A snapshot has only the REBASELINED file.
-    return not _is_masked(host, unit) and not _is_masked(host, dependency)
+    unit = _find_unit_file(host, _UNIT)
+    if not host.is_link(dependency):
+        # A snapshot has no unit files. It records an enabled unit with the empty REBASELINED file.
+        return host.root != "/" and unit is None and _is_masked(host, dependency)
+    return unit is not None and not _is_masked(host, unit) and not _is_masked(host, dependency)
+
+
+def _find_unit_file(host: Host, name: str) -> str | None:
+    """Return the path at which systemd will find a file after a reboot, which empties /run."""
+    directories = (item for item in reversed(UNIT_DIRECTORIES) if not item.startswith("run/"))
+    return next(filter(host.has_file, (f"{item}/{name}" for item in directories)), None)
 
 
 def _is_masked(host: Host, path: str) -> bool:

@@ -1,7 +1,7 @@
 """Tests for detecting the re-baseline unit."""
 
 from pathlib import Path
-from shutil import copytree
+from shutil import copytree, make_archive
 
 import pytest
 from pyfakefs.fake_filesystem import FakeFilesystem
@@ -9,8 +9,73 @@ from pyfakefs.fake_filesystem import FakeFilesystem
 from memqos import validate_checkpoint
 from memqos.adapters import read_validation_input, validate_node
 from memqos.adapters.fs.host import Host
+from memqos.adapters.fs.roots import open_host
 from memqos.adapters.node.kubelet_state import is_rebaselined
 from tests.support.examples import EXAMPLES
+from tests.support.tools import run_tool
+
+
+UNIT = "memqos-rebaseline.service"
+SERVICE = "[Unit]\nDefaultDependencies=no\n[Service]\nExecStart=/bin/true\n"
+LOCAL = f"etc/systemd/system/kubelet.service.wants/{UNIT}"
+VENDOR = f"usr/lib/systemd/system/kubelet.service.wants/{UNIT}"
+LINK = Path("..", UNIT)
+#: The files of a node that has the unit, and whether systemd starts it. A path is a link's target.
+LAYOUTS = [
+    pytest.param({LOCAL: LINK}, True, id="link"),
+    pytest.param({VENDOR: Path("/etc/systemd/system", UNIT)}, True, id="vendor-link"),
+    pytest.param({VENDOR: LINK, LOCAL: Path("/dev/null")}, False, id="masked-link"),
+    pytest.param({VENDOR: LINK, LOCAL: SERVICE}, False, id="link-behind-a-copy"),
+    pytest.param({LOCAL: SERVICE}, False, id="copy"),
+    pytest.param({LOCAL: ""}, False, id="empty-file"),
+]
+
+
+def install(root: Path, files: dict[str, Path | str]) -> None:
+    units = {f"etc/systemd/system/{name}": SERVICE for name in ("kubelet.service", UNIT)}
+    for name, content in {**units, **files}.items():
+        path = root / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        if isinstance(content, Path):
+            path.symlink_to(content)
+        else:
+            path.write_text(content)
+
+
+@pytest.mark.parametrize(("files", "is_enabled"), LAYOUTS)
+def test_unit_counts_only_if_a_link_enables_it(
+    tmp_path: Path, files: dict[str, Path | str], *, is_enabled: bool
+) -> None:
+    root = copytree(EXAMPLES / "before-reboot", tmp_path / "node")
+    install(root, files)
+    archive = make_archive(str(root), "tar", root)
+
+    assert is_rebaselined(Host(root)) is is_enabled
+    assert is_rebaselined(open_host(archive)) is is_enabled
+
+
+@pytest.mark.tools
+@pytest.mark.parametrize(("files", "is_enabled"), LAYOUTS)
+def test_systemd_wants_the_unit_in_the_same_layouts(
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    files: dict[str, Path | str],
+    *,
+    is_enabled: bool,
+) -> None:
+    install(tmp_path, files)
+    monkeypatch.setenv("SYSTEMD_LOG_LEVEL", "debug")  # This prints the unit's dependencies.
+
+    dump = run_tool("systemd-analyze", "verify", f"--root={tmp_path}", "kubelet.service").stdout
+
+    assert "Unit kubelet.service" in dump
+    assert (f"Wants: {UNIT}" in dump) is is_enabled
+
+
+def test_marker_of_a_snapshot_does_not_count_on_a_live_node(fs: FakeFilesystem) -> None:
+    fs.create_file(f"/{LOCAL}")
+
+    assert not is_rebaselined(Host())
 
 
 @pytest.mark.parametrize(("directory", "unit"), [("usr/lib", "microshift"), ("lib", "rke2-agent")])
@@ -18,10 +83,11 @@ def test_rebaseline_counts_only_if_the_unit_that_runs_kubelet_wants_it(
     directory: str, unit: str, fs: FakeFilesystem
 ) -> None:
     fs.create_file(f"/{directory}/systemd/system/{unit}.service")
-    fs.create_file("/etc/systemd/system/kubelet.service.wants/memqos-rebaseline.service")
+    fs.create_file(f"/etc/systemd/system/{UNIT}", contents=SERVICE)
+    fs.create_symlink(f"/etc/systemd/system/kubelet.service.wants/{UNIT}", f"../{UNIT}")
     assert not is_rebaselined(Host())
 
-    fs.create_file(f"/etc/systemd/system/{unit}.service.wants/memqos-rebaseline.service")
+    fs.create_symlink(f"/etc/systemd/system/{unit}.service.wants/{UNIT}", f"../{UNIT}")
     assert is_rebaselined(Host())
 
 

@@ -230,6 +230,8 @@ def test_rebaseline_unit_is_detected_on_the_node_and_in_its_snapshot(
     text = (EXAMPLES / "systemd/kubelet.service.d/10-memqos.conf").read_text()
     path, saved = node / "etc/systemd/system" / name, tmp_path / "saved"
     path.parent.mkdir(parents=True)
+    if path.suffix == ".service":
+        path.symlink_to(f"../{path.name}")
     path.write_text(f"{text}Environment=PASSWORD=hunter2\n")
     assert memqos("snapshot", saved, "--root", node).code == 0
 
