@@ -18,6 +18,7 @@ from memqos.advice import MissingInput
 from memqos.errors import InputError
 from memqos.findings import Note
 from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.validation.cpu_manager import has_cpu_option
 from memqos.kubelet.validation.topology import TOPOLOGY_POLICIES
 from memqos.memory_manager.allocation import Allocation, Holding, NUMAUsage
 from memqos.memory_manager.state import MEMORY
@@ -49,10 +50,11 @@ class Admission:
         message: A sentence that says where the container fits, or why it is rejected or not
             pinned.
         numa_nodes: Where its memory is pinned; empty if it is rejected or not pinned.
-        rejection: None if it is admitted.
+        rejection: None if its memory fits.
         blocked_by: The assignments that prevent admission. Empty if the container would not fit on
             an empty machine either.
         notes: The limits of this prediction.
+        unchecked: Why kubelet can still reject a container whose memory fits.
     """
 
     message: str
@@ -60,11 +62,12 @@ class Admission:
     rejection: Rejection | None = None
     blocked_by: tuple[Holding, ...] = ()
     notes: tuple[Note, ...] = ()
+    unchecked: tuple[Note, ...] = ()
 
     @property
-    def admitted(self) -> bool:
-        """Whether the Memory and Topology Managers accept the container."""
-        return self.rejection is None
+    def admitted(self) -> bool | None:
+        """Whether kubelet accepts the container, or None if that depends on its CPUs."""
+        return None if self.unchecked else self.rejection is None
 
 
 def parse_requests(text: str) -> dict[str, int]:
@@ -149,6 +152,8 @@ def admit_container(
         )
     elif "prefer-closest-numa-nodes" in config.topology_manager_policy_options:
         notes.append(Note("NUMA distances are not modeled; kubelet may choose closer NUMA nodes"))
+    if config is not None and admission.rejection is None:
+        admission = evolve(admission, unchecked=_unchecked_cpus(config))
     if admission.blocked_by:
         notes.append(
             Note(
@@ -158,6 +163,23 @@ def admit_container(
             )
         )
     return evolve(admission, notes=tuple(notes))
+
+
+def _unchecked_cpus(config: KubeletConfig) -> tuple[Note, ...]:
+    """Say why exclusive CPUs can reject a pod, even though the scheduler found enough CPUs."""
+    if config.cpu_manager_policy != "static":
+        return ()
+    if config.topology_manager_policy in ("restricted", "single-numa-node"):
+        setting = f"topologyManagerPolicy {config.topology_manager_policy}"
+    elif has_cpu_option(config, "full-pcpus-only"):
+        setting = "the option full-pcpus-only"
+    else:
+        return ()
+    message = (
+        f"with cpuManagerPolicy static and {setting}, kubelet can still reject a pod that "
+        "requests a whole number of CPUs"
+    )
+    return (Note(message),)
 
 
 def _decide(allocation: Allocation, requests: Mapping[str, int], policy: str) -> Admission:

@@ -18,6 +18,7 @@ from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
 from memqos.kubelet.config import KubeletConfig, source_of, with_source
 from memqos.kubelet.validation.cpu_manager import (
     cpu_manager_errors,
+    has_cpu_option,
     reserved_cpu_count,
     unreserved_cpu_errors,
 )
@@ -207,7 +208,7 @@ def _compare_reserved_cpus(
 ) -> Finding | None:
     recorded = state.shared | state.assigned
     reserved = parse_cpu_list(config.reserved_system_cpus)
-    available = online - reserved if _is_strict(config) else online
+    available = online - reserved if has_cpu_option(config, "strict-cpu-reservation") else online
     if recorded != available:
         return _changed_cpus(recorded, available)
     if overlap := format_cpu_list(reserved & state.assigned):
@@ -228,7 +229,7 @@ def _compare_cpu_count(
         count = reserved_cpu_count(config)
     except InputError:
         return SkippedCheck(CPU_MANAGER_STATE.code, MissingInput.VALID_KUBELET_CONFIG)
-    if _is_strict(config):
+    if has_cpu_option(config, "strict-cpu-reservation"):
         if not recorded <= online or len(online - recorded) != count:
             return _stale(
                 f"records CPUs {format_cpu_list(recorded)}, but CPUs {format_cpu_list(online)} "
@@ -250,11 +251,6 @@ def _lacks_reserved_cpus(config: KubeletConfig) -> bool:
     # kubelet fails either way, so the fix does not rely on flags that were not seen.
     config = with_source(config, may_hide_reserved_cpu=False)
     return bool(decide(config, unreserved_cpu_errors(config)).findings)
-
-
-def _is_strict(config: KubeletConfig) -> bool:
-    option = config.cpu_manager_policy_options.get("strict-cpu-reservation", "")
-    return option.lower() in ("1", "t", "true")
 
 
 def _changed_cpus(recorded: Iterable[int], available: Iterable[int]) -> Finding:

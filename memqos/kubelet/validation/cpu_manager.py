@@ -72,6 +72,11 @@ def unreserved_cpu_errors(config: KubeletConfig) -> Iterator[Finding]:
     )
 
 
+def has_cpu_option(config: KubeletConfig, name: str) -> bool:
+    """Return whether an entry of ``cpuManagerPolicyOptions`` is true, as Go parses a boolean."""
+    return config.cpu_manager_policy_options.get(name, "").lower() in ("1", "t", "true")
+
+
 def reserved_cpu_count(config: KubeletConfig) -> int:
     """Return the CPUs in ``systemReserved`` and ``kubeReserved``, rounded up as kubelet does.
 

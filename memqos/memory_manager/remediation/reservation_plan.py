@@ -177,6 +177,7 @@ def plan_reservation(
         report=Report(
             findings=_findings(reservation, admission),
             skipped=reservation.skipped,
+            unchecked=admission.unchecked if admission else (),
             notes=(*_notes(inputs, reservation, rollout), *(admission.notes if admission else ())),
         ),
         requests=requests,
@@ -221,7 +222,7 @@ def _findings(reservation: Reservation, admission: Admission | None) -> Iterator
         yield Finding(
             rule=rules.RESERVATION_REJECTED, message=reservation.refusal, setting="reservedMemory"
         )
-    if admission and not admission.admitted:
+    if admission and admission.rejection:
         # Beside a NUMA group that the policy rules out, even the smallest pod is rejected.
         remedy = _AVOID_BLOCKERS if admission.blocked_by else _REQUEST_LESS
         yield Finding(

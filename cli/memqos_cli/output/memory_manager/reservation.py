@@ -29,7 +29,7 @@ def reservation_screen(plan: ReservationPlan, machine_source: str, *, wide: bool
     reservation, admission = plan.reservation, plan.admission
     header = memory = ""
     if admission and plan.allocation:
-        header = paragraph(admission.message, indent=2) if admission.admitted else ""
+        header = "" if admission.rejection else paragraph(admission.message, indent=2)
         memory = admission_text(admission, plan.allocation)
         if reservation.fields:
             memory += (
@@ -51,6 +51,8 @@ def reservation_screen(plan: ReservationPlan, machine_source: str, *, wide: bool
 
 def _headline(plan: ReservationPlan) -> str:
     if admission := plan.admission:
+        if admission.admitted is None:
+            return "the pod's memory fits, but its CPUs were not checked."
         if admission.admitted:
             return "the pod is admitted."
         return f"the pod is rejected with {admission.rejection}. {admission.message}"
