@@ -85,10 +85,12 @@ class TypeErrors:
 
     Attributes:
         first: The first error with its JSON path, or None.
+        unknown_fields: The JSON path of each field that was skipped because its struct lacks it.
     """
 
     def __init__(self) -> None:
         self.first: str | None = None
+        self.unknown_fields: list[str] = []
 
     def add(self, value: Value, expected: str, path: str) -> None:
         """Record that the value at `path` does not have the expected type."""
@@ -107,7 +109,9 @@ class TypeErrors:
         if isinstance(value, Object):
             for key, item in value:
                 field = names.get(fold(key))
-                if field is not None:
+                if field is None:
+                    self.unknown_fields.append(f"{path[:200]}.{key[:60]}")
+                else:
                     yield field, item
         elif value is not None:
             self.add(value, "an object", path)

@@ -8,6 +8,7 @@ from typing import Any
 from attrs import evolve, frozen
 
 from memqos._util import sentence
+from memqos.advice import fix
 from memqos.findings import Finding, Note, Report, Severity
 from memqos.memory_manager.remediation.rebaseline import RebaselineResult
 from memqos.memory_manager.report import CheckpointValidation, validation_fields
@@ -63,6 +64,9 @@ class CheckpointRebaseline:
         if not self.update.decision.memory_checks_pass:  # that failure is the cause
             return report
         refusal = Finding(rule=rules.REBASELINE_REFUSED, message=sentence(self.outcome.refusal))
+        if self.update.refusal is not None:  # Stopping kubelet would not help.
+            advice = fix("Run memqos validate-checkpoint to see how else to repair the node.")
+            refusal = evolve(refusal, advice=advice)
         return evolve(report, findings=(*report.findings, refusal))
 
     def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:

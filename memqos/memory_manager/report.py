@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from attrs import evolve, field, frozen
 
 from memqos._util import sentence
-from memqos.advice import MissingInput, SkippedCheck
+from memqos.advice import MissingInput, SkippedCheck, fix
 from memqos.findings import Finding, Location, Note, Report
 from memqos.kubelet.config import source_of
 from memqos.kubelet.validation import misspellings
@@ -33,6 +33,7 @@ from memqos.memory_manager.remediation.advice import (
     advise_with_excess,
     with_unseen_cpu_state,
 )
+from memqos.memory_manager.remediation.rebaseline import unknown_field_refusal
 from memqos.memory_manager.remediation.steps import NodeAccess, plan_steps, reboot_advice
 from memqos.memory_manager.result import ValidationResult
 from memqos.memory_manager.validate import (
@@ -287,14 +288,24 @@ def _cover_unseen_state(inputs: ValidationInput, remedy: Remedy) -> Remedy:
 def _reboot_risk(
     inputs: ValidationInput, result: ValidationResult, node: NodeContext
 ) -> Finding | None:
-    """Warn about a Static node that has neither a drift tolerance nor the re-baseline unit."""
-    if inputs.settings.policy_name != "Static" or coverage_of(inputs).is_rebaselined:
+    """Warn about a Static node on which nothing tolerates or repairs the drift of a reboot."""
+    if inputs.settings.policy_name != "Static":
         return None
     tolerance, image = result.tolerance, inputs.kernel_image
     if tolerance is None or tolerance.bytes:
         return None
     if tolerance.source is ToleranceSource.UNDERIVABLE and (not image or image.is_inconclusive):
         return None  # kubelet can read /proc/iomem, although memqos could not.
+    if refusal := unknown_field_refusal(inputs):
+        return Finding(
+            rule=rules.STAYS_DOWN,
+            message="kubelet may not start after a reboot, and memqos-rebaseline.service cannot "
+            f"prevent that, because {refusal}.",
+            advice=fix("Upgrade memqos to a version that knows every field of this checkpoint."),
+            location=node.state_location(),
+        )
+    if coverage_of(inputs).is_rebaselined:
+        return None
     return Finding(
         rule=rules.STAYS_DOWN,
         message="Without a drift tolerance or the re-baseline unit, kubelet may not start after "

@@ -291,8 +291,9 @@ REBASELINE_REFUSED = CHECKPOINT.add(
     "rebaseline-refused",
     severity=Severity.ERROR,
     summary="memqos refused to re-baseline the checkpoint, and changed nothing.",
-    cause="kubelet may be running, the file cannot be replaced safely, or kubelet could still "
-    "reject the repaired checkpoint.",
+    cause="kubelet may be running, the file cannot be replaced safely, the checkpoint has a field "
+    "that memqos does not know and would erase, or kubelet could still reject the repaired "
+    "checkpoint.",
     fix="Run the command again while kubelet is stopped. If it still refuses, "
     "`memqos validate-checkpoint` shows what else can be done.",
     example="a re-baseline while kubelet is running",

@@ -27,7 +27,6 @@ _NAMES = (
     "data",
     "datachecksum",
 )
-_FIELDS = {name: name for name in _NAMES}
 
 
 class Decoded(NamedTuple):
@@ -39,14 +38,18 @@ class Decoded(NamedTuple):
     data: str
     data_checksum: int
     errors: tuple[tuple[str, str], ...]
+    unknown_fields: tuple[str, ...]
 
     def type_error(self, fields: tuple[str, ...]) -> str | None:
         """Return the first type error in the document root or in one of `fields`."""
         return next((text for field, text in self.errors if field in ("", *fields)), None)
 
 
-def decode(document: Value) -> Decoded:
-    """Decode a checkpoint. An absent top-level map becomes empty, and null becomes None."""
+def decode(document: Value, names: Iterable[str] = _NAMES) -> Decoded:
+    """Decode a checkpoint. An absent top-level map becomes empty, and null becomes None.
+
+    `names` are the top-level fields to decode, in lowercase.
+    """
     type_errors: list[tuple[str, str]] = []
     root_errors = TypeErrors()
     policy_name = data = ""
@@ -55,7 +58,7 @@ def decode(document: Value) -> Decoded:
     state: MachineState | None = {}
     entries: ContainerAssignments | None = {}
     pod_entries: PodAssignments | None = {}
-    for field, value in root_errors.fields(document, _FIELDS, "$"):
+    for field, value in root_errors.fields(document, {name: name for name in names}, "$"):
         errors = TypeErrors()
         if field == "policyname":
             policy_name = errors.string(value, policy_name, "$.policyName")
@@ -72,6 +75,7 @@ def decode(document: Value) -> Decoded:
             data = errors.string(value, data, "$.data")
         else:
             data_sum = errors.integer(value, data_sum, "$.dataChecksum", signed=False)
+        root_errors.unknown_fields += errors.unknown_fields
         if errors.first:
             type_errors.append((field, errors.first))
     if root_errors.first:
@@ -85,6 +89,7 @@ def decode(document: Value) -> Decoded:
         data=data,
         data_checksum=data_sum,
         errors=tuple(type_errors),
+        unknown_fields=tuple(root_errors.unknown_fields),
     )
 
 

@@ -5,6 +5,8 @@ Source: kubelet ``pkg/kubelet/cm/memorymanager/state``; v3 came with kubernetes/
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 from attrs import evolve, frozen
 
 from memqos._util import StrEnum
@@ -147,6 +149,20 @@ def load(
         kept = evolve(loaded.content, pod_entries=decoded.content.pod_entries)
         return evolve(loaded, content=kept, dropped_pod_entries=False)
     return loaded
+
+
+def unknown_fields(data: bytes) -> list[str]:
+    """Return the JSON path of each field that no known format has, at any depth.
+
+    This includes the state that format v3 embeds as a string, whichever version reads the file.
+    """
+    paths: list[str] = []
+    with suppress(JSONSyntaxError):  # Only format v3 embeds JSON, and `load` reports any damage.
+        outer = decode(parse(data))
+        paths += outer.unknown_fields
+        inner = decode(parse(outer.data), _V3_DATA_FIELDS)
+        paths += (f"$.data{path.removeprefix('$')}" for path in inner.unknown_fields)
+    return paths
 
 
 def _load_v3(decoded: Decoded) -> LoadedCheckpoint | LoadFailure:

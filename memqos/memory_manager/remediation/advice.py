@@ -40,7 +40,7 @@ from memqos.memory_manager.remediation.config_fixes import (
     loses_pinning,
     repair_config,
 )
-from memqos.memory_manager.remediation.rebaseline import try_rebaseline
+from memqos.memory_manager.remediation.rebaseline import try_rebaseline, unknown_field_refusal
 from memqos.memory_manager.result import STARTING, ValidationResult
 from memqos.memory_manager.state import MEMORY, memory_map
 from memqos.memory_manager.state_comparison import Difference
@@ -365,7 +365,8 @@ def _resolve_difference(inputs: ValidationInput, decision: ValidationResult) -> 
     configured = inputs if inputs.drift_tolerance is None else evolve(inputs, drift_tolerance=None)
     if try_rebaseline(configured).checkpoint is not None:
         return Remedy(action=Action.REBASELINE, explanation=cause)
-    if is_crash_kernel_loss(decision.drifts, inputs.kernel_image):
+    is_crash_kernel = is_crash_kernel_loss(decision.drifts, inputs.kernel_image)
+    if is_crash_kernel:
         tolerance = str(bytes_quantity(abs(decision.largest_drift_bytes)))
         if try_rebaseline(evolve(inputs, drift_tolerance=tolerance)).checkpoint is not None:
             return Remedy(action=Action.REBASELINE, explanation=cause, tolerance=tolerance)
@@ -380,6 +381,13 @@ def _resolve_difference(inputs: ValidationInput, decision: ValidationResult) -> 
                 **(repair_config(inputs) if auto.excess else {}),
                 "memoryManagerPolicyOptions": options,
             },
+        )
+    if (auto.verdict in STARTING or is_crash_kernel) and (
+        refusal := unknown_field_refusal(inputs)
+    ):
+        return _reset(
+            inputs,
+            f"{cause}. {sentence(refusal)} A newer memqos may be able to keep the checkpoint",
         )
     # Drift can hide a changed reservation, which is then the reason that a re-baseline fails.
     is_reservation_changed = auto.reason is Reason.SYSTEM_RESERVED_DIFFERS

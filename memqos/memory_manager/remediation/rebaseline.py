@@ -8,13 +8,14 @@ from __future__ import annotations
 
 from attrs import evolve, frozen
 
+from memqos._util import format_names
 from memqos.memory_manager.checkpoint.encoder import (
     encode_v1,
     encode_v2,
     encode_v3,
     machine_state_document,
 )
-from memqos.memory_manager.checkpoint.loader import Format, LoadedCheckpoint, load
+from memqos.memory_manager.checkpoint.loader import Format, LoadedCheckpoint, load, unknown_fields
 from memqos.memory_manager.config import ToleranceSource
 from memqos.memory_manager.prediction import require_verdict
 from memqos.memory_manager.reasons import Reason, Verdict
@@ -67,8 +68,8 @@ def rebaseline(inputs: ValidationInput) -> RebaselineResult:
 
     Returns:
         The new checkpoint, or the reason why a re-baseline is unsafe. A new checkpoint must match
-        the machine exactly, regardless of the order in which kubelet processes the pods. No file
-        is written.
+        the machine exactly, regardless of the order in which kubelet processes the pods. A
+        checkpoint with a field that memqos does not know is refused. No file is written.
 
     Raises:
         MissingInputError: The result depends on unknown configuration fields or node data.
@@ -105,6 +106,8 @@ def try_rebaseline(inputs: ValidationInput) -> RebaselineResult:
         or not isinstance(loaded, LoadedCheckpoint)
     ):
         return refuse(_explain_refusal(decision))
+    if refusal := unknown_field_refusal(inputs):
+        return refuse(refusal)
     original = _load_original_format(inputs, loaded)
     if original is None:
         return refuse("the two copies of the state in this v3 checkpoint contradict each other")
@@ -121,6 +124,17 @@ def try_rebaseline(inputs: ValidationInput) -> RebaselineResult:
     text = _ENCODERS[original.format](evolve(original.content, machine_state=state)).encode()
     changes = _changes(loaded.content.machine_state or {}, state)
     return RebaselineResult(decision=decision, checkpoint=text, changes=changes)
+
+
+def unknown_field_refusal(inputs: ValidationInput) -> str | None:
+    """Name the checkpoint's fields that a re-baseline would erase, or return None."""
+    paths = set(unknown_fields(inputs.checkpoint or b""))
+    if not paths:
+        return None
+    return (
+        "updating the checkpoint would erase data that this version of memqos does not know "
+        f"({format_names(paths, limit=3)})"
+    )
 
 
 def _explain_refusal(decision: ValidationResult) -> str:

@@ -7,11 +7,13 @@ from typing import Any
 import pytest
 from attrs import evolve
 
-from memqos.memory_manager import Machine
+from memqos.memory_manager import Machine, validate_checkpoint
+from memqos.memory_manager.checkpoint.checksum import data_checksum
 from memqos.memory_manager.checkpoint.encoder import encode_v1, encode_v2, encode_v3
 from memqos.memory_manager.reasons import Reason, Verdict
 from memqos.memory_manager.remediation.rebaseline import Change, rebaseline
 from memqos.memory_manager.state import CheckpointContent
+from memqos.memory_manager.validate import with_coverage
 from tests.support.static_node import GIB, MIB, checkpoint, machine, static_node, vector_node
 from tests.support.vectors import content, v3_text
 
@@ -114,3 +116,35 @@ def test_v3_data_that_contradicts_the_copy_for_older_kubelets_is_refused(
 
     assert (result.decision.verdict, result.checkpoint) == (Verdict.TOLERATED, None)
     assert result.refusal
+
+
+@pytest.mark.parametrize("version", [34, 37])
+@pytest.mark.parametrize("is_embedded", [False, True])
+@pytest.mark.parametrize(
+    ("sibling", "path"),
+    [
+        ("policyName", "added"),
+        ("cells", "machineState.0.added"),
+        ("free", "machineState.0.memoryMap.hugepages-2Mi.added"),
+        ("size", "entries.db.main[0].added"),
+    ],
+)
+def test_unknown_field_is_refused_at_any_depth(
+    sibling: str, path: str, version: int, *, is_embedded: bool
+) -> None:
+    text = encode_v3(content(checkpoint()))
+    old, new = f'"{sibling}"', f'"added":1,"{sibling}"'
+    if is_embedded:
+        document = json.loads(text)
+        data = document["data"].replace(old, new, 1)
+        text = json.dumps(document | {"data": data, "dataChecksum": data_checksum(data)})
+    else:
+        text = text.replace(old, new, 1)
+    node = static_node(checkpoint=text.encode(), kubelet_version=version)
+
+    result = rebaseline(evolve(node, machine=DRIFTED))
+
+    assert result.checkpoint is None
+    assert (f"$.data.{path}" if is_embedded else f"$.{path}") in str(result.refusal)
+    assert rebaseline(node).refusal is None
+    assert validate_checkpoint(with_coverage(node, is_rebaselined=True)).reboot_risk is not None
