@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from attrs import evolve, field, frozen
 
 from memqos._util import sentence
-from memqos.advice import MissingInput, SkippedCheck, fix
+from memqos.advice import KUBELET_CONFIGURATION, Edit, MissingInput, SkippedCheck, Step, fix
 from memqos.findings import Finding, Location, Note, Report
-from memqos.kubelet.config import source_of
+from memqos.kubelet.config import MEMORY_AVAILABLE, eviction_threshold_bytes, source_of
 from memqos.kubelet.validation import misspellings
 from memqos.kubelet.validation.rejections import CPU_CHECKPOINT, POOL_ASSUMPTION, state_caution
 from memqos.memory_manager.checkpoint.encoder import machine_state_document
@@ -41,7 +41,9 @@ from memqos.memory_manager.validate import (
     ValidationInput,
     coverage_of,
     seen_state_files,
+    threshold_warning,
 )
+from memqos.quantity import bytes_quantity
 from memqos.rules import memory_manager as rules
 from memqos.rules.kubelet import CONFIG_DIR_MISSING
 from memqos.serialize import document, pick
@@ -229,7 +231,7 @@ def report_validation(
         skipped += (SkippedCheck(RESERVATION_FITS, MissingInput.MATCHING_MACHINE),)
     remedy = advise_with_excess(inputs) if hidden else advise(inputs, result)
     remedy = _cover_unseen_state(inputs, remedy)
-    risk = _reboot_risk(inputs, result, node)
+    risk = _drift_risk(inputs, result, node)
     if risk and remedy.action is Action.NONE:
         remedy = evolve(remedy, explanation=f"{remedy.explanation} {risk.message}")
     findings = list(_memory_findings(result, remedy, node))
@@ -264,7 +266,7 @@ def report_validation(
         inputs=inputs,
         image=inputs.kernel_image,
         pod_names=node.pod_names,
-        reboot_risk=risk,
+        reboot_risk=_threshold_risk(inputs, result, risk) or risk,
     )
 
 
@@ -285,7 +287,42 @@ def _cover_unseen_state(inputs: ValidationInput, remedy: Remedy) -> Remedy:
     return evolve(remedy, side_effects=(*cautions, *remedy.side_effects))
 
 
-def _reboot_risk(
+def _threshold_risk(
+    inputs: ValidationInput, result: ValidationResult, drift_risk: Finding | None
+) -> Finding | None:
+    """Warn about a percentage in ``evictionHard``, which no drift tolerance or re-baseline covers.
+
+    The fix sets the amount that the percentage has now, so ``reservedMemory`` and the checkpoint
+    stay valid. It also includes the fix of `drift_risk`, because a safe reboot needs both.
+    """
+    config = inputs.config
+    if config is None or not threshold_warning(inputs):
+        return None
+    message = (
+        f"memory.available in evictionHard is {config.memory_available} of the node's memory, "
+        "which can change in a reboot. kubelet will then reject reservedMemory and fail to "
+        "start, even with memqos-rebaseline.service."
+    )
+    steps = []
+    if result.memory_checks_pass and coverage_of(inputs).machine_known:
+        size = eviction_threshold_bytes(config.memory_available, inputs.machine.capacity_bytes)
+        thresholds = {**(config.eviction_hard or {}), MEMORY_AVAILABLE: str(bytes_quantity(size))}
+        steps.append(Step(edit=Edit(KUBELET_CONFIGURATION, {"evictionHard": thresholds})))
+    if drift_risk:
+        message += f" {drift_risk.message}"
+        steps += drift_risk.advice.steps or [Step(drift_risk.advice.explanation)]
+    return Finding(
+        rule=rules.STAYS_DOWN,
+        message=message,
+        summary="a percentage in evictionHard can stop kubelet after a reboot",
+        setting="evictionHard",
+        advice=fix(
+            "Before the next reboot, replace the percentage with its current size.", *steps
+        ),
+    )
+
+
+def _drift_risk(
     inputs: ValidationInput, result: ValidationResult, node: NodeContext
 ) -> Finding | None:
     """Warn about a Static node on which nothing tolerates or repairs the drift of a reboot."""

@@ -307,8 +307,10 @@ STAYS_DOWN = REBOOT.add(
     summary="kubelet may not start after a reboot.",
     cause="The Static policy requires each NUMA node to keep its exact size, which a reboot can "
     "change. The node has no drift tolerance and no re-baseline unit. This does not apply if the "
-    "node deletes the checkpoint at boot, as OpenShift does.",
-    fix="Enable `memqos-rebaseline.service`.",
+    "node deletes the checkpoint at boot, as OpenShift does. A percentage for `memory.available` "
+    "in `evictionHard` is a risk on every Static node, because the required `reservedMemory` "
+    "then changes with the node's size.",
+    fix="Enable `memqos-rebaseline.service`, and use a fixed size in `evictionHard`.",
     example="`memoryManagerPolicy: Static` without `memqos-rebaseline.service`",
     correction="`systemctl enable memqos-rebaseline.service`",
     source="https://github.com/kubernetes/kubernetes/issues/131253",

@@ -13,6 +13,7 @@ from memqos.adapters.node.config_files import ConfigFiles
 from memqos.adapters.node.kubelet_config import KubeletReader
 from memqos.adapters.program import find_program
 from memqos.errors import InputError, require_optional
+from memqos.findings import Report
 from memqos.kubelet.edits import fields_to_set_as_flags
 from memqos.memory_manager import ValidationResult
 from memqos.memory_manager.prediction import predict_startup
@@ -97,6 +98,9 @@ def report_node(
     files = ConfigFiles(
         inputs.host, inputs.config_files, node.access.flag_fields, inputs.log or ""
     )
+    if validation.reboot_risk is not None:
+        (risk,) = files.add_locations(Report(findings=[validation.reboot_risk])).findings
+        validation = evolve(validation, reboot_risk=risk)
     return evolve(validation, report=files.add_locations(validation.report))
 
 

@@ -1,0 +1,25 @@
+"""Tests for the findings and the status of a checkpoint validation."""
+
+import pytest
+
+from memqos import validate_checkpoint
+from memqos.kubelet.edits import edited_fields
+from memqos.memory_manager.validate import with_coverage
+from tests.support.static_node import static_node
+
+
+@pytest.mark.parametrize("tolerance", [None, "auto"])
+def test_percentage_is_a_reboot_risk_whose_fix_keeps_the_checkpoint(tolerance: str | None) -> None:
+    fields = {
+        "systemReserved": {"memory": "512Mi"},
+        "evictionHard": {"memory.available": "3.125%", "nodefs.available": "10%"},
+    }
+    node = with_coverage(static_node(fields, drift_tolerance=tolerance), is_rebaselined=True)
+
+    risk = validate_checkpoint(node).reboot_risk
+
+    assert risk is not None
+    edit = edited_fields(risk.advice)
+    assert edit == {"evictionHard": {"memory.available": "512Mi", "nodefs.available": "10%"}}
+    fixed = validate_checkpoint(with_coverage(static_node(fields | edit), is_rebaselined=True))
+    assert (fixed.result.reason, fixed.reboot_risk) == ("equal", None)
