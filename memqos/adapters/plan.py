@@ -25,6 +25,7 @@ from memqos.errors import HostIOError, InputError
 from memqos.findings import Note, Report
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import KubeletConfig, with_source
+from memqos.kubelet.feature_gates import unchecked_upgrade
 from memqos.kubelet.validation.cpu_manager import unreserved_cpu_errors
 from memqos.manifests.node import NodeChoice, NodeFacts
 from memqos.memory_manager.checkpoint.cpu import parse_cpu_state
@@ -94,7 +95,10 @@ class PlanInput:
             version = None if plan.version_assumed else plan.config.minor_version
             kubelet = self.kubelet.with_version(version)
             report = evolve(report, findings=complete_fixes(report.findings, host, kubelet))
-        plan = evolve(plan, report=self.report + report)
+        gates = unchecked_upgrade(
+            plan.config.kubelet.feature_gates, self.kubelet.version, plan.config.minor_version
+        )
+        plan = evolve(plan, report=self.report + report + Report(unchecked=gates))
         return suppress_plan(plan, suppressions, fail_on=fail_on, hidden_pods=hidden_pods)
 
     def sources(self, plan: Plan, directory: str = ".") -> SourceMap:

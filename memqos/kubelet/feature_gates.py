@@ -10,7 +10,7 @@ from functools import cache, lru_cache
 
 from attrs import field, frozen
 
-from memqos._util import nearest
+from memqos._util import format_names, nearest
 from memqos.findings import Note
 from memqos.kubelet._gate_table import KNOWN_GATES
 from memqos.versions import may_have_kep_6232
@@ -86,6 +86,23 @@ def unverified_gates(configured: Mapping[str, bool], minor_version: int) -> tupl
         f"and 1.{_OLDEST} rejects it: {errors[0]}"
     )
     return (Note(message, is_essential=True),)
+
+
+def unchecked_upgrade(
+    configured: Mapping[str, bool], current_version: int | None, new_version: int
+) -> tuple[Note, ...]:
+    """Return a note if an upgrade takes feature gates to a minor version that memqos lacks.
+
+    Any release can remove or lock a gate. There is no upgrade if `current_version` is None.
+    """
+    if not configured or current_version is None or new_version <= max(current_version, _NEWEST):
+        return ()
+    message = (
+        f"memqos knows feature gates only up to kubelet 1.{_NEWEST}, and 1.{new_version} will not "
+        f"start if it has removed or locked a configured gate ({format_names(configured)}). "
+        "Upgrade memqos, or check the Kubernetes release notes"
+    )
+    return (Note(message),)
 
 
 def is_upstream_gate(name: str) -> bool:

@@ -15,6 +15,7 @@ from memqos.errors import (
 )
 from memqos.findings import Note
 from memqos.kubelet.config import KubeletConfig, source_of, unknown_reservations
+from memqos.kubelet.feature_gates import unchecked_upgrade
 from memqos.kubelet.validation.rejections import (
     doubtful_refusal,
 )
@@ -117,11 +118,20 @@ def startup_doubt(inputs: ValidationInput) -> Note | None:
     """Say why kubelet may exit even if all checks pass, such as what `choose_version` ignored."""
     if coverage_of(inputs).config_gap:
         return coverage_of(inputs).config_gap
+    if doubt := upgrade_doubt(inputs):
+        return doubt
     if not inputs.version_assumed or coverage_of(inputs).assumed_version == DEFAULT_KUBELET:
         return None
     refusal = evaluate(with_coverage(inputs, assumed_version=DEFAULT_KUBELET))
     failures = (*refusal.memory_failures, *refusal.other_failures)
     return doubtful_refusal(failures, coverage_of(inputs).assumed_version)
+
+
+def upgrade_doubt(inputs: ValidationInput) -> Note | None:
+    """Return the `unchecked_upgrade` from the node's version to the one that is being checked."""
+    stated = source_of(inputs.config).minor_version if inputs.config else None
+    current = coverage_of(inputs).installed_version or stated
+    return next(iter(unchecked_upgrade(inputs.gates, current, inputs.minor_version)), None)
 
 
 def depends_on_version(inputs: ValidationInput, result: ValidationResult) -> bool:

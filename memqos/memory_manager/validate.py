@@ -93,6 +93,8 @@ class Coverage:
         may_run_guaranteed_pods: False only if it is known that no Guaranteed pod is running.
         is_rebaselined: Whether the checkpoint is re-baselined before each start of kubelet.
         assumed_version: The minor version whose rules apply if the version is unknown.
+        installed_version: The minor version that the node has now, if it was read. It differs
+            from the version to check in the preview of an upgrade.
     """
 
     is_node: bool = False
@@ -102,6 +104,7 @@ class Coverage:
     may_run_guaranteed_pods: bool = True
     is_rebaselined: bool = False
     assumed_version: int = DEFAULT_KUBELET
+    installed_version: int | None = None
 
 
 @frozen(kw_only=True, slots=False)  # for cached_property

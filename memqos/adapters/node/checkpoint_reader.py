@@ -30,6 +30,7 @@ from memqos.adapters.node.kubelet_flags import (
     read_recorded_root_dir,
 )
 from memqos.adapters.node.kubelet_state import is_rebaselined
+from memqos.adapters.node.kubelet_version import read_kubelet_version
 from memqos.adapters.node.memory import (
     CHECKPOINT,
     IOMEM,
@@ -60,6 +61,7 @@ from memqos.memory_manager.prediction import (
     require_matching_machine,
 )
 from memqos.memory_manager.validate import Coverage, coverage_of, with_coverage
+from memqos.versions import NEWEST_KUBELET
 
 
 _LOCAL_MACHINE = Note(
@@ -458,12 +460,15 @@ def _add_node_state(validation: ValidationInput, host: Host) -> ValidationInput:
     """
     config = validation.config
     has_pods = config is None or may_run_guaranteed_pods(host, config.cgroup_root)
+    # Reading the version can run kubelet's program, and only `upgrade_doubt` needs it.
+    installed = read_kubelet_version(host) if validation.minor_version > NEWEST_KUBELET else None
     return evolve(
         with_coverage(
             validation,
             is_node=True,
             may_run_guaranteed_pods=has_pods,
             is_rebaselined=is_rebaselined(host),
+            installed_version=installed[0] if installed else None,
         ),
         online_cpus=read_online_cpus(host, (node.id for node in validation.machine.nodes)),
         has_swap=has_swap(host),

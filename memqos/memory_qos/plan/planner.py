@@ -19,6 +19,7 @@ from memqos.errors import InputError, require_booleans
 from memqos.findings import Finding, Note, Report, Severity
 from memqos.kubelet.config import QOS_GATE, KubeletConfig, source_of, with_source
 from memqos.kubelet.edits import fields_to_set_as_flags, redirect_to_flags
+from memqos.kubelet.feature_gates import unchecked_upgrade
 from memqos.kubelet.validation import misspellings, validate_config
 from memqos.kubelet.validation.memory_manager import static_policy_doubt
 from memqos.kubelet.validation.rejections import doubtful_refusal
@@ -434,12 +435,13 @@ def compare_plans(current: Plan, proposed: Plan) -> Plan:
         message = "nothing was compared, because the current kubelet version is unknown"
         unknown = Report(unchecked=[Note(message, MissingInput.KUBELET_VERSION)])
         return evolve(proposed, report=proposed.report + unknown)
+    gates = unchecked_upgrade(new.kubelet.feature_gates, old.minor_version, new.minor_version)
     replaced = (
         Note(f"with the current configuration, {finding.message}")
         for finding in misspellings(old.kubelet)
         if finding.setting not in source_of(new.kubelet).misspelled_fields
     )
-    report = Report(notes=(*current.report.notes, *replaced)) + proposed.report
+    report = Report(notes=(*current.report.notes, *replaced), unchecked=gates) + proposed.report
     if not current.has_values:
         errors = (
             evolve(

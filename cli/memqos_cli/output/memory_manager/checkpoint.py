@@ -15,7 +15,7 @@ from memqos.memory_manager import (
     ValidationResult,
     Verdict,
 )
-from memqos.memory_manager.prediction import depends_on_version
+from memqos.memory_manager.prediction import depends_on_version, upgrade_doubt
 from memqos.memory_manager.remediation.advice import Remedy
 from memqos.memory_manager.report import CheckpointContents, state_notes
 from memqos.memory_manager.state import memory_map
@@ -154,6 +154,8 @@ def _headline(validation: CheckpointValidation, fail_on: Collection[str]) -> str
     if result.starts and failures and not result.order_dependent:
         return f"{failures[0].summary}."
     if result.starts and (unchecked := validation.report.unchecked):
+        if inputs is not None and upgrade_doubt(inputs):
+            return f"the feature gates could not be checked for kubelet 1.{inputs.minor_version}."
         return doubt_headline(unchecked[0])
     if result.starts and inputs is not None and inputs.config is None:
         return _comparison(result)
