@@ -120,11 +120,11 @@ def startup_doubt(inputs: ValidationInput) -> Note | None:
         return coverage_of(inputs).config_gap
     if doubt := upgrade_doubt(inputs):
         return doubt
-    if not inputs.version_assumed or coverage_of(inputs).assumed_version == DEFAULT_KUBELET:
+    if not inputs.version_assumed or inputs.minor_version == DEFAULT_KUBELET:
         return None
     refusal = evaluate(with_coverage(inputs, assumed_version=DEFAULT_KUBELET))
     failures = (*refusal.memory_failures, *refusal.other_failures)
-    return doubtful_refusal(failures, coverage_of(inputs).assumed_version)
+    return doubtful_refusal(failures, inputs.minor_version, evaluate(inputs).memory_failures)
 
 
 def upgrade_doubt(inputs: ValidationInput) -> Note | None:

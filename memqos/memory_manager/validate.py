@@ -22,6 +22,7 @@ from memqos.findings import Finding, Note
 from memqos.kubelet.config import KubeletConfig, config_notes, source_of
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates, unverified_gates
 from memqos.kubelet.loader import parse_kubelet
+from memqos.kubelet.validation import assume_version
 from memqos.kubelet.validation.rejections import (
     CPU_CHECKPOINT,
     MEMORY_CHECKPOINT,
@@ -54,7 +55,6 @@ from memqos.memory_manager.state import CheckpointContent, MachineState
 from memqos.memory_manager.static_policy import check_memory_manager
 from memqos.rules.kubelet import NUMA_NODE_LIMIT
 from memqos.versions import (
-    DEFAULT_KUBELET,
     Feature,
     kubelet_has,
     kubelet_warning,
@@ -92,7 +92,8 @@ class Coverage:
             lacks them. If there are any, `advise` never recommends removing the checkpoint.
         may_run_guaranteed_pods: False only if it is known that no Guaranteed pod is running.
         is_rebaselined: Whether the checkpoint is re-baselined before each start of kubelet.
-        assumed_version: The minor version whose rules apply if the version is unknown.
+        assumed_version: The minor version whose rules apply if the version is unknown. If None,
+            `assume_version` chooses it.
         installed_version: The minor version that the node has now, if it was read. It differs
             from the version to check in the preview of an upgrade.
     """
@@ -103,7 +104,7 @@ class Coverage:
     missing_inputs: tuple[MissingInput, ...] = ()
     may_run_guaranteed_pods: bool = True
     is_rebaselined: bool = False
-    assumed_version: int = DEFAULT_KUBELET
+    assumed_version: int | None = None
     installed_version: int | None = None
 
 
@@ -166,7 +167,11 @@ class ValidationInput:
     @property
     def minor_version(self) -> int:
         """The minor version whose rules apply."""
-        return self._known_version or self._coverage.assumed_version
+        return self._known_version or self._coverage.assumed_version or self._fitting_version
+
+    @cached_property
+    def _fitting_version(self) -> int:
+        return assume_version(evolve(self.config or KubeletConfig(), feature_gates=self.gates))
 
     @property
     def version_assumed(self) -> bool:

@@ -21,10 +21,16 @@ from memqos.kubelet.validation.policy_options import policy_option_errors
 from memqos.kubelet.validation.rejections import decide
 from memqos.kubelet.validation.topology import numa_limit_error, topology_errors
 from memqos.rules.kubelet import CONFIG_DIR_MISSING, UNKNOWN_KUBELET_FIELD
-from memqos.versions import NEWEST_KUBELET
+from memqos.versions import DEFAULT_KUBELET, NEWEST_KUBELET
 
 
-__all__ = ["cpu_and_topology_errors", "manager_errors", "misspellings", "validate_config"]
+__all__ = [
+    "assume_version",
+    "cpu_and_topology_errors",
+    "manager_errors",
+    "misspellings",
+    "validate_config",
+]
 
 
 def validate_config(
@@ -57,6 +63,18 @@ def validate_config(
         *qos_reserved_errors(config),
     )
     return decide(config, errors)
+
+
+def assume_version(config: KubeletConfig) -> int:
+    """Return the minor version whose rules apply to a configuration if the real one is unknown.
+
+    This is the default version, unless a newer supported one rejects fewer settings. The result
+    of a check is then never OK; see `doubtful_refusal`.
+    """
+    return min(
+        range(DEFAULT_KUBELET, NEWEST_KUBELET + 1),
+        key=lambda minor: len(validate_config(config, minor, kep_6232=True).findings),
+    )
 
 
 def _config_dir_errors(config: KubeletConfig) -> Iterator[Finding]:

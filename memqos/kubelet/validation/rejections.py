@@ -116,11 +116,19 @@ def _is_expected_elsewhere(path: str, source: ConfigSource) -> bool:
     return path in RESERVED_CPU and is_incomplete
 
 
-def doubtful_refusal(failures: Iterable[Finding], other_version: int) -> Note:
-    """Describe errors of the default version that the minor version `other_version` lacks."""
-    messages = "; ".join(failure.message.removesuffix(".") for failure in failures)
+def doubtful_refusal(
+    failures: Iterable[Finding], other_version: int, other_failures: Iterable[Finding] = ()
+) -> Note:
+    """Describe errors of the default version that the minor version `other_version` lacks.
+
+    `other_failures` are the errors of that version, which are left out of the description.
+    """
+    failures = list(failures)
+    shared = {(failure.code, failure.setting) for failure in other_failures}
+    own = [failure for failure in failures if (failure.code, failure.setting) not in shared]
+    messages = "; ".join(failure.message.removesuffix(".") for failure in own or failures)
     return Note(
-        f"the node's kubelet version is unknown, and 1.{DEFAULT_KUBELET} refuses to start for a "
+        f"the kubelet version is unknown. Version 1.{DEFAULT_KUBELET} refuses to start for a "
         f"reason that 1.{other_version} does not have ({messages})",
         MissingInput.KUBELET_VERSION,
     )

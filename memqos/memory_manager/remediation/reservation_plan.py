@@ -24,7 +24,8 @@ from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.feature_gates import unverified_gates
 from memqos.kubelet.reservations import unknown_total
 from memqos.kubelet.validation import misspellings, validate_config
-from memqos.kubelet.validation.rejections import state_caution
+from memqos.kubelet.validation.allocatable import reservation_errors
+from memqos.kubelet.validation.rejections import doubtful_refusal, state_caution
 from memqos.memory_manager.allocation import Allocation, summarize_allocation
 from memqos.memory_manager.checkpoint.loader import LoadFailure
 from memqos.memory_manager.config import placeholder_machine, recorded_reservations
@@ -44,7 +45,7 @@ from memqos.memory_manager.validate import ValidationInput, coverage_of, evaluat
 from memqos.quantity import format_bytes
 from memqos.rules import memory_manager as rules
 from memqos.serialize import document, pick
-from memqos.versions import kubelet_warning
+from memqos.versions import DEFAULT_KUBELET, NEWEST_KUBELET, kubelet_warning
 
 
 _NO_CONFIG = Note(
@@ -143,8 +144,10 @@ def plan_reservation(
     """
     require_type(inputs, ValidationInput, "inputs")
     config = inputs.config or KubeletConfig()
-    if error := unknown_total(config.with_fields(changed_fields(config, reservations or {}))):
+    proposed = config.with_fields(changed_fields(config, reservations or {}))
+    if error := unknown_total(proposed):
         raise error
+    doubts = _version_doubts(inputs, proposed)
     has_sizes = coverage_of(inputs).machine_known or bool(inputs.stored_state)
     if not has_sizes:
         inputs = _without_sizes(inputs, reservations or {}, numa_nodes, has_pod=bool(requests))
@@ -159,7 +162,7 @@ def plan_reservation(
             recorded=recorded_reservations(inputs.loaded),
             image_bytes=image_headroom(inputs.kernel_image),
             numa_nodes=numa_nodes,
-            minor_version=inputs.minor_version,
+            minor_version=NEWEST_KUBELET if doubts else inputs.minor_version,
         )
     if not has_sizes:
         nodes = (evolve(node, memory_bytes=None, pods_bytes=None) for node in reservation.nodes)
@@ -177,13 +180,23 @@ def plan_reservation(
         report=Report(
             findings=_findings(reservation, admission),
             skipped=reservation.skipped,
-            unchecked=admission.unchecked if admission else (),
+            unchecked=(*doubts, *(admission.unchecked if admission else ())),
             notes=(*_notes(inputs, reservation, rollout), *(admission.notes if admission else ())),
         ),
         requests=requests,
         allocation=allocation,
         admission=admission,
     )
+
+
+def _version_doubts(inputs: ValidationInput, config: KubeletConfig) -> tuple[Note, ...]:
+    """Return a note if the assumed version rejects reservations that the newest one accepts."""
+    # A node's own files can show that it runs the newest version.
+    assumed = inputs.minor_version if coverage_of(inputs).is_node else DEFAULT_KUBELET
+    errors = list(reservation_errors(config, assumed)) if inputs.version_assumed else []
+    if not errors or any(reservation_errors(config, NEWEST_KUBELET)):
+        return ()
+    return (doubtful_refusal(errors, NEWEST_KUBELET),)
 
 
 def _without_sizes(
@@ -243,7 +256,7 @@ def _notes(
     if warning := kubelet_warning(inputs.minor_version):
         yield Note(warning)
     yield from unverified_gates(inputs.gates, inputs.minor_version)
-    if doubt := startup_doubt(inputs):
+    if (doubt := startup_doubt(inputs)) and not _version_doubts(inputs, reservation.config):
         message = f"{doubt.message}; this result is for 1.{inputs.minor_version}"
         yield evolve(doubt, message=message)
     if not reservation.fields:

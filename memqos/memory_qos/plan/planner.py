@@ -20,7 +20,7 @@ from memqos.findings import Finding, Note, Report, Severity
 from memqos.kubelet.config import QOS_GATE, KubeletConfig, source_of, with_source
 from memqos.kubelet.edits import fields_to_set_as_flags, redirect_to_flags
 from memqos.kubelet.feature_gates import unchecked_upgrade
-from memqos.kubelet.validation import misspellings, validate_config
+from memqos.kubelet.validation import assume_version, misspellings, validate_config
 from memqos.kubelet.validation.memory_manager import static_policy_doubt
 from memqos.kubelet.validation.rejections import doubtful_refusal
 from memqos.manifests import NodeFacts
@@ -103,7 +103,8 @@ def plan_cgroups(
         pods: Manifests as text, mappings or client objects, or parsed pods. Pods that are bound
             to another node than `node` are skipped.
         kubelet_version: Such as ``"1.38"``. Defaults to the version of `node`, then to the one
-            that `config` states, then to 1.37.
+            that `config` states, then to 1.37. If only a newer version accepts `config`, that
+            version is assumed, and the result is never OK.
         driver: The cgroup driver. Defaults to the configured one, then to systemd.
         colocated: Whether all pods and their replicas run on this node. By default, the check of
             the node's total requests adds up only DaemonSets and pods with ``spec.nodeName``.
@@ -144,7 +145,7 @@ def plan_cgroups(
         raise InputError(problem)
     if driver:  # no other file can change it
         kubelet = with_source(kubelet, stated=source_of(kubelet).stated | {"cgroupDriver"})
-    settings = resolve_config(kubelet, minor_version=minor_version)
+    settings = _resolve_settings(kubelet, minor_version)
     default_driver = (
         Driver.CGROUPFS if source_of(kubelet).is_talos or node.is_talos else Driver.SYSTEMD
     )
@@ -195,6 +196,18 @@ def _estimates_high(plan: Plan) -> bool:
     return any(
         "memory.high" in item.files and "memory.max" not in item.files for item in plan.cgroups
     )
+
+
+def _resolve_settings(kubelet: KubeletConfig, minor_version: int | None) -> MemoryQOSConfig:
+    """Resolve a configuration. Errors that only the assumed version has become unchecked."""
+    settings = resolve_config(kubelet, minor_version=minor_version)
+    if not (settings.version_assumed and settings.errors):
+        return settings
+    newer = resolve_config(kubelet, minor_version=None, assumed_version=assume_version(kubelet))
+    if newer.minor_version == settings.minor_version:
+        return settings
+    doubt = doubtful_refusal(settings.errors, newer.minor_version, newer.errors)
+    return evolve(newer, validation=newer.validation + Report(unchecked=[doubt]))
 
 
 def _version_note(node: NodeFacts) -> Note:
@@ -260,7 +273,7 @@ def _preview_fix(finding: Finding, plan: Plan, pods: Sequence[Pod], *, colocated
         else:  # the only other fix is a kernel parameter
             node = evolve(node, cgroup_version=2)
     try:
-        config = resolve_config(kubelet, minor_version=version)
+        config = _resolve_settings(kubelet, version)
     except InputError:  # the fix enables Memory QoS on an unsupported version
         return finding
     fixed = _checked_plan(config, node, pods, plan.driver, colocated=colocated)
@@ -431,7 +444,8 @@ def compare_plans(current: Plan, proposed: Plan) -> Plan:
     changes = changes_between(current, proposed) if has_values else ()
     is_tighter = tightens_throttling(current, proposed, changes)
     proposed = with_stall_severity(proposed, Severity.WARNING if is_tighter else Severity.INFO)
-    if current.version_assumed and not proposed.version_assumed:
+    is_same_assumption = proposed.version_assumed and old.minor_version == new.minor_version
+    if current.version_assumed and not is_same_assumption:
         message = "nothing was compared, because the current kubelet version is unknown"
         unknown = Report(unchecked=[Note(message, MissingInput.KUBELET_VERSION)])
         return evolve(proposed, report=proposed.report + unknown)

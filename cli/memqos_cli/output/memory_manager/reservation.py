@@ -61,6 +61,8 @@ def _headline(plan: ReservationPlan) -> str:
         return f"kubelet would reject this reservation under the Static policy. {reason}"
     if not plan.reservation.fields:
         return "the policy None needs no reservedMemory. For Static, pass --system-reserved."
+    if not plan.report.is_conclusive:
+        return "whether kubelet accepts this reservation depends on its version."
     sizes = [node.reserved_bytes for node in plan.reservation.nodes if node.reserved_bytes]
     return f"reserve a total of {format_bytes(sum(sizes))} on {counted(len(sizes), 'NUMA node')}."
 

@@ -174,7 +174,8 @@ def test_output_preserves_other_resources_and_eviction_signals(tmp_path: Path) -
     ],
 )
 def test_invalid_reservation_exits_1_with_the_kubelet_message(amount: str, message: str) -> None:
-    result = memqos("reserve-memory", "--machine-info", MACHINE, "--system-reserved", amount)
+    options = ("--machine-info", MACHINE, "--kubelet-version", "1.37")
+    result = memqos("reserve-memory", *options, "--system-reserved", amount)
 
     assert result.code == 1
     assert result.out.startswith(REJECTED)
