@@ -220,11 +220,15 @@ def require_matching_machine(inputs: ValidationInput) -> None:
     """
     _require_complete_config(inputs)
     result = evaluate(inputs)
-    depends_on_machine = (
+    if depends_on_machine(result) and not result.starts:
+        raise OtherMachineError(inputs)
+
+
+def depends_on_machine(result: ValidationResult) -> bool:
+    """Return whether a result could be different on a machine with other NUMA nodes."""
+    return bool(
         result.expected or result.excess or result.reason is Reason.RESERVED_MEMORY_UNKNOWN_NODE
     )
-    if depends_on_machine and not result.starts:
-        raise OtherMachineError(inputs)
 
 
 def _require_hugepages(inputs: ValidationInput, result: ValidationResult) -> None:

@@ -12,6 +12,7 @@ from memqos._util import sentence
 from memqos.advice import KUBELET_CONFIGURATION, Edit, MissingInput, SkippedCheck, Step, fix
 from memqos.findings import Finding, Location, Note, Report
 from memqos.kubelet.config import MEMORY_AVAILABLE, eviction_threshold_bytes, source_of
+from memqos.kubelet.feature_gates import describe_gate_repair
 from memqos.kubelet.validation import misspellings
 from memqos.kubelet.validation.rejections import CPU_CHECKPOINT, POOL_ASSUMPTION, state_caution
 from memqos.memory_manager.checkpoint.encoder import machine_state_document
@@ -20,6 +21,7 @@ from memqos.memory_manager.config import ToleranceSource
 from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.prediction import (
     OtherMachineError,
+    depends_on_machine,
     hidden_excess,
     predict_startup,
     startup_doubt,
@@ -31,6 +33,7 @@ from memqos.memory_manager.remediation.advice import (
     advise,
     advise_failure,
     advise_with_excess,
+    later_failures,
     with_unseen_cpu_state,
 )
 from memqos.memory_manager.remediation.rebaseline import unknown_field_refusal
@@ -45,7 +48,7 @@ from memqos.memory_manager.validate import (
 )
 from memqos.quantity import bytes_quantity
 from memqos.rules import memory_manager as rules
-from memqos.rules.kubelet import CONFIG_DIR_MISSING
+from memqos.rules.kubelet import CONFIG_DIR_MISSING, GATE_INVALID
 from memqos.serialize import document, pick
 
 
@@ -209,7 +212,7 @@ def report_validation(
     """Describe each failed startup check as a finding, with the steps that fix it.
 
     A rejected setting has the same code as in `memqos.plan_cgroups`. It is reported even if
-    kubelet would stop at the checkpoint before it reaches that setting.
+    kubelet would stop at another error before it reaches that setting.
 
     Args:
         inputs: The node that was validated.
@@ -226,7 +229,8 @@ def report_validation(
     node = node or NodeContext()
     skipped = result.skipped
     hidden = hidden_excess(inputs, result)
-    if hidden and any(note.needs is MissingInput.MATCHING_MACHINE for note in node.notes):
+    is_other_machine = any(note.needs is MissingInput.MATCHING_MACHINE for note in node.notes)
+    if hidden and is_other_machine:
         hidden = None  # The reservations may well fit the node that the checkpoint came from.
         skipped += (SkippedCheck(RESERVATION_FITS, MissingInput.MATCHING_MACHINE),)
     remedy = advise_with_excess(inputs) if hidden else advise(inputs, result)
@@ -234,13 +238,18 @@ def report_validation(
     risk = _drift_risk(inputs, result, node)
     if risk and remedy.action is Action.NONE:
         remedy = evolve(remedy, explanation=f"{remedy.explanation} {risk.message}")
-    findings = list(_memory_findings(result, remedy, node))
-    if inputs.config and source_of(inputs.config).is_pool and result.reason in WRONG_TOTAL:
-        findings = [
-            evolve(item, message=f"{item.message}; {POOL_ASSUMPTION}") for item in findings
-        ]
-    if hidden:
-        findings += _memory_findings(hidden, remedy, node)
+    failures = [(result, remedy), *([(hidden, remedy)] if hidden else [])]
+    failures += (
+        (later, explained)
+        for later, explained in later_failures(inputs, result, remedy)
+        if not (is_other_machine and depends_on_machine(later))
+    )
+    distinct = {
+        (finding.code, finding.message): _with_config_details(finding, inputs, failed)
+        for failed, explained in failures
+        for finding in _memory_findings(failed, explained, node)
+    }
+    findings = list(distinct.values())
     for failure in result.other_failures:
         fix = _cover_unseen_state(inputs, advise_failure(inputs, failure))
         location = None if failure.advice.edits else node.state_location(CPU_CHECKPOINT)
@@ -268,6 +277,24 @@ def report_validation(
         pod_names=node.pod_names,
         reboot_risk=_threshold_risk(inputs, result, risk) or risk,
     )
+
+
+def _with_config_details(
+    finding: Finding, inputs: ValidationInput, result: ValidationResult
+) -> Finding:
+    """Add the feature gate to remove, or the assumption on which a wrong total rests."""
+    if finding.rule is GATE_INVALID:
+        own = {
+            name: value
+            for name, value in inputs.gates.items()
+            if finding.setting == f"featureGates.{name}"
+        }
+        repair = describe_gate_repair(own or inputs.gates, inputs.minor_version)
+        diagnosis = f"{finding.evidence['diagnosis']} {repair}."
+        return evolve(finding, evidence={**finding.evidence, "diagnosis": diagnosis})
+    if inputs.config and source_of(inputs.config).is_pool and result.reason in WRONG_TOTAL:
+        return evolve(finding, message=f"{finding.message}; {POOL_ASSUMPTION}")
+    return finding
 
 
 def state_notes(inputs: ValidationInput | None) -> list[Note]:

@@ -368,6 +368,7 @@ def evaluate(
             pod_level_gate=settings.pod_level_gate,
             version_assumed=inputs.version_assumed,
         ),
+        *cpu.findings[1:],
         check_swap(inputs.config, has_swap=inputs.has_swap),
         check_cgroup_version(
             inputs.config,

@@ -411,7 +411,7 @@ REFUSED: list[Any] = [
     ({"evictionMinimumReclaim": {"memory.available": "0%"}}, ["eviction-invalid"]),
     ({"evictionMinimumReclaim": {"memory.available": "0Mi"}}, []),
     (SYSTEM | {"reservedSystemCPUs": "0"}, ["reservation-invalid"]),
-    ({"memoryManagerPolicy": "static"}, ["manager-policy-invalid"]),
+    ({"memoryManagerPolicy": "static"}, ["manager-policy-invalid", "reserved-memory-invalid"]),
     ({"memoryManagerPolicy": "BestEffort"}, ["manager-policy-invalid"]),
     ({"topologyManagerPolicy": "SingleNUMANode"}, ["manager-policy-invalid"]),
     ({"reservedMemory": [{"limits": {"memory": "0"}}]}, ["reserved-memory-invalid"]),

@@ -76,8 +76,10 @@ class ConfigFiles(NamedTuple):
 
     def _locate(self, finding: Finding) -> Location | None:
         path = finding.setting.split(".") if finding.setting else []
-        keys = [*reversed(path), *edited_fields(finding.advice)]
-        keys += [_REQUIRED_BY[key] for key in keys if key in _REQUIRED_BY]
+        keys = []
+        # The edited fields come last, because a fix can also correct unrelated errors.
+        for names in (path[::-1], list(edited_fields(finding.advice))):
+            keys += [*names, *(_REQUIRED_BY[name] for name in names if name in _REQUIRED_BY)]
         return locate_setting(keys, self.names, self.host)
 
     def _read(self) -> tuple[str, ConfigFragment | None]:

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
+from attrs import evolve
+
 from memqos.findings import Finding, Report, Severity
 from memqos.kubelet.config import KubeletConfig, source_of
-from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
+from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, repair_gates, resolve_gates
 from memqos.kubelet.validation.allocatable import (
     enforce_errors,
     qos_reserved_errors,
@@ -18,7 +20,7 @@ from memqos.kubelet.validation.features import gate_errors, gated_field_errors, 
 from memqos.kubelet.validation.memory_manager import memory_manager_errors, reserved_memory_errors
 from memqos.kubelet.validation.node import capacity_errors
 from memqos.kubelet.validation.policy_options import policy_option_errors
-from memqos.kubelet.validation.rejections import decide
+from memqos.kubelet.validation.rejections import decide, with_corrections
 from memqos.kubelet.validation.topology import numa_limit_error, topology_errors
 from memqos.rules.kubelet import CONFIG_DIR_MISSING, UNKNOWN_KUBELET_FIELD
 from memqos.versions import DEFAULT_KUBELET, NEWEST_KUBELET
@@ -49,8 +51,12 @@ def validate_config(
     """
     gates = resolve_gates(config.feature_gates, minor_version, kep_6232=kep_6232)
     feature_errors = list(gate_errors(config, gates, minor_version))
-    if not decide(config, feature_errors).findings:
-        feature_errors += gated_field_errors(config, minor_version)
+    usable = config
+    if decide(
+        config, feature_errors
+    ).findings:  # Report what remains once the gates are corrected.
+        usable = evolve(config, feature_gates=repair_gates(config.feature_gates, minor_version))
+    feature_errors += gated_field_errors(usable, minor_version)
     errors = (
         *_config_dir_errors(config),
         *feature_errors,
@@ -115,8 +121,8 @@ def manager_errors(
 ) -> Report:
     """Return the startup errors of kubelet's resource managers; see `decide`.
 
-    Checks that need the node's NUMA topology are skipped. As in checkpoint validation, the Memory
-    Manager's checks and the capacity check end at the first one that fails.
+    Checks that need the node's NUMA topology are skipped. Unlike kubelet, this function
+    continues after an error, and checks the policy ``static`` as if it were ``Static``.
 
     Args:
         config: A configuration that `validate_config` accepts.
@@ -126,11 +132,14 @@ def manager_errors(
         kep_6232: Whether to assume that kubelet implements KEP-6232.
     """
     errors = list(memory_manager_errors(config, capacity_bytes, hugepages))
-    if not errors and kep_6232 and config.memory_manager_policy in ("None", "Static"):
+    policy = config.memory_manager_policy
+    if policy != "Static" and policy.lower() == "static":
+        config = with_corrections(config, errors)
+        errors += memory_manager_errors(config, capacity_bytes, hugepages)
+    if kep_6232 and config.memory_manager_policy in ("None", "Static"):
         gates = resolve_gates(config.feature_gates, minor_version, kep_6232=True).on
         errors += policy_option_errors(config, gate=DRIFT_TOLERANCE_GATE in gates)
-    if not decide(config, errors).findings:
-        errors += capacity_errors(config, capacity_bytes, hugepages)
+    errors += capacity_errors(config, capacity_bytes, hugepages)
     return cpu_and_topology_errors(config, minor_version) + decide(config, errors)
 
 

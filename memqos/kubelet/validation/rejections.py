@@ -10,6 +10,7 @@ from attrs import evolve, frozen
 from memqos.advice import KUBELET_CONFIGURATION, Edit, MissingInput, SkippedCheck, Step, fix
 from memqos.findings import Finding, Note, Report, Rule
 from memqos.kubelet.config import ConfigSource, KubeletConfig, source_of
+from memqos.kubelet.edits import edited_fields
 from memqos.versions import DEFAULT_KUBELET
 
 
@@ -21,6 +22,8 @@ INVALID = "invalid configuration: "
 POOL_ASSUMPTION = "this assumes that no other file configures kubelet"
 #: The settings that reserve CPU.
 RESERVED_CPU = ("reservedSystemCPUs", "systemReserved.cpu", "kubeReserved.cpu")
+#: How often to validate a configuration again, because correcting one error can reveal another.
+VALIDATION_STAGES = 3
 UNPINNED = "The memory of Guaranteed pods is no longer pinned to NUMA nodes."
 
 _ALLOCATABLE_CHANGES = "The node's allocatable resources change."
@@ -132,6 +135,13 @@ def doubtful_refusal(
         f"reason that 1.{other_version} does not have ({messages})",
         MissingInput.KUBELET_VERSION,
     )
+
+
+def with_corrections(config: KubeletConfig, errors: Iterable[Finding]) -> KubeletConfig:
+    """Return the configuration after the edits that the errors advise."""
+    for error in errors:
+        config = config.with_fields(edited_fields(error.advice))
+    return config
 
 
 def describe_changes(fields: Mapping[str, object]) -> tuple[str, ...]:

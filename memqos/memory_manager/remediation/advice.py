@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 
 from attrs import Factory, evolve, field, frozen
 
 from memqos._util import StrEnum, sentence
-from memqos.advice import AdviceType
+from memqos.advice import AdviceType, MissingInputError
 from memqos.errors import require_type
 from memqos.findings import Finding
 from memqos.kubelet.config import source_of
 from memqos.kubelet.edits import edited_fields
-from memqos.kubelet.feature_gates import describe_gate_repair
 from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE
 from memqos.kubelet.validation.rejections import (
     CPU_CHECKPOINT,
@@ -23,10 +22,10 @@ from memqos.kubelet.validation.rejections import (
 )
 from memqos.memory_manager.assignments import AssignmentFailure
 from memqos.memory_manager.checkpoint.loader import LoadFailure
-from memqos.memory_manager.config import POD_LEVEL_GATE, reservation_doubt
+from memqos.memory_manager.config import POD_LEVEL_GATE, excess_reservation, reservation_doubt
 from memqos.memory_manager.drift_cause import explain_drift, is_crash_kernel_loss
 from memqos.memory_manager.iomem import ImageStatus, KernelImage
-from memqos.memory_manager.prediction import require_verdict
+from memqos.memory_manager.prediction import hidden_excess, predict_startup, require_verdict
 from memqos.memory_manager.reasons import (
     OPTION_ERRORS,
     POLICY_ERRORS,
@@ -60,6 +59,7 @@ _MAX_TOLERANCE_BYTES = 256 * 1024 * 1024
 
 _STILL_FAILS = "kubelet will still fail, so resolve this before you restart it."
 _CONFIG_ERRORS = (*POLICY_ERRORS, *RESERVATION_ERRORS, *OPTION_ERRORS, Reason.CONFIG_INVALID)
+_RESERVATIONS = frozenset({"reservedMemory", "systemReserved", "kubeReserved", "evictionHard"})
 _ASSIGNMENTS = (
     Reason.ASSIGNMENT_COUNT_DIFFERS,
     Reason.CELLS_DIFFER,
@@ -230,6 +230,54 @@ def complete_remedy(inputs: ValidationInput, remedy: Remedy) -> Remedy:
         needs_drain=any(item.needs_drain for item in resets),
         side_effects=tuple(dict.fromkeys((*describe_changes(fields), *effects))),
     )
+
+
+def later_failures(
+    inputs: ValidationInput, result: ValidationResult, remedy: Remedy
+) -> Iterator[tuple[ValidationResult, Remedy]]:
+    """Yield the failures that kubelet reaches only after a rejected setting is corrected.
+
+    kubelet stops at its first error, but `remedy` corrects all of them. To find the others, this
+    applies the remedy to one error at a time.
+
+    Yields:
+        Each failed result, and a copy of `remedy` that explains the cause of that failure.
+    """
+    applied: dict[str, object] = {}
+    for _ in range(_MAX_CORRECTIONS):
+        if inputs.config is None or result.reason not in _CONFIG_ERRORS:
+            return
+        if result.reason in RESERVATION_ERRORS and (
+            excess := excess_reservation(inputs.config, inputs.machine)
+        ):
+            yield evolve(result, excess=excess), remedy
+        fields = _own_fields(result, remedy)
+        if {**applied, **fields} == applied:
+            return
+        applied.update(fields)
+        inputs = _with_fields(inputs, fields)
+        try:
+            result = predict_startup(inputs)
+        except MissingInputError:  # Whether there is another failure depends on unknown data.
+            return
+        # New reservations can invalidate a checkpoint that has no error of its own.
+        is_side_effect = not result.rejects_config and not _RESERVATIONS.isdisjoint(applied)
+        if result.memory_checks_pass or is_side_effect:
+            return
+        yield result, evolve(remedy, explanation=_choose_remedy(inputs, result).explanation)
+        if hidden := hidden_excess(inputs, result):
+            yield hidden, remedy
+
+
+def _own_fields(result: ValidationResult, remedy: Remedy) -> dict[str, object]:
+    """Return the changes that correct the rejected settings of `result`, and no others."""
+    failures = result.memory_failures
+    if result.reason is Reason.CONFIG_INVALID:
+        return {
+            name: value for item in failures for name, value in edited_fields(item.advice).items()
+        }
+    names = _RESERVATIONS if result.reason in RESERVATION_ERRORS else {failures[0].setting}
+    return {name: value for name, value in remedy.fields.items() if name in names}
 
 
 def _remaining_remedies(inputs: ValidationInput) -> list[Remedy]:
@@ -442,8 +490,6 @@ def _configure(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
             explanation = f"kubelet rejects amounts such as 1.5Gi in reservedMemory. {explanation}"
     elif decision.reason is Reason.UNKNOWN_POLICY and policy:
         explanation += f' (did you mean "{policy}"?)'
-    if "featureGates" in fields:
-        explanation += f". {describe_gate_repair(inputs.gates, inputs.minor_version)}"
     if not fields:
         return Remedy(action=Action.INVESTIGATE, explanation=explanation)
     return Remedy(action=Action.CONFIGURE, explanation=explanation, fields=fields)

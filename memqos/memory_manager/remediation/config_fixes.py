@@ -23,6 +23,7 @@ from memqos.kubelet.reservations import (
 from memqos.kubelet.validation import cpu_and_topology_errors, validate_config
 from memqos.kubelet.validation.memory_manager import memory_manager_errors, whole_reservations
 from memqos.kubelet.validation.policy_options import repair_options
+from memqos.kubelet.validation.rejections import VALIDATION_STAGES
 from memqos.memory_manager.config import (
     excess_reservation,
     node_reservation,
@@ -41,8 +42,6 @@ from memqos.versions import Feature, kubelet_has
 
 # The same as kubelet's default hard eviction threshold.
 _DEFAULT_RESERVATION = "100Mi"
-# Correcting one error can reveal another.
-_VALIDATION_STAGES = 3
 
 
 def loses_pinning(inputs: ValidationInput, policy: str) -> bool:
@@ -63,7 +62,7 @@ def repair_config(inputs: ValidationInput) -> dict[str, object]:
     fixed = evolve(config, feature_gates=inputs.gates)
     corrections: dict[str, object] = {}
     has_kep = inputs.configured_assumption is not None
-    for _ in range(_VALIDATION_STAGES):
+    for _ in range(VALIDATION_STAGES):
         for error in validate_config(fixed, inputs.minor_version, kep_6232=has_kep).findings:
             corrections.update(edited_fields(error.advice))
         fixed = fixed.with_fields(corrections)
@@ -75,23 +74,27 @@ def repair_config(inputs: ValidationInput) -> dict[str, object]:
         for error in cpu_and_topology_errors(fixed, inputs.minor_version).findings:
             corrections.update(edited_fields(error.advice))
         return corrections
-    for repair in (
-        _fix_policy,
-        _fix_options,
-        _fix_reservations,
-        _fix_hugepages,
-        _fix_reserved_memory,
-    ):
-        fixed = repair(inputs, fixed)
-    corrected = evolve(inputs, config=fixed, feature_gates={}, drift_tolerance=None)
-    cause = evaluate(corrected).cause
-    if isinstance(cause, ConfigRejection) and cause.reason is not Reason.POLICY_MISMATCH:
+    fixed = _fix_options(inputs, _fix_policy(inputs, fixed))
+    # If another setting was the only error, the reservations must stay as they are.
+    is_corrected = _is_rejected(
+        inputs, evolve(config, feature_gates=inputs.gates)
+    ) and not _is_rejected(inputs, fixed)
+    if not is_corrected or excess_reservation(fixed, inputs.machine):
+        for repair in (_fix_reservations, _fix_hugepages, _fix_reserved_memory):
+            fixed = repair(inputs, fixed)
+    if _is_rejected(inputs, fixed):
         return {}
     before = _fields(config)
     after = _fields(fixed)
-    if any(item.has_fraction for item in config.reserved_memory):
+    if not is_corrected and any(item.has_fraction for item in config.reserved_memory):
         corrections["reservedMemory"] = after["reservedMemory"]
     return corrections | {name: value for name, value in after.items() if value != before[name]}
+
+
+def _is_rejected(inputs: ValidationInput, config: KubeletConfig) -> bool:
+    """Return whether kubelet rejects a configuration on this node, whatever its checkpoint is."""
+    cause = evaluate(evolve(inputs, config=config, feature_gates={}, drift_tolerance=None)).cause
+    return isinstance(cause, ConfigRejection) and cause.reason is not Reason.POLICY_MISMATCH
 
 
 def _fields(config: KubeletConfig) -> dict[str, object]:

@@ -11,7 +11,7 @@ from memqos._util import parse_int
 from memqos.advice import KUBELET_CONFIGURATION, NODE, Advice, Edit, Step, fix, no_action
 from memqos.findings import Finding, Report, Rule, Severity
 from memqos.kubelet.edits import edited_fields
-from memqos.kubelet.validation import cpu_and_topology_errors, manager_errors
+from memqos.kubelet.validation import cpu_and_topology_errors, manager_errors, validate_config
 from memqos.kubelet.validation.cpu_manager import unreserved_cpu_errors
 from memqos.kubelet.validation.features import DRA_GATE
 from memqos.kubelet.validation.node import (
@@ -20,7 +20,7 @@ from memqos.kubelet.validation.node import (
     requires_cgroup_v2,
     systemd_driver_errors,
 )
-from memqos.kubelet.validation.rejections import decide
+from memqos.kubelet.validation.rejections import VALIDATION_STAGES, decide, with_corrections
 from memqos.manifests import NodeFacts
 from memqos.manifests.affinity import NodeRequirement, NodeTerms, can_match
 from memqos.manifests.pod import Pod, object_path, pod_request, to_bytes
@@ -68,18 +68,28 @@ def startup_errors(plan: Plan, *, is_running: bool) -> Report:
     memoryManagerPolicyOptions and the reserved CPUs, so these are not checked.
     """
     config, node = plan.config, plan.node
-    if config.errors:
+    # kubelet stops at its first error. Correct those settings to find the errors behind them.
+    corrected, errors, report = config.kubelet, config.errors, config.validation
+    for _ in range(VALIDATION_STAGES):
+        if not errors:
+            break
+        corrected = with_corrections(corrected, errors)
+        errors = validate_config(
+            corrected, config.minor_version, kep_6232=config.version_assumed
+        ).findings
+        report += Report(findings=errors)
+    if errors:
         managers = cpu_and_topology_errors(config.kubelet, config.minor_version)
     else:
         managers = manager_errors(
-            config.kubelet,
+            corrected,
             config.minor_version,
             capacity_bytes=node.capacity_bytes,
             hugepages=dict(node.hugepages_by_size or ()) or None,
             kep_6232=config.may_have_kep_6232 and not is_running,
         )
     others = decide(config.kubelet, _other_errors(plan, is_running=is_running))
-    return config.validation + managers + others
+    return report + managers + others
 
 
 def _other_errors(plan: Plan, *, is_running: bool) -> Iterator[Finding]:

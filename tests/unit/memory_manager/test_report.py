@@ -6,7 +6,7 @@ from memqos import plan_cgroups, validate_checkpoint
 from memqos.advice import MissingInput
 from memqos.kubelet.edits import edited_fields
 from memqos.memory_manager.validate import with_coverage
-from tests.support.static_node import static_node
+from tests.support.static_node import MIB, machine, reserved_memory, static_node
 
 
 @pytest.mark.parametrize("tolerance", [None, "auto"])
@@ -34,7 +34,7 @@ def test_percentage_is_a_reboot_risk_whose_fix_keeps_the_checkpoint(tolerance: s
         {"kubeReserved": {"hugepages-2Mi": "2Mi"}},
     ],
 )
-@pytest.mark.parametrize(("factor", "codes"), [(None, [])])
+@pytest.mark.parametrize(("factor", "codes"), [(None, []), (90, ["factor-range"])])
 def test_setting_of_a_newer_version_is_not_an_error_of_the_assumed_one(
     fields: dict[str, object], factor: int | None, codes: list[str]
 ) -> None:
@@ -44,3 +44,59 @@ def test_setting_of_a_newer_version_is_not_an_error_of_the_assumed_one(
     for report in (validate_checkpoint(node).report, plan_cgroups(node.config).report):
         assert [finding.code for finding in report.failures()] == codes
         assert [note.needs for note in report.unchecked] == [MissingInput.KUBELET_VERSION]
+
+
+@pytest.mark.parametrize(
+    ("fields", "codes", "changed"),
+    [
+        ({"memoryThrottlingFactor": 90}, ["factor-range"], ["memoryThrottlingFactor"]),
+        ({"reservedMemory": []}, ["reserved-memory-invalid"], ["reservedMemory"]),
+        (
+            {"memoryManagerPolicy": "static", "reservedMemory": []},
+            ["manager-policy-invalid", "reserved-memory-invalid"],
+            ["memoryManagerPolicy", "reservedMemory"],
+        ),
+        (
+            {"reservedMemory": reserved_memory("512Mi", "512Mi")},
+            ["system-reserved-differs"],
+            ["reservedMemory"],
+        ),
+        (
+            {"systemReserved": {"memory": "99Gi"}},
+            ["reserved-memory-invalid", "reservation-exceeds-capacity"],
+            ["systemReserved"],
+        ),
+        (
+            {"cpuManagerPolicy": "Static", "reservedSystemCPUs": "0 1"},
+            ["manager-policy-invalid", "reservation-invalid"],
+            ["cpuManagerPolicy", "reservedSystemCPUs"],
+        ),
+        (
+            {
+                "systemReserved": {"memory": "512Mi"},
+                "evictionHard": {"memory.available": "3.125%"},
+            },
+            [],
+            [],
+        ),
+    ],
+)
+def test_each_field_of_a_fix_has_a_finding_with_its_own_cause(
+    fields: dict[str, object], codes: list[str], changed: list[str]
+) -> None:
+    node = static_node({"featureGates": {"MemoryQos": True}, **fields})
+
+    gate, *others = validate_checkpoint(node).report.findings
+
+    assert [finding.code for finding in (gate, *others)] == ["gate-invalid", *codes]
+    assert edited_fields(gate.advice).keys() == {"featureGates", *changed}
+    assert "MemoryQos" in gate.evidence["diagnosis"]
+    assert not any("MemoryQos" in str(finding.evidence) for finding in others)
+
+
+def test_drift_behind_a_rejected_setting_has_its_own_finding() -> None:
+    node = static_node({"memoryThrottlingFactor": 90}, machine=machine((-MIB, MIB)))
+
+    findings = validate_checkpoint(node).report.findings
+
+    assert [finding.code for finding in findings] == ["factor-range", "total-differs"]

@@ -178,9 +178,12 @@ def test_every_command_gives_the_same_fix_for_a_wrong_total(
         (root / KUBELET / "memory_manager_state").write_text(state)
     write_files(root, {"sys/fs/cgroup/cgroup.controllers": "memory\n"})
     write_files(root, {"sys/fs/cgroup/kubepods/memory.max": "max\n"})
-    (finding,) = validate(root).json["findings"]
+    finding, *others = validate(root).json["findings"]
     advice = finding["advice"]
 
+    assert [item["code"] for item in others] == (
+        ["policy-mismatch"] if recorded_policy == "None" else []
+    )
     for command in ("doctor", "audit-cgroups"):
         findings = memqos(command, "--root", root, "-o", "json").json["findings"]
         assert [item["advice"] for item in findings if item["code"] == finding["code"]] == [advice]

@@ -301,11 +301,10 @@ def test_overridden_gate_is_disabled_if_only_the_container_assignments_add_up() 
     assert remedy.fields["featureGates"] == {"PodLevelResourceManagers": False}
 
 
-def test_unknown_gate_is_removed_and_named() -> None:
+def test_unknown_gate_is_removed() -> None:
     remedy = remedy_for(static_node({"featureGates": {"Unheard": True}}))
 
     assert (remedy.action, remedy.fields) == (Action.CONFIGURE, {"featureGates": {}})
-    assert "Unheard" in remedy.explanation
 
 
 def test_wrong_total_is_explained_with_its_parts() -> None:
