@@ -39,8 +39,6 @@ EVICTION_SIGNALS = (
     ALLOCATABLE_AVAILABLE,
 )
 
-#: Starts the note that names the default location in which a configuration was found.
-READ_FROM = "kubelet's configuration was read from"
 _KIND = "KubeletConfiguration"
 _MAX_INT32 = 2**31 - 1
 _DEFAULT_EVICTION_HARD = "100Mi"
@@ -85,10 +83,12 @@ class SourceFacts:
         missing_config_dir: The path in ``--config-dir``, if that directory does not exist.
         added_reservations: The fields among ``systemReserved``, ``kubeReserved`` and
             ``evictionHard`` that come from a provisioning tool, unless stated.
+        found_at: The unusual location in which the file was found, relative to the node's root.
     """
 
     minor_version: int | None = None
     notes: tuple[str, ...] = ()
+    found_at: str | None = None
     is_partial: bool = False
     is_pool: bool = False
     is_talos: bool = False
@@ -342,7 +342,10 @@ def source_of(config: KubeletConfig) -> ConfigSource:
 
 def config_notes(config: KubeletConfig) -> list[Note]:
     """Return the notes of a configuration, for a report."""
-    return [Note(text, is_detail=text.startswith(READ_FROM)) for text in config.notes]
+    notes = [Note(text) for text in config.notes]
+    if path := source_of(config).found_at:
+        notes.insert(0, Note(f"kubelet's configuration was read from /{path}", is_detail=True))
+    return notes
 
 
 def with_source(config: KubeletConfig, **changes: Any) -> KubeletConfig:

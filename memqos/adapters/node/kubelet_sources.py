@@ -29,7 +29,6 @@ from memqos.adapters.node.kubelet_flags import (
     read_unit_settings,
 )
 from memqos.errors import HostIOError
-from memqos.kubelet.config import READ_FROM
 from memqos.kubelet.flags import file_has_settings, has_flag, list_flags, parse_flags, split_flags
 from memqos.kubelet.fragment import NO_FILE_DEFAULTS, ConfigFragment, find_unread
 from memqos.kubelet.loader import parse_fragment
@@ -66,7 +65,7 @@ class _Sources(NamedTuple):
         name: The source to show in messages.
         file: The path of the configuration file, or None if kubelet runs without one.
         overrides: What kubelet merges with that file.
-        notes: How the file was found.
+        found_at: See `SourceFacts`.
         lacks_file: Whether kubelet has a configuration file that was not found.
         is_merged: Whether the file already includes the drop-ins, as in a snapshot.
         is_rancher: Whether k3s or RKE2 generates the flags and drop-ins.
@@ -75,7 +74,7 @@ class _Sources(NamedTuple):
     name: str
     file: str | None
     overrides: Overrides
-    notes: tuple[str, ...] = ()
+    found_at: str | None = None
     lacks_file: bool = False
     is_merged: bool = False
     is_rancher: bool = False
@@ -123,8 +122,7 @@ def find_node_config(host: Host) -> tuple[str, ConfigFragment] | None:
             notes=config.notes,
         )
     # The node has no other source.
-    notes = (*sources.notes, *config.notes)
-    return sources.name, evolve(config, notes=notes, is_partial=False, is_pool=False)
+    return sources.name, evolve(config, found_at=sources.found_at, is_partial=False, is_pool=False)
 
 
 def find_overrides(host: Host) -> Overrides | None:
@@ -209,8 +207,7 @@ def _default_sources(host: Host) -> _Sources | None:
         if sources is not None:
             if not host.has_file(path) and host.exists(f"{path}.d"):
                 path += ".d"
-            note = f"{READ_FROM} /{path}"
-            return sources._replace(notes=() if path == KUBELET_CONFIGS[0][0] else (note,))
+            return sources._replace(found_at=None if path == KUBELET_CONFIGS[0][0] else path)
     return None
 
 
