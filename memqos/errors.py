@@ -12,6 +12,12 @@ from enum import Enum
 __all__ = ["HostIOError", "InputError", "MemqosError"]
 
 
+def redact(value: str) -> str:
+    """Hide a long multi-word value in an error message, because it could contain a secret."""
+    is_safe = len(value) <= 8 or re.fullmatch(r"[\w.,+%-]{1,40}", value)
+    return value if is_safe else "***"
+
+
 def redact_urls(text: str) -> str:
     """Hide the credentials and the query string of every URL in a message.
 

@@ -18,8 +18,8 @@ from celpy.evaluation import CELEvalError, base_functions
 
 from memqos.cel.patterns import matches
 from memqos.cel.signatures import ORDERINGS
+from memqos.duration import parse_duration
 from memqos.errors import InputError
-from memqos.formats.duration import parse_duration
 
 
 _MIN_INT = -(2**63)

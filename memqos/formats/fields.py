@@ -45,12 +45,6 @@ def is_field_name(key: object) -> bool:
     return isinstance(key, str) and re.fullmatch(r"[\w.+/$-]{1,64}", key) is not None
 
 
-def redact(value: str) -> str:
-    """Hide a long multi-word value in an error message, because it could contain a secret."""
-    is_safe = len(value) <= 8 or re.fullmatch(r"[\w.,+%-]{1,40}", value)
-    return value if is_safe else "***"
-
-
 def member(path: str, key: str) -> str:
     """Append a key to a JSON path, quoting it unless it is a plain name."""
     return f"{path}.{key}" if key.replace("_", "a").isalnum() else f"{path}[{key!r}]"

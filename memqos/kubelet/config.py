@@ -9,7 +9,7 @@ from typing import Any
 
 from attrs import Factory, evolve, field, fields_dict, frozen
 
-from memqos.errors import InputError, QuantityError
+from memqos.errors import InputError, QuantityError, redact
 from memqos.findings import Note
 from memqos.formats import fields
 from memqos.formats.api_fields import (
@@ -435,7 +435,7 @@ def require_kubelet_fields(config: Mapping[str, object], path: str = "$") -> Non
 def find_misspelled_fields(config: Mapping[str, object]) -> dict[str, str]:
     """Return the `ConfigSource.misspelled_fields` of a decoded KubeletConfiguration."""
     return {
-        fields.redact(error.name): error.similar
+        redact(error.name): error.similar
         for error in unknown_fields(_KIND, dict(config))
         if error.similar in _SETTINGS
     }
@@ -467,7 +467,7 @@ def parse_percentage(text: str) -> float:
     """Convert text such as ``5%`` to a float32 fraction; raise InputError if it is malformed."""
     number = text.rstrip("%")
     if len(number) > 40 or not re.fullmatch(_PERCENT, number):
-        raise InputError(f"{fields.redact(text)!r} is not a percentage")
+        raise InputError(f"{redact(text)!r} is not a percentage")
     percent = _float32(max(-_MAX_PERCENT, min(float(number), _MAX_PERCENT)))
     return _float32(percent / 100)
 

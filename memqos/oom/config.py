@@ -13,6 +13,7 @@ from attrs import Factory, evolve, frozen
 
 from memqos._util import nearest, sentence
 from memqos.cel.errors import CompileError, UnsupportedError
+from memqos.duration import parse_duration
 from memqos.errors import (
     InputError,
     require_booleans,
@@ -22,7 +23,6 @@ from memqos.errors import (
 )
 from memqos.findings import Finding, Note, Report
 from memqos.formats import fields
-from memqos.formats.duration import parse_duration
 from memqos.oom.config_loader import (
     EXPRESSIONS,
     FIELDS,

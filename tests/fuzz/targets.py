@@ -14,7 +14,7 @@ from pathlib import Path
 from random import Random
 from typing import Any, NamedTuple
 
-from memqos import manifests, oom, quantity
+from memqos import duration, manifests, oom, quantity
 from memqos import memory_manager as manager
 from memqos.adapters.fs.archive import Archive, Listing
 from memqos.adapters.oom.reader import read_history
@@ -23,7 +23,7 @@ from memqos.cgroup.listing import table_to_listing
 from memqos.cgroup.pressure import parse_pressure
 from memqos.cgroup.values import parse_flat, parse_size
 from memqos.formats import compression as gzipped
-from memqos.formats import documents, duration, gojson
+from memqos.formats import documents, gojson
 from memqos.formats.cpu_list import parse_cpu_list
 from memqos.formats.journal import indent_binary_fields
 from memqos.kubelet import flags as kubelet_flags

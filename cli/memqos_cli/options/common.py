@@ -18,9 +18,9 @@ from memqos.adapters.fs.files import has_unread_input
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.metrics_file import MetricsFile
 from memqos.adapters.fs.roots import open_host
+from memqos.duration import parse_duration
 from memqos.errors import HostIOError, InputError
 from memqos.formats.api_fields import FieldValidation
-from memqos.formats.duration import parse_duration
 from memqos.quantity import parse_quantity
 from memqos.versions import (
     DEFAULT_KUBELET,

@@ -12,8 +12,8 @@ from typing import Final
 import click
 from attrs import frozen
 
+from memqos.duration import parse_duration
 from memqos.errors import InputError
-from memqos.formats.duration import parse_duration
 
 
 #: The options of ``kubectl options`` that select a cluster and an identity.

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 
 from memqos._util import nearest
+from memqos.duration import parse_duration
 from memqos.errors import InputError
 from memqos.findings import Finding
-from memqos.formats.duration import parse_duration
 from memqos.kubelet.config import (
     EVICTION_SIGNALS,
     MEMORY_AVAILABLE,

@@ -6,8 +6,9 @@ from collections.abc import Collection, Iterable, Iterator
 
 from memqos._util import nearest
 from memqos.advice import Step
+from memqos.errors import redact
 from memqos.findings import Finding
-from memqos.formats.fields import number_text, redact
+from memqos.formats.fields import number_text
 from memqos.kubelet.config import QOS_GATE, KubeletConfig
 from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.feature_gates import (

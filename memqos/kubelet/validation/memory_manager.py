@@ -6,8 +6,8 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from memqos._util import sentence
 from memqos.advice import MissingInput, MissingInputError
+from memqos.errors import redact
 from memqos.findings import Finding
-from memqos.formats.fields import redact
 from memqos.kubelet.config import (
     MEMORY_AVAILABLE,
     KubeletConfig,

@@ -6,8 +6,8 @@ import re
 from collections.abc import Collection, Iterator
 
 from memqos._util import nearest, parse_int
+from memqos.errors import redact
 from memqos.findings import Finding
-from memqos.formats.fields import redact
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.validation.rejections import INVALID, reject
 from memqos.rules import kubelet as rules

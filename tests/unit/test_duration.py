@@ -2,8 +2,8 @@
 
 import pytest
 
+from memqos.duration import parse_duration
 from memqos.errors import InputError
-from memqos.formats.duration import parse_duration
 
 
 SECOND = 10**9

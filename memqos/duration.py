@@ -5,8 +5,7 @@ from __future__ import annotations
 import re
 
 from memqos._util import parse_int
-from memqos.errors import InputError
-from memqos.formats.fields import redact
+from memqos.errors import InputError, redact
 
 
 _UNIT_NS = {
