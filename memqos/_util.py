@@ -23,14 +23,15 @@ def load_on_demand(
 
     Args:
         package: The name of the package.
-        exports: The space-separated names to export, by submodule.
+        exports: The space-separated names to export, by submodule. A leading dot selects a
+            sibling of the package, as in ``.core``.
     """
     modules = {name: module for module, names in exports.items() for name in names.split()}
 
     def load(name: str) -> Any:
         if name not in modules:
             raise AttributeError(f"module {package!r} has no attribute {name!r}")
-        return getattr(import_module(f"{package}.{modules[name]}"), name)
+        return getattr(import_module(f".{modules[name]}", package), name)
 
     return load, lambda: sorted(modules)
 

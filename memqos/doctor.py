@@ -12,11 +12,11 @@ from attrs import evolve, field, frozen
 from memqos._util import StrEnum, counted
 from memqos.advice import Advice, Command, MissingInput, SkippedCheck, Step, fix
 from memqos.cgroup.paths import find_pod, parent_of
+from memqos.core.calculator import request_protection
 from memqos.findings import Finding, Note, Report, Rule, Severity, Status, expand_findings
 from memqos.formats.timestamps import parse_log_time
 from memqos.kubelet.config import ALLOCATABLE_AVAILABLE, MEMORY_AVAILABLE
 from memqos.memory_manager.validate import threshold_warning
-from memqos.memory_qos.calculator import request_protection
 from memqos.qos import QOSClass
 from memqos.quantity import format_bytes
 from memqos.rules import memory_qos as rules

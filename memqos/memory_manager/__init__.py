@@ -22,8 +22,8 @@ from memqos._util import load_on_demand
 
 
 if TYPE_CHECKING:
-    from memqos.memory_manager.drift import DriftResult, compare_drift
-    from memqos.memory_manager.iomem import KernelImage, parse_iomem
+    from memqos.core.drift import DriftResult, compare_drift
+    from memqos.core.iomem import KernelImage, parse_iomem
     from memqos.memory_manager.machine import Hugepages, Machine, NUMANode
     from memqos.memory_manager.reasons import Reason, Verdict
     from memqos.memory_manager.rebaseline_report import CheckpointRebaseline, WriteResult
@@ -58,8 +58,8 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
     __getattr__, __dir__ = load_on_demand(
         __name__,
         {
-            "drift": "DriftResult compare_drift",
-            "iomem": "KernelImage parse_iomem",
+            ".core.drift": "DriftResult compare_drift",
+            ".core.iomem": "KernelImage parse_iomem",
             "machine": "Hugepages Machine NUMANode",
             "reasons": "Reason Verdict",
             "rebaseline_report": "CheckpointRebaseline WriteResult",

@@ -8,6 +8,7 @@ from attrs import evolve, field, frozen
 
 from memqos._util import StrEnum
 from memqos.advice import MissingInput, MissingInputError
+from memqos.core.iomem import KernelImage
 from memqos.errors import InputError
 from memqos.findings import Note, Report
 from memqos.kubelet.config import KubeletConfig, MemoryReservation, unknown_reservations
@@ -23,7 +24,6 @@ from memqos.kubelet.validation.policy_options import (
 )
 from memqos.kubelet.validation.rejections import decide
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
-from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.machine import Hugepages, Machine, NUMANode, SystemReserved
 from memqos.memory_manager.reasons import ConfigRejection, Reason
 from memqos.memory_manager.state import MEMORY, MachineState, memory_map

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from memqos.memory_manager.iomem import KernelImage
+from memqos.core.iomem import KernelImage
 from memqos.memory_manager.result import NodeDrift
 from memqos.quantity import format_bytes
 

@@ -15,9 +15,9 @@ from attrs import evolve, frozen
 
 from memqos._util import parse_int
 from memqos.advice import MissingInput, MissingInputError, SkippedCheck
+from memqos.core.iomem import KernelImage
 from memqos.errors import InputError, require_type
 from memqos.memory_manager.drift_cause import BOOT_NOISE_BYTES, explain_drift, is_crash_kernel_loss
-from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.log_lines import BOOT_MARKERS, is_json_line, is_talos_log, startup_lines
 from memqos.memory_manager.reasons import ConfigRejection, Reason, Verdict
 from memqos.memory_manager.remediation.advice import Action, Remedy, explain_large_drift

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from attrs import evolve
 
-from memqos.memory_manager.iomem import KernelImage
+from memqos.core.iomem import KernelImage
 from memqos.memory_manager.state import memory_totals
 from memqos.memory_manager.validate import ValidationInput
 from memqos.quantity import format_bytes

@@ -10,6 +10,7 @@ from attrs import evolve, field, frozen
 
 from memqos._util import sentence
 from memqos.advice import KUBELET_CONFIGURATION, Edit, MissingInput, SkippedCheck, Step, fix
+from memqos.core.iomem import KernelImage
 from memqos.findings import Finding, Location, Note, Report
 from memqos.kubelet.config import MEMORY_AVAILABLE, eviction_threshold_bytes, source_of
 from memqos.kubelet.feature_gates import describe_gate_repair
@@ -18,7 +19,6 @@ from memqos.kubelet.validation.rejections import CPU_CHECKPOINT, POOL_ASSUMPTION
 from memqos.memory_manager.checkpoint.encoder import machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
 from memqos.memory_manager.config import ToleranceSource
-from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.prediction import (
     OtherMachineError,
     depends_on_machine,

@@ -11,7 +11,7 @@ from typing import Optional
 
 from attrs import evolve, frozen
 
-from memqos.memory_manager.drift import compare_drift
+from memqos.core.drift import compare_drift
 from memqos.memory_manager.reasons import Reason
 from memqos.memory_manager.state import (
     UINT64,

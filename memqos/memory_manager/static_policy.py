@@ -13,6 +13,8 @@ from __future__ import annotations
 
 from attrs import evolve
 
+from memqos.core.drift import compare_drift
+from memqos.core.iomem import KernelImage
 from memqos.kubelet.validation.memory_manager import policy_error
 from memqos.kubelet.validation.policy_options import option_error
 from memqos.memory_manager.assignments import (
@@ -29,8 +31,6 @@ from memqos.memory_manager.config import (
     ToleranceSource,
     resolve_tolerance,
 )
-from memqos.memory_manager.drift import compare_drift
-from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.machine import Machine, default_state
 from memqos.memory_manager.reasons import ConfigRejection, Reason, Verdict
 from memqos.memory_manager.result import CORRUPT, NodeDrift, ValidationResult

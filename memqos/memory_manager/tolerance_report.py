@@ -7,8 +7,8 @@ from typing import Any
 
 from attrs import frozen
 
+from memqos.core.iomem import ImageStatus, KernelImage
 from memqos.findings import Finding, Note, Report
-from memqos.memory_manager.iomem import ImageStatus, KernelImage
 from memqos.rules import memory_manager as rules
 from memqos.serialize import document, pick
 

@@ -13,6 +13,7 @@ from typing import Any
 from attrs import evolve, field, frozen
 
 from memqos.advice import MissingInput, SkippedCheck
+from memqos.core.iomem import KernelImage
 from memqos.errors import (
     InputError,
     require_optional,
@@ -39,7 +40,6 @@ from memqos.memory_manager.config import (
     recorded_reservations,
     settings_from_config,
 )
-from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.machine import Machine
 from memqos.memory_manager.other_managers import (
     FIRST_FORMAT,

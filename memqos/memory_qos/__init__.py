@@ -15,13 +15,14 @@ from memqos._util import load_on_demand
 
 
 if TYPE_CHECKING:
+    from memqos.core.calculator import ContainerMemory, container_memory
     from memqos.memory_qos.audit.auditor import Audit, AuditedContainer, audit_cgroups
     from memqos.memory_qos.audit.pinning import NUMAAssignments
-    from memqos.memory_qos.calculator import ContainerMemory, container_memory, parse_quantity
     from memqos.memory_qos.hierarchy import CgroupNames
     from memqos.memory_qos.model import Plan, PlannedCgroup
     from memqos.memory_qos.paths import Driver
     from memqos.memory_qos.plan.planner import plan_cgroups
+    from memqos.memory_qos.sizes import parse_quantity
 
 
 __all__ = [
@@ -43,12 +44,13 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
     __getattr__, __dir__ = load_on_demand(
         __name__,
         {
+            ".core.calculator": "ContainerMemory container_memory",
             "audit.auditor": "Audit AuditedContainer audit_cgroups",
             "audit.pinning": "NUMAAssignments",
-            "calculator": "ContainerMemory container_memory parse_quantity",
             "hierarchy": "CgroupNames",
             "model": "Plan PlannedCgroup",
             "paths": "Driver",
             "plan.planner": "plan_cgroups",
+            "sizes": "parse_quantity",
         },
     )

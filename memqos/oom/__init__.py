@@ -13,9 +13,9 @@ from memqos._util import load_on_demand
 
 
 if TYPE_CHECKING:
+    from memqos.core._expression import OOMClass
     from memqos.oom.config import OOMConfig, parse_config
     from memqos.oom.handler import ClauseValue
-    from memqos.oom.layout import OOMClass
     from memqos.oom.trigger import TriggerResult, evaluate_trigger
     from memqos.oom.victim import Candidate, Eligibility, ScoredCandidate, Selection, select_victim
 
@@ -40,7 +40,7 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
         {
             "config": "OOMConfig parse_config",
             "handler": "ClauseValue",
-            "layout": "OOMClass",
+            ".core._expression": "OOMClass",
             "trigger": "TriggerResult evaluate_trigger",
             "victim": "Candidate Eligibility ScoredCandidate Selection select_victim",
         },

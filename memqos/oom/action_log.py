@@ -12,14 +12,18 @@ from typing import Any
 from attrs import frozen
 
 from memqos._util import StrEnum, parse_int
+from memqos.core._expression import (
+    NEVER_NS,
+    SINCE_TRIGGER,
+    TRIGGER_NAMES,
+    CompiledExpression,
+    OOMClass,
+)
 from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.formats.documents import parse_documents
 from memqos.formats.timestamps import parse_timestamp
-from memqos.oom.expression import SINCE_TRIGGER, TRIGGER_NAMES, CompiledExpression
 from memqos.oom.handler import Cycle, CycleOutcome, explain_trigger
-from memqos.oom.layout import OOMClass
-from memqos.oom.variables import NEVER_NS
 from memqos.serialize import plain
 
 

@@ -13,6 +13,7 @@ from attrs import Factory, evolve, frozen
 
 from memqos._util import nearest, sentence
 from memqos.cel.errors import CompileError, UnsupportedError
+from memqos.core._expression import CompiledExpression, compile_ranking, compile_trigger
 from memqos.duration import parse_duration
 from memqos.errors import (
     InputError,
@@ -34,7 +35,6 @@ from memqos.oom.config_loader import (
     load_source,
     set_expressions,
 )
-from memqos.oom.expression import CompiledExpression, compile_ranking, compile_trigger
 from memqos.oom.talos_versions import DEFAULT_RANKING, TalosRules, talos_rules
 from memqos.rules.oom import INVALID_CONFIG, UNSUPPORTED_EXPRESSION
 from memqos.versions import assumed_talos_version

@@ -7,6 +7,15 @@ from typing import Any
 
 from attrs import evolve, field, frozen
 
+from memqos.cel.signatures import SIGNATURES
+from memqos.core._expression import (
+    CLASSES,
+    RANKING_NAMES,
+    TRIGGER_FUNCTIONS,
+    TRIGGER_NAMES,
+    UNITS,
+    Variable,
+)
 from memqos.errors import InputError
 from memqos.findings import Finding, Location, Report
 from memqos.oom.config import ConfigError, OOMConfig, UnsupportedExpressionError, parse_config
@@ -128,3 +137,38 @@ def _field_locations(names: Sequence[str], texts: Iterable[object]) -> dict[str 
             for key, line in field_lines(data).items():
                 locations[key] = Location(name, line)
     return locations
+
+
+def expression_names() -> dict[str, Any]:
+    """List the variables, constants and functions available in expressions.
+
+    Source: ``OOMTrigger`` and ``OOMCgroupScoring`` in the Talos package celenv.
+
+    Returns:
+        An OOMExpressionNames document.
+    """
+
+    def variables(names: Mapping[str, Variable]) -> list[dict[str, str]]:
+        return [
+            {
+                "name": name,
+                "type": str(variable.type),
+                "unit": variable.unit,
+                "help": variable.help,
+            }
+            for name, variable in names.items()
+        ]
+
+    functions = {"has", *(signature.name.lstrip(".") for signature in SIGNATURES)}
+    names = {
+        "triggerVariables": variables(TRIGGER_NAMES),
+        "triggerFunctions": [
+            {"signature": signature, "help": function.help}
+            for signature, function in TRIGGER_FUNCTIONS.items()
+        ],
+        "rankingVariables": variables(RANKING_NAMES),
+        "classes": CLASSES,
+        "units": UNITS,
+        "functions": sorted(name for name in functions if name[0].isalpha()),
+    }
+    return document("OOMExpressionNames", names)

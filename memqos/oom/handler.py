@@ -11,19 +11,13 @@ from memqos._util import StrEnum
 from memqos.cel.errors import EvaluationError
 from memqos.cgroup.tree import TreeFiles
 from memqos.cgroup.values import has_mglru
+from memqos.core._expression import NEVER_NS, CompiledExpression
 from memqos.findings import Note, Status
 from memqos.oom.candidates import find_candidates
 from memqos.oom.config import OOMConfig
-from memqos.oom.expression import CompiledExpression
 from memqos.oom.layout import Layout, Members, children, detect_layout, expand_selectors
 from memqos.oom.talos_versions import DEFAULT_TRIGGER
-from memqos.oom.variables import (
-    NEVER_NS,
-    CollectError,
-    Variables,
-    derivative_baseline,
-    is_psi_missing,
-)
+from memqos.oom.variables import CollectError, Variables, derivative_baseline, is_psi_missing
 from memqos.oom.victim import Candidate, Selection, select_victim
 
 

@@ -11,6 +11,7 @@ from attrs import evolve, frozen
 
 from memqos._util import counted
 from memqos.advice import fix
+from memqos.core._expression import OOMClass
 from memqos.errors import InputError, require_type
 from memqos.findings import Finding, Note, Report
 from memqos.manifests.pod import (
@@ -24,7 +25,6 @@ from memqos.manifests.pod import (
 from memqos.oom.candidates import EXAMPLE_UID, LARGE_BYTES, PARENTS, TYPICAL_BYTES
 from memqos.oom.config import OOMConfig, ranking_notes
 from memqos.oom.config_loader import RANKING_FIELD
-from memqos.oom.layout import OOMClass
 from memqos.oom.lint_variables import lint_variables
 from memqos.oom.talos_versions import upgrade_target
 from memqos.oom.victim import Candidate, Eligibility, score_candidate

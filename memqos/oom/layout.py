@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from enum import IntEnum
 from functools import lru_cache
 
 from attrs import evolve, frozen
@@ -12,23 +11,9 @@ from attrs import evolve, frozen
 from memqos.advice import MissingInput, MissingInputError
 from memqos.cgroup.paths import is_kubepods
 from memqos.cgroup.tree import TreeFiles
+from memqos.core._expression import OOMClass
 from memqos.errors import InputError
 from memqos.findings import Note
-
-
-class OOMClass(IntEnum):
-    """The classes of the Talos OOM handler, in kill order."""
-
-    BESTEFFORT = 0
-    BURSTABLE = 1
-    GUARANTEED = 2
-    PODRUNTIME = 3
-    SYSTEM = 4
-
-    @property
-    def label(self) -> str:
-        """The class name that is used in OOM expressions, such as ``Besteffort``."""
-        return self.name.capitalize()
 
 
 #: Pairs of a cgroup path and its class.

@@ -15,13 +15,13 @@ from memqos.advice import MissingInput
 from memqos.cgroup.paths import MOUNT, is_below
 from memqos.cgroup.tree import TreeFiles
 from memqos.cgroup.values import MGLRU, has_mglru
+from memqos.core._expression import CompiledExpression, OOMClass
 from memqos.errors import InputError, require_type
 from memqos.findings import Note, Report
 from memqos.formats import fields
 from memqos.formats.meminfo import meminfo_bytes
 from memqos.oom.candidates import NO_GUARDS, Guards, guarded_candidates, peak_warnings
 from memqos.oom.config import OOMConfig
-from memqos.oom.expression import CompiledExpression
 from memqos.oom.handler import (
     ClauseValue,
     Cycle,
@@ -30,13 +30,7 @@ from memqos.oom.handler import (
     initial_cycle,
     run_cycle,
 )
-from memqos.oom.layout import (
-    Layout,
-    OOMClass,
-    class_sources,
-    detect_layout,
-    missing_cgroup_warnings,
-)
+from memqos.oom.layout import Layout, class_sources, detect_layout, missing_cgroup_warnings
 from memqos.oom.variables import needs_psi
 from memqos.oom.victim import Candidate, ScoredCandidate, Selection
 from memqos.quantity import MAX_INT64

@@ -10,13 +10,12 @@ from attrs import evolve, frozen
 
 from memqos._util import counted
 from memqos.advice import MissingInput
+from memqos.core._expression import CompiledExpression, OOMClass
 from memqos.errors import InputError
 from memqos.findings import Note, Report
 from memqos.oom.action_log import ActionRecord, evaluate_actions, logged_values
 from memqos.oom.config import OOMConfig, single_expression_note
-from memqos.oom.expression import CompiledExpression
 from memqos.oom.handler import Cycle, CycleOutcome, explain_trigger
-from memqos.oom.layout import OOMClass
 from memqos.oom.lint_variables import lint_variables
 from memqos.oom.recording import ReplaySummary, Step, summarize
 from memqos.serialize import document, pick

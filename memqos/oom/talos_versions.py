@@ -9,8 +9,8 @@ from collections.abc import Iterator
 
 from attrs import frozen
 
+from memqos.core._expression import OOMClass
 from memqos.findings import Note
-from memqos.oom.layout import OOMClass
 from memqos.versions import (
     TalosFeature,
     assumed_talos_version,

@@ -9,16 +9,14 @@ from typing import Any
 from attrs import frozen
 
 from memqos._util import nearest
+from memqos.core._expression import NEVER_NS, SINCE_TRIGGER, TRIGGER_NAMES, OOMClass
 from memqos.errors import InputError, require_type
 from memqos.findings import Note, Report
 from memqos.formats import fields
 from memqos.oom.config import OOMConfig, parse_config
 from memqos.oom.config_loader import TRIGGER_FIELD
-from memqos.oom.expression import SINCE_TRIGGER, TRIGGER_NAMES
 from memqos.oom.handler import ClauseValue, CycleOutcome, explain_trigger
-from memqos.oom.layout import OOMClass
 from memqos.oom.lint_variables import lint_variables
-from memqos.oom.variables import NEVER_NS
 from memqos.oom.victim import to_oom_class
 
 

@@ -16,13 +16,10 @@ from attrs import Factory, field, frozen
 from memqos._util import parse_int
 from memqos.cgroup.pressure import pressure_fields
 from memqos.cgroup.tree import TreeFiles
+from memqos.core._expression import NEVER_NS, SINCE_TRIGGER, SIZE_FILES, TRIGGER_NAMES, OOMClass
 from memqos.errors import InputError
-from memqos.oom.expression import SINCE_TRIGGER, SIZE_FILES, TRIGGER_NAMES
-from memqos.oom.layout import CgroupSelector, Members, OOMClass
+from memqos.oom.layout import CgroupSelector, Members
 
-
-#: time_since_trigger before the first trigger: the largest Go duration.
-NEVER_NS = 2**63 - 1
 
 _PRESSURE = "memory.pressure"
 _LINES = ("some", "full")

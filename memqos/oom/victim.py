@@ -13,11 +13,11 @@ from attrs import Attribute, Factory, evolve, field, frozen
 
 from memqos._util import StrEnum
 from memqos.cel.errors import EvaluationError
+from memqos.core._expression import OOMClass
 from memqos.errors import InputError, require_type
 from memqos.findings import Note, Report
 from memqos.oom.config import OOMConfig, parse_config, ranking_notes
 from memqos.oom.config_loader import RANKING_FIELD
-from memqos.oom.layout import OOMClass
 from memqos.oom.lint_variables import lint_variables
 from memqos.qos import QOSClass
 from memqos.serialize import document, pick

@@ -11,13 +11,13 @@ from typing import Any
 
 from attrs import evolve
 
+from memqos.core._expression import OOMClass
 from memqos.errors import InputError
 from memqos.formats.timestamps import parse_timestamp
 from memqos.manifests.names import is_object_name, is_pod_reference
 from memqos.manifests.owners import owner_name
 from memqos.manifests.pod import ContainerRole, to_bytes
 from memqos.oom.action_log import ActionOutcome, logged_values, parse_action
-from memqos.oom.layout import OOMClass
 from memqos.postmortem.events import Killer, KillOutcome, OOMEvent, TalosAction, Termination
 from memqos.postmortem.kernel_log import KernelLogParser
 from memqos.postmortem.log_lines import LogLine

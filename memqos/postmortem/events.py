@@ -9,8 +9,8 @@ from attrs import field, frozen
 
 from memqos._util import StrEnum
 from memqos.cgroup.paths import find_pod
+from memqos.core._expression import OOMClass
 from memqos.manifests.pod import ContainerRole
-from memqos.oom.layout import OOMClass
 from memqos.qos import QOSClass
 
 

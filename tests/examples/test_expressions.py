@@ -5,8 +5,9 @@ import re
 import pytest
 
 from memqos.cel.errors import CompileError, EvaluationError, UnsupportedError
+from memqos.core._expression import TRIGGER, compile_expression
 from memqos.oom import parse_config
-from memqos.oom.expression import TRIGGER, compile_expression, expression_names
+from memqos.oom.config_check import expression_names
 from memqos.oom.lint_variables import lint_variables
 from tests.support.screens import PAGES, code_blocks
 

@@ -12,6 +12,7 @@ from memqos.adapters.fs.files import read_file, read_input
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import ARCHIVES, MAX_STREAM_BYTES, open_host, open_piped
 from memqos.advice import MissingFileError, MissingInput
+from memqos.core.iomem import strip_line_prefixes
 from memqos.errors import FileKind, HostIOError, InputError, WrongFileError
 from memqos.formats.compression import is_tar
 from memqos.memory_manager import (
@@ -20,7 +21,6 @@ from memqos.memory_manager import (
     NUMANode,
     parse_iomem,
 )
-from memqos.memory_manager.iomem import strip_line_prefixes
 from memqos.memory_manager.machine import parse_mem_total, parse_numa_node
 
 

@@ -9,6 +9,7 @@ from attrs import Factory, evolve, field, frozen
 
 from memqos._util import StrEnum, sentence
 from memqos.advice import AdviceType, MissingInputError
+from memqos.core.iomem import ImageStatus, KernelImage
 from memqos.errors import require_type
 from memqos.findings import Finding
 from memqos.kubelet.config import source_of
@@ -24,7 +25,6 @@ from memqos.memory_manager.assignments import AssignmentFailure
 from memqos.memory_manager.checkpoint.loader import LoadFailure
 from memqos.memory_manager.config import POD_LEVEL_GATE, excess_reservation, reservation_doubt
 from memqos.memory_manager.drift_cause import explain_drift, is_crash_kernel_loss
-from memqos.memory_manager.iomem import ImageStatus, KernelImage
 from memqos.memory_manager.prediction import hidden_excess, predict_startup, require_verdict
 from memqos.memory_manager.reasons import (
     OPTION_ERRORS,

@@ -6,6 +6,7 @@ from collections.abc import Collection
 
 from attrs import evolve
 
+from memqos.core.iomem import KernelImage
 from memqos.kubelet.config import (
     MEMORY_AVAILABLE,
     KubeletConfig,
@@ -14,7 +15,6 @@ from memqos.kubelet.config import (
 )
 from memqos.kubelet.reservations import split_evenly
 from memqos.memory_manager.config import node_reservation
-from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.machine import Machine, NUMANode, SystemReserved
 from memqos.memory_manager.state import MEMORY
 from memqos.quantity import bytes_quantity

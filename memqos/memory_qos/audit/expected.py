@@ -11,8 +11,8 @@ from attrs import evolve, frozen
 from memqos.cgroup import CgroupFiles, CgroupTree
 from memqos.cgroup.paths import parent_of
 from memqos.cgroup.values import MAX, parse_flat, parse_size
+from memqos.core.calculator import request_protection
 from memqos.manifests.pod import Container, ContainerRole, Pod
-from memqos.memory_qos.calculator import request_protection
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.hierarchy import PARTITION, Identity, stray_containers
 from memqos.memory_qos.model import (

@@ -13,6 +13,7 @@ from memqos.cgroup.paths import parent_of
 from memqos.cgroup.pressure import parse_pressure
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import MAX, parse_flat
+from memqos.core.calculator import memory_high
 from memqos.findings import Finding, Severity
 from memqos.manifests.pod import to_bytes
 from memqos.memory_qos.audit.event_checks import (
@@ -25,7 +26,6 @@ from memqos.memory_qos.audit.event_checks import (
 from memqos.memory_qos.audit.events import CounterSample, event_delta
 from memqos.memory_qos.audit.expected import AuditedCgroup, AuditedNode
 from memqos.memory_qos.audit.headroom import FREE_SHMEM, allocatable_bytes, reservation_effects
-from memqos.memory_qos.calculator import memory_high
 from memqos.memory_qos.hierarchy import CgroupNames, identify
 from memqos.memory_qos.model import KUBE_RESERVED, KUBEPODS, SYSTEM_RESERVED
 from memqos.memory_qos.plan.usage_checks import limit_with_headroom

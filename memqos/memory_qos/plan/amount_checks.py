@@ -12,6 +12,7 @@ from attrs import evolve
 
 from memqos._util import format_names, sentence
 from memqos.advice import KUBELET_CONFIGURATION, Edit, Step, fix
+from memqos.core.calculator import request_protection
 from memqos.errors import QuantityError
 from memqos.findings import Finding, Location, Rule, Severity, expand_findings
 from memqos.formats.api_fields import FieldValidation
@@ -20,7 +21,6 @@ from memqos.manifests.chart import Template
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.pod import to_bytes
 from memqos.manifests.workload import accepting_annotation
-from memqos.memory_qos.calculator import request_protection
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.pod_checks import (
     FILE_CACHE_KILL,

@@ -12,10 +12,10 @@ from attrs import evolve
 from memqos._util import counted
 from memqos.advice import Advice, MissingInput, SkippedCheck, fix, no_action
 from memqos.cgroup.values import parse_size
+from memqos.core.calculator import memory_high
 from memqos.findings import Finding, Note, Report
 from memqos.manifests.pod import ContainerRole, Pod, pod_request, to_bytes
 from memqos.memory_qos.advice import configure
-from memqos.memory_qos.calculator import memory_high
 from memqos.memory_qos.model import ContainerUsage, Plan, PlannedCgroup, UsagePreview
 from memqos.memory_qos.plan.pod_edits import edit_memory, memory_field
 from memqos.memory_qos.plan.swap_checks import after_usage_check

@@ -12,6 +12,13 @@ from functools import lru_cache
 from attrs import evolve
 
 from memqos._util import parse_int
+from memqos.core.calculator import (
+    container_max,
+    container_memory,
+    is_throttled,
+    memory_high,
+    request_protection,
+)
 from memqos.kubelet.config import (
     KubeletConfig,
     eviction_threshold_bytes,
@@ -28,13 +35,6 @@ from memqos.manifests.pod import (
     pod_request,
     qos_class,
     to_bytes,
-)
-from memqos.memory_qos.calculator import (
-    container_max,
-    container_memory,
-    is_throttled,
-    memory_high,
-    request_protection,
 )
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.model import (

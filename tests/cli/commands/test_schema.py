@@ -10,10 +10,10 @@ import pytest
 from jsonschema import Draft202012Validator
 
 from memqos.adapters.package_data import schema_kinds, schema_text
+from memqos.core.iomem import ImageStatus
 from memqos.findings import Severity
 from memqos.memory_manager.checkpoint.loader import ChecksumStatus, Format
 from memqos.memory_manager.config import ToleranceSource
-from memqos.memory_manager.iomem import ImageStatus
 from memqos.memory_manager.reasons import Reason, Verdict
 from memqos.memory_qos.audit.events import CgroupState
 from memqos.memory_qos.updates import When

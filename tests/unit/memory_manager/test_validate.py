@@ -8,6 +8,7 @@ import pytest
 from attrs import astuple, evolve
 
 from memqos import ValidationInput
+from memqos.core.iomem import parse_iomem
 from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE
 from memqos.memory_manager.checkpoint.encoder import encode_v3, machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure, load
@@ -16,7 +17,6 @@ from memqos.memory_manager.config import (
     Tolerance,
     ToleranceSource,
 )
-from memqos.memory_manager.iomem import parse_iomem
 from memqos.memory_manager.machine import Machine, NUMANode, default_state
 from memqos.memory_manager.prediction import predict_startup
 from memqos.memory_manager.reasons import ConfigRejection, Reason, Verdict

@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from memqos.core._expression import NEVER_NS, OOMClass, compile_trigger
 from memqos.errors import InputError
 from memqos.oom.action_log import (
     ActionRecord,
@@ -13,9 +14,6 @@ from memqos.oom.action_log import (
     record_line,
     trigger_context,
 )
-from memqos.oom.expression import compile_trigger
-from memqos.oom.layout import OOMClass
-from memqos.oom.variables import NEVER_NS
 
 
 def test_context_has_only_used_variables_and_finite_numbers() -> None:

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from memqos.cgroup.paths import MOUNT
+from memqos.core._expression import OOMClass
 from memqos.errors import InputError
 from memqos.findings import Report
 from memqos.oom.candidates import (
@@ -16,7 +17,7 @@ from memqos.oom.candidates import (
     select_victim_in_tree,
 )
 from memqos.oom.config import parse_config
-from memqos.oom.layout import OOMClass, detect_layout
+from memqos.oom.layout import detect_layout
 from memqos.oom.victim import (
     Candidate,
     Eligibility,

@@ -10,8 +10,8 @@ from attrs import evolve
 
 from memqos._util import counted
 from memqos.advice import Advice, MissingInput
+from memqos.core._expression import OOMClass
 from memqos.findings import Finding
-from memqos.oom.layout import OOMClass
 from memqos.postmortem.accounting import Consumer, MemoryKind
 from memqos.postmortem.events import KillCause, KillOutcome, TalosAction
 from memqos.postmortem.incident import is_certain, uncertainty_label

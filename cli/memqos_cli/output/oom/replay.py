@@ -8,14 +8,13 @@ from typing import Any
 
 from memqos._util import counted
 from memqos.cgroup.paths import pod_uid
+from memqos.core._expression import NEVER_NS, SINCE_TRIGGER
 from memqos.findings import Note, Report
 from memqos.oom import OOMClass, OOMConfig
 from memqos.oom.action_log import ActionOutcome, ActionRecord
-from memqos.oom.expression import SINCE_TRIGGER
 from memqos.oom.handler import Cycle, CycleOutcome
 from memqos.oom.recording import Step
 from memqos.oom.replay_results import ActionsResult, RecordingResult, Replay
-from memqos.oom.variables import NEVER_NS
 from memqos.quantity import format_size
 from memqos_cli.output.model import Screen
 from memqos_cli.output.oom.labels import (

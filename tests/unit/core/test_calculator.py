@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 from attrs import astuple
 
+from memqos import container_memory
 from memqos.errors import InputError
-from memqos.memory_qos import container_memory, parse_quantity
 
 
 REQUEST, LIMIT, HIGH = 256 << 20, 512 << 20, 510025728
@@ -68,16 +68,3 @@ def test_container_memory_names_an_invalid_argument(
 def test_container_memory_without_a_limit_requires_node_allocatable() -> None:
     with pytest.raises(InputError, match="node_allocatable_bytes"):
         container_memory(qos_class="BestEffort", throttling_factor=0.9)
-
-
-@pytest.mark.parametrize(
-    ("text", "size"),
-    [("256Mi", REQUEST), ("129M", 129_000_000), ("129e6", 129_000_000), ("400m", 1)],
-)
-def test_quantity_is_parsed_to_whole_bytes(text: str, size: int) -> None:
-    assert parse_quantity(text) == size
-
-
-def test_invalid_quantity_raises_input_error() -> None:
-    with pytest.raises(InputError, match="did you mean 256Mi or 256M"):
-        parse_quantity("256MB")

@@ -3,7 +3,7 @@
 import pytest
 
 from memqos.cel.errors import CompileError, EvaluationError
-from memqos.oom.expression import compile_trigger
+from memqos.core._expression import compile_trigger
 from memqos.oom.talos_versions import DEFAULT_TRIGGER
 
 

@@ -6,11 +6,11 @@ Source: Talos' environments OOMTrigger and OOMCgroupScoring, in its package cele
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
+from enum import IntEnum
 from typing import Any, Final, NamedTuple
 
 from attrs import evolve, field, frozen
 
-from memqos.cel.signatures import SIGNATURES
 from memqos.cel.types import (
     BOOL,
     DOUBLE,
@@ -24,8 +24,21 @@ from memqos.cel.types import (
     optional_of,
 )
 from memqos.errors import MissingDependencyError
-from memqos.oom.layout import OOMClass
-from memqos.serialize import document
+
+
+class OOMClass(IntEnum):
+    """The classes of the Talos OOM handler, in kill order."""
+
+    BESTEFFORT = 0
+    BURSTABLE = 1
+    GUARANTEED = 2
+    PODRUNTIME = 3
+    SYSTEM = 4
+
+    @property
+    def label(self) -> str:
+        """The class name that is used in OOM expressions, such as ``Besteffort``."""
+        return self.name.capitalize()
 
 
 class Variable(NamedTuple):
@@ -38,6 +51,8 @@ class Variable(NamedTuple):
 
 #: The only variable that depends on what the handler did earlier.
 SINCE_TRIGGER: Final = "time_since_trigger"
+#: time_since_trigger before the first trigger: the largest Go duration.
+NEVER_NS = 2**63 - 1
 _BY_CLASS = map_of(INT, DOUBLE)
 _PSI_FIELDS = {
     "avg10": ("%", "10s avg"),
@@ -202,7 +217,7 @@ def compile_expression(
     """
     try:  # celpy is slow to load, and missing in the zipapp.
         from memqos.cel.program import Program, parse_and_check  # noqa: PLC0415 - needs celpy
-        from memqos.oom.clauses import map_keys, path_literals, split  # noqa: PLC0415 - celpy
+        from memqos.core._clauses import map_keys, path_literals, split  # noqa: PLC0415 - celpy
     except ModuleNotFoundError as error:
         raise MissingDependencyError(
             "OOM expressions need cel-python, which is not installed (the zipapp cannot include "
@@ -226,38 +241,3 @@ def compile_expression(
         return evolve(expression, clauses=tuple(map(compile_node, operands)) or (expression,))
 
     return compile_node(source.tree)
-
-
-def expression_names() -> dict[str, Any]:
-    """List the variables, constants and functions available in expressions.
-
-    Source: ``OOMTrigger`` and ``OOMCgroupScoring`` in the Talos package celenv.
-
-    Returns:
-        An OOMExpressionNames document.
-    """
-
-    def variables(names: Mapping[str, Variable]) -> list[dict[str, str]]:
-        return [
-            {
-                "name": name,
-                "type": str(variable.type),
-                "unit": variable.unit,
-                "help": variable.help,
-            }
-            for name, variable in names.items()
-        ]
-
-    functions = {"has", *(signature.name.lstrip(".") for signature in SIGNATURES)}
-    names = {
-        "triggerVariables": variables(TRIGGER_NAMES),
-        "triggerFunctions": [
-            {"signature": signature, "help": function.help}
-            for signature, function in TRIGGER_FUNCTIONS.items()
-        ],
-        "rankingVariables": variables(RANKING_NAMES),
-        "classes": CLASSES,
-        "units": UNITS,
-        "functions": sorted(name for name in functions if name[0].isalpha()),
-    }
-    return document("OOMExpressionNames", names)

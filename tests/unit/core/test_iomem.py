@@ -3,6 +3,7 @@
 import pytest
 
 from memqos import parse_iomem
+from memqos.core.iomem import ImageStatus, KernelImage
 from memqos.errors import InputError
 from tests.support.vectors import Case, named
 
@@ -40,3 +41,13 @@ def test_unknown_label_is_not_taken_as_proof_of_truncation() -> None:
 
     assert image.size_bytes is None
     assert "lacks some of the kernel's entries" in str(image.warning)
+
+
+@pytest.mark.parametrize("sign", [1, -1])
+def test_automatic_tolerance_covers_the_image_and_the_margin_inclusively(sign: int) -> None:
+    image = KernelImage(status=ImageStatus.OK, size_bytes=40 << 20, segments=())
+    hidden = KernelImage(status=ImageStatus.HIDDEN, size_bytes=None, segments=())
+
+    assert image.covers(sign * (104 << 20))
+    assert not image.covers(sign * ((104 << 20) + 1))
+    assert not hidden.covers(sign)

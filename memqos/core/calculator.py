@@ -10,15 +10,14 @@ from typing import Literal
 
 from attrs import frozen
 
-from memqos import quantity
-from memqos.errors import InputError, require_page_size, require_type
-from memqos.memory_qos.arguments import (
+from memqos.core._arguments import (
     validate_choice,
     validate_factor,
     validate_policy,
     validate_sizes,
     validate_version,
 )
+from memqos.errors import InputError, require_page_size
 from memqos.qos import QOSClass, ReservationPolicy
 from memqos.versions import (
     Feature,
@@ -44,28 +43,6 @@ class ContainerMemory:
     low: int | None
     high: int | None
     max: int | None
-
-
-def parse_quantity(text: str) -> int:
-    """Convert a Kubernetes quantity, such as a pod's memory request, to bytes.
-
-    Source: ``resource.ParseQuantity`` and ``Quantity.Value`` in k8s.io/apimachinery.
-
-    Args:
-        text: The quantity, such as ``"256Mi"``, ``"1.5G"`` or ``"1e9"``.
-
-    Returns:
-        The number of bytes, rounded away from zero, and limited to 2^63-1 in magnitude.
-
-    Raises:
-        InputError: The text is not a quantity.
-        TypeError: The argument is not a string.
-
-    >>> parse_quantity("256Mi")
-    268435456
-    """
-    require_type(text, str, "text")
-    return quantity.parse_quantity(text).value
 
 
 def container_memory(
