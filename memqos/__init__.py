@@ -18,6 +18,7 @@ from memqos._util import load_on_demand
 
 
 if TYPE_CHECKING:
+    from memqos.core._policy import OOMPolicy
     from memqos.findings import Finding, Report, Rule, Severity, Status
     from memqos.kubelet import parse_kubelet
     from memqos.manifests import parse_manifests
@@ -61,6 +62,7 @@ __all__ = [
     "Finding",
     "KernelImage",
     "OOMConfig",
+    "OOMPolicy",
     "Plan",
     "QOSClass",
     "Report",
@@ -93,6 +95,7 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
     __getattr__, __dir__ = load_on_demand(
         __name__,
         {
+            "core._policy": "OOMPolicy",
             "findings": "Finding Report Rule Severity Status",
             "kubelet": "parse_kubelet",
             "manifests": "parse_manifests",

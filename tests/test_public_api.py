@@ -55,13 +55,14 @@ config = memqos.parse_kubelet((node / "kubelet.yaml").read_text())
 def call(number):
     candidates = [memqos.Candidate(str(size), "Burstable", size) for size in range(number + 2)]
     calls = [
-        lambda: memqos.select_victim(candidates, {"cgroupRankingExpression": f"{number}.5"}),
+        lambda: memqos.select_victim(candidates, memqos.OOMPolicy(ranking=f"{number}.5")),
         lambda: memqos.plan_cgroups(config, pods=pods, kubelet_version=34 + number % 5),
         lambda: adapters.audit_node(node / "before.tar.gz", config=config),
         lambda: adapters.validate_node(node / "rebooted"),
         lambda: adapters.select_node_victim(node / "before.tar.gz"),
     ]
-    return calls[number % len(calls)]().to_dict()
+    result = calls[number % len(calls)]()
+    return result.to_dict() if hasattr(result, "to_dict") else result
 
 sys.setswitchinterval(1e-4)
 with ThreadPoolExecutor(10) as pool:

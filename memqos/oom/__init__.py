@@ -15,8 +15,8 @@ from memqos._util import load_on_demand
 if TYPE_CHECKING:
     from memqos.core._expression import OOMClass
     from memqos.oom.config import OOMConfig, parse_config
-    from memqos.oom.handler import ClauseValue
-    from memqos.oom.trigger import TriggerResult, evaluate_trigger
+    from memqos.oom.selection import VictimSelection
+    from memqos.oom.trigger import ClauseValue, TriggerResult, evaluate_trigger
     from memqos.oom.victim import Candidate, Eligibility, ScoredCandidate, Selection, select_victim
 
 
@@ -29,6 +29,7 @@ __all__ = [
     "ScoredCandidate",
     "Selection",
     "TriggerResult",
+    "VictimSelection",
     "evaluate_trigger",
     "parse_config",
     "select_victim",
@@ -39,9 +40,9 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
         __name__,
         {
             "config": "OOMConfig parse_config",
-            "handler": "ClauseValue",
+            "selection": "VictimSelection",
             ".core._expression": "OOMClass",
-            "trigger": "TriggerResult evaluate_trigger",
+            "trigger": "ClauseValue TriggerResult evaluate_trigger",
             "victim": "Candidate Eligibility ScoredCandidate Selection select_victim",
         },
     )

@@ -9,7 +9,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
-from attrs import evolve, frozen
+from attrs import asdict, evolve, frozen
 
 from memqos._util import format_names, parse_int, sentence
 from memqos.cgroup import CgroupTree
@@ -26,7 +26,8 @@ from memqos.oom.layout import (
     expand_selectors,
     missing_cgroup_warnings,
 )
-from memqos.oom.victim import Candidate, ScoredCandidate, Selection, select_victim
+from memqos.oom.selection import VictimSelection, ranking_report
+from memqos.oom.victim import Candidate, ScoredCandidate, select_victim
 from memqos.quantity import MAX_INT64, format_bytes
 from memqos.rules import oom as rules
 
@@ -171,7 +172,7 @@ def select_victim_in_tree(
     layout: Callable[[TreeFiles], Layout] = detect_layout,
     guards: Guards = NO_GUARDS,
     is_table: bool = False,
-) -> Selection:
+) -> VictimSelection:
     """Find the candidates in a cgroup tree and pass them to `select_victim`.
 
     Source: ``RankCgroups`` in the Talos OOM controller.
@@ -212,8 +213,12 @@ def select_victim_in_tree(
     findings: list[Finding] = []
     if not is_table:  # A talosctl table may omit the column, but Talos has the file.
         findings += lint_peak(config, (item.candidate for item in selection.scored))
-    report = selection.report + Report(findings=findings, notes=notes, unchecked=unchecked)
-    return evolve(selection, layout=node_layout.name, report=report)
+    report = ranking_report(selection, config) + Report(
+        findings=findings, notes=notes, unchecked=unchecked
+    )
+    return VictimSelection(
+        **asdict(selection, recurse=False), layout=node_layout.name, report=report
+    )
 
 
 def lint_peak(config: OOMConfig, candidates: Iterable[Candidate]) -> Iterator[Finding]:

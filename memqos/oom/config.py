@@ -14,10 +14,10 @@ from attrs import Factory, evolve, frozen
 from memqos._util import nearest, sentence
 from memqos.cel.errors import CompileError, UnsupportedError
 from memqos.core._expression import CompiledExpression, compile_ranking, compile_trigger
+from memqos.core._policy import DEFAULT_RANKING, OOMPolicy, TalosRules
 from memqos.duration import parse_duration
 from memqos.errors import (
     InputError,
-    require_booleans,
     require_optional,
     require_type,
     require_unsigned,
@@ -35,7 +35,7 @@ from memqos.oom.config_loader import (
     load_source,
     set_expressions,
 )
-from memqos.oom.talos_versions import DEFAULT_RANKING, TalosRules, talos_rules
+from memqos.oom.talos_versions import talos_rules, version_notes
 from memqos.rules.oom import INVALID_CONFIG, UNSUPPORTED_EXPRESSION
 from memqos.versions import assumed_talos_version
 
@@ -92,8 +92,8 @@ class UnsupportedExpressionError(InputError):
 
 
 @frozen(kw_only=True)
-class OOMConfig:
-    """A valid OOM configuration with its defaults applied. Create one with `parse_config`.
+class OOMConfig(OOMPolicy):
+    """An `OOMPolicy` that was read from an OOMConfig document. Create one with `parse_config`.
 
     Attributes:
         trigger: The compiled trigger expression.
@@ -111,7 +111,6 @@ class OOMConfig:
 
     trigger: CompiledExpression
     ranking: CompiledExpression
-    strict: bool = True
     interval_ns: int = DEFAULT_INTERVAL_NS
     notes: tuple[Note, ...] = ()
     talos: TalosRules = Factory(TalosRules)
@@ -127,14 +126,14 @@ class OOMConfig:
                 "trigger and ranking must be compiled expressions; "
                 "call memqos.oom.parse_config(trigger=..., ranking=...)"
             )
-        require_booleans(strict=self.strict)
+        super().__attrs_post_init__()
         require_unsigned(self.interval_ns, "interval_ns")
         require_type(self.talos, TalosRules, "talos")
 
     @property
-    def kills_zero_scores(self) -> bool:
-        """Whether a cgroup that scores 0 or less can be the victim."""
-        return not (self.strict or self.talos.spares_zero_scores)
+    def has_default_ranking(self) -> bool:
+        """Whether the configuration leaves the ranking at its default."""
+        return RANKING_FIELD in self.default_fields
 
 
 def ranking_notes(config: OOMConfig) -> tuple[Note, ...]:
@@ -226,7 +225,7 @@ def parse_config(
         ranking=expressions[RANKING_FIELD],
         strict=is_strict,
         interval_ns=interval if interval_ns is None else interval_ns or DEFAULT_INTERVAL_NS,
-        notes=(*loaded.notes, *source_notes, *map(Note, notes), *rules.notes()),
+        notes=(*loaded.notes, *source_notes, *map(Note, notes), *version_notes(rules)),
         talos=rules,
         default_fields=tuple(name for name in EXPRESSIONS if not sources[name]),
         reset_fields=tuple(name for name in reset_fields if not sources[name]),

@@ -8,15 +8,15 @@ from typing import Any
 from attrs import Factory, evolve, frozen
 
 from memqos._util import StrEnum
-from memqos.cel.errors import EvaluationError
 from memqos.cgroup.tree import TreeFiles
 from memqos.cgroup.values import has_mglru
 from memqos.core._expression import NEVER_NS, CompiledExpression
+from memqos.core._policy import DEFAULT_TRIGGER
 from memqos.findings import Note, Status
 from memqos.oom.candidates import find_candidates
 from memqos.oom.config import OOMConfig
 from memqos.oom.layout import Layout, Members, children, detect_layout, expand_selectors
-from memqos.oom.talos_versions import DEFAULT_TRIGGER
+from memqos.oom.trigger import ClauseValue, clause_values, trigger_fires
 from memqos.oom.variables import CollectError, Variables, derivative_baseline, is_psi_missing
 from memqos.oom.victim import Candidate, Selection, select_victim
 
@@ -45,19 +45,6 @@ class HandlerState:
     last_trigger_ns: int | None = None
     members: Members = ()
     members_key: tuple[object, ...] = ()
-
-
-@frozen
-class ClauseValue:
-    """A clause of a trigger, and its value.
-
-    Attributes:
-        text: The clause as it is written in the expression.
-        value: Whether it is true, or None if evaluation failed.
-    """
-
-    text: str
-    value: bool | None
 
 
 @frozen(kw_only=True)
@@ -182,10 +169,9 @@ def run_cycle(
 def _evaluate(
     trigger: CompiledExpression, values: Mapping[str, Any]
 ) -> tuple[CycleOutcome, str | None]:
-    try:
-        fires = trigger.evaluate(values)
-    except EvaluationError as error:
-        return CycleOutcome.EVAL_ERROR, str(error)
+    fires, error = trigger_fires(trigger, values)
+    if error is not None:
+        return CycleOutcome.EVAL_ERROR, error
     return CycleOutcome.FIRE if fires else CycleOutcome.NO_FIRE, None
 
 
@@ -211,21 +197,6 @@ def _restrict_to_classes(values: Variables, keys: Collection[int] | None) -> Var
     if keys is None:
         return values
     return evolve(values, members=tuple(member for member in values.members if member[1] in keys))
-
-
-def clause_values(
-    trigger: CompiledExpression, values: Mapping[str, Any]
-) -> tuple[ClauseValue, ...]:
-    """Evaluate each clause of a trigger. Return no clauses if `values` is empty."""
-    clauses = trigger.clauses if values else ()
-    return tuple(ClauseValue(clause.text, _evaluate_clause(clause, values)) for clause in clauses)
-
-
-def _evaluate_clause(clause: CompiledExpression, values: Mapping[str, Any]) -> bool | None:
-    try:
-        return bool(clause.evaluate(values))
-    except EvaluationError:
-        return None
 
 
 def trigger_status(outcomes: Mapping[str, int], cycles: int, *, is_psi_missing: bool) -> Status:

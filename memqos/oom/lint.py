@@ -12,12 +12,13 @@ from attrs import evolve
 from memqos.advice import fix, no_action
 from memqos.cel.errors import EvaluationError
 from memqos.core._expression import NEVER_NS, CompiledExpression, OOMClass
+from memqos.core._policy import DEFAULT_RANKING, TalosRules
 from memqos.findings import Finding, Rule, Severity
 from memqos.oom.candidates import EXAMPLE_UID, LARGE_BYTES, PARENTS, TYPICAL_BYTES
 from memqos.oom.config import OOMConfig
 from memqos.oom.config_loader import RANKING_FIELD, TRIGGER_FIELD
 from memqos.oom.lint_variables import lint_variables
-from memqos.oom.talos_versions import DEFAULT_RANKING, TalosRules, upgrade_target
+from memqos.oom.talos_versions import upgrade_target
 from memqos.oom.variables import Variables
 from memqos.oom.victim import Candidate, ScoredCandidate, score_candidate
 from memqos.rules import oom as rules

@@ -22,15 +22,9 @@ from memqos.formats import fields
 from memqos.formats.meminfo import meminfo_bytes
 from memqos.oom.candidates import NO_GUARDS, Guards, guarded_candidates, peak_warnings
 from memqos.oom.config import OOMConfig
-from memqos.oom.handler import (
-    ClauseValue,
-    Cycle,
-    CycleOutcome,
-    clause_values,
-    initial_cycle,
-    run_cycle,
-)
+from memqos.oom.handler import Cycle, CycleOutcome, initial_cycle, run_cycle
 from memqos.oom.layout import Layout, class_sources, detect_layout, missing_cgroup_warnings
+from memqos.oom.trigger import ClauseValue, clause_values
 from memqos.oom.variables import needs_psi
 from memqos.oom.victim import Candidate, ScoredCandidate, Selection
 from memqos.quantity import MAX_INT64

@@ -7,9 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from attrs import frozen
-
 from memqos.core._expression import OOMClass
+from memqos.core._policy import DEFAULT_TRIGGER, TalosRules
 from memqos.findings import Note
 from memqos.versions import (
     TalosFeature,
@@ -19,11 +18,6 @@ from memqos.versions import (
     talos_warning,
 )
 
-
-DEFAULT_TRIGGER = """\
-multiply_qos_vectors(d_qos_memory_full_total, {System: 8.0, Podruntime: 4.0}) > 3000.0 &&
-multiply_qos_vectors(qos_memory_full_avg10, {System: 1.0, Podruntime: 1.0}) > 5.0 &&
-time_since_trigger > duration("5s")"""
 
 _GROWTH, _AVERAGE, _WAIT = DEFAULT_TRIGGER.split(" &&\n")
 _ROOT = 'memory_full_avg10 > 75.0 && time_since_trigger > duration("10s")'
@@ -39,64 +33,6 @@ _TRIGGERS = {
     (1, 13, 6): _WITH_WAIT,
     (1, 14, 0): DEFAULT_TRIGGER,
 }
-
-DEFAULT_RANKING = """\
-memory_max.hasValue() ? 0.0 :
-{Besteffort: 1.0, Burstable: 0.5, Guaranteed: 0.0, Podruntime: 0.0, System: 0.0}[class] *
-double(memory_current.orValue(0u))"""
-
-
-@frozen(kw_only=True)
-class TalosRules:
-    """The behavior of one Talos version. The defaults describe the newest known version.
-
-    Attributes:
-        version: The version as it was written, or None if the newest is assumed.
-        default_trigger: The trigger used when the configuration sets none.
-        has_qos_variables: Whether the trigger can read the ``qos_*`` variables.
-        has_class_ordering: Whether ``strictCgroupClassOrdering`` exists.
-        spares_zero_scores: Whether a cgroup that scores 0 or less is never killed, even when
-            ``strictCgroupClassOrdering`` is false.
-        needs_both_expressions: Whether an expression only works if the other one is set, too.
-        ignored_classes: Classes whose cgroups are neither measured nor killed.
-        legacy_cel: Whether cel-go is older than 0.30, in which case comparing NaN with an operator
-            such as ``<`` is an error.
-        warning: Set if the version is newer than any known one.
-    """
-
-    version: str | None = None
-    default_trigger: str = DEFAULT_TRIGGER
-    has_qos_variables: bool = True
-    has_class_ordering: bool = True
-    spares_zero_scores: bool = True
-    needs_both_expressions: bool = False
-    ignored_classes: tuple[OOMClass, ...] = ()
-    legacy_cel: bool = False
-    warning: str | None = None
-
-    def notes(self) -> Iterator[Note]:
-        """Describe how this version differs from the newest known one."""
-        if self.warning:
-            yield Note(self.warning)
-        if self.version and (assumed := assumed_talos_version(self.version)):
-            yield Note(f"Talos {assumed} is assumed; earlier patch releases behave differently")
-        if not self.has_class_ordering:
-            yield Note(
-                "this Talos version has no strictCgroupClassOrdering, so it ranks by score alone",
-                is_detail=True,
-            )
-        if not self.spares_zero_scores:
-            when = " and strictCgroupClassOrdering is false" if self.has_class_ordering else ""
-            yield Note(
-                f"this Talos version may kill a cgroup that scores 0 if none scores higher{when}",
-                is_detail=True,
-            )
-        for oom_class in self.ignored_classes:
-            yield Note(
-                f"this Talos version ignores {oom_class.label} pods: "
-                "it neither measures nor kills them",
-                is_detail=True,
-            )
 
 
 def talos_rules(text: str) -> TalosRules:
@@ -120,6 +56,31 @@ def talos_rules(text: str) -> TalosRules:
         legacy_cel=not talos_has(version, TalosFeature.ORDERS_NAN),
         warning=talos_warning(version),
     )
+
+
+def version_notes(rules: TalosRules) -> Iterator[Note]:
+    """Describe how a Talos version differs from the newest known one."""
+    if rules.warning:
+        yield Note(rules.warning)
+    if rules.version and (assumed := assumed_talos_version(rules.version)):
+        yield Note(f"Talos {assumed} is assumed; earlier patch releases behave differently")
+    if not rules.has_class_ordering:
+        yield Note(
+            "this Talos version has no strictCgroupClassOrdering, so it ranks by score alone",
+            is_detail=True,
+        )
+    if not rules.spares_zero_scores:
+        when = " and strictCgroupClassOrdering is false" if rules.has_class_ordering else ""
+        yield Note(
+            f"this Talos version may kill a cgroup that scores 0 if none scores higher{when}",
+            is_detail=True,
+        )
+    for oom_class in rules.ignored_classes:
+        yield Note(
+            f"this Talos version ignores {oom_class.label} pods: "
+            "it neither measures nor kills them",
+            is_detail=True,
+        )
 
 
 def upgrade_target(rules: TalosRules) -> str:

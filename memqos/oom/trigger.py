@@ -3,21 +3,38 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from datetime import timedelta
+from math import isfinite
 from typing import Any
 
 from attrs import frozen
 
 from memqos._util import nearest
-from memqos.core._expression import NEVER_NS, SINCE_TRIGGER, TRIGGER_NAMES, OOMClass
+from memqos.cel.errors import EvaluationError
+from memqos.core._expression import (
+    NEVER_NS,
+    SINCE_TRIGGER,
+    TRIGGER_NAMES,
+    CompiledExpression,
+    OOMClass,
+)
+from memqos.core._policy import OOMPolicy, policy_or_default
 from memqos.errors import InputError, require_type
-from memqos.findings import Note, Report
-from memqos.formats import fields
-from memqos.oom.config import OOMConfig, parse_config
-from memqos.oom.config_loader import TRIGGER_FIELD
-from memqos.oom.handler import ClauseValue, CycleOutcome, explain_trigger
-from memqos.oom.lint_variables import lint_variables
 from memqos.oom.victim import to_oom_class
+
+
+@frozen
+class ClauseValue:
+    """A clause of a trigger, and its value.
+
+    Attributes:
+        text: The clause as it is written in the expression.
+        value: Whether it is true, or None if evaluation failed.
+    """
+
+    text: str
+    value: bool | None
 
 
 @frozen(kw_only=True)
@@ -27,17 +44,16 @@ class TriggerResult:
     Attributes:
         fires: Whether Talos would select a victim. It does not if the expression fails.
         clauses: The operands of the outermost ``&&`` or ``||``, or else the whole expression.
-        report: Notes about the configuration, and a warning for each variable that is always 0 on
-            Talos. It is UNKNOWN if the expression failed.
+        error: The reason why the expression failed, or None if it was evaluated.
     """
 
     fires: bool
     clauses: tuple[ClauseValue, ...]
-    report: Report
+    error: str | None
 
 
 def evaluate_trigger(
-    variables: Mapping[str, Any], config: OOMConfig | Mapping[str, Any] | str | None = None
+    variables: Mapping[str, Any], policy: OOMPolicy | None = None
 ) -> TriggerResult:
     """Decide whether the Talos OOM handler would act on one sample.
 
@@ -53,36 +69,56 @@ def evaluate_trigger(
             ``d_qos_*`` variable maps classes, named as for `Candidate`, to numbers; a class that
             is left out is 0. ``time_since_trigger`` is a ``timedelta``, and defaults to never
             triggered.
-        config: An `OOMConfig`, or its document as text or a mapping. None means the defaults of
-            the newest Talos.
+        policy: An `OOMPolicy`, or the result of `memqos.oom.parse_config`. None selects the
+            defaults of the newest Talos.
 
     Returns:
-        Whether the trigger fires, and the value of each clause.
+        Whether the trigger fires, the value of each clause, and any evaluation error.
 
     Raises:
         TypeError: An argument or a variable has the wrong type.
-        InputError: A name is unknown, a value is out of range, a variable that the expression
-            reads is missing, or the configuration is invalid or unsupported.
+        InputError: A name is unknown, a value is out of range, or a variable that the expression
+            reads is missing.
     """
     require_type(variables, Mapping, "variables")
-    if config is None or isinstance(config, (str, Mapping)):
-        config = parse_config(config)
-    require_type(config, OOMConfig, "config")
-    values = {name: _convert(name, value, config) for name, value in variables.items()}
+    policy = policy_or_default(policy)
+    values = {name: _convert(name, value, policy) for name, value in variables.items()}
     values.setdefault(SINCE_TRIGGER, NEVER_NS)
-    if missing := sorted(config.trigger.names - values.keys()):
+    if missing := sorted(policy.trigger.names - values.keys()):
         raise InputError(f"the trigger reads variables that are missing: {', '.join(missing)}")
-    cycle = explain_trigger(config.trigger, values)
-    errors = [Note(f"the trigger expression failed: {cycle.error}")] if cycle.error else []
-    findings = [item for item in lint_variables(config) if item.setting == TRIGGER_FIELD]
-    return TriggerResult(
-        fires=cycle.outcome is CycleOutcome.FIRE,
-        clauses=cycle.clauses,
-        report=Report(findings=findings, notes=config.notes, unchecked=errors),
-    )
+    fires, error = trigger_fires(policy.trigger, values)
+    return TriggerResult(fires=fires, clauses=clause_values(policy.trigger, values), error=error)
 
 
-def _convert(name: str, value: Any, config: OOMConfig) -> float | dict[int, float]:
+def trigger_fires(
+    trigger: CompiledExpression, values: Mapping[str, Any]
+) -> tuple[bool, str | None]:
+    """Return whether a trigger fires, and its evaluation error if it fails.
+
+    The values are not validated. Durations are nanoseconds, and classes are integers.
+    """
+    try:
+        return bool(trigger.evaluate(values)), None
+    except EvaluationError as error:
+        return False, str(error)
+
+
+def clause_values(
+    trigger: CompiledExpression, values: Mapping[str, Any]
+) -> tuple[ClauseValue, ...]:
+    """Evaluate each clause of a trigger. Return no clauses if `values` is empty."""
+    clauses = trigger.clauses if values else ()
+    return tuple(ClauseValue(clause.text, _evaluate_clause(clause, values)) for clause in clauses)
+
+
+def _evaluate_clause(clause: CompiledExpression, values: Mapping[str, Any]) -> bool | None:
+    try:
+        return bool(clause.evaluate(values))
+    except EvaluationError:
+        return None
+
+
+def _convert(name: str, value: Any, policy: OOMPolicy) -> float | dict[int, float]:
     """Validate a variable, and return it in the form that the handler computes."""
     if name not in TRIGGER_NAMES:
         suggestion = nearest(str(name), TRIGGER_NAMES)
@@ -100,11 +136,14 @@ def _convert(name: str, value: Any, config: OOMConfig) -> float | dict[int, floa
     given = {to_oom_class(key): _number(item, f"{name}[{key}]") for key, item in value.items()}
     if len(given) < len(value):
         raise InputError(f"{name} names a class twice")
-    given.update(dict.fromkeys(config.talos.ignored_classes, 0.0))
+    given.update(dict.fromkeys(policy.talos.ignored_classes, 0.0))
     return {int(oom_class): given.get(oom_class, 0.0) for oom_class in OOMClass}
 
 
 def _number(value: object, name: str) -> float:
     if isinstance(value, bool) or not isinstance(value, (int, float)):
         raise TypeError(f"{name} is of type {type(value).__name__}; expected int or float")
-    return fields.number(value, name)
+    with suppress(OverflowError):  # An integer can be too large for a float.
+        if isfinite(value):
+            return float(value)
+    raise InputError("expected a finite number", path=name)

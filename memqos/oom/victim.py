@@ -5,22 +5,18 @@ Source: RankCgroups and SelectVictim in Talos' OOM controller.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Iterable
 from math import inf
 from typing import Any, Literal
 
-from attrs import Attribute, Factory, evolve, field, frozen
+from attrs import Attribute, evolve, field, frozen
 
 from memqos._util import StrEnum
 from memqos.cel.errors import EvaluationError
 from memqos.core._expression import OOMClass
+from memqos.core._policy import OOMPolicy, policy_or_default
 from memqos.errors import InputError, require_type
-from memqos.findings import Note, Report
-from memqos.oom.config import OOMConfig, parse_config, ranking_notes
-from memqos.oom.config_loader import RANKING_FIELD
-from memqos.oom.lint_variables import lint_variables
 from memqos.qos import QOSClass
-from memqos.serialize import document, pick
 
 
 _ClassName = Literal["BestEffort", "Besteffort", "Burstable", "Guaranteed", "Podruntime", "System"]
@@ -120,18 +116,6 @@ class ScoredCandidate:
         """Whether the candidate can be killed, even if other candidates come first."""
         return self.eligibility in (Eligibility.ELIGIBLE, Eligibility.OTHER_CLASS)
 
-    def to_dict(self) -> dict[str, Any]:
-        """Convert the candidate and its score to JSON."""
-        candidate = self.candidate
-        return {
-            "path": candidate.path,
-            "class": candidate.oom_class.label,
-            **pick(candidate, "memory_current memory_peak memory_max"),
-            **pick(self, "score eligible"),
-            "reason": self.eligibility.value,
-            "error": self.error,
-        }
-
 
 @frozen(kw_only=True)
 class Selection:
@@ -141,42 +125,24 @@ class Selection:
         victim: The selected candidate, or None if no candidate is eligible.
         scored: Every candidate, in input order.
         tied: The candidates that tie with the victim. Talos chooses among them at random.
-        layout: The name of the cgroup layout, if the candidates came from a tree.
         strict: Whether only the least important eligible class competed.
-        report: Notes about the configuration, ranking errors, missing cgroups, unknown pod UIDs
-            and unclassified memory. It is UNKNOWN if the ranking failed and no victim was found.
     """
 
     victim: ScoredCandidate | None
     scored: tuple[ScoredCandidate, ...]
     tied: tuple[ScoredCandidate, ...] = ()
-    layout: str = ""
     strict: bool = True
-    report: Report = Factory(Report)
 
-    def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
-        """Return the VictimSelection document. See `Report.failures` for `fail_on`."""
-        victim = self.victim and {
-            "path": self.victim.path,
-            "class": self.victim.candidate.oom_class.label,
-            "score": self.victim.score,
-        }
-        fields = {
-            "outcome": "victim" if victim else "none",
-            "victim": victim,
-            "candidates": [item.to_dict() for item in self.scored],
-            "tied": [item.path for item in self.tied],
-            **pick(self, "layout strict"),
-        }
-        return document("VictimSelection", self.report.to_dict(fail_on), fields)
+    @property
+    def error(self) -> str | None:
+        """The first error of the ranking expression, or None if it failed for no candidate."""
+        return next((item.error for item in self.scored if item.error), None)
 
 
-def select_victim(
-    candidates: Iterable[Candidate], config: OOMConfig | Mapping[str, Any] | str | None = None
-) -> Selection:
+def select_victim(candidates: Iterable[Candidate], policy: OOMPolicy | None = None) -> Selection:
     """Rank the candidates and select the one that Talos would kill if its trigger fired.
 
-    The trigger is not evaluated. If it can never fire, a note in the report says so.
+    The trigger is not evaluated. Use `evaluate_trigger` to find out whether it fires.
 
     The highest positive score wins. With ``strictCgroupClassOrdering``, only the least important
     class that has a positive score competes. Talos breaks ties at random; memqos picks the less
@@ -191,43 +157,33 @@ def select_victim(
 
     Args:
         candidates: The cgroups to choose from.
-        config: An `OOMConfig`, or its document as text or a mapping. None means the defaults of
-            the newest Talos.
+        policy: An `OOMPolicy`, or the result of `memqos.oom.parse_config`. None selects the
+            defaults of the newest Talos.
 
     Returns:
-        The victim, if there is one, and the score and eligibility of every candidate.
+        The victim, if there is one, and the score and eligibility of every candidate. As in
+        Talos, a candidate is skipped if the ranking fails for it; `Selection.error` says why.
 
     Raises:
         TypeError: An argument has the wrong type.
-        InputError: The configuration is invalid or unsupported; see `parse_config`.
     """
     require_type(candidates, Iterable, "candidates")
-    if config is None or isinstance(config, (str, Mapping)):
-        config = parse_config(config)
-    require_type(config, OOMConfig, "config")
-    scored = tuple(score_candidate(candidate, config) for candidate in candidates)
-    if config.strict:
+    policy = policy_or_default(policy)
+    scored = tuple(score_candidate(candidate, policy) for candidate in candidates)
+    if policy.strict:
         scored = _keep_lowest_class(scored)
     eligible = [item for item in scored if item.eligibility is Eligibility.ELIGIBLE]
-    errors = [
-        Note(f"the ranking expression failed: {item.error}") for item in scored if item.error
-    ]
-    findings = [item for item in lint_variables(config) if item.setting == RANKING_FIELD]
-    notes = ranking_notes(config)
     if not eligible:
-        report = Report(findings=findings, notes=notes, unchecked=errors)
-        return Selection(victim=None, scored=scored, strict=config.strict, report=report)
+        return Selection(victim=None, scored=scored, strict=policy.strict)
     victim = min(eligible, key=_kill_order)
     tied = tuple(item for item in eligible if item.score == victim.score and item is not victim)
-    # Talos also skips the candidates with errors.
-    report = Report(findings=findings, notes=(*notes, *errors))
-    return Selection(victim=victim, scored=scored, tied=tied, strict=config.strict, report=report)
+    return Selection(victim=victim, scored=scored, tied=tied, strict=policy.strict)
 
 
-def score_candidate(candidate: Candidate, config: OOMConfig) -> ScoredCandidate:
+def score_candidate(candidate: Candidate, policy: OOMPolicy) -> ScoredCandidate:
     """Evaluate the ranking for one candidate, and decide whether it can be a victim."""
     require_type(candidate, Candidate, "candidate")
-    if candidate.oom_class in config.talos.ignored_classes:
+    if candidate.oom_class in policy.talos.ignored_classes:
         return ScoredCandidate(candidate, None, None, Eligibility.CLASS_IGNORED)
     variables = {
         "memory_max": candidate.memory_max,
@@ -237,28 +193,28 @@ def score_candidate(candidate: Candidate, config: OOMConfig) -> ScoredCandidate:
         "class": int(candidate.oom_class),
     }
     try:
-        value = float(config.ranking.evaluate(variables))
+        value = float(policy.ranking.evaluate(variables))
     except EvaluationError as error:
         return ScoredCandidate(candidate, None, str(error), Eligibility.ERROR)
-    threshold = -inf if config.kills_zero_scores else 0
+    threshold = -inf if policy.kills_zero_scores else 0
     if candidate.is_protected:
         eligibility = Eligibility.NEVER
     elif value > threshold:
         eligibility = Eligibility.ELIGIBLE
-    elif _is_spared_by_limit(candidate, config):
+    elif _is_spared_by_limit(candidate, policy):
         eligibility = Eligibility.LIMITED
     else:
         eligibility = Eligibility.NOT_POSITIVE
     return ScoredCandidate(candidate, value, None, eligibility)
 
 
-def _is_spared_by_limit(candidate: Candidate, config: OOMConfig) -> bool:
+def _is_spared_by_limit(candidate: Candidate, policy: OOMPolicy) -> bool:
     """Return whether a candidate that is not eligible owes that to its limit."""
-    if candidate.memory_max is None or "memory_max" not in config.ranking.names:
+    if candidate.memory_max is None or "memory_max" not in policy.ranking.names:
         return False
-    if RANKING_FIELD in config.default_fields:  # It tests the limit first.
+    if policy.has_default_ranking:  # It tests the limit first.
         return True
-    return score_candidate(evolve(candidate, memory_max=None), config).is_positive
+    return score_candidate(evolve(candidate, memory_max=None), policy).is_positive
 
 
 def _keep_lowest_class(scored: tuple[ScoredCandidate, ...]) -> tuple[ScoredCandidate, ...]:

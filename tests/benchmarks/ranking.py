@@ -9,14 +9,16 @@ from typing import Any
 import celpy
 from celpy.celtypes import BoolType, IntType, UintType
 
+from memqos import OOMPolicy
+from memqos.core._policy import DEFAULT_RANKING
 from memqos.oom import Candidate, OOMClass, select_victim
-from memqos.oom.talos_versions import DEFAULT_RANKING
 from tests.benchmarks.timing import format_ratios
 
 
 def rank_with_memqos(count: int) -> None:
     """Compile the defaults, and select a victim among cgroups without limits."""
-    select_victim(Candidate(f"pod{size}", OOMClass(size % 2), size) for size in range(count))
+    candidates = (Candidate(f"pod{size}", OOMClass(size % 2), size) for size in range(count))
+    select_victim(candidates, OOMPolicy())
 
 
 def rank_with_celpy(count: int) -> None:

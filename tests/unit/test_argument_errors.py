@@ -88,11 +88,12 @@ def test_compare_drift_without_numa_nodes_raises_input_error() -> None:
 #: The required arguments of each exported function and input record.
 VALID_ARGUMENTS: dict[str, dict[str, Any]] = {
     "Candidate": {"path": "a", "oom_class": "Burstable"},
+    "OOMPolicy": {},
     "ValidationInput": validation_input.keywords,
     "audit_cgroups": {"tree": CgroupTree()},
     "compare_drift": {"recorded": {0: 1}, "current": {0: 1}},
     "container_memory": {"qos_class": "Burstable", "request_bytes": 4096},
-    "evaluate_trigger": {"variables": {}, "config": {"triggerExpression": "true"}},
+    "evaluate_trigger": {"variables": {}, "policy": memqos.OOMPolicy(trigger="true")},
     "parse_iomem": {"text": ""},
     "parse_kubelet": {"config": {}},
     "parse_manifests": {"manifests": []},
@@ -123,7 +124,9 @@ def test_every_parameter_rejects_an_arbitrary_object_by_name(name: str) -> None:
 def test_oom_mapping_needs_no_kind_but_rejects_unknown_fields() -> None:
     candidates = [memqos.Candidate("a", "Burstable", 900), memqos.Candidate("b", "BestEffort", 1)]
     config = {"strictCgroupClassOrdering": False}
-    victims = [memqos.select_victim(candidates, item).victim for item in ({}, config)]
+    victims = [
+        memqos.select_victim(candidates, parse_config(item)).victim for item in ({}, config)
+    ]
     assert [victim and victim.path for victim in victims] == ["b", "a"]
     with pytest.raises(InputError, match="Did you mean sampleInterval"):
-        memqos.select_victim(candidates, {**config, "sampleIntervall": "1s"})
+        parse_config({"strictCgroupClassOrdering": False, "sampleIntervall": "1s"})

@@ -12,12 +12,10 @@ import pytest
 from attrs import evolve
 
 from memqos import (
-    Candidate,
     audit_cgroups,
     parse_kubelet,
     parse_manifests,
     plan_cgroups,
-    select_victim,
     validate_checkpoint,
 )
 from memqos.adapters import audit_node, read_cgroups, read_validation_input, select_node_victim
@@ -145,15 +143,11 @@ def test_every_form_gives_the_same_result(function: str, manifests: str) -> None
             config_forms(KIND | {"memoryManagerPolicy": "None"}, parse_kubelet),
         ),
         (
-            lambda config: select_victim([Candidate("a", "Burstable", memory_current=1)], config),
-            config_forms(OOM_CONFIG, parse_config),
-        ),
-        (
             lambda config: select_node_victim(SNAPSHOT, config=config),
             config_forms(OOM_CONFIG, parse_config),
         ),
     ],
-    ids=["validate_checkpoint", "select_victim", "select_node_victim"],
+    ids=["validate_checkpoint", "select_node_victim"],
 )
 def test_every_form_of_a_configuration_gives_the_same_result(
     function: Callable[[Any], Any], forms: list[Any]

@@ -36,7 +36,7 @@ from memqos.oom.candidates import NO_GUARDS, Guards, select_victim_in_tree
 from memqos.oom.config import OOMConfig, parse_config
 from memqos.oom.layout import MAX_DEPTH, CgroupSelector, Layout, detect_layout, expand_selectors
 from memqos.oom.recording import Sample, parse_sample
-from memqos.oom.victim import Selection
+from memqos.oom.selection import VictimSelection
 
 
 _MAX_FILE_BYTES = 64 * 1024
@@ -50,7 +50,7 @@ _BUFFER_BYTES = 1024 * 1024  # one sample is about 100 KiB
 
 def select_node_victim(
     root: Root = "/", *, config: OOMConfig | Mapping[str, Any] | str | None = None
-) -> Selection:
+) -> VictimSelection:
     """Select the cgroup that Talos would kill on a node, as ``memqos select-victim`` does.
 
     Nothing is killed. See `memqos.select_victim` for the rule and its source.
@@ -80,7 +80,7 @@ def select_host_victim(
     root: str | None = None,
     layout: Callable[[TreeFiles], Layout] = detect_layout,
     guards: Guards = NO_GUARDS,
-) -> Selection:
+) -> VictimSelection:
     """Like `select_node_victim`, with the options of `read_oom_tree` and of the selection."""
     if root is None:
         host.check()

@@ -4,7 +4,7 @@ import pytest
 
 from memqos.cel.errors import CompileError, EvaluationError
 from memqos.core._expression import compile_trigger
-from memqos.oom.talos_versions import DEFAULT_TRIGGER
+from memqos.core._policy import DEFAULT_TRIGGER
 
 
 def test_default_trigger_splits_into_three_clauses() -> None:

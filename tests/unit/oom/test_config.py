@@ -5,10 +5,10 @@ from typing import Any
 
 import pytest
 
+from memqos.core._policy import DEFAULT_RANKING, DEFAULT_TRIGGER
 from memqos.errors import InputError
 from memqos.oom import OOMConfig, parse_config
 from memqos.oom.config import ConfigError
-from memqos.oom.talos_versions import DEFAULT_RANKING, DEFAULT_TRIGGER
 
 
 MACHINE = {"version": "v1alpha1", "machine": {"type": "worker"}}

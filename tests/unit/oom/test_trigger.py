@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from memqos import Candidate, Status, evaluate_trigger, select_victim
+from memqos import OOMPolicy, evaluate_trigger
 from memqos.adapters.oom.reader import read_history
 from memqos.errors import InputError
 from memqos.oom import OOMClass, parse_config
@@ -37,7 +37,7 @@ def test_default_trigger_fires_above_all_thresholds(
 
 
 def test_omitted_class_is_zero() -> None:
-    config = {"triggerExpression": "qos_memory_current[Burstable] == 0.0"}
+    config = OOMPolicy(trigger="qos_memory_current[Burstable] == 0.0")
 
     assert evaluate_trigger({"qos_memory_current": {}}, config).fires
 
@@ -57,6 +57,7 @@ def test_guaranteed_pods_count_only_if_talos_measures_them(talos: str, fires: bo
         ({"qos_memory_current": {"BestEffort": 1, "Besteffort": 2}}, InputError),
         ({"memory_full_avg10": float("nan")}, InputError),
         ({"time_since_trigger": timedelta(seconds=-1)}, InputError),
+        ({"memory_full_avg10": 10**400}, InputError),
         ({"time_since_trigger": 5}, TypeError),
         ({"qos_memory_current": 1.0}, TypeError),
         ({"memory_full_avg10": True}, TypeError),
@@ -72,12 +73,12 @@ def test_missing_variable_is_refused_even_if_another_clause_decides() -> None:
         evaluate_trigger({"d_qos_memory_full_total": {}})
 
 
-def test_failing_expression_does_not_fire_and_is_unknown() -> None:
+def test_failing_expression_does_not_fire_and_gives_its_error() -> None:
     config = parse_config(trigger="qos_memory_current[7] > 0.0")
 
     result = evaluate_trigger({"qos_memory_current": {}}, config)
 
-    assert (result.fires, result.report.status()) == (False, Status.UNKNOWN)
+    assert (result.fires, result.error) == (False, "no such key: 7")
 
 
 @pytest.mark.sweep
@@ -96,17 +97,3 @@ def test_result_agrees_with_the_handler_on_every_sample(name: str, policy: str |
                 values[variable] = {OOMClass(key).label: item for key, item in value.items()}
         result = evaluate_trigger(values, config)
         assert (result.fires, result.clauses) == (step.fired, step.clauses)
-
-
-def test_trigger_and_ranking_each_warn_about_their_own_variables() -> None:
-    config = parse_config(
-        trigger="d_qos_memory_current[Burstable] > 1.0",
-        ranking='path.contains("postgres") ? 0.0 : 1.0',
-        talos="1.13.6",
-    )
-
-    trigger = evaluate_trigger({"d_qos_memory_current": {"Burstable": 1e9}}, config)
-    selection = select_victim([Candidate("web", "Burstable", 1)], config)
-
-    assert [item.code for item in trigger.report.findings] == ["derivative-always-zero"]
-    assert [item.code for item in selection.report.findings] == ["path-has-no-names"]

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from memqos import OOMPolicy
 from memqos.cgroup.paths import MOUNT
 from memqos.core._expression import OOMClass
 from memqos.errors import InputError
@@ -91,7 +92,7 @@ def test_candidate_gets_the_expected_score_and_eligibility(
     ranking: str, sizes: dict[str, Any], expected: object
 ) -> None:
     candidate = Candidate(PATH, OOMClass.BESTEFFORT, **sizes)
-    scored = score_candidate(candidate, parse_config(ranking=ranking))
+    scored = score_candidate(candidate, OOMPolicy(ranking=ranking))
     assert (scored.score, scored.error, scored.eligibility) == expected
 
 
@@ -108,7 +109,7 @@ def test_ties_break_by_class_then_usage_then_path(
     first: tuple[str, OOMClass, int | None], second: tuple[str, OOMClass, int | None]
 ) -> None:
     candidates = [Candidate(*each) for each in (second, first)]
-    selection = select_victim(candidates, parse_config(ranking="1.0", strict=False))
+    selection = select_victim(candidates, OOMPolicy(ranking="1.0", strict=False))
     assert victim(selection) == first[0]
     assert [item.path for item in selection.tied] == [second[0]]
 
@@ -274,9 +275,8 @@ def test_select_victim_takes_plain_data(spelling: Any) -> None:
         Candidate("a", "Burstable", memory_current=900),
         Candidate("b", spelling, memory_current=1),
     ]
-    config = {"apiVersion": "v1alpha1", "kind": "OOMConfig", "strictCgroupClassOrdering": False}
     assert victim(select_victim(candidates)) == "b"
-    assert victim(select_victim(candidates, config=config)) == "a"
+    assert victim(select_victim(candidates, policy=OOMPolicy(strict=False))) == "a"
 
 
 @pytest.mark.parametrize(
@@ -320,13 +320,35 @@ def test_selection_says_if_talos_fails_without_a_trigger(
     document = {"cgroupRankingExpression": "double(memory_current.orValue(0u))"}
     config = parse_config(document, talos=talos)
 
-    notes = select_victim([Candidate("a", "Burstable", usage)], config).report.notes
+    notes = select_victim_in_tree(config, {LARGE: {"memory.current": str(usage)}}).report.notes
 
     assert set(config.notes) <= set(notes)
     assert any(note.is_essential for note in notes) is is_broken
 
 
 def test_selection_says_that_a_disabled_handler_kills_nothing() -> None:
-    selection = select_victim([Candidate("a", "Burstable", 900)], {"triggerExpression": "false"})
+    selection = select_victim_in_tree(parse_config({"triggerExpression": "false"}), TREE)
 
     assert any("never fires" in note["message"] for note in selection.to_dict()["notes"])
+
+
+def test_selection_warns_only_about_the_variables_of_the_ranking() -> None:
+    config = parse_config(
+        trigger="d_qos_memory_current[Burstable] > 1.0",
+        ranking='path.contains("postgres") ? 0.0 : 1.0',
+        talos="1.13.6",
+    )
+
+    selection = select_victim_in_tree(config, TREE)
+
+    assert [item.code for item in selection.report.findings] == ["path-has-no-names"]
+
+
+@pytest.mark.parametrize(("peak", "expected"), [(None, None), (5, "b")])
+def test_candidate_whose_ranking_fails_is_skipped(peak: int | None, expected: str | None) -> None:
+    candidates = [Candidate("b", LOW, memory_peak=peak), Candidate("a", LOW)]
+
+    selection = select_victim(candidates, OOMPolicy(ranking="double(memory_peak.value())"))
+
+    assert (victim(selection), selection.error) == (expected, "optional.none() dereference")
+    assert select_victim(candidates).error is None

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from memqos._util import counted
-from memqos.oom import Eligibility, Selection
+from memqos.oom import Eligibility
+from memqos.oom.selection import VictimSelection
 from memqos.oom.victim import in_kill_order
 from memqos.quantity import format_size
 from memqos_cli.output.model import Screen
@@ -31,7 +32,7 @@ _STATUS = {
 
 
 def selection_screen(
-    selection: Selection,
+    selection: VictimSelection,
     pod_names: Mapping[str, str],
     *,
     talos: str,
@@ -65,7 +66,7 @@ def selection_screen(
     )
 
 
-def _reason(selection: Selection) -> str:
+def _reason(selection: VictimSelection) -> str:
     scope = "in the lowest eligible class" if selection.strict else "across all classes"
     text = f"The victim has the highest score {scope}."
     if any(item.candidate.is_protected for item in selection.scored):
@@ -75,7 +76,7 @@ def _reason(selection: Selection) -> str:
     return text
 
 
-def _table(selection: Selection, pod_names: Mapping[str, str], *, is_wide: bool) -> str:
+def _table(selection: VictimSelection, pod_names: Mapping[str, str], *, is_wide: bool) -> str:
     header = ["NAME", "CLASS", "USAGE", "SCORE", "STATUS"]
     if is_wide:
         header += ["LIMIT", "CGROUP"]

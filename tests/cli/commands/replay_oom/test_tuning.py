@@ -6,9 +6,9 @@ from typing import Any
 import pytest
 
 from hack.generate_example_actions import RECORDINGS, action_records, example
+from memqos.core._policy import DEFAULT_TRIGGER
 from memqos.oom import parse_config
 from memqos.oom.recording import Sample, replay, summarize
-from memqos.oom.talos_versions import DEFAULT_TRIGGER
 from tests.support.oom_commands import config_file
 from tests.support.program import memqos
 from tests.support.talos_actions import action

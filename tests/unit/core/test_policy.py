@@ -1,0 +1,50 @@
+"""Tests for building an OOM policy and passing it to the core functions."""
+
+from typing import Any
+
+import pytest
+from attrs import evolve
+
+from memqos import Candidate, OOMPolicy, evaluate_trigger, select_victim
+from memqos.errors import InputError
+from memqos.oom import parse_config
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        ({"trigger": "true &&\n  memory_ful_avg10 > 1.0"}, "^trigger:2:3: .*memory_full_avg10"),
+        ({"trigger": "1.0"}, "^trigger:"),
+        ({"trigger": ""}, "^trigger:"),
+        ({"ranking": "true"}, "^ranking:"),
+        ({"ranking": "memory_full_avg10"}, "^ranking:1:1: "),
+    ],
+)
+def test_invalid_expression_is_refused_when_the_policy_is_built(
+    arguments: dict[str, Any], message: str
+) -> None:
+    with pytest.raises(InputError, match=message):
+        OOMPolicy(**arguments)
+
+
+@pytest.mark.parametrize("document", ["kind: OOMConfig", "", {"triggerExpression": "true"}, {}])
+def test_document_in_place_of_a_policy_leads_to_parse_config(document: Any) -> None:
+    with pytest.raises(TypeError, match="parse_config"):
+        select_victim([], document)
+    with pytest.raises(TypeError, match="parse_config"):
+        evaluate_trigger({}, document)
+
+
+def test_parsed_configuration_decides_as_the_same_policy_does() -> None:
+    candidates = [Candidate("a", "Burstable", 900), Candidate("b", "BestEffort", 1)]
+
+    selection = select_victim(candidates, parse_config({"strictCgroupClassOrdering": False}))
+
+    assert selection == select_victim(candidates, OOMPolicy(strict=False))
+    assert selection.victim is selection.scored[0]
+
+
+def test_changed_copy_of_a_policy_keeps_its_compiled_expressions() -> None:
+    policy = OOMPolicy(ranking="1.0")
+
+    assert evolve(policy, strict=False).ranking is policy.ranking
