@@ -5,8 +5,8 @@ Five functions apply the core rules to plain data:
 - `parse_iomem` measures the kernel image (`memqos.memory_manager.iomem`).
 - `compare_drift` compares NUMA memory with a checkpoint (`memqos.memory_manager.drift`).
 - `container_memory` calculates memory.min, low, high and max (`memqos.memory_qos.calculator`).
-- `evaluate_trigger` decides whether the Talos OOM handler would act (`memqos.oom.trigger`).
-- `select_victim` selects the cgroup that Talos would kill (`memqos.oom.victim`).
+- `evaluate_trigger` decides whether the Talos OOM handler would act (`memqos.core.trigger`).
+- `select_victim` selects the cgroup that Talos would kill (`memqos.core.victim`).
 
 `validate_checkpoint`, `plan_cgroups` and `audit_cgroups` apply the rules to an entire node.
 Sizes are in bytes. Only `memqos.adapters` performs I/O. Names are imported on first use.

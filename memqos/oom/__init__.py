@@ -14,10 +14,16 @@ from memqos._util import load_on_demand
 
 if TYPE_CHECKING:
     from memqos.core._expression import OOMClass
+    from memqos.core.trigger import ClauseValue, TriggerResult, evaluate_trigger
+    from memqos.core.victim import (
+        Candidate,
+        Eligibility,
+        ScoredCandidate,
+        Selection,
+        select_victim,
+    )
     from memqos.oom.config import OOMConfig, parse_config
     from memqos.oom.selection import VictimSelection
-    from memqos.oom.trigger import ClauseValue, TriggerResult, evaluate_trigger
-    from memqos.oom.victim import Candidate, Eligibility, ScoredCandidate, Selection, select_victim
 
 
 __all__ = [
@@ -42,7 +48,7 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
             "config": "OOMConfig parse_config",
             "selection": "VictimSelection",
             ".core._expression": "OOMClass",
-            "trigger": "ClauseValue TriggerResult evaluate_trigger",
-            "victim": "Candidate Eligibility ScoredCandidate Selection select_victim",
+            ".core.trigger": "ClauseValue TriggerResult evaluate_trigger",
+            ".core.victim": "Candidate Eligibility ScoredCandidate Selection select_victim",
         },
     )

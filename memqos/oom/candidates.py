@@ -15,6 +15,7 @@ from memqos._util import format_names, parse_int, sentence
 from memqos.cgroup import CgroupTree
 from memqos.cgroup.paths import MOUNT
 from memqos.cgroup.tree import TreeFiles
+from memqos.core.victim import Candidate, ScoredCandidate, select_victim
 from memqos.errors import InputError, require_type
 from memqos.findings import Finding, Note, Report
 from memqos.oom.config import OOMConfig
@@ -27,7 +28,6 @@ from memqos.oom.layout import (
     missing_cgroup_warnings,
 )
 from memqos.oom.selection import VictimSelection, ranking_report
-from memqos.oom.victim import Candidate, ScoredCandidate, select_victim
 from memqos.quantity import MAX_INT64, format_bytes
 from memqos.rules import oom as rules
 

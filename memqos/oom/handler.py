@@ -12,13 +12,13 @@ from memqos.cgroup.tree import TreeFiles
 from memqos.cgroup.values import has_mglru
 from memqos.core._expression import NEVER_NS, CompiledExpression
 from memqos.core._policy import DEFAULT_TRIGGER
+from memqos.core.trigger import ClauseValue, clause_values, trigger_fires
+from memqos.core.victim import Candidate, Selection, select_victim
 from memqos.findings import Note, Status
 from memqos.oom.candidates import find_candidates
 from memqos.oom.config import OOMConfig
 from memqos.oom.layout import Layout, Members, children, detect_layout, expand_selectors
-from memqos.oom.trigger import ClauseValue, clause_values, trigger_fires
 from memqos.oom.variables import CollectError, Variables, derivative_baseline, is_psi_missing
-from memqos.oom.victim import Candidate, Selection, select_victim
 
 
 class CycleOutcome(StrEnum):

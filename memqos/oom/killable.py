@@ -12,6 +12,7 @@ from attrs import evolve, frozen
 from memqos._util import counted
 from memqos.advice import fix
 from memqos.core._expression import OOMClass
+from memqos.core.victim import Candidate, Eligibility, score_candidate
 from memqos.errors import InputError, require_type
 from memqos.findings import Finding, Note, Report
 from memqos.manifests.pod import (
@@ -27,7 +28,6 @@ from memqos.oom.config import OOMConfig, ranking_notes
 from memqos.oom.config_loader import RANKING_FIELD
 from memqos.oom.lint_variables import lint_variables
 from memqos.oom.talos_versions import upgrade_target
-from memqos.oom.victim import Candidate, Eligibility, score_candidate
 from memqos.qos import QOSClass
 from memqos.quantity import format_bytes
 from memqos.rules import oom as rules

@@ -13,6 +13,7 @@ from memqos.advice import fix, no_action
 from memqos.cel.errors import EvaluationError
 from memqos.core._expression import NEVER_NS, CompiledExpression, OOMClass
 from memqos.core._policy import DEFAULT_RANKING, TalosRules
+from memqos.core.victim import Candidate, ScoredCandidate, score_candidate
 from memqos.findings import Finding, Rule, Severity
 from memqos.oom.candidates import EXAMPLE_UID, LARGE_BYTES, PARENTS, TYPICAL_BYTES
 from memqos.oom.config import OOMConfig
@@ -20,7 +21,6 @@ from memqos.oom.config_loader import RANKING_FIELD, TRIGGER_FIELD
 from memqos.oom.lint_variables import lint_variables
 from memqos.oom.talos_versions import upgrade_target
 from memqos.oom.variables import Variables
-from memqos.oom.victim import Candidate, ScoredCandidate, score_candidate
 from memqos.rules import oom as rules
 
 

@@ -16,6 +16,8 @@ from memqos.cgroup.paths import MOUNT, is_below
 from memqos.cgroup.tree import TreeFiles
 from memqos.cgroup.values import MGLRU, has_mglru
 from memqos.core._expression import CompiledExpression, OOMClass
+from memqos.core.trigger import ClauseValue, clause_values
+from memqos.core.victim import Candidate, ScoredCandidate, Selection
 from memqos.errors import InputError, require_type
 from memqos.findings import Note, Report
 from memqos.formats import fields
@@ -24,9 +26,7 @@ from memqos.oom.candidates import NO_GUARDS, Guards, guarded_candidates, peak_wa
 from memqos.oom.config import OOMConfig
 from memqos.oom.handler import Cycle, CycleOutcome, initial_cycle, run_cycle
 from memqos.oom.layout import Layout, class_sources, detect_layout, missing_cgroup_warnings
-from memqos.oom.trigger import ClauseValue, clause_values
 from memqos.oom.variables import needs_psi
-from memqos.oom.victim import Candidate, ScoredCandidate, Selection
 from memqos.quantity import MAX_INT64
 
 

@@ -7,11 +7,11 @@ from typing import Any
 
 from attrs import frozen
 
+from memqos.core.victim import ScoredCandidate, Selection
 from memqos.findings import Note, Report
 from memqos.oom.config import OOMConfig, ranking_notes
 from memqos.oom.config_loader import RANKING_FIELD
 from memqos.oom.lint_variables import lint_variables
-from memqos.oom.victim import ScoredCandidate, Selection
 from memqos.serialize import document, pick
 
 

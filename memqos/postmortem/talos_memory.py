@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from memqos.advice import Advice, Step, fix
 from memqos.core._expression import OOMClass
+from memqos.core.victim import to_oom_class
 from memqos.oom.killable import component_limit, control_plane_limit
-from memqos.oom.victim import to_oom_class
 from memqos.postmortem.events import KillOutcome, TalosAction
 from memqos.postmortem.incident import Incident
 from memqos.postmortem.remedies import run, talosctl

@@ -26,6 +26,7 @@ from memqos.adapters.oom.reader import list_layout_cgroups, read_layout
 from memqos.cgroup.paths import MOUNT
 from memqos.cgroup.tree import TreeFiles
 from memqos.cgroup.values import MGLRU
+from memqos.core.victim import Candidate, ScoredCandidate, Selection, select_victim
 from memqos.errors import HostIOError, InputError
 from memqos.findings import Note
 from memqos.formats.meminfo import meminfo_bytes
@@ -42,7 +43,6 @@ from memqos.oom.handler import (
 )
 from memqos.oom.layout import CgroupSelector, Layout, missing_cgroup_warnings
 from memqos.oom.variables import trigger_inputs
-from memqos.oom.victim import Candidate, ScoredCandidate, Selection, select_victim
 
 
 _MEMINFO = "proc/meminfo"

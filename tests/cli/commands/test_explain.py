@@ -9,13 +9,13 @@ from click.shell_completion import ShellComplete
 
 from memqos import __version__, plan_cgroups
 from memqos.adapters.package_data import CodeText, check_names, code_texts
+from memqos.core.victim import Eligibility
 from memqos.findings import Rule
 from memqos.manifests import NodeFacts
 from memqos.memory_manager.reasons import Reason, UnknownReason, Verdict
 from memqos.memory_manager.remediation.advice import Action
 from memqos.oom.action_log import ActionOutcome
 from memqos.oom.handler import CycleOutcome
-from memqos.oom.victim import Eligibility
 from memqos.postmortem.events import KillCause
 from memqos.rules.catalog import RULE_GROUPS, RULES
 from memqos.rules.kubelet import REJECTED

@@ -16,12 +16,12 @@ from memqos.cel.errors import CompileError, EvaluationError
 from memqos.cgroup.tree import TreeFiles
 from memqos.core._expression import NEVER_NS, OOMClass, compile_ranking, compile_trigger
 from memqos.core._policy import DEFAULT_RANKING, DEFAULT_TRIGGER
+from memqos.core.victim import select_victim
 from memqos.oom.candidates import find_candidates
 from memqos.oom.config import OOMConfig, parse_config
 from memqos.oom.handler import CycleOutcome, HandlerState, initial_cycle, run_cycle
 from memqos.oom.layout import detect_layout
 from memqos.oom.variables import Variables
-from memqos.oom.victim import select_victim
 
 
 VECTORS = Path(__file__).parents[2] / "data" / "vectors"

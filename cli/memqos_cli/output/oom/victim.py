@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from memqos._util import counted
+from memqos.core.victim import in_kill_order
 from memqos.oom import Eligibility
 from memqos.oom.selection import VictimSelection
-from memqos.oom.victim import in_kill_order
 from memqos.quantity import format_size
 from memqos_cli.output.model import Screen
 from memqos_cli.output.oom.labels import (

@@ -6,11 +6,8 @@ from typing import Any
 import pytest
 
 from memqos import OOMPolicy, evaluate_trigger
-from memqos.adapters.oom.reader import read_history
 from memqos.errors import InputError
-from memqos.oom import OOMClass, parse_config
-from memqos.oom.recording import replay
-from tests.support.examples import EXAMPLES
+from memqos.oom import parse_config
 
 
 STALL = {"d_qos_memory_full_total": {"System": 500.0}, "qos_memory_full_avg10": {"System": 6}}
@@ -79,21 +76,3 @@ def test_failing_expression_does_not_fire_and_gives_its_error() -> None:
     result = evaluate_trigger({"qos_memory_current": {}}, config)
 
     assert (result.fires, result.error) == (False, "no such key: 7")
-
-
-@pytest.mark.sweep
-@pytest.mark.parametrize("name", ["calm", "storm", "throttled"])
-@pytest.mark.parametrize("policy", [None, "node-pressure.yaml"])
-def test_result_agrees_with_the_handler_on_every_sample(name: str, policy: str | None) -> None:
-    config = parse_config(policy and (EXAMPLES / "recordings" / policy).read_text())
-    samples = read_history(str(EXAMPLES / f"recordings/{name}.jsonl.gz"))
-    assert not isinstance(samples, tuple)
-
-    for step in replay(config, samples):
-        values = dict(step.values)
-        values["time_since_trigger"] = timedelta(microseconds=values["time_since_trigger"] / 1000)
-        for variable, value in step.values.items():
-            if isinstance(value, dict):
-                values[variable] = {OOMClass(key).label: item for key, item in value.items()}
-        result = evaluate_trigger(values, config)
-        assert (result.fires, result.clauses) == (step.fired, step.clauses)

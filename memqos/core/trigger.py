@@ -20,8 +20,8 @@ from memqos.core._expression import (
     OOMClass,
 )
 from memqos.core._policy import OOMPolicy, policy_or_default
+from memqos.core.victim import to_oom_class
 from memqos.errors import InputError, require_type
-from memqos.oom.victim import to_oom_class
 
 
 @frozen

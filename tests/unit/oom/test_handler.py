@@ -1,0 +1,31 @@
+"""Tests for the cycle of the OOM handler."""
+
+from datetime import timedelta
+
+import pytest
+
+from memqos import evaluate_trigger
+from memqos.adapters.oom.reader import read_history
+from memqos.oom import OOMClass, parse_config
+from memqos.oom.recording import replay
+from tests.support.examples import EXAMPLES
+
+
+@pytest.mark.sweep
+@pytest.mark.parametrize("name", ["calm", "storm", "throttled"])
+@pytest.mark.parametrize("policy", [None, "node-pressure.yaml"])
+def test_evaluate_trigger_agrees_with_the_handler_on_every_sample(
+    name: str, policy: str | None
+) -> None:
+    config = parse_config(policy and (EXAMPLES / "recordings" / policy).read_text())
+    samples = read_history(str(EXAMPLES / f"recordings/{name}.jsonl.gz"))
+    assert not isinstance(samples, tuple)
+
+    for step in replay(config, samples):
+        values = dict(step.values)
+        values["time_since_trigger"] = timedelta(microseconds=values["time_since_trigger"] / 1000)
+        for variable, value in step.values.items():
+            if isinstance(value, dict):
+                values[variable] = {OOMClass(key).label: item for key, item in value.items()}
+        result = evaluate_trigger(values, config)
+        assert (result.fires, result.clauses) == (step.fired, step.clauses)
