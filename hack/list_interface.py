@@ -25,7 +25,9 @@ ROOT = Path(__file__).parents[1]
 PUBLIC_MODULES = (
     "memqos",
     "memqos.adapters",
+    "memqos.advice",
     "memqos.cgroup",
+    "memqos.core",
     "memqos.errors",
     "memqos.findings",
     "memqos.kubelet",
@@ -33,7 +35,6 @@ PUBLIC_MODULES = (
     "memqos.memory_manager",
     "memqos.memory_qos",
     "memqos.oom",
-    "memqos.advice",
 )
 
 

@@ -2,6 +2,7 @@
 
 import ast
 import json
+import re
 import subprocess
 import sys
 import tomllib
@@ -9,6 +10,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+
+from tests.support.snippets import snippet
 
 
 ROOT = Path(__file__).parents[1]
@@ -105,6 +108,21 @@ def test_every_module_has_a_layer() -> None:
     }
 
     assert library_children() - layered == set()
+
+
+def test_diagram_shows_the_layers_in_the_enforced_order() -> None:
+    diagram = snippet("docs/architecture.md", "what the core needs")
+    levels = {
+        name: level
+        for level, layer in enumerate(contracts()["layers"]["layers"])
+        for name in re.findall(r"memqos\.(\w+)", layer)
+    }
+
+    rows = [line.partition("  ")[0] for line in diagram.splitlines()[1:] if line[0].isalpha()]
+    shown = [levels[name] for row in rows for name in re.findall(r"\w+", row)]
+
+    assert levels["core"] in shown
+    assert shown == sorted(shown)
 
 
 def test_purity_contract_covers_everything_except_adapters() -> None:

@@ -148,9 +148,19 @@ def test_import_loads_no_subsystem_or_dependency(tmp_path: Path) -> None:
     assert {"attrs", "celpy", "click", "yaml"}.isdisjoint(modules)
 
 
-@pytest.mark.parametrize("function", ["container_memory", "compare_drift", "parse_iomem"])
-def test_core_function_loads_few_modules(tmp_path: Path, function: str) -> None:
-    code = f"import sys; from memqos import {function}; print(*sys.modules)"
+@pytest.mark.parametrize(
+    ("call", "limit"),
+    [
+        ("parse_iomem('01000000-03bfffff : Kernel code')", 10),
+        ("compare_drift({0: 1}, {0: 2})", 10),
+        ("container_memory(qos_class='Burstable', limit_bytes=4096)", 10),
+        ("evaluate_trigger({'d_qos_memory_full_total': {}, 'qos_memory_full_avg10': {}})", 25),
+        ("select_victim([memqos.Candidate('web', 'Burstable', 1)])", 25),
+    ],
+)
+def test_core_function_loads_few_modules(tmp_path: Path, call: str, limit: int) -> None:
+    code = f"import sys, memqos; memqos.{call}; print(*sys.modules)"
     modules = run_python(tmp_path, "-c", code).split()
-    assert len([name for name in modules if name.partition(".")[0] == "memqos"]) <= 10
-    assert "memqos.rules" not in modules
+    assert len([name for name in modules if name.partition(".")[0] == "memqos"]) <= limit
+    for package in ("findings", "formats", "kubelet", "manifests", "rules"):
+        assert f"memqos.{package}" not in modules

@@ -45,10 +45,9 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
     __getattr__, __dir__ = load_on_demand(
         __name__,
         {
+            ".core": "Candidate ClauseValue Eligibility OOMClass ScoredCandidate Selection "
+            "TriggerResult evaluate_trigger select_victim",
             "config": "OOMConfig parse_config",
             "selection": "VictimSelection",
-            ".core._expression": "OOMClass",
-            ".core.trigger": "ClauseValue TriggerResult evaluate_trigger",
-            ".core.victim": "Candidate Eligibility ScoredCandidate Selection select_victim",
         },
     )

@@ -10,8 +10,8 @@ import celpy
 from celpy.celtypes import BoolType, IntType, UintType
 
 from memqos import OOMPolicy
+from memqos.core import Candidate, OOMClass, select_victim
 from memqos.core._policy import DEFAULT_RANKING
-from memqos.oom import Candidate, OOMClass, select_victim
 from tests.benchmarks.timing import format_ratios
 
 

@@ -12,8 +12,9 @@ from random import Random
 from typing import Any
 
 from memqos.advice import KUBELET_CONFIGURATION
+from memqos.core import parse_iomem
 from memqos.kubelet.config import parse_kubelet_config
-from memqos.memory_manager import ValidationInput, parse_iomem
+from memqos.memory_manager import ValidationInput
 from memqos.memory_manager.remediation.advice import advise
 from memqos.memory_manager.remediation.reserved_memory import reserve_memory
 from memqos.memory_manager.validate import evaluate

@@ -4,7 +4,8 @@ from typing import Any
 
 from attrs import evolve
 
-from memqos.memory_manager import Hugepages, Machine, NUMANode, ValidationInput, parse_iomem
+from memqos.core import parse_iomem
+from memqos.memory_manager import Hugepages, Machine, NUMANode, ValidationInput
 from tests.support import vectors
 
 

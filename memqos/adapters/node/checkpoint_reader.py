@@ -45,12 +45,13 @@ from memqos.adapters.node.node_name import read_node_name
 from memqos.adapters.node.processes import find_kubelet
 from memqos.adapters.node.swap import has_swap
 from memqos.advice import MissingInput, MissingInputError
+from memqos.core import KernelImage
 from memqos.errors import HostIOError, InputError, UnreadSettingError
 from memqos.findings import Note
 from memqos.formats.documents import parse_documents
 from memqos.kubelet.config import KubeletConfig, source_of
 from memqos.kubelet.flags import format_flag
-from memqos.memory_manager import KernelImage, Machine, ValidationInput
+from memqos.memory_manager import Machine, ValidationInput
 from memqos.memory_manager.checkpoint.detect import extract_checkpoint
 from memqos.memory_manager.config import placeholder_machine, recorded_machine
 from memqos.memory_manager.machine import find_logged_machine, parse_machine_info

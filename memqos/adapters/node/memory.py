@@ -12,15 +12,11 @@ from memqos.adapters.fs.files import read_file, read_input
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import ARCHIVES, MAX_STREAM_BYTES, open_host, open_piped
 from memqos.advice import MissingFileError, MissingInput
+from memqos.core import KernelImage, parse_iomem
 from memqos.core.iomem import strip_line_prefixes
 from memqos.errors import FileKind, HostIOError, InputError, WrongFileError
 from memqos.formats.compression import is_tar
-from memqos.memory_manager import (
-    KernelImage,
-    Machine,
-    NUMANode,
-    parse_iomem,
-)
+from memqos.memory_manager import Machine, NUMANode
 from memqos.memory_manager.machine import parse_mem_total, parse_numa_node
 
 

@@ -67,13 +67,13 @@ from memqos.adapters.node.memory import (
 from memqos.adapters.node.node_name import NODE_NAME_RECORD, read_node_name
 from memqos.adapters.node.page_size import SMAPS, read_page_size
 from memqos.adapters.node.swap import SWAPS
+from memqos.core import parse_iomem
 from memqos.errors import HostIOError, InputError, MemqosError, UnreadSettingError
 from memqos.findings import Note, Report
 from memqos.kubelet.distributions import OPENSHIFT_CA
 from memqos.kubelet.fragment import ConfigFragment
 from memqos.kubelet.overrides import encode_overrides, used_fields
 from memqos.kubelet.validation.rejections import CPU_CHECKPOINT
-from memqos.memory_manager import parse_iomem
 from memqos.serialize import document
 
 

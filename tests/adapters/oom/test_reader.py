@@ -10,8 +10,8 @@ from memqos.adapters.oom.reader import (
     read_history,
     read_layout,
 )
+from memqos.core import OOMClass
 from memqos.errors import HostIOError
-from memqos.oom import OOMClass
 from memqos.oom.layout import CgroupSelector
 
 

@@ -11,12 +11,12 @@ from urllib.parse import quote
 
 import pytest
 
+from memqos.core import parse_iomem
 from memqos.errors import InputError
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import source_of, unknown_reservations
 from memqos.kubelet.fragment import apply_overlay
 from memqos.kubelet.loader import parse_fragment, parse_kubelet
-from memqos.memory_manager import parse_iomem
 
 
 REPORTS = Path(__file__).parents[2] / "data" / "inputs"

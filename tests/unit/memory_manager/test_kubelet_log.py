@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 from attrs import astuple
 
+from memqos.core import parse_iomem
 from memqos.errors import InputError
-from memqos.memory_manager import parse_iomem
 from memqos.memory_manager.kubelet_log import explain_log, is_kubelet_log
 from memqos.memory_manager.log_lines import startup_lines
 from memqos.memory_manager.remediation.advice import Action

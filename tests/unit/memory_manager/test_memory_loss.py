@@ -2,7 +2,7 @@
 
 import pytest
 
-from memqos.memory_manager import parse_iomem
+from memqos.core import parse_iomem
 from memqos.memory_manager.memory_loss import cumulative_loss
 
 

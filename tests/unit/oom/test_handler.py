@@ -6,7 +6,8 @@ import pytest
 
 from memqos import evaluate_trigger
 from memqos.adapters.oom.reader import read_history
-from memqos.oom import OOMClass, parse_config
+from memqos.core import OOMClass
+from memqos.oom import parse_config
 from memqos.oom.recording import replay
 from tests.support.examples import EXAMPLES
 

@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from memqos.advice import MissingInput
+from memqos.core import OOMClass
 from memqos.errors import InputError
-from memqos.oom import OOMClass
 from memqos.oom.candidates import find_candidates
 from memqos.oom.layout import children, class_sources, detect_layout, missing_cgroup_warnings
 

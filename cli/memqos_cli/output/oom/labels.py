@@ -6,8 +6,8 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 
 from memqos.cgroup.paths import MOUNT, pod_uid
+from memqos.core import OOMClass
 from memqos.findings import Note
-from memqos.oom import OOMClass
 from memqos.quantity import format_bytes
 from memqos.versions import assumed_talos_version
 from memqos_cli.output.advice import note_text

@@ -8,9 +8,10 @@ from typing import Any
 
 from memqos._util import counted
 from memqos.cgroup.paths import pod_uid
+from memqos.core import OOMClass
 from memqos.core._expression import NEVER_NS, SINCE_TRIGGER
 from memqos.findings import Note, Report
-from memqos.oom import OOMClass, OOMConfig
+from memqos.oom import OOMConfig
 from memqos.oom.action_log import ActionOutcome, ActionRecord
 from memqos.oom.handler import Cycle, CycleOutcome
 from memqos.oom.recording import Step

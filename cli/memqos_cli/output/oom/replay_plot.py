@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from attrs import evolve
 
 from memqos._util import counted
-from memqos.oom import OOMClass
+from memqos.core import OOMClass
 from memqos.oom.recording import Step
 from memqos.quantity import format_size
 from memqos_cli.output.oom.labels import cgroup_label, class_label

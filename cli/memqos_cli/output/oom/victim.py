@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from memqos._util import counted
+from memqos.core import Eligibility
 from memqos.core.victim import in_kill_order
-from memqos.oom import Eligibility
 from memqos.oom.selection import VictimSelection
 from memqos.quantity import format_size
 from memqos_cli.output.model import Screen

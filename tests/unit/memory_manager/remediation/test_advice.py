@@ -6,9 +6,10 @@ from typing import Any
 import pytest
 from attrs import evolve
 
+from memqos.core import parse_iomem
 from memqos.errors import InputError
 from memqos.kubelet.config import parse_kubelet_config
-from memqos.memory_manager import ValidationInput, parse_iomem
+from memqos.memory_manager import ValidationInput
 from memqos.memory_manager.prediction import predict_startup
 from memqos.memory_manager.remediation.advice import Action, advise
 from memqos.memory_manager.remediation.steps import NodeAccess, plan_steps

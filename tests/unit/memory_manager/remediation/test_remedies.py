@@ -5,9 +5,10 @@ from typing import Any
 import pytest
 
 from memqos.advice import AdviceType, MissingInput
+from memqos.core import parse_iomem
 from memqos.kubelet.config import parse_kubelet_config, with_source
 from memqos.kubelet.validation.rejections import UNPINNED
-from memqos.memory_manager import ValidationInput, parse_iomem
+from memqos.memory_manager import ValidationInput
 from memqos.memory_manager.prediction import predict_startup
 from memqos.memory_manager.reasons import Reason, Verdict
 from memqos.memory_manager.remediation.advice import (
