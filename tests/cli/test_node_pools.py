@@ -9,6 +9,7 @@ import pytest
 
 from memqos.kubelet.flags import format_flag
 from tests.support.archives import extract_archive
+from tests.support.nodes import HEAD
 from tests.support.program import CommandResult, memqos
 
 
@@ -267,7 +268,7 @@ def test_static_cpu_policy_is_checked_on_a_node_only_if_its_flags_are_visible(
 ) -> None:
     config = Path("node/var/lib/kubelet/config.yaml")
     config.parent.mkdir(parents=True)
-    config.write_text("kind: KubeletConfiguration\ncpuManagerPolicy: static\n")
+    config.write_text(HEAD + "cpuManagerPolicy: static\n")
     if has_unit:
         unit = Path("node/etc/systemd/system/kubelet.service")
         unit.parent.mkdir(parents=True)

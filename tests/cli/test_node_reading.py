@@ -312,7 +312,9 @@ def test_drift_is_found_although_the_version_is_in_doubt(tmp_path: Path) -> None
     assert (document["status"], document["reason"]) == ("FAIL", "total-differs")
 
 
-OLD_CONFIG = json.dumps({"kind": "KubeletConfiguration", **OLD_GATE})
+OLD_CONFIG = json.dumps(
+    {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration", **OLD_GATE}
+)
 NEW_POLICY = "apiVersion: v1alpha1\nkind: OOMConfig\nstrictCgroupClassOrdering: true"
 
 

@@ -24,7 +24,7 @@ STATIC = [
 FLAGS = " ".join(f"--{argument}" for argument in STATIC)
 ARGUMENTS = [*STATIC, "eviction-hard=memory.available<100Mi"]
 UNREAD = "--topology-manager-policy=restricted"
-CONFIG = "kind: KubeletConfiguration\n"
+CONFIG = "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\n"
 #: The files of a node. ``{}`` is in the second line of the first file, where nothing is read.
 NODES = {
     "kubelet unit": {

@@ -14,6 +14,7 @@ import pytest
 
 from memqos.adapters.node.cgroups import TREE_FILES
 from tests.support.examples import EXAMPLES, STATIC_CONFIG
+from tests.support.nodes import HEAD
 from tests.support.program import memqos
 from tests.support.tools import run_tool, tool
 
@@ -51,7 +52,7 @@ def node(tmp_path: Path) -> Path:
     config = (root / "var/lib/kubelet/config.yaml").read_text()
     (root / "etc").mkdir()
     (root / "etc/own.yaml").write_text(f"staticPodURLHeader:\n  A:\n  - {SECRET}\n{config}")
-    (root / "var/lib/kubelet/config.yaml").write_text("kind: KubeletConfiguration\n")
+    (root / "var/lib/kubelet/config.yaml").write_text(HEAD)
     return root
 
 

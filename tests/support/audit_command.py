@@ -15,6 +15,7 @@ VECTORS = Path(__file__).parents[1] / "data" / "vectors" / "memoryqos-audit.json
 CASES = json.loads(VECTORS.read_text(encoding="utf-8"))["cases"]
 
 TIERED = {
+    "apiVersion": "kubelet.config.k8s.io/v1beta1",
     "kind": "KubeletConfiguration",
     "memoryReservationPolicy": "TieredReservation",
     "memoryThrottlingFactor": 0.9,

@@ -62,7 +62,7 @@ def follow(root: Path, advice: dict[str, Any]) -> None:
 ACTIVE_SWAP = SWAPS_HEADER + "/swap.img file 1024 0 -2\n"
 
 
-HEAD = "kind: KubeletConfiguration\n"
+HEAD = "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\n"
 STATIC = f"{HEAD}memoryManagerPolicy: Static\n"
 FRACTION = (
     f"{STATIC}systemReserved: {{memory: 1436Mi}}\n"

@@ -16,6 +16,7 @@ from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE
 from memqos.memory_manager.checkpoint.encoder import encode_v1, encode_v2, encode_v3
 from memqos.memory_manager.checkpoint.loader import Format, LoadedCheckpoint, load
 from tests.support.checkpoint_command import kubelet_config, machine_info
+from tests.support.nodes import HEAD
 from tests.support.program import memqos, run_program
 from tests.support.vectors import Case, content, vectors
 
@@ -192,7 +193,7 @@ def test_matching_checkpoint_exits_0_on_a_read_only_file_system(
 
 
 def test_excess_reservation_is_reported_when_there_is_nothing_to_write(root: Path) -> None:
-    config = "kind: KubeletConfiguration\nsystemReserved: {memory: 64Gi}\n"
+    config = HEAD + "systemReserved: {memory: 64Gi}\n"
     (root / "var/lib/kubelet/config.yaml").write_text(config)
     (root / STATE).write_text('{"policyName":"None","machineState":{},"checksum":0}')
 

@@ -103,7 +103,7 @@ def test_reservation_that_openshift_adds_stays_unknown_in_a_snapshot(misconfigur
     (misconfigured / "var/lib/kubelet/config.yaml").unlink()
     (misconfigured / "etc/kubernetes").mkdir(parents=True)
     (misconfigured / "etc/kubernetes/kubelet.conf").write_text(
-        "kind: KubeletConfiguration\n"
+        "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\n"
         "authentication: {x509: {clientCAFile: /etc/kubernetes/kubelet-ca.crt}}\n"
     )
     memqos("snapshot", "--root", misconfigured, misconfigured / "node.tar")

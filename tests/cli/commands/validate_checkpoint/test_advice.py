@@ -13,6 +13,7 @@ import pytest
 from memqos.memory_manager.reasons import Reason
 from tests.support.checkpoint_command import SEEN, inputs
 from tests.support.fixes import first_fix
+from tests.support.nodes import HEAD
 from tests.support.program import memqos
 from tests.support.vectors import Case, v3_text, vectors
 
@@ -79,6 +80,7 @@ GIB = 1 << 30
 DRIFTED = ROOT / "examples/nodes/drifted"
 RESERVED = [{"numaNode": 0, "limits": {"memory": "1Gi"}}]
 CONFIG = {
+    "apiVersion": "kubelet.config.k8s.io/v1beta1",
     "kind": "KubeletConfiguration",
     "memoryManagerPolicy": "Static",
     "systemReserved": {"memory": "924Mi"},
@@ -333,7 +335,7 @@ def test_hidden_kernel_addresses_suggest_sudo(
 
 def test_suggested_repair_repeats_the_kubelet_flags(tmp_path: Path) -> None:
     root = shutil.copytree(DRIFTED, tmp_path / "node")
-    (root / "var/lib/kubelet/config.yaml").write_text("kind: KubeletConfiguration")
+    (root / "var/lib/kubelet/config.yaml").write_text(HEAD)
     flags = (
         *("--memory-manager-policy", "Static"),
         *("--reserved-memory", "0:memory=150Mi", "--reserved-memory", "1:memory=150Mi"),

@@ -364,6 +364,7 @@ def test_configuration_alone_skips_the_machine_checks(
     threshold: str, code: int, tmp_path: Path
 ) -> None:
     config = {
+        "apiVersion": "kubelet.config.k8s.io/v1beta1",
         "kind": "KubeletConfiguration",
         "memoryManagerPolicy": "Static",
         "evictionHard": {"memory.available": threshold},
