@@ -105,6 +105,19 @@ class YAMLKeyError(InputError):
     """A key is not a scalar, which is how YAML reads an unquoted ``{{ template }}``."""
 
 
+class DuplicateKeyError(InputError):
+    """A mapping has the same key twice.
+
+    Attributes:
+        name: The key, or an empty string if it is not safe to print.
+    """
+
+    def __init__(self, name: str, line: int) -> None:
+        key = f"key {name!r}" if name else "key"
+        super().__init__(f"duplicate {key}; a key cannot appear twice", line=line)
+        self.name = name
+
+
 class JSONSyntaxError(InputError):
     """The text is not valid JSON according to Go's ``encoding/json``."""
 

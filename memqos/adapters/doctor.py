@@ -27,6 +27,7 @@ from memqos.advice import MissingInput, MissingInputError
 from memqos.doctor import Area, AreaName, NodeDiagnosis
 from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.findings import Report
+from memqos.kubelet.config import require_settings
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups, node_of
 from memqos.suppressions import ANNOTATIONS, Suppressions
@@ -115,7 +116,7 @@ def _read_cgroups(host: Host, kubelet: KubeletReader, pods: tuple[Pod, ...] | No
     """Read the input of the audit. An unusable configuration must not hide a stall."""
     unchecked = []
     try:
-        kubelet.config_or_gap()
+        require_settings(kubelet.config_or_gap()[0], kubelet.version)
     except MemqosError as error:
         unchecked.append(describe_error(error))
         kubelet = KubeletReader(None, version=kubelet.version)

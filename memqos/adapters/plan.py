@@ -13,7 +13,6 @@ from memqos.adapters.node.cpus import read_cpu_checkpoint
 from memqos.adapters.node.kubelet_config import (
     KubeletReader,
     read_config_texts,
-    read_kubelet_config,
 )
 from memqos.adapters.node.kubelet_flags import find_root_dir
 from memqos.adapters.node.startup_fixes import complete_fixes
@@ -176,7 +175,7 @@ def read_plan_input(
     if proposed_file is not None or proposed_version is not None:
         proposed = None
         if proposed_file is not None:
-            proposed = read_kubelet_config(proposed_file, validate=validate, host=host)
+            proposed = KubeletReader(host, [proposed_file], validate=validate).config
         change = ProposedChange(proposed, proposed_version)
     unchecked = []
     if host is not None and scan.plain.running_pod_files:

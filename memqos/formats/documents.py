@@ -31,7 +31,8 @@ _UNCLEAR_LINES = {
     r"\n---(?:#|[^\S \t\r\n])": "expected a space or a line break after '---'",
     r"\n\ufeff": "the line starts with a byte order mark; remove it",
 }
-_SYNTAX_HINTS = {
+#: What to do about the common syntax errors, by libyaml's message.
+SYNTAX_HINTS = {
     "mapping values are not allowed in this context": "quote any value that contains ': '",
     "found character that cannot start any token": (
         "indent with spaces, not tabs, and quote text that begins with @, % or `"
@@ -336,7 +337,7 @@ def _parse_yaml(
                     strings=document.strings,
                 )
     except YAMLSyntaxError as error:
-        fix = _SYNTAX_HINTS.get(error.message)
+        fix = SYNTAX_HINTS.get(error.message)
         if text.has_template_syntax:
             fix = "{{ }} looks like a template, so render it first, for example with helm template"
         error.message = "; ".join(filter(None, [f"not YAML: {error.message}", fix, hint]))

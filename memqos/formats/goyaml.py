@@ -19,7 +19,7 @@ import yaml
 from yaml import AliasEvent, MappingEndEvent, MappingStartEvent, ScalarEvent, SequenceEndEvent
 
 from memqos._util import parse_int
-from memqos.errors import InputError, YAMLKeyError, YAMLSyntaxError
+from memqos.errors import DuplicateKeyError, InputError, YAMLKeyError, YAMLSyntaxError
 from memqos.formats.fields import HELM_HINT, MAX_DEPTH, is_field_name
 
 
@@ -45,7 +45,7 @@ _PATH_STEP = r"\.([^.\[\]]+)|\[([0-9]+)\]|\['((?:[^'\\]|\\.)*)'\]"
 def decode_stream(
     text: Any, raw_keys: Container[str] = (), *, allow_repeated_keys: bool = False
 ) -> Iterator[YAMLDocument]:
-    """Yield every document in a string or a text stream, including empty ones.
+    """Yield every document in a string, bytes or a text stream, including empty ones.
 
     Args:
         text: The YAML.
@@ -75,6 +75,17 @@ def decode_stream(
         raise YAMLSyntaxError(problem, document=number or None, line=line) from None
     except InputError as error:
         raise error.locate(document=number or None) from None
+
+
+def go_may_accept(data: bytes, error: YAMLSyntaxError) -> bool:
+    """Return whether go-yaml might read the first document, although PyYAML raised `error`."""
+    if error.line is None:  # PyYAML reads ahead, so the bad character can be in a later document.
+        return b"\n---" in data
+    line = b"".join(data.splitlines()[error.line - 1 : error.line])
+    # Without libyaml, as in the zipapp, PyYAML also rejects the tabs that YAML allows.
+    if _LOADER is yaml.SafeLoader and b"\t" in line:
+        return True
+    return error.message == "found unexpected ':'" or b"\\'" in line
 
 
 def is_portable(text: str) -> bool:
@@ -254,8 +265,7 @@ def _check_key(key: object, earlier_keys: Container[object], line: int) -> None:
     if isinstance(key, (dict, list)):
         raise YAMLKeyError(f"a key is not a scalar; {HELM_HINT}", line=line)
     if key in earlier_keys:
-        name = f" {key!r}" if is_field_name(key) else ""
-        raise InputError(f"duplicate key{name}; a key cannot appear twice", line=line)
+        raise DuplicateKeyError(str(key) if is_field_name(key) else "", line)
 
 
 def _is_merge_key(event: Any) -> bool:

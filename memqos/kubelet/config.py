@@ -18,7 +18,9 @@ from memqos.formats.api_fields import (
     require_known,
     unknown_fields,
 )
+from memqos.kubelet.faults import DecodeFault
 from memqos.quantity import Quantity, bytes_quantity, parse_quantity
+from memqos.versions import NEWEST_KUBELET
 
 
 QOS_GATE = "MemoryQoS"
@@ -84,6 +86,7 @@ class SourceFacts:
         added_reservations: The fields among ``systemReserved``, ``kubeReserved`` and
             ``evictionHard`` that come from a provisioning tool, unless stated.
         found_at: The unusual location in which the file was found, relative to the node's root.
+        faults: The reasons why kubelet cannot decode the files.
     """
 
     minor_version: int | None = None
@@ -96,6 +99,7 @@ class SourceFacts:
     shows_flags: bool = False
     missing_config_dir: str | None = None
     added_reservations: tuple[str, ...] = ()
+    faults: tuple[DecodeFault, ...] = ()
 
 
 @frozen(kw_only=True)
@@ -351,6 +355,17 @@ def config_notes(config: KubeletConfig) -> list[Note]:
 def with_source(config: KubeletConfig, **changes: Any) -> KubeletConfig:
     """Return a copy with new values for attributes of its `ConfigSource`."""
     return evolve(config, _source=evolve(source_of(config), **changes))
+
+
+def require_settings(config: KubeletConfig | None, minor_version: int | None) -> None:
+    """Raise InputError if a setting that memqos uses could not be decoded.
+
+    Such a setting has its default value in `config`, so nothing may be calculated from it.
+    """
+    minor = minor_version or NEWEST_KUBELET
+    for fault in source_of(config).faults if config else ():
+        if fault.hides_settings and (fault.first_minor <= minor or fault.is_uncertain(minor)):
+            raise fault.to_error()
 
 
 def unknown_reservations(config: KubeletConfig) -> tuple[str, ...]:

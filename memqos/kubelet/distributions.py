@@ -288,9 +288,12 @@ def _kubelet_configuration(document: Field) -> ConfigFragment:
     version = document.get("apiVersion")
     if version.value not in (None, API_VERSION):
         raise InputError(f"expected {API_VERSION}", path=version.path)
-    # OpenShift's kubelet.conf omits systemReserved, which comes from a flag or a drop-in.
-    is_openshift = OPENSHIFT_CA in str(document.get("authentication").value)
-    return _config(document, added_reservations=("systemReserved",) if is_openshift else ())
+    return _config(document, added_reservations=openshift_reservations(document.value))
+
+
+def openshift_reservations(config: Mapping[str, object]) -> tuple[str, ...]:
+    """Return the reservations that a flag or a drop-in adds, if this is OpenShift's file."""
+    return ("systemReserved",) if OPENSHIFT_CA in str(config.get("authentication")) else ()
 
 
 def _configz(document: Field) -> ConfigFragment | None:
@@ -347,11 +350,13 @@ def _eks_node_config(document: Field) -> ConfigFragment | None:
 
 def _karpenter_node_class(document: Field) -> ConfigFragment:
     _check_user_data(document.get("spec"), "userData")
-    return _eks_node_pool("EC2NodeClass", _config(document.get("spec", "kubelet")))
+    config = _config(document.get("spec", "kubelet"), has_own_types=True)
+    return _eks_node_pool("EC2NodeClass", config)
 
 
 def _karpenter_node_pool(document: Field) -> ConfigFragment:
-    return _eks_node_pool("NodePool", _config(document.get("spec", "template", "spec", "kubelet")))
+    config = _config(document.get("spec", "template", "spec", "kubelet"), has_own_types=True)
+    return _eks_node_pool("NodePool", config)
 
 
 def _eksctl(document: Field) -> ConfigFragment | None:

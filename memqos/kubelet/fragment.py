@@ -18,6 +18,7 @@ from memqos.kubelet.config import (
     parse_kubelet_config,
     with_source,
 )
+from memqos.kubelet.faults import OLDEST_DECODER, DecodeFault
 from memqos.kubelet.unread import NamedSetting
 
 
@@ -63,6 +64,7 @@ class ConfigFragment(SourceFacts):
         locate: Returns the line of a JSON path such as ``$.evictionHard``.
         is_merged: Whether drop-ins have been applied.
         extends_file: Whether these flags go with a configuration file that they do not name.
+        has_own_types: Whether a tool converts the values, so that kubelet's types do not apply.
         talos_sections: Which of Talos' two places for kubelet's settings the source has.
         has_workload_memory: Whether a WorkloadResourceConfig of Talos sets memory, which makes
             the memory in ``systemReserved`` unknown.
@@ -81,6 +83,7 @@ class ConfigFragment(SourceFacts):
     locate: Callable[[str], int | None] | None = None
     is_merged: bool = False
     extends_file: bool = False
+    has_own_types: bool = False
     talos_sections: frozenset[str] = frozenset()
     has_workload_memory: bool = False
 
@@ -90,6 +93,11 @@ class ConfigFragment(SourceFacts):
         names = {*(self.fields or ()), *self.flags}.intersection(FIELDS)
         gates = self.document().get("featureGates")
         return names | {QOS_GATE} if isinstance(gates, dict) and QOS_GATE in gates else names
+
+    @property
+    def fatal_faults(self) -> list[DecodeFault]:
+        """The faults that stop every verified version of kubelet."""
+        return [fault for fault in self.faults if fault.first_minor <= OLDEST_DECODER]
 
     def require_all_read(self, source: str) -> None:
         """Raise UnreadSettingError if a setting is `unread`. `source` is the default file name."""
@@ -125,6 +133,9 @@ class ConfigFragment(SourceFacts):
     ) -> KubeletConfig:
         """Parse the effective configuration.
 
+        If kubelet cannot decode a file and a setting is unknown, the result has only the faults
+        and kubelet's defaults; see `require_settings`.
+
         Args:
             source: The name of the file, for error messages.
             validate: How to handle unknown fields.
@@ -133,6 +144,18 @@ class ConfigFragment(SourceFacts):
             InputError: A field has the wrong type, or contains a variable or template.
             UnreadSettingError: The source names a setting that was not read.
         """
+        try:
+            if not any(fault.hides_settings for fault in self.fatal_faults):
+                return self._parse_settings(source, validate)
+        except InputError:
+            if not self.fatal_faults:
+                raise
+        # kubelet exits whatever the other settings are.
+        facts = self._facts()
+        facts["faults"] = tuple(evolve(fault, hides_settings=True) for fault in self.faults)
+        return with_source(KubeletConfig(root_dir=self.root_dir), **facts)
+
+    def _parse_settings(self, source: str, validate: FieldValidation) -> KubeletConfig:
         self.require_all_read(source)
         if len(self.talos_sections) > 1:
             raise InputError(f"{TALOS_CONFLICT}, or pass the patched configuration", source=source)
@@ -147,7 +170,7 @@ class ConfigFragment(SourceFacts):
                 if name in document:
                     require_literal(document[name], f"$.{name}", hint=SETTINGS_HINT)
             config = parse_kubelet_config(document, notes=notes, validate=validate)
-            facts = {name: getattr(self, name) for name in fields_dict(SourceFacts)}
+            facts = self._facts()
             facts.update(notes=config.notes, added_reservations=self._tool_reservations(document))
             return with_source(
                 evolve(config, root_dir=self.root_dir),
@@ -171,6 +194,9 @@ class ConfigFragment(SourceFacts):
             )
         elif default := lookup(self.defaults, "systemReserved", "memory"):
             yield f"if systemReserved is not set, memqos assumes the Talos default of {default}"
+
+    def _facts(self) -> dict[str, Any]:
+        return {name: getattr(self, name) for name in fields_dict(SourceFacts)}
 
     def _tool_reservations(self, document: Mapping[str, Any]) -> tuple[str, ...]:
         """Return the fields to which a provisioning tool can add memory."""
@@ -199,6 +225,7 @@ def apply_overlay(base: ConfigFragment, overlay: ConfigFragment) -> ConfigFragme
             defaults={**base.defaults, **overlay.defaults},
             added_reservations=(*base.added_reservations, *overlay.added_reservations),
             unread=(*base.unread, *overlay.unread),
+            faults=(*base.faults, *overlay.faults),
             notes=(*base.notes, *overlay.notes),
             referenced_files=(*base.referenced_files, *overlay.referenced_files),
             root_dir=overlay.root_dir or base.root_dir,
@@ -207,9 +234,11 @@ def apply_overlay(base: ConfigFragment, overlay: ConfigFragment) -> ConfigFragme
             has_workload_memory=base.has_workload_memory or overlay.has_workload_memory,
         )
     fields = base.fields if base.is_merged else _serialized(base.fields)
+    faults = [fault for fault in base.faults if not fault.is_replaced_by(overlay.fields)]
     return evolve(
         base,
         fields=_merge_patch(fields, overlay.fields),
+        faults=(*faults, *overlay.faults),
         flags={**base.flags, **overlay.flags},
         added_reservations=(*base.added_reservations, *overlay.added_reservations),
         unread=(*base.unread, *overlay.unread),

@@ -24,8 +24,9 @@ from memqos.formats.api_fields import UnknownFieldError, has_known_field
 from memqos.formats.documents import Document, parse_documents, wrap_mapping
 from memqos.formats.talos import active_resources, is_machine_resource
 from memqos.kubelet.clusters import stated_version, tool_defaults
-from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.config import KubeletConfig, with_source
 from memqos.kubelet.distributions import Field, RefusedSettingError, extract, require_one_pool
+from memqos.kubelet.field_types import Decoding, check_types
 from memqos.kubelet.flags import FlagError
 from memqos.kubelet.fragment import (
     CONFIGZ_HINT,
@@ -87,14 +88,30 @@ def parse_kubelet(config: str | Mapping[str, Any]) -> KubeletConfig:
         TypeError: The argument is neither a string nor a mapping.
     """
     if isinstance(config, str):
-        return parse_fragment(config.encode("utf-8", "replace"), "text").parse("text")
+        return _parse_checked(parse_fragment(config.encode("utf-8", "replace"), "text"), "text")
     document = wrap_mapping(config, "config")
     documents = _unwrap_talosctl([document])
     fragment = _extract_all(documents)
     if fragment is None and "kind" in config:
         raise InputError(f"{_describe([document])}; {CONFIGZ_HINT}")
     fragment = fragment or ConfigFragment(fields=document.data)
-    return _with_unread(fragment, documents).parse("mapping")
+    return _parse_checked(_with_unread(fragment, documents), "mapping")
+
+
+def _parse_checked(config: ConfigFragment, source: str) -> KubeletConfig:
+    """Parse the settings that memqos uses, and record the faults of the others for the checks."""
+    return with_source(config.parse(source), faults=check_passed_types(config, source).faults)
+
+
+def check_passed_types(
+    config: ConfigFragment, source: str, *, is_drop_in: bool = False
+) -> ConfigFragment:
+    """Apply `check_types` to the result of `parse_fragment`.
+
+    The settings count as a patch unless they are a file of their own that has an ``apiVersion``.
+    """
+    is_whole_file = "apiVersion" in (config.fields or ()) and not config.fields_setting
+    return check_types(config, source, Decoding(is_patch=is_drop_in or not is_whole_file))
 
 
 def parse_fragment(data: bytes, source: str, *, is_drop_in: bool = False) -> ConfigFragment:
@@ -194,24 +211,30 @@ def _parse_leniently(data: bytes, source: str) -> ConfigFragment | None:
         if fields.lookup(document.data, "kind") != KIND:
             return None
         if data.lstrip().startswith(b"{"):
-            document = evolve(document, data=json.loads(data, object_pairs_hook=_merge_members))
+            document = evolve(document, data=json.loads(data, object_pairs_hook=merge_members))
     except (InputError, ValueError):
         return None
     config = _extract_all([document])
+    notes = repeated_key_notes(document, source)
+    return config and _with_unread(evolve(config, notes=(*config.notes, *notes)), [document])
+
+
+def repeated_key_notes(document: Document, source: str) -> tuple[str, ...]:
+    """Return a note if a document of the file `source` repeats a key."""
     keys = dict.fromkeys(
         str(key) for _, key in document.repeated_keys if fields.is_field_name(key)
     )
     note = f"{source} repeats a key ({', '.join(keys)}); later values override earlier ones"
-    return config and _with_unread(evolve(config, notes=(*config.notes, note)), [document])
+    return (note,) if document.repeated_keys else ()
 
 
-def _merge_members(pairs: Iterable[tuple[str, Any]]) -> dict[str, Any]:
+def merge_members(pairs: Iterable[tuple[str, Any]]) -> dict[str, Any]:
     """Build a JSON object as Go does: a repeated object is merged, whereas YAML replaces it."""
     members: dict[str, Any] = {}
     for key, value in pairs:
         earlier = members.get(key)
         if isinstance(earlier, dict) and isinstance(value, dict):
-            members[key] = _merge_members([*earlier.items(), *value.items()])
+            members[key] = merge_members([*earlier.items(), *value.items()])
         elif earlier in (None, value) or isinstance(value, (str, int, float)):
             members[key] = value
         else:

@@ -72,7 +72,7 @@ class Overrides(NamedTuple):
         """
         node = self
         if given.is_merged or given.referenced_files:
-            node = Overrides(evolve(node.command, missing_config_dir=None))
+            node = Overrides(evolve(node.command, missing_config_dir=None, faults=()))
         if given.shows_flags:
             command = evolve(node.command, flags={}, unread=(), shows_flags=True)
             node = node._replace(command=command)

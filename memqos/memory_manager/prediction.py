@@ -14,8 +14,9 @@ from memqos.errors import (
     require_type,
 )
 from memqos.findings import Note
-from memqos.kubelet.config import KubeletConfig, source_of, unknown_reservations
+from memqos.kubelet.config import KubeletConfig, require_settings, source_of, unknown_reservations
 from memqos.kubelet.feature_gates import unchecked_upgrade
+from memqos.kubelet.validation.decoding import decode_errors
 from memqos.kubelet.validation.rejections import (
     doubtful_refusal,
 )
@@ -162,8 +163,9 @@ def hidden_excess(inputs: ValidationInput, result: ValidationResult) -> Validati
 def _require_complete_config(inputs: ValidationInput) -> None:
     """Raise MissingInputError if the verdict depends on fields that the configuration omits."""
     config = inputs.config
-    if config is None:
+    if config is None or decode_errors(config, inputs.minor_version).findings:
         return
+    require_settings(config, inputs.minor_version)
     if doubt := _reservation_doubt(inputs, config):
         raise doubt
     source = source_of(config)

@@ -245,7 +245,9 @@ def report_validation(
         if not (is_other_machine and depends_on_machine(later))
     )
     distinct = {
-        (finding.code, finding.message): _with_config_details(finding, inputs, failed)
+        (finding.code, finding.message, finding.location): _with_config_details(
+            finding, inputs, failed
+        )
         for failed, explained in failures
         for finding in _memory_findings(failed, explained, node)
     }
@@ -420,6 +422,9 @@ def _memory_findings(
 ) -> Iterator[Finding]:
     """Yield the Memory Manager's findings. One remedy corrects all of them."""
     findings = result.memory_failures
+    if result.is_undecodable:  # Each of these has its own location and fix.
+        yield from findings
+        return
     if result.order_dependent and not findings:
         findings = (Finding(rule=rules.ORDER_DEPENDENT, message=result.detail),)
     where = {key: str(value) for key, value in (result.where or {}).items()}

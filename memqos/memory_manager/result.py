@@ -135,6 +135,12 @@ class ValidationResult:
         return (Finding(rule=rule, message=self.detail, setting=_SETTINGS.get(self.reason)),)
 
     @property
+    def is_undecodable(self) -> bool:
+        """Whether kubelet cannot decode a configuration file, so that nothing else was checked."""
+        findings = self.cause.findings if isinstance(self.cause, ConfigRejection) else ()
+        return any(finding.rule is kubelet_rules.CONFIG_UNDECODABLE for finding in findings)
+
+    @property
     def failure_codes(self) -> tuple[str, ...]:
         """The distinct codes of all failed checks."""
         failures = (*self.memory_failures, *self.other_failures)

@@ -352,6 +352,8 @@ def evaluate(
     settings = settings or inputs.settings
     machine = machine or inputs.machine
     result = check_memory_manager(settings, machine, inputs.loaded, inputs.kernel_image)
+    if result.is_undecodable:  # The other checks would judge settings that were not read.
+        return result
     cpu = check_cpu_settings(
         inputs.config, inputs.online_cpus, has_state=inputs.cpu_checkpoint is not None
     )

@@ -58,6 +58,18 @@ CONFIG_DIR_MISSING = REJECTED.add(
     source="https://kubernetes.io/docs/tasks/administer-cluster/kubelet-config-file/",
     stops_kubelet=True,
 )
+CONFIG_UNDECODABLE = REJECTED.add(
+    "config-undecodable",
+    severity=Severity.ERROR,
+    summary="kubelet exits because it cannot decode a configuration file.",
+    cause="A field has a value of the wrong type, or a file that kubelet loads has a syntax error "
+    "or lacks `apiVersion` or `kind`. kubelet checks nothing else until it can load its files.",
+    fix="Correct the line that the finding names, and then run the check again.",
+    example='`maxPods: "110"`',
+    correction="`maxPods: 110`",
+    source="https://kubernetes.io/docs/reference/config-api/kubelet-config.v1beta1/",
+    stops_kubelet=True,
+)
 GATE_INVALID = REJECTED.add(
     "gate-invalid",
     severity=Severity.ERROR,

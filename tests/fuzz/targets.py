@@ -28,6 +28,8 @@ from memqos.formats.cpu_list import parse_cpu_list
 from memqos.formats.journal import indent_binary_fields
 from memqos.kubelet import flags as kubelet_flags
 from memqos.kubelet import loader as kubelet
+from memqos.kubelet.faults import decode_faults
+from memqos.kubelet.node_file import parse_node_file
 from memqos.kubelet.overrides import decode_overrides
 from memqos.manifests.clients import as_documents, as_node
 from memqos.manifests.kustomization import is_leftover_patch, iterate_containers
@@ -295,6 +297,19 @@ TARGETS = (
         "machine-info",
         plain(parse_machine_info),
         files("tests/data/inputs/memory-manager/*machine.json"),
+    ),
+    Target(
+        "node-file",
+        lambda data: parse_node_file(data, "-", is_drop_in=len(data) % 2 == 0).parse("-"),
+        files(f"{NODES}var/lib/kubelet/config.yaml", "tests/data/inputs/*/kubelet*"),
+    ),
+    Target(
+        "faults",
+        lambda data: decode_faults(data, "record"),
+        words(
+            '{"main": [{"file": "/a", "line": 3, "field": "port", "problem": "b", "fix": "c", '
+            '"firstMinor": 34, "hidesSettings": false}]}'
+        ),
     ),
     Target(
         "overrides",

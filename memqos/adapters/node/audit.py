@@ -24,7 +24,7 @@ from memqos.advice import MissingInput, MissingInputError
 from memqos.cgroup.tree import CgroupTree
 from memqos.errors import InputError, MemqosError
 from memqos.findings import Finding, Note, Report, expand_findings
-from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.config import KubeletConfig, require_settings
 from memqos.kubelet.edits import fields_to_set_as_flags, redirect_to_flags
 from memqos.manifests.clients import NodeInput, as_node
 from memqos.manifests.node import NodeChoice, NodeFacts
@@ -186,6 +186,7 @@ def read_audit_input(
         host.check()
     is_replaced = config is not None
     config, gap = (config, None) if is_replaced else kubelet.config_or_gap()
+    require_settings(config, kubelet.version)
     files = {*AUDIT_FILES, *EVENT_FILES} if events else AUDIT_FILES
 
     def read_tree() -> CgroupTree:

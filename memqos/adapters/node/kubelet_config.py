@@ -13,13 +13,18 @@ from attrs import evolve
 
 from memqos.adapters.fs.files import files_below, read_input
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.kubelet_sources import find_node_config, find_overrides, parse_file
+from memqos.adapters.node.kubelet_sources import (
+    find_node_config,
+    find_overrides,
+    parse_file,
+    read_node_files,
+)
 from memqos.adapters.node.kubelet_version import read_kubelet_version
 from memqos.advice import MissingInput, MissingInputError
 from memqos.errors import HostIOError, MemqosError, UnreadSettingError
 from memqos.findings import Location, Note
 from memqos.formats.api_fields import FieldValidation
-from memqos.kubelet.config import KubeletConfig, source_of, with_source
+from memqos.kubelet.config import KubeletConfig, require_settings, source_of, with_source
 from memqos.kubelet.flags import flag_name
 from memqos.kubelet.fragment import ConfigFragment, apply_overlay, find_unread
 from memqos.kubelet.overrides import DROP_IN_SUFFIX, is_drop_in
@@ -70,7 +75,8 @@ class KubeletReader:
             source, config = find_node_config(self.host) or ("", None)
         else:
             source, config = self._given[0], _replace_file(self.host, self._given[1])
-        if config and config.missing_config_dir and self.host.root != "/":
+        is_copy = self.host.root != "/"
+        if config and config.missing_config_dir and is_copy and not config.fatal_faults:
             raise MissingInputError(
                 MissingInput.DROP_INS,
                 f"kubelet's --config-dir {config.missing_config_dir} was not found; "
@@ -137,7 +143,7 @@ class KubeletReader:
 
     @cached_property
     def _given(self) -> tuple[str, ConfigFragment] | None:
-        return _read_files(self.files)
+        return _read_files(self.files, self.host)
 
     @cached_property
     def _detected(self) -> tuple[int | None, str]:
@@ -195,10 +201,12 @@ def read_kubelet_config(
             kubelet's ``--config-dir``.
     """
     files = [names] if isinstance(names, (str, os.PathLike)) else names
-    return KubeletReader(host, files, validate=validate).config
+    config = KubeletReader(host, files, validate=validate).config
+    require_settings(config, None)
+    return config
 
 
-def _read_files(paths: Sequence[str]) -> tuple[str, ConfigFragment] | None:
+def _read_files(paths: Sequence[str], host: Host | None) -> tuple[str, ConfigFragment] | None:
     """Merge the named files and drop-in directories; see `read_kubelet_config`.
 
     Returns:
@@ -207,11 +215,14 @@ def _read_files(paths: Sequence[str]) -> tuple[str, ConfigFragment] | None:
     files = [file for name in paths for file in _files(name)]
     if not files:
         return None
+    # kubelet's own rules apply to a file that it loads, even if the user names that file.
+    own_files = {} if host is None else read_node_files(host)
     parts: list[ConfigFragment] = []
     referenced: list[str] = []
     for file in files:
         is_patch = is_drop_in(file, referenced) or any(part.fields for part in parts)
-        parts.append(parse_file(read_input(file), file, is_drop_in=is_patch))
+        own = own_files.get(os.path.realpath(file))
+        parts.append(own or parse_file(read_input(file), file, is_drop_in=is_patch))
         referenced += parts[-1].referenced_files
     config = reduce(
         apply_overlay,
@@ -255,7 +266,7 @@ def find_edit_target(names: Sequence[str], host: Host) -> tuple[str, ConfigFragm
         HostIOError: A file cannot be read.
         InputError: A file is malformed, or is standard input that was already read.
     """
-    _, config = _read_files(names) or ("", ConfigFragment())
+    _, config = _read_files(names, host) or ("", ConfigFragment())
     target = next(iter(config.fields_by_file), [*_files(names[-1])][-1])
     if config.fields is not None:
         config = evolve(config, fields_by_file=_replace_file(host, config).fields_by_file)

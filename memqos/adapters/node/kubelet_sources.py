@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import errno
 import json
+import os
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from typing import NamedTuple
 
 from attrs import evolve
@@ -28,10 +30,12 @@ from memqos.adapters.node.kubelet_flags import (
     read_unit_programs,
     read_unit_settings,
 )
-from memqos.errors import HostIOError
+from memqos.errors import HostIOError, MemqosError
+from memqos.kubelet.faults import DecodeFault, decode_faults
 from memqos.kubelet.flags import file_has_settings, has_flag, list_flags, parse_flags, split_flags
 from memqos.kubelet.fragment import NO_FILE_DEFAULTS, ConfigFragment, find_unread
-from memqos.kubelet.loader import parse_fragment
+from memqos.kubelet.loader import check_passed_types, parse_fragment
+from memqos.kubelet.node_file import parse_node_file
 from memqos.kubelet.overrides import DROP_IN_SUFFIX, Overrides, decode_overrides
 from memqos.kubelet.unread import NamedSetting
 
@@ -56,6 +60,8 @@ _RANCHER_DROP_INS = "var/lib/rancher/{}/" + _RANCHER_DIRECTORY
 _RANCHER_COPIES = {"config": "10-cli-config.conf", "config-dir": "20-cli-config-dir"}
 #: The file in which a snapshot records the `Overrides` that its configuration includes.
 OVERRIDES_RECORD = "memqos/kubelet-overrides.json"
+#: The file in which a snapshot records why kubelet cannot decode its files, if it cannot.
+FAULTS_RECORD = "memqos/kubelet-faults.json"
 
 
 class _Sources(NamedTuple):
@@ -69,6 +75,7 @@ class _Sources(NamedTuple):
         lacks_file: Whether kubelet has a configuration file that was not found.
         is_merged: Whether the file already includes the drop-ins, as in a snapshot.
         is_rancher: Whether k3s or RKE2 generates the flags and drop-ins.
+        file_faults: The faults that a snapshot recorded for the original of `file`.
     """
 
     name: str
@@ -78,6 +85,7 @@ class _Sources(NamedTuple):
     lacks_file: bool = False
     is_merged: bool = False
     is_rancher: bool = False
+    file_faults: tuple[DecodeFault, ...] = ()
 
     def with_unread(self, *named: NamedSetting) -> _Sources:
         """Record the settings that a unit or a distribution's file names, but the flags lack."""
@@ -104,10 +112,7 @@ def find_node_config(host: Host) -> tuple[str, ConfigFragment] | None:
         return None
     command = sources.overrides.command
     overrides = Overrides(command) if sources.is_merged else sources.overrides
-    file = None
-    if sources.file is not None:  # k3s and RKE2 copy it to their drop-ins
-        file = _read_file(host, sources.file, is_drop_in=sources.is_rancher)
-    config = overrides.merge(file)
+    config = overrides.merge(_read_main_file(host, sources))
     if config.fields is None and not config.referenced_files and not config.defaults:
         config = evolve(config, defaults=NO_FILE_DEFAULTS)
     if sources.is_rancher and config.fields is not None:
@@ -119,6 +124,7 @@ def find_node_config(host: Host) -> tuple[str, ConfigFragment] | None:
             flags={name: document[name] for name in command.flags},
             defaults=document,
             unread=config.unread,
+            faults=config.faults,
             notes=config.notes,
         )
     # The node has no other source.
@@ -134,16 +140,47 @@ def find_overrides(host: Host) -> Overrides | None:
     return None if sources is None else sources.overrides
 
 
+def read_node_files(host: Host) -> dict[str, ConfigFragment]:
+    """Return the files that the node's kubelet loads, by their real paths on this machine.
+
+    The result is empty if they cannot be read, because the user may pass others in their place.
+    """
+    parts = []
+    with suppress(MemqosError):
+        if sources := _find_sources(host):
+            parts = [_read_main_file(host, sources), *(sources.overrides.drop_ins or ())]
+    return {
+        os.path.realpath(host.display(path)): part
+        for part in filter(None, parts)
+        for path in part.node_files
+    }
+
+
+def _read_main_file(host: Host, sources: _Sources) -> ConfigFragment | None:
+    if sources.file is None:
+        return None
+    is_guessed = not sources.overrides.command.shows_flags
+    # k3s and RKE2 copy the file to their drop-ins.
+    file = _read_file(host, sources.file, is_drop_in=sources.is_rancher, is_guessed=is_guessed)
+    return evolve(file, faults=(*sources.file_faults, *file.faults))
+
+
+def _snapshot_sources(host: Host) -> _Sources:
+    file = KUBELET_CONFIGS[0][0]
+    overrides = decode_overrides(host.read(OVERRIDES_RECORD), host.display(OVERRIDES_RECORD))
+    sources = _Sources(
+        host.display(file), file, overrides, lacks_file=not host.has_file(file), is_merged=True
+    )
+    if not host.exists(FAULTS_RECORD):
+        return sources
+    main, drop_ins = decode_faults(host.read(FAULTS_RECORD), host.display(FAULTS_RECORD))
+    overrides = overrides._replace(command=evolve(overrides.command, faults=drop_ins))
+    return sources._replace(overrides=overrides, file_faults=main)
+
+
 def _find_sources(host: Host) -> _Sources | None:
-    kubeadm_file = KUBELET_CONFIGS[0][0]
     if host.root != "/" and host.exists(OVERRIDES_RECORD):
-        return _Sources(
-            host.display(kubeadm_file),
-            kubeadm_file,
-            decode_overrides(host.read(OVERRIDES_RECORD), host.display(OVERRIDES_RECORD)),
-            lacks_file=not host.has_file(kubeadm_file),
-            is_merged=True,
-        )
+        return _snapshot_sources(host)
     if flags := read_process_flags(host):
         return _process_sources(host, flags)
     distribution, unit, arguments = read_rancher_unit_arguments(host)
@@ -359,15 +396,21 @@ def _list_if_directory(host: Host, path: str) -> list[str] | None:
         return None
 
 
-def _read_file(host: Host, path: str, *, is_drop_in: bool = True) -> ConfigFragment:
-    # kubelet reads this file itself, and no more of it than memqos does.
-    config = parse_file(host.read(path), host.display(path), is_drop_in=is_drop_in)
-    return evolve(config, node_files=(path,), unread=())
+def _read_file(
+    host: Host, path: str, *, is_drop_in: bool = True, is_guessed: bool = False
+) -> ConfigFragment:
+    name = host.display(path)
+    config = parse_node_file(host.read(path), name, is_drop_in=is_drop_in, is_guessed=is_guessed)
+    return evolve(_record_fields(config, name), node_files=(path,))
 
 
 def parse_file(data: bytes, name: str, *, is_drop_in: bool = False) -> ConfigFragment:
-    """Parse a file, and record which fields it sets."""
+    """Parse a file in any supported format, and record which fields it sets."""
     config = parse_fragment(data, name, is_drop_in=is_drop_in)
+    return _record_fields(check_passed_types(config, name, is_drop_in=is_drop_in), name)
+
+
+def _record_fields(config: ConfigFragment, name: str) -> ConfigFragment:
     if not config.fields and not config.fields_setting:
         return config
     place = f"{config.fields_setting} of {name}" if config.fields_setting else name

@@ -21,7 +21,7 @@ from shutil import rmtree
 from tempfile import mkdtemp
 from typing import Any, BinaryIO
 
-from attrs import define, field, frozen
+from attrs import define, evolve, field, frozen
 
 from memqos.adapters.fs.archive import ArchiveLimits, TooLargeError
 from memqos.adapters.fs.files import MAX_INPUT_BYTES, atomic_writer, host_io_error
@@ -44,7 +44,12 @@ from memqos.adapters.node.kubelet_flags import (
     find_root_dir,
     read_recorded_root_dir,
 )
-from memqos.adapters.node.kubelet_sources import OVERRIDES_RECORD, find_node_config, find_overrides
+from memqos.adapters.node.kubelet_sources import (
+    FAULTS_RECORD,
+    OVERRIDES_RECORD,
+    find_node_config,
+    find_overrides,
+)
 from memqos.adapters.node.kubelet_state import (
     AGE_RECORD,
     REBASELINED,
@@ -70,9 +75,10 @@ from memqos.adapters.node.swap import SWAPS
 from memqos.core import parse_iomem
 from memqos.errors import HostIOError, InputError, MemqosError, UnreadSettingError
 from memqos.findings import Note, Report
-from memqos.kubelet.distributions import OPENSHIFT_CA
+from memqos.kubelet.distributions import OPENSHIFT_CA, openshift_reservations
+from memqos.kubelet.faults import DecodeFault, encode_faults
 from memqos.kubelet.fragment import ConfigFragment
-from memqos.kubelet.overrides import encode_overrides, used_fields
+from memqos.kubelet.overrides import Overrides, encode_overrides, used_fields
 from memqos.kubelet.validation.rejections import CPU_CHECKPOINT
 from memqos.serialize import document
 
@@ -253,6 +259,10 @@ def _add_kubelet(host: Host, snapshot: Snapshot) -> None:
         else:
             source, config = node_config
             snapshot.files[KUBELET_CONFIG] = _reduced_config(source, config)
+            if config.faults:
+                snapshot.files[FAULTS_RECORD] = _faults_record(
+                    host, config, overrides or Overrides()
+                )
     except UnreadSettingError as error:
         snapshot.files.pop(OVERRIDES_RECORD, None)  # it would claim to hold all flags
         snapshot.missing.append(str(error))
@@ -325,9 +335,22 @@ def _reduced_config(source: str, config: ConfigFragment) -> bytes:
     config.require_all_read(source)
     document = config.document()
     fields = used_fields(document)
-    if OPENSHIFT_CA in str(document.get("authentication")):  # a missing reservation is not zero
+    if openshift_reservations(document):  # a missing reservation is not zero
         fields["authentication"] = {"x509": {"clientCAFile": OPENSHIFT_CA}}
     return json.dumps(fields, indent=2).encode() + b"\n"
+
+
+def _faults_record(host: Host, config: ConfigFragment, overrides: Overrides) -> bytes:
+    """Record the faults that the reduced configuration hides, with their paths on the node."""
+
+    def on_node(fault: DecodeFault) -> DecodeFault:
+        return evolve(fault, file="/" + fault.file.removeprefix(host.display("")).lstrip("/"))
+
+    of_drop_ins = set(overrides.merge(None).faults)
+    return encode_faults(
+        main=[on_node(fault) for fault in config.faults if fault not in of_drop_ins],
+        drop_ins=[on_node(fault) for fault in config.faults if fault in of_drop_ins],
+    )
 
 
 def save_snapshot(snapshot: Snapshot, target: str) -> None:

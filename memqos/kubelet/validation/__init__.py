@@ -15,6 +15,7 @@ from memqos.kubelet.validation.allocatable import (
     reservation_errors,
 )
 from memqos.kubelet.validation.cpu_manager import cpu_manager_errors
+from memqos.kubelet.validation.decoding import decode_errors
 from memqos.kubelet.validation.eviction import eviction_errors
 from memqos.kubelet.validation.features import gate_errors, gated_field_errors, swap_errors
 from memqos.kubelet.validation.memory_manager import memory_manager_errors, reserved_memory_errors
@@ -49,6 +50,9 @@ def validate_config(
     >>> [error.code for error in report.findings]
     ['factor-range']
     """
+    decoding = decode_errors(config, minor_version)
+    if decoding.findings:
+        return decoding
     gates = resolve_gates(config.feature_gates, minor_version, kep_6232=kep_6232)
     feature_errors = list(gate_errors(config, gates, minor_version))
     usable = config
@@ -68,7 +72,7 @@ def validate_config(
         *topology_errors(config, gates.on, minor_version),
         *qos_reserved_errors(config),
     )
-    return decide(config, errors)
+    return decoding + decide(config, errors)
 
 
 def assume_version(config: KubeletConfig) -> int:

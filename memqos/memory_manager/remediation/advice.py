@@ -164,6 +164,8 @@ def advise(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     require_type(inputs, ValidationInput, "inputs")
     require_type(decision, ValidationResult, "decision")
     require_verdict(inputs)
+    if decision.is_undecodable:
+        return Remedy(action=Action.CONFIGURE, explanation=decision.detail)
     remedy = _choose_remedy(inputs, decision)
     if remedy.action is Action.NONE and decision.other_failures:
         remedy = advise_failure(inputs, decision.other_failures[0])

@@ -19,7 +19,7 @@ from memqos.advice import (
 )
 from memqos.errors import InputError, require_type
 from memqos.findings import Finding, Note, Report
-from memqos.kubelet.config import KubeletConfig, config_notes
+from memqos.kubelet.config import KubeletConfig, config_notes, require_settings
 from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.feature_gates import unverified_gates
 from memqos.kubelet.reservations import unknown_total
@@ -143,6 +143,7 @@ def plan_reservation(
             the configuration does not show.
     """
     require_type(inputs, ValidationInput, "inputs")
+    require_settings(inputs.config, inputs.minor_version)
     config = inputs.config or KubeletConfig()
     proposed = config.with_fields(changed_fields(config, reservations or {}))
     if error := unknown_total(proposed):

@@ -68,6 +68,8 @@ def startup_errors(plan: Plan, *, is_running: bool) -> Report:
     memoryManagerPolicyOptions and the reserved CPUs, so these are not checked.
     """
     config, node = plan.config, plan.node
+    if config.is_undecodable:
+        return config.validation
     # kubelet stops at its first error. Correct those settings to find the errors behind them.
     corrected, errors, report = config.kubelet, config.errors, config.validation
     for _ in range(VALIDATION_STAGES):

@@ -101,6 +101,7 @@ CHANGES: dict[str, Change] = {
     "config-leads-nowhere": replace_with(CONFIG, lambda path: path.symlink_to("nowhere")),
     "config-empty": put(CONFIG, ""),
     "config-broken": put(CONFIG, "memoryManagerPolicy: [\n"),
+    "config-too-deep": put(CONFIG, "[" * 1000),
     "config-twice": prepend(CONFIG, "memoryManagerPolicy: None\n"),
     "config-list": put(CONFIG, "- Static\n"),
     "config-boolean": put(CONFIG, "memoryManagerPolicy: off\n"),
@@ -408,7 +409,7 @@ def test_malformed_config_is_not_copied(tmp_path: Path) -> None:
 ZEROED = b"00000000-00000000 : Kernel code\n"
 
 
-@pytest.mark.parametrize("name", ["no-iomem", "hidden-iomem", "config-broken", "no-numa"])
+@pytest.mark.parametrize("name", ["no-iomem", "hidden-iomem", "config-too-deep", "no-numa"])
 def test_missing_required_file_needs_allow_incomplete(name: str, tmp_path: Path) -> None:
     root, target = tmp_path / "host", tmp_path / "saved"
     shutil.copytree(DRIFTED, root)

@@ -78,7 +78,7 @@ def validation_screen(
         findings=list(_without_repeated_fixes(validation.report.findings)),
         describe=describe_finding,
         closing=_summary(inputs, result, is_detailed=is_detailed),
-        scope=_scope(inputs.validation, names_version=not (assumed or result.assumption)),
+        scope=_scope(inputs.validation, result, names_version=not (assumed or result.assumption)),
         shown_notes=[*cautions, result.assumption.note] if result.assumption else cautions,
     )
 
@@ -220,10 +220,12 @@ def _references(inputs: NodeInputs, result: ValidationResult) -> Iterator[str]:
         yield f"File: {inputs.checkpoint_path}"
 
 
-def _scope(validation: ValidationInput | None, *, names_version: bool) -> str:
+def _scope(
+    validation: ValidationInput | None, result: ValidationResult, *, names_version: bool
+) -> str:
     if validation is None:
         return ""
-    policy = validation.settings.policy_name
+    policy = "unknown" if result.is_undecodable else validation.settings.policy_name
     if not names_version:
         return f"Policy {policy}"
     assumed = " (assumed)" if validation.version_assumed else ""

@@ -1046,7 +1046,7 @@ def test_drain_command_names_the_node_of_the_pods(name: Any, drained: str, write
     assert step["command"] == f"kubectl drain {drained} --ignore-daemonsets"
 
 
-@pytest.mark.parametrize("text", ["cgroupDriver: cgroupv3", "cgroupDriver: off"])
+@pytest.mark.parametrize("text", ["cgroupDriver: cgroupv3", "cgroupDriver: 'off'"])
 def test_unknown_cgroup_driver_exits_3(text: str, tmp_path: Path) -> None:
     (tmp_path / "k.yaml").write_text(f"kind: KubeletConfiguration\n{text}\n")
 

@@ -65,7 +65,7 @@ def test_failed_write_publishes_no_success_for_a_tolerant_kubelet(root: Path) ->
 
 
 def test_invalid_input_clears_the_previous_metrics(root: Path) -> None:
-    (root / CONFIG).write_text("{")
+    (root / CONFIG).write_text("[" * 1000)  # This is deeper than memqos reads.
 
     assert boot(root).code == 3
     assert metrics(root) == {}

@@ -24,6 +24,7 @@ from memqos.memory_manager.checkpoint.encoder import encode_v3
 from tests.support import vectors as of
 from tests.support.boots import Boot, boots, configs
 from tests.support.checkpoint_command import COMMAND, MISSING_IOMEM, SEEN, QuotingDumper, inputs
+from tests.support.nodes import HEAD
 from tests.support.program import CommandResult, memqos, run_program, validator
 from tests.support.vectors import Case
 
@@ -405,7 +406,6 @@ def test_missing_input_exits_3(option: str, root: Path, tmp_path: Path) -> None:
         ("--kubelet-config", "a: 1\na: 2", "line 2"),
         ("--kubelet-config", "\n\tx", "line 2"),
         ("--kubelet-config", "- 1", "neither an object"),
-        ("--kubelet-config", "kind: KubeletConfiguration\nfeatureGates:\n  X: 1", "line 3"),
         (
             "--kubelet-config",
             f"{KIND}memoryManagerPolicyOptions:\n  memory-drift-tolerance: off",
@@ -413,7 +413,7 @@ def test_missing_input_exits_3(option: str, root: Path, tmp_path: Path) -> None:
         ),
         (
             "--kubelet-config",
-            f"{KIND}reservedMemory:\n- numaNode: x",
+            f"{KIND}reservedMemory:\n- numaNode: -1",
             "$.reservedMemory[0].numaNode",
         ),
     ],
@@ -476,7 +476,7 @@ def test_all_inputs_are_found_under_the_root(root: Path) -> None:
     boot = boots("2node-6.12-cloud")[0]
     state(root).write_text(encode_v3(of.content(boot.document({0: RESERVED}))))
     (root / "var/lib/kubelet/config.yaml").write_text(
-        "kind: KubeletConfiguration\n"
+        "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\n"
         "memoryManagerPolicy: Static\n"
         "memoryManagerPolicyOptions: {memory-drift-tolerance: 'auto'}\n"
         "featureGates: {MemoryManagerDriftTolerance: true}\n"
@@ -515,7 +515,7 @@ def test_missing_configuration_is_assumed_from_the_checkpoint(root: Path) -> Non
 
 
 def test_flags_override_the_configuration_file(root: Path) -> None:
-    (root / "var/lib/kubelet/config.yaml").write_text(f"{KIND}memoryManagerPolicy: BestEffort\n")
+    (root / "var/lib/kubelet/config.yaml").write_text(f"{HEAD}memoryManagerPolicy: BestEffort\n")
 
     result = memqos(COMMAND, "--root", root, *FLAGS, "-o", "json")
 

@@ -1,0 +1,115 @@
+"""The reasons why kubelet cannot decode a file, and their record in a snapshot."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from attrs import frozen
+
+from memqos.errors import InputError
+from memqos.formats import fields
+from memqos.formats.documents import parse_documents
+from memqos.serialize import pick
+from memqos.versions import VERIFIED_KUBELETS
+
+
+#: The oldest minor version for which the field types and the rules for drop-ins are known.
+OLDEST_DECODER: Final = min(VERIFIED_KUBELETS)
+_MAX_NUMBER: Final = 2**31
+
+
+@frozen(kw_only=True)
+class DecodeFault:
+    """A reason why kubelet cannot decode a file. It never holds a value, which could be a secret.
+
+    Attributes:
+        file: The name of the file.
+        line: The 1-based line, or None if it is unknown.
+        field: A path such as ``logging.verbosity``. It is empty if the whole file is at fault.
+        problem: What is wrong, as a clause.
+        fix: What to write instead, as a sentence.
+        first_minor: The first kubelet version that is known to object, or 0 if all of them do.
+        hides_settings: Whether a setting that memqos uses is unknown because of the fault.
+        patch_keys: The keys that lead to the value, if kubelet decodes it only after it has
+            merged all drop-ins.
+    """
+
+    file: str
+    line: int | None = None
+    field: str = ""
+    problem: str
+    fix: str
+    first_minor: int = 0
+    hides_settings: bool = True
+    patch_keys: tuple[object, ...] = ()
+
+    def is_uncertain(self, minor_version: int) -> bool:
+        """Return whether a kubelet is too old for memqos to know whether it objects."""
+        return minor_version < self.first_minor == OLDEST_DECODER
+
+    def is_replaced_by(self, patch: object) -> bool:
+        """Return whether the fields of a later drop-in replace the value before it is decoded."""
+        for key in self.patch_keys:
+            if not isinstance(patch, dict):
+                return True
+            if key not in patch:
+                return False
+            patch = patch[key]
+        return bool(self.patch_keys)
+
+    def to_error(self) -> InputError:
+        """Return the fault as an error, for a caller that cannot work without the settings."""
+        return InputError(
+            f"{self.problem}. {self.fix.removesuffix('.')}", source=self.file, line=self.line
+        )
+
+
+def encode_faults(main: Iterable[DecodeFault], drop_ins: Iterable[DecodeFault]) -> bytes:
+    """Return the faults of a node's main file and of its drop-ins as JSON, for a snapshot."""
+    names = "file line field problem fix first_minor hides_settings"
+    record = {
+        "main": [pick(fault, names) for fault in main],
+        "dropIns": [pick(fault, names) for fault in drop_ins],
+    }
+    return json.dumps(record, indent=2).encode() + b"\n"
+
+
+def decode_faults(
+    data: bytes, source: str
+) -> tuple[tuple[DecodeFault, ...], tuple[DecodeFault, ...]]:
+    """Return the arguments of `encode_faults`, whose result was read from the file `source`.
+
+    Raises:
+        InputError: The record is damaged.
+    """
+    try:
+        documents = parse_documents(data, source)
+        record = fields.mapping(documents[0].data if documents else None, "$")
+        main, drop_ins = _recorded_faults(record, "main"), _recorded_faults(record, "dropIns")
+    except InputError as error:
+        error.message += "; take a new snapshot"
+        raise error.locate(source=source) from None
+    if not main and not drop_ins:
+        raise InputError("the record is empty; take a new snapshot", source=source)
+    return main, drop_ins
+
+
+def _recorded_faults(record: Mapping[str, object], key: str) -> tuple[DecodeFault, ...]:
+    path = f"$.{key}"
+    items = fields.items(record.get(key), path)
+    return tuple(_recorded_fault(fields.mapping(item, path), path) for item in items)
+
+
+def _recorded_fault(item: Mapping[str, object], path: str) -> DecodeFault:
+    line = item.get("line")
+    return DecodeFault(
+        file=fields.string(item.get("file"), path),
+        line=None if line is None else fields.integer(line, path, low=1, high=_MAX_NUMBER),
+        field=fields.string(item.get("field"), path),
+        problem=fields.string(item.get("problem"), path),
+        fix=fields.string(item.get("fix"), path),
+        first_minor=fields.integer(item.get("firstMinor"), path, low=0, high=_MAX_NUMBER),
+        hides_settings=fields.boolean(item.get("hidesSettings"), path),
+    )

@@ -1,0 +1,204 @@
+"""The answer of each command for a configuration that kubelet cannot decode."""
+
+from pathlib import Path
+
+import pytest
+import yaml
+
+from memqos import plan_cgroups
+from memqos.adapters.node.kubelet_config import read_kubelet_config
+from memqos.adapters.node.kubelet_sources import FAULTS_RECORD
+from memqos.errors import InputError
+from memqos.formats import goyaml
+from tests.support.kubelet_files import (
+    ACCEPTED,
+    BEYOND_MEMQOS,
+    HEADER,
+    KIND,
+    MAIN,
+    REJECTED,
+    make_node,
+    static_config,
+)
+from tests.support.program import CommandResult, memqos
+
+
+CODE = "config-undecodable"
+PODS = Path(__file__).parents[2] / "examples/ci/pods.yaml"
+CHECKPOINT = "var/lib/kubelet/memory_manager_state"
+#: A wrong type in a field that memqos does not use, and in one that it does.
+WRONG_TYPES = ['maxPods: "110"', "kubeReserved: {cpu: 1}"]
+
+
+@pytest.fixture
+def root(tmp_path: Path) -> Path:
+    return tmp_path / "node"
+
+
+def validate(root: Path, *arguments: str | Path) -> CommandResult:
+    return memqos("validate-checkpoint", "--root", root, *arguments, "-ojson")
+
+
+def errors(result: CommandResult) -> list[str]:
+    return [item["code"] for item in result.json["findings"] if item["severity"] == "error"]
+
+
+def snapshot(root: Path) -> Path:
+    target = root.with_name(f"{root.name}-snapshot")
+    assert memqos("snapshot", "--root", root, target).code == 0
+    return target
+
+
+@pytest.mark.parametrize("name", REJECTED)
+def test_node_and_its_snapshot_name_the_file_line_and_field(name: str, root: Path) -> None:
+    files, field, line = REJECTED[name]
+    file = make_node(root, files)
+
+    for node, path in ((root, str(file)), (snapshot(root), f"/{file.relative_to(root)}")):
+        result = validate(node)
+        finding = result.json["findings"][0]
+        assert (result.code, set(errors(result))) == (1, {CODE})
+        assert (finding["setting"], finding["location"]) == (field, {"file": path, "line": line})
+
+
+@pytest.mark.parametrize("name", ACCEPTED)
+def test_node_and_its_snapshot_pass_if_kubelet_accepts_the_files(name: str, root: Path) -> None:
+    make_node(root, ACCEPTED[name])
+
+    assert (validate(root).code, validate(snapshot(root)).code) == (0, 0)
+
+
+@pytest.mark.parametrize("name", BEYOND_MEMQOS)
+def test_file_that_only_memqos_cannot_read_is_unknown(name: str, root: Path) -> None:
+    make_node(root, BEYOND_MEMQOS[name])
+
+    assert validate(root).code == 3
+
+
+def test_valid_tab_is_no_failure_without_libyaml(
+    root: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    make_node(root, [HEADER + "maxPods:\t110"])
+    monkeypatch.setattr(goyaml, "_LOADER", yaml.SafeLoader)
+
+    assert validate(root).code == 3
+
+
+@pytest.mark.parametrize("text", [*WRONG_TYPES, "a: ["])
+@pytest.mark.parametrize(
+    "command",
+    [["validate-checkpoint"], ["doctor"], ["rebaseline-checkpoint", "--write"]],
+)
+def test_node_with_drift_has_one_error_and_is_not_changed(
+    command: list[str], text: str, root: Path
+) -> None:
+    make_node(root, [static_config(), HEADER + text], has_drift=True)
+    (root / "var/lib/kubelet/cpu_manager_state").write_text("{")
+    before = (root / CHECKPOINT).read_bytes()
+
+    result = memqos(*command, "--root", root, "-ojson")
+
+    assert (result.code, errors(result)) == (1, [CODE])
+    assert (root / CHECKPOINT).read_bytes() == before
+    assert "policy None" not in memqos(*command, "--root", root, "-v").out
+
+
+def test_drop_in_does_not_correct_the_main_file(root: Path) -> None:
+    make_node(root, [HEADER + "maxPods: a", HEADER + "maxPods: 1"])
+
+    assert errors(validate(root)) == [CODE]
+
+
+@pytest.mark.parametrize(
+    ("text", "version", "code"),
+    [
+        ("tlsCurvePreferences: a", "1.35", 0),
+        ("tlsCurvePreferences: a", "1.36", 1),
+        ("crashLoopBackOff: a", "1.31", 3),
+        ("singleProcessOOMKill: a", "1.31", 3),
+        ("a: [", "1.31", 1),
+    ],
+)
+def test_field_counts_only_if_the_version_has_it(
+    text: str, version: str, code: int, root: Path
+) -> None:
+    make_node(root, [HEADER + text])
+
+    assert validate(root, "--kubelet-version", version).code == code
+    assert validate(snapshot(root), "--kubelet-version", version).code == code
+
+
+def test_snapshot_and_report_never_hold_the_value(root: Path) -> None:
+    text = HEADER + "staticPodURLHeader: {Token: hunter2}\nkubeReserved: hunter2"
+    make_node(root, [text, text])
+
+    saved = snapshot(snapshot(root))
+    result = validate(saved)
+
+    assert errors(result) == [CODE] * 4
+    assert "hunter2" not in result.out
+    assert not [
+        file for file in saved.rglob("*") if file.is_file() and b"hunter2" in file.read_bytes()
+    ]
+
+
+@pytest.mark.parametrize("record", ["", "[]", '{"main": [{}]}'])
+def test_damaged_record_in_a_snapshot_is_unknown(record: str, root: Path) -> None:
+    make_node(root, [KIND])
+    saved = snapshot(root)
+    (saved / FAULTS_RECORD).write_text(record)
+
+    assert validate(saved).code == 3
+
+
+@pytest.mark.parametrize(("files", "code"), [([KIND, HEADER], 0), ([HEADER, KIND], 1)])
+def test_passed_file_replaces_only_the_main_file(files: list[str], code: int, root: Path) -> None:
+    make_node(root, files)
+    fixed = root.with_name("fixed.yaml")
+    fixed.write_text(HEADER)
+
+    assert validate(root, "--kubelet-config", fixed).code == code
+    assert validate(snapshot(root), "--kubelet-config", fixed).code == code
+
+
+def test_own_file_of_the_node_needs_a_header_even_if_it_is_passed(root: Path) -> None:
+    make_node(root, [KIND])
+
+    assert errors(validate(root, "--kubelet-config", root / MAIN)) == [CODE]
+
+
+@pytest.mark.parametrize("text", WRONG_TYPES)
+@pytest.mark.parametrize("form", [HEADER + "%s", "machine: {kubelet: {extraConfig: {%s}}}"])
+@pytest.mark.parametrize("option", ["--kubelet-config", "--diff"])
+def test_plan_fails_a_wrong_type(option: str, form: str, text: str, tmp_path: Path) -> None:
+    file = tmp_path / "kubelet.yaml"
+    file.write_text(form % text)
+
+    result = memqos("plan-cgroups", PODS, option, file, "-ojson")
+
+    assert (result.code, errors(result)) == (1, [CODE])
+    assert result.json["findings"][0]["location"]["line"] == form.count("\n") + 1
+
+
+@pytest.mark.parametrize("text", ["maxPods: ${PODS}", "syncFrequency:"])
+def test_patch_can_hold_a_variable_or_remove_a_duration(text: str) -> None:
+    patch = (KIND + text).encode()
+
+    assert memqos("plan-cgroups", PODS, "--kubelet-config", "-", stdin=patch).code == 0
+
+
+def test_library_reports_a_wrong_type() -> None:
+    plan = plan_cgroups({"maxPods": "110"}, pods=[])
+
+    assert [finding.code for finding in plan.report.findings] == [CODE]
+
+
+def test_nothing_is_calculated_from_a_setting_that_was_not_decoded(root: Path) -> None:
+    file = make_node(root, [HEADER + "kubeReserved: {memory: 1}"])
+
+    for command in ("reserve-memory", "audit-cgroups"):
+        result = memqos(command, "--root", root)
+        assert result.code == 3
+        assert "kubeReserved.memory" in result.err
+    with pytest.raises(InputError, match=r"kubeReserved\.memory"):
+        read_kubelet_config(file)
