@@ -37,7 +37,7 @@ from memqos.oom.config_loader import (
 )
 from memqos.oom.talos_versions import talos_rules, version_notes
 from memqos.rules.oom import INVALID_CONFIG, UNSUPPORTED_EXPRESSION
-from memqos.versions import assumed_talos_version
+from memqos.versions import DEFAULT_TALOS, assumed_talos_version
 
 
 DEFAULT_INTERVAL_NS = 500_000_000
@@ -391,7 +391,11 @@ def _compile(
             unsupported.append(_expression_problem(name, text, error))
         except CompileError as error:
             prefix = f"The OOM {label} expression is invalid: "
-            problems.append(_expression_problem(name, text, error, prefix))
+            problem = _expression_problem(name, text, error, prefix)
+            if error.undeclared and rules.warning:  # The release is newer than any known one.
+                unsupported.append(_as_unknown_name(problem, error, rules))
+            else:
+                problems.append(problem)
     if TRIGGER_FIELD in expressions and not rules.has_qos_variables:
         problems += [
             _invalid(TRIGGER_FIELD, f"The variable {name} requires Talos 1.12.2 or later.")
@@ -416,6 +420,18 @@ def _expression_problem(name: str, text: str, error: CompileError, prefix: str =
         setting=name,
         message=sentence(f"{prefix}{error}{hint}"),
         evidence=evidence,
+    )
+
+
+def _as_unknown_name(problem: Finding, error: CompileError, rules: TalosRules) -> Finding:
+    """Restate an undeclared name for a newer Talos release, which may have added that name."""
+    hint = f" ({error.hint})" if error.hint else ""
+    return Finding(
+        rule=UNSUPPORTED_EXPRESSION,
+        setting=problem.setting,
+        evidence=problem.evidence,
+        message=f"Talos {DEFAULT_TALOS} does not declare '{error.undeclared}'{hint}. Talos "
+        f"{rules.version} is newer than any release that memqos knows, so it may accept the name.",
     )
 
 

@@ -26,7 +26,7 @@ UNSUPPORTED_EXPRESSION = LINT.add(
     severity=Severity.WARNING,
     summary="memqos cannot evaluate an expression. Talos may still accept it.",
     cause="The expression uses a CEL feature for which memqos cannot guarantee the same result as "
-    "Talos.",
+    "Talos, or a name that a Talos release newer than memqos may have added.",
     fix="Rewrite the marked part, or check the configuration with `talosctl validate`.",
     example='`cgroupRankingExpression: "type(class) == int ? 1.0 : 0.0"`',
     correction='`cgroupRankingExpression: "class == Besteffort ? 1.0 : 0.0"`',
