@@ -213,7 +213,7 @@ def stopped_area(startup: Area, *, unit: str | None, is_talos: bool) -> Area:
 def reboot_area(validation: CheckpointValidation, *, is_rebaselined: bool) -> Area:
     """Say whether anything keeps the drift of a reboot from stopping kubelet."""
     name, inputs, report = AreaName.REBOOT, validation.inputs, validation.report
-    is_static = inputs is not None and inputs.settings.policy_name == "Static"
+    is_static = inputs is not None and inputs._settings.policy_name == "Static"
     if not is_static and not validation.result.is_undecodable:
         summary = "the Memory Manager policy is not Static"
         return Area(name, summary, omission=Omission.NOT_APPLICABLE)

@@ -162,7 +162,7 @@ def _read_kills(
     if pods is None:
         skipped.append(doctor.NO_PODS)
     else:
-        node = read_node_name(host) or node_of(pods, names.identities if names else {})
+        node = read_node_name(host) or node_of(pods, names._identities if names else {})
         own = [pod for pod in pods if pod.node == node]
         if not own:
             skipped.append(doctor.NO_PODS_OF_NODE)
@@ -183,7 +183,9 @@ def _read_kills(
     known = KnownNode(
         pod_names=logged.pods,
         container_names=logged.containers,
-        running_pods={item.uid for item in names.identities.values() if item.uid} if names else (),
+        running_pods={item.uid for item in names._identities.values() if item.uid}
+        if names
+        else (),
         capacity_bytes=audit.memory.capacity_bytes if audit else None,
         allocatable_bytes=audit.memory.allocatable_bytes if audit else None,
     )

@@ -111,7 +111,7 @@ class PlanInput:
         targets = self.scan.targets.values()
         return SourceMap(
             workloads={path: item for each in targets for path, item in each.definitions.items()},
-            amounts={item.subject: item for item in plan.amounts},
+            amounts={item.subject: item for item in plan._amounts},
             config=read_config_texts([self.proposed_file]) if self.proposed_file else current,
             current_config=current,
             patches=self.scan.patches,

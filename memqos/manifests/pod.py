@@ -109,7 +109,7 @@ class Pod:
         owner: The name of the workload that controls the pod, if any.
         node: ``spec.nodeName``, None before it is scheduled.
         node_selector: The (label, value) pairs of ``spec.nodeSelector``.
-        node_affinity: The required node affinity. It is read only for DaemonSets.
+        _node_affinity: The required node affinity. It is read only for DaemonSets.
         uid: The UID in the pod's cgroup name; None before the pod is created. For a static pod,
             this is kubelet's hash and not the UID of the mirror pod.
         mirror_uid: If `uid` is such a hash, the UID of the mirror pod, which may be empty.
@@ -127,8 +127,8 @@ class Pod:
         is_being_deleted: Whether it has a ``deletionTimestamp``, so that its cgroups may be gone.
         critical: Whether the pod is static or has system priority. Such pods never swap.
         priority: ``spec.priority``, which the API server sets from the priority class.
-        resize: An unfinished in-place resize, or None. During a resize, the requests and limits of
-            this object come from the pod's status instead of its spec.
+        _resize: An unfinished in-place resize, or None. During a resize, the requests and limits
+            of this object come from the pod's status instead of its spec.
         runtime: The prefix of the container IDs, such as ``containerd``; None if unknown.
         container_ids: (name, ID) pairs of running containers, without the runtime prefix.
         ended_ids: (name, ID) pairs of terminated containers.
@@ -146,7 +146,7 @@ class Pod:
     owner: str | None = None
     node: str | None = None
     node_selector: tuple[tuple[str, str], ...] = ()
-    node_affinity: NodeTerms = ANY_NODE
+    _node_affinity: NodeTerms = ANY_NODE
     uid: str | None = None
     mirror_uid: str | None = None
     is_from_talos: bool = False
@@ -163,7 +163,7 @@ class Pod:
     is_being_deleted: bool = False
     critical: bool = False
     priority: int = 0
-    resize: Resize | None = None
+    _resize: Resize | None = None
     runtime: str | None = None
     container_ids: tuple[tuple[str, str], ...] = ()
     ended_ids: tuple[tuple[str, str], ...] = ()

@@ -80,7 +80,7 @@ def predict_startup(inputs: ValidationInput, *, first_start: bool = False) -> Va
             MissingInput.KUBELET_CONFIG,
             "found no checkpoint and no kubelet configuration, so all checks were skipped",
         )
-    if result.expected is not None and result.verdict not in STARTING:
+    if result._expected is not None and result.verdict not in STARTING:
         _require_hugepages(inputs, result)
         _require_kernel_image(inputs, result)
     return result
@@ -109,7 +109,7 @@ def _objections(inputs: ValidationInput) -> tuple[bool, bool, bool, int]:
     result = evaluate(inputs)
     return (
         not result.starts,
-        isinstance(inputs.loaded, LoadFailure),  # such a version did not write the checkpoint
+        isinstance(inputs._loaded, LoadFailure),  # such a version did not write the checkpoint
         result.reason is Reason.CONFIG_INVALID,
         len(result.memory_failures) + len(result.other_failures),
     )
@@ -173,7 +173,7 @@ def _require_complete_config(inputs: ValidationInput) -> None:
         return
     needs = MissingInput.COMPLETE_KUBELET_CONFIG
     prefix = "the kubelet configuration does not specify memoryManagerPolicy"
-    loaded = inputs.loaded
+    loaded = inputs._loaded
     # A whole pool has the policy None, but an existing node may have been given another file.
     is_open = (
         source.is_piece
@@ -189,12 +189,12 @@ def _require_complete_config(inputs: ValidationInput) -> None:
 def _objects_under_any_policy(inputs: ValidationInput) -> bool:
     """Return whether a check that does not need the policy fails, or has a doubt of its own."""
     result = evaluate(inputs)
-    return bool(inputs.settings.config_rejection or result.other_failures or result.unchecked)
+    return bool(inputs._settings.config_rejection or result.other_failures or result.unchecked)
 
 
 def _reservation_doubt(inputs: ValidationInput, config: KubeletConfig) -> MissingInputError | None:
     """Return the `reservation_doubt`, unless kubelet fails before it compares the totals."""
-    settings = inputs.settings
+    settings = inputs._settings
     reserved = settings.system_reserved
     if settings.config_rejection or (
         isinstance(reserved, ConfigRejection)
@@ -229,7 +229,7 @@ def require_matching_machine(inputs: ValidationInput) -> None:
 def depends_on_machine(result: ValidationResult) -> bool:
     """Return whether a result could be different on a machine with other NUMA nodes."""
     return bool(
-        result.expected or result.excess or result.reason is Reason.RESERVED_MEMORY_UNKNOWN_NODE
+        result._expected or result.excess or result.reason is Reason.RESERVED_MEMORY_UNKNOWN_NODE
     )
 
 
@@ -238,7 +238,7 @@ def _require_hugepages(inputs: ValidationInput, result: ValidationResult) -> Non
     if result.reason not in (Reason.RESOURCE_SET_DIFFERS, Reason.ASSIGNMENT_RESOURCE_MISSING):
         return
     for node in inputs.machine.nodes:
-        recorded = memory_map(inputs.stored_state.get(node.id))
+        recorded = memory_map(inputs._stored_state.get(node.id))
         names = sorted(filter(is_hugepages, recorded))
         if node.hugepages is None and names:
             raise UnknownVerdictError(
@@ -257,7 +257,7 @@ def _require_kernel_image(inputs: ValidationInput, result: ValidationResult) -> 
     if result.tolerance is None or result.tolerance.source is not ToleranceSource.UNDERIVABLE:
         return
     sufficient_bytes = max(abs(result.largest_drift_bytes), 1)
-    tolerant = evaluate(inputs, inputs.settings.with_tolerance(str(sufficient_bytes)))
+    tolerant = evaluate(inputs, inputs._settings.with_tolerance(str(sufficient_bytes)))
     if tolerant.verdict not in STARTING:
         return
     message = (

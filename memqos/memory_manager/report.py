@@ -122,14 +122,14 @@ class CheckpointValidation:
         return self.result.starts
 
     @property
-    def allocation(self) -> Allocation:
+    def _allocation(self) -> Allocation:
         """The assignments and the free memory that the checkpoint records."""
         # The default output does not need this module.
         from memqos.memory_manager import allocation  # noqa: PLC0415
 
         if self.inputs is None:
             return allocation.Allocation()
-        return allocation.summarize_allocation(self.inputs.content, self.pod_names)
+        return allocation.summarize_allocation(self.inputs._content, self.pod_names)
 
     def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
         """Return the ``CheckpointValidation`` document. See `Report.failures` for `fail_on`."""
@@ -152,8 +152,8 @@ class CheckpointContents(NamedTuple):
     @classmethod
     def from_error(cls, error: OtherMachineError) -> CheckpointContents | None:
         """Return the contents of another machine's checkpoint, or None if it records no state."""
-        loaded = error.inputs.loaded
-        if not isinstance(loaded, LoadedCheckpoint) or not error.inputs.stored_state:
+        loaded = error.inputs._loaded
+        if not isinstance(loaded, LoadedCheckpoint) or not error.inputs._stored_state:
             return None
         return cls(loaded, Report(unchecked=[Note.from_error(error)]))
 
@@ -355,7 +355,7 @@ def _drift_risk(
     inputs: ValidationInput, result: ValidationResult, node: NodeContext
 ) -> Finding | None:
     """Warn about a Static node on which nothing tolerates or repairs the drift of a reboot."""
-    if inputs.settings.policy_name != "Static":
+    if inputs._settings.policy_name != "Static":
         return None
     tolerance, image = result.tolerance, inputs.kernel_image
     if tolerance is None or tolerance.bytes:
@@ -429,7 +429,7 @@ def _memory_findings(
         findings = (Finding(rule=rules.ORDER_DEPENDENT, message=result.detail),)
     where = {key: str(value) for key, value in (result.where or {}).items()}
     pod = where.get("pod")
-    quotes_kubelet = not result.memory_checks_pass and result.difference is None
+    quotes_kubelet = not result.memory_checks_pass and result._difference is None
     for finding in findings:
         setting = finding.setting or next(iter(remedy.fields), None)
         located = evolve(
@@ -470,13 +470,13 @@ def validation_fields(validation: CheckpointValidation) -> dict[str, Any]:
         "kernelImageBytes": validation.image.size_bytes if validation.image else None,
         "driftPerNode": {str(drift.numa_node): drift.drift_bytes for drift in result.drifts},
         "where": result.where,
-        "difference": result.difference and pick(result.difference, "field recorded expected"),
+        "difference": result._difference and pick(result._difference, "field recorded expected"),
         "orderDependent": result.order_dependent,
         "otherOrder": None if other is None else {"verdict": other[0], "reason": other[1]},
-        "checkpoint": _checkpoint_fields(inputs.loaded if inputs else None),
+        "checkpoint": _checkpoint_fields(inputs._loaded if inputs else None),
         "fileRewritten": result.file_rewritten,
         "stateAfter": result.state_document,
         "whatIf": [pick(item, "option verdict reason") for item in validation.remedy.what_if],
-        "allocation": validation.allocation.to_dict(),
+        "allocation": validation._allocation.to_dict(),
         "kubeletVersion": f"1.{inputs.minor_version}" if inputs else None,
     }

@@ -71,12 +71,12 @@ class ValidationResult:
     Attributes:
         verdict: The Memory Manager's verdict.
         reason: The reason code.
-        cause: The details of a failure.
+        _cause: The details of a failure.
         tolerance: The effective tolerance, or None if kubelet fails before resolving it.
         drifts: The drift of each NUMA node. Empty if no state was compared.
         file_rewritten: Whether kubelet writes the checkpoint during startup.
-        state_after: The machine state after startup, or None if validation fails.
-        expected: The state calculated for this machine, or None if kubelet does not calculate it.
+        _state_after: The machine state after startup, or None if validation fails.
+        _expected: The state calculated for this machine, or None if kubelet does not calculate it.
             It has no assignments if they cannot be applied.
         order_dependent: Whether the verdict may depend on kubelet's random pod order.
         other_order: A different verdict, with its reason, that kubelet reaches if it processes the
@@ -91,12 +91,12 @@ class ValidationResult:
 
     verdict: Verdict
     reason: Reason
-    cause: LoadFailure | ConfigRejection | AssignmentFailure | Difference | None = None
+    _cause: LoadFailure | ConfigRejection | AssignmentFailure | Difference | None = None
     tolerance: Tolerance | None = None
     drifts: tuple[NodeDrift, ...] = ()
     file_rewritten: bool = False
-    state_after: MachineState | None = None
-    expected: MachineState | None = None
+    _state_after: MachineState | None = None
+    _expected: MachineState | None = None
     order_dependent: bool = False
     other_order: tuple[Verdict, Reason] | None = None
     excess: str | None = None
@@ -122,22 +122,22 @@ class ValidationResult:
     @property
     def rejects_config(self) -> bool:
         """Whether the Memory Manager's checks fail because of a kubelet setting."""
-        return self.excess is not None or isinstance(self.cause, ConfigRejection)
+        return self.excess is not None or isinstance(self._cause, ConfigRejection)
 
     @property
     def memory_failures(self) -> tuple[Finding, ...]:
         """Why `memory_checks_pass` is false. The report has them with their advice."""
         if self.memory_checks_pass:
             return ()
-        if isinstance(self.cause, ConfigRejection) and self.cause.findings:
-            return self.cause.findings
+        if isinstance(self._cause, ConfigRejection) and self._cause.findings:
+            return self._cause.findings
         rule = kubelet_rules.RESERVATION_EXCEEDS_CAPACITY if self.excess else _RULES[self.reason]
         return (Finding(rule=rule, message=self.detail, setting=_SETTINGS.get(self.reason)),)
 
     @property
     def is_undecodable(self) -> bool:
         """Whether kubelet cannot decode a configuration file, so that nothing else was checked."""
-        findings = self.cause.findings if isinstance(self.cause, ConfigRejection) else ()
+        findings = self._cause.findings if isinstance(self._cause, ConfigRejection) else ()
         return any(finding.rule is kubelet_rules.CONFIG_UNDECODABLE for finding in findings)
 
     @property
@@ -162,7 +162,7 @@ class ValidationResult:
     @property
     def state_document(self) -> dict[str, dict[str, object] | None] | None:
         """`state_after` as plain data with the checkpoint's field names."""
-        return machine_state_document(self.state_after)
+        return machine_state_document(self._state_after)
 
     @property
     def message(self) -> str:
@@ -178,7 +178,7 @@ class ValidationResult:
     @property
     def where(self) -> dict[str, int | str] | None:
         """The NUMA node, resource, pod and container that caused the failure, if any."""
-        cause = self.cause
+        cause = self._cause
         location: dict[str, int | str | None] = {}
         if isinstance(cause, AssignmentFailure):
             location = {
@@ -192,12 +192,12 @@ class ValidationResult:
         return {key: value for key, value in location.items() if value is not None} or None
 
     @property
-    def difference(self) -> Difference | None:
+    def _difference(self) -> Difference | None:
         """The first mismatch between the recorded and the expected machine state.
 
         None unless such a mismatch caused validation to fail.
         """
-        return self.cause if isinstance(self.cause, Difference) else None
+        return self._cause if isinstance(self._cause, Difference) else None
 
     @property
     def notes(self) -> tuple[Note, ...]:
@@ -208,7 +208,7 @@ class ValidationResult:
                 "memory-drift-tolerance exceeds 2^63-1, which is undefined in kubelet; "
                 "assuming 2^63-1"
             )
-        for node_id, node in sorted((self.expected or {}).items()):
+        for node_id, node in sorted((self._expected or {}).items()):
             for resource, table in sorted(memory_map(node).items()):
                 if table is not None and table.allocatable > table.total:
                     warnings.append(
@@ -224,16 +224,16 @@ class ValidationResult:
 
         The values are 0 on the first start. The mapping is empty if validation fails.
         """
-        if self.state_after is None or self.expected is None:
+        if self._state_after is None or self._expected is None:
             return {}
-        first_start = dict.fromkeys(sorted(self.expected), 0)
+        first_start = dict.fromkeys(sorted(self._expected), 0)
         return first_start | {drift.numa_node: abs(drift.drift_bytes) for drift in self.drifts}
 
 
 def _message(decision: ValidationResult) -> str:
     if decision.excess is not None:
         return f"the Memory Manager starts, but kubelet does not: {decision.detail}"
-    if decision.reason is Reason.INITIALIZED and decision.state_after is None:
+    if decision.reason is Reason.INITIALIZED and decision._state_after is None:
         return "the configuration checks pass"
     prefix = {Verdict.EXACT: f"{_PASSES}:", Verdict.TOLERATED: f"{_PASSES}, and"}
     return f"{prefix.get(decision.verdict, 'kubelet refuses to start:')} {decision.detail}"
@@ -242,7 +242,7 @@ def _message(decision: ValidationResult) -> str:
 def _describe(decision: ValidationResult) -> str:
     if decision.excess is not None:
         return decision.excess
-    if decision.reason is Reason.INITIALIZED and decision.state_after is None:
+    if decision.reason is Reason.INITIALIZED and decision._state_after is None:
         return "only the configuration was checked"
     if decision.verdict is Verdict.EXACT:
         return {
@@ -266,7 +266,7 @@ def _describe(decision: ValidationResult) -> str:
 
 
 def _describe_cause(decision: ValidationResult, tolerance: int) -> str:
-    cause = decision.cause
+    cause = decision._cause
     if isinstance(cause, ConfigRejection):
         return cause.message
     if isinstance(cause, LoadFailure):

@@ -205,7 +205,7 @@ class ValidationInput:
     def _assumptions(self) -> Iterator[Note]:
         if self.config is None:
             assumption = "the policy is assumed to be Static, without reservations"
-            if isinstance(self.loaded, LoadedCheckpoint):
+            if isinstance(self._loaded, LoadedCheckpoint):
                 assumption = "policy and reservations are taken from the checkpoint"
             if self._coverage.config_gap:  # which says what to pass, if anything helps
                 yield Note(assumption)
@@ -217,7 +217,7 @@ class ValidationInput:
             yield Note("some node files are missing, so this result is based on assumptions", name)
 
     def _warnings(self) -> Iterator[str]:
-        if isinstance(self.loaded, LoadedCheckpoint) and self.loaded.dropped_pod_entries:
+        if isinstance(self._loaded, LoadedCheckpoint) and self._loaded.dropped_pod_entries:
             yield "kubelet drops the podEntries of the checkpoint because it loads the file as v1"
         if warning := threshold_warning(self):
             yield warning
@@ -244,7 +244,7 @@ class ValidationInput:
         return {**(self.config.feature_gates if self.config else {}), **self.feature_gates}
 
     @cached_property
-    def loaded(self) -> LoadedCheckpoint | LoadFailure | None:
+    def _loaded(self) -> LoadedCheckpoint | LoadFailure | None:
         """The loaded checkpoint, its load error, or None if there is no file."""
         if self.checkpoint is None:
             return None
@@ -256,7 +256,7 @@ class ValidationInput:
         )
 
     @cached_property
-    def settings(self) -> MemoryManagerConfig:
+    def _settings(self) -> MemoryManagerConfig:
         """The resolved configuration of the Memory Manager."""
         settings = settings_from_config(
             evolve(self.config or KubeletConfig(), feature_gates=self.gates),
@@ -269,7 +269,7 @@ class ValidationInput:
         if self.config is not None:
             return settings
         # Without a configuration, the policy and the reservations come from the checkpoint.
-        loaded = self.loaded
+        loaded = self._loaded
         policy = loaded.policy_name if isinstance(loaded, LoadedCheckpoint) else "Static"
         return evolve(settings, policy_name=policy, system_reserved=recorded_reservations(loaded))
 
@@ -279,15 +279,15 @@ class ValidationInput:
         return self.config is not None or self.checkpoint is not None
 
     @property
-    def content(self) -> CheckpointContent:
+    def _content(self) -> CheckpointContent:
         """The decoded checkpoint. Empty if it is missing or invalid."""
-        loaded = self.loaded
+        loaded = self._loaded
         return loaded.content if isinstance(loaded, LoadedCheckpoint) else CheckpointContent()
 
     @property
-    def stored_state(self) -> MachineState:
+    def _stored_state(self) -> MachineState:
         """The checkpoint's machine state. Empty without a valid checkpoint."""
-        return self.content.machine_state or {}
+        return self._content.machine_state or {}
 
     def with_new_checkpoint(self) -> ValidationInput:
         """Return a copy of these inputs with the checkpoint of a first kubelet start.
@@ -296,11 +296,11 @@ class ValidationInput:
         rejects the configuration, the copy has no checkpoint.
         """
         fresh = evolve(self, checkpoint=None)
-        state = evaluate(fresh).state_after
+        state = evaluate(fresh)._state_after
         if state is None:
             return fresh
         content = CheckpointContent(
-            policy_name=fresh.settings.policy_name, machine_state=state, entries={}
+            policy_name=fresh._settings.policy_name, machine_state=state, entries={}
         )
         return evolve(self, checkpoint=encode_v1(content).encode())
 
@@ -342,16 +342,16 @@ def evaluate(
 
     Args:
         inputs: The node to check.
-        settings: A hypothetical configuration that replaces ``inputs.settings``.
+        settings: A hypothetical configuration that replaces ``inputs._settings``.
         machine: Hypothetical NUMA node sizes that replace ``inputs.machine``.
 
     Returns:
         The verdict, its reason and any skipped checks.
     """
     assumption = inputs.drift_assumption if settings is None else None
-    settings = settings or inputs.settings
+    settings = settings or inputs._settings
     machine = machine or inputs.machine
-    result = check_memory_manager(settings, machine, inputs.loaded, inputs.kernel_image)
+    result = check_memory_manager(settings, machine, inputs._loaded, inputs.kernel_image)
     if result.is_undecodable:  # The other checks would judge settings that were not read.
         return result
     cpu = check_cpu_settings(
@@ -405,7 +405,7 @@ def _skipped_checks(inputs: ValidationInput, result: ValidationResult) -> Iterat
     is_relative = inputs.config is not None and inputs.config.has_relative_threshold
     if (
         is_relative
-        and inputs.settings.policy_name == "Static"
+        and inputs._settings.policy_name == "Static"
         and not coverage_of(inputs).machine_known
     ):
         yield SkippedCheck("reserved-memory-total", MissingInput.NUMA_TOPOLOGY)

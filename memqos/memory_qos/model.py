@@ -315,7 +315,7 @@ class Plan:
         guaranteed_bytes: The total memory request of Guaranteed pods.
         burstable_bytes: The total memory request of Burstable pods.
         pods: The planned pods, with the API server's defaults applied.
-        amounts: The requests and limits that are stated outside of `pods`, such as Helm values.
+        _amounts: The requests and limits that are stated outside of `pods`, such as Helm values.
         report: The findings of the node, then those of each pod, and what was not checked.
         changes: The differences from an earlier plan. Only `compare_plans` sets them.
         behavior: The change of throttling and protection. Only `compare_plans` sets it.
@@ -334,7 +334,7 @@ class Plan:
     guaranteed_bytes: int
     burstable_bytes: int
     pods: tuple[Pod, ...] = ()
-    amounts: tuple[StatedResources, ...] = ()
+    _amounts: tuple[StatedResources, ...] = ()
     report: Report = field(factory=Report)
     changes: tuple[PlanChange, ...] | None = None
     behavior: BehaviorChange | None = None
@@ -425,13 +425,13 @@ class Plan:
     @property
     def mapping_count(self) -> int:
         """The number of mappings with requests or limits that were checked besides the pods."""
-        stated = [item for item in self.amounts if not (item.is_rendered or item.error)]
+        stated = [item for item in self._amounts if not (item.is_rendered or item.error)]
         return sum(not item.is_workload for item in stated) if self.pods else len(stated)
 
     @property
     def objects(self) -> tuple[Pod, ...]:
         """The pods, and the other objects with amounts whose annotation can accept a finding."""
-        owners = {item.subject: item.owner for item in self.amounts if item.owner}
+        owners = {item.subject: item.owner for item in self._amounts if item.owner}
         for pod in self.pods:
             owners.pop(pod.path, None)
         return (*self.pods, *owners.values())

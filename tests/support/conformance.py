@@ -154,7 +154,7 @@ def _start(query: Query, minor: int) -> Response | None:
         return None
     if not decision.starts:
         return {"starts": False}
-    return {"starts": True, "state": machine_state_document(decision.state_after) or {}}
+    return {"starts": True, "state": machine_state_document(decision._state_after) or {}}
 
 
 def _managers(query: Query, minor: int) -> Response:

@@ -40,7 +40,7 @@ class SelectorOptions:
         if pid is None:
             return None
         path = cgroup_of(host, pid)
-        if path not in names.identities:
+        if path not in names._identities:
             raise InputError(f"cgroup {path} is not in the tree", source=f"--pid {pid}")
         return (path,)
 

@@ -240,7 +240,7 @@ def require_node(host: Host, inputs: AuditInput) -> None:
     Raises:
         MissingInputError: No kubelet has run on the local machine.
     """
-    if inputs.is_copy or any(item.role == KUBEPODS for item in inputs.names.identities.values()):
+    if inputs.is_copy or any(item.role == KUBEPODS for item in inputs.names._identities.values()):
         return
     root_dir = find_root_dir(host, inputs.config.root_dir if inputs.config else None)
     if not host.exists(root_dir.lstrip("/")):

@@ -360,7 +360,7 @@ def _needs_image(validation: ValidationInput | None, options: ReadOptions) -> bo
     """Return whether the user must know about a problem with the kernel image's size."""
     if validation is None:
         return bool(options.iomem)
-    return coverage_of(validation).machine_known and validation.settings.policy_name == "Static"
+    return coverage_of(validation).machine_known and validation._settings.policy_name == "Static"
 
 
 def _version_source(kubelet: KubeletReader, validation: ValidationInput) -> str:
@@ -588,9 +588,9 @@ def read_reservation_input(
     inputs = choose_version(inputs)
     if machine is not None:
         return inputs, _machine_source(host, machine_info)
-    if inputs.stored_state:
+    if inputs._stored_state:
         source = _machine_source(host, checkpoint or host.display(locate_checkpoint(root_dir)))
-        return evolve(inputs, machine=recorded_machine(inputs.stored_state)), source
+        return evolve(inputs, machine=recorded_machine(inputs._stored_state)), source
     return inputs, ""
 
 

@@ -397,7 +397,7 @@ def _choose_remedy(inputs: ValidationInput, decision: ValidationResult) -> Remed
     if reason in _UNREADABLE:
         return _unreadable(inputs)
     if reason is Reason.POLICY_MISMATCH:
-        policy = inputs.content.policy_name
+        policy = inputs._content.policy_name
         if not policy:
             return _unreadable(inputs)
         return _reset(
@@ -421,7 +421,7 @@ def _resolve_difference(inputs: ValidationInput, decision: ValidationResult) -> 
         if try_rebaseline(evolve(inputs, drift_tolerance=tolerance)).checkpoint is not None:
             return Remedy(action=Action.REBASELINE, explanation=cause, tolerance=tolerance)
     auto = _with_tolerance(inputs, "auto")
-    has_gate = configured.settings.drift_tolerance_gate
+    has_gate = configured._settings.drift_tolerance_gate
     if inputs.config is not None and has_gate and auto.verdict in STARTING:
         options = {**inputs.config.memory_manager_policy_options, DRIFT_TOLERANCE: "auto"}
         return Remedy(
@@ -445,7 +445,7 @@ def _resolve_difference(inputs: ValidationInput, decision: ValidationResult) -> 
 
 
 def _with_tolerance(inputs: ValidationInput, option: str) -> ValidationResult:
-    return evaluate(inputs, inputs.settings.with_tolerance(option))
+    return evaluate(inputs, inputs._settings.with_tolerance(option))
 
 
 def _with_fields(inputs: ValidationInput, fields: Mapping[str, object]) -> ValidationInput:
@@ -468,7 +468,7 @@ def _reset(inputs: ValidationInput, explanation: str) -> Remedy:
     if coverage_of(inputs).missing_inputs:
         caution = "Confirm kubelet's configuration and version before you change the node"
         return Remedy(action=Action.INVESTIGATE, explanation=f"{explanation}. {caution}")
-    effects = (UNPINNED,) if loses_pinning(inputs, inputs.settings.policy_name) else ()
+    effects = (UNPINNED,) if loses_pinning(inputs, inputs._settings.policy_name) else ()
     return Remedy(
         action=Action.RESET,
         explanation=explanation,
@@ -515,7 +515,7 @@ def _unreadable(inputs: ValidationInput) -> Remedy:
                 "before you change the node"
             ),
         )
-    hint = inputs.loaded.hint if isinstance(inputs.loaded, LoadFailure) else None
+    hint = inputs._loaded.hint if isinstance(inputs._loaded, LoadFailure) else None
     explanation = hint or "the checkpoint is damaged"
     return _reset(
         inputs,
@@ -528,7 +528,7 @@ def _unreadable(inputs: ValidationInput) -> Remedy:
 
 def _resolve_change(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     """Choose a remedy for a change that a re-baseline cannot repair."""
-    cause = decision.cause
+    cause = decision._cause
     if not isinstance(cause, Difference):
         return _reset(inputs, _lost_assignment(cause))
     drift_bytes = decision.largest_drift_bytes
@@ -559,8 +559,8 @@ def _resolve_change(inputs: ValidationInput, decision: ValidationResult) -> Reme
     if cause.resource == MEMORY and not too_large:
         # The exact comparison stops at the drift, before it finds that a pod no longer fits.
         tolerant = _with_tolerance(inputs, "auto")
-        if isinstance(tolerant.cause, AssignmentFailure):
-            return _reset(inputs, _lost_assignment(tolerant.cause))
+        if isinstance(tolerant._cause, AssignmentFailure):
+            return _reset(inputs, _lost_assignment(tolerant._cause))
     return _reset(inputs, _describe_difference(inputs, cause, too_large))
 
 
@@ -602,9 +602,9 @@ def _assignments_differ(inputs: ValidationInput) -> Remedy:
     Recommend toggling the PodLevelResourceManagers feature gate if that makes the memory checks
     pass. Otherwise, recommend resetting the checkpoint, as `_reset` does.
     """
-    enabled = inputs.settings.pod_level_gate
+    enabled = inputs._settings.pod_level_gate
     explanation = "the assignments of the pods do not add up to the recorded machine state"
-    if inputs.content.pod_entries:
+    if inputs._content.pod_entries:
         explanation += (
             f". {POD_LEVEL_GATE} is {'enabled' if enabled else 'off'}, so the checkpoint's "
             "pod-level assignments (podEntries) are "
@@ -621,7 +621,7 @@ def _assignments_differ(inputs: ValidationInput) -> Remedy:
 
 def _hugepage_writes(inputs: ValidationInput) -> list[str]:
     """Return ``COUNT to PATH`` for each hugepage pool that differs from the checkpoint."""
-    state = inputs.content.machine_state or {}
+    state = inputs._content.machine_state or {}
     shrinking: list[str] = []
     growing: list[str] = []
     for node in inputs.machine.nodes:
@@ -666,7 +666,7 @@ def _describe_difference(inputs: ValidationInput, cause: Difference, too_large: 
 
 def _try_tolerances(inputs: ValidationInput) -> tuple[WhatIf, ...]:
     """Return the verdicts for the tolerances ``off``, ``auto`` and the exact size of the drift."""
-    if inputs.settings.policy_name != "Static":
+    if inputs._settings.policy_name != "Static":
         return ()
     results = {"off": _with_tolerance(inputs, "off")}
     image = inputs.kernel_image

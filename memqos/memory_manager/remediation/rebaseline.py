@@ -80,10 +80,10 @@ def rebaseline(inputs: ValidationInput) -> RebaselineResult:
 
 def try_rebaseline(inputs: ValidationInput) -> RebaselineResult:
     """Build a new checkpoint as `rebaseline` does, but without checking for missing inputs."""
-    is_static = inputs.settings.policy_name == "Static"
+    is_static = inputs._settings.policy_name == "Static"
     if not is_static:  # other policies reject a tolerance
         inputs = evolve(inputs, drift_tolerance=None)
-    settings = inputs.settings
+    settings = inputs._settings
     # Here `drift_tolerance` limits the re-baseline; it does not simulate KEP-6232.
     decision = evolve(evaluate(inputs), assumption=inputs.configured_assumption)
     is_unset = (
@@ -98,8 +98,8 @@ def try_rebaseline(inputs: ValidationInput) -> RebaselineResult:
     def refuse(message: str) -> RebaselineResult:
         return RebaselineResult(decision=decision, refusal=message)
 
-    loaded = inputs.loaded
-    state = decision.state_after
+    loaded = inputs._loaded
+    state = decision._state_after
     if (
         decision.verdict is not Verdict.TOLERATED
         or state is None

@@ -102,8 +102,8 @@ class Reservation:
         if self.refusal or not self.fields:
             return None
         proposed = configured_reservations(self.config)
-        if isinstance(inputs.loaded, LoadedCheckpoint):
-            is_changed = _amounts(recorded_reservations(inputs.loaded)) != _amounts(proposed)
+        if isinstance(inputs._loaded, LoadedCheckpoint):
+            is_changed = _amounts(recorded_reservations(inputs._loaded)) != _amounts(proposed)
         else:  # kubelet may have run with the current configuration
             is_changed = configured_reservations(current) not in ({}, proposed)
         if not is_changed:
@@ -251,19 +251,19 @@ def keep_reservation(inputs: ValidationInput) -> Reservation | None:
     ):
         inputs = inputs.with_new_checkpoint()  # the configured policy needs a new checkpoint
         result = evaluate(inputs)
-    cause = result.cause
+    cause = result._cause
     if isinstance(cause, LoadFailure):
         raise InputError("the checkpoint is unreadable; run memqos validate-checkpoint")
     is_static = inputs.config is not None and inputs.config.memory_manager_policy == "Static"
     is_invalid = isinstance(cause, ConfigRejection) and cause.reason is not Reason.POLICY_MISMATCH
-    if (is_invalid or result.excess) and not inputs.content.machine_state:
+    if (is_invalid or result.excess) and not inputs._content.machine_state:
         return None
     if inputs.checkpoint is None and not is_static:
         return None
     # A kubelet that is still running keeps using a state that its next start would reject.
-    state = result.state_after or inputs.content.machine_state
+    state = result._state_after or inputs._content.machine_state
     image_bytes = image_headroom(inputs.kernel_image)
-    reserved = inputs.settings.system_reserved
+    reserved = inputs._settings.system_reserved
     skipped = []
     if inputs.config is None:
         skipped.append(SkippedCheck("topology-policy", MissingInput.KUBELET_CONFIG))
@@ -278,7 +278,7 @@ def keep_reservation(inputs: ValidationInput) -> Reservation | None:
         config=inputs.config or KubeletConfig(),
         explanation="the current reservation is kept",
         refusal=None,
-        state=evolve(inputs.content, machine_state=state),
+        state=evolve(inputs._content, machine_state=state),
         skipped=tuple(skipped),
     )
 

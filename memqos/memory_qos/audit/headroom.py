@@ -172,7 +172,7 @@ def _is_short(memory: NodeMemory, node: AuditedNode) -> bool:
 
 def _is_below_limits(stall: Finding, node: AuditedNode, names: CgroupNames) -> bool:
     """Return whether a stall is in a pod, and no limit of that pod explains it."""
-    in_pod = [item for item in node.lineage(stall.path or "") if names.identities[item.path].uid]
+    in_pod = [item for item in node.lineage(stall.path or "") if names._identities[item.path].uid]
     return bool(in_pod) and all(item.usage is not None and not item.is_at_limit for item in in_pod)
 
 
@@ -466,7 +466,7 @@ def _pod_usages(node: AuditedNode, names: CgroupNames) -> Iterator[_PodUsage]:
     """Yield the usage of each pod. kubelet never evicts static or critical pods."""
     pods = {pod.uid: pod for pod in node.pods.values()}
     for cgroup in node.tree.cgroups:
-        identity = names.identities[cgroup.path]
+        identity = names._identities[cgroup.path]
         if identity.uid is None or not identity.role.startswith("pod:"):
             continue
         audited, pod = node.by_path[cgroup.path], pods.get(identity.uid)

@@ -46,7 +46,7 @@ def check_pinning(
     findings, skipped = [], []
     running, identified = set(), set()
     for cgroup in node.tree.cgroups:
-        identity = names.identities[cgroup.path]
+        identity = names._identities[cgroup.path]
         in_pod = assignments.containers.get(identity.uid or "")
         if not in_pod or not identity.role or identity.container_id is None:
             continue
@@ -78,7 +78,7 @@ def _unassigned(
 ) -> Iterator[Finding]:
     """Report the running Guaranteed pods that the checkpoint lacks."""
     pods = {pod.uid: pod for pod in node.pods.values()}
-    for path, identity in names.identities.items():
+    for path, identity in names._identities.items():
         is_guaranteed = identity.role.startswith("pod:") and identity.qos is QOSClass.GUARANTEED
         if not is_guaranteed or identity.uid in assignments.containers:
             continue

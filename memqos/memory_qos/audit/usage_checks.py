@@ -79,7 +79,7 @@ def _with_own_limit(
     if stall.severity is not Severity.WARNING or not full:
         return stall
     limited = min(full, key=lambda item: item.sizes["memory.max"])
-    limit, identity = limited.sizes["memory.max"], names.identities[in_pod[0].path]
+    limit, identity = limited.sizes["memory.max"], names._identities[in_pod[0].path]
     reached = ReachedLimit(
         size_bytes=limit,
         is_pod_cgroup=limited.kind == "pod",

@@ -114,7 +114,7 @@ def measure_workloads(
     pod_paths: dict[str, str] = {}
     container_paths: dict[str, list[str]] = defaultdict(list)
     for path in deltas:
-        identity = names.identities[path]
+        identity = names._identities[path]
         if identity.role and identity.uid and identity.container_id:
             container_paths[identity.uid].append(path)
         elif identity.role and identity.uid:
@@ -160,7 +160,7 @@ def _current_containers(
     ended = {identifier: name for name, identifier in manifest.ended_ids} if manifest else {}
     named, unnamed = {}, {}
     for path in sorted(paths, key=lambda path: deltas[path].state is not CgroupState.REMOVED):
-        identifier = names.identities[path].container_id or ""
+        identifier = names._identities[path].container_id or ""
         if name := names.containers.get(identifier) or ended.get(identifier):
             named[name] = path
         else:

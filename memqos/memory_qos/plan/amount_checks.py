@@ -56,7 +56,7 @@ class _Problem(NamedTuple):
 
 
 def check_amounts(plan: Plan, targets: Collection[ManifestSet]) -> Plan:
-    """Return the plan with the findings about the amounts in `targets`, and with `Plan.amounts`.
+    """Return the plan with the findings about the amounts in `targets`, and with `Plan._amounts`.
 
     A problem that a planned pod has too is reported once: for the pod, at the line that states
     the amount. If that line of a chart's values is uncertain, the advice lists the possible ones.

@@ -341,7 +341,7 @@ def _node_terms(pod: Pod) -> NodeTerms:
     if pod.node:
         labels["metadata.name"] = pod.node
     selector = tuple(NodeRequirement(key, "In", (value,)) for key, value in labels.items())
-    return tuple(selector + term for term in pod.node_affinity)
+    return tuple(selector + term for term in pod._node_affinity)
 
 
 def _daemon_requests(first: NodeTerms, by_selector: Counter[NodeTerms]) -> int:

@@ -23,10 +23,10 @@ from memqos.rules import memory_qos as rules
 
 def resize_findings(pod: Pod) -> Iterator[Finding]:
     """Yield a finding for each resize condition of a pod."""
-    if pod.resize is None:
+    if pod._resize is None:
         return
-    changes = ", ".join(_memory_changes(pod, pod.resize)) or "no memory change"
-    for state, kubelet_message in pod.resize.states:
+    changes = ", ".join(_memory_changes(pod, pod._resize)) or "no memory change"
+    for state, kubelet_message in pod._resize.states:
         severity = Severity.INFO
         if state is ResizeState.INFEASIBLE:
             rule, status = rules.RESIZE_INFEASIBLE, "Infeasible, and will not be applied"

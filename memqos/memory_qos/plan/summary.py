@@ -114,7 +114,7 @@ def _workload(pod: str) -> str:
 def count_unplanned_amounts(plan: Plan, targets: Collection[ManifestSet]) -> int:
     """Count the mappings of `Plan.mapping_count`, except values that a chart put into a pod."""
     values = defaultdict(list)
-    for item in plan.amounts:
+    for item in plan._amounts:
         if item.owner is None and not item.is_rendered and not item.is_workload:
             values[item.source].append(item)
     planned = set()

@@ -176,7 +176,7 @@ def suppress_plan(
         plan = evolve(plan, summary=summarize_change(plan))
     is_complete = (
         hidden_pods is None
-        and (plan.pods or plan.amounts)
+        and (plan.pods or plan._amounts)
         and plan.has_values
         and plan.report.is_conclusive
     )

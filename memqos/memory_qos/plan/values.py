@@ -282,7 +282,7 @@ def _container_files(
     if not config.enabled:
         return _files({**values, _HIGH: "max" if config.is_beta else None})
     request = to_bytes(container.requests.memory)
-    if pod.resize and limit:
+    if pod._resize and limit:
         # The status takes the two values from different sources, so either can change first.
         request = min(request, limit)
     memory = container_memory(

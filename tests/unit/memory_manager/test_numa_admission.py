@@ -28,7 +28,7 @@ def test_admission_is_unknown_if_exclusive_cpus_can_reject_the_pod(
             "topologyManagerPolicy": topology_policy,
         }
     )
-    allocation = summarize_allocation(node.content)
+    allocation = summarize_allocation(node._content)
 
     assert admit_container(allocation, {"memory": GIB}, node.config).admitted is admitted
     assert admit_container(allocation, {"memory": 99 * GIB}, node.config).admitted is False

@@ -60,7 +60,7 @@ def validation_screen(
     The wide format adds exact byte counts, memory assignments, free memory and file details.
     """
     result, wide = validation.result, output.is_wide
-    allocation = validation.allocation if wide else None
+    allocation = validation._allocation if wide else None
     is_settled = validation.report.is_conclusive and not validation.report.findings
     cautions = state_notes(validation.inputs) if is_settled else []
     assumed, is_detailed = _decisive_version(validation), wide or output.verbose
@@ -117,7 +117,7 @@ def contents_screen(contents: CheckpointContents) -> Screen:
 
 
 def _hugepages_differ(result: ValidationResult) -> bool:
-    return result.difference is not None and is_hugepages(result.difference.resource or "")
+    return result._difference is not None and is_hugepages(result._difference.resource or "")
 
 
 def drift_table(result: ValidationResult, *, wide: bool) -> str:
@@ -146,7 +146,7 @@ def drift_table(result: ValidationResult, *, wide: bool) -> str:
 
 def _settled_text(result: ValidationResult, remedy: Remedy, cautions: Sequence[Note]) -> str:
     is_in_summary = result.reason is Reason.EQUAL
-    detail = "Only the configuration was checked" if result.state_after is None else result.detail
+    detail = "Only the configuration was checked" if result._state_after is None else result.detail
     text = "" if is_in_summary else paragraph(sentence(detail))
     caution = "".join(
         paragraph(f"Caution: {sentence(note.message)}", hanging=2) for note in cautions
@@ -174,7 +174,7 @@ def _headline(validation: CheckpointValidation, fail_on: Collection[str]) -> str
         return _comparison(result)
     if result.order_dependent:
         return "kubelet may start or fail, depending on the order of its pods."
-    if result.starts and result.state_after is None:
+    if result.starts and result._state_after is None:
         return "the configuration checks pass."
     if result.starts and result.assumption:
         return f"{_PASSES} on a kubelet with KEP-6232."
@@ -212,11 +212,11 @@ def _references(inputs: NodeInputs, result: ValidationResult) -> Iterator[str]:
     validation = inputs.validation
     if validation and validation.version_assumed and not result.assumption:
         yield "Override the version with --kubelet-version."
-    if inputs.machine_source and result.expected:
+    if inputs.machine_source and result._expected:
         yield f"NUMA topology: {inputs.machine_source}"
     if not result.memory_checks_pass:
         yield f"More: memqos explain {result.failure_codes[0]}"
-    elif validation and validation.loaded:
+    elif validation and validation._loaded:
         yield f"File: {inputs.checkpoint_path}"
 
 
@@ -225,7 +225,7 @@ def _scope(
 ) -> str:
     if validation is None:
         return ""
-    policy = "unknown" if result.is_undecodable else validation.settings.policy_name
+    policy = "unknown" if result.is_undecodable else validation._settings.policy_name
     if not names_version:
         return f"Policy {policy}"
     assumed = " (assumed)" if validation.version_assumed else ""
@@ -233,11 +233,11 @@ def _scope(
 
 
 def _checkpoint_summary(validation: ValidationInput, result: ValidationResult) -> str:
-    if validation.loaded is None:
+    if validation._loaded is None:
         return "There is no checkpoint to compare."
     if result.verdict is Verdict.EXACT and result.reason is not Reason.EQUAL:
         return "The checkpoint has no machine state to compare, so it counts as an exact match."
-    count = validation.loaded.assignments
+    count = validation._loaded.assignments
     assignments = "" if count is None else f" ({counted(count, 'memory assignment')})"
     return f"The checkpoint{assignments} {_OUTCOMES[result.verdict]}."
 
@@ -246,14 +246,14 @@ def _details(inputs: NodeInputs, result: ValidationResult, remedy: Remedy) -> st
     details: list[tuple[str, str]] = [("Reason", result.reason)]
     if validation := inputs.validation:
         details.append(("Version", f"1.{validation.minor_version} ({inputs.version_source})"))
-        if (loaded := validation.loaded) and loaded.format:
+        if (loaded := validation._loaded) and loaded.format:
             checksum = f", checksum {loaded.checksum_status}" if loaded.checksum_status else ""
             details.append(("Format", f"{loaded.format}{checksum}"))
     if inputs.image and inputs.image.size_bytes is not None:
         details.append(("Kernel image", f"{inputs.image.size_bytes} bytes"))
     if tolerance := result.tolerance:
         details.append(("Tolerance", f"{tolerance.bytes} bytes ({tolerance.source})"))
-    if (difference := result.difference) and isinstance(difference.recorded, int):
+    if (difference := result._difference) and isinstance(difference.recorded, int):
         details.append(
             ("Exact values", f"{difference.recorded} in the checkpoint, {difference.expected} now")
         )

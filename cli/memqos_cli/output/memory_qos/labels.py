@@ -40,7 +40,7 @@ class DisplayName(NamedTuple):
 def display_names(names: CgroupNames) -> dict[str, DisplayName]:
     """Map cgroup paths to pod and container names, using short IDs for unknown names."""
     by_path: dict[str, DisplayName] = {}
-    for path, identity in names.identities.items():
+    for path, identity in names._identities.items():
         if identity.uid is None or not identity.role:
             parent = by_path.get(parent_of(path))
             if parent and parent.container is None:

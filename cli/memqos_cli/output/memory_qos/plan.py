@@ -110,7 +110,7 @@ def _change_screen(screen: Screen, plan: Plan, summary: ChangeSummary, output: O
         screen = evolve(screen, header=screen.header + paragraph(sentence(affected_text(summary))))
     if _lists_values(plan, output):
         return screen
-    if plan.usage or not (plan.pods or plan.amounts):  # The reader is about to change a node.
+    if plan.usage or not (plan.pods or plan._amounts):  # The reader is about to change a node.
         return evolve(screen, has_details=bool(plan.changes))
     findings, unrendered = screen.findings or report.findings, ""
     if not any(item.rule is NOT_RENDERED for item in report.failures(output.fail_on)):
