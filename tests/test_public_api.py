@@ -111,6 +111,29 @@ def test_every_type_in_a_public_signature_is_public() -> None:
     assert own - set(PUBLIC.values()) == set()
 
 
+def member_hints(cls: type) -> Iterator[tuple[str, Any]]:
+    """Yield the annotations of a class's public fields, properties and methods, by name."""
+    yield from (item for item in get_type_hints(cls).items() if not item[0].startswith("_"))
+    for name, member in inspect.getmembers(cls):
+        function = member.fget if isinstance(member, property) else getattr(member, "func", member)
+        if not name.startswith("_") and inspect.isroutine(function):
+            yield from ((name, hint) for hint in get_type_hints(function).values())
+
+
+def test_every_type_of_a_public_attribute_or_method_is_public() -> None:
+    classes = {value for value in PUBLIC.values() if inspect.isclass(value)}
+
+    unexported = {
+        f"{cls.__name__}.{name}: {item.__name__}"
+        for cls in classes
+        for name, hint in member_hints(cls)
+        for item in types_in(hint)
+        if inspect.isclass(item) and item.__module__.startswith("memqos") and item not in classes
+    }
+
+    assert unexported == set()
+
+
 def test_guide_and_examples_import_only_public_names() -> None:
     sources = [*code_blocks(GUIDE, "python"), *(path.read_text() for path in EXAMPLES)]
     imported = {

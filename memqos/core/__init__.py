@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from memqos.core._policy import OOMPolicy, TalosRules
     from memqos.core.calculator import ContainerMemory, container_memory
     from memqos.core.drift import DriftResult, compare_drift
-    from memqos.core.iomem import KernelImage, parse_iomem
+    from memqos.core.iomem import ImageStatus, KernelImage, Segment, parse_iomem
     from memqos.core.trigger import ClauseValue, TriggerResult, evaluate_trigger
     from memqos.core.victim import (
         Candidate,
@@ -55,10 +55,12 @@ __all__ = [
     "ContainerMemory",
     "DriftResult",
     "Eligibility",
+    "ImageStatus",
     "KernelImage",
     "OOMClass",
     "OOMPolicy",
     "ScoredCandidate",
+    "Segment",
     "Selection",
     "TalosRules",
     "TriggerResult",
@@ -77,7 +79,7 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
             "_policy": "OOMPolicy TalosRules",
             "calculator": "ContainerMemory container_memory",
             "drift": "DriftResult compare_drift",
-            "iomem": "KernelImage parse_iomem",
+            "iomem": "ImageStatus KernelImage Segment parse_iomem",
             "trigger": "ClauseValue TriggerResult evaluate_trigger",
             "victim": "Candidate Eligibility ScoredCandidate Selection select_victim",
         },

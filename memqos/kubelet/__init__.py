@@ -6,13 +6,28 @@ from memqos._util import load_on_demand
 
 
 if TYPE_CHECKING:
-    from memqos.kubelet.config import KubeletConfig
+    from memqos.kubelet.config import KubeletConfig, MemoryReservation
+    from memqos.kubelet.feature_gates import FeatureGates
     from memqos.kubelet.loader import parse_kubelet
+    from memqos.quantity import Quantity, QuantityFormat
 
 
-__all__ = ["KubeletConfig", "parse_kubelet"]
+__all__ = [
+    "FeatureGates",
+    "KubeletConfig",
+    "MemoryReservation",
+    "Quantity",
+    "QuantityFormat",
+    "parse_kubelet",
+]
 
 if not TYPE_CHECKING:
     __getattr__, __dir__ = load_on_demand(
-        __name__, {"config": "KubeletConfig", "loader": "parse_kubelet"}
+        __name__,
+        {
+            ".quantity": "Quantity QuantityFormat",
+            "config": "KubeletConfig MemoryReservation",
+            "feature_gates": "FeatureGates",
+            "loader": "parse_kubelet",
+        },
     )

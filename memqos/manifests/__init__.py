@@ -12,11 +12,21 @@ from memqos._util import load_on_demand
 if TYPE_CHECKING:
     from memqos.manifests.clients import ClientObject
     from memqos.manifests.node import NodeFacts
-    from memqos.manifests.pod import Pod
+    from memqos.manifests.pod import Container, ContainerRole, DRAMemory, Pod, Resources
     from memqos.manifests.reader import Manifests, parse_manifests
 
 
-__all__ = ["ClientObject", "Manifests", "NodeFacts", "Pod", "parse_manifests"]
+__all__ = [
+    "ClientObject",
+    "Container",
+    "ContainerRole",
+    "DRAMemory",
+    "Manifests",
+    "NodeFacts",
+    "Pod",
+    "Resources",
+    "parse_manifests",
+]
 
 if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept any name
     __getattr__, __dir__ = load_on_demand(
@@ -24,7 +34,7 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
         {
             "clients": "ClientObject",
             "node": "NodeFacts",
-            "pod": "Pod",
+            "pod": "Container ContainerRole DRAMemory Pod Resources",
             "reader": "Manifests parse_manifests",
         },
     )

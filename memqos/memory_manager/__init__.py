@@ -24,18 +24,23 @@ from memqos._util import load_on_demand
 if TYPE_CHECKING:
     from memqos.core.drift import DriftResult, compare_drift
     from memqos.core.iomem import KernelImage, parse_iomem
+    from memqos.memory_manager.config import DriftAssumption, Tolerance, ToleranceSource
     from memqos.memory_manager.machine import Hugepages, Machine, NUMANode
     from memqos.memory_manager.reasons import Reason, Verdict
     from memqos.memory_manager.rebaseline_report import CheckpointRebaseline, WriteResult
-    from memqos.memory_manager.remediation.rebaseline import RebaselineResult, rebaseline
+    from memqos.memory_manager.remediation.advice import Action, Remedy, WhatIf
+    from memqos.memory_manager.remediation.rebaseline import Change, RebaselineResult, rebaseline
     from memqos.memory_manager.report import CheckpointValidation, validate_checkpoint
     from memqos.memory_manager.result import NodeDrift, ValidationResult
     from memqos.memory_manager.validate import ValidationInput
 
 
 __all__ = [
+    "Action",
+    "Change",
     "CheckpointRebaseline",
     "CheckpointValidation",
+    "DriftAssumption",
     "DriftResult",
     "Hugepages",
     "KernelImage",
@@ -44,9 +49,13 @@ __all__ = [
     "NodeDrift",
     "Reason",
     "RebaselineResult",
+    "Remedy",
+    "Tolerance",
+    "ToleranceSource",
     "ValidationInput",
     "ValidationResult",
     "Verdict",
+    "WhatIf",
     "WriteResult",
     "compare_drift",
     "parse_iomem",
@@ -60,10 +69,12 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
         {
             ".core.drift": "DriftResult compare_drift",
             ".core.iomem": "KernelImage parse_iomem",
+            "config": "DriftAssumption Tolerance ToleranceSource",
             "machine": "Hugepages Machine NUMANode",
             "reasons": "Reason Verdict",
             "rebaseline_report": "CheckpointRebaseline WriteResult",
-            "remediation.rebaseline": "RebaselineResult rebaseline",
+            "remediation.advice": "Action Remedy WhatIf",
+            "remediation.rebaseline": "Change RebaselineResult rebaseline",
             "report": "CheckpointValidation validate_checkpoint",
             "result": "NodeDrift ValidationResult",
             "validate": "ValidationInput",
