@@ -65,11 +65,11 @@ def node_allocatable(config: MemoryQOSConfig, node: NodeFacts) -> Allocatable:
     calculated, reported = _calculate_allocatable(config, node), node.allocatable_bytes
     if reported is None or _gives_reservations(config.kubelet):
         return calculated
-    if calculated.status is not None and calculated.status <= reported:
+    if reported in (calculated.status, calculated.absolute):
         return calculated  # The Node shows no reservation that the configuration lacks.
     is_enforced = "pods" in config.kubelet.enforce_node_allocatable
     return Allocatable(
-        status=reported,
+        status=reported if calculated.status is None else min(reported, calculated.status),
         absolute=reported,
         kubepods_max=None if is_enforced else node.capacity_bytes,
         is_estimate=True,
