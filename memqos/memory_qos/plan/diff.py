@@ -108,6 +108,9 @@ def tightens_throttling(old: Plan, new: Plan, changes: Sequence[PlanChange]) -> 
         return reserves_more or adds_best_effort
     if reserves_more and any("memory.high" in item.unknown_files for item in new.cgroups):
         return True
+    if reserves_more and old.allocatable.is_estimate:
+        # The old values are too low, so they can appear to rise.
+        return any(change.file == "memory.high" for change in changes)
     return any(_lowers_high(change) for change in changes if change.before != UNKNOWN)
 
 
