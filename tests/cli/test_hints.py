@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import textwrap
 from pathlib import Path
 
 import pytest
@@ -73,6 +74,36 @@ def test_mistake_gets_a_hint(command: str, code: int, hint: str) -> None:
 )
 def test_command_that_rejects_manifests_names_plan_cgroups(command: str, path: str) -> None:
     assert f"memqos plan-cgroups {path}" in memqos(command, path).err
+
+
+@pytest.mark.parametrize("option", ["--kubelet-config", "--diff"])
+def test_workload_does_not_hide_an_error_in_a_configuration(option: str, tmp_path: Path) -> None:
+    file = tmp_path / "cluster.yaml"
+    file.write_text(
+        "apiVersion: bootstrap.cluster.x-k8s.io/v1beta1\nkind: KubeadmConfigTemplate\n"
+        "spec: {kubeletExtraArgs: {kube-reserved: memory=1Gi}}\n---\n"
+        + Path("../ci/pods.yaml").read_text()
+    )
+
+    result = memqos("plan-cgroups", "pods.json", option, file)
+
+    assert result.code == 3
+    assert "kube-reserved" in result.err
+
+
+def test_quoted_log_does_not_hide_an_error_in_a_configuration(tmp_path: Path) -> None:
+    file = tmp_path / "kubelet.yaml"
+    comment = textwrap.indent(Path("kubelet.log").read_text(), "# ")
+    file.write_text(f"{comment}{Path('kubelet.yaml').read_text()}failSwapOn: [\n")
+
+    assert "not YAML" in memqos("plan-cgroups", "--kubelet-config", file).err
+
+
+def test_manifests_with_a_node_are_referred_to_plan_cgroups(tmp_path: Path) -> None:
+    file = tmp_path / "all.yaml"
+    file.write_text("apiVersion: v1\nkind: Node\n---\n" + Path("../ci/pods.yaml").read_text())
+
+    assert f"memqos plan-cgroups {file}" in memqos("doctor", file).err
 
 
 @pytest.mark.parametrize("option", ["--root", "-f"])

@@ -48,7 +48,15 @@ _PLACES = {
         ("--filename", "PATH"),
         "plan-cgroups",
         only_in=("plan-cgroups", "list-killable"),
-        also_read_by=("--source-dir", "--exclude"),
+        # A file can hold a configuration or a Node next to its workloads.
+        also_read_by=(
+            "--source-dir",
+            "--exclude",
+            "--kubelet-config",
+            "--diff",
+            "--node-file",
+            "--machine-info",
+        ),
     ),
     FileKind.STARTUP_LOG: _Place(
         ("CHECKPOINT",),
@@ -151,9 +159,9 @@ def _parameters(ctx: click.Context, kind: FileKind) -> tuple[str, ...]:
 
 
 def _takes(ctx: click.Context, param: click.Parameter, kind: FileKind) -> bool:
-    if param.name == "diff":  # it takes what the command's configuration option takes
-        is_config = kind in (FileKind.KUBELET_CONFIG, FileKind.OOM_CONFIG)
-        return is_config and _find_parameter(ctx, kind) is not None
+    if param.name == "diff" and kind in (FileKind.KUBELET_CONFIG, FileKind.OOM_CONFIG):
+        # It takes what the command's configuration option takes.
+        return _find_parameter(ctx, kind) is not None
     labels = (*_parameters(ctx, kind), *_PLACES[kind].also_read_by, *_OUTPUTS)
     return not _labels(param).isdisjoint(labels)
 

@@ -20,7 +20,6 @@ from memqos.memory_manager.kubelet_log import is_kubelet_log, shows_failed_start
 _HEAD_BYTES = 1 << 20
 _MAX_SEARCHED = 200
 _NODE_PATHS = ("proc", "sys", "var/lib", "etc/kubernetes", "memory.stat", "memory_manager_state")
-_OTHER_INPUTS = {b"KubeletConfig", b"KubeletConfiguration", b"Node", b"OOMConfig"}
 _CREATED = re.compile(rb'\b(?:uid|phase|containerStatuses)"?:')
 _KIND = re.compile(rb"""\bkind"?: {0,9}["']?(\w{1,63})""")
 _TOP_LEVEL_KIND = re.compile(rb"(?m)^" + _KIND.pattern)
@@ -46,7 +45,10 @@ def recognize_file(name: str) -> tuple[FileKind, ...]:
         return (FileKind.SNAPSHOT,)
     try:
         data = read_input(name, limit=MAX_LOG_BYTES)
-        if shows_failed_start(decode_log(data, name)):
+        # A comment in a YAML file can quote kubelet's error.
+        if not _TOP_LEVEL_KIND.search(data, 0, _HEAD_BYTES) and shows_failed_start(
+            decode_log(data, name)
+        ):
             return (FileKind.STARTUP_LOG,)
         return _recognize_text(data[:_HEAD_BYTES], name)
     except MemqosError:
@@ -106,6 +108,6 @@ def _recognize_pods(text: bytes) -> tuple[FileKind, ...]:
     if b"PodList" in outer_kinds or (b"Pod" in outer_kinds and _CREATED.search(text)):
         return (FileKind.POD_LIST,)
     has_workload = any(kind.decode() in WORKLOAD_KINDS for kind in outer_kinds)
-    # An error about one of these objects must not be replaced with a hint.
-    has_other_input = kinds & _OTHER_INPUTS or re.search(rb"(?m)^ *machine:$", text)
-    return (FileKind.MANIFESTS,) if has_workload and not has_other_input else ()
+    # A Talos configuration can embed manifests.
+    is_talos = b"OOMConfig" in kinds or re.search(rb"(?m)^ *machine:$", text)
+    return (FileKind.MANIFESTS,) if has_workload and not is_talos else ()
