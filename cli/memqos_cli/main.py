@@ -70,7 +70,7 @@ def _unknown_command_text(arguments: list[str]) -> str:
 
     name, known = arguments[0], [*COMMANDS, "status"]
     is_typo = nearest(name, known, TYPO_SIMILARITY) is not None
-    if not is_typo and (hint := suggest_command(arguments)):
+    if hint := suggest_command([name] if is_typo else arguments):
         return f"unknown command {name!r}. {hint}"
     return f"unknown command {name!r}; {did_you_mean(name, known)}".rstrip("; ")
 

@@ -106,6 +106,15 @@ def test_manifests_with_a_node_are_referred_to_plan_cgroups(tmp_path: Path) -> N
     assert f"memqos plan-cgroups {file}" in memqos("doctor", file).err
 
 
+def test_file_that_is_named_like_a_command_is_no_typo(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    shutil.copy("after.tar.gz", tmp_path / "snapshot.tgz")
+    monkeypatch.chdir(tmp_path)
+
+    assert "memqos doctor snapshot.tgz" in memqos("snapshot.tgz").err
+
+
 @pytest.mark.parametrize("option", ["--root", "-f"])
 @pytest.mark.parametrize("stdin", [b"", b"{", b"rpc error", EXAMPLES / "ci" / "pods.yaml"])
 def test_only_piped_manifests_are_referred_to_list_killable(

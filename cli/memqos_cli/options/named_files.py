@@ -178,6 +178,9 @@ def _redirect(ctx: click.Context, kind: FileKind, name: str | None) -> InputErro
         hint = _run_hint(kind, name)
     elif isinstance(param, click.Option):
         hint = f"pass it with {param.opts[0]}"
+        needs_no_node = kind in (FileKind.KUBELET_CONFIG, FileKind.KERNEL_LOG)
+        if needs_no_node and ctx.info_name != "plan-cgroups":
+            hint += f", or run '{_command_line(kind, name)}'"
     else:
         hint = "pass it as the argument, without an option"
     if kind in (FileKind.MANIFESTS, FileKind.POD_LIST):
@@ -186,8 +189,12 @@ def _redirect(ctx: click.Context, kind: FileKind, name: str | None) -> InputErro
 
 
 def _run_hint(kind: FileKind, name: str | None) -> str:
+    return f"to check it, run '{_command_line(kind, name)}'"
+
+
+def _command_line(kind: FileKind, name: str | None) -> str:
     argument = shlex.quote(name) if name and os.path.lexists(name) else "-"
-    return f"to check it, run 'memqos {_PLACES[kind].command} {argument}'"
+    return f"memqos {_PLACES[kind].command} {argument}"
 
 
 def _killable_hint(ctx: click.Context) -> str:

@@ -84,7 +84,8 @@ def test_file_of_the_wrong_kind_is_refused(command: str, option: str) -> None:
 @pytest.mark.parametrize(
     ("command", "place"),
     [
-        ("doctor {dmesg}", "with --kernel-log"),
+        ("doctor {dmesg}", "with --kernel-log, or run 'memqos explain-oom {dmesg}'"),
+        ("doctor {kubelet}", "or run 'memqos plan-cgroups --kubelet-config {kubelet}'"),
         ("doctor {pods}", "with -f"),
         ("doctor {checkpoint}", "'memqos validate-checkpoint {checkpoint}'"),
         ("audit-cgroups {dmesg}", "'memqos explain-oom {dmesg}'"),
