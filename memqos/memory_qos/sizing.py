@@ -26,12 +26,10 @@ class ReachedLimit:
     Attributes:
         size_bytes: The limit of the cgroup that was full.
         is_pod_cgroup: Whether that was the cgroup of a whole pod.
-        is_pod_level: Whether the pod's status shows that the limit is in ``spec.resources``.
         pod: The pod's ``namespace/name``.
-        manifest: The pod, if it is in the pod list.
+        manifest: The pod, if an input has its spec.
         qos: The pod's QoS class.
         container: The name of the container that needs more memory.
-        role: The type of that container, if it is known without the manifest.
         unnamed: How to describe the container if its name is unknown.
         setting: Where the limit is set, if that is not a pod spec.
         node_bytes: The most memory that the node can give to the workload.
@@ -39,12 +37,10 @@ class ReachedLimit:
 
     size_bytes: int | None
     is_pod_cgroup: bool = False
-    is_pod_level: bool = False
     pod: str | None = None
     manifest: Pod | None = None
     qos: QOSClass | None = None
     container: str | None = None
-    role: ContainerRole | None = None
     unnamed: str = "the container"
     setting: str | None = None
     node_bytes: int | None = None
@@ -70,7 +66,7 @@ class ReachedLimit:
     def edits_pod_level(self) -> bool:
         """Whether the pod sets a pod-level limit and reached it."""
         if not self.pod_level_bytes:
-            return self.is_pod_level
+            return False
         # A container without a limit of its own gets the pod-level limit.
         is_shared = self.spec is not None and self.container_bytes in (0, self.pod_level_bytes)
         return self.is_pod_cgroup or is_shared
@@ -98,6 +94,12 @@ def double_limit(limit: ReachedLimit) -> Advice:
     The explanation starts with an imperative, so that `only_if` can add a condition. The advice
     has an edit if the names of the pod and the container are known.
     """
+    if limit.spec and limit.spec.role is ContainerRole.EPHEMERAL and not limit.edits_pod_level:
+        return fix(
+            f"Reduce the usage of ephemeral container {limit.container}, or raise the limit of "
+            "another container. An ephemeral container cannot have its own limit, and shares "
+            "the memory of its pod."
+        )
     size = _doubled_bytes(limit)
     if size is None:
         amount = " to twice its value, as a starting point" if limit.size_bytes is None else ""
@@ -179,8 +181,8 @@ def _edit_steps(limit: ReachedLimit, size: int) -> list[Step]:
     if limit.edits_pod_level:
         container = None
     elif limit.container and is_object_name(limit.container):
-        container = limit.spec or Container(limit.container, limit.role or ContainerRole.APP)
-        if limit.spec is None and limit.role is None:
+        container = limit.spec or Container(limit.container, ContainerRole.APP)
+        if limit.spec is None:
             place += " (use initContainers for an init container)"
     else:
         return []

@@ -16,7 +16,8 @@ from memqos.errors import InputError
 from memqos.formats.timestamps import parse_timestamp
 from memqos.manifests.names import is_object_name, is_pod_reference
 from memqos.manifests.owners import owner_name
-from memqos.manifests.pod import ContainerRole, to_bytes
+from memqos.manifests.pod import to_bytes
+from memqos.manifests.pod_spec import parse_pod
 from memqos.oom.action_log import ActionOutcome, logged_values, parse_action
 from memqos.postmortem.events import Killer, KillOutcome, OOMEvent, TalosAction, Termination
 from memqos.postmortem.kernel_log import KernelLogParser
@@ -61,7 +62,7 @@ def parse_api_objects(documents: Iterable[Mapping[str, Any]]) -> list[OOMEvent]:
         elif "triggerContext" in _mapping(item, "spec"):
             from_events.append(_parse_talos_action(item))
         else:
-            from_pods += _parse_pod(item)
+            from_pods += _with_manifest(list(_parse_pod(item)), item)
     known = {(event.pod, event.killer) for event in from_pods}
     events = [
         *from_pods,
@@ -113,7 +114,6 @@ def _parse_pod(pod: Mapping[str, Any]) -> Iterator[OOMEvent]:
     is_stopping = bool(eviction or metadata.get("deletionTimestamp") or status.get("reason"))
     for status_key, spec_key in _STATUS_LISTS.items():
         specs = {_text(item, "name"): item for item in _mappings(_mapping(pod, "spec"), spec_key)}
-        role = ContainerRole.INIT if spec_key == "initContainers" else ContainerRole.APP
         for container in _mappings(status, status_key):
             name = _text(container, "name")
             if not is_object_name(name):
@@ -121,12 +121,24 @@ def _parse_pod(pod: Mapping[str, Any]) -> Iterator[OOMEvent]:
             # The status has the limit that is in effect during a resize.
             limit = _memory_limit(container, specs.get(name), _mapping(pod, "spec"))
             has_limit = None if limit is None or name not in specs else limit > 0
-            is_pod_limit = bool(has_limit) and not _memory_limit(specs[name])
-            limits = Termination(has_limit=has_limit, is_pod_limit=is_pod_limit, role=role)
             named = evolve(event, container=name, limit_bytes=limit or None)
-            for kill in _parse_states(named, container, limits):
+            for kill in _parse_states(named, container, Termination(has_limit=has_limit)):
                 if not (is_stopping and kill.killer is Killer.UNKNOWN):
                     yield kill
+
+
+def _with_manifest(events: list[OOMEvent], pod: Mapping[str, Any]) -> list[OOMEvent]:
+    """Add the pod to the events in its status. Parsing is slow, and most pods have no events."""
+    if not events:
+        return events
+    try:
+        manifest = parse_pod("Pod", pod.get("metadata"), pod.get("spec"), pod.get("status"))
+    except InputError:  # The status of an incomplete pod can still show a kill.
+        return events
+    return [
+        evolve(item, termination=item.termination and evolve(item.termination, manifest=manifest))
+        for item in events
+    ]
 
 
 def _eviction_time(status: Mapping[str, Any]) -> str:

@@ -10,7 +10,7 @@ from attrs import field, frozen
 from memqos._util import StrEnum
 from memqos.cgroup.paths import find_pod
 from memqos.core._expression import OOMClass
-from memqos.manifests.pod import ContainerRole
+from memqos.manifests.pod import Pod
 from memqos.qos import QOSClass
 
 
@@ -101,8 +101,7 @@ class Termination:
 
     Attributes:
         has_limit: Whether the container or its pod has a memory limit.
-        is_pod_limit: Whether only its pod has one, in ``spec.resources``.
-        role: Whether it is an app container or an init container.
+        manifest: The pod that has this status.
         container_id: The container's ID, without the runtime prefix.
         restarts: The container's restart count.
         lifetime_seconds: How long the container ran.
@@ -110,8 +109,7 @@ class Termination:
     """
 
     has_limit: bool | None = None
-    is_pod_limit: bool = False
-    role: ContainerRole | None = None
+    manifest: Pod | None = None
     container_id: str | None = None
     restarts: int | None = None
     lifetime_seconds: int | None = None

@@ -8,6 +8,7 @@ from attrs import evolve
 
 from memqos.advice import Advice, AdviceType, Command, Step, fix, no_action
 from memqos.kubelet.reservations import with_talos_caution
+from memqos.manifests.pod import qos_class
 from memqos.memory_qos.sizing import ReachedLimit, double_limit, only_if
 from memqos.oom.killable import control_plane_limit
 from memqos.postmortem.events import CONTAINER_ID, KillCause, OOMEvent
@@ -223,17 +224,16 @@ def raise_limit_unless(incident: Incident, condition: str) -> Advice:
 def _reached_limit(incident: Incident) -> ReachedLimit:
     event, termination = incident.event, incident.event.termination
     container, unnamed = _container_to_resize(incident)
+    manifest = incident.manifest or (termination.manifest if termination else None)
     return ReachedLimit(
         size_bytes=event.limit_bytes if incident.names_container else None,
         is_pod_cgroup=incident.cause is KillCause.POD_LIMIT,
-        is_pod_level=termination is not None and termination.is_pod_limit,
         pod=incident.pod_name,
-        manifest=incident.manifest,
-        qos=incident.qos,
+        manifest=manifest,
+        qos=incident.qos or (qos_class(manifest) if manifest else None),
         container=container,
-        role=termination.role if termination else None,
         unnamed=unnamed,
-        setting=control_plane_limit(incident.manifest) if incident.pod else "the limit",
+        setting=control_plane_limit(manifest) if incident.pod else "the limit",
         node_bytes=incident.node.allocatable_bytes,
     )
 

@@ -601,7 +601,10 @@ def advice_for_pod(spec: dict[str, object], status: dict[str, object]) -> Advice
 @pytest.mark.parametrize("has_own_limit", [False, True])
 def test_advice_raises_the_limit_that_applies_to_the_container(has_own_limit: bool) -> None:
     resources = {"limits": {"memory": "1Gi"}}
-    container = {"name": "app", "resources": resources if has_own_limit else {}}
+    container = {
+        "name": "app",
+        "resources": {"limits": {"memory": "256Mi"} if has_own_limit else {}},
+    }
     killed = {"name": "app", "state": {"terminated": {"reason": "OOMKilled"}}}
 
     advice = advice_for_pod(
