@@ -506,8 +506,10 @@ def _with_group_keys(kills: Sequence[KillExplanation]) -> list[tuple[Hashable, K
 def _group_key(kill: KillExplanation) -> Hashable:
     event = kill.event
     # Without pod names, the limit separates workloads that run the same program.
-    identity: Hashable = event.container if _has_pod_name(kill) else event.limit_bytes
-    if event.victim is None and not _has_pod_name(kill):
+    identity: Hashable = event.limit_bytes
+    if _has_pod_name(kill):  # Each limit of a workload needs its own edit.
+        identity = event.container, event.limit_bytes if kill.is_own_limit else None
+    elif event.victim is None:
         identity = kill.pod
     # The limits of a single-container pod and its container are equal, and either can trigger.
     trigger = KillCause.POD_LIMIT if kill.cause is KillCause.CONTAINER_LIMIT else kill.cause

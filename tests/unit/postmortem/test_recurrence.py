@@ -4,6 +4,7 @@ from collections.abc import Iterable
 
 import pytest
 
+from memqos.manifests.pod import Pod
 from memqos.postmortem.incident import UNKNOWN_NODE, KnownNode
 from memqos.postmortem.parser import parse_log
 from memqos.postmortem.recurrence import find_series
@@ -16,13 +17,15 @@ A, B, C = (UID[:-1] + letter for letter in "abc")
 DOUBLED = [(10, A, 64), (20, B, 128)]
 
 
-def analyze(kills: Kills, node: KnownNode = UNKNOWN_NODE) -> OOMAnalysis:
+def analyze(
+    kills: Kills, node: KnownNode = UNKNOWN_NODE, pods: list[Pod] | None = None
+) -> OOMAnalysis:
     text = ""
     for time, uid, mib in kills:
         report = log_text(cgroup_report(POD, pid=time, anon=mib - 4), f"[{time:5}.000000] ")
         text += report.replace(UID, uid).replace("524288kB", f"{mib << 10}kB")
     log = parse_log(text)
-    return explain_log(log, None, source="-", is_talos=False, min_equals_max=None, node=node)
+    return explain_log(log, pods, source="-", is_talos=False, min_equals_max=None, node=node)
 
 
 @pytest.mark.parametrize(
@@ -68,3 +71,16 @@ def test_series_needs_three_successive_pods_and_ends_after_three_gaps(
     series = find_series(events, lambda kill: now and now - float(kill.event.when), 3600)
 
     assert list(series) == ([("app", 64 * MIB)] if is_ongoing else [])
+
+
+@pytest.mark.parametrize(
+    ("kills", "limits_mib"), [(DOUBLED, [128]), ([*DOUBLED, (30, A, 64)], [64, 128])]
+)
+def test_listed_replicas_whose_kills_interleave_are_separate_problems(
+    kills: Kills, limits_mib: list[int]
+) -> None:
+    pods = [Pod(kind="Pod", namespace="a", name=uid, uid=uid, owner="db") for uid in (A, B)]
+
+    findings = analyze(kills, pods=pods).report.findings
+
+    assert [item.evidence["limit_bytes"] // MIB for item in findings] == limits_mib
