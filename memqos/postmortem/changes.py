@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Collection, Hashable, Iterator, Mapping
+from collections.abc import Callable, Collection, Hashable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from attrs import evolve
@@ -123,7 +123,7 @@ class CurrentNode:
             if self._is_live or (age_of(kill) or 0) >= 0
         }
         series = find_series(at_limit, age_of, recent_seconds)
-        for group in analysis.groups:
+        for group in _join_series(analysis.groups, series):
             changes = [self._change_since(kill, last_limits) for kill in group.events]
             parts: dict[Change | None, list[KillExplanation]] = {}
             for kill, change in zip(group.events, _with_recurrence(group, changes, series)):
@@ -169,6 +169,29 @@ class CurrentNode:
         return min(known, default=None) if known == limits else None
 
 
+def _join_series(
+    groups: Sequence[KillGroup], series: Mapping[Hashable, Series]
+) -> list[KillGroup]:
+    """Move the unlisted pods of each series into the group of its last pod, if that is listed."""
+    last_groups = {
+        (series_key(kill), kill.diagnoses[0].code): index
+        for index, group in enumerate(groups)
+        for kill in group.events
+        if (ongoing := series.get(series_key(kill)))
+        and kill.manifest
+        and kill.pod == ongoing.last_pod
+    }
+    joined: dict[int, tuple[KillExplanation, ...]] = {}
+    for index, group in enumerate(groups):
+        kill = group.example
+        key = series_key(kill), kill.diagnoses[0].code
+        if kill.manifest is None and key in last_groups:
+            joined[last_groups[key]] = group.events + joined.get(last_groups[key], ())
+        else:
+            joined[index] = joined.get(index, ()) + group.events
+    return [KillGroup(events) for events in joined.values()]
+
+
 def _with_recurrence(
     group: KillGroup, changes: list[Change | None], series: Mapping[Hashable, Series]
 ) -> list[Change | None]:
@@ -191,8 +214,8 @@ def _recurring(kill: KillExplanation, series: Series) -> Change:
         Severity.ERROR,
         f"OOM-killed at {limit} in {series.pods} successive pods",
         f"The same program was killed at {limit} in {series.pods} successive pods, so the next "
-        f"pod will probably be killed too. This stays an error for up to {minutes} after the "
-        "last kill.",
+        f"pod will probably be killed too. The series will be over after {minutes} without a "
+        "kill.",
     )
 
 

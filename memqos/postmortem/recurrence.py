@@ -132,11 +132,13 @@ class Series(NamedTuple):
     """Pods that were killed one after another, such as the runs of a CronJob.
 
     Attributes:
-        pods: The number of pods.
+        pods: The number of pods. Pods whose kills overlap count as one.
+        last_pod: The `Incident.pod` of the latest kill.
         quiet_seconds: How long after its last kill the series is over.
     """
 
     pods: int
+    last_pod: str | None
     quiet_seconds: float
 
 
@@ -163,20 +165,30 @@ def find_series(
             ages[key].setdefault(kill.pod, []).append(age)
     series = {}
     for shared, pods in ages.items():
-        gaps = _gaps(pods.values())
+        gaps = _gaps(pods.values(), max_seconds)
         if len(gaps) + 1 >= _MIN_SERIES_PODS:
             quiet_seconds = min(_QUIET_GAPS * max(gaps), max_seconds)
-            if min(map(min, pods.values())) <= quiet_seconds:
-                series[shared] = Series(len(pods), quiet_seconds)
+            last_pod, last_ages = min(pods.items(), key=lambda item: min(item[1]))
+            if min(last_ages) <= quiet_seconds:
+                series[shared] = Series(len(gaps) + 1, last_pod, quiet_seconds)
     return series
 
 
-def _gaps(ages_by_pod: Iterable[list[float]]) -> list[float]:
-    """Return the seconds between successive pods. Pods whose kills overlap count as one."""
+def _gaps(ages_by_pod: Iterable[list[float]], max_seconds: float) -> list[float]:
+    """Return the seconds between the successive pods of the latest series.
+
+    Pods whose kills overlap count as one. A gap starts a new series only if it is unusually long
+    and also exceeds `max_seconds`, so that a nightly job and a job that retries each form one.
+    """
     oldest, *others = sorted(ages_by_pod, key=max, reverse=True)
-    gaps, latest = [], min(oldest)
+    gaps: list[float] = []
+    latest, longest = min(oldest), 0.0
     for ages in others:
-        if max(ages) < latest:
-            gaps.append(latest - max(ages))
+        gap = latest - max(ages)
+        if len(gaps) + 1 >= _MIN_SERIES_PODS and gap > max(_QUIET_GAPS * longest, max_seconds):
+            gaps, longest = [], 0.0
+        elif gap > 0:
+            gaps.append(gap)
+            longest = max(longest, gap)
         latest = min(latest, *ages)
     return gaps

@@ -127,14 +127,15 @@ def _summary_lines(area: Area, output: Output) -> list[str]:
 def _describe(
     finding: Finding, *, names: Mapping[str, DisplayName], output: Output
 ) -> tuple[str, str]:
-    if finding.path is None:
+    # The cgroup of an OOM-killed container is gone, but that of its pod usually remains.
+    parent = parent_of(finding.path or "")
+    has_ended = finding.pod and finding.path not in names and parent not in names
+    if finding.path is None or (has_ended and not output.is_wide):
         pod = finding.pod and finding.pod.removeprefix("Pod/")
         subject = DisplayName(pod, finding.container) if pod else finding.setting or NODE_SUBJECT
         return str(subject), finding.message
     if finding.evidence.get("change") == "recurring" and not (finding.pod or output.is_wide):
         return finding.evidence["workload"], finding.message
-    # The cgroup of an OOM-killed container is gone, but that of its pod usually remains.
-    parent = parent_of(finding.path)
     if finding.path not in names and parent in names and not output.is_wide:
         finding = evolve(finding, path=parent)
     return describe_finding(finding, names=names, wide=output.is_wide)

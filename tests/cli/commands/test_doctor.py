@@ -107,6 +107,30 @@ def test_limit_that_the_node_cannot_hold_is_not_advised(tmp_path: Path) -> None:
     assert "larger node" in finding["advice"]["explanation"]
 
 
+@pytest.mark.parametrize(
+    ("uid", "counts"),
+    [
+        ("9854def9-3315-4a0f-837d-9d98d39ddceb", [5]),
+        ("abe6a510-ff0f-484e-98db-906bd3718644", [4, 1]),
+    ],
+    ids=["last-pod", "first-pod"],
+)
+def test_series_is_one_error_with_its_last_pod(
+    uid: str, counts: list[int], tmp_path: Path
+) -> None:
+    case, file = CASES / "doctor/kills-recur-in-deleted-pods", tmp_path / "pods.json"
+    pods = json.loads((case / "cron-pods.json").read_text())
+    job = killed_pod("backup", uid=uid, node=pods["items"][0]["spec"]["nodeName"])
+    pods["items"].append({**job, "status": {"phase": "Failed"}})
+    file.write_text(json.dumps(pods))
+    arguments = case / "cron.tar.gz", "--kernel-log", case / "cron-dmesg.txt", "-f", file
+
+    errors = [item for item in run(*arguments).json["findings"] if item["severity"] == "error"]
+
+    assert [item["evidence"]["count"] for item in errors] == counts
+    assert "default/backup" in memqos("doctor", *arguments).out
+
+
 def test_summary_of_deleted_pods_can_still_fail_the_command() -> None:
     case = CASES / "doctor/gone-pods-take-one-line"
     arguments = case / "fixed.tar.gz", "--kernel-log", case / "fixed-dmesg.txt"

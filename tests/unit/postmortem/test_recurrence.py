@@ -13,7 +13,7 @@ from tests.support.oom_logs import MIB, POD, UID, cgroup_report, log_text
 
 
 Kills = Iterable[tuple[int, str, int]]
-A, B, C = (UID[:-1] + letter for letter in "abc")
+A, B, C, D = (UID[:-1] + letter for letter in "abcd")
 DOUBLED = [(10, A, 64), (20, B, 128)]
 
 
@@ -58,6 +58,9 @@ def test_only_one_workload_at_rising_limits_may_leak(
         ([(100, A, 64), (200, B, 64), (250, C, 64)], None, False),
         ([(100, A, 64), (3000, B, 64), (6000, C, 64)], 9600, True),
         ([(100, A, 64), (3000, B, 64), (6000, C, 64)], 9601, False),
+        ([(100, A, 64), (200, B, 64), (250, C, 64), (9000, D, 64)], 9000, False),
+        ([(100, A, 64), (110, B, 64), (130, C, 64), (400, D, 64)], 600, True),
+        ([(100, A, 64), (9000, B, 64), (18000, C, 64), (27000, D, 64)], 27000, True),
         ([(100, A, 64), (200, B, 64), (250, B, 64)], 250, False),
         ([(100, A, 64), (200, B, 64), (250, C, 32)], 250, False),
         ([(100, A, 64), (200, B, 64), (210, A, 64), (250, C, 64)], 250, False),
