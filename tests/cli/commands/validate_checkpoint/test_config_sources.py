@@ -138,7 +138,7 @@ def test_fix_edits_the_drop_in_that_overrides_the_main_file(tmp_path: Path) -> N
     write_files(tmp_path, {"main.yaml": STATIC, "conf.d/10.conf": FRACTION})
     options = [f"--kubelet-config={tmp_path / name}" for name in ("main.yaml", "conf.d")]
     result = memqos("validate-checkpoint", "--root", tmp_path, *options)
-    assert "conf.d/10.conf:4:" in result.out
+    assert "conf.d/10.conf:5:" in result.out
     assert re.search(r"Set in\s+\S+/conf.d/10.conf\s", result.out)
 
 
