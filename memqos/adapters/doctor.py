@@ -26,7 +26,7 @@ from memqos.adapters.node.node_name import read_node_name
 from memqos.advice import MissingInput, MissingInputError
 from memqos.doctor import Area, AreaName, NodeDiagnosis
 from memqos.errors import HostIOError, InputError, MemqosError
-from memqos.findings import Report
+from memqos.findings import Note, Report
 from memqos.kubelet.config import require_settings
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups, node_of
@@ -114,11 +114,14 @@ def _unreadable(name: AreaName, error: MemqosError) -> Area:
 
 def _read_cgroups(host: Host, kubelet: KubeletReader, pods: tuple[Pod, ...] | None) -> AuditInput:
     """Read the input of the audit. An unusable configuration must not hide a stall."""
-    unchecked = []
+    config, unchecked = None, []
     try:
-        require_settings(kubelet.config_or_gap()[0], kubelet.version)
+        config, _ = kubelet.config_or_gap()
+        require_settings(config, kubelet.version)
     except MemqosError as error:
-        unchecked.append(describe_error(error))
+        # If the file was read but not decoded, the startup check says why.
+        note = Note("the cgroup values that depend on kubelet's configuration")
+        unchecked.append(describe_error(error) if config is None else note)
         kubelet = KubeletReader(None, version=kubelet.version)
     inputs = read_audit_input(host, kubelet, pods=pods)
     return evolve(inputs, unchecked=(*inputs.unchecked, *unchecked))

@@ -1,5 +1,7 @@
 """The answer of each command for a configuration that kubelet cannot decode."""
 
+import re
+import shutil
 from pathlib import Path
 
 import pytest
@@ -10,6 +12,7 @@ from memqos.adapters.node.kubelet_config import read_kubelet_config
 from memqos.adapters.node.kubelet_sources import FAULTS_RECORD
 from memqos.errors import InputError
 from memqos.formats import goyaml
+from tests.support.cases import CASES
 from tests.support.kubelet_files import (
     ACCEPTED,
     BEYOND_MEMQOS,
@@ -202,3 +205,13 @@ def test_nothing_is_calculated_from_a_setting_that_was_not_decoded(root: Path) -
         assert "kubeReserved.memory" in result.err
     with pytest.raises(InputError, match=r"kubeReserved\.memory"):
         read_kubelet_config(file)
+
+
+def test_doctor_names_the_file_once_and_leaves_the_cgroups_unknown(root: Path) -> None:
+    shutil.copytree(CASES / "audit-cgroups/daemons-exceed-reservation/node", root)
+    (root / MAIN).write_text(HEADER + "kubeReserved: 1")
+
+    result = memqos("doctor", "--root", root)
+
+    assert result.out.count("config.yaml") == 1
+    assert re.search("cgroups +UNKNOWN", result.out)
