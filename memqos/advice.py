@@ -36,7 +36,6 @@ __all__ = [
 KUBELET_CONFIGURATION: Final = "the KubeletConfiguration"
 KERNEL_COMMAND_LINE: Final = "the kernel's command line"
 NODE: Final = "the node"
-_OBJECT_TARGET: Final = r"[A-Z][\w.-]*/[^/]+/[^/]+(?:@.*)?"
 _POD_FIELD: Final = r"(?:(\w*[cC]ontainers)\[(.+)\]\.)?(resources(?:\.[\w-]+)*)"
 
 
@@ -124,11 +123,18 @@ class Edit:
             # A path that starts at the root of a Pod has a container's index instead of its name.
             path = name.removeprefix("spec.") if self.target.startswith("Pod/") else name
             match = re.fullmatch(_POD_FIELD, path)
-            if not match or not re.fullmatch(_OBJECT_TARGET, self.target):
+            if not match or not _is_object(self.target):
                 raise InputError(f"the edit of {name} in {self.target} is not about a pod")
             parent, pointer = _find_in_pod(patched, match[1], match[2], by_index=path != name)
             operations += _set_field(parent, pointer, match[3].split("."), plain(value))
         return operations
+
+
+def _is_object(target: str) -> bool:
+    """Return whether a target is an object, and not a file such as ``Apps/shop/values.yaml``."""
+    name = target.partition("@")[0]  # The file that defines an object can follow its name.
+    is_file = name.lower().endswith((".yaml", ".yml", ".json")) and not name.startswith("Pod/")
+    return not is_file and re.fullmatch(r"[A-Z][\w.-]*/[^/]+/[^/]+", name) is not None
 
 
 def _find_in_pod(

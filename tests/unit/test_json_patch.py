@@ -57,6 +57,13 @@ def test_path_from_the_root_of_a_pod_selects_the_container_by_index() -> None:
     assert patched == pod_with("containers", {"resources": {"requests": NEW}})
 
 
+@pytest.mark.parametrize("target", ["Pod/shop/web.json", "Job/shop/web@apps/web.yaml"])
+def test_object_whose_name_ends_like_a_file_is_patched(target: str) -> None:
+    patched = apply(Edit(target, {REQUEST: "1Gi"}), pod_with(None, {}))
+
+    assert patched["spec"]["resources"] == {"requests": NEW}
+
+
 def test_two_fields_in_a_missing_block_are_both_set() -> None:
     edit = Edit(POD, {REQUEST: "1Gi", "resources.limits.memory": "1Gi"})
 
@@ -107,6 +114,9 @@ def test_patch_of_a_fix_removes_its_finding(spec: Any) -> None:
         Edit(KUBELET_CONFIGURATION, {"memoryThrottlingFactor": 0.9}),
         Edit(NODE, {"kernel": "5.9"}),
         Edit("charts/shop/values.yaml", {REQUEST: "1Gi"}),
+        Edit("Apps/shop/values.yaml", {REQUEST: "1Gi"}),
+        # An injected sidecar can give the pod other indexes than its template has.
+        Edit("Deployment/shop/web", {f"spec.template.spec.containers[0].{REQUEST}": "1Gi"}),
         Edit("Cluster.postgresql.cnpg.io/shop/db", {f"spec.{REQUEST}": "1Gi"}),
         Edit("Tenant.minio.min.io/shop/files", {f"spec.pools[0].{REQUEST}": "1Gi"}),
     ],
