@@ -112,10 +112,8 @@ def clause_values(
 
 
 def _evaluate_clause(clause: CompiledExpression, values: Mapping[str, Any]) -> bool | None:
-    try:
-        return bool(clause.evaluate(values))
-    except EvaluationError:
-        return None
+    fires, error = trigger_fires(clause, values)
+    return fires if error is None else None
 
 
 def _convert(name: str, value: Any, policy: OOMPolicy) -> float | dict[int, float]:

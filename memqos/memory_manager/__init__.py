@@ -22,8 +22,7 @@ from memqos._util import load_on_demand
 
 
 if TYPE_CHECKING:
-    from memqos.core.drift import DriftResult, compare_drift
-    from memqos.core.iomem import KernelImage, parse_iomem
+    from memqos.core import DriftResult, KernelImage, compare_drift, parse_iomem
     from memqos.memory_manager.config import DriftAssumption, Tolerance, ToleranceSource
     from memqos.memory_manager.machine import Hugepages, Machine, NUMANode
     from memqos.memory_manager.reasons import Reason, Verdict
@@ -67,8 +66,7 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
     __getattr__, __dir__ = load_on_demand(
         __name__,
         {
-            ".core.drift": "DriftResult compare_drift",
-            ".core.iomem": "KernelImage parse_iomem",
+            ".core": "DriftResult KernelImage compare_drift parse_iomem",
             "config": "DriftAssumption Tolerance ToleranceSource",
             "machine": "Hugepages Machine NUMANode",
             "reasons": "Reason Verdict",
