@@ -208,7 +208,7 @@ def compile_expression(
     """Compile an expression and split it into clauses.
 
     The first call imports celpy, which reads its grammar file. This is an exception to the rule
-    that memqos' core logic does no I/O.
+    that the core does no I/O.
 
     Raises:
         UnsupportedError: memqos cannot guarantee the same result as Talos.

@@ -144,7 +144,7 @@ def memory_high(
     Args:
         request: The memory request of the container or pod, in bytes.
         limit: The memory limit in bytes, or 0 for no limit.
-        allocatable: `Allocatable.absolute`, which replaces a missing limit. None if unknown.
+        allocatable: The node's allocatable bytes, which replace a missing limit. None if unknown.
         factor: ``memoryThrottlingFactor``.
         page_size: The page size in bytes.
     """
