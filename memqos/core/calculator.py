@@ -19,10 +19,7 @@ from memqos.core._arguments import (
 )
 from memqos.errors import InputError, require_page_size
 from memqos.qos import QOSClass, ReservationPolicy
-from memqos.versions import (
-    Feature,
-    kubelet_has,
-)
+from memqos.versions import Feature, kubelet_has
 
 
 _MIN, _LOW = "memory.min", "memory.low"

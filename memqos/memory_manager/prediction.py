@@ -9,32 +9,20 @@ from __future__ import annotations
 from attrs import evolve
 
 from memqos.advice import MissingInput, MissingInputError
-from memqos.errors import (
-    require_booleans,
-    require_type,
-)
+from memqos.errors import require_booleans, require_type
 from memqos.findings import Note
 from memqos.kubelet.config import KubeletConfig, require_settings, source_of, unknown_reservations
 from memqos.kubelet.feature_gates import unchecked_upgrade
 from memqos.kubelet.validation.decoding import decode_errors
-from memqos.kubelet.validation.rejections import (
-    doubtful_refusal,
-)
+from memqos.kubelet.validation.rejections import doubtful_refusal
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure, load
-from memqos.memory_manager.config import (
-    ToleranceSource,
-    reservation_doubt,
-)
+from memqos.memory_manager.config import ToleranceSource, reservation_doubt
 from memqos.memory_manager.reasons import ConfigRejection, Reason, UnknownReason
 from memqos.memory_manager.result import STARTING, ValidationResult
 from memqos.memory_manager.state import memory_map
 from memqos.memory_manager.validate import ValidationInput, coverage_of, evaluate, with_coverage
 from memqos.quantity import is_hugepages
-from memqos.versions import (
-    DEFAULT_KUBELET,
-    OLDER_KUBELETS,
-    OTHER_KUBELETS,
-)
+from memqos.versions import DEFAULT_KUBELET, OLDER_KUBELETS, OTHER_KUBELETS
 
 
 class UnknownVerdictError(MissingInputError):

@@ -36,10 +36,7 @@ from memqos.memory_manager.reasons import ConfigRejection, Reason, Verdict
 from memqos.memory_manager.result import CORRUPT, NodeDrift, ValidationResult
 from memqos.memory_manager.state import CheckpointContent, MachineState, memory_map, memory_totals
 from memqos.memory_manager.state_comparison import Difference, compare_exactly, compare_within
-from memqos.versions import (
-    Feature,
-    kubelet_has,
-)
+from memqos.versions import Feature, kubelet_has
 
 
 _NO_TOLERANCE = Tolerance(0, ToleranceSource.UNSET)

@@ -14,20 +14,13 @@ from attrs import evolve, field, frozen
 
 from memqos.advice import MissingInput, SkippedCheck
 from memqos.core.iomem import KernelImage
-from memqos.errors import (
-    InputError,
-    require_optional,
-    require_type,
-)
+from memqos.errors import InputError, require_optional, require_type
 from memqos.findings import Finding, Note
 from memqos.kubelet.config import KubeletConfig, config_notes, source_of
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates, unverified_gates
 from memqos.kubelet.loader import parse_kubelet
 from memqos.kubelet.validation import assume_version
-from memqos.kubelet.validation.rejections import (
-    CPU_CHECKPOINT,
-    MEMORY_CHECKPOINT,
-)
+from memqos.kubelet.validation.rejections import CPU_CHECKPOINT, MEMORY_CHECKPOINT
 from memqos.memory_manager.checkpoint.cpu import is_first_format
 from memqos.memory_manager.checkpoint.encoder import encode_v1
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure, load

@@ -16,12 +16,7 @@ from memqos.cel.errors import CompileError, UnsupportedError
 from memqos.core._expression import CompiledExpression, compile_ranking, compile_trigger
 from memqos.core._policy import DEFAULT_RANKING, OOMPolicy, TalosRules
 from memqos.duration import parse_duration
-from memqos.errors import (
-    InputError,
-    require_optional,
-    require_type,
-    require_unsigned,
-)
+from memqos.errors import InputError, require_optional, require_type, require_unsigned
 from memqos.findings import Finding, Note, Report
 from memqos.formats import fields
 from memqos.oom.config_loader import (

@@ -8,18 +8,9 @@ from collections.abc import Callable, Iterable, Sequence
 from attrs import evolve
 
 from memqos.advice import KUBELET_CONFIGURATION, Advice, Step, fix
-from memqos.findings import (
-    Finding,
-)
-from memqos_cli.output.advice import (
-    advice_text,
-    brief_advice,
-    steps_text,
-)
-from memqos_cli.output.model import (
-    Output,
-    Screen,
-)
+from memqos.findings import Finding
+from memqos_cli.output.advice import advice_text, brief_advice, steps_text
+from memqos_cli.output.model import Output, Screen
 from memqos_cli.output.screen import (
     file_location,
     finding_block,

@@ -9,12 +9,7 @@ from attrs import Factory, evolve, frozen
 
 from memqos.advice import MissingInput
 from memqos.errors import HostIOError
-from memqos.findings import (
-    Finding,
-    Note,
-    Report,
-    Severity,
-)
+from memqos.findings import Finding, Note, Report, Severity
 
 
 CI_FORMATS = ("junit", "sarif", "github")

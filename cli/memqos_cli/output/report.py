@@ -12,28 +12,11 @@ from click.exceptions import Exit
 
 from memqos._util import counted
 from memqos.advice import MissingInput
-from memqos.findings import (
-    AmendedResult,
-    Finding,
-    Location,
-    Report,
-    Result,
-    Severity,
-    Status,
-)
+from memqos.findings import AmendedResult, Finding, Location, Report, Result, Severity, Status
 from memqos_cli.exit_codes import BY_STATUS
 from memqos_cli.output import document
-from memqos_cli.output.advice import (
-    HINTS,
-    brief_skipped_text,
-    note_text,
-    note_texts,
-    skipped_text,
-)
-from memqos_cli.output.findings import (
-    FindingFormatter,
-    by_severity,
-)
+from memqos_cli.output.advice import HINTS, brief_skipped_text, note_text, note_texts, skipped_text
+from memqos_cli.output.findings import FindingFormatter, by_severity
 from memqos_cli.output.model import (
     CI_FORMATS,
     DOCUMENT_FORMATS,
@@ -44,13 +27,7 @@ from memqos_cli.output.model import (
     describe,
 )
 from memqos_cli.output.notes import print_notes
-from memqos_cli.output.screen import (
-    counts_text,
-    paragraph,
-    sections,
-    sentence,
-    status_line,
-)
+from memqos_cli.output.screen import counts_text, paragraph, sections, sentence, status_line
 from memqos_cli.output.terminal import WIDTH, note, printable, write
 
 

@@ -11,10 +11,7 @@ from memqos.adapters.node.kubelet_flags import (
     find_root_dir,
     read_recorded_root_dir,
 )
-from memqos.adapters.node.memory import (
-    locate_checkpoint,
-    read_kernel,
-)
+from memqos.adapters.node.memory import locate_checkpoint, read_kernel
 from memqos.adapters.node.node_name import read_node_name
 from memqos.adapters.node.processes import find_kubelet
 from memqos.kubelet.config import KubeletConfig, source_of
