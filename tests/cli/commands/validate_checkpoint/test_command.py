@@ -449,6 +449,7 @@ AS_NOBODY = f"""
 import os, sys
 # The interpreter's own files may be unreadable for this user, so import everything first.
 import gettext, json.decoder, memqos_cli.main, memqos_cli.commands.validate_checkpoint, yaml
+import memqos.adapters.fs.file_kinds
 from memqos_cli.__main__ import main
 if os.getuid() == 0:
     os.setgroups([])
