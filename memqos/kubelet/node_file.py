@@ -72,6 +72,11 @@ def parse_node_file(
     return check_types(config, file, decoding)
 
 
+def mentions_header(data: bytes) -> bool:
+    """Return whether a file, even a malformed one, names kubelet's API version or kind."""
+    return any(value.encode() in data for value in _HEADER.values())
+
+
 def _parse_json(data: bytes, *, is_drop_in: bool) -> Document:
     try:
         content = json.loads(data.decode("utf-8", "replace"), object_pairs_hook=merge_members)

@@ -106,6 +106,31 @@ def test_node_with_drift_has_one_error_and_is_not_changed(
     assert "policy None" not in memqos(*command, "--root", root, "-v").out
 
 
+@pytest.mark.parametrize(
+    ("path", "text", "code"),
+    [
+        ("etc/kubernetes/kubelet.conf", "", 3),
+        ("etc/kubernetes/kubelet.conf", "apiVersion: v1\nclusters: []", 3),
+        ("etc/kubernetes/kubelet.conf", "kind: Config\n a: [", 3),
+        ("etc/kubernetes/kubelet.yaml", "apiVersion: v1\nkind: Pod", 3),
+        ("etc/kubernetes/kubelet.conf", KIND, 1),
+        ("etc/kubernetes/kubelet.yaml", HEADER + "a: [", 1),
+        (MAIN, "", 1),
+        ("var/lib/rancher/k3s/agent/etc/kubelet.conf.d/00-k3s-defaults.conf", "", 0),
+        ("var/lib/rancher/k3s/agent/etc/kubelet.conf.d/00-site.conf", "", 1),
+    ],
+)
+def test_file_in_a_default_location_fails_only_if_kubelet_loads_it(
+    path: str, text: str, code: int, root: Path
+) -> None:
+    make_node(root, [HEADER]).unlink()
+    (root / "etc/systemd/system/kubelet.service").unlink()
+    (root / path).parent.mkdir(parents=True, exist_ok=True)
+    (root / path).write_text(text)
+
+    assert validate(root).code == code
+
+
 def test_drop_in_does_not_correct_the_main_file(root: Path) -> None:
     make_node(root, [HEADER + "maxPods: a", HEADER + "maxPods: 1"])
 

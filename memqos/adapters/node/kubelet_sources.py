@@ -35,7 +35,7 @@ from memqos.kubelet.faults import DecodeFault, decode_faults
 from memqos.kubelet.flags import file_has_settings, has_flag, list_flags, parse_flags, split_flags
 from memqos.kubelet.fragment import NO_FILE_DEFAULTS, ConfigFragment, find_unread
 from memqos.kubelet.loader import check_passed_types, parse_fragment
-from memqos.kubelet.node_file import parse_node_file
+from memqos.kubelet.node_file import mentions_header, parse_node_file
 from memqos.kubelet.overrides import DROP_IN_SUFFIX, Overrides, decode_overrides
 from memqos.kubelet.unread import NamedSetting
 
@@ -159,6 +159,10 @@ def read_node_files(host: Host) -> dict[str, ConfigFragment]:
 def _read_main_file(host: Host, sources: _Sources) -> ConfigFragment | None:
     if sources.file is None:
         return None
+    if sources.found_at == sources.file and not mentions_header(data := host.read(sources.file)):
+        # Another distribution can use the same path for a kubeconfig or a file of flags.
+        file = parse_file(data, host.display(sources.file))
+        return evolve(file, node_files=(sources.file,), unread=())
     is_guessed = not sources.overrides.command.shows_flags
     # k3s and RKE2 copy the file to their drop-ins.
     file = _read_file(host, sources.file, is_drop_in=sources.is_rancher, is_guessed=is_guessed)
@@ -329,8 +333,12 @@ def _rancher_sources(
     paths = _rancher_files(host, distribution, flags)
     position = _RANCHER_COPIES["config"]
     file = paths.pop(position, None)
-    earlier = [_read_file(host, path) for entry, path in paths.items() if entry < position]
-    later = [_read_file(host, path) for entry, path in paths.items() if entry > position]
+    parts = {entry: _read_file(host, path) for entry, path in paths.items()}
+    defaults = f"00-{distribution}-defaults.conf"
+    if defaults in parts:  # k3s and RKE2 write this file again before they start kubelet.
+        parts[defaults] = evolve(parts[defaults], faults=())
+    earlier = [part for entry, part in parts.items() if entry < position]
+    later = [part for entry, part in parts.items() if entry > position]
     return _Sources(name, file, Overrides(command, later or None, earlier), is_rancher=True)
 
 
