@@ -84,6 +84,10 @@ def go_may_accept(data: bytes, error: YAMLSyntaxError) -> bool:
     line = b"".join(data.splitlines()[error.line - 1 : error.line])
     # Without libyaml, as in the zipapp, PyYAML also rejects the tabs that YAML allows.
     if _LOADER is yaml.SafeLoader and b"\t" in line:
+        before = b"".join(data.splitlines()[: error.line - 1])
+        is_in_brackets = sum(map(before.count, b"[{")) != sum(map(before.count, b"]}"))
+        return is_in_brackets or not line.startswith(b"\t")
+    if "\n\ufeff".encode() in data:  # go-yaml reads this byte order mark as part of a key.
         return True
     return error.message == "found unexpected ':'" or b"\\'" in line
 

@@ -9,6 +9,7 @@ Source: ``DecodeKubeletConfiguration`` in pkg/kubelet/kubeletconfig/util/codec, 
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
@@ -125,8 +126,10 @@ def _syntax_fault(error: InputError, file: str) -> DecodeFault:
         problem = "a key is an object or a list, which is how YAML reads a {{ template }}"
         fix = "Replace the template with its value."
     else:
-        problem = f"the text is not valid YAML ({error.message})"
-        hint = SYNTAX_HINTS.get(error.message, "check the indentation, quotes and brackets")
+        # Without libyaml, PyYAML quotes the text that it found, which can be part of a secret.
+        reason = re.sub(r"(character|handle) '.*'|, but found .*", r"\1", error.message)
+        problem = f"the text is not valid YAML ({reason})"
+        hint = SYNTAX_HINTS.get(reason, "check the indentation, quotes and brackets")
         fix = f"At or just before this line, {hint}."
         if error.line is None:
             fix = "Save the file as UTF-8 text without control characters."

@@ -78,13 +78,25 @@ def test_file_that_only_memqos_cannot_read_is_unknown(name: str, root: Path) -> 
     assert validate(root).code == 3
 
 
-def test_valid_tab_is_no_failure_without_libyaml(
-    root: Path, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize(
+    ("text", "code"),
+    [
+        ("maxPods:\t110", 3),
+        ("clusterDNS: [\n\ta]", 3),
+        ("memorySwap: {}\nlogging:\n\tverbosity: 1", 1),
+        ("providerID: !hunter2!a b", 1),
+    ],
+)
+def test_only_invalid_yaml_fails_without_libyaml(
+    text: str, code: int, root: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    make_node(root, [HEADER + "maxPods:\t110"])
+    make_node(root, [HEADER + text])
     monkeypatch.setattr(goyaml, "_LOADER", yaml.SafeLoader)
 
-    assert validate(root).code == 3
+    result = validate(root)
+
+    assert result.code == code
+    assert "hunter2" not in result.out
 
 
 @pytest.mark.parametrize("text", [*WRONG_TYPES, "a: ["])

@@ -93,6 +93,7 @@ ACCEPTED = {
 BEYOND_MEMQOS = {
     "key that is not a string": [HEADER + "1: a"],
     "escaped apostrophe": [HEADER + 'providerID: "a\\\'b"'],
+    "byte order mark on a later line": [HEADER + "\ufeffmaxPods: 1"],
     "colon before a bracket": [HEADER + "maxPods: 1\nunknown: [a:]"],
 }
 
