@@ -116,6 +116,7 @@ class YAMLDocument:
         strings: The quoted and block scalars. No other scalar can contain a YAML mapping.
         alias_bytes: The expanded size of the aliases in this and all earlier documents.
         repeated_keys: Each key that appears again, after the mapping that has it.
+        overriding_line: A line on which a ``<<`` merge causes a key to be set twice, or None.
     """
 
     def __init__(
@@ -127,6 +128,7 @@ class YAMLDocument:
     ) -> None:
         self.alias_bytes = alias_bytes
         self.repeated_keys: list[tuple[object, object]] = []
+        self.overriding_line: int | None = None
         self._allow_repeated_keys = allow_repeated_keys
         self.strings: list[str] = []
         self._events = islice(events, _MAX_EVENTS)
@@ -210,9 +212,13 @@ class YAMLDocument:
             if key == "<<" and _is_merge_key(key_event):
                 # As in go-yaml v2, a merge overwrites the keys that precede it.
                 for source in _merge_sources(value, line):
+                    if mapping.keys() & source.keys():
+                        self.overriding_line = line
                     mapping |= source
                     merged_lines |= self._lines[id(source)]
                 continue
+            if key in merged_lines:
+                self.overriding_line = line
             if key in self._raw_keys and isinstance(value, (int, float)):
                 value = getattr(value_event, "value", value)
             mapping[key] = value

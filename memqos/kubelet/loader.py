@@ -235,10 +235,12 @@ def merge_members(pairs: Iterable[tuple[str, Any]]) -> dict[str, Any]:
         earlier = members.get(key)
         if isinstance(earlier, dict) and isinstance(value, dict):
             members[key] = merge_members([*earlier.items(), *value.items()])
+        elif earlier is not None and type(earlier) is not type(value):
+            raise ValueError("Go also decodes the earlier value, which can have the wrong type")
         elif earlier in (None, value) or isinstance(value, (str, int, float)):
             members[key] = value
         else:
-            raise ValueError("the effect of a repeated list or null depends on its Go type")
+            raise ValueError("the effect of a repeated list depends on its Go type")
     return members
 
 

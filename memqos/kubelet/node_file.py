@@ -107,6 +107,8 @@ def _parse_yaml(data: bytes, *, is_drop_in: bool) -> Document:
         raise
     if first is None:
         return Document(None, 1, 1, lambda _path: 1)
+    if is_drop_in and first.overriding_line:
+        raise DuplicateKeyError("<<", first.overriding_line)
     return Document(first.data, 1, first.line, first.locate, repeated_keys=first.repeated_keys)
 
 
@@ -116,6 +118,9 @@ def _syntax_fault(error: InputError, file: str) -> DecodeFault:
         field, first_minor = error.name, OLDEST_DECODER
         problem = f"{field or 'a key'} appears twice in a drop-in"
         fix = "Remove one of the two entries."
+        if field == "<<":
+            problem = "a '<<' merge sets a key twice in a drop-in"
+            fix = "Replace the merge with the entries that you need, and write each key once."
     elif isinstance(error, JSONSyntaxError):
         problem = "the text starts with a brace but is not valid JSON"
         fix = (

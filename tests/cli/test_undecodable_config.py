@@ -17,6 +17,7 @@ from tests.support.kubelet_files import (
     ACCEPTED,
     BEYOND_MEMQOS,
     HEADER,
+    JSON,
     KIND,
     MAIN,
     REJECTED,
@@ -141,6 +142,12 @@ def test_file_in_a_default_location_fails_only_if_kubelet_loads_it(
     (root / path).write_text(text)
 
     assert validate(root).code == code
+
+
+def test_repeated_json_key_does_not_hide_a_wrong_type(root: Path) -> None:
+    make_node(root, [JSON % '"maxPods": "110", "maxPods": 110'])
+
+    assert validate(root).code == 3
 
 
 def test_drop_in_does_not_correct_the_main_file(root: Path) -> None:

@@ -69,6 +69,12 @@ REJECTED = {
     "lowercase field in a drop-in": Rejected([HEADER, HEADER + "maxpods: a"], "maxpods", 3),
     "used field in a drop-in": Rejected([HEADER, HEADER + "evictionHard: 1"], "evictionHard", 3),
     "repeated key in a drop-in": Rejected([HEADER, HEADER + "port: 1\nport: 2"], "port", 4),
+    "key after a merge in a drop-in": Rejected(
+        [HEADER, HEADER + "<<: {port: 1}\nport: 2"], "<<", 4
+    ),
+    "merge after a key in a drop-in": Rejected(
+        [HEADER, HEADER + "port: 2\n<<: {port: 1}"], "<<", 4
+    ),
     "repeated key in a JSON drop-in": Rejected([HEADER, JSON % '"port": 1, "port": 2'], "port", 2),
 }
 ACCEPTED = {
@@ -84,6 +90,7 @@ ACCEPTED = {
     "string as flushFrequency": [HEADER + "logging: {flushFrequency: 5s}"],
     "number as a quantity": [HEADER + "reservedMemory: [{limits: {memory: 1048576}}]"],
     "repeated key": [HEADER + "maxPods: a\nmaxPods: 1"],
+    "merges": [HEADER + "<<: {port: 1}\nport: 2", HEADER + "<<: {port: 1}\nmaxPods: 2"],
     "byte order mark": ["\ufeff" + HEADER.replace("\n", "\r\n")],
     "null duration in a drop-in": [HEADER, HEADER + "syncFrequency:"],
     "decimal in a JSON drop-in": [HEADER, JSON % '"maxPods": 110.0'],
