@@ -23,6 +23,7 @@ from memqos.errors import (
     YAMLSyntaxError,
 )
 from memqos.formats.documents import SYNTAX_HINTS, Document, parse_documents
+from memqos.kubelet.config import FIELDS
 from memqos.kubelet.distributions import openshift_reservations
 from memqos.kubelet.faults import OLDEST_DECODER, DecodeFault
 from memqos.kubelet.field_types import Decoding, check_types
@@ -70,7 +71,23 @@ def parse_node_file(
     )
     keeps_decimals = is_json and not is_drop_in
     decoding = Decoding(is_patch=is_drop_in, is_on_node=True, keeps_decimals=keeps_decimals)
-    return check_types(config, file, decoding)
+    config = check_types(config, file, decoding)
+    if is_drop_in and not config.fatal_faults:
+        _require_exact_names(document, file)
+    return config
+
+
+def _require_exact_names(drop_in: Document, file: str) -> None:
+    """Raise InputError if a drop-in spells a setting that memqos uses in another letter case.
+
+    kubelet applies such a setting, but does not merge it with the correctly spelled one as usual.
+    """
+    names = {name.lower(): name for name in FIELDS if name not in _HEADER}
+    for key in drop_in.data:
+        name = names.get(str(key).lower(), key)
+        if name != key:
+            message = f"kubelet may apply {key} in a drop-in despite its spelling; write {name}"
+            raise InputError(message, source=file, line=drop_in.locate(f"$.{key}"))
 
 
 def mentions_header(data: bytes) -> bool:

@@ -101,6 +101,7 @@ BEYOND_MEMQOS = {
     "key that is not a string": [HEADER + "1: a"],
     "escaped apostrophe": [HEADER + 'providerID: "a\\\'b"'],
     "byte order mark on a later line": [HEADER + "\ufeffmaxPods: 1"],
+    "letter case of a setting in a drop-in": [HEADER, HEADER + "KubeReserved: {memory: 1Gi}"],
     "colon before a bracket": [HEADER + "maxPods: 1\nunknown: [a:]"],
 }
 
