@@ -1,5 +1,6 @@
 """Tests for reading manifests from files, directories and standard input."""
 
+import io
 import os
 import sys
 import tracemalloc
@@ -66,30 +67,13 @@ def test_input_above_the_size_limit_raises(
         names(tmp_path / "large.yaml")
 
 
-class Stdin:
-    """A fake standard input that generates documents on demand."""
-
-    def __init__(self, count: int) -> None:
-        self.buffer = self
-        self.left = count
-
-    def fileno(self) -> int:
-        """Fail like a stream without a file descriptor."""
-        raise OSError
-
-    def read1(self, _size: int) -> bytes:
-        """Return the next document."""
-        self.left -= 1
-        text = b"---\nkind: ConfigMap\ndata: {a: '" + b"x" * 4000 + b"'}\n"
-        return text if self.left >= 0 else b""
-
-
 @pytest.mark.slow
 def test_yaml_stream_is_not_held_in_memory(monkeypatch: pytest.MonkeyPatch) -> None:
     """Parsing 16 MB of ConfigMaps allocates less than 2 MB."""
-    monkeypatch.setattr(sys, "stdin", Stdin(1))
+    document = b"---\nkind: ConfigMap\ndata: {a: '" + b"x" * 4000 + b"'}\n"
+    monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(document)))
     assert names("-") == []  # trigger the lazy imports before measuring
-    monkeypatch.setattr(sys, "stdin", Stdin(4000))
+    monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(document * 4000)))
 
     tracemalloc.start()
     assert names("-") == []

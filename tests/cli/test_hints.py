@@ -126,6 +126,30 @@ def test_only_piped_manifests_are_referred_to_list_killable(
     assert ("list-killable" in result.err) is isinstance(stdin, Path)
 
 
+@pytest.mark.parametrize(
+    ("command", "file", "reader"),
+    [
+        ("validate-checkpoint", "../ci/pods.yaml", "plan-cgroups"),
+        ("explain-oom", "kubelet.yaml", "plan-cgroups --kubelet-config"),
+        ("check-oom-config", "../ci/pods.yaml", "plan-cgroups"),
+        ("plan-cgroups", "../dmesg.txt", "explain-oom"),
+        ("replay-oom", "kubelet.log", "validate-checkpoint"),
+    ],
+)
+def test_piped_data_is_referred_to_its_command(command: str, file: str, reader: str) -> None:
+    result = memqos(command, "-", stdin=Path(file))
+
+    assert result.code == 3
+    assert f"'memqos {reader} -'" in result.err
+    assert f"'memqos {reader} -'" not in memqos(command, "-", stdin=b"{").err
+
+
+def test_error_in_piped_manifests_is_not_replaced_with_a_hint() -> None:
+    data = Path("../ci/pods.yaml").read_bytes() + b"status: [\n"
+
+    assert "not YAML" in memqos("plan-cgroups", "-", stdin=data).err
+
+
 def test_two_arguments_of_measure_events_are_snapshots() -> None:
     result = memqos("measure-events", "before.tar.gz", "after.tar.gz")
 

@@ -114,9 +114,10 @@ def refuse_wrong_files(
         takes_node = not _labels(param).isdisjoint(_PLACES[FileKind.SNAPSHOT].parameters)
         for name in _names(values.get(param.name or "")):
             is_root = takes_node and os.path.isdir(name)  # noqa: PTH112 - Path can raise
-            kinds = _recognize(name) if is_root or name in suspects else ()
+            source = "standard input" if name == "-" else name
+            kinds = _recognize(name) if is_root or name in suspects or source in suspects else ()
             if kinds and not any(_takes(ctx, param, kind) for kind in kinds):
-                raise _redirect(ctx, kinds[0], name) from None
+                raise _redirect(ctx, kinds[0], source) from None
 
 
 def suggest_command(arguments: Iterable[str]) -> str:

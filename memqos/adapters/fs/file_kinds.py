@@ -9,15 +9,22 @@ from contextlib import suppress
 from itertools import islice
 
 from memqos.adapters.fs.archive import Archive
-from memqos.adapters.fs.files import MAX_LOG_BYTES, decode_log, read_input
+from memqos.adapters.fs.files import (
+    HEAD_BYTES,
+    MAX_LOG_BYTES,
+    decode_input,
+    decode_log,
+    read_input,
+    standard_input_head,
+)
 from memqos.errors import FileKind, MemqosError
+from memqos.formats.compression import is_tar
 from memqos.kubelet.loader import parse_fragment
 from memqos.manifests.kinds import WORKLOAD_KINDS
 from memqos.manifests.kustomization import KUSTOMIZATIONS
 from memqos.memory_manager.kubelet_log import is_kubelet_log, shows_failed_start
 
 
-_HEAD_BYTES = 1 << 20
 _MAX_SEARCHED = 200
 _NODE_PATHS = ("proc", "sys", "var/lib", "etc/kubernetes", "memory.stat", "memory_manager_state")
 _CREATED = re.compile(rb'\b(?:uid|phase|containerStatuses)"?:')
@@ -35,24 +42,27 @@ _KERNEL_LINE = re.compile(
 def recognize_file(name: str) -> tuple[FileKind, ...]:
     """Return what a file or directory can be used as. The result is empty if that is unknown.
 
-    Standard input and pipes are never recognized, because they cannot be read again.
+    Standard input (``-``) is recognized by what was already read. Other pipes are not recognized.
     """
-    if os.path.isdir(name):
-        return (FileKind.MANIFESTS,) if _holds_manifests(name) else ()
-    if name == "-" or not os.path.isfile(name):
-        return ()
-    if _is_snapshot(name):
-        return (FileKind.SNAPSHOT,)
-    try:
-        data = read_input(name, limit=MAX_LOG_BYTES)
-        # A comment in a YAML file can quote kubelet's error.
-        if not _TOP_LEVEL_KIND.search(data, 0, _HEAD_BYTES) and shows_failed_start(
-            decode_log(data, name)
-        ):
-            return (FileKind.STARTUP_LOG,)
-        return _recognize_text(data[:_HEAD_BYTES], name)
-    except MemqosError:
-        return ()
+    with suppress(MemqosError):
+        if name == "-":
+            data = decode_input(bytes(standard_input_head()), name, limit=MAX_LOG_BYTES)
+            return () if is_tar(data) else _recognize_content(data, name)
+        if os.path.isdir(name):
+            return (FileKind.MANIFESTS,) if _holds_manifests(name) else ()
+        if os.path.isfile(name):
+            if _is_snapshot(name):
+                return (FileKind.SNAPSHOT,)
+            return _recognize_content(read_input(name, limit=MAX_LOG_BYTES), name)
+    return ()
+
+
+def _recognize_content(data: bytes, name: str) -> tuple[FileKind, ...]:
+    head = data[:HEAD_BYTES]
+    # A comment in a YAML file can quote kubelet's error.
+    if not _TOP_LEVEL_KIND.search(head) and shows_failed_start(decode_log(data, name)):
+        return (FileKind.STARTUP_LOG,)
+    return _recognize_text(head, name)
 
 
 def _holds_manifests(directory: str) -> bool:
@@ -63,7 +73,7 @@ def _holds_manifests(directory: str) -> bool:
         if os.path.basename(path) in ("Chart.yaml", *KUSTOMIZATIONS):
             return True
         with suppress(MemqosError):
-            if _recognize_pods(read_input(path, limit=_HEAD_BYTES)) == (FileKind.MANIFESTS,):
+            if _recognize_pods(read_input(path, limit=HEAD_BYTES)) == (FileKind.MANIFESTS,):
                 return True
     return False
 

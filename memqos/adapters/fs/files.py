@@ -5,6 +5,7 @@ from __future__ import annotations
 import codecs
 import errno
 import fcntl
+import io
 import os
 import select
 import stat
@@ -12,7 +13,8 @@ import sys
 import termios
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
-from typing import BinaryIO
+from functools import lru_cache
+from typing import Any, BinaryIO, cast
 
 from memqos.errors import HostIOError, InputError
 from memqos.formats.compression import GZIP_MAGIC, decompress_gzip
@@ -23,6 +25,8 @@ from memqos.formats.journal import indent_binary_fields
 MAX_INPUT_BYTES = 16 * 1024 * 1024
 #: Logs can be much larger than documents.
 MAX_LOG_BYTES = 256 * 1024 * 1024
+#: The start of a file, which is enough to recognize it.
+HEAD_BYTES = 1024 * 1024
 _MAX_LOG_LINES = 2_000_000
 _IS_LINK = "is a symbolic link; pass the file that it points to"
 _UTF16 = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
@@ -96,7 +100,35 @@ def standard_input() -> BinaryIO:
         raise HostIOError("standard input", "is closed")
     with suppress(OSError):  # a replaced sys.stdin may have no descriptor
         os.set_blocking(sys.stdin.fileno(), True)
-    return sys.stdin.buffer
+    return io.BufferedReader(_CopyingReader(sys.stdin.buffer, standard_input_head()))
+
+
+def standard_input_head() -> bytearray:
+    """Return the first `HEAD_BYTES` that were read from standard input, without reading more."""
+    return _head_of(sys.stdin)
+
+
+@lru_cache(maxsize=1)
+def _head_of(_stream: object) -> bytearray:
+    """Return the same buffer until ``sys.stdin`` is replaced, as the kubectl plugin does."""
+    return bytearray()
+
+
+class _CopyingReader(io.RawIOBase):
+    """A stream that copies its first bytes to `head`, because a pipe cannot be read again."""
+
+    def __init__(self, stream: BinaryIO, head: bytearray) -> None:
+        self.stream = cast("io.BufferedReader", stream)
+        self.head = head
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        chunk = self.stream.read1(min(len(buffer), 1 << 16))
+        buffer[: len(chunk)] = chunk
+        self.head.extend(chunk[: HEAD_BYTES - len(self.head)])
+        return len(chunk)
 
 
 def has_unread_input(names: Iterable[str | None], *, includes_idle: bool) -> bool:
