@@ -47,8 +47,20 @@ def _explain_unknown_option(name: str, ctx: click.Context) -> str:
         return f"{name} is not supported; use '-o {name.removeprefix('--')}'"
     if long_name(name) in PLUGIN_OPTIONS and ctx.info_name in COMMAND_INPUTS:
         return f"{name} is an option of 'kubectl memqos {ctx.info_name}'"
+    if hint := _suggest_reader(name, ctx):
+        return f"No such option {name!r}. {hint}"
     hint = _suggest_spelling(name, options) or _name_other_commands(name, ctx)
     return f"No such option {name!r}; {hint}".removesuffix("; ")
+
+
+def _suggest_reader(name: str, ctx: click.Context) -> str:
+    """Name the command for a file that was passed without a command, or with an unknown -f."""
+    words = [word for item in ctx.meta.get("arguments", ()) for word in item.split("=", 1)]
+    if ctx.command is cli:
+        return suggest_command(words) if COMMANDS.keys().isdisjoint(words) else ""
+    if name in ("-f", "--filename"):
+        return suggest_command(value for option, value in zip(words, words[1:]) if option == name)
+    return ""
 
 
 def _options(command: click.Command, ctx: click.Context) -> list[str]:
