@@ -154,6 +154,17 @@ def test_error_in_piped_manifests_is_not_replaced_with_a_hint() -> None:
     assert "not YAML" in memqos("plan-cgroups", "-", stdin=data).err
 
 
+@pytest.mark.parametrize("command", ["lint", "doctor"])
+@pytest.mark.parametrize("file", ["Chart.yaml", "kustomization.yaml", "Kustomization"])
+def test_chart_or_kustomization_is_referred_to_plan_cgroups(
+    command: str, file: str, tmp_path: Path
+) -> None:
+    (tmp_path / file).write_text("{}")
+
+    for path in (tmp_path, tmp_path / file):
+        assert f"'memqos plan-cgroups {tmp_path}'" in memqos(command, path).err
+
+
 def test_two_arguments_of_measure_events_are_snapshots() -> None:
     result = memqos("measure-events", "before.tar.gz", "after.tar.gz")
 

@@ -194,7 +194,9 @@ def _run_hint(kind: FileKind, name: str | None) -> str:
 
 
 def _command_line(kind: FileKind, name: str | None) -> str:
-    argument = shlex.quote(name) if name and os.path.lexists(name) else "-"
+    from memqos.adapters.fs.file_kinds import path_to_pass  # noqa: PLC0415 - slow
+
+    argument = shlex.quote(path_to_pass(name)) if name and os.path.lexists(name) else "-"
     return f"memqos {_PLACES[kind].command} {argument}"
 
 

@@ -27,6 +27,8 @@ from memqos.memory_manager.kubelet_log import is_kubelet_log, shows_failed_start
 
 _MAX_SEARCHED = 200
 _NODE_PATHS = ("proc", "sys", "var/lib", "etc/kubernetes", "memory.stat", "memory_manager_state")
+#: These files make their directory a chart or a kustomization.
+_MARKERS = ("Chart.yaml", *KUSTOMIZATIONS)
 _CREATED = re.compile(rb'\b(?:uid|phase|containerStatuses)"?:')
 _KIND = re.compile(rb"""\bkind"?: {0,9}["']?(\w{1,63})""")
 _TOP_LEVEL_KIND = re.compile(rb"(?m)^" + _KIND.pattern)
@@ -48,13 +50,19 @@ def recognize_file(name: str) -> tuple[FileKind, ...]:
         if name == "-":
             data = decode_input(bytes(standard_input_head()), name, limit=MAX_LOG_BYTES)
             return () if is_tar(data) else _recognize_content(data, name)
-        if os.path.isdir(name):
-            return (FileKind.MANIFESTS,) if _holds_manifests(name) else ()
+        if os.path.isdir(path := path_to_pass(name)):
+            return (FileKind.MANIFESTS,) if _holds_manifests(path) else ()
         if os.path.isfile(name):
             if _is_snapshot(name):
                 return (FileKind.SNAPSHOT,)
             return _recognize_content(read_input(name, limit=MAX_LOG_BYTES), name)
     return ()
+
+
+def path_to_pass(name: str) -> str:
+    """Return the directory of a Chart.yaml or a kustomization file, and any other path as is."""
+    directory, file = os.path.split(name)
+    return (directory or ".") if file in _MARKERS and os.path.isfile(name) else name
 
 
 def _recognize_content(data: bytes, name: str) -> tuple[FileKind, ...]:
@@ -70,7 +78,7 @@ def _holds_manifests(directory: str) -> bool:
     if any(os.path.exists(os.path.join(directory, path)) for path in _NODE_PATHS):
         return False
     for path in islice(_manifest_candidates(directory), _MAX_SEARCHED):
-        if os.path.basename(path) in ("Chart.yaml", *KUSTOMIZATIONS):
+        if os.path.basename(path) in _MARKERS:
             return True
         with suppress(MemqosError):
             if _recognize_pods(read_input(path, limit=HEAD_BYTES)) == (FileKind.MANIFESTS,):
@@ -81,7 +89,9 @@ def _holds_manifests(directory: str) -> bool:
 def _manifest_candidates(directory: str) -> Iterator[str]:
     for parent, folders, files in islice(os.walk(directory), _MAX_SEARCHED):
         folders[:] = sorted(name for name in folders if not name.startswith("."))
-        names = sorted(name for name in files if name.endswith((".yaml", ".yml", ".json")))
+        names = sorted(
+            name for name in files if name in _MARKERS or name.endswith((".yaml", ".yml", ".json"))
+        )
         yield from filter(os.path.isfile, (os.path.join(parent, name) for name in names))
 
 
