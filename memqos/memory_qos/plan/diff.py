@@ -6,7 +6,7 @@ Running pods and containers keep their values until kubelet or the runtime write
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from attrs import evolve
 
@@ -63,6 +63,7 @@ def changes_between(old: Plan, new: Plan) -> tuple[PlanChange, ...]:
     """List the cgroup files that change when a running node switches to a new plan."""
     current = {cgroup.role: cgroup for cgroup in old.cgroups}
     proposed = {cgroup.role: cgroup for cgroup in new.cgroups}
+    ends_estimate = old.allocatable.is_estimate and not new.allocatable.is_estimate
     changes = []
     for role, cgroup in {**current, **proposed}.items():
         written = current[role].all_files if role in current else {}
@@ -80,6 +81,13 @@ def changes_between(old: Plan, new: Plan) -> tuple[PlanChange, ...]:
                     continue
             elif before == after:
                 continue
+            elif (
+                ends_estimate and file == "memory.high" and _rises_without_limit(written, planned)
+            ):
+                # The estimate is too low, so the real value can also fall or stay the same.
+                if _high_settings(old) == _high_settings(new):
+                    continue
+                before = UNKNOWN
             when = update_event(
                 role.partition(":")[0],
                 file,
@@ -90,6 +98,18 @@ def changes_between(old: Plan, new: Plan) -> tuple[PlanChange, ...]:
                 when = When.KUBELET_START if before is None else When.NEVER
             changes.append(PlanChange(role, cgroup.path, file, before, after, when))
     return tuple(changes)
+
+
+def _rises_without_limit(written: Mapping[str, str], planned: Mapping[str, str]) -> bool:
+    """Return whether a cgroup without a limit stays throttled, at a higher memory.high."""
+    before, after = written.get("memory.high", "max"), planned.get("memory.high", "max")
+    if "memory.max" in written or after == "max":
+        return False
+    return parse_size(before) < parse_size(after)
+
+
+def _high_settings(plan: Plan) -> tuple[float | None, int]:
+    return plan.config.factor, plan.config.reserved_bytes
 
 
 def tightens_throttling(old: Plan, new: Plan, changes: Sequence[PlanChange]) -> bool:
@@ -108,10 +128,9 @@ def tightens_throttling(old: Plan, new: Plan, changes: Sequence[PlanChange]) -> 
         return reserves_more or adds_best_effort
     if reserves_more and any("memory.high" in item.unknown_files for item in new.cgroups):
         return True
-    if reserves_more and old.allocatable.is_estimate:
-        # The old values are too low, so they can appear to rise.
-        return any(change.file == "memory.high" for change in changes)
-    return any(_lowers_high(change) for change in changes if change.before != UNKNOWN)
+    return any(
+        _lowers_high(change) for change in changes if reserves_more or change.before != UNKNOWN
+    )
 
 
 def change_findings(old: Plan, new: Plan, changes: Sequence[PlanChange]) -> Iterator[Finding]:
