@@ -4,6 +4,9 @@ PYTHON ?= $(shell python3.11 -c "" 2>/dev/null && echo python3.11 || echo python
 PYTEST_ARGS ?= -n2
 SECONDS ?= 60
 SEED ?= 0
+JOBS ?= 2
+PACKAGE ?= memqos/core
+TESTS ?= $(PACKAGE:memqos/%=tests/unit/%)
 
 VENV := .venv
 BIN := $(VENV)/bin
@@ -62,10 +65,9 @@ fuzz: $(STAMP) ## Fuzz the parsers and commands (SECONDS=60, SEED=0)
 	$(BIN)/python tests/fuzz/run.py --seconds $(SECONDS) --seed $(SEED)
 	$(BIN)/python tests/fuzz/run.py --deep --seconds $(SECONDS) --seed $(SEED)
 
-mutants: $(STAMP) ## Run mutation tests on the core rules
+mutants: $(STAMP) ## Run mutation tests (PACKAGE=memqos/core)
 	@$(INSTALL) --group mutants
-	$(BIN)/mutmut run
-	@$(BIN)/mutmut results | sed '/not checked/d; s/:.*//' | xargs -rn1 $(BIN)/mutmut show
+	$(BIN)/python -m hack.run_mutants $(PACKAGE) $(TESTS) --jobs $(JOBS)
 
 lint: $(STAMP) ## Check format, lint, types and import boundaries
 	$(BIN)/ruff format --check
