@@ -52,3 +52,16 @@ def test_compare_drift_names_an_invalid_argument(
 ) -> None:
     with pytest.raises(error, match=message):
         compare_drift(recorded, {0: 1}, tolerance_bytes=tolerance)
+
+
+def test_compare_drift_lists_the_failing_nodes_in_order() -> None:
+    result = compare_drift({8: 5, 1: 5, 0: 5}, {8: 7, 1: 3, 0: 6}, tolerance_bytes=1)
+
+    assert result.exceeded_nodes == (1, 8)
+
+
+def test_compare_drift_needs_a_node_on_only_one_side() -> None:
+    assert compare_drift({}, {8: 5, 1: 5}).added_nodes == (1, 8)
+    assert compare_drift({8: 5, 1: 5}, {}).removed_nodes == (1, 8)
+    with pytest.raises(InputError, match="empty"):
+        compare_drift({}, {})

@@ -3,7 +3,7 @@
 from typing import Any
 
 import pytest
-from attrs import evolve
+from attrs import asdict, evolve
 
 from memqos import Candidate, OOMPolicy, evaluate_trigger, select_victim
 from memqos.errors import InputError
@@ -48,3 +48,29 @@ def test_changed_copy_of_a_policy_keeps_its_compiled_expressions() -> None:
     policy = OOMPolicy(ranking="1.0")
 
     assert evolve(policy, strict=False).ranking is policy.ranking
+
+
+def test_default_policy_follows_the_newest_talos() -> None:
+    policy, release = OOMPolicy(), parse_config(talos="1.14.0")
+
+    assert (policy.trigger, policy.ranking) == (release.trigger, release.ranking)
+    assert (policy.strict, policy.has_default_ranking) == (True, True)
+    assert asdict(policy.talos) == {
+        "version": None,
+        "default_trigger": release.trigger.text,
+        "has_qos_variables": True,
+        "has_class_ordering": True,
+        "spares_zero_scores": True,
+        "needs_both_expressions": False,
+        "ignored_classes": (),
+        "legacy_cel": False,
+        "warning": None,
+    }
+
+
+@pytest.mark.parametrize("name", ["trigger", "ranking", "strict", "talos"])
+def test_policy_names_an_argument_that_it_cannot_use(name: str) -> None:
+    arguments: dict[str, Any] = {name: 1}
+
+    with pytest.raises(TypeError, match=rf"\b{name}\b"):
+        OOMPolicy(**arguments)

@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from memqos import OOMPolicy, evaluate_trigger
+from memqos.core.trigger import ClauseValue, clause_values
 from memqos.errors import InputError
 from memqos.oom import parse_config
 
@@ -22,6 +23,12 @@ STALL = {"d_qos_memory_full_total": {"System": 500.0}, "qos_memory_full_avg10": 
         ({"time_since_trigger": timedelta(seconds=5)}, [True, True, False]),
         ({"time_since_trigger": timedelta(seconds=5, microseconds=1)}, [True, True, True]),
         ({"time_since_trigger": timedelta.max}, [True, True, True]),
+        ({"time_since_trigger": timedelta(0)}, [True, True, False]),
+        ({"d_qos_memory_full_total": {"System": 375.01}}, [True, True, True]),
+        ({"d_qos_memory_full_total": {"Podruntime": 750}}, [False, True, True]),
+        ({"d_qos_memory_full_total": {"Podruntime": 750.01}}, [True, True, True]),
+        ({"qos_memory_full_avg10": {"System": 2, "Podruntime": 3}}, [True, False, True]),
+        ({"qos_memory_full_avg10": {"System": 2, "Podruntime": 3.01}}, [True, True, True]),
     ],
 )
 def test_default_trigger_fires_above_all_thresholds(
@@ -43,7 +50,9 @@ def test_omitted_class_is_zero() -> None:
 def test_guaranteed_pods_count_only_if_talos_measures_them(talos: str, fires: bool) -> None:
     config = parse_config(trigger="qos_memory_current[Guaranteed] > 0.0", talos=talos)
 
-    assert evaluate_trigger({"qos_memory_current": {"Guaranteed": 1}}, config).fires is fires
+    result = evaluate_trigger({"qos_memory_current": {"Guaranteed": 1}}, config)
+
+    assert (result.fires, result.error) == (fires, None)
 
 
 @pytest.mark.parametrize(
@@ -76,3 +85,55 @@ def test_failing_expression_does_not_fire_and_gives_its_error() -> None:
     result = evaluate_trigger({"qos_memory_current": {}}, config)
 
     assert (result.fires, result.error) == (False, "no such key: 7")
+
+
+@pytest.mark.parametrize(
+    ("variables", "nanoseconds"),
+    [
+        ({"time_since_trigger": timedelta(microseconds=3)}, 3000),
+        ({"time_since_trigger": timedelta(microseconds=2**53 + 1)}, (2**53 + 1) * 1000),
+        ({"time_since_trigger": timedelta.max}, 2**63 - 1),
+        ({}, 2**63 - 1),
+    ],
+)
+def test_time_since_the_trigger_is_at_most_the_largest_go_duration(
+    variables: dict[str, timedelta], nanoseconds: int
+) -> None:
+    policy = OOMPolicy(trigger=f"time_since_trigger == duration('{nanoseconds}ns')")
+
+    assert evaluate_trigger(variables, policy).fires
+
+
+def test_true_clause_fires_although_another_fails() -> None:
+    policy = OOMPolicy(trigger="1 / 0 == 1 || memory_full_avg10 == 2.5")
+
+    result = evaluate_trigger({"memory_full_avg10": 2.5}, policy)
+
+    assert (result.fires, result.error) == (True, None)
+    assert result.clauses == (
+        ClauseValue("1 / 0 == 1", None),
+        ClauseValue("memory_full_avg10 == 2.5", True),
+    )
+
+
+def test_clauses_have_no_values_without_a_sample() -> None:
+    assert clause_values(OOMPolicy(trigger="true").trigger, {}) == ()
+
+
+def test_misspelled_variable_gets_a_suggestion() -> None:
+    with pytest.raises(InputError, match="memory_full_avg10"):
+        evaluate_trigger({"memory_ful_avg10": 1.0})
+
+
+@pytest.mark.parametrize(
+    ("variables", "path"),
+    [
+        ({"memory_full_avg10": float("inf")}, "memory_full_avg10"),
+        ({"qos_memory_current": {"System": float("inf")}}, "qos_memory_current[System]"),
+    ],
+)
+def test_error_has_the_path_of_an_infinite_value(variables: dict[str, Any], path: str) -> None:
+    with pytest.raises(InputError) as raised:
+        evaluate_trigger(variables)
+
+    assert raised.value.path == path

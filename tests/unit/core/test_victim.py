@@ -11,11 +11,14 @@ from memqos.core._expression import OOMClass
 from memqos.core.victim import (
     Candidate,
     Eligibility,
+    ScoredCandidate,
     Selection,
+    in_kill_order,
     score_candidate,
     select_victim,
 )
 from memqos.errors import InputError
+from memqos.oom import parse_config
 
 
 LOW, HIGH = OOMClass.BESTEFFORT, OOMClass.GUARANTEED
@@ -44,6 +47,9 @@ def victim(selection: Selection) -> str | None:
         ),
         ("0.0", {"memory_max": 7}, (0.0, None, "score-not-positive")),
         ("1.0", {"is_protected": True}, (1.0, None, "never")),
+        ("0.001", {}, (0.001, None, "eligible")),
+        ("double(memory_max.value())", {"memory_max": 0}, (0.0, None, "score-not-positive")),
+        ("double(memory_max.value())", {"memory_max": 2**64 - 1}, (2.0**64, None, "eligible")),
         (
             "double(memory_current.value())",
             {"is_protected": True},
@@ -57,6 +63,7 @@ def test_candidate_gets_the_expected_score_and_eligibility(
     candidate = Candidate(PATH, OOMClass.BESTEFFORT, **sizes)
     scored = score_candidate(candidate, OOMPolicy(ranking=ranking))
     assert (scored.score, scored.error, scored.eligibility) == expected
+    assert scored.candidate is candidate
 
 
 @pytest.mark.parametrize(
@@ -109,6 +116,9 @@ def test_select_victim_takes_plain_data(spelling: Any) -> None:
         (("a", "Burstable", "1Gi"), TypeError, "memory_current is of type str"),
         (("a", "Burstable", True), TypeError, "memory_current is of type bool"),
         (("a", "Burstable", 1, -1), InputError, "memory_peak must be between 0"),
+        (("a", "Burstable", 1, 1, 2**64), InputError, "memory_max must be between 0"),
+        (("a", 1), TypeError, "^oom_class is of type int"),
+        ((1, "Burstable"), TypeError, "^path is of type int"),
     ],
 )
 def test_candidate_rejects_wrong_type_or_range(
@@ -126,3 +136,82 @@ def test_candidate_whose_ranking_fails_is_skipped(peak: int | None, expected: st
 
     assert (victim(selection), selection.error) == (expected, "optional.none() dereference")
     assert select_victim(candidates).error is None
+
+
+@pytest.mark.parametrize(
+    ("oom_class", "usage", "limit", "score", "eligibility"),
+    [
+        ("BestEffort", 10, None, 10, "eligible"),
+        ("BestEffort", None, None, 0, "score-not-positive"),
+        ("Burstable", 10, None, 5, "eligible"),
+        ("Burstable", 10, 20, 0, "limited"),
+        ("Guaranteed", 10, 20, 0, "limited"),
+        ("Guaranteed", 10, None, 0, "score-not-positive"),
+        ("Podruntime", 10, None, 0, "score-not-positive"),
+        ("System", 10, None, 0, "score-not-positive"),
+    ],
+)
+def test_default_ranking_weighs_the_usage_of_cgroups_without_a_limit(
+    oom_class: Any, usage: int | None, limit: int | None, score: int, eligibility: str
+) -> None:
+    (scored,) = select_victim([Candidate("a", oom_class, usage, memory_max=limit)]).scored
+
+    assert (scored.score, scored.eligibility) == (score, eligibility)
+
+
+@pytest.mark.parametrize(
+    ("strict", "order", "eligibility"),
+    [(True, "dcbea", "a-less-important-class-goes-first"), (False, "bdeca", "eligible")],
+)
+def test_kill_order_follows_the_score_within_or_across_classes(
+    strict: bool, order: str, eligibility: str
+) -> None:
+    candidates = [
+        Candidate("a", "Burstable", 900, memory_max=1000),
+        Candidate("b", "Burstable", 100),
+        Candidate("c", "BestEffort", 10),
+        Candidate("d", "BestEffort", 20),
+        Candidate("e", "Burstable", 30),
+    ]
+
+    selection = select_victim(candidates, OOMPolicy(strict=strict))
+
+    assert [item.path for item in in_kill_order(selection)] == list(order)
+    assert (victim(selection), selection.tied, selection.strict) == (order[0], (), strict)
+    assert [item.eligibility for item in selection.scored[:2]] == ["limited", eligibility]
+
+
+@pytest.mark.parametrize("strict", [True, False])
+def test_selection_without_candidates_is_empty(strict: bool) -> None:
+    selection = select_victim([], OOMPolicy(strict=strict))
+
+    assert selection == Selection(victim=None, scored=(), tied=(), strict=strict)
+
+
+@pytest.mark.parametrize(
+    ("talos", "order", "eligible"),
+    [("1.13.3", "cba", [True, True, True]), ("1.13.4", "cab", [False, False, True])],
+)
+def test_only_an_old_talos_kills_a_cgroup_without_a_positive_score(
+    talos: str, order: str, eligible: list[bool]
+) -> None:
+    policy = parse_config(
+        trigger="true", ranking="{'a': -1.0, 'b': 0.0, 'c': 0.5}[path]", talos=talos
+    )
+
+    selection = select_victim([Candidate(path, LOW) for path in "abc"], policy)
+
+    assert [item.eligible for item in selection.scored] == eligible
+    assert [item.path for item in in_kill_order(selection)] == list(order)
+
+
+def test_guaranteed_pod_gets_no_score_before_talos_1_14() -> None:
+    candidate = Candidate("a", "Guaranteed", 10)
+
+    scored = score_candidate(candidate, parse_config(talos="1.13.6"))
+
+    assert scored == ScoredCandidate(candidate, None, None, Eligibility("class-ignored"))
+
+
+def test_selection_is_strict_by_default() -> None:
+    assert select_victim([]) == Selection(victim=None, scored=())
