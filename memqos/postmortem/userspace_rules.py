@@ -44,9 +44,8 @@ _HANDLER_ADVICE = {
 }
 # How long the default trigger waits after a kill, since Talos 1.13.6 and 1.12.10.
 _TALOS_WAIT_SECONDS = 5
-# An evicted container may leak if it used at least this much, and this many times its request.
-_RUNAWAY_BYTES = 1 << 30
-_RUNAWAY_RATIO = 4
+# An evicted container may leak if it used at least one of these (bytes, multiple of its request).
+_RUNAWAY_THRESHOLDS = ((1 << 30, 4), (16 << 30, 2))
 _BEST_EFFORT = "By default, BestEffort pods like this one have the highest weight."
 _NOT_ELIGIBLE = (
     "The default ranking does not choose {victim}. The node may use a custom ranking, or the "
@@ -175,7 +174,8 @@ def find_runaway(eviction: Eviction) -> ContainerUsage | None:
     runaways = (
         item
         for item in eviction.containers
-        if _bytes(item.usage) >= max(_RUNAWAY_BYTES, _RUNAWAY_RATIO * _bytes(item.request))
+        for size, ratio in _RUNAWAY_THRESHOLDS
+        if _bytes(item.usage) >= max(size, ratio * _bytes(item.request))
     )
     return max(runaways, key=lambda item: _bytes(item.usage), default=None)
 

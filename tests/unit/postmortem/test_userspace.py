@@ -108,7 +108,15 @@ def test_event_table_row_gives_the_reason(reason: str, advice: str) -> None:
 
 @pytest.mark.parametrize(
     ("usage", "requested", "may_leak"),
-    [("12Gi", "256Mi", True), ("12Gi", "0", True), ("12Gi", "8Gi", False), ("90Mi", "8Mi", False)],
+    [
+        ("12Gi", "256Mi", True),
+        ("12Gi", "0", True),
+        ("12Gi", "8Gi", False),
+        ("90Mi", "8Mi", False),
+        ("46Gi", "15Gi", True),
+        ("46Gi", "32Gi", False),
+        ("3Gi", "1Gi", False),
+    ],
 )
 def test_leak_is_suspected_for_gigabytes_and_many_times_the_request(
     usage: str, requested: str, may_leak: bool
