@@ -31,23 +31,45 @@ class KillsAtLimit(NamedTuple):
     kills: dict[int, Incident]
 
 
-def find_rising_limits(kills: Mapping[int, Incident]) -> Iterator[list[KillsAtLimit]]:
+class _Span(NamedTuple):
+    first: float
+    last: float
+
+
+def find_rising_limits(
+    kills: Sequence[Incident], candidates: Iterable[int]
+) -> Iterator[list[KillsAtLimit]]:
     """Yield the history of each workload that was killed again at a higher limit, oldest first.
 
-    `kills` has the kills whose cause is process memory, by their index in the log.
+    `candidates` has the indexes of the kills whose cause is process memory. The other kills only
+    show when their pods ran.
     """
     by_process: dict[str, dict[Hashable, KillsAtLimit]] = defaultdict(dict)
-    for index, kill in kills.items():
+    for index in candidates:
+        kill = kills[index]
         event, limit = kill.event, kill.event.limit_bytes
         if limit and kill.is_own_limit and (event.victim or parse_log_time(event.when)):
             stages = by_process[event.victim.name if event.victim else ""]
             workload = _owner(kill) or (kill.pod_name and workload_name(kill.pod_name))
             stages.setdefault((workload, limit), KillsAtLimit(limit, {})).kills[index] = kill
+    spans = _spans(kills)
     for stages in by_process.values():
-        yield from (history for history in _histories(list(stages.values())) if len(history) > 1)
+        yield from (item for item in _histories(list(stages.values()), spans) if len(item) > 1)
 
 
-def _histories(stages: Sequence[KillsAtLimit]) -> list[list[KillsAtLimit]]:
+def _spans(kills: Sequence[Incident]) -> dict[str | None, _Span]:
+    """Return the times of the first and the last kill of each pod in the kernel's log."""
+    spans: dict[str | None, _Span] = {}
+    logged = {index: kill for index, kill in enumerate(kills) if kill.event.victim}
+    for index, time in _times(logged).items():
+        first, last = spans.get(kills[index].pod, (time, time))
+        spans[kills[index].pod] = _Span(min(first, time), max(last, time))
+    return spans
+
+
+def _histories(
+    stages: Sequence[KillsAtLimit], spans: Mapping[str | None, _Span]
+) -> list[list[KillsAtLimit]]:
     """Append the kills at each limit to the latest history that they continue."""
     times = _times({index: kill for stage in stages for index, kill in stage.kills.items()})
 
@@ -59,7 +81,9 @@ def _histories(stages: Sequence[KillsAtLimit]) -> list[list[KillsAtLimit]]:
         for history in reversed(histories[-_MAX_COMPARED_LIMITS:]):
             last = history[-1]
             is_later = max(times[index] for index in last.kills) < start(stage)
-            if is_later and last.limit_bytes < stage.limit_bytes and _is_one_workload(last, stage):
+            if not (is_later and _is_one_workload(last, stage, spans)):
+                continue
+            if last.limit_bytes < stage.limit_bytes:
                 history.append(stage)
                 break
         else:
@@ -74,7 +98,9 @@ def _times(kills: Mapping[int, Incident]) -> Mapping[int, float]:
     return known if len(known) == len(kills) else {index: index for index in kills}
 
 
-def _is_one_workload(earlier: KillsAtLimit, later: KillsAtLimit) -> bool:
+def _is_one_workload(
+    earlier: KillsAtLimit, later: KillsAtLimit, spans: Mapping[str | None, _Span]
+) -> bool:
     """Return whether the kills at two limits are probably those of the same container."""
     before, after = earlier.kills.values(), later.kills.values()
     old_names, new_names = (
@@ -85,12 +111,22 @@ def _is_one_workload(earlier: KillsAtLimit, later: KillsAtLimit) -> bool:
     if {kill.pod for kill in before} & {kill.pod for kill in after}:
         # The pod was either resized, or has several containers that run the same program.
         return not _limited(before).isdisjoint(_limited(after))
+    ends = [spans[kill.pod].last for kill in before if kill.pod in spans]
+    starts = [spans[kill.pod].first for kill in after if kill.pod in spans]
+    if any(map(_still_runs, before)) or (ends and starts and max(ends) > min(starts)):
+        return False  # The pods ran at the same time.
     old, new = next(iter(before)), next(iter(after))
     if _owner(old) and _owner(new):
         return _owner(old) == _owner(new)
     if any(kill.pod_exists for kill in before):
         return False
     return old.pod_name is None or workload_name(old.pod_name) == workload_name(new.pod_name or "")
+
+
+def _still_runs(kill: Incident) -> bool:
+    """Return whether the pod is listed, and has neither finished nor been deleted."""
+    pod = kill.manifest or (kill.event.termination.manifest if kill.event.termination else None)
+    return pod is not None and pod.active and not pod.is_being_deleted
 
 
 def _limited(kills: Iterable[Incident]) -> set[tuple[str | None, str | None]]:

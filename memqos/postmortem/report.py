@@ -488,10 +488,10 @@ def _workload(incident: Incident) -> str:
 def _with_group_keys(kills: Sequence[KillExplanation]) -> list[tuple[Hashable, KillExplanation]]:
     """Give each kill the key of its group. Kills at rising limits are one possible leak."""
     keyed = [(_group_key(kill), kill) for kill in kills]
-    candidates = {
-        index: kill for index, kill in enumerate(kills) if kill.diagnoses[0].rule is PROCESS_MEMORY
-    }
-    for *earlier, latest in find_rising_limits(candidates):
+    candidates = [
+        index for index, kill in enumerate(kills) if kill.diagnoses[0].rule is PROCESS_MEMORY
+    ]
+    for *earlier, latest in find_rising_limits(kills, candidates):
         key = _group_key(kills[max(latest.kills)])
         for stage in earlier:
             for index in stage.kills:

@@ -1,6 +1,7 @@
 """Tests for kills that repeat. A kill is written as (seconds since boot, pod, limit in MiB)."""
 
 from collections.abc import Iterable
+from typing import Any
 
 import pytest
 
@@ -8,7 +9,7 @@ from memqos.manifests.pod import Pod
 from memqos.postmortem.incident import UNKNOWN_NODE, KnownNode
 from memqos.postmortem.parser import parse_log
 from memqos.postmortem.recurrence import find_series
-from memqos.postmortem.report import OOMAnalysis, explain_log
+from memqos.postmortem.report import OOMAnalysis, explain_log, explain_oom
 from tests.support.oom_logs import MIB, POD, UID, cgroup_report, log_text
 
 
@@ -17,14 +18,24 @@ A, B, C, D = (UID[:-1] + letter for letter in "abcd")
 DOUBLED = [(10, A, 64), (20, B, 128)]
 
 
+def replica(uid: str, **fields: Any) -> Pod:
+    return Pod(kind="Pod", namespace="a", name=uid, uid=uid, owner="db", **fields)
+
+
+def kernel_log(kills: Kills, name: str = "app") -> str:
+    text = ""
+    for time, uid, mib in kills:
+        report = log_text(
+            cgroup_report(POD, name=name, pid=time, anon=mib - 4), f"[{time:5}.000000] "
+        )
+        text += report.replace(UID, uid).replace("524288kB", f"{mib << 10}kB")
+    return text
+
+
 def analyze(
     kills: Kills, node: KnownNode = UNKNOWN_NODE, pods: list[Pod] | None = None
 ) -> OOMAnalysis:
-    text = ""
-    for time, uid, mib in kills:
-        report = log_text(cgroup_report(POD, pid=time, anon=mib - 4), f"[{time:5}.000000] ")
-        text += report.replace(UID, uid).replace("524288kB", f"{mib << 10}kB")
-    log = parse_log(text)
+    log = parse_log(kernel_log(kills))
     return explain_log(log, pods, source="-", is_talos=False, min_equals_max=None, node=node)
 
 
@@ -77,13 +88,28 @@ def test_series_needs_three_successive_pods_and_ends_after_three_gaps(
 
 
 @pytest.mark.parametrize(
-    ("kills", "limits_mib"), [(DOUBLED, [128]), ([*DOUBLED, (30, A, 64)], [64, 128])]
+    ("kills", "state", "limits_mib"),
+    [
+        (DOUBLED, {}, [64, 128]),
+        (DOUBLED, {"active": False}, [128]),
+        (DOUBLED, {"is_being_deleted": True}, [128]),
+        ([*DOUBLED, (30, A, 64)], {"active": False}, [64, 128]),
+    ],
 )
-def test_listed_replicas_whose_kills_interleave_are_separate_problems(
-    kills: Kills, limits_mib: list[int]
+def test_listed_replicas_that_ran_at_the_same_time_are_separate_problems(
+    kills: Kills, state: dict[str, Any], limits_mib: list[int]
 ) -> None:
-    pods = [Pod(kind="Pod", namespace="a", name=uid, uid=uid, owner="db") for uid in (A, B)]
-
-    findings = analyze(kills, pods=pods).report.findings
+    findings = analyze(kills, pods=[replica(A, **state), replica(B)]).report.findings
 
     assert [item.evidence["limit_bytes"] // MIB for item in findings] == limits_mib
+
+
+@pytest.mark.parametrize(
+    ("other", "may_leak"), [((30, A, 64), False), ((5, B, 128), False), ((5, A, 64), True)]
+)
+def test_kill_of_another_process_can_show_that_pods_ran_at_the_same_time(
+    other: tuple[int, str, int], may_leak: bool
+) -> None:
+    analysis = explain_oom(kernel_log(DOUBLED) + kernel_log([other], "sh"))
+
+    assert any(kill.may_leak for kill in analysis.events) is may_leak
