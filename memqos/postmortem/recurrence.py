@@ -86,6 +86,10 @@ def _histories(
             if last.limit_bytes < stage.limit_bytes:
                 history.append(stage)
                 break
+            if last.limit_bytes == stage.limit_bytes and len(history) > 1:
+                # A pod with a known name has replaced one whose name is unknown.
+                history[-1] = KillsAtLimit(last.limit_bytes, {**stage.kills, **last.kills})
+                break
         else:
             histories.append([stage])
     return histories

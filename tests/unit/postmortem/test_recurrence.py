@@ -113,3 +113,9 @@ def test_kill_of_another_process_can_show_that_pods_ran_at_the_same_time(
     analysis = explain_oom(kernel_log(DOUBLED) + kernel_log([other], "sh"))
 
     assert any(kill.may_leak for kill in analysis.events) is may_leak
+
+
+def test_leak_follows_a_pod_that_was_recreated_at_the_higher_limit() -> None:
+    (finding,) = analyze([*DOUBLED, (30, C, 128)], pods=[replica(C)]).report.findings
+
+    assert (finding.pod, finding.evidence["earlier_limit_bytes"]) == (f"Pod/a/{C}", 64 * MIB)
