@@ -307,7 +307,11 @@ def explain_log(
     by_key: dict[Hashable, list[KillExplanation]] = defaultdict(list)
     for key, explanation in keyed:
         by_key[key].append(explanation)
-    grouped = (group_events(events, source) for events in by_key.values())
+    grouped = (
+        group_events(events, source)
+        for similar in by_key.values()
+        for events in _split_by_edit(similar)
+    )
     groups = tuple(sorted(grouped, key=lambda group: group.count, reverse=True))
     notes = list(filter(None, map(_page_size_note, incidents)))
     unparsed = Note(f"lines that mention a kill in an unsupported format: {log.unparsed_lines}")
@@ -523,6 +527,37 @@ def _group_key(kill: KillExplanation) -> Hashable:
     )
     holder = event.action and (event.action.largest_class, fired_on_node_pressure(event.action))
     return kill.workload, identity, event.killer, trigger, reason, holder, kill.diagnoses[0].code
+
+
+def _split_by_edit(kills: Sequence[KillExplanation]) -> Iterable[list[KillExplanation]]:
+    """Separate similar kills that need different edits, as two containers with equal limits do.
+
+    The name of a container is soon lost after it restarts. A kill without an edit therefore joins
+    the latest one that has an edit, preferably with the same pod and process.
+    """
+
+    def traits(kill: KillExplanation) -> tuple[Hashable, ...]:
+        process = kill.event.victim.name if kill.event.victim else ""
+        return (kill.pod, process), process, None
+
+    limits = list(map(_edited_limit, kills))
+    latest = {
+        trait: limit for kill, limit in zip(kills, limits) if limit for trait in traits(kill)
+    }
+    parts: dict[Hashable, list[KillExplanation]] = defaultdict(list)
+    for kill, limit in zip(kills, limits):
+        likely = (latest[trait] for trait in traits(kill) if trait in latest)
+        parts[limit or next(likely, None)].append(kill)
+    return parts.values()
+
+
+def _edited_limit(kill: KillExplanation) -> tuple[str, str] | None:
+    """Return the workload and the field of the limit that the advice edits, if it has an edit."""
+    edits = kill.diagnoses[0].advice.edits
+    if not (kill.is_own_limit and kill.pod_name and edits):
+        return None
+    workload = kill.workload if _has_pod_name(kill) else workload_name(kill.pod_name)
+    return workload, next(iter(edits[0].fields))
 
 
 def _skipped_checks(incident: Incident) -> Iterator[SkippedCheck]:

@@ -5,12 +5,12 @@ from typing import Any
 
 import pytest
 
-from memqos.manifests.pod import Pod
+from memqos.manifests.pod import Container, ContainerRole, Pod
 from memqos.postmortem.incident import UNKNOWN_NODE, KnownNode
 from memqos.postmortem.parser import parse_log
 from memqos.postmortem.recurrence import find_series
 from memqos.postmortem.report import OOMAnalysis, explain_log, explain_oom
-from tests.support.oom_logs import MIB, POD, UID, cgroup_report, log_text
+from tests.support.oom_logs import ID, MIB, POD, UID, cgroup_report, log_text
 
 
 Kills = Iterable[tuple[int, str, int]]
@@ -119,3 +119,33 @@ def test_leak_follows_a_pod_that_was_recreated_at_the_higher_limit() -> None:
     (finding,) = analyze([*DOUBLED, (30, C, 128)], pods=[replica(C)]).report.findings
 
     assert (finding.pod, finding.evidence["earlier_limit_bytes"]) == (f"Pod/a/{C}", 64 * MIB)
+
+
+def test_containers_with_equal_limits_each_get_their_edit() -> None:
+    ids = {"web": "a" * 64, "proxy": "b" * 64}
+    containers = tuple(Container(name, ContainerRole.APP) for name in ids)
+    pod = replica(UID, containers=containers, ended_ids=tuple(ids.items()))
+    text = "".join(
+        log_text(cgroup_report(f"{POD}/{identifier}", name=name, pid=pid))
+        for pid, (name, identifier) in enumerate([("web", "c" * 64), *ids.items()], start=7)
+    )
+
+    findings = explain_oom(text, [pod]).report.findings
+
+    assert [(item.evidence["count"], item.advice.edits[0].fields) for item in findings] == [
+        (2, {"containers[web].resources.limits.memory": "1Gi"}),
+        (1, {"containers[proxy].resources.limits.memory": "1Gi"}),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("other", "targets"), [("a/db", ["Pod/a/web-0", "Pod/a/db"]), ("a/web-1", ["Pod/a/web-1"])]
+)
+def test_workloads_with_the_same_program_and_limit_each_get_their_edit(
+    other: str, targets: list[str]
+) -> None:
+    node = KnownNode(pod_names={A: "a/web-0", B: other}, container_names={ID: "app"})
+
+    findings = analyze([(10, A, 64), (20, B, 64)], node).report.findings
+
+    assert [item.advice.edits[0].target for item in findings] == targets
