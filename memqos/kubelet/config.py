@@ -85,6 +85,8 @@ class SourceFacts:
         missing_config_dir: The path in ``--config-dir``, if that directory does not exist.
         added_reservations: The fields among ``systemReserved``, ``kubeReserved`` and
             ``evictionHard`` that come from a provisioning tool, unless stated.
+        has_workload_memory: Whether a WorkloadResourceConfig of Talos sets memory, which makes
+            the memory in ``systemReserved`` unknown.
         found_at: The unusual location in which the file was found, relative to the node's root.
         faults: The reasons why kubelet cannot decode the files.
     """
@@ -99,6 +101,7 @@ class SourceFacts:
     shows_flags: bool = False
     missing_config_dir: str | None = None
     added_reservations: tuple[str, ...] = ()
+    has_workload_memory: bool = False
     faults: tuple[DecodeFault, ...] = ()
 
 

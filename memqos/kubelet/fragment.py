@@ -24,11 +24,11 @@ from memqos.kubelet.unread import NamedSetting
 
 API_VERSION: Final = "kubelet.config.k8s.io/v1beta1"
 KIND: Final = "KubeletConfiguration"
-_CONFIGZ: Final = "'kubectl get --raw /api/v1/nodes/NODE/proxy/configz'"
-CONFIGZ_HINT: Final = f"expected a KubeletConfiguration, as printed by {_CONFIGZ}"
+CONFIGZ_COMMAND: Final = "'kubectl get --raw /api/v1/nodes/NODE/proxy/configz'"
+CONFIGZ_HINT: Final = f"expected a KubeletConfiguration, as printed by {CONFIGZ_COMMAND}"
 SETTINGS_HINT: Final = (
     "pass kubelet's settings as a KubeletConfiguration or as flags, together with the "
-    f"reservations that the tool adds, or if kubelet runs, pass the output of {_CONFIGZ}"
+    f"reservations that the tool adds, or if kubelet runs, pass the output of {CONFIGZ_COMMAND}"
 )
 TALOS_CONFLICT: Final = (
     "Talos rejects a KubeletConfig document beside machine.kubelet; keep only one of them"
@@ -66,8 +66,6 @@ class ConfigFragment(SourceFacts):
         extends_file: Whether these flags go with a configuration file that they do not name.
         has_own_types: Whether a tool converts the values, so that kubelet's types do not apply.
         talos_sections: Which of Talos' two places for kubelet's settings the source has.
-        has_workload_memory: Whether a WorkloadResourceConfig of Talos sets memory, which makes
-            the memory in ``systemReserved`` unknown.
     """
 
     fields: Mapping[str, Any] | None = None
@@ -85,7 +83,6 @@ class ConfigFragment(SourceFacts):
     extends_file: bool = False
     has_own_types: bool = False
     talos_sections: frozenset[str] = frozenset()
-    has_workload_memory: bool = False
 
     @property
     def stated_settings(self) -> set[str]:

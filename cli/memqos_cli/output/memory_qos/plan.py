@@ -13,6 +13,8 @@ from attrs import evolve
 from memqos._util import counted, parse_int, sentence
 from memqos.advice import MissingInput
 from memqos.findings import Finding, Note, Severity, Status
+from memqos.kubelet.config import source_of
+from memqos.kubelet.fragment import CONFIGZ_COMMAND
 from memqos.memory_qos import Plan, PlannedCgroup
 from memqos.memory_qos.model import UNKNOWN, ChangeSummary, PlanChange
 from memqos.memory_qos.plan.planner import (
@@ -206,7 +208,7 @@ def _values_screen(plan: Plan, output: Output, *, has_config: bool) -> Screen | 
         )
     if any("memory.high" in cgroup.unknown_files for cgroup in plan.cgroups):
         needs = next(skipped_for_allocatable(plan)).needs
-        values = sections(values, _unknown_high_note(needs))
+        values = sections(values, _unknown_high_note(plan, needs))
         screen = evolve(screen, shown_inputs=[needs])
     body = sections(overview, values, _changes(plan, exact=output.is_wide))
     header = _state(plan, output)
@@ -356,10 +358,14 @@ def _most_relevant(cgroups: Sequence[PlannedCgroup], plan: Plan) -> list[Planned
     return [cgroups[index] for index in sorted(indexes)]
 
 
-def _unknown_high_note(needs: MissingInput) -> str:
+def _unknown_high_note(plan: Plan, needs: MissingInput) -> str:
+    reason, hint = "the node's capacity or a reservation is unknown", PLAN_HINTS[needs]
+    if needs is MissingInput.RESERVATIONS and source_of(plan.config.kubelet).has_workload_memory:
+        reason = "Talos derives the reservation from the WorkloadResourceConfig"
+        hint = f"Pass the output of {CONFIGZ_COMMAND} with --kubelet-config."
     return paragraph(
-        f"HIGH is not calculated ({UNKNOWN}) for containers without a limit, because the node's "
-        f"capacity or a reservation is unknown. {PLAN_HINTS[needs]}"
+        f"HIGH is not calculated ({UNKNOWN}) for containers without a limit, because {reason}. "
+        f"{hint}"
     )
 
 
