@@ -16,7 +16,6 @@ from memqos.core.calculator import request_protection
 from memqos.findings import Finding, Note, Report, Rule, Severity, Status, expand_findings
 from memqos.formats.timestamps import parse_log_time
 from memqos.kubelet.config import ALLOCATABLE_AVAILABLE, MEMORY_AVAILABLE
-from memqos.memory_manager.validate import threshold_warning
 from memqos.qos import QOSClass
 from memqos.quantity import format_bytes
 from memqos.rules import memory_qos as rules
@@ -157,9 +156,9 @@ def unreadable_area(name: AreaName, reason: Note) -> Area:
 def startup_area(validation: CheckpointValidation, *, is_running: bool | None) -> Area:
     """Summarize kubelet's startup checks. `is_running` is None if it is unknown."""
     report = validation.report
-    if validation.inputs and not report.failures():  # Then `reboot_area` has it as a finding.
-        warning = threshold_warning(validation.inputs)
-        report = evolve(report, notes=[note for note in report.notes if note.message != warning])
+    if not report.failures():  # Then `reboot_area` reports the risk.
+        others = [item for item in report.findings if item != validation.reboot_risk]
+        report = evolve(report, findings=others)
     if report.status() is Status.UNKNOWN:
         return Area(AreaName.STARTUP, "the check is incomplete", report)
     if validation.result.starts:

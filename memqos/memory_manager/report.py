@@ -44,7 +44,6 @@ from memqos.memory_manager.validate import (
     ValidationInput,
     coverage_of,
     seen_state_files,
-    threshold_warning,
 )
 from memqos.quantity import bytes_quantity
 from memqos.rules import memory_manager as rules
@@ -105,7 +104,8 @@ class CheckpointValidation:
         inputs: The node, or None if the result comes from a kubelet log.
         image: The kernel image, if known.
         pod_names: The known ``namespace/name`` of each pod, by UID.
-        reboot_risk: The ``stays-down`` warning, if it applies. It is not part of `report`.
+        reboot_risk: The ``stays-down`` warning, if it applies. It is also in `report` only if
+            it is about a percentage in ``evictionHard``.
     """
 
     report: Report
@@ -260,6 +260,10 @@ def report_validation(
     if inputs.config is not None:
         is_node = coverage_of(inputs).is_node or inputs.checkpoint is not None
         findings += misspellings(inputs.config, inputs.minor_version, is_node=is_node)
+    threshold_risk = _threshold_risk(inputs, result, risk if result.starts else None)
+    # The cause of a wrong total already explains the percentage.
+    if threshold_risk and not any(failed.reason in WRONG_TOTAL for failed, _ in failures):
+        findings.append(threshold_risk)
     notes = [*inputs.notes, *node.notes, *result.notes]
     if remedy.action is Action.NONE:
         notes += state_notes(inputs)
@@ -277,7 +281,7 @@ def report_validation(
         inputs=inputs,
         image=inputs.kernel_image,
         pod_names=node.pod_names,
-        reboot_risk=_threshold_risk(inputs, result, risk) or risk,
+        reboot_risk=threshold_risk or risk,
     )
 
 
@@ -325,7 +329,7 @@ def _threshold_risk(
     stay valid. It also includes the fix of `drift_risk`, because a safe reboot needs both.
     """
     config = inputs.config
-    if config is None or not threshold_warning(inputs):
+    if not (config and config.has_relative_threshold and config.memory_manager_policy == "Static"):
         return None
     message = (
         f"memory.available in evictionHard is {config.memory_available} of the node's memory, "

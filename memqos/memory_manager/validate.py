@@ -212,8 +212,6 @@ class ValidationInput:
     def _warnings(self) -> Iterator[str]:
         if isinstance(self._loaded, LoadedCheckpoint) and self._loaded.dropped_pod_entries:
             yield "kubelet drops the podEntries of the checkpoint because it loads the file as v1"
-        if warning := threshold_warning(self):
-            yield warning
         is_rejected = kubelet_has(self.minor_version, Feature.NO_CPU_CHECKPOINT_V1)
         if (self.version_assumed or not is_rejected) and is_first_format(
             self.cpu_checkpoint or b""
@@ -306,18 +304,6 @@ def coverage_of(inputs: ValidationInput) -> Coverage:
 def with_coverage(inputs: ValidationInput, **changes: Any) -> ValidationInput:
     """Return a copy with new values for attributes of its `Coverage`."""
     return evolve(inputs, _coverage=evolve(coverage_of(inputs), **changes))
-
-
-def threshold_warning(inputs: ValidationInput) -> str | None:
-    """Return a warning if the Static policy is combined with a percentage in ``evictionHard``."""
-    config = inputs.config
-    if not (config and config.has_relative_threshold and config.memory_manager_policy == "Static"):
-        return None
-    return (
-        f"evictionHard memory.available of {config.memory_available} changes "
-        "with MemTotal at each boot, so a fixed reservedMemory can become invalid; "
-        "use an absolute threshold"
-    )
 
 
 def seen_state_files(inputs: ValidationInput) -> tuple[str, ...]:

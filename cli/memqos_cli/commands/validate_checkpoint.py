@@ -13,7 +13,7 @@ from memqos.errors import InputError
 from memqos.memory_manager.prediction import NothingCheckedError, OtherMachineError
 from memqos.memory_manager.report import CheckpointContents
 from memqos.rules.kubelet import REJECTED
-from memqos.rules.memory_manager import CHECKPOINT
+from memqos.rules.memory_manager import CHECKPOINT, REBOOT
 from memqos_cli.installation import standalone_program
 from memqos_cli.options.kubelet import CheckpointCommand, checkpoint_options, read_node
 from memqos_cli.options.report import report_options
@@ -29,7 +29,7 @@ from memqos_cli.output.report import finish
 
 @click.command(cls=CheckpointCommand, kind="CheckpointValidation")
 @checkpoint_options
-@report_options((CHECKPOINT, REJECTED), "wide", "prometheus", *CI_FORMATS)
+@report_options((CHECKPOINT, REBOOT, REJECTED), "wide", "prometheus", *CI_FORMATS)
 def command(output: Output, textfile: MetricsFile | None, **options: Any) -> None:
     """Check whether kubelet accepts its Memory Manager checkpoint, and show how to fix it.
 

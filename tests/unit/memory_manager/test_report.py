@@ -76,7 +76,7 @@ def test_setting_of_a_newer_version_is_not_an_error_of_the_assumed_one(
                 "systemReserved": {"memory": "512Mi"},
                 "evictionHard": {"memory.available": "3.125%"},
             },
-            [],
+            ["stays-down"],
             [],
         ),
     ],

@@ -561,3 +561,12 @@ def test_restoring_the_named_hugepage_pools_keeps_the_checkpoint(tmp_path: Path)
     assert "DRIFT" not in screen
     assert len(writes) == 3
     assert memqos("validate-checkpoint", "--root", root).out.startswith("OK")
+
+
+@pytest.mark.parametrize("command", ["validate-checkpoint", "rebaseline-checkpoint", "doctor"])
+def test_percentage_in_eviction_hard_is_one_warning(command: str) -> None:
+    root = CASES / "doctor/percent-threshold-defeats-unit/with-unit"
+
+    (finding,) = memqos(command, "--root", root, "-o", "json").json["findings"]
+
+    assert (finding["code"], finding["severity"]) == ("stays-down", "warning")
