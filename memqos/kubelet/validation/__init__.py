@@ -56,9 +56,8 @@ def validate_config(
     gates = resolve_gates(config.feature_gates, minor_version, kep_6232=kep_6232)
     feature_errors = list(gate_errors(config, gates, minor_version))
     usable = config
-    if decide(
-        config, feature_errors
-    ).findings:  # Report what remains once the gates are corrected.
+    if decide(config, feature_errors).findings:
+        # Report what remains once the gates are corrected.
         usable = evolve(config, feature_gates=repair_gates(config.feature_gates, minor_version))
     feature_errors += gated_field_errors(usable, minor_version)
     errors = (

@@ -263,7 +263,10 @@ def later_failures(
         except MissingInputError:  # Whether there is another failure depends on unknown data.
             return
         # New reservations can invalidate a checkpoint that has no error of its own.
-        is_side_effect = not result.rejects_config and not _RESERVATIONS.isdisjoint(applied)
+        is_side_effect = not _RESERVATIONS.isdisjoint(applied) and (
+            result.reason in (Reason.SYSTEM_RESERVED_DIFFERS, *_ASSIGNMENTS)
+            or isinstance(result._cause, AssignmentFailure)
+        )
         if result.memory_checks_pass or is_side_effect:
             return
         yield result, evolve(remedy, explanation=_choose_remedy(inputs, result).explanation)

@@ -143,9 +143,13 @@ def test_checkpoint_does_not_hide_the_code_of_a_rejected_configuration() -> None
             inputs = evolve(first_start(config, None, MACHINE), checkpoint=checkpoint)
             report = report_validation(inputs, predict_startup(inputs)).report
             validated = {item.code for item in report.failures()}
-            # A checkpoint can show that an invalid policy stands for Static.
-            extra = {"reserved-memory-invalid"} if "manager-policy-invalid" in planned else set()
-            assert planned | extra == (validated - checkpoint_codes) | extra, config
+            expected = set(planned)
+            is_unknown = config.memory_manager_policy.lower() not in ("none", "static")
+            if is_unknown and b'"Static"' in (checkpoint or b""):
+                # The fix restores the checkpoint's policy, which has its own requirements.
+                static = plan_cgroups(evolve(config, memory_manager_policy="Static"), node)
+                expected |= {item.code for item in static.report.findings if item.prevents_startup}
+            assert validated - checkpoint_codes == expected, config
             if "reservation-exceeds-capacity" in planned:
                 seen |= validated
     assert seen > checkpoint_codes

@@ -94,9 +94,20 @@ def test_each_field_of_a_fix_has_a_finding_with_its_own_cause(
     assert not any("MemoryQos" in str(finding.evidence) for finding in others)
 
 
-def test_drift_behind_a_rejected_setting_has_its_own_finding() -> None:
-    node = static_node({"memoryThrottlingFactor": 90}, machine=machine((-MIB, MIB)))
+@pytest.mark.parametrize(
+    "fields",
+    [{"memoryThrottlingFactor": 90}, {"reservedMemory": []}, {"kubeReserved": {"cpu": "x"}}],
+)
+@pytest.mark.parametrize(
+    ("changes", "code"),
+    [
+        ({"machine": machine((-MIB, MIB))}, "total-differs"),
+        ({"checkpoint": b'{"policyName":'}, "checkpoint-invalid-json"),
+    ],
+)
+def test_checkpoint_error_behind_a_rejected_setting_has_its_own_finding(
+    fields: dict[str, object], changes: dict[str, object], code: str
+) -> None:
+    _, *later = validate_checkpoint(static_node(fields, **changes)).report.findings
 
-    findings = validate_checkpoint(node).report.findings
-
-    assert [finding.code for finding in findings] == ["factor-range", "total-differs"]
+    assert [finding.code for finding in later] == [code]
