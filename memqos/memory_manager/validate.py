@@ -20,7 +20,11 @@ from memqos.kubelet.config import KubeletConfig, config_notes, source_of
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates, unverified_gates
 from memqos.kubelet.loader import parse_kubelet
 from memqos.kubelet.validation import assume_version
-from memqos.kubelet.validation.rejections import CPU_CHECKPOINT, MEMORY_CHECKPOINT
+from memqos.kubelet.validation.rejections import (
+    CPU_CHECKPOINT,
+    MEMORY_CHECKPOINT,
+    with_corrections,
+)
 from memqos.memory_manager.checkpoint.cpu import is_first_format
 from memqos.memory_manager.checkpoint.encoder import encode_v1
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure, load
@@ -340,16 +344,15 @@ def evaluate(
     undecided = settings.undecided + numa + cpu
     other_checks = (
         *numa.findings,
-        next(iter(cpu.findings), None)
-        or check_cpu_state(
-            inputs.config,
+        *cpu.findings,
+        check_cpu_state(
+            inputs.config and with_corrections(inputs.config, cpu.findings),
             inputs.cpu_checkpoint,
             inputs.online_cpus,
             minor_version=inputs.minor_version,
             pod_level_gate=settings.pod_level_gate,
             version_assumed=inputs.version_assumed,
         ),
-        *cpu.findings[1:],
         check_swap(inputs.config, has_swap=inputs.has_swap),
         check_cgroup_version(
             inputs.config,

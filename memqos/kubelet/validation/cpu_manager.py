@@ -22,9 +22,9 @@ def cpu_manager_errors(
         yield reject(
             rules.MANAGER_POLICY_INVALID,
             "cpuManagerPolicy must be none or static",
-            {"cpuManagerPolicy": "static" if policy.lower().startswith("s") else "none"},
+            {"cpuManagerPolicy": _intended_policy(config)},
         )
-    if policy == "none" and config.cpu_manager_policy_options:
+    if _intended_policy(config) == "none" and config.cpu_manager_policy_options:
         yield reject(
             rules.MANAGER_POLICY_INVALID,
             "cpuManagerPolicyOptions requires cpuManagerPolicy static",
@@ -54,7 +54,7 @@ def unreserved_cpu_errors(config: KubeletConfig) -> Iterator[Finding]:
 
     Source: ``NewManager`` in kubelet's ``cpu_manager.go``.
     """
-    if config.cpu_manager_policy != "static" or config.reserved_system_cpus:
+    if _intended_policy(config) != "static" or config.reserved_system_cpus:
         return
     try:
         if reserved_cpu_count(config):
@@ -70,6 +70,11 @@ def unreserved_cpu_errors(config: KubeletConfig) -> Iterator[Finding]:
         setting="cpuManagerPolicy",
         unless=RESERVED_CPU,
     )
+
+
+def _intended_policy(config: KubeletConfig) -> str:
+    """Return ``cpuManagerPolicy``, with any misspelling corrected."""
+    return "static" if config.cpu_manager_policy.lower().startswith("s") else "none"
 
 
 def has_cpu_option(config: KubeletConfig, name: str) -> bool:

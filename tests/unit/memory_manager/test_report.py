@@ -67,6 +67,16 @@ def test_setting_of_a_newer_version_is_not_an_error_of_the_assumed_one(
             ["systemReserved"],
         ),
         (
+            {"cpuManagerPolicy": "Static"},
+            ["manager-policy-invalid", "reservation-invalid"],
+            ["cpuManagerPolicy", "kubeReserved"],
+        ),
+        (
+            {"cpuManagerPolicy": "None", "cpuManagerPolicyOptions": {"full-pcpus-only": "true"}},
+            ["manager-policy-invalid", "manager-policy-invalid"],
+            ["cpuManagerPolicy", "cpuManagerPolicyOptions"],
+        ),
+        (
             {"cpuManagerPolicy": "Static", "reservedSystemCPUs": "0 1"},
             ["manager-policy-invalid", "reservation-invalid"],
             ["cpuManagerPolicy", "reservedSystemCPUs"],
@@ -111,3 +121,15 @@ def test_checkpoint_error_behind_a_rejected_setting_has_its_own_finding(
     _, *later = validate_checkpoint(static_node(fields, **changes)).report.findings
 
     assert [finding.code for finding in later] == [code]
+
+
+def test_cpu_state_is_compared_with_the_corrected_policy() -> None:
+    state = b'{"policyName":"none","defaultCpuSet":"","checksum":1353318690}'
+    node = static_node({"cpuManagerPolicy": "Static"}, cpu_checkpoint=state)
+
+    findings = validate_checkpoint(node).report.findings
+
+    assert [finding.code for finding in findings] == [
+        "manager-policy-invalid",
+        "cpu-manager-state",
+    ]
