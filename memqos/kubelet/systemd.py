@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from memqos._util import parse_int
@@ -192,14 +192,19 @@ def _is_drop_in(text: str) -> bool:
     return False
 
 
-def _service_settings(text: str) -> tuple[dict[str, list[str]], list[int], list[str]]:
-    """Return the command and environment settings, `Unit.invalid_lines` and `Unit.other_lines`."""
-    settings: dict[str, list[str]] = {
-        "ExecStart": [],
-        "Environment": [],
-        "EnvironmentFile": [],
-        "UnsetEnvironment": [],
-    }
+def pre_start_commands(drop_ins: Iterable[str]) -> list[str]:
+    """Return the ``ExecStartPre`` commands that remain after these files are applied in order."""
+    # A section does not continue into the next file.
+    text = "".join(f"[Unit]\n{drop_in}\n" for drop_in in drop_ins)
+    return _service_settings(text, ["ExecStartPre"])[0]["ExecStartPre"]
+
+
+def _service_settings(
+    text: str,
+    names: Iterable[str] = ("ExecStart", "Environment", "EnvironmentFile", "UnsetEnvironment"),
+) -> tuple[dict[str, list[str]], list[int], list[str]]:
+    """Return the values of the named settings, `Unit.invalid_lines` and `Unit.other_lines`."""
+    settings: dict[str, list[str]] = {name: [] for name in names}
     invalid_lines = []
     other_lines = []
     section = "[Service]"

@@ -14,6 +14,7 @@ from memqos.adapters.node.kubelet_flags import DISTRIBUTION_UNITS, UNIT_DIRECTOR
 from memqos.adapters.node.processes import find_kubelet
 from memqos.errors import HostIOError, MemqosError
 from memqos.kubelet.process import Process, start_time
+from memqos.kubelet.systemd import pre_start_commands
 
 
 #: The file in which a snapshot records the answer, as ``true`` or ``false``.
@@ -23,7 +24,7 @@ AGE_RECORD = "memqos/kubelet-age"
 #: Marks a snapshot of a node that re-baselines before each start of kubelet.
 REBASELINED = "etc/systemd/system/kubelet.service.wants/memqos-rebaseline.service"
 _UNIT = "memqos-rebaseline.service"
-_REBASELINE_LINE = re.compile(r"^ExecStartPre=.*\brebaseline-checkpoint\b.* --write", re.MULTILINE)
+_REBASELINE_COMMAND = re.compile(r"\brebaseline-checkpoint\b.* --write")
 
 
 class KubeletState(NamedTuple):
@@ -87,7 +88,7 @@ def _wants_rebaseline(host: Host, unit: str) -> bool:
     drop_ins = (
         host.find_text(f"{unit_path}.d/{name}") for name in names if name.endswith(".conf")
     )
-    return any(_REBASELINE_LINE.search(text) for text in drop_ins)
+    return any(map(_REBASELINE_COMMAND.search, pre_start_commands(drop_ins)))
 
 
 def _starts_unit(host: Host, entry: str) -> bool:

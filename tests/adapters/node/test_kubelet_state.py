@@ -20,7 +20,10 @@ SERVICE = "[Unit]\nDefaultDependencies=no\n[Service]\nExecStart=/bin/true\n"
 LOCAL = f"etc/systemd/system/kubelet.service.wants/{UNIT}"
 VENDOR = f"usr/lib/systemd/system/kubelet.service.wants/{UNIT}"
 LINK = Path("..", UNIT)
-#: The files of a node that has the unit, and whether systemd starts it. A path is a link's target.
+DROP_INS = "etc/systemd/system/kubelet.service.d"
+COMMAND = "ExecStartPre=-/bin/memqos rebaseline-checkpoint --write\n"
+DROP_IN = {f"{DROP_INS}/10.conf": f"[Service]\n{COMMAND}"}
+#: The files of a node that has the unit, and whether a re-baseline runs. A path is a link.
 LAYOUTS = [
     pytest.param({LOCAL: LINK}, True, id="link"),
     pytest.param({VENDOR: Path("/etc/systemd/system", UNIT)}, True, id="vendor-link"),
@@ -28,6 +31,9 @@ LAYOUTS = [
     pytest.param({VENDOR: LINK, LOCAL: SERVICE}, False, id="link-behind-a-copy"),
     pytest.param({LOCAL: SERVICE}, False, id="copy"),
     pytest.param({LOCAL: ""}, False, id="empty-file"),
+    pytest.param(DROP_IN, True, id="drop-in"),
+    pytest.param({f"{DROP_INS}/10.conf": COMMAND}, False, id="drop-in-without-section"),
+    pytest.param(DROP_IN | {f"{DROP_INS}/20.conf": "[Service]\nExecStartPre="}, False, id="reset"),
 ]
 
 
@@ -43,7 +49,7 @@ def install(root: Path, files: dict[str, Path | str]) -> None:
 
 
 @pytest.mark.parametrize(("files", "is_enabled"), LAYOUTS)
-def test_unit_counts_only_if_a_link_enables_it(
+def test_rebaseline_counts_only_if_systemd_runs_it(
     tmp_path: Path, files: dict[str, Path | str], *, is_enabled: bool
 ) -> None:
     root = copytree(EXAMPLES / "before-reboot", tmp_path / "node")
@@ -69,7 +75,7 @@ def test_systemd_wants_the_unit_in_the_same_layouts(
     dump = run_tool("systemd-analyze", "verify", f"--root={tmp_path}", "kubelet.service").stdout
 
     assert "Unit kubelet.service" in dump
-    assert (f"Wants: {UNIT}" in dump) is is_enabled
+    assert (f"Wants: {UNIT}" in dump or "rebaseline-checkpoint" in dump) is is_enabled
 
 
 def test_marker_of_a_snapshot_does_not_count_on_a_live_node(fs: FakeFilesystem) -> None:
