@@ -50,6 +50,7 @@ class PlanInput:
         usage: What the running containers use, if a node was read.
         report: What could not be read, and what was assumed.
         proposed_file: The file of the proposed configuration, if any.
+        installed_version: The minor version that the node or its Node object reports, if any.
     """
 
     scan: Scan
@@ -59,6 +60,7 @@ class PlanInput:
     usage: NodeUsage | None
     report: Report
     proposed_file: str | None
+    installed_version: int | None
 
     def plan(
         self,
@@ -95,7 +97,7 @@ class PlanInput:
             kubelet = self.kubelet.with_version(version)
             report = evolve(report, findings=complete_fixes(report.findings, host, kubelet))
         gates = unchecked_upgrade(
-            plan.config.kubelet.feature_gates, self.kubelet.version, plan.config.minor_version
+            plan.config.kubelet.feature_gates, self.installed_version, plan.config.minor_version
         )
         plan = evolve(plan, report=self.report + report + Report(unchecked=gates))
         return suppress_plan(plan, suppressions, fail_on=fail_on, hidden_pods=hidden_pods)
@@ -182,6 +184,10 @@ def read_plan_input(
         names = format_names(scan.plain.running_pod_files)
         message = f"the pods in {names} have no usage, because a directory holds desired state"
         unchecked.append(Note(message, MissingInput.RUNNING_PODS))
+    as_reported = node._replace(overrides=evolve(node.overrides, kubelet_version=None))
+    reported, _ = as_reported.resolve(
+        scan.plain.nodes, detected=detected, pod_node=scan.plain.pod_node
+    )
     return PlanInput(
         scan=scan,
         kubelet=kubelet,
@@ -190,4 +196,5 @@ def read_plan_input(
         usage=usage,
         report=scan.report + Report(notes=notes, unchecked=unchecked),
         proposed_file=proposed_file,
+        installed_version=kubelet.version or reported.minor_version,
     )

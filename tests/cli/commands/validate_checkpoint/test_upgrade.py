@@ -31,3 +31,18 @@ def test_gates_are_unchecked_only_in_an_upgrade_beyond_the_known_versions(
     assert validate_node(root, kubelet_version=target).report.status() == status
     assert json.loads(memqos("validate-checkpoint", *options).out)["status"] == status
     assert json.loads(memqos("doctor", *options).out)["areas"][0]["status"] == status
+
+
+@pytest.mark.parametrize(("installed", "status"), [("v1.37.0", "UNKNOWN"), ("v1.39.0", "OK")])
+def test_version_above_that_of_a_node_object_is_an_upgrade(
+    tmp_path: Path, installed: str, status: str
+) -> None:
+    config = CASES / "plan-cgroups/upgrade-preview-beyond-known/config.yaml"
+    facts = {"capacity": {"memory": "8Gi"}, "nodeInfo": {"kubeletVersion": installed}}
+    node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "a"}, "status": facts}
+    (tmp_path / "node.json").write_text(json.dumps(node))
+    files = ("--kubelet-config", config, "--node-file", tmp_path / "node.json")
+
+    result = memqos("plan-cgroups", *files, "--kubelet-version", "1.39", "-o", "json")
+
+    assert result.json["status"] == status
