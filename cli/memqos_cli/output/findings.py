@@ -37,7 +37,7 @@ class FindingFormatter:
     def blocks(self, findings: Sequence[Finding]) -> str:
         """Format findings and their fixes, most severe first. Without -v, limit them per code."""
         groups: dict[tuple[str, str | None], list[Finding]] = {}
-        for finding in by_severity(findings):
+        for finding in _without_repeated_fixes(by_severity(findings)):
             # The limit must not hide a different reason.
             reason = finding.message if finding.code in self._screen.always_shown else None
             groups.setdefault((finding.code, reason), []).append(finding)
@@ -152,6 +152,17 @@ class FindingFormatter:
         if self._screen.has_node_fixes and alternative and alternative.command:
             return evolve(advice, alternative=alternative)
         return advice
+
+
+def _without_repeated_fixes(findings: Sequence[Finding]) -> Iterable[Finding]:
+    """Show a fix that corrects several kinds of startup error only with the first kind."""
+    errors = [item for item in findings if item.prevents_startup and item.advice.steps]
+    for finding in findings:
+        first = next((item for item in errors if item.advice == finding.advice), finding)
+        if first.code == finding.code:
+            yield finding
+        else:
+            yield evolve(finding, advice=fix("The steps above also correct this error."))
 
 
 def _partition(

@@ -4,12 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 
-from attrs import evolve
-
 from memqos._util import counted
 from memqos.adapters.node.checkpoint_reader import NodeInputs
-from memqos.advice import fix, no_action
-from memqos.findings import Finding, Note
+from memqos.advice import no_action
+from memqos.findings import Note
 from memqos.memory_manager import (
     CheckpointValidation,
     Reason,
@@ -75,22 +73,11 @@ def validation_screen(
             _details(inputs, result, validation.remedy) if is_detailed else "",
             _settled_text(result, validation.remedy, cautions) if is_settled else "",
         ),
-        findings=list(_without_repeated_fixes(validation.report.findings)),
         describe=describe_finding,
         closing=_summary(inputs, result, is_detailed=is_detailed),
         scope=_scope(inputs.validation, result, names_version=not (assumed or result.assumption)),
         shown_notes=[*cautions, result.assumption.note] if result.assumption else cautions,
     )
-
-
-def _without_repeated_fixes(findings: Sequence[Finding]) -> Iterator[Finding]:
-    """Show a fix that corrects several kinds of error only with the first kind."""
-    for finding in findings:
-        first = next(item for item in findings if item.advice == finding.advice)
-        if first.code == finding.code:
-            yield finding
-        else:
-            yield evolve(finding, advice=fix("The steps above also correct this error."))
 
 
 def contents_screen(contents: CheckpointContents) -> Screen:

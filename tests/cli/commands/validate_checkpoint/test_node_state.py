@@ -570,3 +570,11 @@ def test_percentage_in_eviction_hard_is_one_warning(command: str) -> None:
     (finding,) = memqos(command, "--root", root, "-o", "json").json["findings"]
 
     assert (finding["code"], finding["severity"]) == ("stays-down", "warning")
+
+
+@pytest.mark.parametrize("command", ["validate-checkpoint", "rebaseline-checkpoint", "doctor"])
+def test_fix_for_two_errors_is_shown_once(command: str) -> None:
+    out = memqos(command, "--root", CASES / "doctor/percent-threshold-defeats-unit/rebooted").out
+
+    assert "total-differs" in out
+    assert out.count('evictionHard: {"memory.available": "205959785"}') == 1
