@@ -191,7 +191,9 @@ def test_overridden_setting_points_to_the_override(override: str, tmp_path: Path
     options = [f"--kubelet-config={tmp_path / name}" for name in ("base", "override")]
 
     assert locations("validate-checkpoint", "--root=nodes/drifted", *options) == [
-        f"{tmp_path}/override:2"
+        f"{tmp_path}/override:2",
+        # The drift is an independent error.
+        "nodes/drifted/var/lib/kubelet/memory_manager_state:1",
     ]
 
 

@@ -27,7 +27,6 @@ POLICY_GATE = {"featureGates": {"NodeMemoryReservationPolicy": True}}
         (FACTOR, 36, [QOS_GATE]),
         (OFF | FACTOR, 37, [QOS_GATE]),
         (HARD, 37, [{"kubelet": "1.38"}, POLICY_GATE]),
-        (HARD | POLICY_GATE, 37, [{"kubelet": "1.38"}]),
     ],
 )
 def test_first_fix_makes_a_new_setting_work(
@@ -37,6 +36,15 @@ def test_first_fix_makes_a_new_setting_work(
 
     assert [edit.fields for edit in finding.advice.edits] == edits
     assert finding.advice.alternative is not None
+
+
+def test_upgrade_fixes_both_a_new_policy_and_its_gate() -> None:
+    findings = plan_cgroups(HARD | POLICY_GATE, kubelet_version=37).report.findings
+
+    assert [finding.code for finding in findings] == ["gate-invalid", "policy-unknown"]
+    for finding in findings:
+        assert [edit.fields for edit in finding.advice.edits] == [{"kubelet": "1.38"}]
+        assert finding.advice.alternative is not None
 
 
 @pytest.mark.parametrize(
