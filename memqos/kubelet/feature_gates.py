@@ -172,15 +172,27 @@ def repair_gates(configured: Mapping[str, bool], minor_version: int) -> dict[str
     return gates
 
 
-def describe_gate_repair(configured: Mapping[str, bool], minor_version: int) -> str:
-    """Describe which entries the user must remove from ``featureGates``."""
+def describe_gate_repair(
+    configured: Mapping[str, bool], minor_version: int, setting: str | None = None
+) -> str:
+    """Describe which entries of ``featureGates`` the user must rename or remove.
+
+    If `setting` names one of them, as in ``featureGates.MemoryQos``, describe only that entry.
+    """
     repaired = repair_gates(configured, minor_version)
-    lines = [
-        f'"{name}: {str(value).lower()}"'
-        for name, value in configured.items()
-        if name not in repaired
-    ]
-    return f"Remove {', '.join(lines)} from featureGates"
+    rejected = [name for name in configured if name not in repaired]
+    selected = [name for name in rejected if setting == f"featureGates.{name}"]
+    sentences = []
+    removed = []
+    for name in selected or rejected:
+        spelling = _nearest(name)
+        if spelling in repaired and spelling not in configured:
+            sentences.append(f"Rename {name} to {spelling} in featureGates")
+        else:
+            removed.append(f'"{name}: {str(configured[name]).lower()}"')
+    if removed:
+        sentences.append(f"Remove {', '.join(removed)} from featureGates")
+    return ". ".join(sentences)
 
 
 def _versions_with(name: str) -> list[int]:

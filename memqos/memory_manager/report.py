@@ -288,14 +288,9 @@ def report_validation(
 def _with_config_details(
     finding: Finding, inputs: ValidationInput, result: ValidationResult
 ) -> Finding:
-    """Add the feature gate to remove, or the assumption on which a wrong total rests."""
+    """Add the feature gate to correct, or the assumption on which a wrong total rests."""
     if finding.rule is GATE_INVALID:
-        own = {
-            name: value
-            for name, value in inputs.gates.items()
-            if finding.setting == f"featureGates.{name}"
-        }
-        repair = describe_gate_repair(own or inputs.gates, inputs.minor_version)
+        repair = describe_gate_repair(inputs.gates, inputs.minor_version, finding.setting)
         diagnosis = f"{finding.evidence['diagnosis']} {repair}."
         return evolve(finding, evidence={**finding.evidence, "diagnosis": diagnosis})
     if inputs.config and source_of(inputs.config).is_pool and result.reason in WRONG_TOTAL:

@@ -66,3 +66,23 @@ def test_first_fix_completes_a_rollback_or_a_downgrade(
     assert [edit.fields for edit in finding.advice.edits] == [fields]
     assert finding.advice.side_effects
     assert finding.advice.alternative is not None
+
+
+@pytest.mark.parametrize(
+    ("names", "explanation"),
+    [
+        (["MemoryQos"], "Rename MemoryQos to MemoryQoS in featureGates."),
+        (["MemoryQos", "MemoryQoS"], 'Remove "MemoryQos: true" from featureGates.'),
+        (
+            ["MemoryQos", "Old"],
+            'Rename MemoryQos to MemoryQoS in featureGates. Remove "Old: true" from featureGates.',
+        ),
+    ],
+)
+def test_explanation_matches_the_edit_of_the_gates(names: list[str], explanation: str) -> None:
+    config = {"featureGates": dict.fromkeys(names, True)}
+
+    advice = plan_cgroups(config, kubelet_version=37).report.findings[0].advice
+
+    assert advice.explanation == explanation
+    assert [edit.fields for edit in advice.edits] == [QOS_GATE]
