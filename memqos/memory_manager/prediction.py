@@ -117,9 +117,15 @@ def startup_doubt(inputs: ValidationInput) -> Note | None:
 
 
 def upgrade_doubt(inputs: ValidationInput) -> Note | None:
-    """Return the `unchecked_upgrade` from the node's version to the one that is being checked."""
+    """Return the `unchecked_upgrade` from the node's version to the one that is being checked.
+
+    A configuration without a node or a checkpoint counts as an upgrade, because nothing shows that
+    the version has ever accepted it.
+    """
     stated = source_of(inputs.config).minor_version if inputs.config else None
     current = coverage_of(inputs).installed_version or stated
+    if current is None and not coverage_of(inputs).is_node and inputs.checkpoint is None:
+        current = DEFAULT_KUBELET
     return next(iter(unchecked_upgrade(inputs.gates, current, inputs.minor_version)), None)
 
 

@@ -46,3 +46,18 @@ def test_version_above_that_of_a_node_object_is_an_upgrade(
     result = memqos("plan-cgroups", *files, "--kubelet-version", "1.39", "-o", "json")
 
     assert result.json["status"] == status
+
+
+@pytest.mark.parametrize(
+    ("name", "target", "status"),
+    [
+        ("config.yaml", "1.38", "OK"),
+        ("config.yaml", "1.39", "UNKNOWN"),
+        ("no-gates.yaml", "1.39", "OK"),
+    ],
+)
+def test_configuration_alone_is_checked_as_an_upgrade(name: str, target: str, status: str) -> None:
+    config = CASES / "plan-cgroups/upgrade-preview-beyond-known" / name
+    options = ("--kubelet-config", config, "--kubelet-version", target, "-o", "json")
+
+    assert memqos("validate-checkpoint", *options).json["status"] == status
