@@ -133,6 +133,21 @@ def test_topology_manager_allows_as_many_numa_nodes_as_its_limit(
     assert (error.code if error else None) == code
 
 
+@pytest.mark.parametrize(("node_count", "has_side_effect"), [(8, False), (9, True)])
+def test_only_a_numa_limit_above_eight_has_a_side_effect(
+    node_count: int, has_side_effect: bool
+) -> None:
+    options = {"max-allowable-numa-nodes": "7"}
+    config = parse_kubelet_config(
+        {"topologyManagerPolicy": "restricted", "topologyManagerPolicyOptions": options}
+    )
+
+    error = numa_limit_error(config, 37, node_count)
+
+    assert error is not None
+    assert bool(error.advice.side_effects) is has_side_effect
+
+
 @pytest.mark.parametrize(("cpus", "codes"), [("0-1", []), ("1-2", ["reservation-invalid"])])
 def test_every_reserved_cpu_must_be_online(cpus: str, codes: list[str]) -> None:
     config = parse_kubelet_config({"reservedSystemCPUs": cpus})

@@ -43,6 +43,8 @@ def advise(reached_mib: int, app_mib: int = 100, pod_mib: int = 0, **facts: Any)
         (20, {"container": "proxy"}, [f"initContainers[proxy].{LIMIT}"], "40Mi"),
         (100, {"qos": QOSClass.GUARANTEED}, [APP + LIMIT, APP + REQUEST], "200Mi"),
         (100, {"pod_mib": 500}, [APP + LIMIT], "200Mi"),
+        (100, {"pod_mib": 200}, [APP + LIMIT], "200Mi"),
+        (100, {"app_mib": 199}, [APP + LIMIT], "200Mi"),
         (110, {"pod_mib": 110, "is_pod_cgroup": True}, [LIMIT], "220Mi"),
         (
             110,
@@ -67,11 +69,19 @@ def test_edit_doubles_the_limit_that_was_reached(
     [
         ({"node_bytes": 219 * MIB}, "219Mi"),
         ({"app_mib": 300}, "300Mi"),
+        ({"app_mib": 200}, "200Mi"),
         ({"pod_mib": 150}, "150Mi"),
         ({"container": None}, "200Mi"),
         ({"container": "a].b", "manifest": None}, "200Mi"),
     ],
-    ids=["node-too-small", "already-raised", "above-pod-level", "unnamed", "hostile-name"],
+    ids=[
+        "node-too-small",
+        "already-raised",
+        "already-doubled",
+        "above-pod-level",
+        "unnamed",
+        "hostile-name",
+    ],
 )
 def test_edit_that_would_be_wrong_is_left_out(facts: dict[str, Any], size: str) -> None:
     advice = advise(100, **facts)
