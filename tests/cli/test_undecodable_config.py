@@ -53,6 +53,7 @@ def snapshot(root: Path) -> Path:
     return target
 
 
+@pytest.mark.sweep(keep=5)
 @pytest.mark.parametrize("name", REJECTED)
 def test_node_and_its_snapshot_name_the_file_line_and_field(name: str, root: Path) -> None:
     files, field, line = REJECTED[name]
@@ -65,6 +66,7 @@ def test_node_and_its_snapshot_name_the_file_line_and_field(name: str, root: Pat
         assert (finding["setting"], finding["location"]) == (field, {"file": path, "line": line})
 
 
+@pytest.mark.sweep(keep=5)
 @pytest.mark.parametrize("name", ACCEPTED)
 def test_node_and_its_snapshot_pass_if_kubelet_accepts_the_files(name: str, root: Path) -> None:
     make_node(root, ACCEPTED[name])
