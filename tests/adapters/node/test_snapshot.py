@@ -413,7 +413,7 @@ def small_files(number: int) -> Snapshot:
     return Snapshot(files={f"tree/é{n:05}/memory.current": b"4096\n" for n in range(number)})
 
 
-@pytest.mark.slow
+@pytest.mark.sweep
 @pytest.mark.parametrize(
     ("limit", "values"),
     [

@@ -417,7 +417,7 @@ def test_stdout_failure_does_not_affect_the_action_log(
     assert len(actions.read_text().splitlines()) == 2
 
 
-@pytest.mark.slow
+@pytest.mark.sweep
 @pytest.mark.parametrize("is_socket", [False, True])
 def test_full_stdout_buffer_does_not_block_the_watcher(
     mount: Path, tmp_path: Path, is_socket: bool

@@ -149,7 +149,7 @@ def test_html_is_self_contained(tmp_path: Path) -> None:
     assert re.findall(r"https?://[^\"\s<]*", page) == namespaces
 
 
-@pytest.mark.slow
+@pytest.mark.sweep
 @pytest.mark.parametrize("ending", ["svg", "html"])
 def test_plot_is_reproducible_across_processes(ending: str, tmp_path: Path) -> None:
     program = (
