@@ -50,10 +50,10 @@ def test_skipped_text_groups_checks_by_missing_input() -> None:
 
 # No check is skipped for a lack of pods in the manifests. That makes a report inconclusive.
 @pytest.mark.parametrize("needs", sorted({*MissingInput} - {MissingInput.MANIFESTS_WITH_PODS}))
-def test_skipped_checks_take_two_lines(needs: MissingInput) -> None:
+def test_skipped_text_does_not_grow_with_the_checks(needs: MissingInput) -> None:
     skipped = [SkippedCheck(f"version-dependent-value{number}", needs) for number in range(9)]
 
-    assert len(brief_skipped_text(skipped).splitlines()) <= 2
+    assert len(brief_skipped_text(skipped)) == len(brief_skipped_text(skipped[:6]))
 
 
 def test_brief_skipped_text_names_the_most_useful_input() -> None:
