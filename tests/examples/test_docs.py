@@ -135,7 +135,7 @@ def test_outdated_screen_fails_the_check(
 
 
 def test_every_code_block_of_a_user_page_has_a_test() -> None:
-    sources = "".join(path.read_text(encoding="utf-8") for path in ROOT.glob("tests/*/*.py"))
+    sources = "".join(path.read_text(encoding="utf-8") for path in ROOT.glob("tests/**/*.py"))
     calls = re.findall(r'snippet\(\s*"(\S+\.md)",\s*"([^"]+)"', sources)
     claimed = {(ROOT / page, snippet(page, text)) for page, text in calls}
     for page, language in [*product(map(page_id, PAGES), TESTED_LANGUAGES), *UNTESTED_BLOCKS]:

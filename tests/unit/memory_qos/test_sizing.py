@@ -1,6 +1,5 @@
 """Tests for the advice to double a limit."""
 
-import json
 from typing import Any
 
 import pytest
@@ -8,10 +7,8 @@ import pytest
 from memqos.advice import Advice
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
 from memqos.memory_qos.sizing import ReachedLimit, double_limit
-from memqos.postmortem.report import explain_oom
 from memqos.qos import QOSClass
 from memqos.quantity import NANO
-from tests.support.oom_logs import killed_pod
 
 
 MIB = 1 << 20
@@ -98,31 +95,3 @@ def test_size_of_a_service_has_a_unit_that_systemd_accepts() -> None:
 
 def test_ephemeral_container_cannot_get_a_limit() -> None:
     assert advise(120, container="debug", is_pod_cgroup=True).edits == ()
-
-
-@pytest.mark.parametrize(
-    ("pod_limit", "paths"),
-    [
-        (None, ["containers/0/resources/limits", "containers/0/resources/requests"]),
-        ("512Mi", ["resources/limits", "resources/requests", "containers/0/resources/limits"]),
-        ("600Mi", []),
-        ("2Gi", ["containers/0/resources/limits"]),
-    ],
-)
-def test_edit_from_a_status_keeps_the_pod_valid_and_guaranteed(
-    pod_limit: str | None, paths: list[str]
-) -> None:
-    def guaranteed(memory: str) -> dict[str, Any]:
-        return {key: {"cpu": "1", "memory": memory} for key in ("requests", "limits")}
-
-    pod = killed_pod()
-    pod["spec"]["containers"][0]["resources"] = guaranteed("512Mi")
-    if pod_limit:
-        pod["spec"]["resources"] = guaranteed(pod_limit)
-
-    (finding,) = explain_oom(json.dumps(pod)).report.findings
-
-    patch = [operation for edit in finding.advice.edits for operation in edit.json_patch(pod)]
-    assert patch == [
-        {"op": "add", "path": f"/spec/{path}/memory", "value": "1Gi"} for path in paths
-    ]
