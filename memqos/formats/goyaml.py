@@ -28,6 +28,7 @@ _MAX_ALIAS_BYTES = 32 * 1024 * 1024
 _VALUE_BYTES = 32
 _MAX_EVENTS = 7_000_000
 _LOADER = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
+_UNEXPECTED_COLON = "found unexpected ':'"
 _TAG_PREFIX = "tag:yaml.org,2002:"
 _RESOLVED_TAGS = tuple(_TAG_PREFIX + name for name in ("bool", "float", "int", "null"))
 #: The value of an anchor while its collection is still being decoded.
@@ -60,7 +61,9 @@ def decode_stream(
     alias_bytes = 0
     try:
         parser = _LOADER(text)
-        events = iter(parser.get_event, None)
+        events: Iterator[Any] = iter(parser.get_event, None)
+        if _LOADER is yaml.SafeLoader:
+            events = map(_check_trailing_colon, events)
         for event in events:
             if isinstance(event, yaml.DocumentStartEvent):
                 number += 1
@@ -77,6 +80,15 @@ def decode_stream(
         raise error.locate(document=number or None) from None
 
 
+def _check_trailing_colon(event: Any) -> Any:
+    """Refuse ``[fd00::]``, as libyaml does. PyYAML reads a key where go-yaml reads a string."""
+    if type(event) is ScalarEvent and event.value and not event.style:
+        end: Any = event.end_mark
+        if end.buffer and end.buffer.startswith((":,", ":]", ":}"), end.pointer):
+            raise YAMLSyntaxError(_UNEXPECTED_COLON, line=_line(event))
+    return event
+
+
 def go_may_accept(data: bytes, error: YAMLSyntaxError) -> bool:
     """Return whether go-yaml might read the first document, although PyYAML raised `error`."""
     if error.line is None:  # PyYAML reads ahead, so the bad character can be in a later document.
@@ -89,7 +101,9 @@ def go_may_accept(data: bytes, error: YAMLSyntaxError) -> bool:
         return is_in_brackets or not line.startswith(b"\t")
     if "\n\ufeff".encode() in data:  # go-yaml reads this byte order mark as part of a key.
         return True
-    return error.message == "found unexpected ':'" or b"\\'" in line
+    if _LOADER is yaml.SafeLoader and re.search(rb"[|>][-+0-9]*#", line):
+        return True  # Only PyYAML needs a space before a comment at the start of a block.
+    return error.message == _UNEXPECTED_COLON or b"\\'" in line
 
 
 def is_portable(text: str) -> bool:

@@ -85,6 +85,10 @@ def test_file_that_only_memqos_cannot_read_is_unknown(name: str, root: Path) -> 
     ("text", "code"),
     [
         ("maxPods:\t110", 3),
+        ("clusterDNS: [fd00::]", 3),
+        ("kubeReserved: {cpu:, memory: 1Gi}", 3),
+        ("clusterDNS: [fd00::a, 'fd00::']  # [a:]", 0),
+        ("providerID: |#comment\n  a", 3),
         ("clusterDNS: [\n\ta]", 3),
         ("memorySwap: {}\nlogging:\n\tverbosity: 1", 1),
         ("providerID: !hunter2!a b", 1),
