@@ -96,7 +96,7 @@ class ConfigFragment(SourceFacts):
         """The faults that stop every verified version of kubelet."""
         return [fault for fault in self.faults if fault.first_minor <= OLDEST_DECODER]
 
-    def require_all_read(self, source: str) -> None:
+    def _require_all_read(self, source: str) -> None:
         """Raise UnreadSettingError if a setting is `unread`. `source` is the default file name."""
         if self.unread:
             name, line, file = self.unread[0]
@@ -153,7 +153,7 @@ class ConfigFragment(SourceFacts):
         return with_source(KubeletConfig(root_dir=self.root_dir), **facts)
 
     def _parse_settings(self, source: str, validate: FieldValidation) -> KubeletConfig:
-        self.require_all_read(source)
+        self._require_all_read(source)
         if len(self.talos_sections) > 1:
             raise InputError(f"{TALOS_CONFLICT}, or pass the patched configuration", source=source)
         document = self.document()

@@ -181,6 +181,26 @@ def test_field_counts_only_if_the_version_has_it(
     assert validate(snapshot(root), "--kubelet-version", version).code == code
 
 
+@pytest.mark.parametrize(
+    "text", ["~: a", "1: a", "reservedMemory: [{numaNode: 0, limits: {memory: null}}]"]
+)
+def test_snapshot_is_unknown_if_its_node_is(text: str, root: Path) -> None:
+    make_node(root, [HEADER, HEADER + text])
+
+    assert (validate(root).code, validate(snapshot(root)).code) == (3, 3)
+
+
+def test_snapshot_keeps_the_error_beside_a_flag_that_was_not_read(root: Path) -> None:
+    file = make_node(root, [HEADER])
+    with (root / "etc/systemd/system/kubelet.service").open("a") as unit:
+        unit.write("ExecStartPre=/bin/configure --kube-reserved=memory=1Gi\n")
+    assert validate(root).code == 3
+
+    file.write_text(HEADER + "maxPods: a")
+
+    assert errors(validate(root)) == errors(validate(snapshot(root))) == [CODE]
+
+
 def test_snapshot_and_report_never_hold_the_value(root: Path) -> None:
     text = HEADER + "staticPodURLHeader: {Token: hunter2}\nkubeReserved: hunter2"
     make_node(root, [text, text])

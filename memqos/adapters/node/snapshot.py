@@ -75,6 +75,7 @@ from memqos.adapters.node.swap import SWAPS
 from memqos.core import parse_iomem
 from memqos.errors import HostIOError, InputError, MemqosError, UnreadSettingError
 from memqos.findings import Note, Report
+from memqos.kubelet.config import source_of
 from memqos.kubelet.distributions import OPENSHIFT_CA, openshift_reservations
 from memqos.kubelet.faults import DecodeFault, encode_faults
 from memqos.kubelet.fragment import ConfigFragment
@@ -257,12 +258,7 @@ def _add_kubelet(host: Host, snapshot: Snapshot) -> None:
                 f"{host.display(KUBELET_CONFIG)}: no kubelet configuration found"
             )
         else:
-            source, config = node_config
-            snapshot.files[KUBELET_CONFIG] = _reduced_config(source, config)
-            if config.faults:
-                snapshot.files[FAULTS_RECORD] = _faults_record(
-                    host, config, overrides or Overrides()
-                )
+            _add_config(host, snapshot, *node_config, overrides or Overrides())
     except UnreadSettingError as error:
         snapshot.files.pop(OVERRIDES_RECORD, None)  # it would claim to hold all flags
         snapshot.missing.append(str(error))
@@ -275,6 +271,26 @@ def _add_kubelet(host: Host, snapshot: Snapshot) -> None:
     version = read_kubelet_version(host)
     if version is not None:
         snapshot.files[VERSION_RECORD] = f"Kubernetes v1.{version[0]}.0\n".encode()
+
+
+def _add_config(
+    host: Host, snapshot: Snapshot, source: str, config: ConfigFragment, overrides: Overrides
+) -> None:
+    """Add the reduced configuration, unless that would hide why memqos cannot read it."""
+    try:
+        faults = source_of(config.parse(source)).faults
+    except UnreadSettingError:
+        raise
+    except InputError as error:
+        snapshot.missing.append(str(error))
+        snapshot.directories.add(KUBELET_CONFIG)  # This marks the file as unreadable.
+        return
+    snapshot.files[KUBELET_CONFIG] = _reduced_config(config)
+    if faults:
+        snapshot.files[FAULTS_RECORD] = _faults_record(host, faults, overrides)
+    if config.unread:  # The record must not claim to hold all flags.
+        command = evolve(overrides.command, shows_flags=False)
+        snapshot.files[OVERRIDES_RECORD] = encode_overrides(overrides._replace(command=command))
 
 
 def _add_cgroups(host: Host, snapshot: Snapshot) -> None:
@@ -330,9 +346,8 @@ def _add_tree(host: Host, snapshot: Snapshot) -> None:
         snapshot.needed.append(f"{problems[0]}{suffix}")
 
 
-def _reduced_config(source: str, config: ConfigFragment) -> bytes:
+def _reduced_config(config: ConfigFragment) -> bytes:
     """Strip the configuration down to the fields that memqos uses, to keep secrets out."""
-    config.require_all_read(source)
     document = config.document()
     fields = used_fields(document)
     if openshift_reservations(document):  # a missing reservation is not zero
@@ -340,16 +355,16 @@ def _reduced_config(source: str, config: ConfigFragment) -> bytes:
     return json.dumps(fields, indent=2).encode() + b"\n"
 
 
-def _faults_record(host: Host, config: ConfigFragment, overrides: Overrides) -> bytes:
+def _faults_record(host: Host, faults: tuple[DecodeFault, ...], overrides: Overrides) -> bytes:
     """Record the faults that the reduced configuration hides, with their paths on the node."""
 
     def on_node(fault: DecodeFault) -> DecodeFault:
         return evolve(fault, file="/" + fault.file.removeprefix(host.display("")).lstrip("/"))
 
-    of_drop_ins = set(overrides.merge(None).faults)
+    drop_ins = {fault.file for fault in overrides.merge(None).faults}
     return encode_faults(
-        main=[on_node(fault) for fault in config.faults if fault not in of_drop_ins],
-        drop_ins=[on_node(fault) for fault in config.faults if fault in of_drop_ins],
+        main=[on_node(fault) for fault in faults if fault.file not in drop_ins],
+        drop_ins=[on_node(fault) for fault in faults if fault.file in drop_ins],
     )
 
 
