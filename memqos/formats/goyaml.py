@@ -40,6 +40,7 @@ _NULL = ("", "~", "null", "Null", "NULL")
 _KEYWORDS = {**dict.fromkeys(_TRUE, True), **dict.fromkeys(_FALSE, False), **dict.fromkeys(_NULL)}
 _INTEGER = r"[-+]?(?:0[xX][0-9a-fA-F]+|0[bB][01]+|0[oO]?[0-7]+|0|[1-9][0-9]*)"
 _FLOAT = r"[-+]?(?:\.[0-9]+|[0-9]+(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?"
+_NOT_FINITE = r"[-+]?\.(?:inf|Inf|INF)|\.(?:nan|NaN|NAN)"
 _PATH_STEP = r"\.([^.\[\]]+)|\[([0-9]+)\]|\['((?:[^'\\]|\\.)*)'\]"
 
 
@@ -104,6 +105,26 @@ def go_may_accept(data: bytes, error: YAMLSyntaxError) -> bool:
     if _LOADER is yaml.SafeLoader and re.search(rb"[|>][-+0-9]*#", line):
         return True  # Only PyYAML needs a space before a comment at the start of a block.
     return error.message == _UNEXPECTED_COLON or b"\\'" in line
+
+
+def require_go_values(data: bytes) -> None:
+    """Raise InputError if Go may reject the first mapping that `decode_stream` accepted."""
+    depth = 0
+    for event in yaml.parse(data, _LOADER):
+        if isinstance(event, yaml.CollectionStartEvent):
+            depth += 1
+        elif isinstance(event, yaml.CollectionEndEvent):
+            depth -= 1
+            if depth == 0:  # The text after the first document can be malformed.
+                return
+        if getattr(event, "version", None) not in (None, (1, 1)):
+            raise InputError("Kubernetes reads only YAML 1.1; remove %YAML", line=_line(event))
+        if type(event) is not ScalarEvent:
+            continue
+        if event.tag in _RESOLVED_TAGS and isinstance(_plain_scalar(event.value), str):
+            raise InputError("a value does not match its tag; remove the tag", line=_line(event))
+        if event.implicit[0] and re.fullmatch(_NOT_FINITE, event.value):
+            raise InputError("Kubernetes does not accept infinity or NaN", line=_line(event))
 
 
 def is_portable(text: str) -> bool:

@@ -72,9 +72,33 @@ def parse_node_file(
     keeps_decimals = is_json and not is_drop_in
     decoding = Decoding(is_patch=is_drop_in, is_on_node=True, keeps_decimals=keeps_decimals)
     config = check_types(config, file, decoding)
-    if is_drop_in and not config.fatal_faults:
+    if config.fatal_faults:
+        return config
+    for name, keys in header_keys.items():
+        if any(body[key] != _HEADER[name] for key in keys):
+            message = f"{name} appears in two spellings with different values; remove one"
+            raise InputError(message, source=file, line=document.locate(f"$.{keys[-1]}"))
+    if is_drop_in:
         _require_exact_names(document, file)
+    _require_go_values(data, file, is_json=is_json)
     return config
+
+
+def _require_go_values(data: bytes, file: str, *, is_json: bool) -> None:
+    """Raise InputError if a file has a value that only Python's parsers accept, such as NaN."""
+
+    def refuse(constant: str) -> None:
+        raise InputError(f"{constant} is not valid JSON", source=file)
+
+    if is_json:
+        json.loads(data.decode("utf-8", "replace"), parse_constant=refuse, parse_int=str)
+        return
+    from memqos.formats import goyaml  # noqa: PLC0415 - slow to import
+
+    try:
+        goyaml.require_go_values(data)
+    except InputError as error:
+        raise error.locate(source=file) from None
 
 
 def _require_exact_names(drop_in: Document, file: str) -> None:

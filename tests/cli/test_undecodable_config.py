@@ -20,6 +20,7 @@ from tests.support.kubelet_files import (
     JSON,
     KIND,
     MAIN,
+    REFUSED,
     REJECTED,
     make_node,
     static_config,
@@ -74,9 +75,9 @@ def test_node_and_its_snapshot_pass_if_kubelet_accepts_the_files(name: str, root
     assert (validate(root).code, validate(snapshot(root)).code) == (0, 0)
 
 
-@pytest.mark.parametrize("name", BEYOND_MEMQOS)
-def test_file_that_only_memqos_cannot_read_is_unknown(name: str, root: Path) -> None:
-    make_node(root, BEYOND_MEMQOS[name])
+@pytest.mark.parametrize("name", BEYOND_MEMQOS | REFUSED)
+def test_file_that_memqos_cannot_read_is_unknown(name: str, root: Path) -> None:
+    make_node(root, (BEYOND_MEMQOS | REFUSED)[name])
 
     assert validate(root).code == 3
 

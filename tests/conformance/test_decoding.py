@@ -24,6 +24,7 @@ from tests.support.kubelet_files import (
     DROP_INS,
     HEADER,
     MAIN,
+    REFUSED,
     REJECTED,
     make_node,
 )
@@ -137,9 +138,9 @@ def test_memqos_and_kubelet_decode_the_same_values(
     assert result.code in (0, 1) or text.startswith("reservedMemory")
 
 
-@pytest.mark.parametrize("name", REJECTED)
+@pytest.mark.parametrize("name", [*REJECTED, *REFUSED])
 def test_kubelet_cannot_decode_the_rejected_files(name: str, kubelet: Path, root: Path) -> None:
-    make_node(root, REJECTED[name].files)
+    make_node(root, REFUSED.get(name) or REJECTED[name].files)
 
     assert re.search(UNDECODABLE, run_kubelet(kubelet, root))
 

@@ -83,6 +83,7 @@ ACCEPTED = {
     "second document": [HEADER + "---\n" + HEADER + "maxPods: a\nmemoryManagerPolicy: Static"],
     "malformed second document": [HEADER + "---\nb: 1\n a: ["],
     "letter case of the header": [API_VERSION.lower() + "Kind: KubeletConfiguration"],
+    "tags and quoted infinity": [f"%YAML 1.1\n---\n{HEADER}maxPods: !!int 1\nproviderID: '.inf'"],
     "no for a boolean": [HEADER + "serializeImagePulls: no"],
     "nulls": [HEADER + "maxPods:\ncpuCFSQuotaPeriod:\nlogging:\nfeatureGates: {MemoryQoS: ~}"],
     "forms of integers": [HEADER + "maxPods: 110.0\nmaxOpenFiles: 1e6\nport: 0x280a"],
@@ -103,6 +104,15 @@ BEYOND_MEMQOS = {
     "byte order mark on a later line": [HEADER + "\ufeffmaxPods: 1"],
     "letter case of a setting in a drop-in": [HEADER, HEADER + "KubeReserved: {memory: 1Gi}"],
     "colon before a bracket": [HEADER + "maxPods: 1\nunknown: [a:]"],
+}
+#: kubelet rejects these files, and memqos refuses them without a verdict.
+REFUSED = {
+    "infinity": [HEADER + "providerID: .inf"],
+    "NaN in a drop-in": [HEADER, HEADER + "unknown: [.nan]"],
+    "NaN in JSON": [JSON % '"maxPods": 1, "unknown": NaN'],
+    "wrong tag": [HEADER + "providerID: !!int a"],
+    "YAML 1.2": ["%YAML 1.2\n---\n" + HEADER],
+    "second spelling of the header": [HEADER + "apiversion: v1"],
 }
 
 
