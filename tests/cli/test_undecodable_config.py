@@ -202,6 +202,19 @@ def test_snapshot_keeps_the_error_beside_a_flag_that_was_not_read(root: Path) ->
     assert errors(validate(root)) == errors(validate(snapshot(root))) == [CODE]
 
 
+def test_snapshot_marks_an_unreadable_file_at_any_path(root: Path) -> None:
+    file = make_node(root, [HEADER + "providerID: .inf"], has_drift=True)
+    file.rename(root / "etc/kubelet.yaml")
+    unit = root / "etc/systemd/system/kubelet.service"
+    unit.write_text(unit.read_text().replace(MAIN, "etc/kubelet.yaml"))
+    saved, fixed = root.with_name("saved"), root.with_name("fixed.json")
+    fixed.write_text(static_config())
+
+    assert memqos("snapshot", "--allow-incomplete", "--root", root, saved).code == 0
+    assert (validate(root).code, validate(saved).code) == (3, 3)
+    assert validate(saved, "--kubelet-config", fixed).code == 1
+
+
 def test_snapshot_and_report_never_hold_the_value(root: Path) -> None:
     text = HEADER + "staticPodURLHeader: {Token: hunter2}\nkubeReserved: hunter2"
     make_node(root, [text, text])

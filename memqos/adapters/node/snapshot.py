@@ -73,7 +73,7 @@ from memqos.adapters.node.node_name import NODE_NAME_RECORD, read_node_name
 from memqos.adapters.node.page_size import SMAPS, read_page_size
 from memqos.adapters.node.swap import SWAPS
 from memqos.core import parse_iomem
-from memqos.errors import HostIOError, InputError, MemqosError, UnreadSettingError
+from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.findings import Note, Report
 from memqos.kubelet.config import source_of
 from memqos.kubelet.distributions import OPENSHIFT_CA, openshift_reservations
@@ -259,12 +259,9 @@ def _add_kubelet(host: Host, snapshot: Snapshot) -> None:
             )
         else:
             _add_config(host, snapshot, *node_config, overrides or Overrides())
-    except UnreadSettingError as error:
-        snapshot.files.pop(OVERRIDES_RECORD, None)  # it would claim to hold all flags
-        snapshot.missing.append(str(error))
     except MemqosError as error:
         snapshot.needed.append(str(error))
-        if host.has_file(KUBELET_CONFIG):
+        if isinstance(error, InputError) or host.has_file(KUBELET_CONFIG):
             snapshot.directories.add(KUBELET_CONFIG)
     if is_rebaselined(host):
         snapshot.files[REBASELINED] = b""
@@ -279,11 +276,12 @@ def _add_config(
     """Add the reduced configuration, unless that would hide why memqos cannot read it."""
     try:
         faults = source_of(config.parse(source)).faults
-    except UnreadSettingError:
-        raise
     except InputError as error:
         snapshot.missing.append(str(error))
-        snapshot.directories.add(KUBELET_CONFIG)  # This marks the file as unreadable.
+        if config.unread:
+            snapshot.files.pop(OVERRIDES_RECORD, None)  # It would claim to hold all flags.
+        else:
+            snapshot.directories.add(KUBELET_CONFIG)  # This marks the file as unreadable.
         return
     snapshot.files[KUBELET_CONFIG] = _reduced_config(config)
     if faults:
