@@ -24,7 +24,7 @@ AGE_RECORD = "memqos/kubelet-age"
 #: Marks a snapshot of a node that re-baselines before each start of kubelet.
 REBASELINED = "etc/systemd/system/kubelet.service.wants/memqos-rebaseline.service"
 _UNIT = "memqos-rebaseline.service"
-_REBASELINE_COMMAND = re.compile(r"\brebaseline-checkpoint\b.* --write")
+_REBASELINE_COMMAND = re.compile(r"\brebaseline-checkpoint\b.*\s--write")
 
 
 class KubeletState(NamedTuple):
