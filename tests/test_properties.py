@@ -140,6 +140,7 @@ def applied(plan: Plan, pods: list[Pod]) -> CgroupTree:
     )
 
 
+@pytest.mark.slow
 @settings(max_examples=50, suppress_health_check=list(HealthCheck))
 @with_rng
 def test_applied_plan_has_no_wrong_or_missing_values(rng: Random) -> None:

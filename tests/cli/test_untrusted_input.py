@@ -239,6 +239,7 @@ def test_presentation_never_changes_a_verdict_or_value(
     assert document == wanted
 
 
+@pytest.mark.slow
 @settings(max_examples=40, deadline=None)
 @given(noise=STRINGS, random=st.randoms(use_true_random=True))
 def test_presentation_never_changes_an_oom_config(noise: str, random: Random) -> None:

@@ -702,6 +702,7 @@ def test_signal_interrupts_a_slow_evaluation(number: int, code: int) -> None:
     assert len(loop.cycles) == 2
 
 
+@pytest.mark.slow
 def test_systemd_receives_ready_watchdog_and_stopping(mount: Path, tmp_path: Path) -> None:
     environment = {**os.environ, "NOTIFY_SOCKET": str(tmp_path / "s"), "WATCHDOG_USEC": "1"}
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as server:

@@ -66,6 +66,7 @@ def test_plot_is_saved_without_o_path(tmp_path: Path, monkeypatch: pytest.Monkey
     assert ET.parse(tmp_path / "plot.svg").findtext(f"{SVG}title") == "title"
 
 
+@pytest.mark.slow
 def test_documented_plot_has_the_current_labels(tmp_path: Path) -> None:
     recordings = ROOT / "examples" / "recordings"
     options = (
@@ -83,6 +84,7 @@ def test_documented_plot_has_the_current_labels(tmp_path: Path) -> None:
     assert svg_labels((tmp_path / "p.svg").read_text("utf-8")) == svg_labels(shown)
 
 
+@pytest.mark.slow
 def test_plot_in_the_readme_is_current(tmp_path: Path) -> None:
     recordings = ROOT / "examples" / "recordings"
     options = ("-f", recordings / "pods.yaml", "--plot", tmp_path / "p.svg")
@@ -93,6 +95,7 @@ def test_plot_in_the_readme_is_current(tmp_path: Path) -> None:
     assert svg_labels((tmp_path / "p.svg").read_text("utf-8")) == svg_labels(shown)
 
 
+@pytest.mark.slow
 def test_plot_in_the_memory_qos_guide_is_current(tmp_path: Path) -> None:
     worker = ROOT / "examples" / "worker-1"
     options = ("--root", worker / "before.tar.gz", "--diff", worker / "low-factor.yaml")

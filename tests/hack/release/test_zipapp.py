@@ -114,12 +114,14 @@ def test_zipapp_includes_the_schemas(archive: Path) -> None:
     assert python(archive, "schema", kind).stdout.strip() == schema_text(kind).strip()
 
 
+@pytest.mark.slow
 def test_expression_command_exits_3_and_names_the_alternatives(archive: Path) -> None:
     result = python(archive, "check-oom-config", ROOT / "examples/recordings/node-pressure.yaml")
     assert (result.returncode, result.stdout) == (3, "")
     assert all(word in result.stderr for word in ("cel-python", "binary", "image", "wheel"))
 
 
+@pytest.mark.slow
 def test_explain_oom_lists_the_ranking_as_skipped(archive: Path) -> None:
     case = ROOT / "tests/data/reports/explain-oom/why-this-pod"
     result = python(
