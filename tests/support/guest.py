@@ -242,8 +242,10 @@ def _boot(command: list[str], work: Path, timeout: int) -> None:
 
 
 def _panicked(work: Path) -> bool:
-    with suppress(OSError):
-        return _PANIC in (work / "console").read_bytes()
+    with suppress(OSError), (work / "out").open("rb") as out:
+        console = (work / "console").read_bytes()
+        # A kernel that crashes before it has a console leaves neither a message nor a result.
+        return _PANIC in console or not (console or any(out.read(512)))
     return False
 
 
