@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from enum import Enum
 from importlib import import_module
 from typing import Any
@@ -61,6 +61,7 @@ def counted(number: int, noun: str) -> str:
 
 
 _MAX_SUGGESTIONS = 3
+_PROPER_NOUNS = ("Burstable", "Guaranteed", "Helm", "Kubernetes", "Memory QoS", "Talos")
 
 
 def sentence(text: str) -> str:
@@ -69,9 +70,22 @@ def sentence(text: str) -> str:
     If the first word is an identifier, it is not capitalized.
     """
     word = text.partition(" ")[0]
-    if word.isalpha() and word.islower() and word not in ("kubelet", "memqos"):
+    if word.isalpha() and word.islower() and word not in ("kubelet", "memqos", "systemd"):
         text = text[0].upper() + text[1:]
     return text if text.endswith((".", "?", "?)")) else f"{text}."
+
+
+def clause(text: str) -> str:
+    """Format a sentence for use inside another one. Names keep their capital letters."""
+    is_name = text[1:2].isupper() or text.startswith(_PROPER_NOUNS)
+    return (text if is_name else text[:1].lower() + text[1:]).removesuffix(".")
+
+
+def join_words(items: Sequence[str]) -> str:
+    """List items as in a sentence: ``a``, ``a and b`` or ``a, b, and c``."""
+    if len(items) <= 2:
+        return " and ".join(items)
+    return f"{', '.join(items[:-1])}, and {items[-1]}"
 
 
 def nearest(word: str, words: Iterable[str], cutoff: float = 0.6) -> str | None:

@@ -66,8 +66,11 @@ def _usual_severity(finding: Finding) -> Severity:
 
 
 def _usual_summary(finding: Finding) -> str:
-    text = finding.rule.summary.replace("`", "").partition(". ")[0].removesuffix(".")
-    return text if text.startswith(("Memory QoS", "Talos")) else text[:1].lower() + text[1:]
+    return finding.rule.clause
+
+
+def _usual_predicate(finding: Finding) -> str | None:
+    return finding.rule.predicate if finding.summary == finding.rule.clause else None
 
 
 def _usual_advice(finding: Finding) -> Advice:
@@ -86,8 +89,10 @@ class Finding:
         message: The problem, in complete sentences.
         short_message: `message` without the kubelet version, for output that already names it.
             None if the message has no such form.
-        summary: The problem as a short lowercase clause, for a line that also names the subject.
-            Defaults to the rule's summary.
+        summary: The problem as a short clause with its own subject and no final period, such as
+            ``a container is throttled at memory.high``. Defaults to the rule's summary.
+        predicate: The same problem as text that follows the name of the workload or cgroup, such
+            as ``is throttled at memory.high``. Defaults to the rule's, unless `summary` is set.
         advice: The fix or workaround. Defaults to the rule's fix.
         pod: The pod or workload, as ``Kind/namespace/name``. For an amount outside of a workload,
             its object or else its file. For a target that was not rendered, its path.
@@ -109,6 +114,7 @@ class Finding:
     message: str
     short_message: str | None = field(default=None, eq=False)
     summary: str = field(default=Factory(_usual_summary, takes_self=True), eq=False)
+    predicate: str | None = field(default=Factory(_usual_predicate, takes_self=True), eq=False)
     advice: Advice = Factory(_usual_advice, takes_self=True)
     pod: str | None = None
     container: str | None = None

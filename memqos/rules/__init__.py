@@ -7,7 +7,7 @@ from typing import Any
 
 from attrs import field, frozen
 
-from memqos._util import StrEnum
+from memqos._util import StrEnum, clause
 
 
 class Severity(StrEnum):
@@ -48,7 +48,9 @@ class Rule:
     Attributes:
         code: The stable identifier, such as ``min-equals-max``.
         severity: The usual severity. A check can report another one.
-        summary: What is wrong, in one sentence.
+        summary: What is wrong, in one sentence that is short enough for a headline.
+        predicate: The same problem as plain text that follows the name of a workload or cgroup,
+            such as ``is throttled at memory.high``. None if the rule is about the whole node.
         cause: Why the condition occurs.
         fix: How to remove it. This is the advice of a finding that has none of its own.
         example: An input or a situation that triggers the rule.
@@ -62,6 +64,7 @@ class Rule:
     code: str
     severity: Severity
     summary: str
+    predicate: str | None = None
     cause: str
     fix: str
     example: str
@@ -72,6 +75,11 @@ class Rule:
 
     def __repr__(self) -> str:
         return f"<Rule {self.code}>"
+
+    @property
+    def clause(self) -> str:
+        """The summary as plain text that can be part of a longer sentence."""
+        return clause(self.summary.replace("`", ""))
 
 
 @frozen(eq=False)

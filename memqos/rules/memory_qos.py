@@ -62,7 +62,8 @@ PROTECTION_EXCEEDS_ALLOCATABLE = PLAN.add(
 MIN_EQUALS_MAX = PLAN.add(
     "min-equals-max",
     severity=Severity.WARNING,
-    summary="A container can be OOM-killed once the files that it reads or writes fill its limit.",
+    summary="A container can be OOM-killed when it reads or writes files.",
+    predicate="can be OOM-killed when it reads or writes files",
     cause="The request equals the limit, so `memory.min` equals `memory.max`, and the kernel "
     "cannot reclaim page cache at the limit.",
     fix="From kubelet 1.38, set `memoryReservationPolicy: Soft` and enable the alpha gate "

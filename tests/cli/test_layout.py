@@ -15,6 +15,7 @@ from memqos_cli.main import COMMANDS
 from memqos_cli.plugin.main import run_plugin
 from tests.support.cluster import TIERED, node_object, pod_object
 from tests.support.examples import EXAMPLES, STATIC_CONFIG
+from tests.support.frame import check_frame
 from tests.support.oom_commands import DATA
 from tests.support.program import CommandResult, memqos
 
@@ -134,8 +135,8 @@ def test_status_starts_with_the_exit_codes_verdict_and_fits_80_columns(
 def check_layout(result: CommandResult, verdict: str) -> None:
     lines = [line for line in result.out.splitlines() if not COMMAND_TO_COPY.match(line)]
     assert result.out.startswith(f"{verdict}: "), result
-    assert result.code == {"OK": 0, "FAIL": 1, "UNKNOWN": 3}[verdict]
-    assert [line for line in lines[1:] if len(line) > 80] == []  # The verdict is never wrapped.
+    check_frame(result)
+    assert [line for line in lines if len(line) > 80] == []
     assert [line for line in lines if re.search(r"\b\d{7,}\b", line)] == []  # exact bytes
 
 

@@ -11,6 +11,7 @@ from typing import Any
 from attrs import field, frozen
 from attrs.validators import instance_of, min_len
 
+from tests.support.frame import check_frame
 from tests.support.program import memqos
 
 
@@ -84,6 +85,7 @@ def check_step(step: Step) -> None:
     screen = f"\n$ memqos {' '.join(step.run)}\n{text}"
 
     assert result.code == step.exit, f"exit code {result.code}, not {step.exit}{screen}"
+    check_frame(result)
     for pattern in step.says:
         assert re.search(pattern, text, re.IGNORECASE | re.DOTALL), f"lacks {pattern}{screen}"
     for pattern in step.never:

@@ -40,4 +40,4 @@ def run_shell(
 
 def verdicts(output: str) -> list[str]:
     """Return the verdict of each command in a script's output."""
-    return re.findall(r"^(OK|FAIL|UNKNOWN):", output, re.MULTILINE)
+    return re.findall(r"^(OK|WARNING|FAIL|UNKNOWN):", output, re.MULTILINE)

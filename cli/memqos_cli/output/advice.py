@@ -5,12 +5,12 @@ from __future__ import annotations
 import json
 import os
 import shlex
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 from attrs import evolve
 
-from memqos._util import counted
+from memqos._util import clause, counted, join_words
 from memqos.adapters.errors import describe_error
 from memqos.advice import (
     KERNEL_COMMAND_LINE,
@@ -26,36 +26,39 @@ from memqos.advice import (
 from memqos.errors import MemqosError
 from memqos.findings import Note
 from memqos.kubelet.flags import format_flag
-from memqos_cli.output.terminal import WIDTH, color, escape, fill
+from memqos.rules.skipped import describe_check
+from memqos_cli.output.terminal import color, escape, fill
 
 
-#: How to supply each input. A command with different options passes ``HINTS | {...}``.
+#: How to supply each input, as one sentence. It follows a note or an error, and appears in
+#: parentheses after a skipped check. A command with different options passes ``HINTS | {...}``.
 HINTS: Final = {
-    MissingInput.CAPTURE_TIME: "Needs snapshots that record when they were taken. Take new ones.",
-    MissingInput.CEL_ENGINE: "Needs cel-python. Use the memqos wheel, binary or container image.",
+    MissingInput.CAPTURE_TIME: "Take new snapshots, which record when they were taken.",
+    MissingInput.CEL_ENGINE: "Use the memqos wheel, binary or container image, which include "
+    "cel-python.",
     MissingInput.CGROUP_DRIVER: "Needs cgroupDriver in the kubelet configuration.",
     MissingInput.CGROUP_LAYOUT: "Choose one with --layout.",
     MissingInput.CGROUP_ROOT: "Pass the root cgroup directory with --cgroup-root.",
     MissingInput.CGROUP_VERSION: "Needs the node's /proc/mounts.",
     MissingInput.CHECKPOINT: "Pass the node's memory_manager_state file.",
     MissingInput.COMPLETE_KUBELET_CONFIG: "Pass kubelet's complete configuration with "
-    "--kubelet-config. Or add the missing flags, such as --memory-manager-policy.",
-    MissingInput.DROP_INS: "Run memqos on the node, or pass the node's configz with "
-    "--kubelet-config.",
-    MissingInput.EXISTING_CHECKPOINT: "Pass a checkpoint or a snapshot, not the name of a node. "
-    "If kubelet has not written one yet, use --first-start.",
+    "--kubelet-config, or add the missing flags, such as --memory-manager-policy.",
+    MissingInput.DROP_INS: "Run memqos on the node, or pass the output of kubelet's /configz "
+    "endpoint with --kubelet-config.",
+    MissingInput.EXISTING_CHECKPOINT: "Pass a checkpoint or a snapshot rather than the name of a "
+    "node, or pass --first-start if kubelet has not written a checkpoint yet.",
     MissingInput.MATCHING_MACHINE: "Use --root or --machine-info to specify the node that "
     "wrote the checkpoint.",
     MissingInput.CPU_CHECKPOINT: "Needs the node's cpu_manager_state file.",
     MissingInput.CPU_TOPOLOGY: "Needs the node's /sys/devices/system/cpu/online.",
-    MissingInput.CGROUP_FILES: "Some cgroup files are missing. Take a new snapshot.",
+    MissingInput.CGROUP_FILES: "Take a new snapshot, because some cgroup files are missing.",
     MissingInput.RUNTIME_CONTAINERS: "kubelet starts only if 'crictl ps -a' lists every "
     "container ID in cpu_manager_state.",
-    MissingInput.CPUSETS: "Needs cpuset.mems of the containers. Take a new snapshot.",
+    MissingInput.CPUSETS: "Take a new snapshot that includes each container's cpuset.mems.",
     MissingInput.CONTAINER_USAGE: "Needs a current list of the running pods, and memory.current "
     "and memory.stat of their containers.",
-    MissingInput.CURRENT_PODS: "The pod list lacks some running pods or container IDs. Pass a "
-    "current one with -f.",
+    MissingInput.CURRENT_PODS: "Pass a current pod list with -f, because this one lacks some "
+    "running pods or container IDs.",
     MissingInput.DAEMON_CGROUPS: "Needs memory.stat of cgroups outside kubepods.",
     MissingInput.MEMORY_STATISTICS: "Needs memory.stat and memory.events.",
     MissingInput.NUMA_ASSIGNMENTS: "Needs the node's memory_manager_state file.",
@@ -63,9 +66,10 @@ HINTS: Final = {
     MissingInput.HIGHER_SAMPLE_LIMIT: "Increase --max-samples.",
     MissingInput.HIGHER_SIZE_LIMIT: "Increase --max-size.",
     MissingInput.IOMEM: "Run as root, or pass the node's /proc/iomem with --iomem.",
-    MissingInput.KERNEL_LOG: "Pass the node's kernel log (dmesg or journalctl -k, as root).",
-    MissingInput.KERNEL_REPORT: "Pass the unfiltered kernel log. The kernel skips OOM reports "
-    "when kills are frequent. The kernel also omits the task table if vm.oom_dump_tasks is 0.",
+    MissingInput.KERNEL_LOG: "Pass the node's kernel log, which dmesg or 'journalctl -k' prints "
+    "when run as root.",
+    MissingInput.KERNEL_REPORT: "Pass the unfiltered kernel log, although the kernel omits its "
+    "OOM report when kills are frequent, and the process list when vm.oom_dump_tasks is 0.",
     MissingInput.KUBELET_CONFIG: "Pass --kubelet-config.",
     MissingInput.KUBELET_VERSION: "Pass --kubelet-version.",
     MissingInput.MANIFESTS_WITH_PODS: "Render them with 'helm template' or 'kustomize build' and "
@@ -74,22 +78,22 @@ HINTS: Final = {
     MissingInput.NODE_NAME: "Select a node with --node.",
     MissingInput.GENERATED_PODS: "If these objects create pods, pass the pods with -f.",
     MissingInput.RENDERED_MANIFESTS: "Render and check each environment's manifests separately.",
-    MissingInput.NUMA_TOPOLOGY: "Run on the node, or use a snapshot (--root) that includes "
-    "/sys/devices/system/node.",
-    MissingInput.NODE_MEMORY: "Needs the node's /sys/devices/system/node, on the node or in a "
-    "snapshot. Its memory_manager_state or --machine-info also works.",
-    MissingInput.NUMA_NODES: "List them with --numa-node. Or pass the node's snapshot, its "
-    "memory_manager_state or --machine-info.",
+    MissingInput.NUMA_TOPOLOGY: "Run memqos on the node, or use --root with a snapshot that "
+    "includes /sys/devices/system/node.",
+    MissingInput.NODE_MEMORY: "Run memqos on the node, or pass a snapshot that includes "
+    "/sys/devices/system/node, the node's memory_manager_state file, or --machine-info.",
+    MissingInput.NUMA_NODES: "List the NUMA nodes with --numa-node, or pass the node's snapshot, "
+    "its memory_manager_state file, or --machine-info.",
     MissingInput.NODE_ROOT: "Run memqos on the node, or point --root at its root directory.",
     MissingInput.OOM_CONFIG: "To use the node's trigger, pass --config or --talos-version.",
     MissingInput.PAGE_SIZE: "Override it with --page-size.",
     MissingInput.POD_SIZE: "To see whether the pod fits, run memqos reserve-memory --pod-size "
     "SIZE on that node.",
-    MissingInput.PODS: "Pass the pods with -f.",
-    MissingInput.PRESSURE: "Needs memory.pressure; boot the kernel with psi=1.",
+    MissingInput.PODS: "Pass the output of 'kubectl get pods -A -o json' with -f.",
+    MissingInput.PRESSURE: "Boot the kernel with psi=1, so that it provides memory.pressure.",
     MissingInput.REMOTE_IOMEM: "Pass a copy of /proc/iomem with --iomem.",
-    MissingInput.QUERIES: "Latency was not measured. Pass --prometheus and --query.",
-    MissingInput.POD_PLACEMENT: "Pass --replicas to place all pods on one node.",
+    MissingInput.QUERIES: "Pass --prometheus and --query.",
+    MissingInput.POD_PLACEMENT: "Pass --replicas.",
     MissingInput.POD_CGROUPS: "Needs the node's kubepods cgroup, which is not in this tree.",
     MissingInput.FINISHED_RESIZE: "Run again after the resize has finished.",
     MissingInput.KERNEL_VERSION: "Pass --kernel or --node-file.",
@@ -102,22 +106,14 @@ HINTS: Final = {
     MissingInput.RUNTIME_CGROUP: "Pass --runtime-cgroup.",
     MissingInput.SIMULATED_KILLS: "Pass --follow-kills to see the next victim.",
     MissingInput.TRIGGER_VALUES: "Show the values with --metrics -o json.",
-    MissingInput.RESERVATIONS: "State the amount in the configuration if its tool allows that, "
-    "or pass the node's configz with --kubelet-config. Get it with 'kubectl get --raw "
-    "/api/v1/nodes/NODE/proxy/configz'.",
+    MissingInput.RESERVATIONS: "Set the reservation in the configuration if its tool allows "
+    "that, or pass the output of 'kubectl get --raw /api/v1/nodes/NODE/proxy/configz' with "
+    "--kubelet-config.",
     MissingInput.RESERVED_CPUS: "Needs reservedSystemCPUs in the kubelet configuration.",
-    MissingInput.USAGE: "Needs both the node (--root) and its running pods (-f).",
-    MissingInput.VALID_KUBELET_CONFIG: "Correct the kubelet configuration, and run again.",
+    MissingInput.USAGE: "Pass the node with --root and its running pods with -f.",
+    MissingInput.VALID_KUBELET_CONFIG: "Correct the kubelet configuration, and run memqos again.",
     MissingInput.VALID_WORKLOADS: "No pod could be planned from the manifests.",
 }
-# The inputs that an option supplies and that unlock the most, best first.
-_MOST_USEFUL: Final = (
-    MissingInput.KUBELET_CONFIG,
-    MissingInput.KERNEL_LOG,
-    MissingInput.PODS,
-    MissingInput.NODE_CAPACITY,
-    MissingInput.KUBELET_VERSION,
-)
 _LABELS: Final = {
     AdviceType.FIX: "Fix:",
     AdviceType.WORKAROUND: "Workaround:",
@@ -186,7 +182,9 @@ def brief_advice(advice: Advice) -> Advice:
     """
     brief = evolve(advice, alternative=None, annotation=None)
     if _is_numbered(advice) and sum(step.edit is None for step in advice.steps) > 1:
-        return evolve(brief, explanation=f"{advice.explanation} Follow the steps in -v.", steps=())
+        return evolve(
+            brief, explanation=f"{advice.explanation} Pass -v to see the steps.", steps=()
+        )
     # A manual step with a caution stands in for a command on a node without a shell.
     is_change = advice.edits or advice.commands or advice.side_effects
     return brief if is_change else evolve(brief, steps=())
@@ -196,35 +194,32 @@ def _is_numbered(advice: Advice) -> bool:
     return len(advice.steps) > 1 and all(step.description for step in advice.steps)
 
 
+def skipped_phrases(skipped: Iterable[SkippedCheck]) -> dict[MissingInput, str]:
+    """List in words the checks that each missing input would allow."""
+    phrases: dict[MissingInput, list[str]] = {}
+    for item in skipped:
+        phrases.setdefault(item.needs, []).append(describe_check(item.check))
+    return {needs: join_words(checks) for needs, checks in phrases.items()}
+
+
+def skipped_lines(skipped: Iterable[SkippedCheck], hints: Mapping[MissingInput, str]) -> list[str]:
+    """Return one unwrapped line for each missing input, with its checks and how to supply it."""
+    return [
+        f"Not checked: {checks} ({clause(hints[needs])})"
+        for needs, checks in skipped_phrases(skipped).items()
+    ]
+
+
 def skipped_text(
     skipped: Iterable[SkippedCheck], hints: Mapping[MissingInput, str] = HINTS
 ) -> str:
     """Format skipped checks, one paragraph for each missing input."""
-    checks: dict[MissingInput, list[str]] = {}
-    for item in skipped:
-        checks.setdefault(item.needs, []).append(item.check)
-    return "".join(
-        _paragraph(f"Skipped: {', '.join(names)}. {hints[needs]}", 0) + "\n"
-        for needs, names in checks.items()
-    )
+    return "".join(_paragraph(line, 0) + "\n" for line in skipped_lines(skipped, hints))
 
 
-def brief_skipped_text(
-    skipped: Sequence[SkippedCheck], hints: Mapping[MissingInput, str] = HINTS
-) -> str:
-    """Format skipped checks in one line. If not all fit, name the most useful missing input."""
-    text = skipped_text(skipped, hints)
-    if text.count("\n") <= 1:
-        return text
-    useful = (item for needs in _MOST_USEFUL for item in skipped if item.needs is needs)
-    first = next(useful, skipped[0])
-    checks = {item.check for item in skipped if item.needs is first.needs}
-    names = f"{first.check} and {len(checks) - 1} more" if len(checks) > 1 else first.check
-    hint = hints[first.needs].partition(". ")[0].removesuffix(".")
-    if others := {item.check for item in skipped} - checks:  # The hint does not apply to these.
-        hint += f". {len(others)} more skipped"
-    lines = (f"Skipped: {names}. {hint}.", f"Skipped {counted(len(checks), 'check')}. {hint}.")
-    return _paragraph(next((line for line in lines if len(line) <= WIDTH), lines[0]), 0) + "\n"
+def suppressed_text(count: int) -> str:
+    """Count the findings that an ignore rule or a baseline accepted."""
+    return f"{counted(count, 'finding')} {'was' if count == 1 else 'were'} suppressed"
 
 
 def note_text(note: Note, hints: Mapping[MissingInput, str] = HINTS) -> str:
@@ -238,7 +233,8 @@ def note_texts(
     """Format notes, without the hints that `printed` or an earlier note already gives."""
     said = " ".join(printed.split())
     for note in notes:
-        text = note.message if note.needs and hints[note.needs] in said else note_text(note, hints)
+        is_repeated = note.needs and clause(hints[note.needs]).lower() in said.lower()
+        text = note.message if is_repeated else note_text(note, hints)
         said += text
         yield text
 

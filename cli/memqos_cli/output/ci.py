@@ -13,10 +13,10 @@ from xml.etree import ElementTree as ET
 from attrs import evolve
 
 from memqos import __version__
-from memqos._util import counted, format_names
+from memqos._util import format_names
 from memqos.advice import MissingInput
 from memqos.findings import Finding, Location, Report, Rule, Severity
-from memqos_cli.output.advice import advice_text, note_text
+from memqos_cli.output.advice import advice_text, note_text, skipped_lines, suppressed_text
 from memqos_cli.output.screen import file_location, sentence
 from memqos_cli.output.terminal import printable, utc
 from memqos_cli.output.unrendered import group_unrendered
@@ -133,10 +133,10 @@ def _omissions(
     """Yield a message for each thing that the findings do not cover."""
     for item in report.unchecked:
         yield Severity.ERROR, f"Not checked: {sentence(note_text(item, hints))}"
-    for skipped in report.skipped:
-        yield Severity.INFO, f"Skipped: {skipped.check}. {hints[skipped.needs]}"
+    for line in skipped_lines(report.skipped, hints):
+        yield Severity.INFO, line
     if report.suppressed:
-        yield Severity.INFO, f"{counted(len(report.suppressed), 'finding')} suppressed."
+        yield Severity.INFO, sentence(suppressed_text(len(report.suppressed)))
 
 
 def sarif(report: Report, hints: Mapping[MissingInput, str], fail_on: Collection[str]) -> str:

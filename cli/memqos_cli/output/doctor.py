@@ -11,18 +11,15 @@ from attrs import evolve
 from memqos._util import counted, format_names
 from memqos.advice import MissingInput, fix
 from memqos.cgroup.paths import parent_of
-from memqos.doctor import Area, AreaName, NodeDiagnosis
+from memqos.doctor import Area, NodeDiagnosis
 from memqos.findings import Finding, Severity, Status, expand_findings
 from memqos.memory_qos.advice import CLEARS_OOM_GROUP
 from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.quantity import format_bytes
-from memqos.rules.memory_manager import STAYS_DOWN
-from memqos.rules.memory_qos import MIN_EQUALS_MAX
 from memqos_cli.output.advice import HINTS
 from memqos_cli.output.memory_qos.findings import describe_finding
 from memqos_cli.output.memory_qos.labels import DisplayName, display_names
 from memqos_cli.output.model import NODE_SUBJECT, Output, Screen
-from memqos_cli.output.report import problem_headline
 from memqos_cli.output.terminal import table
 
 
@@ -45,21 +42,11 @@ def diagnosis_screen(
 ) -> Screen:
     """Lay out the status and summary of each area."""
     rows = [row for area in diagnosis.areas for row in _rows(area, output)]
-    report = diagnosis.report
     describe = partial(_describe, names=display_names(names) if names else {}, output=output)
-    status, headline = report.status(output.fail_on), None
-    problems = report.failures([Severity.WARNING, *output.fail_on])
-    if status is Status.FAIL:
-        headline = problem_headline(problems, describe, output.fail_on)
-    elif status is Status.OK and problems:
-        count = counted(len(problems), "warning") + ("." if problems[1:] else ":")
-        headline = f"no errors, but {count} {problem_headline(problems[:1], describe)}"
     return Screen(
-        headline=headline,
         body=table(("AREA", "STATUS", "SUMMARY"), rows),
         shared_cautions=[CLEARS_OOM_GROUP],
         describe=describe,
-        summarized=[MIN_EQUALS_MAX.code, STAYS_DOWN.code],
         has_node_fixes=True,
     )
 
@@ -119,9 +106,7 @@ def _status(area: Area, output: Output) -> str:
 def _summary_lines(area: Area, output: Output) -> list[str]:
     if output.verbose or output.is_wide:
         return [area.summary]
-    if area.name is AreaName.OOM_KILLS:  # Nothing else on the screen shows a raised limit.
-        return wrap(area.summary, _SUMMARY_WIDTH, break_on_hyphens=False)
-    return wrap(area.summary, _SUMMARY_WIDTH, max_lines=3, placeholder="...")
+    return wrap(area.summary, _SUMMARY_WIDTH, break_on_hyphens=False)
 
 
 def _describe(

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterable, Sequence
 
 from attrs import evolve
 
+from memqos._util import counted
 from memqos.advice import KUBELET_CONFIGURATION, Advice, Step, fix
 from memqos.findings import Finding
 from memqos_cli.output.advice import advice_text, brief_advice, steps_text
@@ -14,7 +14,6 @@ from memqos_cli.output.model import Output, Screen
 from memqos_cli.output.screen import (
     file_location,
     finding_block,
-    finding_line,
     paragraph,
     sections,
 )
@@ -66,34 +65,13 @@ class FindingFormatter:
                 blocks.append(_omitted_line(omitted, code))
         return sections(*blocks)
 
-    def summaries(self, findings: Iterable[Finding], above: Sequence[Finding]) -> str:
-        """Format the summaries of findings, limited per code, each with its fix."""
-        groups: dict[str, list[Finding]] = {}
-        for finding in findings:
-            groups.setdefault(finding.code, []).append(finding)
-        text = ""
-        for code, group in groups.items():
-            for items in _partition(group[:_MAX_PER_CODE], self.advice):
-                for finding in items:
-                    subject, _ = self._screen.describe(finding)
-                    text += finding_line(finding.severity, code, f"{subject}: {finding.summary}.")
-                advice = self.advice(items[0])
-                if above and advice == above[0].advice:
-                    advice = fix("The same as for the first problem.")
-                text += advice_text(self._without_repeats(advice), indent=2, is_brief=True)
-            if omitted := len(group[_MAX_PER_CODE:]):
-                text += _omitted_line(omitted, code)
-        return text
-
     def _group_text(self, findings: Sequence[Finding]) -> str:
         """Format the first finding of a rule with its fix, and of the others only what differs."""
         first, *others = findings
         text = self._shared_text([first])
         if others:
-            text += paragraph("Also in:", indent=2)
-        shared, *fixes = (
-            _without_target(self.advice(item), item, self._screen) for item in findings
-        )
+            text += paragraph("The same problem affects:", indent=2)
+        shared, *fixes = (_without_target(self.advice(item), item) for item in findings)
         # All show their steps or none does, so that a workload never seems to need no edit.
         has_own_steps = any(advice.steps != shared.steps for advice in fixes)
         for finding, advice in zip(others, fixes):
@@ -112,8 +90,10 @@ class FindingFormatter:
     def _shared_text(self, findings: Sequence[Finding]) -> str:
         """Format findings that have the same advice, and then that advice."""
         advice = self._without_repeats(self.advice(findings[0]))
-        advice = _without_target(advice, findings[0], self._screen)
-        problems = "".join(_problem_text(finding, self._screen) for finding in findings)
+        advice = _without_target(advice, findings[0])
+        problems = sections(*(_problem_text(finding, self._screen) for finding in findings))
+        if len(findings) > 1:
+            problems += "\n" + paragraph(f"For the {len(findings)} findings above:")
         return problems + advice_text(
             advice, indent=2, is_brief=self._output.is_brief(findings[0])
         )
@@ -177,18 +157,15 @@ def _partition(
 
 
 def _omitted_line(count: int, code: str) -> str:
-    return f"... and {count} more with {code} (show with -v)\n"
+    return paragraph(f"Pass -v to see {counted(count, 'more finding')} of this kind [{code}].")
 
 
-def _without_target(advice: Advice, finding: Finding, screen: Screen) -> Advice:
+def _without_target(advice: Advice, finding: Finding) -> Advice:
     """Omit where to make the only edit, if the finding's heading names that workload or file."""
     if len(advice.steps) != 1 or (edit := advice.steps[0].edit) is None:
         return advice
     if finding.pod:
-        subject, _ = screen.describe(finding)  # It can start with the pod's controller.
-        is_named = edit.target == re.split("[ ,]", subject)[0] or (
-            edit.target == finding.pod and not finding.path
-        )
+        is_named = edit.target == finding.pod and not finding.path
     else:
         is_in_config = bool(finding.location) and finding.setting in edit.fields
         is_named = is_in_config and not finding.path and edit.target == KUBELET_CONFIGURATION

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Collection, Sequence
 from time import time as now
 
 from attrs import Factory, evolve, frozen
 
-from memqos.advice import MissingInput
 from memqos.errors import HostIOError
 from memqos.findings import Finding, Note, Report, Severity
 
@@ -16,6 +16,8 @@ CI_FORMATS = ("junit", "sarif", "github")
 DOCUMENT_FORMATS = ("json", "yaml")
 #: The subject of a finding that is about the whole node.
 NODE_SUBJECT = "node"
+# Workloads that have the same name are told apart by their file, which follows the @.
+_WORKLOAD = re.compile(r"(?P<kind>[A-Z]\w*)/(?P<name>[^/]+/[^/@]+)(@.*)?")
 
 
 @frozen(kw_only=True, eq=False, repr=False)  # fewer methods to compile at each start
@@ -74,14 +76,26 @@ def describe(finding: Finding) -> tuple[str, str]:
     return pod or finding.path or finding.setting or NODE_SUBJECT, finding.message
 
 
+def workload_name(finding: Finding) -> str | None:
+    """Return the name of a finding's workload for a sentence, such as ``StatefulSet shop/db``."""
+    if finding.pod is None:
+        return None
+    match = _WORKLOAD.fullmatch(finding.pod)
+    return f"{match['kind']} {match['name']}" if match else finding.pod
+
+
 @frozen(kw_only=True, eq=False, repr=False)  # fewer methods to compile at each start
 class Screen:
     """A command's own parts of the text output.
 
     Attributes:
-        headline: The text after the verdict. By default, it names the most severe problem.
+        headline: One sentence that gives the answer and fits in 80 columns with its label. If it
+            contains a name, pass several sentences, and the first that fits is used. By default,
+            the headline describes the most severe problem. If the command passes with warnings,
+            the headline describes the first warning, and this sentence moves to the next line.
+        name_subject: Returns the name of a finding's subject, for the default headline.
         subject: What was checked, for a default headline that says OK.
-        caveat: A sentence after the headline, about what the verdict does not cover.
+        caveat: A sentence below the headline, about what the verdict does not cover.
         assumed: An assumed version that decides the verdict, such as ``kubelet 1.37``. No other
             part may name it.
         header: Lines directly below the verdict.
@@ -93,19 +107,16 @@ class Screen:
         describe: Returns the subject and the message of a finding.
         groups_findings: Whether to show the whole advice only for the first workload with each
             code, and the edits of the others, unless -v is given.
-        summarized: The codes of warnings whose summary is enough to follow their fix. It replaces
-            the message if another finding fails the command, unless -v is given.
         has_node_fixes: Whether a warning keeps an alternative that fixes the whole node.
         closing: A section between the findings and the footer.
         has_details: Whether -v adds to these parts, so that the footer says so.
-        scope: What was checked, such as ``3 pods``. It starts the summary line.
+        scope: What was checked, such as ``3 pods``. It follows "Found 1 error in" or "Checked".
         has_summary: Whether to print the summary line. The answer to a question has none.
         shown_notes: The notes that these parts already show.
-        shown_inputs: The missing inputs that these parts already ask for. Only -v lists the checks
-            that need them.
     """
 
-    headline: str | None = None
+    headline: str | Sequence[str] | None = None
+    name_subject: Callable[[Finding], str | None] = workload_name
     subject: str = ""
     caveat: str = ""
     assumed: str = ""
@@ -116,11 +127,14 @@ class Screen:
     shared_cautions: Collection[str] = ()
     describe: Describe = describe
     groups_findings: bool = False
-    summarized: Collection[str] = ()
     has_node_fixes: bool = False
     closing: str = ""
     has_details: bool = False
     scope: str = ""
     has_summary: bool = True
     shown_notes: Collection[Note] = ()
-    shown_inputs: Collection[MissingInput] = ()
+
+    @property
+    def headlines(self) -> Sequence[str]:
+        """The sentences in `headline`, from the most specific to the most general."""
+        return [self.headline] if isinstance(self.headline, str) else self.headline or ()

@@ -7,15 +7,11 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from attrs import evolve
 
-from memqos._util import counted
+from memqos._util import counted, join_words
 from memqos.advice import MissingInput
 from memqos.findings import Note
 from memqos_cli.output.advice import note_texts
-from memqos_cli.output.terminal import QUIET, WIDTH, note
-
-
-_MAX_JOINED_LENGTH = 150  # Two lines on a terminal.
-_MAX_COUNTS_LENGTH = WIDTH - len("memqos: skipped  (see -v)")
+from memqos_cli.output.terminal import QUIET, note
 
 
 def print_notes(
@@ -42,24 +38,12 @@ def _merge(notes: Sequence[Note]) -> Note:
     first, *others = notes
     if not others:
         return first
-    if len(joined := "; ".join(item.message for item in notes)) <= _MAX_JOINED_LENGTH:
-        return evolve(first, message=joined)
     counts: Counter[str] = Counter()
     essential_first = sorted(notes, key=lambda item: not item.is_essential)
     for count, noun in (item.skipped for item in essential_first if item.skipped):
         counts[noun] += count
     if not counts:
-        return evolve(first, message=f"{first.message} (and {len(others)} more; see -v)")
-    return Note(f"skipped {_counts_text(counts)} (see -v)")
-
-
-def _counts_text(counts: Mapping[str, int]) -> str:
-    """List the counts that fit on one line, and add up the rest."""
-    listed, rest = dict(counts), 0
-    while True:
-        text = ", ".join(counted(count, noun) for noun, count in listed.items())
-        if rest:
-            text += f", {counted(rest, 'other input')}"
-        if len(text) <= _MAX_COUNTS_LENGTH:
-            return text
-        rest += listed.popitem()[1]
+        similar = counted(len(others), "similar note")
+        return evolve(first, message=f"{first.message} (pass -v for {similar})")
+    skipped = join_words([counted(count, noun) for noun, count in counts.items()])
+    return Note(f"skipped {skipped} (pass -v to see which and why)")

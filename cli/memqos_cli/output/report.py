@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import re
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping
 from time import time as now
 from typing import NoReturn
@@ -10,28 +10,31 @@ from typing import NoReturn
 from attrs import evolve
 from click.exceptions import Exit
 
-from memqos._util import counted
+from memqos._util import counted, join_words
 from memqos.advice import MissingInput
 from memqos.findings import AmendedResult, Finding, Location, Report, Result, Severity, Status
 from memqos_cli.exit_codes import BY_STATUS
 from memqos_cli.output import document
-from memqos_cli.output.advice import HINTS, brief_skipped_text, note_text, note_texts, skipped_text
-from memqos_cli.output.findings import FindingFormatter, by_severity
+from memqos_cli.output.advice import (
+    HINTS,
+    note_text,
+    note_texts,
+    skipped_lines,
+    skipped_phrases,
+    skipped_text,
+    suppressed_text,
+)
+from memqos_cli.output.findings import FindingFormatter
+from memqos_cli.output.headline import headline, qualifications, status_label
 from memqos_cli.output.model import (
     CI_FORMATS,
     DOCUMENT_FORMATS,
-    NODE_SUBJECT,
-    Describe,
     Output,
     Screen,
-    describe,
 )
 from memqos_cli.output.notes import print_notes
-from memqos_cli.output.screen import counts_text, paragraph, sections, sentence, status_line
-from memqos_cli.output.terminal import WIDTH, note, printable, write
-
-
-_SENTENCE_END = re.compile(r"\n|(?<![ .])\. ")  # not the paths . and ..
+from memqos_cli.output.screen import paragraph, sections, sentence, status_line
+from memqos_cli.output.terminal import note, write
 
 
 def finish(
@@ -83,7 +86,9 @@ def print_result(
     status = report.status(output.fail_on)
     # These reports go to a file, so the log of a job would not say why it failed.
     if output.format in ("junit", "sarif") and isinstance(text := screen(), Screen):
-        note(f"{status}: {printable(_qualified_headline(report, output, text))}")
+        label = status_label(report, output.fail_on)
+        answer = headline(report, output.fail_on, text)
+        note(f"{label}: {answer} {qualifications(report, output.fail_on, text)}".rstrip())
     return status
 
 
@@ -127,75 +132,79 @@ def _note_omitted(report: Report, output: Output, hints: Mapping[MissingInput, s
     _note_unchecked(report, hints)
     for code in dict.fromkeys(finding.code for finding in report.failures(output.fail_on)):
         note(f"found {code}; use -o text for details")
-    for line in skipped_text(report.skipped, hints).splitlines():
+    for line in skipped_lines(report.skipped, hints):
         note(line, always=True)
     if report.suppressed:
-        note(f"{counted(len(report.suppressed), 'finding')} suppressed", always=True)
+        note(suppressed_text(len(report.suppressed)), always=True)
 
 
 def report_text(
     report: Report, output: Output, screen: Screen, hints: Mapping[MissingInput, str] = HINTS
 ) -> str:
-    """Format the verdict, the command's own sections, the findings and the summary."""
+    """Format the headline, the command's own sections, the findings and the footer."""
     findings = report.findings if screen.findings is None else screen.findings
     visible = _visible(findings, output, screen.always_shown)
-    status = report.status(output.fail_on)
-    summarized = screen.summarized if status is Status.FAIL else ()
-    blocks: list[Finding] = []
-    lines: list[Finding] = []
-    for finding in visible:
-        is_line = finding.code in summarized and output.is_brief(finding)
-        (lines if is_line else blocks).append(finding)
     formatter = FindingFormatter(screen, output)
-    unchecked = "".join(
-        paragraph(f"Not checked: {sentence(text)}", hanging=2)
-        for text in note_texts(report.unchecked, hints)
+    has_details = screen.has_details or any(
+        item.symptoms or formatter.advice(item) != item.advice for item in visible
     )
-    has_details = not output.verbose and (
-        screen.has_details
-        or len(blocks) < len(findings)
-        or any(item.symptoms or formatter.advice(item) != item.advice for item in blocks)
-    )
-    overflow, footer = _footer(report, output, screen, hints, has_details=has_details)
+    footer = _counts(report, screen) if screen.has_summary else []
+    if not output.verbose:
+        footer += _verbose_hint(len(findings) - len(visible), has_details=has_details)
+    explained = {item.needs for item in report.unchecked}
+    skipped = [item for item in report.skipped if item.needs not in explained]
     return sections(
-        status_line(status, _qualified_headline(report, output, screen)) + screen.header,
+        _heading(report, output.fail_on, screen),
         screen.body,
-        formatter.blocks(blocks),
-        formatter.summaries(lines, by_severity(blocks)) + unchecked + screen.closing + overflow,
-        footer,
+        formatter.blocks(visible),
+        _unchecked_text(report, hints) + screen.closing,
+        skipped_text(skipped, hints) + (paragraph(" ".join(footer)) if footer else ""),
     )
 
 
-def _footer(
-    report: Report,
-    output: Output,
-    screen: Screen,
-    hints: Mapping[MissingInput, str],
-    *,
-    has_details: bool,
-) -> tuple[str, str]:
-    """Return what does not fit in the footer, and its lines: skipped checks and the counts."""
-    overflow = ""
-    if output.verbose:
-        skipped = skipped_text(report.skipped, hints)
-    else:
-        asked = {*screen.shown_inputs, *(item.needs for item in report.unchecked)}
-        if asked & {MissingInput.COMPLETE_KUBELET_CONFIG, MissingInput.DROP_INS}:
-            asked.add(MissingInput.KUBELET_CONFIG)  # The same option supplies it.
-        others = [item for item in report.skipped if item.needs not in asked]
-        skipped = brief_skipped_text(others, hints)
-        has_details = has_details or skipped != skipped_text(report.skipped, hints)
-        if skipped.count("\n") > 1:
-            overflow, skipped = skipped, ""
-    hint = "Pass -v for details." if has_details else ""
-    if not screen.has_summary:
-        return overflow, skipped + hint
-    counts = counts_text((item.severity for item in report.findings), len(report.suppressed))
-    summary = f"{counts}. {hint}" if hint else counts
-    with_scope = f"{screen.scope}, {summary}" if screen.scope else summary
-    if len(with_scope) > WIDTH and screen.scope:
-        return overflow + paragraph(screen.scope, hanging=2), skipped + paragraph(summary)
-    return overflow, skipped + paragraph(with_scope, hanging=2)
+def _heading(report: Report, fail_on: Collection[str], screen: Screen) -> str:
+    text = status_line(status_label(report, fail_on), headline(report, fail_on, screen))
+    if below := qualifications(report, fail_on, screen):
+        text += paragraph(below)
+    return text + screen.header
+
+
+def _unchecked_text(report: Report, hints: Mapping[MissingInput, str]) -> str:
+    """Say why the check is incomplete, and name the skipped checks that need the same input."""
+    skipped = skipped_phrases(report.skipped)
+    text = ""
+    for item, reason in zip(report.unchecked, note_texts(report.unchecked, hints)):
+        line = f"Not checked: {sentence(reason)}"
+        if item.needs and (checks := skipped.pop(item.needs, None)):
+            line += f" memqos also needs this to check {checks}."
+        text += paragraph(line, hanging=2)
+    return text
+
+
+def _counts(report: Report, screen: Screen) -> list[str]:
+    """Return the sentences that count the errors, the warnings and the suppressed findings."""
+    counts = Counter(finding.severity for finding in report.findings)
+    found = [
+        counted(counts[severity], severity)
+        for severity in (Severity.ERROR, Severity.WARNING)
+        if counts[severity]
+    ]
+    sentences = []
+    if found:
+        place = f" in {screen.scope}" if screen.scope else ""
+        sentences.append(f"Found {join_words(found)}{place}.")
+    elif screen.scope and screen.scope != screen.subject:
+        sentences.append(f"Checked {screen.scope}.")
+    if report.suppressed:
+        sentences.append(sentence(suppressed_text(len(report.suppressed))))
+    return sentences
+
+
+def _verbose_hint(hidden_findings: int, *, has_details: bool) -> list[str]:
+    additions = ["details"] if has_details else []
+    if hidden_findings:
+        additions.append(counted(hidden_findings, "informational finding"))
+    return [f"Pass -v for {join_words(additions)}."] if additions else []
 
 
 def _visible(
@@ -204,43 +213,3 @@ def _visible(
     """Leave out information, unless -v or --fail-on selects it."""
     selectors = {Severity.WARNING, *always_shown, *output.fail_on}
     return [finding for finding in findings if output.verbose or finding.matches(selectors)]
-
-
-def problem_headline(
-    problems: Iterable[Finding], describe: Describe = describe, fail_on: Collection[str] = ()
-) -> str:
-    """Name the subject and the cause of the most severe problem, and count the others.
-
-    Problems that fail the command come first. See `Report.failures` for `fail_on`.
-    """
-    failing = {Severity.ERROR, *fail_on}
-    first, *others = sorted(by_severity(problems), key=lambda item: not item.matches(failing))
-    subject, _ = describe(first)
-    text = first.summary if subject == NODE_SUBJECT else f"{subject}: {first.summary}"
-    return f"{text}; {counted(len(others), 'more problem')}." if others else f"{text}."
-
-
-def _qualified_headline(report: Report, output: Output, screen: Screen) -> str:
-    headline = screen.headline or _headline(report, output.fail_on, screen)
-    if screen.caveat:
-        headline += f" {screen.caveat}"
-    if screen.assumed:
-        headline += f" Assumed: {screen.assumed}."
-    return headline
-
-
-def _headline(report: Report, fail_on: Collection[str], screen: Screen) -> str:
-    failures = report.failures(fail_on)
-    if startup := [finding for finding in failures if finding.prevents_startup]:
-        return f"kubelet does not start with this configuration: {startup[0].summary}."
-    if failures:
-        return problem_headline(failures, screen.describe)
-    if report.status(fail_on) is Status.UNKNOWN:
-        first, *others = report.unchecked
-        reason = _SENTENCE_END.split(first.message)[0].rstrip(".:")
-        more = f"; {len(others)} more not checked" if others else ""
-        return f"the check is incomplete: {reason}{more}."
-    place = f" in {screen.subject}" if screen.subject else ""
-    if warnings := sum(finding.severity is Severity.WARNING for finding in report.findings):
-        return f"no errors{place}, but {counted(warnings, 'warning')}."
-    return f"no errors or warnings{place}."

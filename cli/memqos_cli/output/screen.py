@@ -1,18 +1,16 @@
-"""The layout that all commands share: a verdict line, a table, findings and a summary."""
+"""The layout that all commands share: a headline, a table, findings and a summary."""
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Iterable
 from typing import Final
 
-from memqos._util import counted
 from memqos._util import sentence as sentence  # noqa: PLC0414 - part of the layout
 from memqos_cli.output.terminal import color, fill, printable
 
 
 _COLORS: Final = {
     "OK": "green",
+    "WARNING": "yellow",
     "FAIL": "red",
     "UNKNOWN": "yellow",
     "error": "red",
@@ -35,7 +33,7 @@ def paragraph(text: str, indent: int = 0, hanging: int = 0) -> str:
 
 
 def status_line(status: str, text: str) -> str:
-    """Format a verdict line, such as ``OK: text``. It is never wrapped, so it has the cause."""
+    """Format a headline, such as ``OK: text``. It is never wrapped, so scripts can read it."""
     line = f"{status}: {printable(text)}\n"
     return line.replace(status, color(status, _COLORS[status], bold=True), 1)
 
@@ -84,19 +82,3 @@ def finding_line(
 
 def _color_tag(text: str, tag: str, severity: str) -> str:
     return text.replace(tag, color(tag, _COLORS[severity], bold=True), 1)
-
-
-def counts_text(severities: Iterable[str], suppressed: int) -> str:
-    """Count findings, as in ``0 errors, 2 warnings``.
-
-    Args:
-        severities: The severity of every finding, including the hidden ones.
-        suppressed: The number of findings that an ignore rule or a baseline accepted.
-    """
-    counts = Counter(map(str, severities))
-    parts = [counted(counts["error"], "error"), counted(counts["warning"], "warning")]
-    if counts["info"]:
-        parts.append(f"{counts['info']} info")
-    if suppressed:
-        parts.append(f"{counted(suppressed, 'finding')} suppressed")
-    return ", ".join(parts)

@@ -188,7 +188,6 @@ def _check_min_equals_max(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[
             "actual": str(node.claims[cgroup.path, "memory.min"] if is_filled else minimum),
         },
         message=message,
-        summary="reading files can cause an OOM kill",
         advice=advice,
     )
 

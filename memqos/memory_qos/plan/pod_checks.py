@@ -180,7 +180,6 @@ def _check_pod_cgroup(plan: Plan, pod: Pod, cgroup: PlannedCgroup) -> Iterator[F
             rule=rules.MIN_EQUALS_MAX,
             severity=Severity.WARNING,
             message=f"memory.min equals the limit, so {FILE_CACHE_KILL}.",
-            summary="reading files can cause an OOM kill",
             pod=pod.path,
             advice=lower_min(plan, pod),
         )

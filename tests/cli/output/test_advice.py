@@ -4,11 +4,12 @@ import shlex
 
 import pytest
 
+from memqos.adapters.package_data import check_names
 from memqos.advice import Advice, AdviceType, Command, Edit, MissingInput, SkippedCheck, Step
+from memqos.rules.skipped import PHRASES, describe_check
 from memqos_cli.output.advice import (
     HINTS,
     advice_text,
-    brief_skipped_text,
     command_line,
     skipped_text,
 )
@@ -43,25 +44,29 @@ def test_advice_text_lists_steps_in_order_then_side_effects() -> None:
     ]
 
 
-def test_skipped_text_groups_checks_by_missing_input() -> None:
-    skipped = [SkippedCheck(name, MissingInput.PODS) for name in ("limits", "requests")]
-    assert skipped_text(skipped) == "Skipped: limits, requests. Pass the pods with -f.\n"
+def test_skipped_text_has_one_entry_for_each_missing_input() -> None:
+    skipped = [
+        SkippedCheck("evictions", MissingInput.PODS),
+        SkippedCheck("latency", MissingInput.QUERIES),
+        SkippedCheck("pod-names", MissingInput.PODS),
+    ]
+    hints = {MissingInput.PODS: "Pass -f.", MissingInput.QUERIES: "Pass --query."}
+
+    assert skipped_text(skipped, hints).splitlines() == [
+        "Not checked: evictions and pod names (pass -f)",
+        "Not checked: the latency of the workloads (pass --query)",
+    ]
 
 
-# No check is skipped for a lack of pods in the manifests. That makes a report inconclusive.
-@pytest.mark.parametrize("needs", sorted({*MissingInput} - {MissingInput.MANIFESTS_WITH_PODS}))
-def test_skipped_text_does_not_grow_with_the_checks(needs: MissingInput) -> None:
-    skipped = [SkippedCheck(f"version-dependent-value{number}", needs) for number in range(9)]
+def test_every_check_can_be_named_in_words() -> None:
+    names = check_names()
 
-    assert len(brief_skipped_text(skipped)) == len(brief_skipped_text(skipped[:6]))
+    assert names >= PHRASES.keys()
+    assert [name for name in names if "-" in name and describe_check(name) == name] == []
 
 
-def test_brief_skipped_text_names_the_most_useful_input() -> None:
-    inputs = (MissingInput.CPUSETS, MissingInput.PRESSURE, MissingInput.PODS)
-
-    text = brief_skipped_text([SkippedCheck(needs, needs) for needs in inputs])
-
-    assert text == "Skipped: pods. Pass the pods with -f. 2 more skipped.\n"
+def test_every_hint_is_one_sentence() -> None:
+    assert [hint for hint in HINTS.values() if ". " in hint or not hint.endswith(".")] == []
 
 
 def test_every_missing_input_has_a_hint() -> None:

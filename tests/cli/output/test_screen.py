@@ -2,7 +2,7 @@
 
 import pytest
 
-from memqos_cli.output.screen import counts_text, finding_block, labeled, sections, status_line
+from memqos_cli.output.screen import finding_block, labeled, sections, status_line
 
 
 def test_screen_has_a_verdict_findings_and_a_summary() -> None:
@@ -10,13 +10,13 @@ def test_screen_has_a_verdict_findings_and_a_summary() -> None:
         status_line("FAIL", "1 problem."),
         "",
         finding_block("error", "oom", "shop/web", "Out of memory.", location="pods.yaml:3"),
-        counts_text(["error", "info"], suppressed=1),
+        "Found 1 error.",
     )
 
     assert screen == (
         "FAIL: 1 problem.\n\n"
         "pods.yaml:3: error[oom] shop/web\n  Out of memory.\n\n"
-        "1 error, 0 warnings, 1 info, 1 finding suppressed\n"
+        "Found 1 error.\n"
     )
 
 

@@ -92,12 +92,10 @@ def _what_if_screen(screen: Screen, plan: Plan, output: Output, *, has_config: b
             shown.append(DEFAULTS_ASSUMED)
         if gates := plan.what_if.get("featureGates"):
             text += f" Feature gates turned on: {', '.join(gates)}."
-    asked = () if has_config else (MissingInput.KUBELET_CONFIG,)
     return evolve(
         screen,
         header=paragraph(text, hanging=2) + screen.header,
         shown_notes=(*screen.shown_notes, *shown),
-        shown_inputs=(*screen.shown_inputs, *asked),
     )
 
 
@@ -209,7 +207,6 @@ def _values_screen(plan: Plan, output: Output, *, has_config: bool) -> Screen | 
     if any("memory.high" in cgroup.unknown_files for cgroup in plan.cgroups):
         needs = next(skipped_for_allocatable(plan)).needs
         values = sections(values, _unknown_high_note(plan, needs))
-        screen = evolve(screen, shown_inputs=[needs])
     body = sections(overview, values, _changes(plan, exact=output.is_wide))
     header = _state(plan, output)
     if _sets_only_limits(plan) and plan.node.cgroup_version == 2:
@@ -243,7 +240,6 @@ def _defaults_screen(screen: Screen, plan: Plan, output: Output) -> Screen:
         body=_workload_table(plan, ["memory.max"], verbose=output.verbose),
         scope=_scope(plan),
         shown_notes=[item for item in report.notes if item.needs is MissingInput.KUBELET_CONFIG],
-        shown_inputs=[MissingInput.KUBELET_CONFIG],
     )
 
 
