@@ -24,25 +24,30 @@ show() {
 
 echo "# To repeat these commands in the clone, first run: . .venv/bin/activate"
 echo
-echo "# 1. Memory Manager drift (KEP-6232)"
+echo "# 1. Memory Manager drift tolerance (KEP-6232)"
+echo "# kubelet records the size of each NUMA node in a checkpoint file. On this"
+echo "# example node, a reboot moved the kernel in memory and changed those sizes."
 show 0 0 cp -R examples/worker-1/rebooted/. node
-echo "# A reboot moved the kernel image. Its size in /proc/iomem bounds the drift."
+echo "# The change is called drift. The kernel's size determines how much is harmless."
 show 0 3 memqos derive-tolerance --root node
-echo "# Today's kubelet rejects any drift."
+echo "# Released versions of kubelet refuse to start if there is any drift."
 show 1 2 memqos validate-checkpoint --root node
-echo "# A kubelet with KEP-6232 would tolerate the same drift."
+echo "# A kubelet with the tolerance that KEP-6232 proposes would start."
 show 0 2 memqos validate-checkpoint --root node --drift-tolerance auto
-echo "# Until then, memqos repairs the checkpoint by the same rule."
+echo "# memqos uses the same tolerance to update the sizes in the checkpoint."
 show 0 1 memqos rebaseline-checkpoint --root node --write
+echo "# The repaired checkpoint passes the check that failed before."
 show 0 1 memqos validate-checkpoint --root node
 
 echo "# 2. Memory QoS (KEP-2570)"
-echo "# Protecting memory requests would put the database at risk."
+echo "# kubelet can protect memory requests and throttle containers near their limits."
+echo "# This CI check finds a workload that a proposed configuration puts at risk."
 show 1 3 memqos plan-cgroups examples/ci/pods.yaml \
     --kubelet-config examples/ci/kubelet-next.yaml --capacity 64Gi --fail-on warning
 
 echo "# 3. The Talos OOM handler"
-echo "# In this recording, a pod takes all memory and system services stall."
+echo "# Talos Linux kills a pod when system services stall for lack of memory. memqos"
+echo "# replays a recording of such a stall to show which pod Talos would kill."
 show 0 3 memqos replay-oom examples/recordings/storm.jsonl.gz -f examples/recordings/pods.yaml
 
-echo "# Next: docs/quick-start.md"
+echo "# To learn how to check your own nodes, read docs/quick-start.md."
