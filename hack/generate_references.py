@@ -67,8 +67,10 @@ def api() -> str:
         (classes if isinstance(value, type) else functions).append(row)
     header = ("Name", "Import from", "Summary")
     introduction = (
-        "Each name links to its docstring, which gives the arguments, units and errors; "
-        "`help(NAME)` prints it.\nFor an introduction, see [Use the library](library.md)."
+        "This page lists the public functions and classes. Each name links to its docstring, "
+        "which describes the\narguments, units and errors. For examples, see "
+        "[Use the library](library.md). For the conventions that\nthe functions share, see the "
+        "[library reference](library-reference.md)."
     )
     tables = [
         f"## Functions\n\n{_table(header, functions)}",
