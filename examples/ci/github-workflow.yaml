@@ -46,7 +46,7 @@ jobs:
           echo "::notice::No preview: the base branch has no valid $CONFIG."
         fi
         memqos plan-cgroups . "${options[@]}" -o github || true
-    # To fail if a target stops rendering, save a baseline with -o json, and add:
+    # To fail if a chart or kustomization stops rendering, save a baseline with -o json, and add:
     #   --baseline baseline.json --fail-on not-rendered
     - name: Check the proposed configuration and the manifests
       run: memqos plan-cgroups . --kubelet-config "$CONFIG" -o text

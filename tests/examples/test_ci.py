@@ -49,7 +49,7 @@ def test_findings_point_to_the_source_of_rendered_manifests(repository: Path) ->
         "resources: [pods.yaml]\nbuildMetadata: [originAnnotations]"
     )
 
-    output = run_shell(snippet("docs/ci.md", "kustomize build"), repository)
+    output = run_shell(snippet("docs/ci-reference.md", "kustomize build"), repository)
 
     assert verdicts(output) == ["OK", "OK"]
     sources = re.findall(r"(\S+):\d+: warning\[min-equals-max]", output)
@@ -161,7 +161,7 @@ def test_github_workflow_refuses_a_link_out_of_the_repository(
 @pytest.mark.tools
 @pytest.mark.usefixtures("renderers")
 def test_sarif_variant_passes_with_a_warning_and_uploads_it(repository: Path) -> None:
-    workflow = yaml.safe_load(snippet("docs/ci.md", "upload-sarif"))
+    workflow = yaml.safe_load(snippet("docs/ci-reference.md", "upload-sarif"))
     *_, plan, upload = workflow["jobs"]["plan-cgroups"]["steps"]
 
     run_shell(plan["run"], repository)
@@ -181,6 +181,7 @@ def test_sarif_variant_passes_with_a_warning_and_uploads_it(repository: Path) ->
 @pytest.mark.usefixtures("renderers")
 def test_gitlab_job_fails_on_a_wrong_amount_and_reports_it(repository: Path) -> None:
     (job,) = yaml.safe_load(snippet("docs/ci.md", "artifacts:")).values()
+    (repository / ".memqos.yaml").write_text(snippet("docs/ci.md", "capacity: 64Gi"))
     build_here(repository)
 
     run_shell("\n".join(job["script"]), repository)

@@ -29,6 +29,21 @@ def test_quoted_error_is_in_the_log_of_a_real_kubelet() -> None:
     assert error in (NODE / "kubelet.log").read_text(encoding="utf-8")
 
 
+def test_documented_repair_updates_the_checkpoint_while_kubelet_is_stopped(tmp_path: Path) -> None:
+    node = shutil.copytree(NODE / "rebooted", tmp_path / "node")
+    (node / "proc/4711").mkdir()
+    (node / "proc/4711/comm").write_text("kubelet\n")
+    (node / "proc/4711/cmdline").write_text("kubelet\0")
+    functions = """
+        sudo() { "$@" --root .; }
+        systemctl() { if [ "$1" = stop ]; then rm -r proc/4711; fi; }
+    """
+
+    run_shell(functions + snippet("docs/kubelet-does-not-start.md", "systemctl stop"), node)
+
+    assert memqos("validate-checkpoint", "--root", node, "-o", "json").json["kubeletStarts"]
+
+
 def test_journal_is_explained_from_standard_input() -> None:
     journalctl = "journalctl() { sed 's/^[^]]*]/Jan 05 12:00:00 worker-1 kernel:/' dmesg.txt; }\n"
 

@@ -17,6 +17,7 @@ from memqos.memory_manager.checkpoint.encoder import encode_v1
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, load
 from tests.support.control_plane import run_control_plane
 from tests.support.guest import Guest
+from tests.support.snippets import snippet
 from tests.support.standalone_node import (
     CHECKPOINT,
     MOUNT,
@@ -36,11 +37,12 @@ UNIT = "memqos-rebaseline.service"
 # Emulation needs a longer timeout.
 INSTALL_UNIT = f"""
 set -e
-{ZIPAPP} rebaseline-checkpoint --print-unit >/etc/systemd/system/{UNIT}
+cd /run
+{snippet("docs/systemd.md", "--print-unit").replace("sudo memqos", ZIPAPP)}
+{snippet("docs/systemd.md", "644 memqos-rebaseline.service").replace("sudo ", "")}
 grep '^ExecStart=.*{ZIPAPP}' /etc/systemd/system/{UNIT}
 sed -i 's/^TimeoutStartSec=.*/TimeoutStartSec=600/' /etc/systemd/system/{UNIT}
 systemctl daemon-reload
-systemctl enable {UNIT}
 """
 PODS = {"db": container("db", "64Mi", "64Mi"), "web": container("web", "32Mi", "128Mi")}
 

@@ -35,7 +35,9 @@ def results(guest: Guest) -> dict[str, Any]:
         if path.is_file()
     }
     # The guest has no sudo, and /data would be on its read-only disk.
-    texts["install.sh"] = snippet("docs/systemd.md", "systemctl enable").replace("sudo ", "")
+    install_units = snippet("docs/systemd.md", "examples/systemd/*")
+    enable_timer = snippet("docs/systemd.md", "enable --now")
+    texts["install.sh"] = (install_units + enable_timer).replace("sudo ", "")
     texts["k3s.sh"] = snippet("docs/systemd.md", "add-wants").replace("sudo ", "")
     texts["root-dir.conf"] = snippet("docs/systemd.md", "[Unit]").replace("/data/", "/scratch/")
     files = {name: text.encode() for name, text in texts.items()}

@@ -19,7 +19,7 @@ from tests.support.vectors import Case, v3_text, vectors
 
 
 ROOT = Path(__file__).parents[4]
-PAGE = (ROOT / "docs/kubelet-does-not-start.md").read_text(encoding="utf-8")
+PAGE = (ROOT / "docs/checkpoint-reference.md").read_text(encoding="utf-8")
 NODE_CHECKPOINT = "/var/lib/kubelet/memory_manager_state"
 #: reason to the steps that may help
 STEPS = {
