@@ -28,8 +28,9 @@ _TOOLCHAIN = "go1.27.3"
 # Optimization and debug information only slow down the build.
 _BUILD = ("build", "-trimpath", "-gcflags=all=-N -l -dwarf=false")
 
-#: The versions that tests/guest/test_real_kubelet.py runs from a source build.
-BUILT_KUBELETS = sorted({DEFAULT_KUBELET, NEWEST_KUBELET})
+#: The versions that tests/guest/test_real_kubelet.py runs from a source build. 1.36 is among them
+#: because memqos reports that it protects no Burstable pod.
+BUILT_KUBELETS = sorted({36, DEFAULT_KUBELET, NEWEST_KUBELET})
 
 #: Release of Talos whose expressions are compared.
 TALOS = "1.13.0"

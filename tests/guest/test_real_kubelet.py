@@ -1,8 +1,8 @@
 """Compare memqos' predictions with released kubelets on a real kernel.
 
-The guest runs a standalone kubelet with containerd and static pods of each QoS class. The default
-and the newest kubelet are built by `make conformance`; older ones come from conda-forge. 1.31 is
-the last version that compares each NUMA node separately.
+The guest runs a standalone kubelet with containerd and static pods of each QoS class.
+`make conformance` builds 1.36, the default version and the newest one, and the older ones come
+from conda-forge. 1.31 is the last version that compares each NUMA node separately.
 """
 
 import json
@@ -21,6 +21,8 @@ SCRIPT = Path(__file__).parent / "scripts" / "real_kubelet.py"
 MIB = 1 << 20
 # KASLR places the kernel image at random, so consecutive boots rarely have the same totals.
 MAX_BOOTS = 8
+# How the plan and the audit report that kubepods has no memory.low.
+UNPROTECTED = {"burstable-protection-void", "ineffective-ancestor"}
 BUILT = [
     pytest.param(minor, id=f"1.{minor}", marks=pytest.mark.source_build)
     for minor in BUILT_KUBELETS
@@ -90,21 +92,43 @@ def test_plan_matches_every_value_that_kubelet_wrote(first: dict[str, Any]) -> N
     assert planned == {}
 
 
+def known_errors(results: dict[str, Any]) -> set[str]:
+    """Return the codes that kubernetes/kubernetes#140267 causes with this kubelet."""
+    return UNPROTECTED if results["version"].startswith("v1.36.") else set()
+
+
+@with_qos
+def test_only_kubelet_1_36_leaves_burstable_pods_unprotected(first: dict[str, Any]) -> None:
+    """A cgroup has no more protection than its parent, so kubepods must cover the requests."""
+    file = "memory.min" if first["version"].startswith("v1.34.") else "memory.low"
+    kubepods = int(first["tree"]["kubepods"][file])
+    burstable = int(first["tree"]["kubepods/burstable"][file])
+    codes = {item["code"] for item in (*first["plan"]["findings"], *first["audit"]["findings"])}
+
+    assert burstable == 48 * MIB  # The Burstable containers request 32Mi and 16Mi.
+    if known_errors(first):
+        assert kubepods == 0
+    else:
+        assert kubepods >= burstable
+    assert codes & UNPROTECTED == known_errors(first)
+
+
 @with_qos
 def test_audit_finds_no_mismatch_or_stale_value(first: dict[str, Any]) -> None:
     codes = {finding["code"] for finding in first["audit"]["findings"]}
-    assert codes <= {"low-not-floor", "protection-leak", "min-equals-max"}
+    assert codes - known_errors(first) <= {"low-not-floor", "protection-leak", "min-equals-max"}
 
 
 @with_qos
-def test_healthy_node_has_no_errors(first: dict[str, Any]) -> None:
+def test_healthy_node_has_only_the_known_errors_of_its_kubelet(first: dict[str, Any]) -> None:
     findings = [
         *first["plan"]["findings"],
         *first["audit"]["findings"],
         *first["plain_audit"]["findings"],
     ]
+    errors = {finding["code"] for finding in findings if finding["severity"] == "error"}
 
-    assert [finding for finding in findings if finding["severity"] == "error"] == []
+    assert errors == known_errors(first)
     assert first["validation"]["code"] == 0
     assert len(first["audit"]["containers"]) == 4
 

@@ -247,7 +247,12 @@ def first() -> dict[str, Any]:
     kubelet.wait()
     pods = kubelet.pods()
     config = str(kubelet.config)
-    answer: dict[str, Any] = {"pods": pods, "tree": tree(), "checkpoint": CHECKPOINT.read_text()}
+    answer: dict[str, Any] = {
+        "version": VERSION,
+        "pods": pods,
+        "tree": tree(),
+        "checkpoint": CHECKPOINT.read_text(),
+    }
     if not HAS_QOS:
         kubelet.stop()
         return answer
