@@ -56,6 +56,7 @@ PROSE_INPUTS = {
     "plan-cgroups": ["pods.json"],
     "rebaseline-checkpoint": ["--root=rebooted"],
     "replay-oom": [str(EXAMPLES / "recordings/calm.jsonl.gz")],
+    "reserve-memory": ["--root=before.tar.gz"],
     "validate-checkpoint": ["--root=before.tar.gz"],
 }
 DAEMONS = ("serve-metrics", "watch-oom")

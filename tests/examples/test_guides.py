@@ -1,8 +1,10 @@
 """Run the commands in the guides that read from Prometheus, Talos or the journal.
 
-Prometheus is real. `talosctl` and `journalctl` are shell functions that print saved files.
+Prometheus is real. `talosctl`, `journalctl`, `dmesg` and `kubectl` are shell functions that print
+saved files.
 """
 
+import json
 import os
 import re
 import shutil
@@ -21,6 +23,7 @@ from tests.support.snippets import run_shell, snippet, verdicts
 
 NODE = EXAMPLES / "worker-1"
 TALOS = ROOT / "tests/data/inputs/oom"
+KUBECTL = f"kubectl() {{ cat '{NODE}/pods.json'; }}\n"
 
 
 def test_quoted_error_is_in_the_log_of_a_real_kubelet() -> None:
@@ -44,12 +47,47 @@ def test_documented_repair_updates_the_checkpoint_while_kubelet_is_stopped(tmp_p
     assert memqos("validate-checkpoint", "--root", node, "-o", "json").json["kubeletStarts"]
 
 
-def test_journal_is_explained_from_standard_input() -> None:
-    journalctl = "journalctl() { sed 's/^[^]]*]/Jan 05 12:00:00 worker-1 kernel:/' dmesg.txt; }\n"
+@pytest.mark.parametrize(
+    "diagnose",
+    [
+        snippet("docs/doctor.md", "sudo memqos doctor"),
+        snippet("docs/doctor.md", "memqos snapshot"),
+    ],
+    ids=["node", "snapshot"],
+)
+def test_doctor_guide_finds_the_stalled_container(diagnose: str, tmp_path: Path) -> None:
+    tools = f"""
+    sudo() {{ "$@" --root '{NODE}/after.tar.gz'; }}
+    dmesg() {{ echo '[    0.000000] Linux version 6.12'; }}
+    """
+    save_pods = snippet("docs/doctor.md", "> pods.json")
 
-    output = run_shell(
-        journalctl + snippet("docs/explain-oom.md", "journalctl"), EXAMPLES, exit_code=1
-    )
+    output = run_shell(KUBECTL + tools + save_pods + diagnose, tmp_path, exit_code=1)
+
+    assert "error[livelock-suspected]" in output
+
+
+def test_kill_is_found_in_a_pod_list_without_the_kernel_log(tmp_path: Path) -> None:
+    pods = json.loads((NODE / "pods.json").read_text(encoding="utf-8"))
+    pod = pods["items"][0]
+    name = pod["spec"]["containers"][0]["name"]
+    killed = {"terminated": {"exitCode": 137, "reason": "OOMKilled"}}
+    pod["status"]["containerStatuses"] = [{"name": name, "lastState": killed}]
+    (tmp_path / "pods.json").write_text(json.dumps(pods))
+    script = snippet("docs/explain-oom.md", "explain-oom pods.json")
+
+    output = run_shell(script, tmp_path, exit_code=1)
+
+    assert pod["metadata"]["name"] in output
+
+
+def test_journal_is_explained_from_standard_input(tmp_path: Path) -> None:
+    shutil.copy(EXAMPLES / "dmesg.txt", tmp_path)
+    journalctl = "journalctl() { sed 's/^[^]]*]/Jan 05 12:00:00 worker-1 kernel:/' dmesg.txt; }\n"
+    save_pods = snippet("docs/explain-oom.md", "> pods.json")
+    explain = snippet("docs/explain-oom.md", "journalctl")
+
+    output = run_shell(KUBECTL + journalctl + save_pods + explain, tmp_path, exit_code=1)
 
     assert "error[bystander]" in output
 
@@ -66,7 +104,7 @@ def test_audit_of_a_process_shows_only_its_container(tmp_path: Path) -> None:
     (tmp_path / "proc/4242/cgroup").write_text(f"0::/{limit.parent.relative_to(cgroups)}\n")
     sudo = 'sudo() { "$@" --root .; }\n'
 
-    output = run_shell(sudo + snippet("docs/memory-qos.md", "--pid"), tmp_path)
+    output = run_shell(sudo + snippet("docs/memory-qos-reference.md", "--pid"), tmp_path)
 
     assert "243.2Mi" in output  # 128Mi + 0.9 * (256Mi - 128Mi)
     assert "shop/db" not in output
@@ -107,6 +145,7 @@ def test_talos_guide_leads_from_the_actions_to_an_applied_patch(tmp_path: Path) 
         snippet("docs/tuning-oom.md", "current.yaml --diff"),
         snippet("docs/tuning-oom.md", "--config-patch"),
         snippet("docs/tuning-oom.md", "patch machineconfig"),
+        snippet("docs/tuning-oom.md", "| memqos check-oom-config"),
     )
 
     output = run_shell(tools + "".join(steps), tmp_path)
