@@ -6,7 +6,7 @@
 #
 # --root-dir is kubelet's --root-dir. Set ROOT=/host if the node is mounted there.
 # The script inspects no other process, executes nothing it finds, and copies no configuration.
-# Exit code 3 means that the archive is incomplete; memqos/not-collected in it says why.
+# Exit code 3 means that the archive is incomplete. Its file memqos/not-collected says why.
 set -u
 umask 077
 export LC_ALL=C
@@ -89,15 +89,15 @@ done
 
 printf '%s\n' "$root_dir" >"$work/memqos/kubelet-root-dir" || exit 3
 if ! copy ".$root_dir/memory_manager_state" var/lib/kubelet/memory_manager_state; then
-    mkdir -p "$work/var/lib/kubelet/memory_manager_state" # or it would look like a first start
+    mkdir -p "$work/var/lib/kubelet/memory_manager_state" # An absent file means a first start.
     missing "$root_dir/memory_manager_state does not exist; pass kubelet's --root-dir"
 fi
 copy ".$root_dir/cpu_manager_state" var/lib/kubelet/cpu_manager_state
 
 if [ -n "$cgroups" ]; then
     extract proc/mounts -E '^[^ ]+ [^ ]+ cgroup2? '
-    [ -s "$work/proc/mounts" ] || rm -f "$work/proc/mounts" # an empty file counts as damaged
-    for logs in var/log/pods var/log/containers; do # names only
+    [ -s "$work/proc/mounts" ] || rm -f "$work/proc/mounts" # An empty file counts as damaged.
+    for logs in var/log/pods var/log/containers; do # Copy only the names.
         absent "$logs" || [ -r "$logs/." ] || missing "/$logs cannot be read"
         for entry in "$logs"/*; do
             [ -e "$entry" ] || [ -L "$entry" ] || continue

@@ -9,7 +9,7 @@ permissions:
 jobs:
   plan-cgroups:
     runs-on: ubuntu-24.04
-    timeout-minutes: 10  # memqos limits only each run of Helm or Kustomize.
+    timeout-minutes: 10  # memqos has a timeout for each run of Helm or Kustomize, but not overall.
     env:
       CONFIG: node/kubelet.yaml
       MEMQOS_KUBELET_VERSION: "1.37"
@@ -22,7 +22,7 @@ jobs:
     - uses: actions/setup-python@v6
       with:
         python-version: "3.13"
-    - name: Install memqos  # From a pinned commit of your copy of its repository.
+    - name: Install memqos  # Use a pinned commit from your copy of the memqos repository.
       run: pip install git+https://github.com/OWNER/memqos@COMMIT
     - name: Refuse a link that leaves the repository
       run: |

@@ -4,12 +4,12 @@ groups:
   - name: memqos-fleet
     interval: 5m
     rules:
-      # The verdict for the next kubelet start. drift_tolerance="configured" is the actual setting;
-      # "off" and "auto" are simulations.
+      # The predicted result of the next kubelet start. drift_tolerance="configured" uses the
+      # node's actual setting, while "off" and "auto" are simulations.
       - record: fleet:memqos_nodes:count
         expr: count by (drift_tolerance, verdict, reason) (memqos_checkpoint_decision)
 
-      # Targets that are down, or whose metrics predate their boot. Their kubelet may be down.
+      # Nodes that are unreachable or have not reported since they booted. kubelet might be down.
       - record: fleet:memqos_silent_nodes:count
         expr: >-
           count(

@@ -32,8 +32,8 @@ groups:
             No pod was eligible, or the kill failed. Check the watch-oom log, and run memqos
             select-victim on the node to see which pods are eligible.
 
-      # A target that reported in the last day is down, or its loop is stuck. Removed targets do
-      # not alert.
+      # A handler that reported in the last day is down or has stopped sampling. The alert does
+      # not fire for a handler that Prometheus no longer scrapes.
       - alert: MemqosOomHandlerDown
         expr: >-
           up == 0 and on (job, instance) last_over_time(memqos_oom_missed_ticks_total[1d])

@@ -26,7 +26,7 @@ groups:
             running kubelet is not affected. Run memqos validate-checkpoint on the node for the
             fix.
 
-      # Drift is visible only until the checkpoint is rebaselined, so look back over a day.
+      # Drift is visible only until the checkpoint is updated, so look back over a day.
       - alert: MemqosDriftNearTolerance
         expr: >-
           max_over_time(memqos:memory_drift_bytes[1d])
@@ -42,7 +42,7 @@ groups:
             The drift exceeds 80% of the tolerance, so kubelet may fail to start after a reboot.
             Run memqos derive-tolerance on the node.
 
-      # A target that reported in the last day is down, or its metrics predate its boot. No pod
+      # A node that reported in the last day is down, or has not reported since it booted. No pod
       # starts while kubelet is down, so silence may be the only symptom.
       - alert: MemqosNodeSilent
         expr: >-
@@ -59,7 +59,7 @@ groups:
             The node is unreachable or has not reported since it booted. If kubelet is down,
             run memqos validate-checkpoint on the node.
 
-      # Three missed runs at five-minute intervals.
+      # The timer runs every five minutes, so this alert fires after three missed runs.
       - alert: MemqosMetricsStale
         expr: time() - node_textfile_mtime_seconds{file=~"(.*/)?memqos[.]prom"} > 900
         for: 5m

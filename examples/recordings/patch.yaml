@@ -5,7 +5,7 @@ triggerExpression: |-
   multiply_qos_vectors(d_qos_memory_full_total, {System: 8.0, Podruntime: 4.0}) > 3000.0 &&
   multiply_qos_vectors(qos_memory_full_avg10, {System: 1.0, Podruntime: 1.0}) > 5.0 &&
   time_since_trigger > duration("10s")
-# The Talos default, set explicitly because older versions ignore a trigger without a ranking.
+# Repeat the default ranking, because older Talos versions ignore a trigger without a ranking.
 cgroupRankingExpression: |-
   memory_max.hasValue() ? 0.0 :
   {Besteffort: 1.0, Burstable: 0.5, Guaranteed: 0.0, Podruntime: 0.0, System: 0.0}[class] *

@@ -45,7 +45,7 @@ def test_pod_cannot_kill_as_shipped() -> None:
 def test_following_the_manifest_comments_enables_kills() -> None:
     text = FILE.read_text(encoding="utf-8")
     text, options = re.subn(r"# - --kill  # to kill, .*", "- --kill", text)
-    text, mounts = re.subn("readOnly: true  # to kill, false", "readOnly: false", text)
+    text, mounts = re.subn("readOnly: true  # to kill, .*", "readOnly: false", text)
     changed = {item["kind"]: item for item in yaml.safe_load_all(text)}["DaemonSet"]
     (container,) = changed["spec"]["template"]["spec"]["containers"]
 

@@ -51,8 +51,8 @@ spec:
               # false.
               add: [SYS_ADMIN]
           resources: &resources
-            # Burstable, so that the Memory Manager assigns it nothing and memory.min stays below
-            # the limit.
+            # Keep the pod Burstable, so that the Memory Manager does not pin its memory and
+            # memory.min stays below the limit.
             requests:
               cpu: 10m
               memory: 64Mi
@@ -71,7 +71,7 @@ spec:
             - --root=/host
             - --iomem=/run/memqos/iomem
             - --node=$(NODE_NAME)
-            - --listen=0.0.0.0:9811  # use [::]:9811 in an IPv6 cluster
+            - --listen=0.0.0.0:9811  # Use [::]:9811 in an IPv6 cluster.
           env:
             - name: NODE_NAME
               valueFrom:
@@ -170,7 +170,7 @@ spec:
           hostPath:
             path: /var/lib/kubelet
             type: Directory
-        # Mounted explicitly, so that the init container does not get the token.
+        # Mount the token explicitly, so that the init container does not get it.
         - name: token
           projected:
             sources:

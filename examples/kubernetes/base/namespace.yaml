@@ -3,7 +3,7 @@ kind: Namespace
 metadata:
   name: memqos
   labels:
-    # Only this level allows hostPath volumes.
+    # Only this Pod Security level allows hostPath volumes.
     pod-security.kubernetes.io/enforce: privileged
 ---
 # Some clusters, including GKE, admit system-node-critical pods only if a quota allows them.

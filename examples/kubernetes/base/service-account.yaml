@@ -1,4 +1,4 @@
-# Verdicts depend on the kubelet version, which a pod can read only from its Node object.
+# The results depend on the kubelet version, which a pod can read only from its Node object.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

@@ -1,7 +1,7 @@
 # Logs which pod the OOM handler would kill on each node. The cgroups are mounted read-only. To
 # enable killing, change the two lines marked "to kill".
 #
-# Prometheus scrapes port 9810 of each pod; prometheus-oom-rules.yaml has alerts on it.
+# Prometheus scrapes port 9810 of each pod. The alerts are in prometheus-oom-rules.yaml.
 #
 # Run either this DaemonSet or systemd/memqos-watch-oom.service. The unit needs fewer privileges
 # and does not depend on kubelet.
@@ -33,12 +33,12 @@ spec:
       serviceAccountName: memqos-watch-oom
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # Prevents eviction and lowers oom_score_adj.
+      # This priority class prevents eviction and lowers oom_score_adj.
       priorityClassName: system-node-critical
       terminationGracePeriodSeconds: 5
-      # Needed to log the killed processes, because cgroup.procs shows PIDs in other namespaces as
-      # 0. A compromised container could signal root processes on the node, unless AppArmor or
-      # SELinux prevents it.
+      # memqos needs the host's PID namespace to log the killed processes, because cgroup.procs
+      # shows PIDs in other namespaces as 0. A compromised container could signal root processes
+      # on the node, unless AppArmor or SELinux prevents it.
       hostPID: true
       nodeSelector:
         kubernetes.io/os: linux
@@ -75,7 +75,7 @@ spec:
           ports:
             - name: metrics
               containerPort: 9810
-          # Lenient, because nodes under memory pressure respond slowly. The alert
+          # This probe is lenient, because nodes under memory pressure respond slowly. The alert
           # MemqosOomHandlerDown detects a stuck loop.
           livenessProbe:
             httpGet:
@@ -105,7 +105,7 @@ spec:
             # shows the node's memory.
             - name: cgroup
               mountPath: /host/sys/fs/cgroup
-              readOnly: true  # to kill, false
+              readOnly: true  # to kill, change this to false
       volumes:
         - name: cgroup
           hostPath:
