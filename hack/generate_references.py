@@ -22,9 +22,9 @@ def commands() -> str:
         for group, names in COMMAND_GROUPS.items()
     )
     introduction = (
-        "Run `memqos COMMAND --help` for a command's options and examples. `make docs` also "
-        "builds them as man pages.\n"
-        "For the plugin, see [Check a cluster with kubectl](kubectl.md)."
+        "To see a command's options and examples, run `memqos COMMAND --help`. `make docs` "
+        "builds the same text as man pages.\n"
+        "For the kubectl plugin, see [Check a cluster with kubectl](kubectl.md)."
     )
     return _page("Commands", introduction, tables)
 
@@ -40,9 +40,10 @@ def codes() -> str:
         for group in RULE_GROUPS
     )
     introduction = (
-        "Each finding has the code of a rule. The severity is the usual one; a check can report "
-        "another.\nRun `memqos explain CODE` for its cause, its fix and an example. That command "
-        "also explains each verdict,\nskipped check and exit code, and words that kubectl shows, "
+        "Each finding shows the code of a rule in brackets. The tables give each rule's usual "
+        "severity, but an individual\nfinding can have a different one.\n\n"
+        "To see a rule's cause, its fix and an example, run `memqos explain CODE`. That command "
+        "also explains results,\nskipped checks, exit codes, and terms that kubectl shows, "
         "such as `OOMKilled`, `Evicted` and exit code 137."
     )
     return _page("Rules", introduction, tables)
