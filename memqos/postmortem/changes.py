@@ -24,6 +24,7 @@ from memqos.postmortem.report import (
     container_name,
     group_events,
 )
+from memqos.postmortem.summaries import name_victim
 from memqos.quantity import format_bytes
 from memqos.rules.postmortem import PROTECTED_PAGE_CACHE
 
@@ -38,6 +39,7 @@ class Change(NamedTuple):
         name: The value of ``change`` in the evidence.
         severity: The highest severity that the kill now has.
         summary: Replaces the summary of the kill.
+        predicate: Replaces the predicate of the kill.
         sentence: Follows the message of the kill.
         advice: Replaces the advice, unless it is None.
         holder: Whose limit changed. It keeps the kills of different workloads apart.
@@ -46,6 +48,7 @@ class Change(NamedTuple):
     name: str
     severity: Severity
     summary: str
+    predicate: str | None
     sentence: str
     advice: Advice | None = None
     holder: str = ""
@@ -56,6 +59,7 @@ class Change(NamedTuple):
             finding,
             severity=min(finding.severity, self.severity),
             summary=self.summary,
+            predicate=self.predicate,
             message=f"{finding.message} {self.sentence}",
             advice=self.advice or finding.advice,
             evidence={**finding.evidence, "change": self.name},
@@ -65,8 +69,9 @@ class Change(NamedTuple):
 _POD_GONE = Change(
     "pod-gone",
     Severity.WARNING,
-    "OOM kill of a pod that is no longer on this node",
-    "The pod is no longer on this node, which does not prove that the cause was fixed.",
+    "a pod was OOM-killed and is no longer on this node",
+    "was OOM-killed and is no longer on this node",
+    "The pod is no longer on this node, but that does not prove that the cause was fixed.",
 )
 
 
@@ -212,10 +217,11 @@ def _recurring(kill: KillExplanation, series: Series) -> Change:
     return Change(
         "recurring",
         Severity.ERROR,
-        f"OOM-killed at {limit} in {series.pods} successive pods",
-        f"The same program was killed at {limit} in {series.pods} successive pods, so the next "
-        f"pod will probably be killed too. The series will be over after {minutes} without a "
-        "kill.",
+        name_victim(kill, f"was OOM-killed in {series.pods} successive pods"),
+        None,
+        f"The same program was killed at a limit of {limit} in {series.pods} successive pods, so "
+        "the next pod will probably be killed too. memqos will stop reporting the kills as "
+        f"recurring after {minutes} without a kill.",
     )
 
 
@@ -247,10 +253,12 @@ def _has_no_memory_min(kill: KillExplanation, in_pod: Mapping[str, CgroupFiles])
 
 def _limit_raised(kill: KillExplanation, then: int, now: int) -> Change:
     state = f"is now {format_bytes(now)}" if now < MAX else "has been removed"
+    predicate = f"was OOM-killed at {format_bytes(then)}, but its limit {state}"
     return Change(
         "limit-raised",
         Severity.INFO,
-        f"killed at {format_bytes(then)}; the limit {state}",
+        f"a workload {predicate}",
+        predicate,
         f"The limit {state}.",
         no_action("The limit was raised after this kill."),
         _holder(kill),
@@ -261,8 +269,9 @@ def _unprotected(kill: KillExplanation) -> Change:
     return Change(
         "no-memory-min",
         Severity.WARNING,
-        "OOM kill (page cache was not reclaimed; the pod has no memory.min now)",
-        "The pod has no memory.min now.",
+        "a pod was OOM-killed when its page cache was not reclaimed",
+        "was OOM-killed with unreclaimed page cache",
+        "memory.min is not set for the pod now.",
         remedies.raise_limit_unless(kill, "Memory QoS was on"),
         _holder(kill),
     )

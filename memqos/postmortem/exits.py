@@ -25,10 +25,10 @@ _ISO_TIME = re.compile(
 )
 _ZONE = re.compile(r"(?:Z|[+-][0-9]{2}:?[0-9]{2})$")
 _MAX_SECONDS_BEHIND_UTC = 12 * 3600
-_MONTHS = ("Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec")
+MONTHS = ("Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec")
 # The formats of syslog, journalctl and dmesg -T.
 _SYSLOG_TIME = re.compile(
-    rf"(?P<month>{'|'.join(_MONTHS)}) +(?P<day>[0-9]{{1,2}}) (?P<clock>[0-9:]{{8}})"
+    rf"(?P<month>{'|'.join(MONTHS)}) +(?P<day>[0-9]{{1,2}}) (?P<clock>[0-9:]{{8}})"
     r"(?:.* (?P<year>[0-9]{4}))?"
 )
 
@@ -60,14 +60,16 @@ def unchecked_exits(log: ParsedLog, *, is_talos: bool) -> Iterator[Note]:
     for node, names in pods.items():
         actions = " ".join(talosctl(node, "get", "oomactions", "-o", "yaml"))
         if is_talos:
-            source = f"to rule out the Talos OOM handler, pass the output of '{actions}'"
+            source = f"To rule out the Talos OOM handler, pass the output of '{actions}'"
         else:
             source = (
-                "no kernel log is known to cover that time, so pass the output of "
+                "It has no kernel log that is known to cover that time. Pass the output of "
                 f"'journalctl _TRANSPORT=kernel -o short-iso' on {node or 'the node'}"
             )
             source += "" if log.kernel_starts else f" or, on Talos, '{actions}'"
-        yield Note(f"why {format_names(names, 3)} exited with code 137; {source}")
+        yield Note(
+            f"memqos cannot tell why {format_names(names, 3)} exited with code 137. {source}"
+        )
 
 
 def _is_covered(event: OOMEvent, log: ParsedLog) -> bool:
@@ -107,7 +109,7 @@ def _wall_time(when: str, year: str, near: float) -> float | None:
     syslog = _SYSLOG_TIME.search(when)
     if syslog is None:
         return None
-    rest = f"{_MONTHS.index(syslog['month']) + 1:02}-{syslog['day']:0>2}T{syslog['clock']}Z"
+    rest = f"{MONTHS.index(syslog['month']) + 1:02}-{syslog['day']:0>2}T{syslog['clock']}Z"
     years = [syslog["year"]] if syslog["year"] else [parse_int(year) + n for n in (-1, 0, 1)]
     times = filter(None, (parse_timestamp(f"{candidate}-{rest}") for candidate in years))
     return min(times, key=lambda time: abs(time - near), default=None)

@@ -6,6 +6,7 @@ from collections.abc import Collection, Mapping
 
 from attrs import evolve, field, frozen
 
+from memqos._util import join_words
 from memqos.advice import Advice
 from memqos.cgroup.paths import find_pod
 from memqos.findings import Finding, Rule
@@ -124,6 +125,13 @@ class Incident:
         return pod.qos if pod else self.event.qos
 
     @property
+    def killed_cgroup(self) -> str:
+        """A description of the cgroup that Talos killed, from the names of its processes."""
+        programs = self.event.programs
+        noun = "process" if len(programs) == 1 else "processes"
+        return f"the cgroup that ran {noun} {join_words(programs)}" if programs else "a pod"
+
+    @property
     def subject(self) -> str:
         """A description of the victim for messages: its container, pod, cgroup or process."""
         if self.container:
@@ -133,7 +141,7 @@ class Incident:
         if self.event.cgroup.strip("/"):
             return self.event.cgroup
         if self.event.programs:
-            return f"the cgroup of {', '.join(self.event.programs)}"
+            return self.killed_cgroup
         return f"process {self.event.victim.name}" if self.event.victim else "the process"
 
 

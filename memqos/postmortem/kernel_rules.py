@@ -58,7 +58,9 @@ def _diagnose(incident: Incident) -> tuple[Finding, ...]:
     if finding := diagnose_termination(incident) or _limit_below_runtime(incident):
         return (finding,)
     if incident.cause is KillCause.SYSRQ:
-        evidence = "No allocation failed: order=-1 in the report indicates a manual trigger."
+        evidence = (
+            "The kernel's report has order=-1, which means that no memory allocation failed."
+        )
         return (diagnosis(rules.SYSRQ, evidence),)
     causes = [finding for check in CAUSE_RULES if (finding := check(incident))]
     causes.sort(key=is_certain, reverse=True)
@@ -92,11 +94,21 @@ def _by_share(
         return None
     has_total = incident.memory.total_bytes is not None
     percent = int(share * 100)  # Rounding up could make several shares exceed 100%.
-    suffix = f" ({percent}%)" if has_total else ""
+    suffix = f" ({percent}% of {_describe_total(incident)})" if has_total else ""
     message = f"{holder} used {amount or format_bytes(size_bytes)}{suffix}. {detail}".rstrip()
     finding = diagnosis(rule, message, advice, certain=has_total and share > CERTAIN_SHARE)
     usage = {"bytes": size_bytes, "percent": percent if has_total else None}
     return evolve(finding, evidence={**finding.evidence, **usage})
+
+
+def _describe_total(incident: Incident) -> str:
+    """Return what a percentage refers to, such as ``the pod's memory``."""
+    event, owner = incident.event, "node"
+    if event.by_limit:
+        owners = {KillCause.CONTAINER_LIMIT: "container", KillCause.POD_LIMIT: "pod"}
+        owner = owners.get(incident.cause, "cgroup")
+    has_swap = event.swap_bytes or any(item.swap_bytes for item in incident.memory.consumers)
+    return f"the {owner}'s memory and used swap" if has_swap else f"the {owner}'s memory"
 
 
 def _by_process(
@@ -129,7 +141,7 @@ def _limit_below_runtime(incident: Incident) -> Finding | None:
     names = [task.name for task in event.tasks] + [process.name for process in event.processes]
     if not all(name.startswith("runc:[") for name in names):
         return None
-    evidence = "The limit is too low for the container runtime to start a container."
+    evidence = "The memory limit is too low for the container runtime to start a container."
     return diagnosis(rules.LIMIT_BELOW_RUNTIME, evidence)
 
 
@@ -141,9 +153,12 @@ def _nothing_killable(incident: Incident) -> Finding | None:
     share = incident.memory.share(_private_bytes(incident, largest)) if largest else 0
     if largest and incident.memory.total_bytes and share > POSSIBLE_SHARE:
         advice = remedies.stop_unkillable(largest.name)
-    evidence = "The kernel found no killable process."
+    evidence = "The kernel found no process that it could kill."
     if {task.oom_score_adj for task in incident.event.tasks} == {_UNKILLABLE_SCORE_ADJ}:
-        evidence += f" Every listed process had oom_score_adj {_UNKILLABLE_SCORE_ADJ}."
+        evidence += (
+            f" Every listed process had oom_score_adj {_UNKILLABLE_SCORE_ADJ}, which exempts it "
+            "from OOM kills."
+        )
     evidence += " Allocations stall or fail until memory is freed."
     return diagnosis(rules.NOTHING_KILLABLE, evidence, advice)
 
@@ -152,7 +167,7 @@ def _talos_service(incident: Incident) -> Finding | None:
     match = _TALOS_SERVICE.fullmatch(incident.event.limited_cgroup or "")
     if match is None:
         return None
-    evidence = f"The limit of the {match[1]} service is built into Talos and cannot be set."
+    evidence = f"The limit of the {match[1]} service is built into Talos and cannot be changed."
     return diagnosis(rules.TALOS_SERVICE, evidence)
 
 
@@ -194,13 +209,12 @@ def _tmpfs(incident: Incident) -> Finding | None:
     if user := _shared_memory_user(incident, size):
         advice = remedies.shrink_shared_memory(incident, user.name)
         detail = f"Process {user.name} ({format_bytes(user.rss_bytes)} RSS) maps most of it."
-        finding = _by_share(incident, rules.TMPFS, size, "Shared memory", advice, detail)
-        return finding and evolve(
-            finding, summary=f"the shared memory of {user.name} used the memory"
-        )
+        return _by_share(incident, rules.TMPFS, size, "Shared memory", advice, detail)
     advice = remedies.POD_TMPFS if incident.pod and not incident.is_shared else remedies.HOST_TMPFS
-    detail = "Files in tmpfs survive the kill and container restarts."
-    return _by_share(incident, rules.TMPFS, size, "tmpfs and shared memory", advice, detail)
+    detail = "Neither an OOM kill nor a container restart frees tmpfs."
+    return _by_share(
+        incident, rules.TMPFS, size, "Files in tmpfs and shared memory", advice, detail
+    )
 
 
 def _lacks_statistics(incident: Incident) -> bool:
@@ -263,11 +277,7 @@ def _protected_page_cache(incident: Incident) -> Finding | None:
     if finding is None:
         return None
     # Even if processes used more, reclaiming the cache would have avoided this kill.
-    return evolve(
-        finding,
-        summary="memory.min kept its page cache from being reclaimed",
-        evidence={**finding.evidence, "certain": is_confirmed},
-    )
+    return evolve(finding, evidence={**finding.evidence, "certain": is_confirmed})
 
 
 def _requests_less_than_limit(pod: Pod | None) -> bool:
@@ -290,7 +300,7 @@ def _bystander(incident: Incident) -> Finding | None:
         return None
     advice = remedies.limit_other_process(incident, largest.name, largest.oom_score_adj)
     is_spared = _was_spared_by_score(largest, own)
-    detail = f"Its oom_score_adj was {largest.oom_score_adj}." if is_spared else ""
+    detail = f"Its oom_score_adj was only {largest.oom_score_adj}." if is_spared else ""
     return _by_process(incident, rules.BYSTANDER, largest, advice, detail)
 
 
@@ -308,7 +318,7 @@ def _bystander_by_next_kill(incident: Incident) -> Finding | None:
         return None
     return diagnosis(
         rules.BYSTANDER,
-        f"Within a minute the kernel also killed {largest.name}, which used "
+        f"Within a minute, the kernel also killed process {largest.name}, which used "
         f"{format_bytes(largest.rss_bytes)} RSS.",
         remedies.limit_other_process(incident, largest.name, largest.oom_score_adj),
         certain=False,
@@ -322,7 +332,7 @@ def _own_limit(incident: Incident) -> Finding | None:
     if _talos_service(incident) or _bystander(incident):
         return None
     rule, advice, largest = rules.PROCESS_MEMORY, remedies.resize(incident), _suspect(incident)
-    finding = _by_share(incident, rule, _process_bytes(incident), "Its processes", advice)
+    finding = _by_share(incident, rule, _process_bytes(incident), "Processes", advice)
     if not finding and largest:
         finding = _by_process(incident, rule, largest, advice)
     return _victim_filled_limit(incident) or finding
@@ -336,7 +346,10 @@ def _victim_filled_limit(incident: Incident) -> Finding | None:
     sizes = victim.anon_bytes or 0, victim.shmem_bytes or 0
     if not share(max(sizes)) <= CERTAIN_SHARE < share(sum(sizes)):
         return None
-    holder, detail = f"Process {victim.name}", "This is its anonymous and shared memory."
+    holder, detail = (
+        f"Process {victim.name}",
+        "This is the sum of its anonymous and shared memory.",
+    )
     advice = remedies.resize(incident)
     return _by_share(incident, rules.PROCESS_MEMORY, sum(sizes), holder, advice, detail)
 
@@ -385,10 +398,10 @@ def _overcommitted(incident: Incident) -> Finding | None:
     if _bystander(incident) or _victim_filled_node(incident) or _other_filled_node(incident):
         return None
     size, holder = _process_bytes(incident), "All processes together"
-    detail = "No single process dominated."
+    detail = "No single process used most of the memory."
     pool = max(incident.memory.consumers, key=lambda it: it.count * _private_bytes(incident, it))
     if pool.count > 1:
-        detail += f" {pool.count} of them are named {pool.name}."
+        detail += f" There were {pool.count} processes named {pool.name}."
     return _by_share(incident, rules.OVERCOMMITTED, size, holder, remedies.OVERCOMMITTED, detail)
 
 
@@ -425,7 +438,7 @@ def _group_kill(incident: Incident, cause: Finding) -> Finding | None:
     may_be_one_process = cause.rule in (rules.PROCESS_MEMORY, rules.UNDETERMINED)
     return diagnosis(
         rules.GROUP_KILL,
-        f"memory.oom.group extended the kill to the whole container ({processes}).",
+        f"The kernel killed the whole container ({processes}), because memory.oom.group is set.",
         remedies.SINGLE_KILL if may_be_one_process else remedies.KEEP_GROUP_KILL,
     )
 
@@ -435,7 +448,7 @@ def _undetermined(incident: Incident) -> Finding:
         evidence = "The input does not show what used the memory."
         advice = remedies.collect_log(incident)
     else:
-        evidence = "The statistics do not point to a single cause."
+        evidence = "The kernel's memory statistics do not point to a single cause."
         advice = remedies.COLLECT_STATISTICS
     return diagnosis(rules.UNDETERMINED, evidence, advice, certain=False)
 
@@ -494,9 +507,12 @@ def explain_victim_choice(incident: Incident) -> str | None:
     elif (own.oom_score_adj or 0) > 0:
         reason = f"its oom_score_adj of {own.oom_score_adj} gave it the highest OOM score"
     else:
-        reason = f"an oom_score_adj of {rival.oom_score_adj} protected {rival.name}"
+        reason = f"an oom_score_adj of {rival.oom_score_adj} protected process {rival.name}"
     qualifier = "probably " if memory.total_bytes is None else ""
-    return f"The victim was {qualifier}a bystander, chosen because {reason}."
+    return (
+        f"That process was {qualifier}not the main user of the memory. The kernel chose it "
+        f"because {reason}."
+    )
 
 
 def _largest_next_victim(incident: Incident) -> KilledProcess | None:

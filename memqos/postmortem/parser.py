@@ -266,7 +266,8 @@ def _reject_symptoms(text: str, lines: Sequence[LogLine]) -> None:
         )
     if _ACTION_TABLE.search(text):
         raise InputError(
-            "table output is incomplete; pass the output of 'talosctl get oomactions -o yaml'"
+            "the table that talosctl prints omits the details of each OOM action; pass the "
+            "output of 'talosctl get oomactions -o yaml'"
         )
     if _KILL_NOTICE.search(text):
         raise InputError(f"the input reports an OOM kill but not its cause; {_USE_KERNEL_LOG}")
@@ -284,7 +285,7 @@ def _reject_symptoms(text: str, lines: Sequence[LogLine]) -> None:
 def _unsupported_input(text: str) -> InputError:
     if _RUNTIME_ERROR.search(text):
         return InputError(
-            "the program was not OOM-killed; it reached its own limit (such as Java's -Xmx), so "
+            "the program was not OOM-killed, but reached its own limit (such as Java's -Xmx); "
             "raise that limit"
         )
     problem = "is not a log that could show an OOM kill" if text.strip() else "is empty"

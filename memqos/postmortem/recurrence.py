@@ -156,12 +156,12 @@ def as_possible_leak(cause: Finding, kill: Incident, earlier: KillsAtLimit) -> F
         subject = "An earlier pod ran the same program, so the workload was probably"
     return evolve(
         cause,
-        summary="killed again at a higher limit, so it may leak",
-        message=f"{cause.message} {subject} killed at {format_bytes(earlier.limit_bytes)} and "
-        f"again at {format_bytes(kill.event.limit_bytes or 0)}. It may leak memory.",
+        message=f"{cause.message} {subject} killed at a limit of "
+        f"{format_bytes(earlier.limit_bytes)} and again at "
+        f"{format_bytes(kill.event.limit_bytes or 0)}. It might have a memory leak.",
         advice=only_if(
-            "Check whether the usage keeps growing, because a higher limit only delays the next "
-            "kill if it does. If the usage levels off",
+            "Check whether the memory usage keeps growing. If it does, a higher limit will only "
+            "delay the next kill. If the usage levels off",
             cause.advice,
         ),
         evidence={**cause.evidence, "earlier_limit_bytes": earlier.limit_bytes},

@@ -35,7 +35,7 @@ _TALOS_COMMANDS = {
 }
 # Ordinary writes can fill a limit below this size before the disk catches up.
 _SMALL_LIMIT_BYTES = 1 << 30
-_FEWER_PODS = "Fewer pods fit on the node."
+_FEWER_PODS = "After this change, fewer pods will fit on the node."
 
 
 def run(description: str, *argv: str, needs_root: bool = False) -> Step:
@@ -65,32 +65,48 @@ def for_node(advice: Advice, event: OOMEvent) -> Advice:
 KERNEL_MEMORY = fix(
     "Find the growing slab cache. Then fix the workload, or update the kernel or driver. Adding "
     "memory only delays the next kill.",
-    run("", "slabtop", "--once", "--sort=c", needs_root=True),
+    run("List the slab caches on the node:", "slabtop", "--once", "--sort=c", needs_root=True),
 )
 PAGE_TABLES = fix(
     "Run fewer processes that map the same large memory region, or use hugepages for that region."
 )
 SOCKETS = fix(
     "Find the sockets with large queues, then reduce the connections or their buffer sizes.",
-    run("", "ss", "--memory", "--processes", "--tcp", "--udp", needs_root=True),
+    run(
+        "List the sockets on the node:",
+        "ss",
+        "--memory",
+        "--processes",
+        "--tcp",
+        "--udp",
+        needs_root=True,
+    ),
 )
 HUGEPAGES = fix(
     "Shrink the hugepage pool to what the pods request.",
     Step("Drain the node."),
     Step("Lower vm.nr_hugepages, or hugepages= on the kernel command line."),
     Step(
-        "With the Static memory manager policy, stop kubelet, and move memory_manager_state in "
-        "its root directory aside."
+        "If the Memory Manager policy is Static, stop kubelet and rename the "
+        "memory_manager_state file in kubelet's root directory."
     ),
     Step("Reboot the node or restart kubelet to update the node's reported capacity."),
     Step("Uncordon the node."),
-    side_effects=["With the Static policy, kubelet does not start with its old checkpoint."],
+    side_effects=[
+        "With the Static policy, kubelet will not start if its old checkpoint is still in place."
+    ],
 )
 POD_TMPFS = fix(
-    "Raise the memory limit (and the request, to stay Guaranteed). Or store less in emptyDir, "
-    "/dev/shm or a database's shared buffers, and recreate the pod. If the files keep growing, "
-    "set sizeLimit below the limit.",
-    side_effects=["A new pod loses the files, and writes beyond sizeLimit fail."],
+    "Raise the memory limit, and raise the request too if the pod must stay Guaranteed. "
+    "Alternatively, store less in emptyDir volumes, /dev/shm, or a database's shared buffers, "
+    "and then recreate the pod. If the files keep growing, set the emptyDir's sizeLimit below "
+    "the memory limit.",
+    side_effects=[
+        (
+            "Recreating the pod will delete these files. If you set sizeLimit, writes beyond that "
+            "size will fail."
+        )
+    ],
 )
 RECREATE_POD = fix(
     "If the container still cannot start, recreate the pod to free its shared memory. If the new "
@@ -99,20 +115,30 @@ RECREATE_POD = fix(
     side_effects=["Recreating the pod will delete the files in its emptyDir volumes."],
 )
 HOST_TMPFS = fix(
-    "For a database, shrink its shared buffers. Otherwise, delete the files in tmpfs, and limit "
-    "its size with the size= mount option, or with sizeLimit for an emptyDir.",
+    "If a database uses this memory, shrink its shared buffers. Otherwise, delete the files in "
+    "tmpfs, and limit its size with the size= mount option, or with sizeLimit for an emptyDir.",
     run("Find the full tmpfs:", "df", "-h", "-t", "tmpfs", needs_root=True),
     run("Check System V shared memory:", "ipcs", "-m", needs_root=True),
 )
 LOWER_REQUEST = fix(
-    "If Memory QoS is on and the pod's memory request equals its limit, set the request below "
-    f"the limit, to {ADVISED_RATIO:.0%} of it. Otherwise, raise the limit.",
-    side_effects=["The pod can be throttled. A Guaranteed pod loses CPU and NUMA pinning."],
+    "If Memory QoS is on and the pod's memory request equals its limit, lower the request to "
+    f"{ADVISED_RATIO:.0%} of the limit. Otherwise, raise the limit.",
+    side_effects=[
+        (
+            "A lower request will allow the kernel to throttle the pod. A Guaranteed pod will "
+            "become Burstable and lose its CPU and NUMA pinning."
+        )
+    ],
 )
 JVM_HEAP = fix(
     "Keep the heap near 75% of the memory limit, with -Xmx or -XX:MaxRAMPercentage. If the JDK "
     "does not detect the limit, update the JDK.",
-    run("Check in the container:", "java", "-XshowSettings:system", "-version"),
+    run(
+        "To see which limit the JDK detects, run this in the container:",
+        "java",
+        "-XshowSettings:system",
+        "-version",
+    ),
 )
 KEEP_GROUP_KILL = no_action("Killing fewer processes would not remove the cause.")
 SINGLE_KILL = Advice(
@@ -120,12 +146,16 @@ SINGLE_KILL = Advice(
     "To kill only the largest process, set singleProcessOOMKill: true in the kubelet "
     "configuration (1.32 or later), restart kubelet, and recreate the pod.",
     side_effects=(
-        "Any container on the node can then keep running after one of its processes is killed.",
+        (
+            "After this change, any container on the node will be able to keep running after "
+            "one of its processes is killed."
+        ),
     ),
 )
 OVERCOMMITTED = fix(
     "Set the memory requests of the node's pods to their real usage, and reserve memory for the "
-    "host with systemReserved. Outside pods, run fewer or smaller processes, or add memory.",
+    "host with systemReserved. If the processes are not in pods, run fewer or smaller ones, or "
+    "add memory to the node.",
     setting="systemReserved",
     side_effects=[_FEWER_PODS],
 )
@@ -133,7 +163,9 @@ COLLECT_STATISTICS = fix(
     "Collect /proc/meminfo and the cgroup's memory.stat while usage is high. "
     "Check for locked memory, or a memory.min that prevents reclaim."
 )
-COLLECT_LOG = run("", "journalctl", "-k", "--no-pager", needs_root=True)
+COLLECT_LOG = run(
+    "Print the node's kernel log:", "journalctl", "-k", "--no-pager", needs_root=True
+)
 
 
 def limit_other_process(incident: Incident, name: str, oom_score_adj: int | None) -> Advice:
@@ -147,7 +179,7 @@ def limit_other_process(incident: Incident, name: str, oom_score_adj: int | None
     settings = "resources.limits.memory for a pod"
     if not incident.event.is_talos and incident.cause is not KillCause.POD_LIMIT:
         settings = f"MemoryMax= for a systemd unit, or {settings}"
-    return fix(f"Reduce or limit the memory of {name}. Use {settings}.")
+    return fix(f"Reduce or limit the memory of process {name}. To set a limit, use {settings}.")
 
 
 def shrink_shared_memory(incident: Incident, name: str) -> Advice:
@@ -174,7 +206,10 @@ def free_numa_nodes(incident: Incident) -> Advice:
         )
     else:
         remedy = f", or widen the cpuset of {incident.pinned}"
-    return fix(f"Free memory on those NUMA nodes{remedy}.", run("", "numastat", "-m"))
+    return fix(
+        f"Free up memory on the full NUMA nodes{remedy}.",
+        run("Show the free memory of each NUMA node:", "numastat", "-m"),
+    )
 
 
 def stop_unkillable(name: str) -> Advice:
@@ -187,7 +222,8 @@ def stop_unkillable(name: str) -> Advice:
 
 def _reserve_for(name: str) -> Advice:
     return fix(
-        f"Check {name} for a leak. If its usage is normal, add memory or raise kubeReserved.",
+        f"Check {name} for a memory leak. If its usage is normal, add memory or raise "
+        "kubeReserved.",
         side_effects=[_FEWER_PODS],
     )
 
@@ -204,21 +240,29 @@ def resize(incident: Incident) -> Advice:
 def reduce_dirty_pages(incident: Incident) -> Advice:
     """Return advice for memory that was full of data on its way to the disk."""
     event = incident.event
-    sync = "the process that writes the files sync regularly or use direct I/O."
+    sync = "sure that the process that writes the files calls fsync regularly or uses direct I/O."
     if not event.is_cgroup_v2:
-        sync += " On cgroup v1, migrate to cgroup v2, which throttles writers per cgroup."
+        sync += (
+            " If the node uses cgroup v1, migrate to cgroup v2, which throttles writers per "
+            "cgroup."
+        )
     if incident.is_own_limit and event.limit_bytes and event.limit_bytes < _SMALL_LIMIT_BYTES:
         advice = resize(incident)
         return evolve(advice, explanation=f"{advice.explanation} Alternatively, make {sync}")
     return fix(
         f"Make {sync} Alternatively, lower vm.dirty_bytes.",
-        side_effects=["Writes slow down, and vm.dirty_bytes affects the whole node."],
+        side_effects=[
+            "Writes will slow down, and a lower vm.dirty_bytes will affect the whole node."
+        ],
     )
 
 
 def raise_limit_unless(incident: Incident, condition: str) -> Advice:
     """Return advice for a kill whose likely cause, the clause `condition`, does not hold now."""
-    return only_if(f"If {condition} then, that cause is gone. Otherwise", resize(incident))
+    return only_if(
+        f"If {condition} at the time of the kill, that cause no longer applies. Otherwise",
+        resize(incident),
+    )
 
 
 def _reached_limit(incident: Incident) -> ReachedLimit:
@@ -267,10 +311,12 @@ def fit_pod_to_node(incident: Incident) -> Advice:
             setting="systemReserved" if incident.event.numa_nodes is None else None,
             side_effects=[_FEWER_PODS],
         )
-    class_change = ["The pod is no longer BestEffort."] * (incident.qos is QOSClass.BEST_EFFORT)
+    class_change = ["The pod will no longer be BestEffort."] * (
+        incident.qos is QOSClass.BEST_EFFORT
+    )
     return fix(
         f"Set resources.requests.memory of {incident.subject} to its normal usage, and set a "
-        "limit that the node can provide.",
+        "memory limit that fits on the node.",
         side_effects=[_FEWER_PODS, *class_change],
     )
 
@@ -283,11 +329,11 @@ def _fit_service_to_node(incident: Incident) -> Advice:
     if event.is_talos:
         reservation = _talos_reservation(event.cgroup) or "systemReserved"
         return fix(
-            f"Reduce the usage of {subject}, add memory, or raise {reservation}.",
+            f"Reduce the memory usage of {subject}, add memory, or raise {reservation}.",
             setting=reservation,
             side_effects=[_FEWER_PODS],
         )
-    return fix(f"Reduce the usage of {subject}, or cap it with {_limit_setting(subject)}.")
+    return fix(f"Reduce the memory usage of {subject}, or cap it with {_limit_setting(subject)}.")
 
 
 def _raise_other_limit(incident: Incident) -> Advice:
@@ -326,11 +372,15 @@ def _talos_reservation(cgroup: str) -> str | None:
 def collect_log(incident: Incident) -> Advice:
     """Advise collecting the kernel's full report."""
     node = incident.event.node or "the node"
-    explanation = f"Collect the unfiltered kernel log of {node}, and analyze it again."
+    explanation = f"Collect the unfiltered kernel log of {node}, and pass it to memqos."
     if incident.cause in (KillCause.CONTAINER_LIMIT, KillCause.POD_LIMIT):
-        explanation += f" If the usage is normal, raise {_reached_limit(incident).field}."
+        explanation += (
+            f" If you expect this much memory usage, raise {_reached_limit(incident).field}."
+        )
     elif reservation := _talos_reservation(incident.event.limited_cgroup or ""):
-        explanation += f" If the usage is normal, raise {reservation}, which sets this limit."
+        explanation += (
+            f" If you expect this much memory usage, raise {reservation}, which sets this limit."
+        )
         return fix(explanation, COLLECT_LOG, setting=reservation)
     return fix(explanation, COLLECT_LOG)
 

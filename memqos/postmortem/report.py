@@ -8,7 +8,7 @@ from typing import Any
 
 from attrs import asdict, evolve, frozen
 
-from memqos._util import counted
+from memqos._util import counted, join_words
 from memqos.advice import Advice, MissingInput, SkippedCheck
 from memqos.cgroup.paths import find_pod
 from memqos.errors import require_type
@@ -48,6 +48,7 @@ from memqos.postmortem.pod_statuses import (
 )
 from memqos.postmortem.recurrence import as_possible_leak, find_rising_limits
 from memqos.postmortem.status_rules import describe_termination
+from memqos.postmortem.summaries import summarize
 from memqos.postmortem.talos_memory import fired_on_node_pressure
 from memqos.postmortem.userspace_rules import (
     diagnose_talos_nodes,
@@ -63,7 +64,7 @@ from memqos.serialize import document, pick
 LISTED_CONSUMERS = 10
 #: What remains unchecked if a node was low on memory, and kubelet evicted nothing because of that.
 PRESSURE_WITHOUT_EVICTION = Note(
-    "the outcome of the memory pressure that kubelet reported; the input has no eviction for it"
+    "kubelet reported memory pressure, but the input does not show an eviction that followed it"
 )
 #: The noun for each kind of event, in the order of the output, and the words that follow it.
 _KINDS = {"OOM kill": "", "eviction": "", "rejected pod": "", "OOM event": " without a victim"}
@@ -162,9 +163,9 @@ class OOMAnalysis:
     report: Report
 
     def count_events(self) -> str:
-        """Count the events by kind, as in ``2 OOM kills, 1 eviction, 5 rejected pods``.
+        """Count the events by kind, as in ``2 OOM kills, 1 eviction, and 5 rejected pods``.
 
-        With several groups, which have no common cause to report, evictions for memory say so.
+        If there are several groups, the text also says how many evictions were for low memory.
         """
         counts: Counter[str] = Counter()
         for_memory = 0
@@ -175,9 +176,15 @@ class OOMAnalysis:
         kinds = dict(_KINDS)
         if for_memory and len(self.groups) > 1:
             is_all = for_memory == counts["eviction"]
-            kinds["eviction"] = " for memory" if is_all else f" ({for_memory} for memory)"
-        return ", ".join(
-            counted(counts[noun], noun) + suffix for noun, suffix in kinds.items() if counts[noun]
+            kinds["eviction"] = (
+                (" for low memory") if is_all else f" ({for_memory} for low memory)"
+            )
+        return join_words(
+            [
+                counted(counts[noun], noun) + suffix
+                for noun, suffix in kinds.items()
+                if counts[noun]
+            ]
         )
 
     def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
@@ -194,7 +201,8 @@ class OOMAnalysis:
 def find_bursts(events: Iterable[KillExplanation]) -> list[list[KillExplanation]]:
     """Group the events from Talos action records, oldest first.
 
-    A node's burst ends after a quiet minute, or when another class holds the most memory.
+    A node's burst ends after a quiet minute, or when another QoS class or group of services
+    holds the most memory.
     """
     bursts: list[list[KillExplanation]] = []
     latest: dict[str, list[KillExplanation]] = {}
@@ -314,7 +322,10 @@ def explain_log(
     )
     groups = tuple(sorted(grouped, key=lambda group: group.count, reverse=True))
     notes = list(filter(None, map(_page_size_note, incidents)))
-    unparsed = Note(f"lines that mention a kill in an unsupported format: {log.unparsed_lines}")
+    unparsed = Note(
+        f"memqos could not read {counted(log.unparsed_lines, 'line')} about a kill in an "
+        "unsupported format"
+    )
     unchecked = [unparsed] if log.unparsed_lines else []
     resources = {event.eviction.resource for event in logged if event.eviction}
     if log.has_pressure and "memory" not in resources:
@@ -341,8 +352,13 @@ def _page_size_note(incident: Incident) -> Note | None:
     if event.page_size or not (event.tasks or event.node_pages):
         return None
     if event.tasks and not incident.memory.consumers:
-        return Note("the task table is not shown: it is incomplete, or the page size is not 4Ki")
-    return Note("a page size of 4Ki is assumed", is_detail=True)
+        return Note(
+            "the largest processes are not shown, because the kernel's process list is "
+            "incomplete or the page size is not 4Ki"
+        )
+    return Note(
+        "memqos assumes a page size of 4Ki, because the log does not show it", is_detail=True
+    )
 
 
 def group_events(events: Iterable[KillExplanation], source: str) -> KillGroup:
@@ -355,13 +371,15 @@ def _group_findings(group: KillGroup, source: str) -> Iterator[Finding]:
     """Report the causes of a group once, from its most complete event."""
     example = group.example
     has_name = example.pod is not None and "/" in example.pod
+    summary, predicate = summarize(group)
     for finding in example.diagnoses:
         label = uncertainty_label(finding, example.event)
         cause = f"{label}: {finding.message}" if label else finding.message
         yield evolve(
             finding,
             message=f"{example.message} {cause}",
-            summary=_summarize(finding, example),
+            summary=summary,
+            predicate=predicate,
             pod=f"Pod/{example.pod}" if has_name else None,
             container=example.container,
             path=example.event.cgroup or example.event.limited_cgroup,
@@ -373,20 +391,6 @@ def _group_findings(group: KillGroup, source: str) -> Iterator[Finding]:
                 "limit_bytes": example.event.limit_bytes,
             },
         )
-
-
-def _summarize(finding: Finding, item: KillExplanation) -> str:
-    """Return the summary of a cause. That of the main cause also says what happened."""
-    event = item.event
-    if finding is not item.diagnoses[0] or event.is_rejection:
-        return finding.summary
-    if event.eviction and event.eviction.resource:
-        return finding.summary
-    if event.eviction:
-        reason = event.eviction.reason
-        return f"evicted ({reason.rstrip('. ')})" if reason else "evicted"
-    doubt = "; uncertain" if uncertainty_label(finding, event) else ""
-    return f"{_kind(event)} ({finding.summary}{doubt})"
 
 
 def _build_incident(
@@ -579,20 +583,23 @@ def _describe_event(incident: Incident) -> str:
         return describe_termination(incident.subject, event.termination)
     if event.action and event.pod:
         return (
-            f"The Talos OOM handler killed the cgroup of {', '.join(event.programs) or 'a pod'}. "
-            "This pod is the likely victim: no other on the node exited with code 137 then."
+            f"The Talos OOM handler killed {incident.killed_cgroup}. This pod is the likely "
+            "victim, because it is the only one on the node that exited with code 137 at that "
+            "time."
         )
     if event.was_empty:
-        return "The Talos OOM handler chose a cgroup without processes."
+        return "The Talos OOM handler chose a cgroup that had no processes."
     if event.killer is not Killer.KERNEL:
         action = (
-            f"killed {incident.subject}" if event.outcome is KillOutcome.KILLED else "triggered"
+            f"killed {incident.subject}"
+            if event.outcome is KillOutcome.KILLED
+            else "was triggered"
         )
         return f"The {event.killer} OOM handler {action}."
     sentences = [_describe_trigger(incident)]
     if victim := event.victim:
         size = f" ({format_bytes(victim.rss_bytes)} RSS)" if victim.rss_bytes else ""
-        sentences.append(f"The kernel killed {victim.name}{size}.")
+        sentences.append(f"The kernel killed process {victim.name}{size}.")
     elif event.outcome is KillOutcome.UNKNOWN:
         sentences.append("The log does not name a victim.")
     if choice := explain_victim_choice(incident):

@@ -20,8 +20,8 @@ _TIME_UNITS = (("day", 86400), ("hour", 3600), ("minute", 60))
 _AMPLE_RUNTIME_BYTES = 32 << 20
 _KERNEL_LOG = evolve(
     remedies.COLLECT_LOG,
-    description="The node's kernel log shows whether a limit or the node ran out, and whether "
-    "processes, tmpfs or the kernel used the memory (on Talos, use talosctl dmesg):",
+    description="To confirm the cause, pass the node's kernel log to memqos. Print it with "
+    "talosctl dmesg on Talos, or with this command on other nodes:",
 )
 
 
@@ -34,10 +34,16 @@ def diagnose_termination(incident: Incident) -> Finding | None:
         rule, advice, evidence = _failed_start(limit or _lowest_limit(incident))
     elif termination.has_limit:
         rule, advice = rules.PROCESS_MEMORY, remedies.resize(incident)
-        evidence = "The memory limit was reached. The status does not show what used the memory."
+        evidence = (
+            "The container or its pod reached its memory limit. The pod's status does not show "
+            "what used the memory."
+        )
     elif termination.has_limit is False:
         rule, advice = rules.OVERCOMMITTED, remedies.fit_pod_to_node(incident)
-        evidence = "The node ran out of memory, because the container has no limit to reach."
+        evidence = (
+            "The node ran out of memory. The container has no memory limit that it could have "
+            "reached."
+        )
     else:
         return None
     if limit:  # The pod may have been resized since the kill.
@@ -60,8 +66,8 @@ def _failed_start(limit_bytes: int | None) -> tuple[Rule, Advice | None, str]:
     evidence = "The memory limit was too low for the container runtime to start the container."
     if limit_bytes is None:
         evidence += (
-            f" If the limit is above {format_bytes(_AMPLE_RUNTIME_BYTES)}, suspect leftover "
-            "shared memory instead, which recreating the pod frees."
+            f" If the limit is above {format_bytes(_AMPLE_RUNTIME_BYTES)}, leftover shared "
+            "memory is a more likely cause. Recreating the pod frees that memory."
         )
     return rules.LIMIT_BELOW_RUNTIME, None, evidence
 
@@ -80,9 +86,9 @@ def describe_termination(
 ) -> str:
     """Describe a container's end in complete sentences. `subject` names the container."""
     if termination.is_during_start:
-        return f"The container runtime was OOM-killed while it started {subject}."
+        return f"The container runtime was OOM-killed while it was starting {subject}."
     if termination.lifetime_seconds is not None:
-        end += f" after {_format_lifetime(termination.lifetime_seconds)}"
+        end += f" after running for {_format_lifetime(termination.lifetime_seconds)}"
     text = f"{subject[:1].upper()}{subject[1:]} {end}."
     if termination.restarts:
         text += f" It has restarted {counted(termination.restarts, 'time')}."

@@ -20,15 +20,18 @@ _HOLDERS = {
     ),
     OOMClass.BURSTABLE: (
         "Burstable pods",
-        "shrink the largest Burstable pods or raise their requests to their usage",
+        "reduce the usage of the largest Burstable pods or raise their requests to match it",
     ),
-    OOMClass.GUARANTEED: ("Guaranteed pods", "shrink or move the largest Guaranteed pods"),
+    OOMClass.GUARANTEED: (
+        "Guaranteed pods",
+        "make the largest Guaranteed pods smaller or move them to another node",
+    ),
     OOMClass.PODRUNTIME: (
         "the Podruntime services",
         "reduce the usage of kubelet, the container runtime or etcd",
     ),
     OOMClass.SYSTEM: (
-        "the System services",
+        "Talos' system services",
         "reduce the usage of the largest system service or extension",
     ),
 }
@@ -44,7 +47,7 @@ _MAX_GROWTH = 1.1
 # The thresholds of the default trigger before Talos 1.14, for the node and for Talos' services.
 _NODE_CLAUSE_PERCENT = 75.0
 _SERVICES_CLAUSE_PERCENT = 5.0
-_RAISE_LIMIT = "If a pod stalls at its own limit, raise that limit."
+_RAISE_LIMIT = "If a pod is waiting for memory at its own limit, raise that limit."
 
 
 def locate_memory(incident: Incident) -> tuple[str, Advice] | None:
@@ -52,16 +55,25 @@ def locate_memory(incident: Incident) -> tuple[str, Advice] | None:
     event, action = incident.event, incident.event.action
     if action is None:
         return None
-    stalls = run("Find the pod that stalls:", *talosctl(event.node, "cgroups", "--preset=psi"))
-    peaks = run("Compare the peak usage:", *talosctl(event.node, "cgroups", "--preset=memory"))
+    stalls = run(
+        "Find the pod with the highest memory pressure:",
+        *talosctl(event.node, "cgroups", "--preset=psi"),
+    )
+    peaks = run(
+        "Compare the peak memory usage of the node's cgroups:",
+        *talosctl(event.node, "cgroups", "--preset=memory"),
+    )
     if action.node_stall_percent and not (action.usage_bytes or action.stall_percent):
         evidence = (
-            f"The record has only the whole node's stall ({action.node_stall_percent:g}%), as in "
-            "Talos 1.12.0 and 1.12.1, whose default trigger can fire with free RAM."
+            "Talos recorded only the memory pressure of the whole node "
+            f"({action.node_stall_percent:g}%), as Talos 1.12.0 and 1.12.1 do. Their default "
+            "trigger can fire even if the node has free RAM."
         )
         upgrade = "Upgrade to Talos 1.12.10."
         return evidence, fix(
-            f"{upgrade} {_RAISE_LIMIT} If the node is full, reduce its load.", stalls, peaks
+            f"{upgrade} {_RAISE_LIMIT} If the node's memory is full, reduce its load.",
+            stalls,
+            peaks,
         )
     if fired_on_node_pressure(action):
         return _node_pressure(action, stalls)
@@ -69,26 +81,34 @@ def locate_memory(incident: Incident) -> tuple[str, Advice] | None:
         return None
     holders, remedy = _HOLDERS[action.largest_class]
     held, total = action.usage_bytes[action.largest_class], sum(action.usage_bytes.values())
-    evidence = f"Of {format_bytes(total)} recorded, {holders} held {format_bytes(held)}."
+    evidence = (
+        f"Talos recorded {format_bytes(total)} of memory in use, of which {holders} used "
+        f"{format_bytes(held)}."
+    )
     own_class = to_oom_class(incident.qos) if incident.qos else None
     sizes = _victim_sizes(action, own_class) if event.outcome is KillOutcome.KILLED else []
     if sizes and min(sizes) > total / 2:
         evidence += (
-            " With the default ranking, the victim's score means that it used most of that."
+            " If the node uses Talos' default ranking of victims, this victim used most of that "
+            "memory."
         )
         return evidence, _fit_victim(incident, action, peaks)
     if own_class is not None and action.usage_bytes[own_class] < held * _SMALL_SHARE:
-        evidence += f" The victim's class held only {format_bytes(action.usage_bytes[own_class])}."
+        evidence += (
+            f" The victim's QoS class used only {format_bytes(action.usage_bytes[own_class])}."
+        )
     elif sizes and max(sizes) < total * _SMALL_SHARE:
         evidence += (
-            " With the default ranking, the victim's score means that it used at most "
+            " If the node uses Talos' default ranking of victims, this victim used at most "
             f"{format_bytes(max(sizes))}."
         )
     if _only_pods_stalled(action):
-        return f"{evidence} Talos' services hardly stalled.", fix(
+        return (f"{evidence} Talos' own services hardly waited for memory."), fix(
             f"{_RAISE_LIMIT} {_caveat(action)} Otherwise, {remedy}.", stalls, peaks
         )
-    return evidence, fix(f"{_caveat(action)} Otherwise, {remedy}, or add RAM.", peaks)
+    return evidence, fix(
+        f"{_caveat(action)} Otherwise, {remedy}. You can also add RAM to the node.", peaks
+    )
 
 
 def fired_on_node_pressure(action: TalosAction) -> bool:
@@ -103,18 +123,20 @@ def fired_on_node_pressure(action: TalosAction) -> bool:
 
 def _node_pressure(action: TalosAction, find_stalls: Step) -> tuple[str, Advice]:
     evidence = (
-        f"The node stalled {action.node_stall_percent:g}% of the time, but Talos' services hardly "
-        "stalled. Before Talos 1.14, the default trigger also fires on node-wide pressure above "
-        f"{_NODE_CLAUSE_PERCENT:g}%. One pod at its own limit can cause that, so the victim may "
-        "be unrelated."
+        f"The node's processes waited for memory {action.node_stall_percent:g}% of the time, but "
+        "Talos' own services hardly waited. Before Talos 1.14, the default OOM trigger also "
+        f"fires when this node-wide pressure is above {_NODE_CLAUSE_PERCENT:g}%. One pod at its "
+        "own limit can cause that, so the killed pod might not be at fault."
     )
     return evidence, fix(
-        f"{_RAISE_LIMIT} To keep such stalls from killing other pods, upgrade to Talos 1.14, or "
-        "set a triggerExpression without the clause "
-        f"'memory_full_avg10 > {_NODE_CLAUSE_PERCENT}' in the OOMConfig. Set "
-        "cgroupRankingExpression with it, because some releases ignore a trigger alone.",
+        f"{_RAISE_LIMIT} To keep Talos from killing other pods in this situation, upgrade to "
+        "Talos 1.14, or set a triggerExpression without the clause 'memory_full_avg10 > "
+        f"{_NODE_CLAUSE_PERCENT}' in the OOMConfig. If you set the trigger, also set "
+        "cgroupRankingExpression, because some releases ignore the trigger otherwise.",
         find_stalls,
-        side_effects=["Without that clause, Talos will act only when its own services stall."],
+        side_effects=[
+            "Without that clause, Talos will act only when its own services wait for memory."
+        ],
     )
 
 
@@ -123,16 +145,21 @@ def _fit_victim(incident: Incident, action: TalosAction, compare_peaks: Step) ->
     pod = incident.manifest
     if not (control_plane_limit(pod) if pod else component_limit(incident.event.programs)):
         return fix(
-            "Reduce the victim's usage, or give it a memory limit that fits the node. "
+            "Reduce the victim's memory usage, or give it a memory limit that fits the node. "
             f"{_caveat(action)}",
             compare_peaks,
-            side_effects=["The kernel kills a container that exceeds its limit."],
+            side_effects=[
+                (
+                    "If you set a limit, the kernel will kill the container when it exceeds that "
+                    "limit."
+                )
+            ],
         )
     remedy = "Reduce the load on the control plane, such as large list requests or many objects."
     if sum(action.usage_bytes.values()) <= _SMALL_NODE_BYTES:
         remedy = "The node may need more RAM to run the control plane."
     return fix(
-        f"{remedy} With a memory limit alone, the kernel would kill the component instead. "
+        f"{remedy} If you only set a memory limit, the kernel will kill the component instead. "
         f"{_caveat(action)}",
         compare_peaks,
     )
@@ -140,10 +167,13 @@ def _fit_victim(incident: Incident, action: TalosAction, compare_peaks: Step) ->
 
 def _caveat(action: TalosAction) -> str:
     """Qualify a remedy, because a record has neither the node's size nor all cgroups."""
-    omitted = "Docker-in-Docker"
+    omitted = "Docker-in-Docker containers"
     if not action.usage_bytes[OOMClass.GUARANTEED]:
         omitted += " and, before Talos 1.14, Guaranteed pods"
-    return f"If the node has far more RAM than recorded, first rule out {omitted}."
+    return (
+        "If the node has far more RAM than Talos recorded, first check the workloads that Talos "
+        f"might not have counted ({omitted})."
+    )
 
 
 def _only_pods_stalled(action: TalosAction) -> bool:

@@ -34,8 +34,13 @@ from memqos.rules.oom import LIMIT_MOVES_KILL
 
 
 _HANDLER_ADVICE = {
-    Killer.MEMQOS: fix("Pass the action log to memqos replay-oom -v to see which clause fired."),
-    Killer.EARLYOOM: fix("Adjust earlyoom's -m and -s, or disable it and let kubelet evict pods."),
+    Killer.MEMQOS: fix(
+        "Pass the action log to memqos replay-oom -v to see which condition of the trigger was "
+        "met."
+    ),
+    Killer.EARLYOOM: fix(
+        "Adjust earlyoom's -m and -s thresholds, or disable it and let kubelet evict pods."
+    ),
     Killer.NOHANG: fix("Adjust nohang's thresholds, or disable it and let kubelet evict pods."),
     Killer.OOMD: fix(
         "Set ManagedOOMMemoryPressure=auto and ManagedOOMSwap=auto on the monitored slice.",
@@ -46,11 +51,15 @@ _HANDLER_ADVICE = {
 _TALOS_WAIT_SECONDS = 5
 # An evicted container may leak if it used at least one of these (bytes, multiple of its request).
 _RUNAWAY_THRESHOLDS = ((1 << 30, 4), (16 << 30, 2))
-_BEST_EFFORT = "By default, BestEffort pods like this one have the highest weight."
+_BEST_EFFORT = (
+    "The pod is BestEffort, and by default, Talos gives that QoS class the highest weight when "
+    "it chooses a victim."
+)
 _NOT_ELIGIBLE = (
-    "The default ranking does not choose {victim}. The node may use a custom ranking, or the "
-    "pod's spec may have changed since the kill. Also upgrade Talos 1.12 before "
-    "1.12.9 and 1.13 before 1.13.4, which can kill a cgroup even if it scores 0."
+    "Talos' default ranking does not choose {victim}. The node may use a custom ranking, or the "
+    "pod's spec may have changed since the kill. Talos 1.12 before 1.12.9 and 1.13 before "
+    "1.13.4 can also kill a cgroup that the ranking excludes, so upgrade if you run one of "
+    "those releases."
 )
 
 
@@ -73,19 +82,19 @@ def diagnose_talos_nodes(
 ) -> Iterator[Finding]:
     """Yield the problems of each node's Talos OOM handler that no single kill shows."""
     for failure, count in Counter(failures).items():
-        error = f" ({failure.error})" if failure.error else ""
+        error = f" Talos reports: {failure.error}" if failure.error else ""
         check = Command(
             talosctl(failure.node, "get", "machineconfig", "-o", "yaml"),
             pipe_to=("memqos", "check-oom-config", "-"),
         )
         yield Finding(
             rule=rules.TALOS_HANDLER_FAILS,
-            message=f"Talos could not evaluate the trigger expression {counted(count, 'time')}"
-            f"{error}. While it fails, the OOM handler does not protect "
-            f"{failure.node or 'the node'}.",
+            message="Talos failed to evaluate the OOM trigger expression "
+            f"{counted(count, 'time')}. As long as the expression fails, the OOM handler does "
+            f"not protect {failure.node or 'the node'}.{error}",
             advice=fix(
                 "Correct triggerExpression in the OOMConfig, or remove it to use the default.",
-                Step("", check),
+                Step("Check the node's OOMConfig:", check),
             ),
             location=Location(source, failure.line),
             evidence={"node": failure.node, "count": count},
@@ -101,9 +110,9 @@ def diagnose_talos_nodes(
             yield Finding(
                 rule=rules.TALOS_KILL_STORM,
                 message=f"On {node or 'the node'}, {len(early)} of {len(series)} kills came less "
-                f"than {_TALOS_WAIT_SECONDS} seconds after the previous one, before the pressure "
-                "could fall. The node runs an older Talos release, or a trigger with a shorter "
-                "wait.",
+                f"than {_TALOS_WAIT_SECONDS} seconds after the previous one, before the memory "
+                "pressure could fall. Either the node runs an older Talos release, or its OOM "
+                "trigger waits less than that between kills.",
                 location=Location(source, early[0].line),
                 evidence={"node": node, "count": len(early)},
             )
@@ -116,17 +125,16 @@ def _is_early(kill: OOMEvent, later: OOMEvent) -> bool:
 
 def _eviction(incident: Incident, eviction: Eviction) -> Finding:
     if conditions := eviction.rejected_for:
-        evidence = f"The pod was rejected before it started: {eviction.reason}."
+        evidence = f"The pod was rejected before it started. kubelet reports: {eviction.reason}."
         explanation = "Relieve the pressure on the node."
         if conditions == "MemoryPressure":  # any other condition rejects every QoS class
             explanation += (
-                " Alternatively, set a memory request: MemoryPressure rejects only BestEffort "
-                "pods."
+                " Alternatively, set a memory request, because under MemoryPressure, kubelet "
+                "rejects only BestEffort pods."
             )
-        finding = diagnosis(rules.EVICTION, evidence, fix(explanation))
-        return evolve(finding, summary=f"rejected ({conditions})")
+        return diagnosis(rules.EVICTION, evidence, fix(explanation))
     if eviction.reason:
-        evidence = f"{eviction.reason}."
+        evidence = f"kubelet reports: {eviction.reason}."
         advice = fix("Raise the pod's storage limit, or reduce the data that it writes.")
     elif eviction.resource == "memory":
         usages = [
@@ -134,21 +142,29 @@ def _eviction(incident: Incident, eviction: Eviction) -> Finding:
             f"{_size(container.request)}."
             for container in eviction.containers
         ]
-        evidence = " ".join(["Available memory fell below the eviction threshold.", *usages])
+        evidence = " ".join(
+            ["The node's available memory fell below kubelet's eviction threshold.", *usages]
+        )
         advice = fit_pod_to_node(incident)
         if incident.qos is not QOSClass.GUARANTEED and (runaway := find_runaway(eviction)):
             advice = _limit_runaway(runaway, incident)
         elif not usages and incident.qos in (None, QOSClass.BURSTABLE):
             # kubelet's message names each container that is above its request.
-            evidence += " The input names no container that exceeded its request."
+            evidence += " The input does not name any container that exceeded its request."
             advice = fix(
-                "Find what used the node's memory: pods above their requests, or daemons above "
-                "their reservation. A higher request helps only if this pod exceeded its own."
+                "Find what used the node's memory. Look for pods that use more than they "
+                "request, and for system daemons that use more than is reserved for them. "
+                "Raising this pod's request will help only if the pod exceeded it."
             )
         elif incident.qos is None:
             advice = fix(
                 f"Set resources.requests.memory of {incident.subject} to its real usage.",
-                side_effects=["Fewer pods fit on the node, and the pod's QoS class can change."],
+                side_effects=[
+                    (
+                        "After this change, fewer pods will fit on the node, and the pod's QoS "
+                        "class might change."
+                    )
+                ],
             )
     elif eviction.resource:
         evidence = f"The node was low on {eviction.resource}, not on memory."
@@ -156,17 +172,16 @@ def _eviction(incident: Incident, eviction: Eviction) -> Finding:
     else:
         namespace, _, name = (incident.pod or "").rpartition("/")
         scope = ("-n", namespace) if namespace else ()
-        get_pod = run("", "kubectl", "get", "pod", *scope, name, "-o", "yaml")
+        get_pod = run(
+            "Print the pod with its status:", "kubectl", "get", "pod", *scope, name, "-o", "yaml"
+        )
         return diagnosis(
             rules.UNDETERMINED,
             "The log does not name the resource that the node was low on.",
             fix("Pass the pod's status to memqos explain-oom.", get_pod),
             certain=False,
         )
-    finding = diagnosis(rules.EVICTION, evidence, advice)
-    if eviction.resource:
-        return evolve(finding, summary=f"evicted, because the node was low on {eviction.resource}")
-    return finding
+    return diagnosis(rules.EVICTION, evidence, advice)
 
 
 def find_runaway(eviction: Eviction) -> ContainerUsage | None:
@@ -184,7 +199,10 @@ def _limit_runaway(container: ContainerUsage, incident: Incident) -> Advice:
     subject = f"container {container.name}" if incident.names_container else "the container"
     side_effects = ["The kernel will kill the container if it reaches the limit."]
     if not _bytes(container.request):
-        side_effects.append("With a request, fewer pods will fit, and the QoS class can change.")
+        side_effects.append(
+            "If you add a request, fewer pods will fit on the node, and the pod's QoS class "
+            "might change."
+        )
     return fix(
         f"Look for a memory leak in {subject}, and set its resources.limits.memory to a size that "
         "the node can provide. Base resources.requests.memory on its normal usage, not on this "
@@ -219,10 +237,13 @@ def _talos(incident: Incident) -> Report:
         except MissingDependencyError:
             missing = MissingInput.CEL_ENGINE
     if field := control_plane_limit(incident.manifest):
-        evidence += f" Its limit is set with {field}."
+        evidence += f" The pod's memory limit is set with {field}."
     elif incident.manifest is None and (field := component_limit(event.programs)):
         # A hosted control plane runs the same programs in ordinary pods.
-        evidence += f" If it is Talos' static pod, its limit is set with {field}."
+        evidence += (
+            " If the victim is a static pod that Talos manages, its memory limit is set with "
+            f"{field}."
+        )
     finding = diagnosis(rules.TALOS_PRESSURE, evidence, _relieve_pressure(event))
     return Report(
         findings=[_with_memory(finding, incident)],
@@ -234,7 +255,10 @@ def _with_memory(finding: Finding, incident: Incident) -> Finding:
     """Add where the memory was according to an action record, and base the advice on that."""
     if incident.event.action is None:
         return finding
-    unknown = "The memory of each class could not be read from the record.", finding.advice
+    unknown = (
+        ("memqos could not read the memory usage from Talos' record of this event."),
+        finding.advice,
+    )
     evidence, advice = locate_memory(incident) or unknown
     return evolve(finding, message=f"{evidence} {finding.message}", advice=advice)
 
@@ -244,23 +268,29 @@ def _talos_without_victim(event: OOMEvent) -> Finding:
         return diagnosis(
             rules.TALOS_EMPTY_VICTIM,
             "The cgroup was already empty, so the kill freed nothing. Memory that outlives its "
-            "processes, such as page cache, still counts toward its score.",
+            "processes, such as page cache, still counts toward the score by which Talos "
+            "chooses a victim.",
             _relieve_pressure(event),
         )
     if event.outcome is KillOutcome.NO_VICTIM:
         return diagnosis(
             rules.NOTHING_KILLABLE,
-            '"no eligible cgroup to kill" means that no cgroup scored above 0. Pods with '
-            "memory limits and system services score 0, so the pressure continued.",
+            'Talos reports "no eligible cgroup to kill", so the memory pressure continued. Talos '
+            "only kills a cgroup that scores above 0 in its ranking, and by default, system "
+            "services and pods with memory limits score 0.",
             fix(
-                "Find the cgroup under pressure. Give it more memory, or reduce its load.",
-                run("", *talosctl(event.node, "cgroups", "--preset=psi")),
+                "Find the cgroup that is under memory pressure. Give it more memory, or reduce "
+                "its load.",
+                run(
+                    "Show the memory pressure of each cgroup:",
+                    *talosctl(event.node, "cgroups", "--preset=psi"),
+                ),
             ),
         )
     return diagnosis(
         rules.UNDETERMINED,
         "The log does not show whether a pod was killed.",
-        fix("Collect the Talos OOM handler's action records.", _records_step(event.node)),
+        fix("Check whether Talos recorded a kill.", _records_step(event.node)),
         certain=False,
     )
 
@@ -268,7 +298,7 @@ def _talos_without_victim(event: OOMEvent) -> Finding:
 def _choice_by_class(incident: Incident) -> str:
     """Explain why Talos chose the victim, using only the QoS class in its cgroup path."""
     if not incident.event.cgroup and incident.qos is None:
-        return "The record does not name the pod."
+        return "Talos' record does not name the pod."
     if incident.qos is QOSClass.BEST_EFFORT:
         return _BEST_EFFORT
     if incident.qos is QOSClass.BURSTABLE:
@@ -293,20 +323,32 @@ def _choice_by_manifest(pod: Pod) -> str:
         for container in pod.containers
         if not container.limits.memory and container.role is not ContainerRole.EPHEMERAL
     )
-    return f"The pod is Burstable, with no memory limit on {unlimited}."
+    return (
+        "By default, Talos can kill this pod, because it is Burstable and has no memory limit "
+        f"on {unlimited}."
+    )
 
 
 def _relieve_pressure(event: OOMEvent) -> Advice:
     usage = talosctl(event.node, "cgroups", "--preset=memory")
     return fix(
-        "Find what caused the pressure (often another pod). Reduce it or add RAM. "
-        f"{LIMIT_MOVES_KILL}",
-        Step("", Command(usage, pipe_to=("memqos", "select-victim", "-"))),
-        run("", *talosctl(event.node, "cgroups", "--preset=psi")),
+        "Find what caused the memory pressure, which is often another pod. Then reduce that "
+        f"load, or add RAM to the node. {LIMIT_MOVES_KILL}",
+        Step(
+            "See which pod Talos would kill next:",
+            Command(usage, pipe_to=("memqos", "select-victim", "-")),
+        ),
+        run(
+            "Show the memory pressure of each cgroup:",
+            *talosctl(event.node, "cgroups", "--preset=psi"),
+        ),
         *([] if event.action else [_records_step(event.node)]),
     )
 
 
 def _records_step(node: str) -> Step:
     argv = talosctl(node, "get", "oomactions", "-o", "yaml")
-    return Step("", Command(argv, pipe_to=("memqos", "explain-oom", "-")))
+    return Step(
+        "Analyze the OOM actions that Talos recorded:",
+        Command(argv, pipe_to=("memqos", "explain-oom", "-")),
+    )

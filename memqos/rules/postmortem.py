@@ -14,10 +14,11 @@ CAUSES = RuleGroup(
 PROCESS_MEMORY = CAUSES.add(
     "process-memory",
     severity=Severity.ERROR,
-    summary="The workload's own processes used the memory.",
+    summary="A workload's processes used up the memory that was available to them.",
     cause="The workload has a memory leak, or needs more memory than is available to it.",
-    fix="If it reached its limit, double the limit as a starting point. If it is killed again, "
-    "look for a leak. If the node ran out of memory, match its request and limit to its usage.",
+    fix="If the workload reached its limit, double the limit as a starting point. If it is "
+    "killed again, look for a leak. If the node ran out of memory, match its request and limit "
+    "to its usage.",
     example="63Mi of anonymous memory in a 64Mi limit",
     correction="a limit above the peak usage, or a fix for the leak",
     source="https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/",
@@ -25,10 +26,10 @@ PROCESS_MEMORY = CAUSES.add(
 LIMIT_BELOW_RUNTIME = CAUSES.add(
     "limit-below-runtime",
     severity=Severity.ERROR,
-    summary="The limit is too low for the runtime to start the container.",
+    summary="A memory limit is too low for the runtime to start the container.",
     cause="The runtime's setup process counts toward the limit, and needs several MiB.",
-    fix="Raise `resources.limits.memory` of the pod's containers. Check the unit: `128m` means "
-    "0.128 bytes, not 128Mi.",
+    fix="Raise `resources.limits.memory` of the pod's containers. Also check the unit, because "
+    "a value such as `128m` means 0.128 bytes, not 128Mi.",
     example="`container init was OOM-killed (memory limit too low?)` with `memory: 128m`",
     correction="`memory: 128Mi`",
     source="https://github.com/opencontainers/runc/blob/main/libcontainer/process_linux.go",
@@ -36,9 +37,10 @@ LIMIT_BELOW_RUNTIME = CAUSES.add(
 BYSTANDER = CAUSES.add(
     "bystander",
     severity=Severity.ERROR,
-    summary="The kernel killed a small process instead of the one that used the memory.",
+    summary="The kernel killed a small process instead of a much larger one.",
     cause="Pods with small requests have a high `oom_score_adj`, which outweighs their size.",
-    fix="Limit the large process. Changing the victim only moves the kill to the next pod.",
+    fix="Limit the memory of the large process. Protecting the victim only moves the kill to "
+    "the next pod.",
     example="a 5Mi sidecar is killed while a host process uses 11Gi",
     correction="`MemoryMax=4G` in the host process's unit",
     source="https://github.com/torvalds/linux/blob/master/mm/oom_kill.c",
@@ -56,7 +58,7 @@ OVERCOMMITTED = CAUSES.add(
 KERNEL_MEMORY = CAUSES.add(
     "kernel-memory",
     severity=Severity.ERROR,
-    summary="Slab, page tables or socket buffers used the memory.",
+    summary="The kernel's slab, page tables, or socket buffers filled the memory.",
     cause="The kernel or a driver leaks memory, or a workload creates many kernel objects.",
     fix="Find the growing cache with `slabtop`, or the sockets with `ss --memory`.",
     example="`slab_unreclaimable:32768000`",
@@ -77,11 +79,11 @@ HUGEPAGES = CAUSES.add(
 TMPFS = CAUSES.add(
     "tmpfs",
     severity=Severity.ERROR,
-    summary="Files in tmpfs, or shared memory, used the memory.",
+    summary="Shared memory or files in tmpfs filled the available memory.",
     cause="A memory-backed `emptyDir` or `/dev/shm` counts toward the limit and survives "
     "container restarts.",
     fix="Raise the memory limit, or store less and recreate the pod. If the files keep growing, "
-    "set `sizeLimit` below the limit; further writes then fail.",
+    "set `sizeLimit` below the memory limit. Writes beyond that size will fail.",
     example="`shmem 2138046464` in a 2Gi limit",
     correction="a limit that fits both the files and the processes",
     source="https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/",
@@ -89,10 +91,10 @@ TMPFS = CAUSES.add(
 DIRTY_PAGES = CAUSES.add(
     "dirty-pages",
     severity=Severity.ERROR,
-    summary="Data waiting to be written to disk used the memory.",
+    summary="Data that was waiting to be written to disk filled the memory.",
     cause="A process writes faster than the disk, and dirty pages cannot be reclaimed.",
-    fix="Double a limit that is below 1Gi. Otherwise, sync regularly, use direct I/O, or migrate "
-    "to cgroup v2.",
+    fix="If the memory limit is below 1Gi, double it. Otherwise, make the program call `fsync` "
+    "regularly or use direct I/O, or migrate to cgroup v2.",
     example="`dirty:503316KB` in a 512Mi limit",
     correction="a writer that calls `fsync` regularly",
     source="https://docs.kernel.org/admin-guide/cgroup-v2.html",
@@ -100,7 +102,7 @@ DIRTY_PAGES = CAUSES.add(
 PROTECTED_PAGE_CACHE = CAUSES.add(
     "protected-page-cache",
     severity=Severity.ERROR,
-    summary="Clean page cache filled a pod's limit, and the kernel did not reclaim it.",
+    summary="The kernel did not reclaim the page cache that filled a pod's limit.",
     cause="If the request equals the limit, Memory QoS can set `memory.min` to the limit. A log "
     "does not show `memory.min`, but `memqos doctor` reads it.",
     fix="Set the memory request below the limit, or see `min-equals-max` for an alternative.",
@@ -113,10 +115,11 @@ UNACCOUNTED = CAUSES.add(
     severity=Severity.ERROR,
     summary="Much of the node's memory appears in none of the kernel's counters.",
     cause="A hypervisor balloon, the ZFS ARC or a driver may hold the memory.",
-    fix="Check for a hypervisor balloon, the ZFS ARC, and GPU or network drivers. Collect "
-    "`/proc/meminfo` and `/proc/vmallocinfo` while usage is high.",
+    fix="Check whether a hypervisor's balloon driver, the ZFS cache (ARC), or a GPU or network "
+    "driver holds the memory. Collect `/proc/meminfo` and `/proc/vmallocinfo` while usage is "
+    "high.",
     example="the counters add up to 2Gi on a 16Gi node",
-    correction="a limit on the holder, such as `zfs_arc_max`",
+    correction="a limit on whatever holds the memory, such as `zfs_arc_max`",
     source="https://github.com/torvalds/linux/blob/master/mm/oom_kill.c",
 )
 NUMA_EXHAUSTED = CAUSES.add(
@@ -154,10 +157,10 @@ GROUP_KILL = CAUSES.add(
 TALOS_SERVICE = CAUSES.add(
     "talos-service",
     severity=Severity.ERROR,
-    summary="A Talos service reached its built-in limit.",
+    summary="A Talos service reached its built-in memory limit.",
     cause="Talos limits services such as apid, trustd and the dashboard.",
-    fix="Upgrade Talos; newer releases have higher memory limits for Talos services. If the kills "
-    "continue, reduce the load on the service and report the log to the Talos project.",
+    fix="Upgrade Talos, because newer releases have higher memory limits for Talos services. If "
+    "the kills continue, reduce the load on the service and report the log to the Talos project.",
     example="`oom_memcg=/system/apid`",
     correction="a Talos release with a higher limit for the service",
     source="https://github.com/siderolabs/talos/issues/11046",
@@ -166,9 +169,10 @@ TALOS_PRESSURE = CAUSES.add(
     "talos-pressure",
     severity=Severity.ERROR,
     summary="The Talos OOM handler killed a pod because of memory pressure.",
-    cause="The trigger fired, and the pod ranked highest. The default trigger reacts to stalls, "
-    "even if the node has free memory.",
-    fix=f"Find what caused the pressure, and reduce that load or add memory. {LIMIT_MOVES_KILL}",
+    cause="The handler's trigger fired, and the pod had the highest score in its ranking. The "
+    "default trigger fires when processes wait for memory, even if the node has free memory.",
+    fix="Find what caused the memory pressure, and reduce that load or add memory. "
+    f"{LIMIT_MOVES_KILL}",
     example="kube-proxy is killed again and again on a control plane node that is too small",
     correction="a node with more memory",
     source="https://docs.siderolabs.com/talos/v1.13/configure-your-talos-cluster/system-configuration/oom",
@@ -179,7 +183,7 @@ TALOS_EMPTY_VICTIM = CAUSES.add(
     summary="The Talos OOM handler chose a cgroup that had no processes.",
     cause="A cgroup keeps its page cache after its processes exit, so it can rank highest again. "
     "Such a kill frees nothing.",
-    fix="Find what caused the pressure, and reduce that load or add memory.",
+    fix="Find what caused the memory pressure, and reduce that load or add memory.",
     example="`victim processes: []`",
     correction="a node with more memory",
     source="https://github.com/siderolabs/talos/issues/12526",
@@ -190,8 +194,9 @@ TALOS_KILL_STORM = CAUSES.add(
     summary="The Talos OOM handler killed again within five seconds.",
     cause="The trigger does not wait for the pressure to fall. The default trigger waits since "
     "Talos 1.13.6 and 1.12.10.",
-    fix='Set both OOMConfig expressions, with `time_since_trigger > duration("5s")` in '
-    "every trigger branch, or use the defaults of Talos 1.12.10 or 1.13.6.",
+    fix="Use the default OOM trigger of Talos 1.12.10 or 1.13.6, which waits between kills. "
+    "Alternatively, set both `triggerExpression` and `cgroupRankingExpression` in the OOMConfig, "
+    'and require `time_since_trigger > duration("5s")` in every `||` branch of the trigger.',
     example="twelve kills 0.5 seconds apart on Talos 1.13.4",
     correction="Talos 1.13.6",
     source="https://github.com/siderolabs/talos/issues/13622",
@@ -199,8 +204,8 @@ TALOS_KILL_STORM = CAUSES.add(
 TALOS_HANDLER_FAILS = CAUSES.add(
     "talos-handler-fails",
     severity=Severity.ERROR,
-    summary="The Talos OOM handler cannot evaluate its trigger, so it does not protect the node.",
-    cause="The trigger expression fails at run time, and Talos skips the sample.",
+    summary="The Talos OOM handler is not working, because its trigger fails.",
+    cause="The trigger expression fails at run time, so Talos does not act on memory pressure.",
     fix="Correct `triggerExpression` in the OOMConfig, or remove it to use the default.",
     example="`cannot evaluate OOM trigger expression`",
     correction="a trigger for which `memqos check-oom-config` does not report `trigger-fails`",
@@ -230,7 +235,7 @@ SYSRQ = CAUSES.add(
 OOM_HANDLER = CAUSES.add(
     "oom-handler",
     severity=Severity.ERROR,
-    summary="A userspace OOM handler killed the victim before the kernel OOM killer ran.",
+    summary="A userspace OOM handler killed a process before the kernel had to.",
     cause="A threshold of Talos, systemd-oomd, earlyoom, nohang or `memqos watch-oom` was "
     "reached.",
     fix="Check the handler's configuration. For Talos and memqos, pass the action log to `memqos "
@@ -242,7 +247,7 @@ OOM_HANDLER = CAUSES.add(
 EVICTION = CAUSES.add(
     "eviction",
     severity=Severity.ERROR,
-    summary="kubelet evicted the pod because the node was low on memory, disk space or PIDs.",
+    summary="kubelet evicted a pod to free memory, disk space, or process IDs.",
     cause="The resource fell below its eviction threshold. Pods that exceed their requests are "
     "evicted first.",
     fix="If the pod exceeded its memory request, set the request to its normal usage. If it "
@@ -255,11 +260,11 @@ EVICTION = CAUSES.add(
 EXIT_137 = CAUSES.add(
     "exit-137",
     severity=Severity.INFO,
-    summary="A container exited with code 137, and the input has no OOM kill for it.",
-    cause="Any SIGKILL gives this code: kubelet's after a failed probe, or that of a userspace "
-    "OOM handler. A program can also exit with it.",
-    fix="If this was unexpected, check the pod's events for a failed probe. An OOM kill is in the "
-    "node's journal or, on Talos, in `talosctl get oomactions`.",
+    summary="A container exited with code 137, but memqos found no OOM kill for it.",
+    cause="Any SIGKILL results in this code, for example from kubelet after a failed probe, or "
+    "from a userspace OOM handler. A program can also exit with it.",
+    fix="If this was unexpected, check the pod's events for a failed probe. To rule out an OOM "
+    "kill, look in the node's journal or, on Talos, in `talosctl get oomactions`.",
     example="`lastState: {terminated: {exitCode: 137, reason: Error}}`",
     correction="a liveness probe that the container passes",
     source="https://kubernetes.io/docs/concepts/workloads/pods/pod-lifecycle/",
@@ -268,7 +273,8 @@ UNDETERMINED = CAUSES.add(
     "undetermined",
     severity=Severity.ERROR,
     summary="The input does not show what used the memory.",
-    cause="The report is filtered, truncated or rate-limited, or no kind of memory dominates.",
+    cause="The kernel's OOM report is filtered, truncated or rate-limited, or no kind of memory "
+    "dominates.",
     fix="Collect the unfiltered kernel log, `/proc/meminfo` and the cgroup's `memory.stat`.",
     example="`dmesg | grep Killed`",
     correction="`journalctl -k --no-pager`",

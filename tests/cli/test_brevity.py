@@ -172,7 +172,7 @@ def test_explain_has_the_steps_that_a_warning_omits(code: str) -> None:
 def test_victims_share_their_cause_and_fix() -> None:
     text = memqos("explain-oom", REPORTS / "explain-oom/talos-kill-storm/log.txt").out
 
-    counts = {"error[talos-pressure]": 5, "Cause:": 1, "--preset=psi": 1, "See the advice": 0}
+    counts = {"error[talos-pressure]": 5, "Cause:": 1, "--preset=psi": 1, "Follow the advice": 0}
     assert {word: text.count(word) for word in counts} == counts
 
 

@@ -313,8 +313,8 @@ def test_oversized_pod_points_to_its_largest_container(tmp_path: Path) -> None:
             "plan-cgroups ci/pods.yaml --kubelet-config ci/kubelet-next.yaml --fail-on warning",
             ["shop/db", "OOM"],
         ),
-        (f"explain-oom {QUOTED_DATA}/inputs/oom/dmesg-pod-limit", ["OOM kill", "used the memory"]),
-        ("explain-oom dmesg.txt", ["2 OOM kills", "Victim"]),
+        (f"explain-oom {QUOTED_DATA}/inputs/oom/dmesg-pod-limit", ["2 OOM kills", "memory limit"]),
+        ("explain-oom dmesg.txt", ["2 OOM kills", "affecting"]),
         ("replay-oom recordings/storm.jsonl.gz -f recordings/pods.yaml", ["shop/report"]),
         ("reserve-memory worker-1/before.tar.gz --pod-size 30Gi", ["exceeds the allocatable"]),
         ("reserve-memory worker-1/before.tar.gz --kube-reserved memory=30Gi", ["30.2Gi"]),
@@ -329,7 +329,7 @@ def test_oversized_pod_points_to_its_largest_container(tmp_path: Path) -> None:
         ),
         (
             f"explain-oom {MANY_KILLS}/log.txt -f {MANY_KILLS}/pods.json",
-            ["apps/model-server, apps/scheduler and 1 more"],
+            ["apps/model-server and 2 others"],
         ),
         (
             f"replay-oom {QUOTED_DATA}/reports/replay-oom/talos-empty-victim/actions.yaml",

@@ -32,8 +32,8 @@ from memqos_cli.output.terminal import note
 @click.argument("log", type=click.Path(readable=False, allow_dash=True), required=False)
 @filenames_option(
     metavar="FILE|DIR|-",
-    help="A PodList, for pod names, for the kills and evictions in the pods' statuses, and to "
-    "explain kills by the Talos OOM handler. Repeatable.",
+    help="The output of 'kubectl get pods -A -o json'. memqos uses it to name pods, to find the "
+    "kills and evictions in their statuses, and to explain why Talos chose a victim. Repeatable.",
 )
 @report_options([CAUSES], "wide")
 @verbosity_options
@@ -42,10 +42,10 @@ def command(log: str | None, filenames: tuple[str, ...], output: Output) -> None
 
     LOG is the unfiltered kernel log of one or more nodes. It can also be a log of kubelet, Talos,
     earlyoom, nohang, systemd-oomd or memqos. Pod and Event objects in JSON or YAML are accepted
-    too. Kills are grouped by workload and cause; -o wide shows each kill. Exits 1 if LOG has an
-    OOM event or an eviction, and 0 if it has none.
+    too. Kills are grouped by workload and cause. To see each kill, pass -o wide. The exit code is
+    1 if LOG has an OOM event or an eviction, and 0 if it has none.
 
-    Without LOG, reads the kernel log of this machine, which usually needs root.
+    Without LOG, memqos reads the kernel log of this machine, which usually needs root.
 
     \b
     Examples:

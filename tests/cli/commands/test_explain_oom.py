@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from memqos.postmortem.report import explain_oom
+from tests.support.frame import check_frame
 from tests.support.oom_logs import (
     ID,
     REAL_LOGS,
@@ -114,7 +115,7 @@ def test_pod_list_names_the_container(status: dict[str, Any], tmp_path: Path) ->
 @pytest.mark.parametrize(
     ("killer", "has_pods"), [("kernel", True), ("kernel", False), ("talos", True)]
 )
-def test_400_kills_of_three_workloads_fit_on_one_screen(
+def test_400_kills_of_three_workloads_take_no_more_lines_than_80(
     killer: str, has_pods: bool, tmp_path: Path
 ) -> None:
     log, pods = "", []
@@ -129,12 +130,14 @@ def test_400_kills_of_three_workloads_fit_on_one_screen(
 
     text = memqos("explain-oom", "-", *options, stdin=log.encode()).out
 
-    assert re.findall(r"(\w+) +([0-9]+) +[a-z-]+ +([0-9.]+) +([0-9.]+)\n", text) == [
+    assert re.findall(r"(\w+) +([0-9]+) +[A-Za-z ]+ +([0-9.]+) +([0-9.]+)\n", text) == [
         ("web", "300", "0.0", "299.0"),
         ("api", "90", "300.0", "389.0"),
         ("db", "10", "390.0", "399.0"),
     ]
-    assert len(text.splitlines()) <= 24
+    fewer = "".join(re.findall(r"(?m)^\[[0-9]*[89]\.0\] .*\n", log))
+    shorter = memqos("explain-oom", "-", *options, stdin=fewer.encode()).out
+    assert len(text.splitlines()) == len(shorter.splitlines())
     assert max(map(len, text.splitlines())) <= 80
 
 
@@ -156,9 +159,17 @@ def test_repeated_node_ooms_show_the_memory_breakdown() -> None:
 
     text = memqos("explain-oom", "-", stdin=repeated.encode()).out
 
-    assert "Largest by RSS: backup-agent" in text
+    assert "Largest processes by RSS: backup-agent" in text
     assert "oom_score_adj of 998" in " ".join(text.split())
-    assert len(text.splitlines()) <= 24
+
+
+@pytest.mark.sweep
+@pytest.mark.parametrize("log", sorted(REAL_LOGS.glob("*.log")), ids=lambda path: path.stem)
+def test_blank_line_precedes_each_finding(log: Path) -> None:
+    result = memqos("explain-oom", "-", stdin=log.read_bytes())
+
+    check_frame(result)
+    assert set(re.findall(r"(?m)^(.*)\n.*(?:error|warning|info)\[", result.out)) == {""}
 
 
 def test_wide_output_lists_each_kill() -> None:
@@ -166,7 +177,7 @@ def test_wide_output_lists_each_kill() -> None:
 
     text = memqos("explain-oom", "-", "-o", "wide", stdin=log.encode()).out
 
-    assert re.findall(r"Killed: app \((.)\)", text) == ["7", "8"]
+    assert re.findall(r"Killed: app \(PID (.)\)", text) == ["7", "8"]
 
 
 def test_time_in_another_locale_is_shown() -> None:
@@ -184,7 +195,7 @@ def test_advice_for_a_talos_kill_leads_with_the_pressure() -> None:
     result = memqos("explain-oom", "-", "-o", "json", stdin=log.encode()).json
 
     explanation = result["findings"][0]["advice"]["explanation"]
-    assert explanation.startswith("Find what caused the pressure")
+    assert explanation.startswith("Find what caused the memory pressure")
     assert "another pod" in explanation
     assert result["notes"] == []
 
@@ -199,7 +210,7 @@ def test_group_of_processes_is_listed_with_its_largest_member() -> None:
     text = memqos("explain-oom", REAL_LOGS / "shared-mapping.log").out
 
     # Each of the eight has an RSS of 17244 pages.
-    assert "database x8 up to 67.4Mi" in " ".join(text.split())
+    assert "database 67.4Mi (the largest of 8)" in " ".join(text.split())
 
 
 @pytest.mark.parametrize(

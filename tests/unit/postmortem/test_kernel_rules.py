@@ -92,7 +92,7 @@ CASES = {
         "undetermined?",
         "pod's containers",
     ),
-    "clean-cache-in-a-pod": (CACHE, "protected-page-cache?", "request below"),
+    "clean-cache-in-a-pod": (CACHE, "protected-page-cache?", "lower the request"),
     "clean-cache-on-cgroup-v1": (
         [*CACHE[:2], "memory+swap: usage 0kB, limit 0kB", *CACHE[3:]],
         "undetermined?",
@@ -376,7 +376,7 @@ def test_largest_process_of_an_overcommitted_node_is_not_a_bystander() -> None:
     (kill,) = explain(*node_report(2200, [(f"p{n}", 1100) for n in range(5)]))
 
     assert certain_causes(kill) == ["overcommitted"]
-    assert "bystander" not in kill.message
+    assert "not the main user" not in kill.message
 
 
 def test_kill_an_hour_later_is_not_blamed() -> None:
@@ -391,8 +391,9 @@ def test_only_a_small_victim_is_called_a_bystander() -> None:
     (small,) = explain(*node_report(5, [("leaker", 7000)]))
     (large,) = explain(*node_report(7000))
 
-    assert "bystander, chosen because its oom_score_adj of 984" in small.message
-    assert "bystander" not in large.message
+    assert "not the main user" in small.message
+    assert "because its oom_score_adj of 984" in small.message
+    assert "not the main user" not in large.message
 
 
 @pytest.mark.parametrize("scenario", PROVOKED_CAUSES)
@@ -428,7 +429,7 @@ def test_oom_score_adj_is_not_named_if_it_did_not_change_the_choice() -> None:
 def test_pool_of_workers_is_named_among_many_small_processes() -> None:
     (kill,) = explain(*node_report(5, [("php", 180)] * 40 + [("pause", 1)] * 110))
 
-    assert "40 of them are named php" in kill.diagnoses[0].message
+    assert "40 processes named php" in kill.diagnoses[0].message
 
 
 @pytest.mark.parametrize(

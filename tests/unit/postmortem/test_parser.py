@@ -79,7 +79,7 @@ def test_kill_with_an_unknown_prefix_is_never_dropped_silently() -> None:
     with pytest.raises(InputError, match="unsupported format"):
         explain(unknown)
     assert (
-        "unsupported format: 1"
+        "could not read 1 line"
         in explain_oom(log_text([killed_line(), unknown])).report.unchecked[0].message
     )
 

@@ -159,7 +159,7 @@ def test_advice_depends_on_how_much_of_the_node_the_record_shows(score: int) -> 
     (finding,) = explain_oom(record).report.findings
 
     assert "3Gi" in finding.message
-    assert "more RAM than recorded" in finding.advice.explanation
+    assert "more RAM than Talos recorded" in finding.advice.explanation
     assert "Docker-in-Docker" in finding.advice.explanation
 
 

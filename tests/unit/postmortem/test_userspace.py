@@ -667,8 +667,8 @@ def test_status_adds_the_usage_to_a_logged_eviction() -> None:
 @pytest.mark.parametrize(
     ("resources", "expected"),
     [
-        (["memory", "memory"], "2 evictions for memory"),
-        (["memory", "pids"], "2 evictions (1 for memory)"),
+        (["memory", "memory"], "2 evictions for low memory"),
+        (["memory", "pids"], "2 evictions (1 for low memory)"),
         (["ephemeral-storage", "pids"], "2 evictions"),
     ],
 )
@@ -691,7 +691,7 @@ def test_rejected_pods_are_not_called_evictions(prefix: str) -> None:
 
     analysis = explain_oom(json.dumps({"apiVersion": "v1", "kind": "List", "items": pods}))
 
-    assert analysis.count_events() == "1 eviction for memory, 2 rejected pods"
+    assert analysis.count_events() == "1 eviction for low memory and 2 rejected pods"
     for finding in analysis.report.findings:
         assert ("evicted" in finding.summary + finding.message) == (finding.pod == "Pod/shop/c")
 

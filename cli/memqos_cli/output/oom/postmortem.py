@@ -6,14 +6,13 @@ import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
-from attrs import evolve
-
-from memqos._util import counted
+from memqos._util import counted, join_words, parse_int
 from memqos.advice import Advice, MissingInput
 from memqos.core._expression import OOMClass
 from memqos.findings import Finding
 from memqos.postmortem.accounting import Consumer, MemoryKind
 from memqos.postmortem.events import KillCause, KillOutcome, TalosAction
+from memqos.postmortem.exits import MONTHS
 from memqos.postmortem.incident import is_certain, uncertainty_label
 from memqos.postmortem.report import (
     LISTED_CONSUMERS,
@@ -23,29 +22,30 @@ from memqos.postmortem.report import (
     OOMAnalysis,
     find_bursts,
 )
+from memqos.postmortem.summaries import describe_outcome, victim_name
 from memqos.quantity import format_bytes
+from memqos.rules import postmortem as rules
 from memqos_cli.output.advice import (
     HINTS,
     advice_text,
 )
 from memqos_cli.output.model import Screen
-from memqos_cli.output.oom.labels import class_label, victims_text
+from memqos_cli.output.oom.labels import class_label
 from memqos_cli.output.screen import (
     file_location,
     finding_block,
-    finding_line,
     paragraph,
     sections,
+    sentence,
 )
 from memqos_cli.output.terminal import table
 
 
 LOG_HINTS = HINTS | {
-    MissingInput.PODS: "Pass the output of 'kubectl get pods -A -o json' with -f.",
-    MissingInput.NODE_NAME: "Pass only the pods of the log's node with -f.",
+    MissingInput.NODE_NAME: "Pass only the pods of the node that wrote the log with -f.",
 }
 _DETAILED_GROUPS = 5
-# From this many events in several groups, the default output is condensed to one screen.
+# From this many events in several groups, the default output describes each cause only once.
 _STORM_EVENTS = 20
 _LISTED_NAMES = 3
 _LISTED_BURSTS = 10
@@ -57,60 +57,121 @@ _NODE_KINDS = (
     MemoryKind.PAGE_TABLES,
     MemoryKind.UNEXPLAINED,
 )
+_KIND_NAMES = {
+    MemoryKind.DIRTY: "dirty pages",
+    MemoryKind.SHMEM: "tmpfs and shared memory",
+    MemoryKind.OTHER_KERNEL: "other kernel memory",
+    MemoryKind.UNEXPLAINED: "unaccounted for",
+}
+_SERVICE_NAMES = {
+    OOMClass.PODRUNTIME: "Podruntime services",
+    OOMClass.SYSTEM: "System services",
+}
+_MEMORY_CAUSES = {
+    rules.KERNEL_MEMORY: "kernel memory",
+    rules.HUGEPAGES: "hugepages",
+    rules.TMPFS: "shared memory",
+    rules.DIRTY_PAGES: "dirty pages",
+    rules.PROTECTED_PAGE_CACHE: "page cache",
+}
+# The words for each rule that can be the main cause of an event.
+_CAUSES = _MEMORY_CAUSES | {
+    rules.PROCESS_MEMORY: "process memory",
+    rules.LIMIT_BELOW_RUNTIME: "limit too low",
+    rules.BYSTANDER: "another process",
+    rules.OVERCOMMITTED: "overcommitted node",
+    rules.UNACCOUNTED: "unaccounted memory",
+    rules.NUMA_EXHAUSTED: "full NUMA node",
+    rules.TALOS_SERVICE: "built-in limit",
+    rules.TALOS_PRESSURE: "Talos OOM handler",
+    rules.TALOS_EMPTY_VICTIM: "Talos OOM handler",
+    rules.NOTHING_KILLABLE: "nothing to kill",
+    rules.SYSRQ: "manual SysRq",
+    rules.OOM_HANDLER: "OOM handler",
+    rules.EVICTION: "eviction",
+    rules.UNDETERMINED: "unknown",
+}
+_UPTIME = re.compile(r"[0-9]{1,9}\.[0-9]+")
+_NUMERIC_DAY = re.compile(r"(0[1-9]|1[0-2])-?([0-9]{2})")
 _DAY_AND_TIME = re.compile(r"([0-9]{2}-[0-9]{2}|[\w.]{3,5} +[0-9]{1,2}|[0-9]{4})[T ]([0-9:]{8})")
 
 
 def analysis_screen(analysis: OOMAnalysis, log: str, *, subject: str, is_wide: bool) -> Screen:
     """Build the text output. `log` is the input's file name, and `subject` describes it."""
     events, groups = analysis.events, analysis.groups
-    if not events and analysis.node_findings:
-        return Screen(
-            headline=f"found no OOM kill in {subject}, but the Talos OOM handler is not working."
-        )
-    if not events and PRESSURE_WITHOUT_EVICTION in analysis.report.unchecked:
-        return Screen(headline=f"found memory pressure, but no OOM kill or eviction in {subject}.")
-    if not events and analysis.exits:
-        exits = counted(len(analysis.exits), "exit")
-        return Screen(
-            headline=f"found no OOM kill or eviction in {subject}, but {exits} with code 137.",
-            body=_exit_table(analysis.exits),
-            findings=(),
-        )
     if not events:
-        return Screen(headline=f"found no OOM kill or eviction in {subject}.")
+        return _screen_without_events(analysis, subject)
     if is_wide:
         details = [_event_text(item, log) for item in events]
     elif len(groups) > 1 and len(events) >= _STORM_EVENTS:
-        details = ["".join(_storm_texts(groups, log))]
+        details = list(_storm_texts(groups, log))
     else:
         details = list(_group_texts(groups, log))
     bursts = [] if is_wide else find_bursts(events)
     has_only_bursts = sum(map(len, bursts)) == len(events) and len(bursts) <= _LISTED_BURSTS
     return Screen(
-        headline=_headline(analysis),
+        headline=list(_headlines(analysis)),
         body=sections(
             "" if has_only_bursts else _group_table(groups), _bursts_text(bursts), *details
         ),
         findings=(*analysis.node_findings, *analysis.exits),
-        scope=counted(sum(group.count for group in groups), "event"),
     )
 
 
-def _headline(analysis: OOMAnalysis) -> str:
-    events = analysis.count_events()
+def _screen_without_events(analysis: OOMAnalysis, subject: str) -> Screen:
+    nothing = [
+        f"memqos found no OOM kill or eviction in {subject}.",
+        "memqos found no OOM kill or eviction.",
+    ]
+    if analysis.node_findings:
+        return Screen(caveat=nothing[0])
+    if PRESSURE_WITHOUT_EVICTION in analysis.report.unchecked:
+        return Screen(headline="memqos cannot tell whether a pod was OOM-killed or evicted.")
+    if analysis.exits:
+        exits = counted(len(analysis.exits), "container exit")
+        return Screen(
+            headline=f"memqos found {exits} with code 137, but no OOM kill.",
+            body=_exit_table(analysis.exits),
+            findings=(),
+        )
+    return Screen(headline=nothing)
+
+
+def _headlines(analysis: OOMAnalysis) -> Iterator[str]:
+    """Yield the possible headlines, from the most specific to the most general."""
     if len(analysis.groups) == 1:
-        example = analysis.groups[0].example
-        cause = example.diagnoses[0]
-        doubt = "" if is_certain(cause) else " (uncertain)"
-        return f"found {events}. {_victim_label(example)}: {cause.summary}{doubt}."
-    victims = victims_text(
+        (group,) = analysis.groups
+        if cause := _filled_clause(group.example):
+            outcome = describe_outcome(group)
+            yield sentence(f"{victim_name(group.example)} {outcome} when {cause}")
+            yield f"{group.example.workload} {outcome} when {cause}."
+        yield sentence(group.findings[0].summary)
+    found = f"memqos found {analysis.count_events()}"
+    victims = Counter(
         _victim_label(item)
         for item in analysis.events
         if item.event.outcome is KillOutcome.KILLED and not item.event.is_rejection
     )
-    if all(is_certain(group.example.diagnoses[0]) for group in analysis.groups):
-        return f"found {events}.{victims}"
-    return f"found {events}; at least one cause is uncertain.{victims}"
+    if names := [name for name, _ in victims.most_common()]:
+        yield f"{found}, affecting {join_words(names)}."
+        if len(names) > 1:
+            yield f"{found}, affecting {names[0]} and {counted(len(names) - 1, 'other')}."
+    yield f"{found}."
+    yield "memqos found OOM events or evictions."
+
+
+def _filled_clause(item: KillExplanation) -> str | None:
+    """Say which kind of memory filled the limit or the node, if the log proves it."""
+    event, cause = item.event, item.diagnoses[0]
+    if not (event.victim and cause.rule in _MEMORY_CAUSES and is_certain(cause)):
+        return None
+    if item.cause is KillCause.NODE:
+        return f"{_MEMORY_CAUSES[cause.rule]} filled the node"
+    if not (item.is_own_limit and event.limit_bytes):
+        return None
+    owner = "its pod's" if item.cause is KillCause.POD_LIMIT else "its"
+    limit = format_bytes(event.combined_limit_bytes or event.limit_bytes)
+    return f"{_MEMORY_CAUSES[cause.rule]} filled {owner} {limit} limit"
 
 
 def _victim_label(item: KillExplanation) -> str:
@@ -121,9 +182,9 @@ def _victim_label(item: KillExplanation) -> str:
 
 def _bursts_text(bursts: Sequence[Sequence[KillExplanation]]) -> str:
     """Describe the latest bursts of Talos actions, each with the classes at its first action."""
-    text = ""
+    texts = []
     if earlier := bursts[:-_LISTED_BURSTS]:
-        text = f"Use -o wide to see {counted(sum(map(len, earlier)), 'earlier event')}.\n"
+        texts.append(f"Pass -o wide to see {counted(sum(map(len, earlier)), 'earlier event')}.")
     for burst in bursts[-_LISTED_BURSTS:]:
         first, last = burst[0].event, burst[-1].event
         heading = first.when or "Unknown time"
@@ -132,11 +193,16 @@ def _bursts_text(bursts: Sequence[Sequence[KillExplanation]]) -> str:
         if first.node:
             heading += f" on {first.node}"
         counts = Counter(map(_victim_label, burst))
-        victims = (f"{name} x{count}" if count > 1 else name for name, count in counts.items())
-        text += paragraph(f"{heading}: {', '.join(victims)}", hanging=4) + _classes_text(
-            first.action
+        victims = (
+            f"{name} ({count} times)" if count > 1 else name for name, count in counts.items()
         )
-    return text
+        heading += f": Talos killed {', '.join(victims)}"
+        texts.append(paragraph(heading, hanging=4) + _classes_text(first.action))
+    return sections(*texts)
+
+
+def _class_name(oom_class: OOMClass) -> str:
+    return _SERVICE_NAMES.get(oom_class) or f"{class_label(oom_class)} pods"
 
 
 def _classes_text(action: TalosAction | None) -> str:
@@ -145,16 +211,16 @@ def _classes_text(action: TalosAction | None) -> str:
     text = ""
     if stalls := action.stall_percent:
         stalled = sorted(filter(stalls.get, stalls), key=lambda key: -stalls[key])
-        parts = [f"{class_label(key)} {stalls[key]:.3g}%" for key in stalled]
-        text += _paragraph(f"Stalled: {', '.join(parts) or 'no class'}")
+        parts = [f"{_class_name(key)} {stalls[key]:.3g}%" for key in stalled]
+        text += _paragraph(f"Time spent waiting for memory: {', '.join(parts) or 'none'}")
     if usage := action.usage_bytes:
         sizes = {
             key: format_bytes(usage[key]) for key in sorted(usage, key=lambda key: -usage[key])
         }
         if not usage[OOMClass.GUARANTEED]:
             sizes[OOMClass.GUARANTEED] = "0 or not measured"
-        parts = [f"{class_label(key)} {size}" for key, size in sizes.items()]
-        text += _paragraph(f"Memory: {', '.join(parts)}")
+        parts = [f"{_class_name(key)} {size}" for key, size in sizes.items()]
+        text += _paragraph(f"Memory usage: {', '.join(parts)}")
     return text
 
 
@@ -169,12 +235,15 @@ def _group_table(groups: Sequence[KillGroup]) -> str:
         )
         for group in groups
     ]
-    header = ("WORKLOAD", "COUNT", "CAUSE", "FIRST", "LAST")
+    header = ("VICTIM", "COUNT", "CAUSE", "FIRST", "LAST")
     days = {time.rpartition(" ")[0] for row in rows for time in row[3:]}
     if len(days) == 1 and (day := days.pop()):  # Showing the day once leaves room for the names.
         header = (*header[:3], f"FIRST ({day})", "LAST")
         rows = [(*row[:3], row[3].split()[-1], row[4].split()[-1]) for row in rows]
-    return table(header, rows, align_right=(1,))
+    text = table(header, rows, align_right=(1,))
+    if uptime := next(filter(_UPTIME.fullmatch, (row[-1] for row in rows)), None):
+        text += f"Times such as {uptime} are in seconds since the node booted.\n"
+    return text
 
 
 def _exit_table(exits: Sequence[Finding]) -> str:
@@ -191,12 +260,18 @@ def _exit_table(exits: Sequence[Finding]) -> str:
 
 def _cause_cell(item: KillExplanation) -> str:
     main = item.diagnoses[0]
-    return f"{main.code}?" if uncertainty_label(main, item.event) else main.code
+    cause = "node pressure" if item.event.is_rejection else _CAUSES[main.rule]
+    return f"{cause} (uncertain)" if uncertainty_label(main, item.event) else cause
 
 
 def _short_time(when: str) -> str:
     match = _DAY_AND_TIME.search(when)
-    return " ".join(match.groups()) if match else when or "-"
+    if match is None:
+        return when or "-"
+    day, time = match.groups()
+    if date := _NUMERIC_DAY.fullmatch(day):
+        day = f"{MONTHS[parse_int(date[1]) - 1]} {date[2]}"
+    return f"{day} {time}"
 
 
 def _storm_texts(groups: Sequence[KillGroup], log: str) -> Iterator[str]:
@@ -213,20 +288,28 @@ def _storm_texts(groups: Sequence[KillGroup], log: str) -> Iterator[str]:
             advice = diagnosis.advice if has_size else general
             evidence = causes.setdefault((diagnosis.code, advice), {})
             label = uncertainty_label(diagnosis, example.event)
-            text = f"{diagnosis.message} ({label}.)" if label else diagnosis.message
+            text = f"{label}: {diagnosis.message}" if label else diagnosis.message
             evidence.setdefault((diagnosis.severity, text), []).append(example)
     for (code, advice), evidence in causes.items():
+        blocks = []
         for (severity, text), examples in list(evidence.items())[:_LISTED_NAMES]:
-            names = ", ".join(item.workload for item in examples[:_LISTED_NAMES])
+            names = ", ".join(map(_victim_label, examples[:_LISTED_NAMES]))
             if len(examples) > _LISTED_NAMES:
                 names += f" and {len(examples) - _LISTED_NAMES} more"
             location = _location(examples[0], log)
-            yield finding_line(severity, code, f"{names}: {text}", location=location)
-        yield advice_text(advice if len(causes) == 1 else evolve(advice, steps=()), 2)
+            blocks.append(finding_block(severity, code, names, text, location=location))
+        yield _before_shared_advice(blocks) + advice_text(advice, 2)
     node_ooms = [group.example for group in groups if group.example.cause is KillCause.NODE]
-    if node_ooms and len(causes) < _LISTED_NAMES:  # More causes already fill the screen.
-        yield _paragraph(node_ooms[0].message, 0) + _memory_text(node_ooms[0], is_wide=False)
-    yield "Use -o wide to see every event with its memory breakdown and full advice.\n"
+    if node_ooms:
+        yield paragraph(node_ooms[0].message) + _memory_text(node_ooms[0], is_wide=False)
+    yield "Pass -o wide to see every event with its memory usage and its own advice.\n"
+
+
+def _before_shared_advice(blocks: Sequence[str]) -> str:
+    """Join findings, and say that what follows applies to all of them."""
+    if len(blocks) == 1:
+        return blocks[0]
+    return sections(*blocks, f"For the {len(blocks)} findings above:")
 
 
 def _group_texts(groups: Sequence[KillGroup], log: str) -> Iterator[str]:
@@ -249,20 +332,22 @@ def _group_texts(groups: Sequence[KillGroup], log: str) -> Iterator[str]:
         by_causes.setdefault(causes, []).append(group)
     shown_advice: dict[Advice, str] = {}
     for causes, similar in by_causes.items():
-        text = ""
-        for group in similar:
-            text += _finding(group.example, _heading(group), log)
-            text += _memory_text(group.example, is_wide=False)
+        blocks = [
+            _finding(group.example, _heading(group), log)
+            + _memory_text(group.example, is_wide=False)
+            for group in similar
+        ]
+        text = _before_shared_advice(blocks)
         for evidence, advice in causes:
             text += evidence
             if advice in shown_advice:
-                text += _paragraph(f"See the advice for {shown_advice[advice]}.")
+                text += _paragraph(f"Fix: Follow the advice for {shown_advice[advice]} above.")
             else:
                 shown_advice[advice] = similar[0].example.workload
                 text += advice_text(advice, 2)
         yield text
     if hidden:
-        yield f"Details of {counted(hidden, 'more group')} are shown with -o wide.\n"
+        yield f"Pass -o wide to see the details of {counted(hidden, 'more victim')}.\n"
 
 
 def _heading(group: KillGroup) -> str:
@@ -300,7 +385,7 @@ def _event_text(item: KillExplanation, log: str) -> str:
     if event.cgroup:
         text += _paragraph(f"Cgroup: {event.cgroup}")
     if event.processes:
-        killed = ", ".join(f"{process.name} ({process.pid})" for process in event.processes)
+        killed = ", ".join(f"{process.name} (PID {process.pid})" for process in event.processes)
         text += _paragraph(f"Killed: {killed}")
     text += _classes_text(event.action) + _memory_text(item, is_wide=True)
     for diagnosis in item.diagnoses:
@@ -313,7 +398,7 @@ def _evidence_text(item: KillExplanation, diagnosis: Finding) -> str:
     if diagnosis is item.diagnoses[0]:  # its code is in the heading
         return _paragraph(f"{label or 'Cause'}: {diagnosis.message}")
     message = f"{label}: {diagnosis.message}" if label else diagnosis.message
-    return finding_line(diagnosis.severity, diagnosis.code, message, indent=2)
+    return "\n" + finding_block(diagnosis.severity, diagnosis.code, "in the same event", message)
 
 
 def _memory_text(item: KillExplanation, *, is_wide: bool) -> str:
@@ -328,20 +413,30 @@ def _memory_text(item: KillExplanation, *, is_wide: bool) -> str:
     text = ""
     if sizes:
         by_size = sorted(sizes, key=memory.size_of, reverse=True)
-        parts = [f"{kind.replace('-', ' ')} {format_bytes(sizes[kind])}" for kind in by_size]
-        total = f" ({format_bytes(memory.total_bytes)})" if memory.total_bytes else ""
+        parts = [
+            f"{_KIND_NAMES.get(kind, kind.replace('-', ' '))} {_size_text(sizes[kind])}"
+            for kind in by_size
+        ]
+        total = f" ({format_bytes(memory.total_bytes)} in total)" if memory.total_bytes else ""
         title = "Memory and swap" if MemoryKind.SWAP in memory.breakdown else "Memory"
         text += _paragraph(f"{title}{total}: {', '.join(parts)}")
     if len(item.event.tasks) > 1 and memory.consumers:
         consumers = memory.consumers[: LISTED_CONSUMERS if is_wide else _LISTED_NAMES]
-        text += _paragraph(f"Largest by RSS: {', '.join(map(_consumer_text, consumers))}")
+        text += _paragraph(
+            f"Largest processes by RSS: {', '.join(map(_consumer_text, consumers))}"
+        )
     return text
 
 
+def _size_text(size_bytes: int) -> str:
+    return counted(size_bytes, "byte") if 0 < size_bytes < 1024 else format_bytes(size_bytes)
+
+
 def _consumer_text(consumer: Consumer) -> str:
-    count = f" x{consumer.count} up to" if consumer.count > 1 else ""
-    swap = f" (plus {format_bytes(consumer.swap_bytes)} in swap)" if consumer.swap_bytes else ""
-    return f"{consumer.name}{count} {format_bytes(consumer.rss_bytes)}{swap}"
+    text = f"{consumer.name} {format_bytes(consumer.rss_bytes)}"
+    if consumer.swap_bytes:
+        text += f" plus {format_bytes(consumer.swap_bytes)} in swap"
+    return f"{text} (the largest of {consumer.count})" if consumer.count > 1 else text
 
 
 def _paragraph(text: str, indent: int = 2) -> str:
