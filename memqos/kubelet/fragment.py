@@ -186,8 +186,8 @@ class ConfigFragment(SourceFacts):
         """Say where Talos gets the memory in ``systemReserved``."""
         if self.has_workload_memory:
             yield (
-                "the WorkloadResourceConfig sets memory, so only the node's configz shows the "
-                "reservation; do not add systemReserved.memory, which Talos can then reject"
+                "do not add systemReserved.memory, because Talos can reject it when the "
+                "WorkloadResourceConfig sets memory"
             )
         elif default := lookup(self.defaults, "systemReserved", "memory"):
             yield f"if systemReserved is not set, memqos assumes the Talos default of {default}"
