@@ -58,7 +58,9 @@ class Prometheus:
             series = self._query_range({"query": expression, **parameters})
             values = [float(value) for item in series for _, value in item["values"]]
         except (KeyError, TypeError, ValueError, IndexError, AttributeError):
-            raise HostIOError(self.url, "not a Prometheus API response; check the URL") from None
+            raise HostIOError(
+                self.url, "the reply is not a Prometheus API response; check the URL"
+            ) from None
         finite = list(filter(math.isfinite, values))
         return sum(finite) / len(finite) if finite else None
 
@@ -67,7 +69,9 @@ class Prometheus:
         if response["status"] != "success":
             raise HostIOError(self.url, f"{response['errorType']}: {response['error']}")
         if response.get("warnings"):  # Thanos warns when some of its stores are unavailable.
-            raise HostIOError(self.url, f"incomplete response: {response['warnings'][0]}")
+            raise HostIOError(
+                self.url, f"Prometheus sent an incomplete response: {response['warnings'][0]}"
+            )
         return response["data"]["result"]
 
     def _post(self, form: bytes) -> Any:
@@ -104,7 +108,9 @@ class Prometheus:
         try:
             return json.loads(data)
         except (ValueError, RecursionError):
-            raise HostIOError(self.url, "not a Prometheus API response; check the URL") from None
+            raise HostIOError(
+                self.url, "the reply is not a Prometheus API response; check the URL"
+            ) from None
 
     def _read(self, response: Any) -> bytes:
         deadline = time.monotonic() + _DEADLINE_SECONDS

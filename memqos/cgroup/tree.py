@@ -11,7 +11,7 @@ from memqos.cgroup.paths import MOUNT, is_below
 from memqos.errors import InputError, require_items
 
 
-MOUNT_OPTIONS_ASSUMED = "mount options are unknown; assuming memory_recursiveprot"
+MOUNT_OPTIONS_ASSUMED = "the cgroup mount options are unknown, so memory_recursiveprot is assumed"
 Value = TypeVar("Value")
 
 #: The plain form of a `CgroupTree`: file contents by relative cgroup path and file name. The root
@@ -116,7 +116,7 @@ class CgroupTree:
         """
         located = set(map(self.locate, paths))
         if unknown := located - {cgroup.path for cgroup in self.cgroups}:
-            raise InputError("no such cgroup", source=min(unknown))
+            raise InputError("there is no such cgroup", source=min(unknown))
         return tuple(path for path in sorted(located) if not is_below(path, located - {path}))
 
     def below(self, roots: Collection[str]) -> CgroupTree:
@@ -152,7 +152,7 @@ class CgroupTree:
             notes.append(MOUNT_OPTIONS_ASSUMED)
         if self.is_subtree:
             notes.append(
-                "only part of the cgroup tree is visible, as in a container; hidden parent "
+                "only part of the cgroup tree is visible, as in a container, so hidden parent "
                 "cgroups may make the actual memory protection lower than shown"
             )
         return tuple(notes)

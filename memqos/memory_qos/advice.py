@@ -25,17 +25,19 @@ from memqos.rules.memory_qos import EVICTS_PODS
 
 #: Observed with runc 1.1.5 and systemd 252.
 CLEARS_OOM_GROUP = (
-    "With runc 1.1, systemctl set-property on any container's scope also turns off its "
-    "memory.oom.group, so an OOM kill ends only one process. To restore it, write 1 to that file "
-    "in the scope's cgroup afterward, or restart the container."
+    "With runc 1.1, systemctl set-property on any container's scope will also turn off its "
+    "memory.oom.group, so an OOM kill will end only one process instead of the whole container. "
+    "To restore the setting, write 1 to that file in the scope's cgroup afterward, or restart "
+    "the container."
 )
 INPUT_MAY_BE_WRONG = (
-    "The input may be wrong. Before any reset, check that kubelet runs this configuration."
+    "If kubelet uses a different configuration than the one that memqos checked, you might clear "
+    "a value that is still needed. Check that first."
 )
 
 _TALOS_FILES = (
-    "Talos has no shell, and talosctl cannot write files. You need a privileged container that "
-    f"mounts the node's {MOUNT}."
+    "Talos has no shell, and talosctl cannot write files. You will need a privileged container "
+    f"that mounts the node's {MOUNT}."
 )
 _UNIT = re.compile(r"/(?:[^/]+\.slice/)*(\w[\w:@.\\-]*\.(?:slice|scope|service))")
 _CONTAINER_SCOPE = re.compile(r"[a-z-]+-[0-9a-f]{12,64}\.scope")
@@ -58,8 +60,9 @@ def enable_cgroup_v2(node: str | None) -> Advice:
     reboot = Step("Reboot with this kernel parameter:", edit=edit)
     advice = while_drained("Switch the node to cgroup v2.", node, reboot)
     effect = (
-        "Memory QoS then applies to pods and enforced reservations (reserved-protected). "
-        "Before you switch, preview the values that kubelet would set with cgroup v2."
+        "Memory QoS will then apply to pods and to the cgroups of enforced reservations "
+        "[reserved-protected]. Before you switch, preview the values that kubelet would set with "
+        "cgroup v2."
     )
     return evolve(advice, side_effects=(*advice.side_effects, effect))
 

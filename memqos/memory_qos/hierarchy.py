@@ -217,14 +217,16 @@ class CgroupNames:
             if identity.uid in uids and identity.role
         }
         if not container_ids:
-            raise InputError(f"no such pod in the tree{self._hint(pod)}", source=pod)
+            raise InputError(
+                f"there is no such pod in the cgroup tree{self._hint(pod)}", source=pod
+            )
         paths = tuple(
             path
             for path, container_id in container_ids.items()
             if self._matches(container_id, container)
         )
         if not paths:
-            raise InputError("no such container in the pod", source=f"{pod}: {container}")
+            raise InputError("there is no such container in the pod", source=f"{pod}: {container}")
         return paths
 
     def _matches(self, container_id: str | None, query: str | None) -> bool:
@@ -245,7 +247,7 @@ class CgroupNames:
             return f"; did you mean {suggestion}?"
         if not names:
             return "; none of the known pods is on this node"
-        return f"; it has {format_names(names)}"
+        return f", which has {format_names(names)}"
 
 
 def name_cgroups(

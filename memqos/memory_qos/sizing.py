@@ -112,15 +112,16 @@ def double_limit(limit: ReachedLimit) -> Advice:
         )
     if limit.node_bytes is not None and _total_bytes(limit, size) > limit.node_bytes:
         return fix(
-            "Reduce the usage, or move the workload to a larger node. This node cannot hold it "
-            f"with twice the limit, because it can provide only {format_bytes(limit.node_bytes)}."
+            "Reduce the workload's memory usage, or move it to a larger node. This node can "
+            f"provide only {format_bytes(limit.node_bytes)}, which is not enough to double the "
+            "limit."
         )
     quantity = str(bytes_quantity(size))
     if limit.setting and limit.manifest is None:  # systemd and the kernel reject Mi and Gi.
         quantity += f" ({quantity.removesuffix('i')} outside Kubernetes)"
     explanation = (
-        f"Raise {limit.field} to {quantity}. Twice the limit is a starting point, so check the "
-        "usage afterward."
+        f"Raise {limit.field} to {quantity}. Doubling the limit is only a starting point, so "
+        "check the usage afterward."
     )
     if not limit.edits_pod_level and 0 < limit.pod_level_bytes < size:
         return fix(
@@ -165,7 +166,7 @@ def _with_request(advice: Advice, limit: ReachedLimit) -> Advice:
     if not limit.edits_request:
         return advice
     return fix(
-        f"{advice.explanation} Raise the request with it, so that the pod stays Guaranteed.",
+        f"{advice.explanation} Raise the request too, so that the pod stays Guaranteed.",
         *advice.steps,
         side_effects=["Fewer pods will fit on the node."],
     )

@@ -467,7 +467,7 @@ AUDIT = RuleGroup(
 CGROUP_HYBRID = AUDIT.add(
     "cgroup-hybrid",
     severity=Severity.ERROR,
-    summary="Memory QoS has no effect on this node.",
+    summary="Memory QoS has no effect because the memory controller uses cgroup v1.",
     cause="cgroup v2 is mounted, but the memory controller uses v1.",
     fix="Boot with `systemd.unified_cgroup_hierarchy=1`.",
     example="`/sys/fs/cgroup/unified` on the node",
@@ -497,11 +497,11 @@ LOW_NOT_FLOOR = AUDIT.add(
 CGROUP_MISSING = AUDIT.add(
     "cgroup-missing",
     severity=Severity.ERROR,
-    summary="An expected cgroup is missing, or containers run outside their pod's cgroup.",
+    summary="A cgroup is missing, or containers run outside their pod's cgroup.",
     cause="The pod list is out of date, which is only a warning. Otherwise, kubelet has not "
     "created `kubepods`, or containerd and kubelet use different cgroup drivers.",
-    fix="Audit again with a current pod list. For a driver mismatch, set `SystemdCgroup = true` "
-    "in containerd's configuration.",
+    fix="Run memqos again with a current pod list. For a driver mismatch, set `SystemdCgroup = "
+    "true` in containerd's configuration.",
     example="a pod that was deleted after the list was saved",
     correction="`kubectl get pods -A -o json | memqos audit-cgroups -f -`",
     source="https://kubernetes.io/docs/concepts/architecture/cgroups/",
@@ -510,7 +510,8 @@ FILE_MISSING = AUDIT.add(
     "file-missing",
     severity=Severity.ERROR,
     summary="A memory controller file is missing from a cgroup.",
-    cause="The controller is not enabled in its parent.",
+    predicate="is missing a memory controller file",
+    cause="The memory controller is not enabled in the parent cgroup.",
     fix="Check that the copy of the cgroups is complete. If the file is also missing on the node, "
     "find the program that disabled the memory controller in the parent cgroup.",
     example="no `memory.min` in a pod's cgroup",
@@ -520,16 +521,18 @@ FILE_MISSING = AUDIT.add(
 VALUE_MISSING = AUDIT.add(
     "value-missing",
     severity=Severity.ERROR,
-    summary="A file has the kernel's default instead of the value that kubelet sets.",
-    cause="Either the pod list or the configuration is not the node's, or the node is wrong: the "
+    summary="A cgroup file has the kernel's default instead of the expected value.",
+    predicate="is missing an expected cgroup value",
+    cause="The pod list or the kubelet configuration might not match the node. Otherwise, the "
     "pod started before the configuration changed, or the container runtime ignores the value. "
     "With the systemd driver and some versions of runc, `systemctl daemon-reload` resets "
     "`memory.oom.group` in every container, and `systemctl set-property` on a container's scope "
-    "resets it in that container. That is one warning for the node.",
+    "resets it in that container. memqos reports all such containers in one warning.",
     fix="If kubelet has just started, check again after a minute. Until then, it leaves the "
     "protection of `kubepods` and the Burstable cgroup at 0. Otherwise, check that the pod list "
-    "is current and that kubelet runs this configuration. If both are true, recreate the pod.",
-    example="`memory.min is 0 (the kernel's default), but the inputs imply 128Mi`",
+    "is current and that kubelet uses this configuration. If both are true, recreate the pod.",
+    example="`memory.min is 0 (the kernel's default), but the pod list and the kubelet "
+    "configuration call for 128Mi`",
     correction="`memory.min` is 128Mi in the recreated pod",
     source="https://github.com/kubernetes/kubernetes/issues/137674",
     precedence=8,
@@ -537,12 +540,13 @@ VALUE_MISSING = AUDIT.add(
 VALUE_DIFFERS = AUDIT.add(
     "value-differs",
     severity=Severity.ERROR,
-    summary="A value differs from the one that the pod list and the configuration imply.",
-    cause="Either the pod list or the configuration is not the node's, or the node is wrong: the "
+    summary="A cgroup value differs from the one that kubelet should have set.",
+    predicate="has an unexpected cgroup value",
+    cause="The pod list or the kubelet configuration might not match the node. Otherwise, the "
     "configuration changed, or another program, such as systemd, overwrote the value.",
-    fix="Check that the pod list is current and that kubelet runs this configuration. If both are "
-    "true, recreate the pod. For `kubepods`, find the program that changed the value.",
-    example="`memory.min is 128Mi, but the inputs imply 256Mi`",
+    fix="Check that the pod list is current and that kubelet uses this configuration. If both "
+    "are true, recreate the pod. For `kubepods`, find the program that changed the value.",
+    example="`memory.min is 128Mi, but the pod list and the kubelet configuration call for 256Mi`",
     correction="`memory.min` is 256Mi in the recreated pod",
     source="https://github.com/kubernetes/kubernetes/issues/140262",
     precedence=7,
@@ -550,20 +554,21 @@ VALUE_DIFFERS = AUDIT.add(
 UNEXPECTED = AUDIT.add(
     "unexpected",
     severity=Severity.WARNING,
-    summary="A cgroup file has a value, but the pod list and the configuration imply none.",
-    cause="Either the pod list or the configuration is not the node's, or systemd, an agent or an "
-    "administrator wrote the value.",
-    fix="Check that the pod list is current and that kubelet runs this configuration. If both are "
-    "true, find the program that sets the value.",
+    summary="A cgroup file has a value that kubelet is not expected to set.",
+    predicate="has a value that kubelet is not expected to set",
+    cause="The pod list or the kubelet configuration might not match the node. Otherwise, "
+    "systemd, an agent or an administrator wrote the value.",
+    fix="Check that the pod list is current and that kubelet uses this configuration. If both "
+    "are true, find the program that sets the value.",
     example="`memory.low` on the `besteffort` cgroup",
     correction="`memory.low` is 0 on the `besteffort` cgroup",
     source="https://kep.k8s.io/2570",
 )
 #: The fix for a value that the configuration does not set.
 STALE_FIX_TEMPLATE = (
-    "Either the input is wrong, or the values are left over or set by another program. Check that "
-    "kubelet runs this configuration and that any pod list is current. If so, {command} "
-    "prints the resets."
+    "First check that kubelet uses this configuration and that any pod list you passed is "
+    "current. If so, the values are left over or were set by another program. Run {command} to "
+    "list the commands that clear them."
 )
 STALE_ALTERNATIVE = "Recreating a pod also clears its values."
 STALE_FIX = (
@@ -573,6 +578,7 @@ STALE_HIGH = AUDIT.add(
     "stale-high",
     severity=Severity.WARNING,
     summary="A container has a `memory.high` that the configuration does not set.",
+    predicate="has a memory.high that may be left over",
     cause="The value may be left over, because kubelet does not reset `memory.high` of running "
     "containers.",
     fix=STALE_FIX,
@@ -583,7 +589,7 @@ STALE_HIGH = AUDIT.add(
 STALE_PROTECTION_NEUTRAL = AUDIT.add(
     "stale-protection-neutral",
     severity=Severity.INFO,
-    summary="A cgroup has protection that the configuration does not set, without effect.",
+    summary="A cgroup has inactive protection that the configuration does not set.",
     cause="The value may be left over, because kubelet does not reset running pods. It is "
     "inactive because an ancestor is unprotected or the cgroup uses no memory.",
     fix=STALE_FIX,
@@ -595,6 +601,7 @@ STALE_PROTECTION_EFFECTIVE = AUDIT.add(
     "stale-protection-effective",
     severity=Severity.ERROR,
     summary="A cgroup has active protection that the configuration does not set.",
+    predicate="has memory protection that may be left over",
     cause="The value may be left over, because kubelet does not reset every `memory.min` and "
     "`memory.low` when protection is disabled. A `memory.min` that causes `min-equals-max` is "
     "active even below an unprotected parent.",
@@ -606,10 +613,11 @@ STALE_PROTECTION_EFFECTIVE = AUDIT.add(
 INEFFECTIVE_ANCESTOR = AUDIT.add(
     "ineffective-ancestor",
     severity=Severity.ERROR,
-    summary="An ancestor cgroup reduces or cancels a cgroup's protection.",
+    summary="An ancestor cgroup reduces or cancels a cgroup's memory protection.",
+    predicate="gets less memory protection than it should",
     cause="Effective protection cannot exceed that of any ancestor.",
     fix="If kubelet has just started, check again after a minute. Otherwise, correct the setting "
-    "that decides the protection of the ancestor. The finding names it.",
+    "that decides the protection of the ancestor that the finding names.",
     example="`memory.low` is 128Mi for a pod, but 0 for `kubepods`",
     correction="`memory.low` is at least 128Mi for `kubepods`",
     source="https://docs.kernel.org/admin-guide/cgroup-v2.html",
@@ -617,9 +625,10 @@ INEFFECTIVE_ANCESTOR = AUDIT.add(
 PROTECTION_OVERCOMMIT = AUDIT.add(
     "protection-overcommit",
     severity=Severity.WARNING,
-    summary="Child cgroups claim more protection than their parent has.",
+    summary="Child cgroups claim more memory protection than their parent has.",
+    predicate="protects less memory than its child cgroups claim",
     cause="Pods were added after the parent's value was set, or another program changed it.",
-    fix="Correct the setting that decides the protection of the parent. The finding names it.",
+    fix="Correct the setting that decides the protection of the parent that the finding names.",
     example="`memory.min is 2Gi, but the child cgroups claim 3Gi`",
     correction="the parent's `memory.min` is 3Gi",
     source="https://docs.kernel.org/admin-guide/cgroup-v2.html",
@@ -627,7 +636,7 @@ PROTECTION_OVERCOMMIT = AUDIT.add(
 PROTECTION_LEAK = AUDIT.add(
     "protection-leak",
     severity=Severity.INFO,
-    summary="A cgroup receives hard protection that its siblings do not use.",
+    summary="A cgroup inherits `memory.min` protection that its siblings do not use.",
     cause="`memory_recursiveprot` distributes a parent's unused protection among all "
     "its children.",
     fix="No action needed.",
@@ -649,6 +658,7 @@ HIGH_BELOW_PROTECTION = AUDIT.add(
     "high-below-protection",
     severity=Severity.ERROR,
     summary="A cgroup is throttled before it can use all of its protected memory.",
+    predicate="has a memory.high below its protected memory",
     cause="`memory.high` was calculated for an earlier configuration or request.",
     fix="Recreate the pod. For a systemd unit, raise `MemoryHigh=` above its protection.",
     example="a request that was raised by a resize",
@@ -659,10 +669,11 @@ THROTTLED = AUDIT.add(
     "throttled",
     severity=Severity.WARNING,
     summary="Processes were throttled because their cgroup exceeded `memory.high`.",
+    predicate="was throttled at memory.high",
     cause="Usage exceeded request + `memoryThrottlingFactor` * (limit - request).",
-    fix="Raise the limit or the factor. No action is needed if stalls stay below both 1% of the "
-    "window and 10 seconds.",
-    example="`Throttled at memory.high 120 times`",
+    fix="Raise the memory limit or `memoryThrottlingFactor`. No action is needed if stalls stay "
+    "below both 1% of the measurement and 10 seconds.",
+    example="`The cgroup was throttled at memory.high 120 times`",
     correction="a limit that puts `memory.high` above the peak usage",
     source="https://docs.kernel.org/admin-guide/cgroup-v2.html",
     precedence=5,
@@ -671,9 +682,10 @@ MAX_HIT = AUDIT.add(
     "max-hit",
     severity=Severity.WARNING,
     summary="A cgroup reached `memory.max`, which forced the kernel to reclaim memory.",
+    predicate="reached its memory limit",
     cause="Usage grew to the limit, often through page cache.",
     fix="Raise the limit if the cgroup also stalls or has OOM kills.",
-    example="`Reached memory.max 15 times`",
+    example="`The cgroup reached its memory limit (memory.max) 15 times`",
     correction="a limit above the peak usage",
     source="https://docs.kernel.org/admin-guide/cgroup-v2.html",
     precedence=2,
@@ -681,7 +693,8 @@ MAX_HIT = AUDIT.add(
 OOM = AUDIT.add(
     "oom",
     severity=Severity.ERROR,
-    summary="Allocations failed at `memory.max`.",
+    summary="Memory allocations failed at a cgroup's `memory.max`.",
+    predicate="ran out of memory at its limit",
     cause="The kernel could not reclaim enough memory. If no process was killed, all were exempt "
     "from the OOM killer.",
     fix="Reduce usage or raise the limit. Restart processes with `oom_score_adj` -1000 manually.",
@@ -694,6 +707,7 @@ OOM_KILL = AUDIT.add(
     "oom-kill",
     severity=Severity.ERROR,
     summary="The OOM killer killed processes in a cgroup.",
+    predicate="had an OOM kill",
     cause="The cgroup or an ancestor reached its limit, or the node ran out of memory. An audit "
     "reads a cumulative counter without a time, so it reports a warning.",
     fix="Pass the kernel log to `memqos explain-oom`.",
@@ -705,7 +719,8 @@ OOM_KILL = AUDIT.add(
 LOW_BREACHED = AUDIT.add(
     "low-breached",
     severity=Severity.WARNING,
-    summary="The kernel reclaimed memory below `memory.low`.",
+    summary="The kernel reclaimed memory that `memory.low` protects.",
+    predicate="lost memory that memory.low protects",
     cause="`memory.low` is best effort: the kernel reclaims below it when there is nothing else "
     "to reclaim.",
     fix="Use `memory.min`, which Guaranteed pods get under TieredReservation.",
@@ -719,22 +734,23 @@ COUNTER_RESET = AUDIT.add(
     summary="A cgroup's counters were reset during the measurement.",
     cause="The container restarted in a new cgroup.",
     fix="No action needed.",
-    example="`The cgroup was recreated during the window`",
+    example="`The cgroup was recreated during the measurement`",
     correction="No change is needed.",
     source="https://docs.kernel.org/admin-guide/cgroup-v2.html",
 )
 PRESSURE = AUDIT.add(
     "pressure",
     severity=Severity.WARNING,
-    summary="All tasks of a cgroup waited for memory for more than 5% of the window, or of its "
-    "last 10 seconds.",
-    cause="The cgroup is at its limit, is throttled, or runs on a node that is low on memory. If "
-    "the length of the window is unknown, any stall of 10 seconds or more is reported. In "
-    "`doctor`, it is an error if a container thrashes at its limit and stalls for more than 10% "
-    "of both the last 10 and the last 60 seconds.",
+    summary="All tasks in a cgroup stalled while they waited for memory.",
+    predicate="stalled while it waited for memory",
+    cause="The cgroup is at its limit, is throttled, or runs on a node that is low on memory. "
+    "memqos reports a stall that lasts for more than 5% of the measurement, or of its last 10 "
+    "seconds. If the length of the measurement is unknown, any stall of 10 seconds or more is "
+    "reported. In `doctor`, it is an error if a container thrashes at its limit and stalls for "
+    "more than 10% of both the last 10 and the last 60 seconds.",
     fix="If a container rereads its files at its limit, double the limit. Otherwise, run "
     "`memqos measure-events` to find the cause, then raise the limit or free memory on the node.",
-    example="`All tasks stalled for 14.10s (23.5% of the window)`",
+    example="`All tasks in the cgroup stalled on memory for 14.10s (23.5% of the measurement)`",
     correction="a limit above the working set",
     source="https://docs.kernel.org/accounting/psi.html",
 )
@@ -742,10 +758,11 @@ LIVELOCK_SUSPECTED = AUDIT.add(
     "livelock-suspected",
     severity=Severity.ERROR,
     summary="A container stalls at `memory.high` instead of being OOM-killed.",
+    predicate="is stalled by throttling at memory.high",
     cause="Its memory cannot be reclaimed, typically because it has no swap. An audit reports "
     "usage above `memory.high` with stalls above 10%, unless most of the usage is page cache.",
     fix="Raise the limit or `memoryThrottlingFactor`, or restart the container.",
-    example="`The cgroup never reached its limit, so no OOM kill ends such a stall`",
+    example="`The cgroup never reached its limit, so no OOM kill will end the stall`",
     correction="a limit that puts `memory.high` above the anonymous memory",
     source="https://kep.k8s.io/2570",
     precedence=6,
@@ -760,21 +777,22 @@ EVICTION_HEADROOM = AUDIT.add(
     "working set. Below the hard threshold, this is an error. kubelet first evicts the pods that "
     "exceed their requests, by priority and then by their excess. It counts active page cache as "
     "used. If only `MemAvailable` is that low, for example because of hugepages or the kernel's "
-    "watermarks, the kernel can kill before kubelet evicts.",
+    "watermarks, the kernel can OOM-kill processes before kubelet evicts any pod.",
     fix="Find what uses the memory. If the pods do, move some to other nodes, or give the largest "
     "ones requests and limits that match their usage.",
-    example="`memory.available is 110Mi of 16Gi, and kubelet evicts pods below 100Mi`",
+    example="`memory.available is 110Mi of 16Gi, and kubelet evicts pods when it falls below "
+    "100Mi`",
     correction="1Gi available on that node",
     source="https://kubernetes.io/docs/concepts/scheduling-eviction/node-pressure-eviction/",
 )
 RESERVATION_EXCEEDED = AUDIT.add(
     "reservation-exceeded",
     severity=Severity.WARNING,
-    summary="The daemons outside `kubepods` use more memory than is reserved for them.",
-    cause="Their working set exceeds the sum of `kubeReserved` and `systemReserved`, so the "
-    "scheduler can give pods memory that the node does not have.",
-    fix="Check the largest daemons for a leak. Only if their usage is normal, raise the "
-    "reservations.",
+    summary="System daemons use more memory than is reserved for them.",
+    cause="The working set of the cgroups outside `kubepods` exceeds the sum of `kubeReserved` "
+    "and `systemReserved`, so the scheduler can give pods memory that the node does not have.",
+    fix="Check the largest daemons for a leak. Raise the reservations only if their usage is "
+    "normal.",
     example="a working set of 2.9Gi, with 2.5Gi reserved",
     correction="a working set of 1.2Gi, after a leak in one daemon was fixed",
     source="https://kubernetes.io/docs/tasks/administer-cluster/reserve-compute-resources/",
@@ -782,13 +800,16 @@ RESERVATION_EXCEEDED = AUDIT.add(
 NUMA_PINNING = AUDIT.add(
     "numa-pinning",
     severity=Severity.ERROR,
-    summary="A container's `cpuset.mems` differs from its assignment in the checkpoint.",
-    cause="The checkpoint was deleted, or the Static policy was enabled, without a drain. kubelet "
-    "assigns the running containers again, but pins a container only when it creates it. A "
-    "Guaranteed pod without any assignment is a warning, unless it has pod-level resources. Such "
-    "a pod must be recreated.",
+    summary="A container is not pinned to the NUMA nodes that kubelet assigned.",
+    predicate="is not pinned to its assigned NUMA nodes",
+    cause="The container's `cpuset.mems` differs from its assignment in the Memory Manager "
+    "checkpoint. The checkpoint was deleted, or the Static policy was enabled, without a drain. "
+    "kubelet assigns the running containers again, but pins a container only when it creates it. "
+    "A Guaranteed pod without any assignment is a warning, unless it has pod-level resources. "
+    "Such a pod must be recreated.",
     fix="Restart the container, so that it is pinned to its assigned NUMA nodes.",
-    example="`cpuset.mems is 1, but the checkpoint assigns the container to NUMA node 0`",
+    example="`cpuset.mems is 1, but the Memory Manager checkpoint assigns the container to NUMA "
+    "node 0`",
     correction="`cpuset.mems` is 0 in the restarted container",
     source="https://kubernetes.io/docs/tasks/administer-cluster/memory-manager/",
 )

@@ -50,7 +50,7 @@ from memqos_cli.output.report import finish
 @click.option(
     "--rollback",
     is_flag=True,
-    help="Check that Memory QoS is off, and list the values that it left.",
+    help="Check that Memory QoS is off, and list the cgroup values that it left behind.",
 )
 @click.option(
     "--reclaim-root",
@@ -86,9 +86,11 @@ def command(
     Checks for values left over from disabled features, ineffective or overcommitted protection,
     conflicting values, throttling, OOM kills, eviction headroom, reservations and NUMA pinning. If
     you pass the running pods with -f, also compares each cgroup value with the one that kubelet
-    should have set. Never changes a cgroup. Exits 1 if a finding matches --fail-on. With
-    --rollback, also exits 1 if a value left over from Memory QoS is still in effect. Check any
-    other change without --rollback. In both cases, -v prints the commands that reset leftovers.
+    should have set. This command never changes a cgroup.
+
+    Exits 1 if a finding matches --fail-on. After you turn Memory QoS off, pass --rollback to also
+    exit 1 if one of its old values is still in effect. After any other configuration change, omit
+    --rollback. In both cases, -v lists the commands that clear the old values.
 
     -o tree shows the effective memory.min and memory.low of each cgroup, and the ancestors that
     limit them. To count events over time, use measure-events.

@@ -55,7 +55,9 @@ def read_mount(host: Host, *, root: str | None = None) -> Mount:
     """
     if root is not None:
         if os.path.isdir(os.path.join(root, CGROUP_MOUNT)):
-            raise HostIOError(root, f"not a cgroup tree; pass its {CGROUP_MOUNT} subdirectory")
+            raise HostIOError(
+                root, f"this is not a cgroup tree; pass its {CGROUP_MOUNT} subdirectory"
+            )
         is_v2 = os.path.exists(os.path.join(root, "cgroup.controllers"))
         # A copy may lack the root cgroup's files, so assume v2 unless there are signs of v1.
         is_v1 = not is_v2 and any(

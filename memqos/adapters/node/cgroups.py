@@ -276,7 +276,7 @@ def read_cgroups(
 def _reject_bare_tree(host: Host) -> None:
     """Raise HostIOError if a copy of /sys/fs/cgroup was passed as a node's root."""
     if any(host.exists(name) for name in ("cgroup.controllers", "kubepods.slice", "kubepods")):
-        message = "is a cgroup tree, not a node's root"
+        message = "this is a cgroup tree, not a node's root"
         if host.is_archive:
             message += "; unpack the archive first"
         raise MissingFileError(MissingInput.CGROUP_ROOT, host.root, message)
@@ -312,8 +312,8 @@ def reject_empty_files(cgroups: Collection[CgroupFiles], location: str) -> None:
             if not text.strip("\0\n ") and name not in may_be_empty:
                 raise HostIOError(
                     f"{location}{cgroup.path.rstrip('/')}/{name}",
-                    "file is empty (tar cannot copy cgroup files); use 'memqos snapshot' "
-                    "or the output of 'grep -r . /sys/fs/cgroup'",
+                    "the file is empty (tar cannot copy cgroup files); use 'memqos snapshot' or "
+                    "the output of 'grep -r . /sys/fs/cgroup'",
                 )
 
 
@@ -332,8 +332,8 @@ def _reject_damaged_proc(host: Host) -> None:
         if not re.search(pattern, text):
             raise HostIOError(
                 host.display(path),
-                "file is empty or malformed (tar cannot copy files in /proc); "
-                "use 'memqos snapshot'",
+                "the file is empty or malformed (tar cannot copy files in /proc); use 'memqos "
+                "snapshot'",
             )
 
 

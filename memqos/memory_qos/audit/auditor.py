@@ -95,10 +95,12 @@ _AUDIT_NEEDS = {
 }
 _ROLLBACK_NEEDS = {"cgroup-values": (*PROTECTION, "memory.high")}
 _VERSION_DEPENDENT = SkippedCheck("version-dependent-values", MissingInput.KUBELET_VERSION)
-PREVIEW = Note("the kubelet configuration still enables Memory QoS; previewing a rollback")
+PREVIEW = Note(
+    "the kubelet configuration still enables Memory QoS, so this is a preview of a rollback"
+)
 _ONLY_STALE_LISTED = "the values that the kubelet configuration still sets are not listed"
-_OTHER_PODS = Note("none of the listed pods has a cgroup here; pass the pods of this node")
-_NO_CGROUPS = Note("found no cgroups to audit", MissingInput.NODE_ROOT)
+_OTHER_PODS = Note("none of the listed pods has a cgroup here, so pass the pods of this node")
+_NO_CGROUPS = Note("there are no cgroups to audit", MissingInput.NODE_ROOT)
 
 
 @frozen(kw_only=True)
@@ -278,9 +280,9 @@ def audit_cgroups(
     """Find wrong, stale and ineffective memory values in a node's cgroup tree.
 
     The tree alone shows ineffective protection, contradictory values, throttling and OOM kills. A
-    configuration also reveals stale values, imminent evictions and reservations that are too
-    small. With a configuration and pods, every value is compared with the result of
-    `plan_cgroups`.
+    configuration also reveals imminent evictions, reservations that are too small, and stale
+    values, which are values that the current configuration does not set. With a configuration and
+    pods, every value is compared with the result of `plan_cgroups`.
 
     Source: KEP-2570, and the memory controller in the kernel's ``admin-guide/cgroup-v2.rst``.
 
@@ -404,7 +406,7 @@ def _match_version(assumed: Audit, audit_with: Callable[[MemoryQOSConfig], Audit
         if not may_throttle_by_default(assumed.config, assumed.report.findings):
             return assumed
         note = (
-            "the kubelet version is unknown; before 1.37, kubelet sets memory.high by "
+            "the kubelet version is unknown, and versions before 1.37 set memory.high by "
             "default, so check the version before you reset memory.high"
         )
         return evolve(
@@ -415,8 +417,8 @@ def _match_version(assumed: Audit, audit_with: Callable[[MemoryQOSConfig], Audit
     matches = [audit for audit in better if count_mismatches(audit.report.findings) == fewest]
     versions = " or ".join(f"1.{audit.config.minor_version}" for audit in matches)
     note = (
-        f"the kubelet version is unknown; the cgroup values match {versions}, "
-        f"but not 1.{assumed.config.minor_version}"
+        f"the kubelet version is unknown, and the cgroup values match {versions}, but not "
+        f"1.{assumed.config.minor_version}"
     )
     audit = matches[0]
     warnings = possibly_stale(
@@ -664,8 +666,8 @@ def _rollback_notes(
         yield _ONLY_STALE_LISTED
     elif not has_config:
         yield (
-            "assuming that the MemoryQoS gate is off; if the gate is on, resizing a pod "
-            "clears different stale values"
+            "this result assumes that the MemoryQoS feature gate is off, which affects which old "
+            "values a pod resize clears"
         )
 
 
@@ -679,12 +681,15 @@ def _rollback_findings(
             continue
         message = finding.message
         if is_preview:
-            message = f"After a rollback: {message}"
-            advice = fix("Change nothing yet. After the rollback, audit again for the resets.")
+            message = f"This would apply after a rollback: {message}"
+            advice = fix(
+                "Change nothing yet. After the rollback, audit the node again to list the "
+                "commands that clear the old values."
+            )
         elif is_value:
             advice = reset_advice(finding, node)
         else:
-            advice = fix("Reset the stale memory.min of the containers, or restart them.")
+            advice = fix("Clear the old memory.min of the containers, or restart them.")
         yield evolve(
             finding,
             severity=Severity.ERROR if finding.rule in rules.ACTIVE_STALE else finding.severity,
@@ -714,7 +719,7 @@ def _pod_notes(
     if unlisted := present - {pod.uid for pod in node_pods}:
         yield (
             f"skipped {counted(len(unlisted), 'pod')} missing from the pod list, so the node's "
-            "protection totals were not checked"
+            "total protected memory was not checked"
         )
     kubelets = sum(identity.role == KUBEPODS for identity in identities.values())
     if kubelets > 1:

@@ -225,7 +225,7 @@ def _is_negligible(delta: EventDelta) -> bool:
 
 def _check_reset(cgroup: _Cgroup) -> Iterator[Finding]:
     if cgroup.delta.state is CgroupState.RESET:
-        message = "The cgroup was recreated during the window."
+        message = "The cgroup was recreated during the measurement."
         advice = no_action("Only the events since it was recreated are counted.")
         yield cgroup.finding(rules.COUNTER_RESET, message, "reset", advice)
 
@@ -234,7 +234,10 @@ def _check_throttling(cgroup: _Cgroup) -> Iterator[Finding]:
     count, delta = cgroup.count("high"), cgroup.delta
     if not count:
         return
-    message = f"Throttled at memory.high {counted(count, 'time')}. {_describe_stall(delta)}"
+    message = (
+        f"The cgroup was throttled at memory.high {counted(count, 'time')}. "
+        f"{_describe_stall(delta)}"
+    )
     advice = no_action("The stalls were negligible.")
     if not _is_negligible(delta):
         message += _describe_reclaim(delta)
@@ -255,7 +258,10 @@ def _check_limit_hits(cgroup: _Cgroup) -> Iterator[Finding]:
     count = cgroup.count("max")
     if not count:
         return
-    message = f"Reached memory.max {counted(count, 'time')}. {_describe_stall(cgroup.delta)}"
+    message = (
+        f"The cgroup reached its memory limit (memory.max) {counted(count, 'time')}. "
+        f"{_describe_stall(cgroup.delta)}"
+    )
     advice = _raise_limit(cgroup)
     if _is_negligible(cgroup.delta) and not (cgroup.count("oom") or cgroup.subtree_kills):
         advice = no_action("The kernel reclaimed enough memory each time.")
@@ -270,7 +276,9 @@ def _check_oom(cgroup: _Cgroup) -> Iterator[Finding]:
             advice = _raise_limit(exhausted)
             reason = _describe_exhaustion(cgroup, exhausted)
         else:
-            reason = "No measured cgroup reached its limit; the node may have run out of memory."
+            reason = (
+                "No measured cgroup reached its limit, so the node may have run out of memory."
+            )
             advice = read_kernel_log()
         scope = " (the whole cgroup)" if cgroup.count("oom_group_kill") else ""
         message = f"The OOM killer killed {counted(kills, 'process')}{scope}. {reason}"
@@ -349,7 +357,8 @@ def _check_low(cgroup: _Cgroup) -> Iterator[Finding]:
     advice = fix(
         f"Protect the memory with memory.min instead. {setting}",
         side_effects=[
-            "Memory below memory.min is never reclaimed, so OOM kills become more likely."
+            "The kernel will never reclaim memory below memory.min, so OOM kills will become "
+            "more likely."
         ],
     )
     message = f"Memory protected by memory.low was reclaimed {counted(count, 'time')}."
@@ -392,12 +401,12 @@ def stop_throttling(path: str, *, in_kubepods: bool, limit: int | None = None) -
     if is_nested or not (pod or in_kubepods):
         return fix("Reduce memory usage, or raise memory.high (MemoryHigh= for a systemd unit).")
     size = f" to at least {bytes_quantity(limit)}, or raise" if limit else " or"
-    setting = f"Raise the memory limit{size} memoryThrottlingFactor."
+    setting = f"Raise the memory limit{size} kubelet's memoryThrottlingFactor."
     if not in_kubepods:
         return fix(setting)
     effect = (
-        "The container can then reach its limit and be OOM-killed. The command's effect ends when "
-        "the container restarts."
+        "Without throttling, the container will be able to reach its limit and be OOM-killed. "
+        "The command's effect will end when the container restarts."
     )
     advice = workaround(f"{setting} To stop the throttling now:", side_effects=[effect])
     return with_reset(advice, path, "memory.high")
@@ -420,13 +429,13 @@ def _measure(cgroup: _Cgroup, explanation: str) -> Advice:
 def _describe_stall(delta: EventDelta) -> str:
     parts = []
     if delta.stall_percent is not None:
-        parts.append(f"{delta.stall_seconds:.2f}s ({delta.stall_percent:.1f}% of the window)")
+        parts.append(f"{delta.stall_seconds:.2f}s ({delta.stall_percent:.1f}% of the measurement)")
     elif delta.stall_seconds is not None:
-        parts.append(f"{delta.stall_seconds:.2f}s in a window of unknown length")
+        parts.append(f"{delta.stall_seconds:.2f}s in a measurement of unknown length")
     if _is_under_pressure(delta) and _final_avg10(delta) > PRESSURE_SIGNIFICANT:
         parts.append(f"{_final_avg10(delta):g}% of the last 10s")
     return (
-        f"All tasks stalled for {', and for '.join(parts)}."
+        f"All tasks in the cgroup stalled on memory for {', and for '.join(parts)}."
         if parts
         else "Stalls were not measured."
     )

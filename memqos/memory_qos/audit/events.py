@@ -69,7 +69,7 @@ def measurement_window(before: CgroupTree, after: CgroupTree) -> Window | None:
     if start is None or end is None or start == end:
         return None
     if end < start:
-        raise InputError("the captures are in the wrong order; pass the older one first")
+        raise InputError("the snapshots are in the wrong order; pass the older one first")
     return Window(start, end)
 
 

@@ -40,7 +40,9 @@ _MOVE_PODS = fix(
 )
 FREE_SHMEM = "A restart does not free files in tmpfs, so delete them or move them to disk."
 _DROP_CACHE = Command(("sysctl", "vm.drop_caches=1"), needs_root=True)
-_CACHE_IS_REREAD = "After the cache is dropped, every workload reads its files from disk again."
+_CACHE_IS_REREAD = (
+    "After the cache is dropped, every workload will read its files from disk again."
+)
 
 
 @frozen(kw_only=True)
@@ -185,7 +187,7 @@ def _largest_pods(node: AuditedNode, names: CgroupNames) -> list[_PodUsage]:
 
 def _list_pods(pods: Iterable[_PodUsage]) -> str:
     return ", ".join(
-        f"{pod.name} ({format_bytes(pod.working_set)}"
+        f"{pod.name} (uses {format_bytes(pod.working_set)}"
         + (f", requests {format_bytes(pod.request)})" if pod.is_listed else ")")
         for pod in pods
     )
@@ -194,9 +196,10 @@ def _list_pods(pods: Iterable[_PodUsage]) -> str:
 def _shortage_stall(stall: Finding, largest: list[_PodUsage], advice: Advice) -> Finding:
     return evolve(
         stall,
-        message=f"{stall.message} It is below its limit, but the node is short of memory. The "
-        f"pods that hold the most: {_list_pods(largest)}.",
-        summary="stalled, because the node is short of memory",
+        message=f"{stall.message} The pod is below its limit, but the node is short of memory. "
+        f"The most memory is held by {_list_pods(largest)}.",
+        summary="a pod is stalled because the node is short of memory",
+        predicate="is stalled because the node is short of memory",
         evidence={**stall.evidence, "pods": [pod.name for pod in largest]},
         advice=advice,
     )
@@ -298,7 +301,9 @@ def _check_eviction(
     if signal is None or signal.headroom >= _spare(memory):
         return
     available = format_bytes(signal.available)
-    message, summary = _describe_signal(signal), f"{signal.name} is only {available}"
+    holder = "the node has" if signal.name == MEMORY_AVAILABLE else "the node's pods have"
+    message = _describe_signal(signal)
+    summary = f"{holder} only {available} of memory available"
     advice = _free_memory(memory, node) if signal.name == MEMORY_AVAILABLE else _MOVE_PODS
     pods = list(_pod_usages(node, names))
     if cache := _active_cache(signal, memory, node):
@@ -306,20 +311,24 @@ def _check_eviction(
             f" {format_bytes(cache)} of the usage is active page cache, which kubelet counts as "
             "used although the kernel can reclaim it."
         )
-        summary = f"page cache lowers {signal.name} to {available}"
+        summary = f"{holder} only {available} available because of page cache"
         advice = _free_cache(cache, pods)
     first = sorted((pod for pod in pods if pod.is_evictable), key=_eviction_rank)[:_LISTED]
     named = first if signal.threshold != 0 else []
     if named:
-        message += f" First to be evicted: {_list_pods(named)}."
+        message += f" kubelet would first evict {_list_pods(named)}."
         if not all(pod.is_listed for pod in named):
             message += " This order is an estimate, because it also depends on the pod specs."
     # A pod can cause the shortage, and yet be too important to be evicted first.
     largest = [pod for pod in _largest_pods(node, names) if pod.working_set > pod.request]
     if any(pod not in named for pod in largest):
         has_requests = all(pod.is_listed for pod in largest)
-        label = "Furthest above their requests" if has_requests else "The pods that hold the most"
-        message += f" {label}: {_list_pods(largest)}."
+        label = (
+            "Usage is furthest above the request in"
+            if has_requests
+            else "The most memory is held by"
+        )
+        message += f" {label} {_list_pods(largest)}."
     yield Finding(
         rule=rules.EVICTION_HEADROOM,
         severity=Severity.ERROR if signal.is_below_hard else Severity.WARNING,
@@ -338,12 +347,15 @@ def _describe_signal(signal: _Signal) -> str:
     total = format_bytes(signal.capacity)
     if signal.name == ALLOCATABLE_AVAILABLE:
         total = f"the {total} that all pods may use"
-    text = f"{signal.name} is {format_bytes(signal.available)} of {total}"
+    text = f"The eviction signal {signal.name} is {format_bytes(signal.available)} of {total}"
     if signal.threshold is None:
         return f"{text}. The eviction threshold is unknown."
     if not signal.threshold:
-        return f"{text}. No eviction threshold is set, so the OOM killer acts instead of kubelet."
-    return f"{text}, and kubelet evicts pods below {format_bytes(signal.threshold)}."
+        return (
+            f"{text}. No eviction threshold is set, so the OOM killer will act instead of "
+            "kubelet if memory runs out."
+        )
+    return f"{text}, and kubelet evicts pods when it falls below {format_bytes(signal.threshold)}."
 
 
 def _active_cache(signal: _Signal, memory: NodeMemory, node: AuditedNode) -> int | None:
@@ -366,10 +378,12 @@ def _free_cache(cache: int, pods: Sequence[_PodUsage]) -> Advice:
     held = {pod.name: pod.active_cache for pod in pods if pod.active_cache is not None}
     if sum(held.values()) < cache / 2:
         if any(pod.active_cache is None for pod in pods):
-            return fix("Find out which cgroups hold the cache: see active_file in memory.stat.")
+            return fix(
+                "Check active_file in memory.stat to find out which cgroups hold the cache."
+            )
         return workaround(
             "Most of the cache belongs to deleted pods or to the node's daemons, so a limit on "
-            "the running pods does not free it. Drop the cache:",
+            "the running pods will not free it. Drop the cache:",
             Step(command=_DROP_CACHE),
             side_effects=[_CACHE_IS_REREAD],
         )
@@ -382,8 +396,11 @@ def _free_cache(cache: int, pods: Sequence[_PodUsage]) -> Advice:
     )
     return fix(
         f"Give {listed} a memory limit below the current usage, but above what is needed without "
-        "the cache. The kernel then reclaims the cache at that limit.",
-        Step("A pod that is recreated leaves its old cache behind. Drop that once:", _DROP_CACHE),
+        "the cache. The kernel will then reclaim the cache at that limit.",
+        Step(
+            "A recreated pod leaves its old cache behind, so drop the cache once afterward:",
+            _DROP_CACHE,
+        ),
         side_effects=[_CACHE_IS_REREAD],
     )
 
@@ -398,8 +415,9 @@ def _check_kernel(memory: NodeMemory, node: AuditedNode) -> Iterator[Finding]:
     hugepages = 0 if _counts_hugepages(node) else node.plan.node.hugepage_bytes or 0
     significant = (available - real) * _EXPLAINS_PERCENT / 100
     message = (
-        f"MemAvailable is {format_bytes(real)}, but kubelet's memory.available is "
-        f"{format_bytes(available)}, so the kernel can kill before kubelet evicts."
+        f"The kernel's MemAvailable is {format_bytes(real)}, but kubelet's memory.available is "
+        f"{format_bytes(available)}, so the kernel can OOM-kill processes before kubelet evicts "
+        "any pod."
     )
     remedies = []
     if hugepages >= significant:
@@ -412,19 +430,19 @@ def _check_kernel(memory: NodeMemory, node: AuditedNode) -> Iterator[Finding]:
     yield Finding(
         rule=rules.EVICTION_HEADROOM,
         message=message,
-        summary=f"the kernel has only {format_bytes(real)} available",
+        summary=f"the kernel has only {format_bytes(real)} of memory available",
         evidence={"actual": str(available), "mem_available_bytes": real},
         advice=fix(remedy),
     )
 
 
 def _hugepage_remedy(node: AuditedNode) -> str:
-    upgrade = "use kubelet 1.37 or later with HugepageAwareEviction"
+    upgrade = "use kubelet 1.37 or later with the HugepageAwareEviction feature gate"
     if _has_full_config(node) and node.plan.config.kubelet.memory_manager_policy != "Static":
         return f"Shrink the hugepage pool, or {upgrade}."
     return (
-        f"Move pods to other nodes, or {upgrade}. With the Static policy, kubelet does not start "
-        "if the hugepage pool differs from its checkpoint."
+        f"Move pods to other nodes, or {upgrade}. With the Memory Manager's Static policy, "
+        "kubelet will not start if the hugepage pool differs from its checkpoint."
     )
 
 
@@ -443,7 +461,10 @@ def _free_memory(memory: NodeMemory, node: AuditedNode) -> Advice:
         f"the {format_bytes(used)} in use."
     )
     if daemons := _daemons(node):
-        explanation += f" Largest daemons: {_list_daemons(_largest_daemons(daemons, node))}."
+        explanation += (
+            " Among the daemons, the most memory is used by "
+            f"{_list_daemons(_largest_daemons(daemons, node))}."
+        )
     return fix(explanation)
 
 
@@ -561,12 +582,13 @@ def _check_daemons(
     total = f"only {format_bytes(reserved)}" if reserved else "no memory"
     yield Finding(
         rule=rules.RESERVATION_EXCEEDED,
-        message=f"The daemons outside kubepods have a working set of {format_bytes(used)}, but "
-        f"kubeReserved and systemReserved reserve {total}. Largest: {listed}.",
-        summary="the daemons use more than is reserved",
+        message="The system daemons outside kubepods have a working set of "
+        f"{format_bytes(used)}, but kubeReserved and systemReserved reserve {total}. The "
+        "scheduler can therefore give pods memory that is already in use. The most memory is "
+        f"used by {listed}.",
         evidence={"expected": str(reserved), "actual": str(used)},
         advice=fix(
-            f"{check} Only if the usage is normal, raise kubeReserved or systemReserved.",
+            f"{check} Raise kubeReserved or systemReserved only if the usage is normal.",
             setting="systemReserved",
             side_effects=reservation_effects(node),
         ),
@@ -575,9 +597,13 @@ def _check_daemons(
 
 def reservation_effects(node: AuditedNode) -> Iterator[str]:
     """Yield the side effects of a higher reservation."""
-    yield "Allocatable memory shrinks, so kubelet may evict or reject running pods."
+    yield (
+        "A larger reservation will reduce allocatable memory, so kubelet may evict or reject "
+        "running pods."
+    )
     if node.plan.config.kubelet.memory_manager_policy == "Static":
         yield (
-            "With the Static policy, kubelet does not start unless reservedMemory and the "
-            "checkpoint change too. 'memqos reserve-memory' shows the steps."
+            "With the Memory Manager's Static policy, kubelet will not start unless "
+            "reservedMemory and the checkpoint change too. Run 'memqos reserve-memory' to see "
+            "the steps."
         )

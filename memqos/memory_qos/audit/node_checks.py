@@ -45,8 +45,8 @@ def environment_findings(
         yield Finding(
             rule=rules.LOW_NOT_FLOOR,
             severity=Severity.INFO,
-            message="The multi-generational LRU is enabled. It respects memory.min, but can "
-            "reclaim below memory.low.",
+            message="The kernel's multi-generational LRU is enabled. It respects memory.min, but "
+            "can reclaim below memory.low.",
             advice=no_action("Rely only on memory.min for memory that must stay resident."),
         )
     yield from _check_total(node)
@@ -62,6 +62,7 @@ def _check_driver(node: AuditedNode) -> Iterator[Finding]:
             message="kubelet uses the systemd cgroup driver, but containerd does not. Pod limits "
             f"and protection do not apply to {counted(len(strays), 'container')}, such as "
             f"{next(iter(strays.values()))}.",
+            summary="kubelet and containerd use different cgroup drivers",
             advice=while_drained(
                 "Use the systemd driver in containerd.",
                 node.plan.node.name,
@@ -97,7 +98,7 @@ def _check_mount_options(node: AuditedNode) -> Iterator[Finding]:
         severity=Severity.WARNING if affected else Severity.INFO,
         message=message,
         advice=workaround(
-            "Set the mount option until the next reboot.",
+            "Remount cgroup2 with that option. The change will last until the next reboot.",
             Step(command=Command(_REMOUNT, needs_root=True)),
         ),
     )

@@ -88,8 +88,8 @@ def _unassigned(
         if not any(map(_is_running_container, node.children.get(path, ()))):
             continue
         message = (
-            "The pod is Guaranteed, but the checkpoint has no assignment for it. kubelet does not "
-            "pin it to a NUMA node, and counts its memory as free."
+            "The pod is Guaranteed, but the Memory Manager checkpoint has no assignment for it. "
+            "kubelet does not pin it to a NUMA node, and counts its memory as free."
         )
         if pod is None:
             message += " This is expected only if the pod has pod-level resources."
@@ -98,11 +98,12 @@ def _unassigned(
             severity=Severity.WARNING,
             path=path,
             message=message,
-            summary="Guaranteed, but without a NUMA assignment",
+            summary="a Guaranteed pod has no NUMA assignment",
+            predicate="is Guaranteed but has no NUMA assignment",
             advice=fix(
                 "Recreate the pod. A restart of its containers is not enough, because kubelet "
                 "assigns memory when it admits a pod.",
-                side_effects=["kubelet rejects the new pod if its memory no longer fits."],
+                side_effects=["kubelet will reject the new pod if its memory no longer fits."],
             ),
         )
 
@@ -119,9 +120,11 @@ def _mismatch(path: str, actual: str, assigned: set[frozenset[int]]) -> Finding:
     return Finding(
         rule=rules.NUMA_PINNING,
         path=path,
-        message=f"cpuset.mems is {actual or 'empty'}, but the checkpoint assigns the container to "
-        f"NUMA node {expected}. kubelet may give the memory that it really uses to another pod, "
-        "which can cause an OOM kill while other NUMA nodes have free memory.",
-        summary=f"not pinned to its NUMA node {expected}",
+        message=f"cpuset.mems is {actual or 'empty'}, but the Memory Manager checkpoint assigns "
+        f"the container to NUMA node {expected}. kubelet may give the memory that the container "
+        "actually uses to another pod, which can cause an OOM kill while other NUMA nodes have "
+        "free memory.",
+        summary=f"a container is not pinned to its assigned NUMA node {expected}",
+        predicate=f"is not pinned to its assigned NUMA node {expected}",
         evidence={"file": "cpuset.mems", "expected": expected, "actual": actual},
     )

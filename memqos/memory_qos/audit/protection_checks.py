@@ -59,7 +59,7 @@ def _check_effective(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Findi
                 "ancestor": ancestor,
             },
             message=f"{file} ({format_bytes(setting)}) protects {format_bytes(effective)} "
-            f"instead of {format_bytes(claim)}. It is limited by its ancestor "
+            f"instead of {format_bytes(claim)}. The protection is limited by the ancestor cgroup "
             f"{ancestor}, where {file} is {format_bytes(available)}.",
             advice=_protect_parent(ancestor, file, node),
         )
@@ -100,8 +100,8 @@ def _protect_total(cgroup: AuditedCgroup, file: str, node: AuditedNode) -> Advic
     """Advise on kubepods or the Burstable cgroup, where kubelet writes the sum of the requests."""
     if not node.has_config:
         advice = fix(
-            "Audit again with the kubelet configuration. Either the values are stale after a "
-            "rollback, or kubelet has failed to protect the parent."
+            "Run memqos again with the kubelet configuration. Either the values are left over "
+            "from a rollback, or kubelet has failed to protect the parent cgroup."
         )
     elif cgroup.role == KUBEPODS and file == "memory.low" and not node.plan.config.is_beta:
         return fix(
@@ -110,7 +110,7 @@ def _protect_total(cgroup: AuditedCgroup, file: str, node: AuditedNode) -> Advic
         )
     else:
         advice = fix(
-            "Check that kubelet runs this configuration. If it does, check its log, because it "
+            "Check that kubelet uses this configuration. If it does, check its log, because it "
             "should update the parent cgroup every minute."
         )
     return allow_for_startup(advice, cgroup, file)
@@ -168,14 +168,20 @@ def _check_min_equals_max(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[
     )
     severity = Severity.INFO
     message = f"memory.min equals the {format_bytes(limit)} limit."
-    advice = no_action("Page cache can be reclaimed while its children protect less.")
+    advice = no_action(
+        "The kernel can reclaim page cache as long as the child cgroups protect less than the "
+        "limit."
+    )
     if (
         is_filled
         or node.is_filled_by_itself(cgroup)
         or (not is_stale and _was_killed(cgroup, node))
     ):
         severity = Severity.WARNING
-        message += " Page cache cannot be reclaimed and can cause an OOM kill."
+        message += (
+            " The kernel therefore cannot reclaim page cache, and cached files that fill the "
+            "limit can cause an OOM kill."
+        )
         advice = check_leftovers(node) if is_stale else _lower_min(cgroup, node)
     yield Finding(
         rule=rules.MIN_EQUALS_MAX,
@@ -207,7 +213,7 @@ def _lower_min(cgroup: AuditedCgroup, node: AuditedNode) -> Advice:
         return with_side_effects(lower_min(node.plan, pod), node.plan, pod)
     if cgroup.kind in ("pod", "container"):
         advice = fix(
-            f"Set the pod's memory request below its limit, to {ADVISED_RATIO:.0%} of it.",
+            f"Set the pod's memory request below its limit, to {ADVISED_RATIO:.0%} of the limit.",
             side_effects=_burstable_effects(node),
         )
         if not node.has_config:
@@ -223,16 +229,16 @@ def _lower_min(cgroup: AuditedCgroup, node: AuditedNode) -> Advice:
 
 
 def _burstable_effects(node: AuditedNode) -> Iterator[str]:
-    yield "A Guaranteed pod becomes Burstable."
+    yield "If the pod is Guaranteed, this change will make it Burstable."
     if not node.has_config:
         yield (
-            "Depending on the configuration, the pod may be throttled "
-            "and may lose CPU and NUMA pinning."
+            "Depending on the kubelet configuration, the pod may then be throttled and may lose "
+            "CPU and NUMA pinning."
         )
         return
     yield from guaranteed_losses(node.plan.config.kubelet)
     if node.plan.config.throttles:
-        yield "The pod gets a memory.high and can be throttled."
+        yield "The kernel will throttle a container if its usage exceeds memory.high."
 
 
 def _check_overcommit(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:

@@ -57,17 +57,18 @@ def usage_findings(node: AuditedNode, names: CgroupNames) -> Iterator[Finding]:
         if cause:
             yield evolve(stall, cause=cause.cause, advice=cause.advice)
         else:
-            summarized = evolve(stall, summary=_summarize_stall(stall, node))
+            predicate = _stall_predicate(stall, node)
+            summarized = evolve(stall, summary=f"a cgroup {predicate}", predicate=predicate)
             yield _with_enforced_limit(_with_own_limit(summarized, node, names, node_bytes), node)
     for kill in _check_kills(node.tree):
         yield _with_enforced_limit(kill, node)
 
 
-def _summarize_stall(stall: Finding, node: AuditedNode) -> str:
+def _stall_predicate(stall: Finding, node: AuditedNode) -> str:
     cgroup = node.by_path.get(stall.path or "")
     if cgroup is None or not cgroup.is_at_limit:
-        return "stalled, waiting for memory"
-    return "stalled at its memory limit"
+        return "is stalled while it waits for memory"
+    return "is stalled at its memory limit"
 
 
 def _with_own_limit(
@@ -94,9 +95,11 @@ def _with_own_limit(
     if refaulted >= _THRASHING_RATIO * limit:
         return evolve(
             stall,
-            summary="thrashes at its memory limit",
-            message=f"{stall.message} It thrashes: it has reread {format_bytes(refaulted)} of "
-            f"files that the kernel had reclaimed, with a limit of {format_bytes(limit)}.",
+            summary="a container is thrashing at its memory limit",
+            predicate="is thrashing at its memory limit",
+            message=f"{stall.message} The cgroup is thrashing at its {format_bytes(limit)} "
+            f"limit, and has reread {format_bytes(refaulted)} of files that the kernel had "
+            "dropped from the page cache.",
             evidence={
                 **stall.evidence,
                 "refaulted_bytes": refaulted,
@@ -106,10 +109,13 @@ def _with_own_limit(
         )
     if stall.rule == rules.THROTTLED:  # Its advice already includes a higher limit.
         return stall
-    condition = "A container that only streams files needs no change. If it rereads its files"
+    condition = (
+        "A container that reads or writes each file only once needs no change. If it rereads its "
+        "files"
+    )
     return evolve(
         stall,
-        message=f"{stall.message} It is at its {format_bytes(limit)} limit.",
+        message=f"{stall.message} The cgroup is at its {format_bytes(limit)} limit.",
         advice=only_if(condition, double_limit(reached)),
     )
 
@@ -149,8 +155,8 @@ def _check_throttling(cgroup: CgroupFiles, node: AuditedNode) -> Iterator[Findin
     if not level:
         return
     message = (
-        f"The kernel throttles it, because its usage ({format_bytes(usage)}) is above memory.high "
-        f"({format_bytes(high)}). It stalled for {level:g}% of the last 10s."
+        f"The kernel is throttling the cgroup because its usage ({format_bytes(usage)}) is above "
+        f"memory.high ({format_bytes(high)}). Its tasks stalled for {level:g}% of the last 10s."
     )
     if cache is not None:
         amount = format_bytes(cache) if cache >= usage / 100 else "Almost none"
@@ -161,7 +167,8 @@ def _check_throttling(cgroup: CgroupFiles, node: AuditedNode) -> Iterator[Findin
         pod=audited.pod,
         container=audited.container,
         message=message,
-        summary="throttled at memory.high",
+        summary="a cgroup is throttled at memory.high",
+        predicate="is throttled at memory.high",
         evidence={"actual": str(level)},
         advice=stop_throttling(
             cgroup.path, in_kubepods=audited.qos is not None, limit=_limit_for_usage(audited, node)
@@ -177,7 +184,8 @@ def _check_throttling(cgroup: CgroupFiles, node: AuditedNode) -> Iterator[Findin
             finding,
             rule=rules.LIVELOCK_SUSPECTED,
             severity=Severity.ERROR,
-            summary="stalled at memory.high",
+            summary="a cgroup is stalled by throttling at memory.high",
+            predicate="is stalled by throttling at memory.high",
         )
     yield finding
 
@@ -234,9 +242,10 @@ def _check_kills(tree: CgroupTree) -> Iterator[Finding]:
             rule=rules.OOM_KILL,
             severity=Severity.WARNING,
             path=path,
-            message=f"The OOM killer killed {counted(count, 'process')}{place}. The counter is "
-            "cumulative, so the time is unknown.",
-            summary="OOM-killed at an unknown time",
+            message=f"The OOM killer killed {counted(count, 'process')}{place}. The cgroup's "
+            "counter does not record when this happened.",
+            summary="a cgroup had an OOM kill at an unknown time",
+            predicate="had an OOM kill at an unknown time",
             evidence={"actual": str(count), "count": count},
             advice=read_kernel_log(),
         )
@@ -263,16 +272,17 @@ def _with_enforced_limit(finding: Finding, node: AuditedNode) -> Finding:
     check = "Check the daemons for a leak."
     if limited.stat("shmem") > limit / 2:
         check = f"The daemons' memory is mostly in tmpfs or shared memory. {FREE_SHMEM}"
-    effect = "OOM-killed" if is_kill else "stalled"
+    effect = "had an OOM kill" if is_kill else "is stalled"
     return evolve(
         finding,
         message=f"{finding.message} {limited.path} reached its {format_bytes(limit)} limit, which "
         f"kubelet sets because enforceNodeAllocatable includes {limited.role}.",
-        summary=f"{effect} at the {setting} limit",
+        summary=f"a system daemon {effect} at the {setting} limit",
+        predicate=f"{effect} at the {setting} limit",
         evidence={**finding.evidence, "ancestor": limited.path},
         advice=fix(
-            f"{check} If their usage is normal, raise {setting}.memory. Or "
-            f"remove {limited.role} from enforceNodeAllocatable; the limit then stays until the "
+            f"{check} If their usage is normal, raise {setting}.memory. Alternatively, remove "
+            f"{limited.role} from enforceNodeAllocatable, although the limit will stay until the "
             "node reboots.",
             side_effects=reservation_effects(node),
             setting=setting,

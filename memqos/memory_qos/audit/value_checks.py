@@ -87,17 +87,19 @@ def oom_group_findings(node: AuditedNode) -> Iterator[Finding]:
         yield Finding(
             rule=rules.VALUE_MISSING,
             severity=Severity.WARNING,
-            message=f"memory.oom.group is 0 in {counted(len(paths), 'container')}, but the inputs "
-            "imply 1. The probable cause is 'systemctl daemon-reload', or 'systemctl "
-            "set-property' on a container's scope. Both reset it with some versions of runc. An "
-            "OOM kill now ends only one process of the container.",
-            summary="systemd probably reset memory.oom.group",
+            message=f"memory.oom.group is 0 in {counted(len(paths), 'container')}, but the "
+            "kubelet configuration calls for 1. The probable cause is 'systemctl "
+            "daemon-reload', or 'systemctl set-property' on a container's scope. Both reset it "
+            "with some versions of runc. An OOM kill now ends only one process instead of the "
+            "whole container.",
+            summary="systemd probably reset memory.oom.group in "
+            f"{counted(len(paths), 'container')}",
             evidence={"file": _OOM_GROUP, "expected": "1", "actual": "0", "paths": paths},
             advice=workaround(
-                "Either the input or the node is wrong. Unless kubelet runs with "
-                "singleProcessOOMKill, recreate the pods that cannot survive the loss of one "
+                "First check whether kubelet runs with singleProcessOOMKill, which makes 0 "
+                "correct. If it does not, recreate the pods that cannot survive the loss of one "
                 "process.",
-                side_effects=["The next reload resets the value again."],
+                side_effects=["The next systemd reload will reset the value again."],
             ),
         )
 
@@ -112,13 +114,13 @@ def _is_reset_by_systemd(cgroup: AuditedCgroup, node: AuditedNode) -> bool:
 
 
 def _missing_cgroup(cgroup: AuditedCgroup) -> Finding:
-    advice = fix("Check that kubelet is running, and that it runs this configuration.")
+    advice = fix("Check that kubelet is running, and that it uses this configuration.")
     if cgroup.pod is not None:
         command = Command(
             ("kubectl", "get", "pods", "-A", "-o", "json"), output_file="current-pods.json"
         )
         advice = fix(
-            "Audit again with a current pod list. If the cgroup is still missing, check the "
+            "Run memqos again with a current pod list. If the cgroup is still missing, check the "
             "kubelet log.",
             Step(command=command),
         )
@@ -130,7 +132,9 @@ def _missing_cgroup(cgroup: AuditedCgroup) -> Finding:
         path=cgroup.path,
         pod=cgroup.pod,
         container=cgroup.container,
-        message="The cgroup does not exist.",
+        message="kubelet should have created this cgroup, but it does not exist.",
+        summary="an expected cgroup is missing",
+        predicate="is missing a cgroup" if cgroup.pod else "is missing",
         advice=advice,
     )
 
@@ -142,7 +146,7 @@ def _missing_file(cgroup: AuditedCgroup, file: str, expected: str) -> Finding:
         severity=Severity.ERROR,
         path=cgroup.path,
         evidence={"file": file, "expected": expected},
-        message=f"{file} does not exist.",
+        message=f"{file} does not exist in this cgroup.",
     )
 
 
@@ -162,7 +166,8 @@ def _wrong_value(
             "switch to another container runtime. cri-dockerd ignores the cgroup v2 values that "
             "kubelet sends, even for new containers (Mirantis/cri-dockerd#343)"
         )
-    source = "the pod list says" if cgroup.pod and file == "memory.max" else "the inputs imply"
+    is_limit = cgroup.pod and file == "memory.max"
+    source = "the pod list calls for" if is_limit else _sources_call_for(node)
     return Finding(
         rule=rules.VALUE_MISSING if is_default else rules.VALUE_DIFFERS,
         cause=cause,
@@ -170,9 +175,17 @@ def _wrong_value(
         path=cgroup.path,
         evidence={"file": file, "expected": expected, "actual": actual},
         message=f"{file} is {actual_text}, but {source} {expected_text}.",
-        summary=f"{file} is not the expected {expected_text}",
+        summary=f"a cgroup does not have the expected {file} of {expected_text}",
+        predicate=f"does not have the expected {file} of {expected_text}",
         advice=allow_for_startup(_check_inputs(remedy), cgroup, file),
     )
+
+
+def _sources_call_for(node: AuditedNode) -> str:
+    """Name the sources of an expected value, as the start of a clause."""
+    if node.pods:
+        return "the pod list and the kubelet configuration call for"
+    return "the kubelet configuration calls for"
 
 
 def _format_difference(file: str, *values: str) -> tuple[str, ...]:
@@ -192,8 +205,8 @@ def _format_difference(file: str, *values: str) -> tuple[str, ...]:
 def _check_inputs(remedy: str) -> Advice:
     """Advise on a value that differs. The difference does not show which side is wrong."""
     return fix(
-        "Either the input or the node is wrong. Check that the pod list is current and that "
-        f"kubelet runs this configuration. If both are true, {remedy}."
+        "Check that the pod list is current and that kubelet uses this configuration. If both "
+        f"are true, {remedy}."
     )
 
 
@@ -205,8 +218,8 @@ def allow_for_startup(advice: Advice, cgroup: AuditedCgroup, file: str) -> Advic
     if cgroup.role not in (KUBEPODS, BURSTABLE) or file not in PROTECTION or cgroup.sizes[file]:
         return advice
     wait = (
-        "First check again after a minute: kubelet leaves the protection of kubepods and the "
-        "Burstable cgroup at 0 for that long after it starts."
+        "First wait a minute and run memqos again, because kubelet leaves the protection of "
+        "kubepods and the Burstable cgroup at 0 for a minute after it starts."
     )
     return evolve(advice, explanation=f"{wait} {advice.explanation}")
 
@@ -241,7 +254,11 @@ def _stale_value(cgroup: AuditedCgroup, file: str, actual: str, node: AuditedNod
     size = actual if actual == "max" else format_bytes(cgroup.sizes[file])
     evidence = {"file": file, "expected": KERNEL_DEFAULTS[file], "actual": actual}
     if file == "memory.high" and cgroup.kind in ("container", "pod"):
-        rule, severity, effect = rules.STALE_HIGH, Severity.WARNING, "throttles the cgroup"
+        rule, severity, effect = (
+            rules.STALE_HIGH,
+            Severity.WARNING,
+            "throttles the cgroup whenever its usage is higher",
+        )
     elif file in PROTECTION and cgroup.role != BESTEFFORT:
         rule, severity, effect = _stale_protection(cgroup, file, node)
     else:
@@ -250,7 +267,7 @@ def _stale_value(cgroup: AuditedCgroup, file: str, actual: str, node: AuditedNod
             path=cgroup.path,
             evidence=evidence,
             severity=Severity.WARNING,
-            message=f"{file} is {size}, but the inputs imply no value here.",
+            message=f"{file} is {size}, but {_sources_call_for(node)} no value here.",
             advice=_check_inputs("find the program that sets the value"),
         )
     is_written = file in (cgroup.desired or {})
@@ -261,8 +278,10 @@ def _stale_value(cgroup: AuditedCgroup, file: str, actual: str, node: AuditedNod
         rule=rule,
         path=cgroup.path,
         severity=severity,
-        message=f"{file} ({size}) {effect}, but the configuration does not set it.",
-        summary=f"{file} is set, but not configured",
+        message=f"{file} is {size}, but the kubelet configuration does not set it. This value "
+        f"{effect}.",
+        summary=f"a cgroup has a {file} value that may be left over",
+        predicate=f"has a {file} value that may be left over",
         evidence={**evidence, "cleared_by": event},
         advice=check_leftovers(node),
         cause=LEFTOVERS,
@@ -272,28 +291,27 @@ def _stale_value(cgroup: AuditedCgroup, file: str, actual: str, node: AuditedNod
     # A rollback audit does not read the pods, so it would not list this value.
     return evolve(
         finding,
-        message=f"{file} ({size}) {effect}, but the inputs imply no value here.",
+        message=f"{file} is {size}, but {_sources_call_for(node)} no value here. This value "
+        f"{effect}.",
         advice=_check_inputs(_remedy(cgroup, file, KERNEL_DEFAULTS[file], node)),
         cause=(cgroup.path, file),
     )
 
 
 def check_leftovers(node: AuditedNode) -> Advice:
-    """Advise on the problem `LEFTOVERS`, without the resets."""
+    """Advise on the problem `LEFTOVERS`, without the commands that clear the values."""
     command = list_resets(is_rollback=not node.plan.config.is_on)
-    advice = fix(rules.STALE_FIX_TEMPLATE.format(command=command))
+    advice = fix(rules.STALE_FIX_TEMPLATE.format(command=f"'{command}'"))
     return evolve(advice, alternative=Step(rules.STALE_ALTERNATIVE))
 
 
 def reset_advice(stale: Finding, node: AuditedNode) -> Advice:
     """Advise resetting the value of a finding whose rule is in `rules.STALE`."""
     cgroup, event = node.by_path[stale.path or ""], stale.evidence["cleared_by"]
-    alternative = (
-        f"Without a reset, the value is cleared {describe_event(event, node.runtime(cgroup))}."
-    )
+    alternative = f"Otherwise, it will be cleared {describe_event(event, node.runtime(cgroup))}."
     if event is When.NEVER:
-        alternative = "kubelet does not clear it."
-    advice = fix(f"Reset the value now. {alternative}", side_effects=[INPUT_MAY_BE_WRONG])
+        alternative = "kubelet will not clear it."
+    advice = fix(f"Clear the value now. {alternative}", side_effects=[INPUT_MAY_BE_WRONG])
     return with_reset(advice, cgroup.path, stale.evidence["file"])
 
 
@@ -307,7 +325,7 @@ def _stale_protection(
         return (
             rules.STALE_PROTECTION_EFFECTIVE,
             severity,
-            f"protects {format_bytes(min(effective, cgroup.sizes[file]))}",
+            f"protects {format_bytes(min(effective, cgroup.sizes[file]))} from reclaim",
         )
     if file == "memory.min" and _prevents_reclaim_at_limit(cgroup, node):
         effect = "can cause an OOM kill by protecting page cache at the limit"

@@ -88,7 +88,9 @@ def possibly_stale(
             severity=Severity.WARNING,
             message=f"{counted(len(stale), 'value')} ({files}) may be left over from a rollback. "
             f"Such values are normal in kubelet {versions}, but not in 1.{DEFAULT_KUBELET}.",
-            advice=fix("Audit again with the node's kubelet version before resetting any value."),
+            advice=fix(
+                "Run memqos again with the node's kubelet version before you clear any value."
+            ),
             evidence={**finding.evidence, "cleared_by": None},
             cause=("kubelet", "version"),
         )

@@ -206,8 +206,8 @@ def require_window(measurement: Measurement) -> Window:
     """
     if measurement.window is None:
         raise InputError(
-            "the measurements have no window times (start and end), so rates cannot be compared; "
-            "use two snapshots taken at different times"
+            "the measurements have no start and end times, so rates cannot be compared; use two "
+            "snapshots taken at different times"
         )
     return measurement.window
 
@@ -313,9 +313,9 @@ def _container_caveats(earlier: ContainerRates, current: ContainerRates) -> Iter
             old_text, new_text = (format_bytes(size) if size else "none" for size in (old, new))
             yield f"The memory {name} changed from {old_text} to {new_text}."
     if earlier.partial or current.partial:
-        yield "A container started or stopped during a window, so its counts are incomplete."
+        yield "A container started or stopped during a measurement, so its counts are incomplete."
     elif earlier.throttles_per_minute is None or current.throttles_per_minute is None:
-        yield "Throttling was not measured in at least one of the two windows."
+        yield "Throttling was not measured in at least one of the two measurements."
 
 
 def _node_caveats(earlier: float | None, current: float | None) -> Iterator[str]:

@@ -128,7 +128,7 @@ def measure_events(
     require_type(before, CgroupTree, "before")
     require_type(after, CgroupTree, "after")
     if before.captured_at is not None and before == after:
-        raise InputError("both captures are the same; pass an earlier and a later one")
+        raise InputError("both snapshots are the same; pass an earlier and a later one")
     selected = before.below(subtrees), after.below(subtrees)
     if all(_COUNTER_FILES.isdisjoint(item.files) for tree in selected for item in tree.cgroups):
         raise InputError("no cgroup has memory.events or memory.pressure")

@@ -41,12 +41,12 @@ def _parse_documents(documents: list[object]) -> Measurement:
         raise InputError(f"the file has {len(documents)} documents; {_EXPECTED}")
     (document,) = documents
     if not isinstance(document, dict) or document.get("kind") != "EventDeltas":
-        raise InputError(f"wrong kind of document; {_EXPECTED}")
+        raise InputError(f"the file has the wrong kind of document; {_EXPECTED}")
     start, end = _time(document.get("startTime")), _time(document.get("endTime"))
     if start is None or end is None or end <= start:
         raise InputError(
-            "the measurement has no valid window times (startTime, endTime); "
-            "measure again, on the node or between two snapshots"
+            "the measurement has no valid start and end times (startTime, endTime); measure "
+            "again, on the node or between two snapshots"
         )
     containers = fields.items(document.get("containers"), "containers")
     return Measurement(

@@ -19,32 +19,34 @@ from memqos.rules import memory_qos as rules
 from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN, describe_finding
 from memqos_cli.output.memory_qos.labels import (
     DisplayName,
+    cgroup_subject,
     row_name,
     short_name,
     size_cell,
     value_cell,
 )
 from memqos_cli.output.memory_qos.protection import protection_tree
-from memqos_cli.output.memory_qos.state import state_text, version_text
+from memqos_cli.output.memory_qos.state import state_text
 from memqos_cli.output.model import Output, Screen
-from memqos_cli.output.screen import labeled, sections
+from memqos_cli.output.screen import labeled, paragraph, sections
 from memqos_cli.output.terminal import table
 
 
 _CLEARED_BY = {
-    When.KUBELET_START: "kubelet start",
-    When.RESIZE: "restart/resize",
-    When.CONTAINER_RESTART: "restart",
-    When.POD_RECREATE: "new pod",
+    When.KUBELET_START: "kubelet restart",
+    When.RESIZE: "container restart/resize",
+    When.CONTAINER_RESTART: "container restart",
+    When.POD_RECREATE: "recreating the pod",
     When.NEVER: "manual write",
 }
 
 
 def audit_screen(audit: Audit, names: Mapping[str, DisplayName], output: Output) -> Screen:
     """Format the values of each container, the protection tree, or a rollback's stale values."""
-    has_result = audit.protected or audit.report.findings or audit.report.unchecked
     screen = Screen(
-        headline=None if has_result else "nothing was checked.",
+        headline=_headline(audit, output),
+        name_subject=cgroup_subject,
+        subject=counted(len(audit.protected), "cgroup"),
         header=_state(audit, output),
         always_shown=ALWAYS_SHOWN,
         shared_cautions=[CLEARS_OOM_GROUP, INPUT_MAY_BE_WRONG],
@@ -69,14 +71,26 @@ def _rollback_screen(
     stale = [item for item in expand_findings(audit.report.findings) if item.rule in rules.STALE]
     active = sum(finding.rule in rules.ACTIVE_STALE for finding in stale)
     body = _stale_table(stale, names, wide=output.is_wide)
+    if stale:
+        found = counted(len(stale), "value")
+        source = (
+            "that would be left over"
+            if audit.is_preview
+            else "that the current configuration does not set"
+        )
+        body = paragraph(f"Found {found} {source} ({active} active):") + body
     listed = audit.report
     if stale and not output.verbose:
         listed = listed.select(lambda finding: finding.rule not in rules.STALE)
-        fix = "Clear the values as shown under CLEARED BY. Pass -v for the commands."
+        fix = (
+            "Take the action in the CLEARED BY column, or pass -v to list the commands that "
+            "clear the old values now."
+        )
         if audit.is_preview:
             fix = (
-                "Change nothing yet. After the rollback, run this command again for the resets. "
-                "If Memory QoS is meant to stay on, audit with -f and without --rollback."
+                "Change nothing yet. After the rollback, run this command again with -v to list "
+                "the commands that clear the old values. If Memory QoS is meant to stay on, omit "
+                "--rollback and pass the pods with -f."
             )
         body = sections(body, labeled("Fix", fix, width=0))
     return evolve(
@@ -85,28 +99,34 @@ def _rollback_screen(
         body=body,
         shown_notes=[PREVIEW],
         findings=listed.findings,
-        scope=f"Found {counted(len(stale), 'stale value')} ({active} active) in {screen.scope}",
+        caveat=_preview_caveat(audit) if audit.is_preview else "",
     )
 
 
-def _rollback_headline(audit: Audit, output: Output, active: int) -> str | None:
-    still_on = f"{_still_on(audit)}; " if audit.is_preview else ""
+def _headline(audit: Audit, output: Output) -> str | None:
     if audit.report.status(output.fail_on) is Status.UNKNOWN:
-        return f"{still_on}the rollback could not be verified."
-    values = counted(active, "stale value") if active else "no stale value"
+        return "memqos cannot tell whether the node's cgroups are correct."
+    return None if audit.protected or audit.report.findings else "There were no cgroups to check."
+
+
+def _rollback_headline(audit: Audit, output: Output, active: int) -> str | None:
+    if audit.report.status(output.fail_on) is Status.UNKNOWN:
+        return "The rollback of Memory QoS could not be verified."
+    values = counted(active, "old value") if active else "no old values"
     if audit.is_preview:
-        return f"{still_on}a rollback would leave {values} in effect."
+        return f"A rollback of Memory QoS would leave {values} in effect."
     if active:
-        return f"the rollback left {values} in effect."
+        return f"The rollback of Memory QoS left {values} in effect."
     if audit.report.failures([Severity.WARNING, *output.fail_on]):
         return None
-    return "no stale value still throttles or protects a cgroup."
+    return "No old Memory QoS value still throttles or protects a cgroup."
 
 
-def _still_on(audit: Audit) -> str:
+def _preview_caveat(audit: Audit) -> str:
+    features = "throttling is" if audit.config.throttles else "protection is"
     if audit.config.throttles and audit.config.protects:
-        return "throttling and protection are still on"
-    return f"{'throttling' if audit.config.throttles else 'protection'} is still on"
+        features = "throttling and protection are"
+    return f"This is only a preview, because {features} still on."
 
 
 def _state(audit: Audit, output: Output) -> str:
@@ -117,7 +137,9 @@ def _state(audit: Audit, output: Output) -> str:
             version_assumed=audit.version_assumed,
             verbose=output.verbose,
         )
-    return f"{version_text(audit.config, assumed=audit.version_assumed)}: configuration unknown\n"
+    version = f"kubelet 1.{audit.config.minor_version}"
+    source = "This result assumes" if audit.version_assumed else "This result is for"
+    return f"{source} {version}. The kubelet configuration is unknown.\n"
 
 
 def _container_table(audit: Audit, names: Mapping[str, DisplayName], *, wide: bool) -> str:
@@ -143,7 +165,11 @@ def _container_table(audit: Audit, names: Mapping[str, DisplayName], *, wide: bo
         rows.append([*row, container.path] if wide else row)
     header = ["POD", "CONTAINER", "USAGE", "MIN", "LOW", "HIGH", "MAX", "STATUS"]
     text = table([*header, "PATH"] if wide else header, sorted(rows), align_right=range(2, 7))
-    return text + ("* The inputs imply no value here." if stale else "")
+    return text + (
+        "* kubelet is not expected to set this value, so it may be stale (left over)."
+        if stale
+        else ""
+    )
 
 
 def _without_sandboxes(

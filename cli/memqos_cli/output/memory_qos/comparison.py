@@ -29,7 +29,8 @@ def comparison_text(comparison: MeasurementComparison) -> str:
     """
     windows = (("Earlier", comparison.earlier_window), ("Current", comparison.current_window))
     heading = "".join(
-        f"{name}: {window.seconds:.1f}s from {utc(window.start, '%Y-%m-%d %H:%M:%S')} UTC\n"
+        f"{name} window: {window.seconds:.1f}s starting at "
+        f"{utc(window.start, '%Y-%m-%d %H:%M:%S')} UTC\n"
         for name, window in windows
     )
     return sections(
@@ -90,7 +91,9 @@ def _caveats(containers: Sequence[ContainerComparison]) -> str:
     text = ""
     for caveat, names in affected.items():
         subject = "all containers" if len(names) == len(containers) > 1 else ", ".join(names)
-        text += paragraph(f"Not a fair comparison for {subject}: {caveat}", 2).lstrip(" ")
+        text += paragraph(f"The measurements of {subject} are not comparable. {caveat}", 2).lstrip(
+            " "
+        )
     return text
 
 

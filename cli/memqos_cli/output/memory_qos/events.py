@@ -7,13 +7,14 @@ from functools import partial
 
 from memqos._util import counted
 from memqos.advice import MissingInput
+from memqos.findings import Status
 from memqos.memory_qos.advice import CLEARS_OOM_GROUP
 from memqos.memory_qos.audit.events import CgroupState, EventDelta
 from memqos.memory_qos.canary.report import MeasuredEvents
 from memqos_cli.output.advice import HINTS
 from memqos_cli.output.memory_qos.comparison import comparison_summary, comparison_text
 from memqos_cli.output.memory_qos.findings import describe_finding
-from memqos_cli.output.memory_qos.labels import DisplayName, row_name
+from memqos_cli.output.memory_qos.labels import DisplayName, cgroup_subject, row_name
 from memqos_cli.output.model import Output, Screen
 from memqos_cli.output.prometheus import gauge, render
 from memqos_cli.output.screen import paragraph
@@ -24,6 +25,10 @@ COMPARISON_HINTS = HINTS | {
     MissingInput.PODS: "Pass the pods with -f when you take each of the two measurements."
 }
 _EVENTS = ("low", "high", "max", "oom", "oom_kill")
+_LEGEND = (
+    "The counts are the new events in each cgroup's memory.events. STALLED is the time that all "
+    "of its tasks spent waiting for memory."
+)
 
 
 def events_screen(
@@ -40,7 +45,14 @@ def events_screen(
     if measured.interval_seconds is not None:
         scope += f" over {round(measured.interval_seconds, 2):g}s"
     describe = partial(describe_finding, names=names, wide=output.is_wide)
+    is_unknown = measured.report.status(output.fail_on) is Status.UNKNOWN
+    has_failed_comparison = is_unknown and measured.comparison is not None
     return Screen(
+        headline="memqos could not compare the two measurements."
+        if has_failed_comparison
+        else None,
+        name_subject=cgroup_subject,
+        subject=scope,
         header=header,
         body=body,
         shared_cautions=[CLEARS_OOM_GROUP],
@@ -61,9 +73,9 @@ def _event_table(measured: MeasuredEvents, names: Mapping[str, DisplayName], *, 
             continue
         rows.append((name, *(str(counts.get(event, "-")) for event in _EVENTS), _stall(delta)))
     if not rows:
-        return "" if measured.report.findings else "No memory events or stalls."
+        return "" if measured.report.findings else "There were no memory events or stalls."
     header = ("CGROUP", *(event.upper() for event in _EVENTS), "STALLED")
-    return table(header, rows, align_right=range(1, len(header)))
+    return table(header, rows, align_right=range(1, len(header))) + paragraph(_LEGEND)
 
 
 def _stall(delta: EventDelta) -> str:

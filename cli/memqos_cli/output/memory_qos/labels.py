@@ -8,9 +8,11 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from memqos._util import parse_int
-from memqos.cgroup.paths import parent_of
+from memqos.cgroup.paths import find_pod, parent_of
+from memqos.findings import Finding
 from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.quantity import format_size
+from memqos_cli.output.model import workload_name
 from memqos_cli.output.terminal import elide, printable
 
 
@@ -52,6 +54,15 @@ def display_names(names: CgroupNames) -> dict[str, DisplayName]:
             container = names.containers.get(container_id, container_id[:_CONTAINER_ID_LENGTH])
         by_path[path] = DisplayName(pod, container, is_id=container_id not in names.containers)
     return by_path
+
+
+def cgroup_subject(finding: Finding) -> str | None:
+    """Return the name of a finding's pod or cgroup for a headline, such as ``Pod shop/db``."""
+    if finding.pod or finding.path is None:
+        return workload_name(finding)
+    if pod := find_pod(finding.path):
+        return f"Pod {_shorten(pod.uid)}"
+    return f"Cgroup {short_path(finding.path)}"
 
 
 def leaf_name(path: str, names: Mapping[str, DisplayName]) -> str:

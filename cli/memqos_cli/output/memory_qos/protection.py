@@ -13,6 +13,7 @@ from memqos_cli.output.terminal import color, table
 
 
 _HEADER = ("CGROUP", "USAGE", "MIN", "EFF. MIN", "LOW", "EFF. LOW")
+_LEGEND = "EFF. is the effective memory.min or memory.low, which the kernel applies."
 
 
 def _summary(cgroups: Sequence[EffectiveProtection]) -> str:
@@ -22,8 +23,8 @@ def _summary(cgroups: Sequence[EffectiveProtection]) -> str:
         return "No protection is limited by a parent cgroup."
     ineffective = sum(shortfall.effective == 0 for shortfall in limited)
     return (
-        f"Parent cgroups limit {counted(len(limited), 'protection setting')}: "
-        f"{ineffective:,} ineffective, {len(limited) - ineffective:,} reduced."
+        f"Parent cgroups limit {counted(len(limited), 'protection setting')}. They cancel "
+        f"{ineffective:,} and reduce {len(limited) - ineffective:,}."
     )
 
 
@@ -54,7 +55,7 @@ def _table(cgroups: Sequence[EffectiveProtection], names: Mapping[str, DisplayNa
             )
         )
     header, *lines = table(_HEADER, rows, align_right=range(1, len(_HEADER))).splitlines()
-    return "\n".join([header, *map(_highlight, lines, cgroups)])
+    return "\n".join([header, *map(_highlight, lines, cgroups), _LEGEND])
 
 
 def _highlight(line: str, item: EffectiveProtection) -> str:
@@ -75,6 +76,9 @@ def _causes(cgroups: Sequence[EffectiveProtection], names: Mapping[str, DisplayN
     for (path, setting, is_partial), count in counts.items():
         ancestor = "an ancestor" if path is None else names.get(path) or short_path(path)
         effect = "is reduced" if is_partial else "has no effect"
-        text = f"* memory.{setting} {effect} in {counted(count, 'cgroup')}: limited by {ancestor}"
+        text = (
+            f"* memory.{setting} {effect} in {counted(count, 'cgroup')} because it is limited by "
+            f"{ancestor}."
+        )
         footnotes.append(paragraph(text, hanging=2))
     return "".join(footnotes)
