@@ -1,4 +1,4 @@
-"""Combine the reports about one node into one verdict, and connect their evidence."""
+"""Combine the reports about one node into one result, and connect their evidence."""
 
 from __future__ import annotations
 
@@ -9,13 +9,12 @@ from typing import TYPE_CHECKING, Any
 
 from attrs import evolve, field, frozen
 
-from memqos._util import StrEnum, counted
+from memqos._util import StrEnum, counted, sentence
 from memqos.advice import Advice, Command, MissingInput, SkippedCheck, Step, fix
 from memqos.cgroup.paths import find_pod, parent_of
 from memqos.core.calculator import request_protection
 from memqos.findings import Finding, Note, Report, Rule, Severity, Status, expand_findings
 from memqos.formats.timestamps import parse_log_time
-from memqos.kubelet.config import ALLOCATABLE_AVAILABLE, MEMORY_AVAILABLE
 from memqos.qos import QOSClass
 from memqos.quantity import format_bytes
 from memqos.rules import memory_qos as rules
@@ -27,6 +26,7 @@ from memqos.serialize import document, pick
 if TYPE_CHECKING:  # A healthy node without the Static policy needs few of these.
     from memqos.memory_manager.report import CheckpointValidation
     from memqos.memory_qos.audit.auditor import Audit
+    from memqos.memory_qos.audit.headroom import NodeMemory
     from memqos.memory_qos.hierarchy import CgroupNames
     from memqos.postmortem.changes import CurrentNode
     from memqos.postmortem.report import KillExplanation, KillGroup, OOMAnalysis
@@ -38,6 +38,7 @@ RECENT_SECONDS = 3600
 _STARTUP_SECONDS = 60
 _FIRST_EPOCH_SECONDS = 1e9  # No uptime is this long.
 _LISTED_LIMITS = 3
+_INCOMPLETE = "memqos could not finish this check."
 #: Thrashing is an error above this share of both the last 10 and the last 60 seconds.
 _THRASHING_STALL_PERCENT = 10
 _SHORTAGES = (rules.THROTTLED, rules.PRESSURE, rules.EVICTION_HEADROOM)
@@ -68,7 +69,7 @@ class AreaName(StrEnum):
 
 
 class Omission(StrEnum):
-    """Why an area has no verdict."""
+    """Why an area has no result."""
 
     SKIPPED = "SKIPPED"
     NOT_APPLICABLE = "NOT_APPLICABLE"
@@ -80,7 +81,7 @@ class Area:
 
     Attributes:
         name: The area.
-        summary: Its state, as a lowercase clause.
+        summary: Its state, in short sentences.
         report: Its findings, with the severities that they have in a diagnosis.
         omission: Set if the area was left out on purpose.
     """
@@ -150,7 +151,8 @@ def _urgency(finding: Finding) -> tuple[Severity, bool, bool]:
 def unreadable_area(name: AreaName, reason: Note) -> Area:
     """Return an area whose status is UNKNOWN, because its input cannot be used."""
     needs_root = reason.needs is MissingInput.ROOT_ACCESS
-    return Area(name, "needs root" if needs_root else "not checked", Report(unchecked=[reason]))
+    summary = "This check needs root access." if needs_root else "memqos could not run this check."
+    return Area(name, summary, Report(unchecked=[reason]))
 
 
 def startup_area(validation: CheckpointValidation, *, is_running: bool | None) -> Area:
@@ -160,29 +162,33 @@ def startup_area(validation: CheckpointValidation, *, is_running: bool | None) -
         others = [item for item in report.findings if item != validation.reboot_risk]
         report = evolve(report, findings=others)
     if report.status() is Status.UNKNOWN:
-        return Area(AreaName.STARTUP, "the check is incomplete", report)
+        return Area(AreaName.STARTUP, _INCOMPLETE, report)
     if validation.result.starts:
-        summary = "kubelet runs, and the startup checks pass"
+        summary = "kubelet is running and passes the checks."
         if not is_running:
-            summary = "passes; other causes of failure not checked"
+            summary = (
+                "kubelet passes the memory checks. memqos did not check for other causes of "
+                "failure."
+            )
         return Area(AreaName.STARTUP, summary, report)
-    summary = "kubelet will fail at its next start" if is_running else "kubelet refuses to start"
-    prefix = "kubelet runs, but will fail at its next start. " if is_running else ""
+    if not is_running:
+        return Area(AreaName.STARTUP, "kubelet cannot start.", report)
+    summary = "kubelet is running, but will fail at its next start"
     findings = [
-        evolve(item, summary=f"{summary} ({item.summary})", message=prefix + item.message)
+        evolve(item, summary=summary, predicate=None, message=f"{summary}. {item.message}")
         if item.prevents_startup
         else item
         for item in report.findings
     ]
-    return Area(AreaName.STARTUP, summary, evolve(report, findings=findings))
+    return Area(AreaName.STARTUP, sentence(summary), evolve(report, findings=findings))
 
 
 def with_process_age(startup: Area, seconds: int | None) -> Area:
     """Say in the summary if kubelet's process is too young to show that kubelet has started."""
     if seconds is None or seconds >= _STARTUP_SECONDS:
         return startup
-    doubt = f"kubelet started only {counted(seconds, 'second')} ago, and may be in a crash loop"
-    return evolve(startup, summary=f"{startup.summary}; {doubt}")
+    doubt = f"kubelet started only {counted(seconds, 'second')} ago, and may be in a crash loop."
+    return evolve(startup, summary=f"{startup.summary} {doubt}")
 
 
 def stopped_area(startup: Area, *, unit: str | None, is_talos: bool) -> Area:
@@ -204,9 +210,13 @@ def stopped_area(startup: Area, *, unit: str | None, is_talos: bool) -> Area:
         step = Step(command=Command(("talosctl", "logs", "kubelet")))
     else:
         command = Command(("journalctl", "-u", unit or "kubelet", "-n", "50"), needs_root=True)
-        step = Step("" if unit else "Run this on the node, with the name of its unit:", command)
+        step = Step(
+            "" if unit else "Run this on the node, with the name of kubelet's unit:", command
+        )
     finding = evolve(finding, advice=evolve(finding.advice, steps=(step,)))
-    return Area(AreaName.STARTUP, finding.summary, Report(findings=[finding]) + startup.report)
+    return Area(
+        AreaName.STARTUP, sentence(finding.summary), Report(findings=[finding]) + startup.report
+    )
 
 
 def reboot_area(validation: CheckpointValidation, *, is_rebaselined: bool) -> Area:
@@ -214,16 +224,23 @@ def reboot_area(validation: CheckpointValidation, *, is_rebaselined: bool) -> Ar
     name, inputs, report = AreaName.REBOOT, validation.inputs, validation.report
     is_static = inputs is not None and inputs._settings.policy_name == "Static"
     if not is_static and not validation.result.is_undecodable:
-        summary = "the Memory Manager policy is not Static"
+        summary = "The Memory Manager policy is not Static."
         return Area(name, summary, omission=Omission.NOT_APPLICABLE)
     if report.status() is Status.FAIL:
-        return Area(name, "fix kubelet's startup first", omission=Omission.SKIPPED)
+        return Area(name, "Fix kubelet's startup first.", omission=Omission.SKIPPED)
     if risk := validation.reboot_risk:
-        return Area(name, risk.summary, Report(findings=[risk], unchecked=report.unchecked))
+        return Area(
+            name, sentence(risk.summary), Report(findings=[risk], unchecked=report.unchecked)
+        )
     if not report.is_conclusive:
-        return Area(name, "the check is incomplete", Report(unchecked=report.unchecked))
-    measure = "the re-baseline unit" if is_rebaselined else "a drift tolerance"
-    return Area(name, f"{measure} is in place; pods that fill a NUMA node can still stop kubelet")
+        return Area(name, _INCOMPLETE, Report(unchecked=report.unchecked))
+    measure = "kubelet has a drift tolerance for changes in the size of a NUMA node."
+    if is_rebaselined:
+        measure = "memqos will update the checkpoint before kubelet starts."
+    caution = (
+        "kubelet can still fail to start if pinned pods fill a NUMA node that then loses memory."
+    )
+    return Area(name, f"{measure} {caution}")
 
 
 def cgroups_area(audit: Audit, analysis: OOMAnalysis | None, startup: Area) -> Area:
@@ -259,19 +276,25 @@ def cgroups_area(audit: Audit, analysis: OOMAnalysis | None, startup: Area) -> A
     report = evolve(report, findings=map(_raise_thrashing, findings))
     # The area for kubelet's startup describes a rejected configuration.
     problems = [item for item in report.failures([Severity.WARNING]) if not item.prevents_startup]
-    summary = counted(len(audit.protected), "cgroup")
     if problems:
-        summary = max(problems, key=_urgency).summary
+        summary = sentence(max(problems, key=_urgency).summary)
     elif report.failures():
-        summary = "kubelet rejects the configuration"
+        summary = "kubelet rejects the configuration."
     else:
-        signals = {
-            MEMORY_AVAILABLE: audit.memory.available_bytes,
-            ALLOCATABLE_AVAILABLE: audit.memory.allocatable_available_bytes,
-        }
-        for name, size in signals.items():
-            summary += "" if size is None else f", {name} is {format_bytes(size)}"
+        summary = " ".join(_describe_healthy(audit.memory, report))
     return Area(AreaName.CGROUPS, summary, report)
+
+
+def _describe_healthy(memory: NodeMemory, report: Report) -> Iterator[str]:
+    """Yield the sentences for an audit without problems, including the available memory."""
+    yield "No problems were found." if report.is_conclusive else _INCOMPLETE
+    if memory.available_bytes is not None:
+        yield f"The node has {format_bytes(memory.available_bytes)} of memory available."
+    if memory.allocatable_available_bytes is not None:
+        yield (
+            f"The pods are {format_bytes(memory.allocatable_available_bytes)} below the kubepods "
+            "limit."
+        )
 
 
 def _lower_differences(report: Report, *, is_kubelet_down: bool) -> Iterator[Finding]:
@@ -350,34 +373,34 @@ def oom_area(
         "kernel log": gaps.is_conclusive and NO_KERNEL_LOG not in gaps.skipped,
         "pod list": has_pods,
     }
+    read = " or the ".join(name for name, is_read in sources.items() if is_read)
     parts = []
     if analysis and report.findings:
-        parts.append(analysis.count_events() or report.findings[0].summary)
+        events = analysis.count_events()
+        parts.append(sentence(f"memqos found {events}" if events else report.findings[0].summary))
         parts += _raised_limits(report)
-    elif read := [name for name, is_read in sources.items() if is_read]:
-        parts.append(f"none in the {' or the '.join(read)}")
+    elif read:
+        parts.append(f"There are no OOM kills in the {read}.")
     if any(note.needs is MissingInput.ROOT_ACCESS for note in gaps.unchecked):
-        parts.append("the log needs root")
+        parts.append("memqos needs root access to read the kernel log.")
     elif not sources["kernel log"]:
-        parts.append("kernel log not checked")
-    if not sources["pod list"]:
-        parts.append("evictions not checked")
+        parts.append("The kernel log was not checked.")
     is_skipped = NO_KERNEL_LOG in gaps.skipped and not report.findings
     omission = Omission.SKIPPED if is_skipped else None
     report += Report(findings=analysis.exits if analysis else ())
-    return Area(AreaName.OOM_KILLS, "; ".join(parts), report, omission)
+    return Area(AreaName.OOM_KILLS, " ".join(parts), report, omission)
 
 
 def _raised_limits(report: Report) -> Iterator[str]:
-    """Yield a clause for each of the first few limits that were raised after a kill."""
+    """Yield a sentence for each of the first few limits that were raised after a kill."""
     raised = dict.fromkeys(
-        f"{(item.pod or item.path or '').removeprefix('Pod/')} was {item.summary}"
+        f"{(item.pod or item.path or '').removeprefix('Pod/')} {item.predicate}."
         for item in report.findings
         if item.evidence.get("change") == "limit-raised"
     )
     yield from list(raised)[:_LISTED_LIMITS]
     if len(raised) > _LISTED_LIMITS:
-        yield counted(len(raised) - _LISTED_LIMITS, "more raised limit")
+        yield f"memqos found {counted(len(raised) - _LISTED_LIMITS, 'more raised limit')}."
 
 
 def _kill_findings(
@@ -421,7 +444,11 @@ def _with_cause_from_cgroups(
     for counter in _findings(audit, rules.OOM_KILL) if limited else ():
         if counter.evidence.get("ancestor") == limited:
             return evolve(
-                finding, summary=counter.summary, advice=counter.advice, cause=counter.cause
+                finding,
+                summary=counter.summary,
+                predicate=counter.predicate,
+                advice=counter.advice,
+                cause=counter.cause,
             )
     return finding
 
@@ -435,8 +462,8 @@ def _without_outdated_advice(
     if kill.event.limited_cgroup in audit.protected or _sets_memory_min(audit, kill.qos):
         return finding
     advice = fix(
-        "The node does not set memory.min for such a pod now, so keep its request. If a new pod "
-        "is killed too, run memqos doctor while it exists."
+        "Keep the pod's memory request, because the node does not currently set memory.min for "
+        "such a pod. If a new pod is killed too, run memqos doctor while it exists."
     )
     return evolve(finding, advice=advice)
 
@@ -481,7 +508,7 @@ def _with_age(finding: Finding, age: float | None, group: KillGroup) -> Finding:
         when = "at an unknown time"
     elif age <= RECENT_SECONDS:
         when = (
-            f"{counted(int(age // 60), 'minute')} ago" if age >= 60 else "within the last minute"
+            f"{counted(int(age // 60), 'minute')} ago" if age >= 60 else "less than a minute ago"
         )
     else:
         when = f"{counted(int(age // 3600), 'hour')} ago"

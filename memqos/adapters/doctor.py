@@ -120,7 +120,9 @@ def _read_cgroups(host: Host, kubelet: KubeletReader, pods: tuple[Pod, ...] | No
         require_settings(config, kubelet.version)
     except MemqosError as error:
         # If the file was read but not decoded, the startup check says why.
-        note = Note("the cgroup values that depend on kubelet's configuration")
+        note = Note(
+            "the expected cgroup values are unknown, because kubelet's configuration is invalid"
+        )
         unchecked.append(describe_error(error) if config is None else note)
         kubelet = KubeletReader(None, version=kubelet.version)
     inputs = read_audit_input(host, kubelet, pods=pods)

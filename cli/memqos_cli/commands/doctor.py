@@ -37,7 +37,8 @@ from memqos_cli.output.terminal import note
 @click.command(cls=ReportCommand, kind="NodeDiagnosis")
 @snapshot_options
 @filenames_option(
-    help="The pods, from 'kubectl get pods -A -o json'. Evictions are found only here. Repeatable."
+    help="The pods, from 'kubectl get pods -A -o json'. memqos needs them to find evictions. "
+    "Repeatable."
 )
 @file_option(
     "--kernel-log",
@@ -61,14 +62,16 @@ def command(
     """Find out what is wrong with a node's memory.
 
     Combines validate-checkpoint, audit-cgroups and explain-oom on one screen.
-    Run it as root on the node, or pass a snapshot. It changes nothing. Of .memqos.yaml, it
-    reads only the ignore rules.
+    Run it as root on the node, or pass a snapshot. It changes nothing. It reads only the ignore
+    rules from .memqos.yaml.
 
-    Exits 1 if something is wrong now. A risk, or a value that differs from the expected one, is a
-    warning. So is an OOM kill or eviction that is older than an hour or whose time is unknown.
-    A kill at a limit no longer fails once that limit is higher or the pod is gone, unless one new
-    pod after another is killed.
-    Otherwise, exits 3 if an area cannot be read.
+    Exits 1 if something is going wrong on the node now. Otherwise, exits 3 if memqos cannot read
+    what it needs for one of the areas in the table.
+
+    A risk, or a cgroup value that differs from the expected one, is only a warning. So is an OOM
+    kill or eviction that is older than an hour or whose time is unknown. An OOM kill at a memory
+    limit stops being an error once the limit is raised or the pod is gone, unless the pods that
+    replace it keep being killed.
 
     \b
     Examples:

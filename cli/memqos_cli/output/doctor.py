@@ -18,7 +18,7 @@ from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.quantity import format_bytes
 from memqos_cli.output.advice import HINTS
 from memqos_cli.output.memory_qos.findings import describe_finding
-from memqos_cli.output.memory_qos.labels import DisplayName, display_names
+from memqos_cli.output.memory_qos.labels import DisplayName, cgroup_subject, display_names
 from memqos_cli.output.model import NODE_SUBJECT, Output, Screen
 from memqos_cli.output.terminal import table
 
@@ -28,7 +28,7 @@ DOCTOR_HINTS = HINTS | {
     MissingInput.CHECKPOINT: "Needs the node's memory_manager_state file.",
     MissingInput.COMPLETE_KUBELET_CONFIG: "Pass kubelet's configuration with --kubelet-config.",
     MissingInput.IOMEM: "Run as root, or take the snapshot as root.",
-    MissingInput.KERNEL_LOG: "Pass dmesg output with --kernel-log.",
+    MissingInput.KERNEL_LOG: "Pass the output of dmesg with --kernel-log.",
     MissingInput.KERNEL_VERSION: "Needs the node's /proc/sys/kernel/osrelease.",
     MissingInput.NODE_CAPACITY: "Needs the node's /proc/meminfo.",
     MissingInput.NODE_NAME: "Pass only the pods of this node with -f.",
@@ -43,7 +43,13 @@ def diagnosis_screen(
     """Lay out the status and summary of each area."""
     rows = [row for area in diagnosis.areas for row in _rows(area, output)]
     describe = partial(_describe, names=display_names(names) if names else {}, output=output)
+    is_unknown = diagnosis.report.status(output.fail_on) is Status.UNKNOWN
     return Screen(
+        headline="memqos cannot tell whether this node has a memory problem."
+        if is_unknown
+        else None,
+        name_subject=_name_subject,
+        subject="the areas that it checked",
         body=table(("AREA", "STATUS", "SUMMARY"), rows),
         shared_cautions=[CLEARS_OOM_GROUP],
         describe=describe,
@@ -76,7 +82,7 @@ def _deleted_pods(findings: Sequence[Finding]) -> Finding:
     for finding in main_causes.values():
         victim = finding.evidence["workload"]
         if limit := finding.evidence["limit_bytes"]:
-            victim += f" at {format_bytes(limit)}"
+            victim += f" at its {format_bytes(limit)} limit"
         victims.append(
             victim if finding.rule is findings[0].rule else f"{victim} [{finding.code}]"
         )
@@ -84,8 +90,9 @@ def _deleted_pods(findings: Sequence[Finding]) -> Finding:
     return Finding(
         rule=findings[0].rule,
         severity=Severity.WARNING,
-        summary=f"deleted pods had {kills}",
-        message=f"Pods that are no longer on this node had {kills} ({format_names(victims)}).",
+        summary=f"pods that are no longer on this node had {kills}",
+        message=f"Pods that are no longer on this node had {kills}, which affected "
+        f"{format_names(victims)}.",
         advice=fix("If you have not fixed these workloads, pass -v to see the advice for each."),
     )
 
@@ -107,6 +114,13 @@ def _summary_lines(area: Area, output: Output) -> list[str]:
     if output.verbose or output.is_wide:
         return [area.summary]
     return wrap(area.summary, _SUMMARY_WIDTH, break_on_hyphens=False)
+
+
+def _name_subject(finding: Finding) -> str | None:
+    """Name the program that was killed if the name of its pod is unknown."""
+    if finding.pod is None and "workload" in finding.evidence:
+        return str(finding.evidence["workload"])
+    return cgroup_subject(finding)
 
 
 def _describe(

@@ -357,8 +357,7 @@ def _check_low(cgroup: _Cgroup) -> Iterator[Finding]:
     advice = fix(
         f"Protect the memory with memory.min instead. {setting}",
         side_effects=[
-            "The kernel will never reclaim memory below memory.min, so OOM kills will become "
-            "more likely."
+            "Memory below memory.min will never be reclaimed, making OOM kills more likely."
         ],
     )
     message = f"Memory protected by memory.low was reclaimed {counted(count, 'time')}."
