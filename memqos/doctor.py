@@ -288,13 +288,17 @@ def cgroups_area(audit: Audit, analysis: OOMAnalysis | None, startup: Area) -> A
 def _describe_healthy(memory: NodeMemory, report: Report) -> Iterator[str]:
     """Yield the sentences for an audit without problems, including the available memory."""
     yield "No problems were found." if report.is_conclusive else _INCOMPLETE
-    if memory.available_bytes is not None:
-        yield f"The node has {format_bytes(memory.available_bytes)} of memory available."
-    if memory.allocatable_available_bytes is not None:
+    node, pods = memory.available_bytes, memory.allocatable_available_bytes
+    if node is not None and pods is not None and pods <= node:
         yield (
-            f"The pods are {format_bytes(memory.allocatable_available_bytes)} below the kubepods "
-            "limit."
+            f"The node has {format_bytes(node)} available, of which pods can use "
+            f"{format_bytes(pods)}."
         )
+        return
+    if node is not None:
+        yield f"The node has {format_bytes(node)} available."
+    if pods is not None:
+        yield f"Pods are {format_bytes(pods)} below their shared kubepods limit."
 
 
 def _lower_differences(report: Report, *, is_kubelet_down: bool) -> Iterator[Finding]:

@@ -117,10 +117,9 @@ def _summary_lines(area: Area, output: Output) -> list[str]:
 
 
 def _name_subject(finding: Finding) -> str | None:
-    """Name the program that was killed if the name of its pod is unknown."""
-    if finding.pod is None and "workload" in finding.evidence:
-        return str(finding.evidence["workload"])
-    return cgroup_subject(finding)
+    """Name a finding's pod or cgroup. Without a pod, a kill's summary names the victim."""
+    is_unnamed_kill = finding.pod is None and "workload" in finding.evidence
+    return None if is_unnamed_kill else cgroup_subject(finding)
 
 
 def _describe(

@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from attrs import evolve, frozen
 
+from memqos._util import join_words
 from memqos.advice import Advice, Command, MissingInput, SkippedCheck, Step, fix, workaround
 from memqos.cgroup.paths import is_below, parent_of
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
@@ -186,10 +187,12 @@ def _largest_pods(node: AuditedNode, names: CgroupNames) -> list[_PodUsage]:
 
 
 def _list_pods(pods: Iterable[_PodUsage]) -> str:
-    return ", ".join(
-        f"{pod.name} (uses {format_bytes(pod.working_set)}"
-        + (f", requests {format_bytes(pod.request)})" if pod.is_listed else ")")
-        for pod in pods
+    return join_words(
+        [
+            f"{pod.name} (uses {format_bytes(pod.working_set)}"
+            + (f", requests {format_bytes(pod.request)})" if pod.is_listed else ")")
+            for pod in pods
+        ]
     )
 
 
@@ -304,6 +307,8 @@ def _check_eviction(
     holder = "the node has" if signal.name == MEMORY_AVAILABLE else "the node's pods have"
     message = _describe_signal(signal)
     summary = f"{holder} only {available} of memory available"
+    if signal.threshold:
+        summary = f"kubelet may evict pods because only {available} of memory is available"
     advice = _free_memory(memory, node) if signal.name == MEMORY_AVAILABLE else _MOVE_PODS
     pods = list(_pod_usages(node, names))
     if cache := _active_cache(signal, memory, node):
@@ -389,10 +394,12 @@ def _free_cache(cache: int, pods: Sequence[_PodUsage]) -> Advice:
         )
     significant = max(held.values()) * _EXPLAINS_PERCENT / 100
     holders = sorted(held, key=lambda name: -held[name])[:_LISTED]
-    listed = ", ".join(
-        f"{name} ({format_bytes(held[name])} of cache)"
-        for name in holders
-        if held[name] >= significant
+    listed = join_words(
+        [
+            f"{name} ({format_bytes(held[name])} of cache)"
+            for name in holders
+            if held[name] >= significant
+        ]
     )
     return fix(
         f"Give {listed} a memory limit below the current usage, but above what is needed without "
@@ -560,10 +567,12 @@ def _largest_daemons(daemons: dict[str, int], node: AuditedNode) -> list[_Daemon
 
 
 def _list_daemons(daemons: Iterable[_Daemon]) -> str:
-    return ", ".join(
-        f"{daemon.name} ({format_bytes(daemon.size)}"
-        + (", mostly in tmpfs or shared memory)" if daemon.is_mostly_shmem else ")")
-        for daemon in daemons
+    return join_words(
+        [
+            f"{daemon.name} ({format_bytes(daemon.size)}"
+            + (", mostly in tmpfs or shared memory)" if daemon.is_mostly_shmem else ")")
+            for daemon in daemons
+        ]
     )
 
 

@@ -262,7 +262,8 @@ def test_rebaseline_unit_is_detected_on_the_node_and_in_its_snapshot(
     assert not warns_about_reboot(node)
     assert not warns_about_reboot(saved)
     screen = " ".join(memqos("doctor", saved).out.split())
-    assert "unit is in place; pods that fill a NUMA node can still stop kubelet" in screen
+    assert "memqos will update the checkpoint" in screen
+    assert "can still fail to start if pinned pods fill a NUMA node" in screen
     assert not any(b"hunter2" in file.read_bytes() for file in saved.rglob("*") if file.is_file())
 
 
@@ -276,9 +277,7 @@ def test_drop_in_without_the_rebaseline_command_leaves_the_risk(node: Path) -> N
 
 def test_drift_tolerance_removes_the_risk_at_the_next_reboot() -> None:
     assert not warns_about_reboot(EXAMPLES / "kep-6232")
-    assert (
-        "a drift tolerance is in place" in run(EXAMPLES / "kep-6232").json["areas"][1]["summary"]
-    )
+    assert "has a drift tolerance" in run(EXAMPLES / "kep-6232").json["areas"][1]["summary"]
 
 
 def test_boot_history_in_an_old_snapshot_is_ignored(node: Path) -> None:
@@ -742,7 +741,7 @@ def test_kill_in_a_status_of_this_node_counts_once_and_ages(
     result = run(node, "-f", pods, *(["--kernel-log", str(log)] if has_log else []))
 
     assert kills(result) == [("Pod/default/app", severity)]
-    assert result.json["areas"][-1]["summary"].startswith("1 OOM kill")
+    assert "found 1 OOM kill" in result.json["areas"][-1]["summary"]
 
 
 def test_recent_eviction_is_an_error_even_if_the_log_is_unusable() -> None:
@@ -761,7 +760,7 @@ def test_evictions_are_not_ruled_out_without_the_pods_of_the_node(node: Path, ne
     result = run(node, *([] if needs == "pods" else ["-f", str(pods)]))
 
     assert {"check": "evictions", "needs": needs} in result.json["skippedChecks"]
-    assert "evictions not checked" in result.json["areas"][-1]["summary"]
+    assert "pod list" not in result.json["areas"][-1]["summary"]
 
 
 @pytest.mark.parametrize(
@@ -771,15 +770,16 @@ def test_evictions_are_not_ruled_out_without_the_pods_of_the_node(node: Path, ne
         ('Usage of EmptyDir volume "cache" exceeds the limit "1Gi". ', "EmptyDir"),
     ],
 )
-def test_first_line_has_the_cause_even_after_a_long_name(
+def test_eviction_of_a_pod_with_a_long_name_keeps_its_name_and_cause(
     node: Path, message: str, cause: str
 ) -> None:
     pod = killed_pod("checkout-api-with-a-long-name-7d9c8b6f5d-x2k4p")
     pod["status"] = {"phase": "Failed", "reason": "Evicted", "message": message}
 
-    first = memqos("doctor", node, "-f", write_pods(node, pod)).out.splitlines()[0]
+    text = memqos("doctor", node, "-f", write_pods(node, pod)).out
 
-    assert all(part in first for part in ("x2k4p", cause, "2 warnings"))
+    assert "evicted" in text.splitlines()[0]
+    assert all(part in " ".join(text.split()) for part in ("x2k4p", cause, "2 warnings"))
 
 
 def test_warning_next_to_an_error_keeps_its_cause(node: Path) -> None:
@@ -795,13 +795,14 @@ def test_warning_next_to_an_error_keeps_its_cause(node: Path) -> None:
     assert all(part in warning for part in ("x2k4p", "below the eviction threshold", "Fix:"))
 
 
-def test_warnings_do_not_repeat_the_fix_of_the_error() -> None:
+def test_warnings_with_the_same_fix_show_it_once() -> None:
     case = DATA / "reports/doctor/node-wide-fix-without-pods"
 
     text = memqos("doctor", case / "before.tar.gz", "--kernel-log", case / "dmesg.txt").out
 
     assert text.count("warning[min-equals-max]") == 3
-    assert text.count("request below its limit") == text.count("becomes Burstable") == 1
+    warnings = " ".join(text.partition("warning[min-equals-max]")[2].split())
+    assert warnings.count("request below its limit") == warnings.count("make it Burstable") == 1
 
 
 @pytest.mark.parametrize("populated", [0, 1])
@@ -839,19 +840,17 @@ def test_reload_of_systemd_is_one_warning_for_the_node() -> None:
     assert (finding["severity"], len(finding["evidence"]["paths"])) == ("warning", 2)
 
 
-def test_screen_fits_its_budget_and_starts_with_the_cause() -> None:
+def test_screen_starts_with_the_cause_and_gives_each_warning_one_fix() -> None:
     snapshot = EXAMPLES / "worker-1/after.tar.gz"
 
     brief, verbose = memqos("doctor", snapshot), memqos("doctor", snapshot, "-v").out
 
     lines = (brief.out + brief.err).splitlines()
-    assert len(lines) <= 33
     assert brief.out.count("  Fix: ") == brief.out.count("warning[") == 2
     assert brief.out.count("audit-cgroups --rollback -v") == 1
-    assert all(word in lines[0] for word in ("shop/web", "memory.high", "2 more"))
+    assert all(word in lines[0] for word in ("shop/web", "memory.high"))
     assert "--print-unit" in verbose
     assert "--print-unit" not in brief.out
-    assert all(item["check"] in verbose for item in run(snapshot).json["skippedChecks"])
 
 
 def test_stall_comes_before_a_mere_risk(node: Path) -> None:

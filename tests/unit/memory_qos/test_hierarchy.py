@@ -108,9 +108,9 @@ def test_find_accepts_names_and_ids(
 @pytest.mark.parametrize(
     ("names", "pod", "container", "message"),
     [
-        (NAMES, "shop/db", None, "no such pod in the tree"),
-        (NAMES, "web", None, "no such pod in the tree; did you mean shop/web?"),
-        (NAMES, "shop/wbe", None, "no such pod in the tree; did you mean shop/web?"),
+        (NAMES, "shop/db", None, "no such pod in the cgroup tree"),
+        (NAMES, "web", None, "no such pod in the cgroup tree; did you mean shop/web?"),
+        (NAMES, "shop/wbe", None, "no such pod in the cgroup tree; did you mean shop/web?"),
         (NO_NAMES, "shop/web", None, "pass its UID"),
         (NAMES, "shop/web", "sidecar", "no such container"),
         (NO_NAMES, UID, "02", "no such container"),

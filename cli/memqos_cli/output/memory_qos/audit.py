@@ -99,7 +99,7 @@ def _rollback_screen(
         body=body,
         shown_notes=[PREVIEW],
         findings=listed.findings,
-        caveat=_preview_caveat(audit) if audit.is_preview else "",
+        subject="",
     )
 
 
@@ -109,24 +109,20 @@ def _headline(audit: Audit, output: Output) -> str | None:
     return None if audit.protected or audit.report.findings else "There were no cgroups to check."
 
 
-def _rollback_headline(audit: Audit, output: Output, active: int) -> str | None:
+def _rollback_headline(audit: Audit, output: Output, active: int) -> str | list[str] | None:
     if audit.report.status(output.fail_on) is Status.UNKNOWN:
+        if audit.is_preview:
+            return "Memory QoS is still on, and the rollback could not be verified."
         return "The rollback of Memory QoS could not be verified."
     values = counted(active, "old value") if active else "no old values"
     if audit.is_preview:
-        return f"A rollback of Memory QoS would leave {values} in effect."
+        start = f"Memory QoS is still on, and a rollback would leave {values}"
+        return [f"{start} active.", f"{start}."]
     if active:
         return f"The rollback of Memory QoS left {values} in effect."
     if audit.report.failures([Severity.WARNING, *output.fail_on]):
         return None
     return "No old Memory QoS value still throttles or protects a cgroup."
-
-
-def _preview_caveat(audit: Audit) -> str:
-    features = "throttling is" if audit.config.throttles else "protection is"
-    if audit.config.throttles and audit.config.protects:
-        features = "throttling and protection are"
-    return f"This is only a preview, because {features} still on."
 
 
 def _state(audit: Audit, output: Output) -> str:

@@ -272,7 +272,7 @@ def test_value_that_differs_gets_both_explanations_and_no_command(
     assert codes <= {item["code"] for item in findings}
     for advice in (item["advice"] for item in findings if item["code"] in codes):
         assert advice["steps"] == []
-        assert advice["explanation"].startswith("Either the input or the node is wrong.")
+        assert advice["explanation"].startswith("Check that the pod list is current")
 
 
 def resets(root: Path, config: Any) -> set[str]:

@@ -172,16 +172,17 @@ def test_rollback_table_has_one_row_per_stale_value(tmp_path: Path) -> None:
     lines = result.out.splitlines()
     rows = {" ".join(line.split()) for line in lines}
 
-    assert lines[0] == "FAIL: the rollback left 6 stale values in effect."
+    assert lines[0] == "FAIL: The rollback of Memory QoS left 6 old values in effect."
     assert rows >= {
         "CGROUP FILE VALUE ACTIVE CLEARED BY",
-        "pod5f0c9a1e…0002 020102010201 memory.high 243.2Mi yes restart/resize",
-        "pod5f0c9a1e…0002 memory.low 128Mi no new pod",
-        "pod5f0c9a1e…0002 020102010201 memory.low 128Mi no restart",
-        "pod5f0c9a1e…0001 010101010101 memory.min 256Mi yes restart",
+        "pod5f0c9a1e…0002 020102010201 memory.high 243.2Mi yes container restart/resize",
+        "pod5f0c9a1e…0002 memory.low 128Mi no recreating the pod",
+        "pod5f0c9a1e…0002 020102010201 memory.low 128Mi no container restart",
+        "pod5f0c9a1e…0001 010101010101 memory.min 256Mi yes container restart",
         "warning[min-equals-max] pod5f0c9a1e…0001",
     }
-    assert lines[-1].startswith("Found 12 stale values (6 active) in 25 cgroups, 6 errors")
+    assert re.search(r"Found 12 values .* \(6 active\)", result.out)
+    assert re.search("Found 6 errors.* in 25 cgroups", result.out)
 
 
 def test_stale_min_of_a_reserved_cgroup_is_never_cleared(tmp_path: Path) -> None:
@@ -210,10 +211,7 @@ def test_complete_rollback_exits_0(tmp_path: Path) -> None:
     write_tree(tmp_path / "t", {"/kubepods": {"memory.min": "0", "memory.max": "4096"}})
     result = audit(tmp_path / "t", "--rollback")
 
-    assert (result.code, result.out.splitlines()[-1]) == (
-        0,
-        "Found 0 stale values (0 active) in 1 cgroup, 0 errors, 0 warnings",
-    )
+    assert (result.code, result.out.splitlines()[-1]) == (0, "Checked 1 cgroup.")
 
 
 def test_mirror_pod_is_matched_by_its_config_hash(tmp_path: Path) -> None:
@@ -351,7 +349,7 @@ def test_empty_node_expects_pods_only_if_it_is_named(named: bool, tmp_path: Path
     assert result.err.splitlines()[0] == (
         "memqos: skipped 2 pods on other nodes or not yet scheduled"
         if named
-        else "memqos: none of the listed pods has a cgroup here; pass the pods of this node"
+        else "memqos: none of the listed pods has a cgroup here, so pass the pods of this node"
     )
 
 
@@ -444,8 +442,8 @@ def test_text_lists_errors_first_and_each_cause_once(tmp_path: Path) -> None:
     assert "ineffective-ancestor" not in result.out
     assert verbose.out.count("Same cause: ineffective-ancestor") == 6
     assert "error[value-differs] default/b1, container b1\n" in result.out
-    assert "memory.high is 230.4Mi, but the inputs imply 243.2Mi" in result.out
-    assert result.out.splitlines()[-1].startswith("25 cgroups, ")
+    assert re.search(r"memory.high is 230.4Mi, but [a-z\s]+ 243.2Mi", result.out)
+    assert " in 25 cgroups." in result.out
 
 
 def test_repeated_findings_are_limited_to_five(tmp_path: Path) -> None:
@@ -455,7 +453,7 @@ def test_repeated_findings_are_limited_to_five(tmp_path: Path) -> None:
     result = audit(write_tree(tmp_path / "t", tree))
 
     assert result.out.count("warning[min-equals-max]") == 5
-    assert "... and 15 more with min-equals-max" in result.out
+    assert "15 more findings of this kind [min-equals-max]" in result.out
 
 
 def test_fail_on_sets_the_severity_threshold(tmp_path: Path) -> None:
@@ -629,9 +627,9 @@ def test_rollback_states_a_preview_or_an_assumed_gate(tmp_path: Path) -> None:
     root = capture(tmp_path, "idle-systemd", "t0")
 
     assert audit(root, "--rollback", config=TIERED).out.startswith(
-        "FAIL: throttling and protection are still on; a rollback would leave"
+        "FAIL: Memory QoS is still on, and a rollback would leave"
     )
-    assert "assuming that the MemoryQoS gate is off" in audit(root, "--rollback").err
+    assert "assumes that the MemoryQoS feature gate is off" in audit(root, "--rollback").err
 
 
 def test_long_stall_without_events_or_capture_times_is_reported(tmp_path: Path) -> None:

@@ -170,7 +170,8 @@ def test_audit_does_not_blame_a_gate_on_an_assumed_version(tmp_path: Path) -> No
     result = audit(tree, "-v", config=config)
 
     assert result.code == 3
-    assert "Skipped: cgroup-values. Pass --kubelet-version." in result.out
+    assert "the expected cgroup values" in " ".join(result.out.split())
+    assert "--kubelet-version" in result.out
     assert audit(tree, "--kubelet-version=1.37", config=config).code == 1
 
 

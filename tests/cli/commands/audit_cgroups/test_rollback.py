@@ -48,9 +48,9 @@ def test_table_marks_the_inactive_leftovers_that_apply_at_the_limit() -> None:
     text = memqos("audit-cgroups", ROLLED_BACK, "--rollback").out
 
     assert {" ".join(line.split()) for line in text.splitlines()} >= {
-        "default/gua-node gua memory.min 64Mi yes restart/resize",
-        "default/gua-node memory.min 64Mi no new pod",
-        "default/bur-node eq memory.min 40Mi no* restart/resize",
+        "default/gua-node gua memory.min 64Mi yes container restart/resize",
+        "default/gua-node memory.min 64Mi no recreating the pod",
+        "default/bur-node eq memory.min 40Mi no* container restart/resize",
         "* This memory.min still applies when the pod reaches its own memory limit.",
     }
 
@@ -117,7 +117,7 @@ def test_unprotected_totals_are_first_checked_again_after_a_minute(
 
     errors = [item for item in findings if item["severity"] == "error"]
     assert errors
-    assert all("after a minute" in item["advice"]["explanation"][:40] for item in errors)
+    assert all("wait a minute" in item["advice"]["explanation"][:40] for item in errors)
 
 
 def test_total_that_is_wrong_but_not_zero_is_not_blamed_on_a_restart(tmp_path: Path) -> None:

@@ -65,9 +65,12 @@ def test_ineffective_settings_name_the_limiting_ancestor(tmp_path: Path) -> None
     rows = {line.split()[0]: line.split()[2:] for line in lines if "pod5f0c" in line}
     assert rows["pod5f0c9a1e…0001"][:2] == ["256Mi", "0*"]
     assert rows["pod5f0c9a1e…0002"][3] == "0*"
-    assert "* memory.min has no effect in 2 cgroups: limited by /kubepods.slice" in lines
-    assert "  /kubepods.slice/kubepods-burstable.slice" in lines
-    assert "Parent cgroups limit 4 protection settings: 4 ineffective, 0 reduced." in lines
+    text = " ".join(result.out.split())
+    assert (
+        "memory.min has no effect in 2 cgroups because it is limited by /kubepods.slice." in text
+    )
+    assert "limited by /kubepods.slice/kubepods-burstable.slice" in text
+    assert "Parent cgroups limit 4 protection settings. They cancel 4 and reduce 0." in lines
     assert "mount options" not in result.err
     verbose = memqos("audit-cgroups", "-v", "--cgroup-root", tmp_path)
     assert "mount options are unknown" in verbose.err

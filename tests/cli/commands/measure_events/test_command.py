@@ -77,7 +77,8 @@ def test_idle_node_reports_no_events(tmp_path: Path) -> None:
     root = capture(tmp_path, "idle-systemd", "t0")
     result = memqos("measure-events", "--before", root, "--after", root)
 
-    assert result.out.startswith("OK: no errors or warnings.\n\nNo memory events or stalls.\n")
+    assert result.out.startswith("OK: ")
+    assert "no memory events or stalls" in result.out
 
 
 def test_text_output_shows_the_fix_within_80_columns(tmp_path: Path) -> None:
@@ -367,8 +368,8 @@ def test_control_characters_in_metric_labels_are_escaped(tmp_path: Path) -> None
         (["--root", "examples/memory-qos.tar.gz"], 2, "compare two snapshots with --before and"),
         (["--pid", "0"], 2, "0 is not in the range"),
         (["--pid", "8"], 3, "proc/8/cgroup"),
-        (["/nowhere", "--interval", "1ms"], 3, "nowhere: no such cgroup"),
-        (["--pod", "shop/db"], 3, "shop/db: no such pod"),
+        (["/nowhere", "--interval", "1ms"], 3, "nowhere: there is no such cgroup"),
+        (["--pod", "shop/db"], 3, "shop/db: there is no such pod"),
     ],
 )
 @pytest.mark.usefixtures("mounted")

@@ -89,7 +89,7 @@ def test_stall_is_evaluated_over_the_window_and_shown_once(
     text = " ".join(memqos(*between(capture(tmp_path, 0), after), "-v").out.split())
 
     assert expected in text
-    assert text.count(f"({100 * stall / window:.1f}% of the window)") == 1
+    assert text.count(f"({100 * stall / window:.1f}% of the measurement)") == 1
 
 
 def test_stall_without_capture_times_gets_no_verdict(tmp_path: Path) -> None:
@@ -98,9 +98,9 @@ def test_stall_without_capture_times_gets_no_verdict(tmp_path: Path) -> None:
 
     text = " ".join(memqos(*between(capture(tmp_path, 0), after), "-v").out.split())
 
-    assert "600.00s in a window of unknown length" in text
+    assert "600.00s in a measurement of unknown length" in text
     assert "warning[throttled]" in text
-    assert "Skipped: stall-percentage" in text
+    assert "Not checked: the percentage of time" in text
 
 
 def test_snapshots_keep_the_capture_time(tmp_path: Path) -> None:
@@ -151,8 +151,8 @@ def test_diff_matches_a_recreated_pod(
 
     text = " ".join(result.out.split())
     assert f"shop/web app: {change} earlier 1 0 0 0.5 0.0% 1Mi current 1 120 0 0 10.0% 1Mi" in text
-    assert "Latency was not measured" in text
-    assert "Skipped: equal-requests" in text
+    assert "Not checked: the latency" in text
+    assert "whether both measurements had the same memory requests" in text
 
 
 def test_pod_list_supplies_the_owner_and_the_request(tmp_path: Path) -> None:
@@ -190,8 +190,8 @@ def test_pod_list_supplies_the_owner_and_the_request(tmp_path: Path) -> None:
     ("changes", "message"),
     [
         ({"kind": "CgroupAudit"}, "wrong kind of document"),
-        ({"startTime": None}, "no valid window times"),
-        ({"endTime": "2026-01-05T12:00:00Z"}, "no valid window times"),
+        ({"startTime": None}, "no valid start and end times"),
+        ({"endTime": "2026-01-05T12:00:00Z"}, "no valid start and end times"),
         ({"nodeStallPercent": -1}, "from 0 to 100"),
         ({"containers": [{"workload": 1}]}, "containers[0].workload"),
     ],
@@ -264,5 +264,5 @@ def test_real_prometheus_averages_each_query_over_both_windows(
         "absent": (None, None),
     }
     assert "absent no data no data" in " ".join(text.split())
-    assert "not measured" not in text
+    assert "the latency" not in text
     assert (invalid.code, "--query broken" in invalid.err) == (3, True)

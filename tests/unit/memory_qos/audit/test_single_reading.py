@@ -412,7 +412,7 @@ def test_largest_daemons_are_the_units_in_a_slice() -> None:
     (finding,) = found(result, "reservation-exceeded")
     assert finding.evidence["actual"] == str(1100 * MIB)
     assert finding.message.endswith(
-        "Largest: /system.slice/system-b.slice/b@1.service (700Mi), /user.slice (200Mi), "
+        "by /system.slice/system-b.slice/b@1.service (700Mi), /user.slice (200Mi), and "
         "/system.slice/a.service (100Mi)."
     )
 
@@ -597,7 +597,7 @@ def test_stall_below_the_limit_names_the_largest_pods_of_a_full_node(
 
 @pytest.mark.parametrize(
     ("free", "limit", "cause"),
-    [(100, 4000, "node is short"), (100, 3001, "its memory limit"), (2000, 4000, "waiting")],
+    [(100, 4000, "node is short"), (100, 3001, "its memory limit"), (2000, 4000, "waits")],
 )
 def test_cause_of_a_stall_while_page_cache_counts_as_available(
     free: int, limit: int, cause: str
