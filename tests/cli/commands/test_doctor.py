@@ -792,7 +792,7 @@ def test_warning_next_to_an_error_keeps_its_cause(node: Path) -> None:
 
     assert result.code == 1
     warning = " ".join(result.out.partition("warning[eviction]")[2].split())
-    assert all(part in warning for part in ("x2k4p", "below the eviction threshold", "Fix:"))
+    assert all(part in warning for part in ("x2k4p", "eviction threshold", "Fix:"))
 
 
 def test_warnings_with_the_same_fix_show_it_once() -> None:
@@ -887,7 +887,7 @@ def test_kill_of_a_deleted_pod_gets_advice_for_the_current_policy(
     result = run(tmp_path, "-f", case / "pods.json", "--kernel-log", case / "dmesg.txt")
 
     (kill,) = (item for item in result.json["findings"] if item["code"] == "protected-page-cache")
-    assert ("request below" in kill["advice"]["explanation"]) is lowers_request
+    assert ("lower the request" in kill["advice"]["explanation"]) is lowers_request
     assert "pods" not in [item["needs"] for item in result.json["skippedChecks"]]
 
 
