@@ -94,7 +94,7 @@ RANKING_NAMES: Final = {
         for name, description in SIZE_FILES.items()
     },
     "path": Variable(STRING, "", "cgroup path, with the pod UID"),
-    "class": Variable(INT, "", "class of the cgroup"),
+    "class": Variable(INT, "", "one of the CLASS constants"),
 }
 # Policies that were written for other OOM handlers often test swap.
 _SWAP_NAMES = (

@@ -64,7 +64,7 @@ def evaluate_trigger(
     True
 
     Args:
-        variables: Numbers by Talos' variable names. Averages are percentages, totals are
+        variables: The values, keyed by Talos variable name. Averages are percentages, totals are
             microseconds, sizes are bytes, and ``d_*`` rates are per second. A ``qos_*`` or
             ``d_qos_*`` variable maps classes, named as for `Candidate`, to numbers; a class that
             is left out is 0. ``time_since_trigger`` is a ``timedelta``, and defaults to never

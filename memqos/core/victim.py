@@ -125,7 +125,7 @@ class Selection:
         victim: The selected candidate, or None if no candidate is eligible.
         scored: Every candidate, in input order.
         tied: The candidates that tie with the victim. Talos chooses among them at random.
-        strict: Whether only the least important eligible class competed.
+        strict: Whether the victim had to come from the least important eligible class.
     """
 
     victim: ScoredCandidate | None
@@ -144,8 +144,9 @@ def select_victim(candidates: Iterable[Candidate], policy: OOMPolicy | None = No
 
     The trigger is not evaluated. Use `evaluate_trigger` to find out whether it fires.
 
-    The highest positive score wins. With ``strictCgroupClassOrdering``, only the least important
-    class that has a positive score competes. Talos breaks ties at random; memqos picks the less
+    The victim is the candidate with the highest positive score. With
+    ``strictCgroupClassOrdering``, a lower QoS class is killed first, so the victim comes from the
+    lowest class that has a positive score. Talos breaks ties at random. memqos picks the less
     important class, then the larger memory.current, then the first path.
 
     Source: ``RankCgroups`` and ``SelectVictim`` in the Talos OOM controller.

@@ -130,7 +130,9 @@ def parse_log(text: str) -> tuple[str, ...]:
         except (ValueError, RecursionError):
             record = None
         if not isinstance(record, dict) or not _REQUIRED_FIELDS.issubset(record):
-            raise InputError("not an action record from a memqos action log", line=number)
+            raise InputError(
+                "this line is not an action record from a memqos action log", line=number
+            )
     return lines
 
 
@@ -184,7 +186,8 @@ def parse_actions(source: str | bytes) -> tuple[ActionRecord, ...]:
     ):
         if isinstance(document.data, str):
             raise InputError(
-                "table output is incomplete; pass the output of 'talosctl get oomactions -o yaml'"
+                "the table output of talosctl is incomplete; pass the output of "
+                "'talosctl get oomactions -o yaml'"
             )
         try:
             actions.append(parse_action(fields.mapping(document.data, "$")))
@@ -212,7 +215,7 @@ def parse_action(body: Mapping[str, object]) -> ActionRecord:
         outcome = ActionOutcome.KILLED if spec.get("processes") else without_processes
         time = parse_timestamp(str(metadata.get("created")))
     if "triggerContext" not in spec:
-        raise InputError("not an OOM action: triggerContext is missing")
+        raise InputError("this is not an OOM action, because triggerContext is missing")
     score = spec.get("score") or 0
     number = re.fullmatch(r"[0-9]{1,18}", str(identifier), re.ASCII)
     return ActionRecord(

@@ -139,7 +139,7 @@ def unknown_uid_warnings(guards: Guards, paths: Sequence[str]) -> Iterator[Note]
     absent = [uid for uid in guards.protected if not any(_has_uid(path, uid) for path in paths)]
     if absent:
         yield Note(
-            f"no pod has the UID {format_names(absent, 3)}, so the setting has no effect; "
+            f"no pod has the UID {format_names(absent, 3)}, so protecting it has no effect; "
             "for a static pod, use the value of its kubernetes.io/config.hash annotation as the "
             "UID"
         )
@@ -159,7 +159,10 @@ def _unclassified_memory_warnings(
     largest_candidate = max((item.candidate.memory_current or 0 for item in scored), default=0)
     if path and sizes[path] > largest_candidate:
         size = format_bytes(sizes[path])
-        message = f"cgroup {path} uses {size} but belongs to no class, so it is never killed"
+        message = (
+            f"cgroup {path} uses {size}, but the OOM handler never kills it, because it belongs "
+            "to no class of pods or node services"
+        )
         if layout.name == "talos":
             message += "; look for a privileged pod that created it"
         yield Note(message)

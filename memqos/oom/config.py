@@ -40,14 +40,9 @@ DEFAULT_INTERVAL_NS = 500_000_000
 
 def describe_problem(problem: Finding) -> str:
     """Format an error in an OOMConfig on one line, with its position."""
-    position = problem_position(problem)
-    return f"{position}: {problem.message}" if position else problem.message
-
-
-def problem_position(problem: Finding) -> str:
-    """Return a finding's field, followed by any line and column within its expression."""
     parts = (problem.setting, problem.evidence.get("line"), problem.evidence.get("column"))
-    return ":".join(str(part) for part in parts if part)
+    position = ":".join(str(part) for part in parts if part)
+    return f"{position}: {problem.message}" if position else problem.message
 
 
 class ConfigError(InputError):
@@ -78,9 +73,7 @@ class UnsupportedExpressionError(InputError):
         super().__init__(" ".join(map(describe_problem, problems)))
         self.talos = talos
         unchecked = (
-            Note(
-                f"{problem.setting} is an unsupported expression; check it with talosctl validate"
-            )
+            Note(f"memqos cannot evaluate {problem.setting}, so check it with 'talosctl validate'")
             for problem in problems
         )
         self.report = Report(findings=problems, unchecked=unchecked)
@@ -142,7 +135,8 @@ def ranking_notes(config: OOMConfig) -> tuple[Note, ...]:
 # What older versions do when only this expression is set.
 _SINGLE_EXPRESSION_BUGS = {
     TRIGGER_FIELD: "ignores triggerExpression unless cgroupRankingExpression is also set",
-    RANKING_FIELD: "fails and kills nothing unless triggerExpression is also set",
+    RANKING_FIELD: "kills nothing with a custom cgroupRankingExpression unless "
+    "triggerExpression is also set",
 }
 
 
@@ -199,7 +193,7 @@ def parse_config(
     if len(documents) > 1:
         problems.append(_invalid(None, f"A duplicate {KIND} document is not allowed."))
     if source is not None and not documents and not document:
-        message = f"no {KIND} in this machine configuration: Talos' defaults apply"
+        message = f"there is no {KIND} in this machine configuration, so Talos' defaults apply"
         source_notes += (Note(message, is_detail=True),)
     problems += _validate_fields(document)
 
@@ -259,7 +253,7 @@ def _choose_version(
             return given, ()
     if len(versions) > 1:
         message = f"the file states several Talos versions ({', '.join(versions)})"
-        return None, (Note(f"{message}, so the newest known version is assumed"),)
+        return None, (Note(f"{message}, so memqos assumes the newest version that it knows"),)
     if not versions:
         return None, ()
     try:
@@ -283,7 +277,10 @@ def _with_single_expression(config: OOMConfig, name: str) -> OOMConfig:
     bug = _SINGLE_EXPRESSION_BUGS[name]
     version = config.talos.version
     if version is None:
-        note = f"Talos 1.12 before 1.12.10, and 1.13 before 1.13.6, {bug} (siderolabs/talos#12526)"
+        note = (
+            f"an older Talos release (1.12 before 1.12.10, or 1.13 before 1.13.6) {bug} "
+            "(siderolabs/talos#12526)"
+        )
         return evolve(config, notes=(*config.notes, Note(note, is_essential=True)))
     if assumed := assumed_talos_version(version):
         raise InputError(
@@ -406,14 +403,14 @@ def _invalid(name: str | None, message: str) -> Finding:
 
 def _expression_problem(name: str, text: str, error: CompileError, prefix: str = "") -> Finding:
     line, column = error.position(text)
-    hint = f"; {error.hint}" if error.hint else ""
+    hint = f" {sentence(error.hint)}" if error.hint else ""
     evidence = {"line": line, "column": column, "excerpt": error.excerpt(text)}
     if error.undeclared:
         evidence["undeclared"] = error.undeclared
     return Finding(
         rule=UNSUPPORTED_EXPRESSION if isinstance(error, UnsupportedError) else INVALID_CONFIG,
         setting=name,
-        message=sentence(f"{prefix}{error}{hint}"),
+        message=sentence(f"{prefix}{error}") + hint,
         evidence=evidence,
     )
 
@@ -425,8 +422,9 @@ def _as_unknown_name(problem: Finding, error: CompileError, rules: TalosRules) -
         rule=UNSUPPORTED_EXPRESSION,
         setting=problem.setting,
         evidence=problem.evidence,
-        message=f"Talos {DEFAULT_TALOS} does not declare '{error.undeclared}'{hint}. Talos "
-        f"{rules.version} is newer than any release that memqos knows, so it may accept the name.",
+        message=f"Talos {DEFAULT_TALOS} has no variable or function named "
+        f"'{error.undeclared}' for this expression{hint}. Talos {rules.version} is newer than any "
+        "release that memqos knows, so it may accept the name.",
     )
 
 

@@ -83,7 +83,7 @@ def load_source(source: str | bytes | Iterable[object]) -> ConfigSource:
     )
     notes = (
         Note(
-            f"the document at line {line} is not valid YAML and was skipped; it is not an {KIND}",
+            f"skipped the document at line {line}, which is not valid YAML and is not an {KIND}",
             is_essential=True,
         )
         for line in skipped
@@ -292,14 +292,17 @@ def find_configs(
         if _is_misspelled_kind(kind):
             raise InputError(f"found kind {kind!r}, expected {KIND}; check the spelling")
         if kind is None and (present := [name for name in _POLICY_FIELDS if name in document]):
-            raise InputError(f"{present[0]} is in a document without a kind: add kind: {KIND}")
+            raise InputError(f"{present[0]} is in a document without a kind; add kind: {KIND}")
         is_machine_config = is_machine_config or (
             kind is None and {"version", "machine"} <= document.keys()
         )
         others.append(_describe(document))
     if not configs and not is_machine_config:
         contents = ", ".join(dict.fromkeys(others)) or "nothing"
-        raise InputError(f"the input has no {KIND}: found {contents}, expected kind: {KIND}")
+        raise InputError(
+            f"there is no {KIND} in this input (found {contents}); pass a Talos machine "
+            f"configuration or a document with kind: {KIND}"
+        )
     return configs
 
 
@@ -387,7 +390,7 @@ def apply_patches(
         document = _merge(document, change)
         ever_set.update(set_expressions(document))
         if change.get("$patch") == "delete":
-            notes = [f"a patch removes the {KIND}: Talos' defaults apply"]
+            notes = [f"a patch removes the {KIND}, so Talos' defaults apply"]
             ever_set.clear()
     reset_fields = [name for name in EXPRESSIONS if name in ever_set and name not in document]
     return document, reset_fields, notes

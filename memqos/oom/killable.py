@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 from fnmatch import fnmatchcase
 from typing import Any
 
 from attrs import evolve, frozen
 
-from memqos._util import counted
+from memqos._util import counted, join_words
 from memqos.advice import fix
 from memqos.core._expression import OOMClass
 from memqos.core.victim import Candidate, Eligibility, score_candidate
@@ -143,7 +143,7 @@ def check_killable(
     failures = Counter(pod.reason for pod in results if pod.eligible is None)
     unchecked = [f"for {counted(count, 'pod')}, {reason}" for reason, count in failures.items()]
     unchecked += (
-        f"the protected pattern {pattern} matches no pod"
+        f"the pattern {pattern} matches no pod, so memqos cannot tell which pods to protect"
         for pattern in protected
         if not any(pod.matches(pattern) for pod in results)
     )
@@ -174,7 +174,8 @@ def _finding(pod: KillablePod, *, is_protected: bool) -> Finding:
     return Finding(
         rule=rules.PROTECTED_POD_KILLABLE if is_protected else rules.KILLABLE_POD,
         pod=pod.pod,
-        message=f"The pod {'can' if pod.eligible else 'might'} be killed: {pod.reason}.",
+        message=f"When the OOM trigger fires, this pod {'can' if pod.eligible else 'might'} be "
+        f"killed because {pod.reason}.",
         advice=fix(f"{remedy[:1].upper()}{remedy[1:]}.", side_effects=cautions),
     )
 
@@ -200,7 +201,7 @@ def find_killable(config: OOMConfig, pods: Iterable[Pod]) -> tuple[KillablePod, 
     require_type(config, OOMConfig, "config")
     results = [_evaluate_pod(pod, config) for pod in pods if pod.active]
     if not results:
-        raise InputError("no active pods to check")
+        raise InputError("there are no active pods to check")
     if config.strict:
         classes = sorted({item.oom_class for item in results if item.eligible})
         return tuple(
@@ -244,7 +245,7 @@ def _evaluate_pod(pod: Pod, config: OOMConfig) -> KillablePod:
         return evolve(
             result,
             order=2,
-            reason=f"it scores {scored.score:g}, and this Talos version kills it as a last resort",
+            reason=f"this Talos version kills a pod that scores {scored.score:g} as a last resort",
             remedy=_upgrade(config),
         )
     if scored.eligible:
@@ -252,8 +253,9 @@ def _evaluate_pod(pod: Pod, config: OOMConfig) -> KillablePod:
         if limit or limited.is_positive or limited.score is None:
             return evolve(
                 result,
-                reason="the ranking does not exempt it, even with a memory limit",
-                remedy="change the ranking or the pod's QoS class; a limit does not protect it",
+                reason="the ranking expression does not exempt it, even with a memory limit",
+                remedy=f"change {RANKING_FIELD} or the pod's QoS class, because a limit does not "
+                "protect it",
             )
         return _with_remedy(evolve(result, reason=_why_unlimited(pod, qos)), pod, config)
     if scored.eligibility is Eligibility.LIMITED:
@@ -280,7 +282,13 @@ def _why_unlimited(pod: Pod, qos: QOSClass) -> str:
     if qos is QOSClass.BEST_EFFORT:
         source = "its empty spec.resources" if pod.has_empty_resources else "its status.qosClass"
         return f"{source} makes it BestEffort, so its cgroup has no limit despite container limits"
-    return f"no memory limit on {', '.join(missing) or 'the pod'}"
+    return f"there is no memory limit on {_name_containers(missing)}"
+
+
+def _name_containers(names: Sequence[str]) -> str:
+    if not names:
+        return "the pod"
+    return f"{'container' if len(names) == 1 else 'containers'} {join_words(names)}"
 
 
 def control_plane_limit(pod: Pod | None) -> str | None:
@@ -303,9 +311,9 @@ def component_limit(names: Iterable[str]) -> str | None:
 
 
 def _with_remedy(result: KillablePod, pod: Pod, config: OOMConfig) -> KillablePod:
-    missing = ", ".join(_without_limit(pod))
+    missing = _without_limit(pod)
     field = control_plane_limit(pod)
-    place = f"with {field}" if field else f"on {missing or 'the pod'}"
+    place = f"with {field}" if field else f"on {_name_containers(missing)}"
     ignores_limits = result.oom_class is OOMClass.BESTEFFORT and _has_container_limit(pod)
     needs_limit = bool(missing) or not ignores_limits
     steps = [f"set a memory limit {place}"] if needs_limit else []

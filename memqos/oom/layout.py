@@ -365,9 +365,11 @@ def missing_cgroup_warnings(
     pod_classes = (OOMClass.BESTEFFORT, OOMClass.BURSTABLE, OOMClass.GUARANTEED)
     if not layout.has_pods and not any(sources[oom_class] for oom_class in pod_classes):
         if kubepods := min(filter(is_kubepods, tree), default=None):
-            yield Note(f"no pods found: {kubepods} does not match the {layout.name} layout")
+            yield Note(
+                f"found no pods, because {kubepods} does not match the {layout.name} layout"
+            )
         else:
-            yield Note("no pods found: there is no kubepods or kubepods.slice cgroup")
+            yield Note("found no pods, because there is no kubepods or kubepods.slice cgroup")
     for oom_class, cgroup, needs in (
         (OOMClass.PODRUNTIME, "container runtime or kubelet cgroup", MissingInput.RUNTIME_CGROUP),
         (OOMClass.SYSTEM, "cgroup for system services", MissingInput.SYSTEM_CGROUP),

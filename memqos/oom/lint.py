@@ -61,7 +61,7 @@ def lint_config(config: OOMConfig) -> Iterator[Finding]:
         yield _warning(
             field,
             rules.PATCH_RESETS,
-            f"A patch omits {field}, so Talos uses the default expression; this can turn a "
+            f"A patch omits {field}, so Talos uses the default expression. This can turn a "
             "disabled OOM handler back on.",
         )
     if config.is_disabled:  # The ranking and the interval have no effect.
@@ -80,8 +80,10 @@ def lint_config(config: OOMConfig) -> Iterator[Finding]:
             target = "Talos 1.14 or later" if is_root else upgrade_target(config.talos)
             yield evolve(
                 warning,
-                message=f"{warning.message} This is the Talos version's default expression.",
-                advice=fix(f"Override both expressions, or upgrade to {target}."),
+                message=f"Talos uses this version's default expression. {warning.message}",
+                advice=fix(
+                    f"Set your own {TRIGGER_FIELD} and {RANKING_FIELD}, or upgrade to {target}."
+                ),
             )
         elif warning.rule is rules.ROOT_PRESSURE and not config.talos.has_qos_variables:
             upgrade = "Upgrade to Talos 1.12.2 or later, which has the qos_* variables."
@@ -89,7 +91,10 @@ def lint_config(config: OOMConfig) -> Iterator[Finding]:
         else:
             yield warning
     if not _MIN_INTERVAL_NS <= config.interval_ns <= _MAX_INTERVAL_NS:
-        message = f"{config.interval_ns / 1e9:g}s is outside the useful range of 100ms to 10s."
+        message = (
+            f"An interval of {config.interval_ns / 1e9:g}s is outside the useful range of 100ms "
+            f"to 10s. {rules.INTERVAL_EXTREME.cause}"
+        )
         yield _warning("sampleInterval", rules.INTERVAL_EXTREME, message)
 
 
@@ -106,7 +111,7 @@ def _ignored_expression(field: str, talos: TalosRules) -> Finding:
         message=f"Without {other}, this Talos version ignores {field} and {effect}.",
         advice=fix(
             f"Also set {other}, or upgrade to {upgrade_target(talos)}. "
-            f"The default is: {' '.join(default.split())}"
+            f"The default {other} is: {' '.join(default.split())}"
         ),
     )
 
@@ -114,7 +119,9 @@ def _ignored_expression(field: str, talos: TalosRules) -> Finding:
 def _lint_trigger(config: OOMConfig) -> Iterator[Finding]:
     trigger = config.trigger
     if trigger.constant is not None:
-        effect = "fires at every sample" if trigger.constant else "never fires"
+        effect = (
+            "is always true, so it fires at every sample" if trigger.constant else "never fires"
+        )
         yield _trigger_warning(rules.TRIGGER_CONSTANT, f"The trigger {effect}.")
         return
     yield from _lint_extremes(config)
@@ -123,9 +130,11 @@ def _lint_trigger(config: OOMConfig) -> Iterator[Finding]:
         text = " ".join(branch[0].text.split())
         if len(text) > _MAX_QUOTE_LENGTH:
             text = f"{text[:_MAX_QUOTE_LENGTH]}..."
-        prefix = f"Branch {number} ({text}): " if len(branches) > 1 else ""
+        place = f" This applies to branch {number} of the trigger ({text})."
         for warning in _lint_branch(branch):
-            yield evolve(warning, message=prefix + warning.message)
+            yield (
+                evolve(warning, message=warning.message + place) if len(branches) > 1 else warning
+            )
 
 
 def _lint_extremes(config: OOMConfig) -> Iterator[Finding]:
@@ -134,14 +143,24 @@ def _lint_extremes(config: OOMConfig) -> Iterator[Finding]:
     scenario = "an idle node"
     try:
         if trigger.evaluate(Variables()):
-            message = "The trigger fires on a node without any pressure."
+            message = (
+                "The trigger fires on a node without any memory pressure, so Talos can kill pods "
+                "on a healthy node."
+            )
             yield _trigger_warning(rules.TRUE_ON_ZERO, message)
         scenario = "a completely stalled node"
         if not trigger.evaluate(_stalled_node(config)):
-            message = f"The trigger does not fire even on {scenario}."
+            message = (
+                f"The trigger does not fire even on {scenario}, so the OOM handler will not free "
+                "memory on such a node."
+            )
             yield _trigger_warning(rules.NEVER_FIRES, message)
     except EvaluationError as error:
-        yield _trigger_warning(rules.TRIGGER_FAILS, f"The trigger fails on {scenario}: {error}.")
+        yield _trigger_warning(
+            rules.TRIGGER_FAILS,
+            f"The trigger cannot be evaluated on {scenario}, so it will not fire there. "
+            f"The expression fails with: {error}.",
+        )
 
 
 def _stalled_node(config: OOMConfig) -> Variables:
@@ -198,26 +217,30 @@ def _lint_branch(branch: Sequence[CompiledExpression]) -> Iterator[Finding]:
     names = {name for clause in branch for name in clause.names}
     cooldown_ns = _cooldown(branch)
     if cooldown_ns == 0:
-        yield _trigger_warning(rules.NO_COOLDOWN, "The handler can kill a pod at every sample.")
+        yield _trigger_warning(
+            rules.NO_COOLDOWN,
+            "The trigger does not wait after it fires, so the OOM handler can kill a pod at every "
+            "sample of memory pressure.",
+        )
     elif cooldown_ns is not None and cooldown_ns < _PSI_UPDATE_NS:
         yield _trigger_warning(
             rules.SHORT_COOLDOWN,
-            f"The handler can kill again after {cooldown_ns / 1e9:g}s, before the kernel has "
-            "updated its pressure averages.",
+            f"The OOM handler can kill again after {cooldown_ns / 1e9:g}s, before the kernel has "
+            "updated its memory pressure averages.",
         )
     has_derivative = any(name.startswith("d_") for name in names)
     if not has_derivative and (cooldown_ns or 0) < _DECAYED_NS:
         yield _trigger_warning(
             rules.NO_GROWTH_TERM,
-            "The handler can keep killing after the pressure ends, "
-            "because the pressure average falls slowly.",
+            "The trigger does not check whether memory pressure is still rising. The kernel's "
+            "averages fall slowly, so the OOM handler can keep killing after the pressure ends.",
         )
     pressure = {name for name in names if "_some_" in name or "_full_" in name}
     if pressure and not any("qos_" in name for name in pressure):
         yield _trigger_warning(
             rules.ROOT_PRESSURE,
-            "The node-wide pressure includes pods that stall at their own limit, so unrelated "
-            "pods can be killed.",
+            "The trigger uses node-wide memory pressure, which also rises when one pod stalls at "
+            "its own memory limit. The OOM handler can then kill unrelated pods.",
         )
 
 
@@ -259,8 +282,8 @@ def _test_candidates() -> Iterator[Candidate]:
 
 _KILLS_AT_RANDOM = _ranking_warning(
     rules.KILLS_AT_RANDOM,
-    "No cgroup scores above 0, so this Talos version kills a random cgroup, possibly kubelet or "
-    "etcd.",
+    "The ranking gives no cgroup a score above 0. When the trigger fires, this Talos version "
+    "still kills a random cgroup, possibly kubelet or etcd.",
 )
 
 
@@ -268,7 +291,7 @@ def _lint_ranking(config: OOMConfig) -> Iterator[Finding]:
     ranking = config.ranking
     always_kills = config.kills_zero_scores and config.trigger.constant is not False
     if ranking.constant is not None:
-        message = f"Every cgroup scores {ranking.constant!r}"
+        message = f"The ranking gives every cgroup a score of {ranking.constant!r}"
         if ranking.constant <= 0 and always_kills:
             yield _KILLS_AT_RANDOM
         elif ranking.constant <= 0:
@@ -281,13 +304,19 @@ def _lint_ranking(config: OOMConfig) -> Iterator[Finding]:
         scored = score_candidate(candidate, config)
         scores.append(scored)
         if scored.error is not None:
-            message = f"The ranking fails for class {candidate.oom_class.label}: {scored.error}."
+            message = (
+                f"The ranking can fail for a cgroup in class {candidate.oom_class.label}, and "
+                f"Talos never kills such a cgroup. The expression fails with: {scored.error}."
+            )
             yield _ranking_warning(rules.RANKING_FAILS, message)
             break  # Each failure can use up the whole evaluation budget.
     if not any(scored.is_positive or scored.error for scored in scores):
-        message = "No cgroup scores above 0, so nothing is ever killed."
+        message = "The ranking gives no cgroup a score above 0, so nothing is ever killed."
         if "path" in ranking.names:
-            message = "Cgroups with typical paths score 0, so the handler may never kill anything."
+            message = (
+                "The ranking gives cgroups with typical paths a score of 0, so the OOM handler "
+                "may never kill anything."
+            )
         if always_kills:
             yield _KILLS_AT_RANDOM
         else:
@@ -303,8 +332,14 @@ def _lint_scores(scores: Sequence[ScoredCandidate]) -> Iterator[Finding]:
     eligible = [scored.candidate for scored in scores if scored.is_positive]
     pods = [candidate for candidate in eligible if candidate.oom_class < OOMClass.PODRUNTIME]
     if any(pod.memory_max is not None for pod in pods):
-        yield _ranking_warning(rules.KILLS_LIMITED, "Pods with a memory limit can be killed.")
+        yield _ranking_warning(
+            rules.KILLS_LIMITED,
+            "Pods with a memory limit can score above 0, so the OOM handler can kill them.",
+        )
     for oom_class in (OOMClass.PODRUNTIME, OOMClass.SYSTEM):
         if any(candidate.oom_class is oom_class for candidate in eligible):
-            message = f"Class {oom_class.label} scores above 0, so node services can be killed."
+            message = (
+                f"The ranking gives class {oom_class.label} a score above 0, so the OOM handler "
+                "can kill the node's own services."
+            )
             yield _ranking_warning(rules.KILLS_SYSTEM, message)

@@ -39,15 +39,16 @@ def lint_variables(config: OOMConfig) -> Iterator[Finding]:
         yield Finding(
             rule=rules.DERIVATIVE_ALWAYS_ZERO,
             setting=TRIGGER_FIELD,
-            message=f"{name} is always 0 up to Talos 1.14.0-rc.1, the newest verified version. "
-            "memqos computes the documented value.",
+            message=f"{name} is always 0 up to Talos 1.14.0-rc.1, the newest version that memqos "
+            "was verified against. memqos itself computes the documented rate of change, so its "
+            "results can differ from those of Talos.",
         )
     for literal in filter(_looks_like_name, config.ranking.path_literals):
         yield Finding(
             rule=rules.PATH_HAS_NO_NAMES,
             setting=RANKING_FIELD,
-            message=f"{literal!r} cannot identify a pod: its cgroup path contains the pod UID, "
-            "not the name or namespace.",
+            message=f"{literal!r} cannot identify a pod, because the path variable contains the "
+            "pod UID, not the pod's name or namespace.",
         )
 
 

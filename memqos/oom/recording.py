@@ -149,7 +149,9 @@ def parse_sample(document: object) -> Sample:
     body = fields.mapping(document, "$")
     seconds = _parse_seconds(body, "t")
     if body.get("tree") is None:
-        raise InputError("missing; expected a map of cgroup paths to files", path="$.tree")
+        raise InputError(
+            "the field is missing; expected a map of cgroup paths to files", path="$.tree"
+        )
     acted, last_trigger = (
         None if body.get(name) is None else _parse_seconds(body, name)
         for name in ("acted", "last_trigger")
@@ -389,13 +391,15 @@ class ReplaySummary:
     sources: Mapping[OOMClass, tuple[str, ...]]
 
 
+_UNDERREPORTS = (
+    "the kernel can underreport memory stalls (the multi-generational LRU counts only refaults "
+    "of active pages)"
+)
 # Why a trigger stays quiet on a starved node, by whether MGLRU is enabled (None if unknown).
 _QUIET_REASONS = {
-    True: "MGLRU is on, so the kernel can underreport stalls (it counts only refaults of active "
-    "pages)",
-    False: "the pressure stayed below the trigger's thresholds",
-    None: "if MGLRU is on, the kernel can underreport stalls (it counts only refaults of active "
-    "pages)",
+    True: f"and MGLRU is on, so {_UNDERREPORTS}",
+    False: "because the memory pressure stayed below its thresholds",
+    None: f"and if MGLRU is on, {_UNDERREPORTS}",
 }
 
 
@@ -455,15 +459,15 @@ def summarize(steps: Iterable[Step]) -> ReplaySummary:
 
 def _quiet_note(starved: int, step: Step) -> Note:
     if step.trigger.constant is False:
-        reason, needs = "it is always false", None
+        reason, needs = "because it is always false", None
     elif not needs_psi(step.trigger.names):
-        reason, needs = "its conditions were not met", MissingInput.TRIGGER_VALUES
+        reason, needs = "because its conditions were not met", MissingInput.TRIGGER_VALUES
     else:
         reason = _QUIET_REASONS[step.has_mglru]
         needs = MissingInput.TRIGGER_VALUES if step.has_mglru is False else None
     return Note(
-        f"almost no memory is available in {counted(starved, 'sample')}, but the trigger never "
-        f"fires: {reason}",
+        f"although almost no memory was available in {counted(starved, 'sample')}, the trigger "
+        f"did not fire, {reason}",
         needs,
     )
 
@@ -471,8 +475,9 @@ def _quiet_note(starved: int, step: Step) -> Note:
 def _interval_warnings(step: Step) -> Iterator[Note]:
     if step.spacing_ns != step.interval_ns:
         yield Note(
-            f"samples are {step.spacing_ns / 1e9:.3g}s apart but the configured interval is "
-            f"{step.interval_ns / 1e9:.3g}s, so the times are only as exact as the recording"
+            f"the recorded samples are {step.spacing_ns / 1e9:.3g}s apart, but sampleInterval is "
+            f"{step.interval_ns / 1e9:.3g}s, so the times at which the trigger would fire are "
+            "only as exact as the recording"
         )
 
 
@@ -505,7 +510,7 @@ def _repeated_fires(fires: Sequence[Step]) -> Iterator[Note]:
         )
     if repeats:
         yield Note(
-            f"starting at {repeats[0]:.1f}s, {counted(len(repeats), 'trigger')} "
-            "selected a pod that would already have been killed",
+            f"starting at {repeats[0]:.1f}s, the trigger fired {counted(len(repeats), 'time')} "
+            "and selected a pod that would already have been killed",
             MissingInput.SIMULATED_KILLS,
         )

@@ -24,11 +24,13 @@ from memqos.versions import DEFAULT_TALOS
 
 #: The error for a change that only affects the choice of the victim.
 NO_CANDIDATES = (
-    "action records have no candidates, so they cannot test a ranking or the class ordering; "
-    "pass the output of 'talosctl cgroups --preset memory' to 'memqos select-victim' instead"
+    "a log of OOM actions does not list the other pods that could have been killed, so it cannot "
+    "test a ranking or strictCgroupClassOrdering; pass the output of "
+    "'talosctl cgroups --preset memory' to 'memqos select-victim' instead"
 )
 _ONLY_TRIGGER = Note(
-    "only the trigger was tested, and records show only the moments at which the old policy fired"
+    "the log has one action for each time that the node's trigger fired, so memqos tested the "
+    "trigger only at those moments, and did not test which pod would be killed"
 )
 
 
@@ -113,7 +115,7 @@ class ActionsResult:
 
     Attributes:
         configs: The current configuration, and optionally a proposed one.
-        actions: The logged actions.
+        actions: The recorded OOM actions.
         cycles: For each action, the result of each configuration's trigger.
         report: It is UNKNOWN if a trigger could not be evaluated for an action, or if Talos
             would ignore a proposed expression.
@@ -133,7 +135,7 @@ class ActionsResult:
 def replay_actions(
     configs: Sequence[OOMConfig], actions: Sequence[ActionRecord], *, is_assumed: bool = False
 ) -> ActionsResult:
-    """Evaluate each configuration's trigger on the logged actions; see `evaluate_actions`.
+    """Evaluate each configuration's trigger on recorded OOM actions; see `evaluate_actions`.
 
     Args:
         configs: The current configuration, and optionally a proposed one.
@@ -156,7 +158,10 @@ def replay_actions(
         error for cycles in results for error in dict.fromkeys(cycle.error for cycle in cycles)
     )
     unchecked = [
-        Note(f"cannot evaluate the trigger for {counted(count, 'action')}: {error}")
+        Note(
+            f"memqos cannot evaluate the trigger on the values that the log holds for "
+            f"{counted(count, 'action')} ({error})"
+        )
         for error, count in errors.items()
         if error is not None
     ]

@@ -63,7 +63,9 @@ def version_notes(rules: TalosRules) -> Iterator[Note]:
     if rules.warning:
         yield Note(rules.warning)
     if rules.version and (assumed := assumed_talos_version(rules.version)):
-        yield Note(f"Talos {assumed} is assumed; earlier patch releases behave differently")
+        yield Note(
+            f"memqos assumes Talos {assumed}, but earlier patch releases behave differently"
+        )
     if not rules.has_class_ordering:
         yield Note(
             "this Talos version has no strictCgroupClassOrdering, so it ranks by score alone",
@@ -77,8 +79,8 @@ def version_notes(rules: TalosRules) -> Iterator[Note]:
         )
     for oom_class in rules.ignored_classes:
         yield Note(
-            f"this Talos version ignores {oom_class.label} pods: "
-            "it neither measures nor kills them",
+            f"this Talos version ignores {oom_class.label} pods, "
+            "so it neither measures nor kills them",
             is_detail=True,
         )
 

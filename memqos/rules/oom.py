@@ -7,7 +7,9 @@ LINT = RuleGroup(
     page="oom-config",
     title="OOM configuration: findings",
     introduction="`memqos check-oom-config` reports these findings for configurations that are "
-    "invalid or risky.",
+    "invalid or risky. The trigger (`triggerExpression`) decides when the Talos OOM handler acts. "
+    "The ranking (`cgroupRankingExpression`) gives each cgroup a score, which decides what the "
+    "handler kills.",
 )
 
 INVALID_CONFIG = LINT.add(
@@ -16,7 +18,7 @@ INVALID_CONFIG = LINT.add(
     summary="Talos rejects the OOMConfig, or ignores one of its expressions.",
     cause="A field is unknown or has the wrong type, or an expression does not compile. Before "
     "Talos 1.13.6 and 1.12.10, an expression only works if the other one is set, too.",
-    fix="Correct the field named in the message.",
+    fix="Correct this part of the OOMConfig.",
     example="`sampleInterval: 5`",
     correction="`sampleInterval: 5s`",
     source="https://docs.siderolabs.com/talos/v1.13/configure-your-talos-cluster/system-configuration/oom",
@@ -24,10 +26,11 @@ INVALID_CONFIG = LINT.add(
 UNSUPPORTED_EXPRESSION = LINT.add(
     "unsupported-expression",
     severity=Severity.WARNING,
-    summary="memqos cannot evaluate an expression. Talos may still accept it.",
+    summary="memqos cannot evaluate an expression that Talos may still accept.",
     cause="The expression uses a CEL feature for which memqos cannot guarantee the same result as "
     "Talos, or a name that a Talos release newer than memqos may have added.",
-    fix="Rewrite the marked part, or check the configuration with `talosctl validate`.",
+    fix="Rewrite the marked part of the expression, or run `talosctl validate` to check the "
+    "configuration.",
     example='`cgroupRankingExpression: "type(class) == int ? 1.0 : 0.0"`',
     correction='`cgroupRankingExpression: "class == Besteffort ? 1.0 : 0.0"`',
     source="memqos",
@@ -35,10 +38,10 @@ UNSUPPORTED_EXPRESSION = LINT.add(
 NO_COOLDOWN = LINT.add(
     "no-cool-down",
     severity=Severity.WARNING,
-    summary="The trigger can fire at every sample.",
-    cause="No clause tests `time_since_trigger`. The pressure averages lag, so one shortage kills "
-    "several pods.",
-    fix='Add `&& time_since_trigger > duration("5s")`.',
+    summary="The OOM trigger does not wait between kills.",
+    cause="The trigger has no condition on `time_since_trigger`, so it can fire at every sample. "
+    "The kernel's pressure averages fall slowly, so one memory shortage kills several pods.",
+    fix='Add `&& time_since_trigger > duration("5s")` to the trigger.',
     example="`triggerExpression: qos_memory_full_avg10[System] > 10.0`",
     correction="`triggerExpression: qos_memory_full_avg10[System] > 10.0 && time_since_trigger > "
     'duration("5s")`',
@@ -47,10 +50,10 @@ NO_COOLDOWN = LINT.add(
 SHORT_COOLDOWN = LINT.add(
     "short-cool-down",
     severity=Severity.WARNING,
-    summary="The trigger can fire again before the kernel has updated its averages.",
+    summary="The OOM trigger does not wait long enough between kills.",
     cause="The kernel updates pressure averages only every 2s, so a second kill reacts to old "
     "data.",
-    fix="Wait at least 2s between triggers, preferably 5s.",
+    fix="Require `time_since_trigger` to be at least 2s, and preferably 5s.",
     example="`triggerExpression: d_memory_full_avg10 > 0.0 && time_since_trigger > "
     'duration("500ms")`',
     correction="`triggerExpression: d_memory_full_avg10 > 0.0 && time_since_trigger > "
@@ -60,9 +63,11 @@ SHORT_COOLDOWN = LINT.add(
 NO_GROWTH_TERM = LINT.add(
     "no-growth-term",
     severity=Severity.WARNING,
-    summary="The trigger keeps firing while an average decays, although the shortage is over.",
-    cause="No clause tests a derivative (a `d_*` variable).",
-    fix="Add a clause such as `d_memory_full_avg10 > 0.0`, or wait at least 10s between triggers.",
+    summary="The OOM trigger can keep firing after a memory shortage ends.",
+    cause="The kernel's pressure averages fall slowly, and the trigger does not check whether the "
+    "pressure is still rising. That requires a derivative (a `d_*` variable).",
+    fix="Add a condition such as `d_memory_full_avg10 > 0.0`, or require `time_since_trigger` to "
+    "be at least 10s.",
     example='`triggerExpression: memory_full_avg10 > 12.0 && time_since_trigger > duration("5s")`',
     correction="`triggerExpression: memory_full_avg10 > 12.0 && d_memory_full_avg10 > 0.0 && "
     'time_since_trigger > duration("5s")`',
@@ -71,10 +76,11 @@ NO_GROWTH_TERM = LINT.add(
 ROOT_PRESSURE = LINT.add(
     "root-pressure",
     severity=Severity.WARNING,
-    summary="The trigger uses node-wide memory pressure.",
+    summary="The OOM trigger uses node-wide pressure and can kill unrelated pods.",
     cause="Node-wide pressure includes pods that stall at their own limit, so unrelated pods can "
     "be killed.",
-    fix="Test the `qos_*` variables of the System and Podruntime classes.",
+    fix="Use the `qos_*` variables of the System and Podruntime classes instead, such as "
+    "`qos_memory_full_avg10[System]`. These classes hold the node's own services.",
     example="`triggerExpression: memory_full_avg10 > 12.0 && time_since_trigger > "
     'duration("10s")`',
     correction="`triggerExpression: qos_memory_full_avg10[System] > 12.0 && time_since_trigger > "
@@ -84,9 +90,10 @@ ROOT_PRESSURE = LINT.add(
 TRUE_ON_ZERO = LINT.add(
     "true-on-zero",
     severity=Severity.WARNING,
-    summary="The trigger fires on a node without any pressure.",
+    summary="The OOM trigger fires on a node without any memory pressure.",
     cause="A comparison is reversed.",
-    fix="Reverse the comparison.",
+    fix="Look for a reversed comparison in the trigger, such as `<` in place of `>`, and correct "
+    "it.",
     example="`triggerExpression: memory_full_avg10 < 12.0`",
     correction="`triggerExpression: memory_full_avg10 > 12.0`",
     source="https://docs.kernel.org/accounting/psi.html",
@@ -94,9 +101,10 @@ TRUE_ON_ZERO = LINT.add(
 NEVER_FIRES = LINT.add(
     "never-fires",
     severity=Severity.WARNING,
-    summary="The trigger does not fire even on a completely stalled node.",
+    summary="The OOM trigger does not fire even on a completely stalled node.",
     cause="A threshold is above 100%, a comparison is reversed, or a class name is quoted.",
-    fix="Check the thresholds, which are percentages, and write class names without quotes.",
+    fix="Check the thresholds for pressure averages, which are percentages. Write class names "
+    "such as System without quotation marks.",
     example="`triggerExpression: memory_full_avg10 > 750.0`",
     correction="`triggerExpression: memory_full_avg10 > 75.0`",
     source="https://docs.kernel.org/accounting/psi.html",
@@ -104,10 +112,11 @@ NEVER_FIRES = LINT.add(
 TRIGGER_CONSTANT = LINT.add(
     "trigger-constant",
     severity=Severity.WARNING,
-    summary="The trigger is always true or always false.",
+    summary="The OOM trigger is always true or always false.",
     cause="The result does not depend on any variable. `false` is the documented way to disable "
     "the handler, so it is reported as information.",
-    fix="Test a pressure variable, unless you want to disable the handler.",
+    fix="Make the trigger depend on a memory pressure variable, unless you want to disable the "
+    "OOM handler.",
     example="`triggerExpression: 2 > 1`",
     correction="`triggerExpression: d_qos_memory_full_total[System] > 0.0 && time_since_trigger > "
     'duration("5s")`',
@@ -116,10 +125,11 @@ TRIGGER_CONSTANT = LINT.add(
 TRIGGER_FAILS = LINT.add(
     "trigger-fails",
     severity=Severity.WARNING,
-    summary="The trigger fails to evaluate on an idle or a stalled node.",
+    summary="The OOM trigger cannot be evaluated on an idle or a stalled node.",
     cause="The trigger divides an integer by zero or reads a missing map key. Before Talos 1.14, "
     "comparing NaN (`0.0 / 0.0`) with `<` or `>` also fails.",
-    fix="Guard the operation with a condition, as in `a != 0 ? b / a > 2 : false`.",
+    fix="Add a condition that skips the operation when it would fail. For example, `a != 0 ? b / "
+    "a > 2 : false` avoids a division by zero.",
     example="`triggerExpression: 100 / int(memory_full_avg10) < 5`",
     correction='`triggerExpression: "int(memory_full_avg10) != 0 ? 100 / int(memory_full_avg10) < '
     '5 : false"`',
@@ -128,10 +138,10 @@ TRIGGER_FAILS = LINT.add(
 RANKING_CONSTANT = LINT.add(
     "ranking-constant",
     severity=Severity.WARNING,
-    summary="Every cgroup has the same score.",
+    summary="The OOM ranking gives every cgroup the same score.",
     cause="The ranking does not depend on any variable. From Talos 1.13.4, a score of 0 means "
     "that nothing is killed.",
-    fix="Rank pods by `class` and `memory_current`.",
+    fix="Calculate the score from the `class` and `memory_current` variables.",
     example="`cgroupRankingExpression: 2.0 * 0.5`",
     correction='`cgroupRankingExpression: "memory_max.hasValue() || class >= Podruntime ? 0.0 : '
     'double(memory_current.orValue(0u))"`',
@@ -140,9 +150,10 @@ RANKING_CONSTANT = LINT.add(
 RANKING_FAILS = LINT.add(
     "ranking-fails",
     severity=Severity.WARNING,
-    summary="The ranking fails for some cgroups, so they are never killed.",
+    summary="The OOM ranking fails for some cgroups, so Talos never kills them.",
     cause="A cgroup file such as `memory.peak` is missing, or a map has no entry for a class.",
-    fix="Use `.orValue(0u)` for optional values, and handle all five classes.",
+    fix="Use `.orValue(0u)` for optional values such as `memory_peak`, and handle all five "
+    "classes (Besteffort, Burstable, Guaranteed, Podruntime, and System).",
     example="`cgroupRankingExpression: double(memory_peak.value())`",
     correction="`cgroupRankingExpression: double(memory_peak.orValue(0u))`",
     source="https://github.com/google/cel-spec/blob/master/doc/langdef.md",
@@ -152,7 +163,7 @@ SCORE_INFINITE = LINT.add(
     severity=Severity.WARNING,
     summary="A cgroup can get an infinite score and be killed before larger ones.",
     cause="The ranking divides by 0.0, for example when usage equals the peak.",
-    fix="Make sure that the divisor cannot be 0.",
+    fix="Make sure that the ranking expression cannot divide by 0.",
     example="`cgroupRankingExpression: 1.0 / double(memory_peak.orValue(0u) - "
     "memory_current.orValue(0u))`",
     correction="`cgroupRankingExpression: 1.0 / (double(memory_current.orValue(0u)) + 1.0)`",
@@ -161,11 +172,12 @@ SCORE_INFINITE = LINT.add(
 KILLS_NOTHING = LINT.add(
     "kills-nothing",
     severity=Severity.WARNING,
-    summary="The ranking gives no cgroup a score above 0, so nothing is ever killed.",
-    cause="The ranking compares an optional value with `null`, or expects `path` without its "
-    "`/sys/fs/cgroup` prefix.",
-    fix="Return a positive score for the pods that the handler may kill. Test "
-    "`memory_max.hasValue()` and `class` rather than `null` and `path`.",
+    summary="The OOM ranking may never select a pod to kill.",
+    cause="The ranking gives no typical cgroup a score above 0. This happens if it compares an "
+    "optional value with `null`, or expects `path` without its `/sys/fs/cgroup` prefix.",
+    fix="Return a positive score for the pods that the OOM handler may kill. Use "
+    "`memory_max.hasValue()` instead of a comparison with `null`, and use the `class` variable "
+    "instead of `path`.",
     example='`cgroupRankingExpression: "memory_max != null ? 0.0 : 1.0"`',
     correction='`cgroupRankingExpression: "memory_max.hasValue() ? 0.0 : 1.0"`',
     source="https://docs.siderolabs.com/talos/v1.13/configure-your-talos-cluster/system-configuration/oom",
@@ -173,11 +185,11 @@ KILLS_NOTHING = LINT.add(
 KILLS_LIMITED = LINT.add(
     "kills-limited",
     severity=Severity.INFO,
-    summary="Pods with a memory limit can be killed.",
+    summary="The OOM handler can kill pods that have a memory limit.",
     cause="The ranking scores them above 0, which the default ranking does not.",
-    fix="Keep the ranking if this is intended. `memory_max.hasValue() ? 0.0 : SCORE` exempts "
-    "them, but moves the kills to pods without a limit, which can include kube-apiserver and "
-    "storage or network agents.",
+    fix="Keep the ranking if this is intended. To exempt these pods, put `memory_max.hasValue() ? "
+    "0.0 :` before the expression. Talos will then kill pods without a limit instead, which can "
+    "include kube-apiserver and storage or network agents.",
     example="`cgroupRankingExpression: double(memory_current.orValue(0u))`",
     correction='`cgroupRankingExpression: "memory_max.hasValue() || class >= Podruntime ? 0.0 : '
     'double(memory_current.orValue(0u))"`',
@@ -186,9 +198,10 @@ KILLS_LIMITED = LINT.add(
 KILLS_SYSTEM = LINT.add(
     "kills-system",
     severity=Severity.WARNING,
-    summary="Node services such as kubelet can be killed.",
+    summary="The OOM handler can kill node services such as kubelet.",
     cause="The ranking gives the class Podruntime or System a score above 0.",
-    fix="Return 0.0 for both classes, as in `class >= Podruntime ? 0.0 : SCORE`.",
+    fix="Return 0.0 for the Podruntime and System classes. For example, put `class >= Podruntime "
+    "? 0.0 :` before the expression.",
     example="`cgroupRankingExpression: double(memory_current.orValue(0u))`",
     correction='`cgroupRankingExpression: "class >= Podruntime ? 0.0 : '
     'double(memory_current.orValue(0u))"`',
@@ -197,10 +210,10 @@ KILLS_SYSTEM = LINT.add(
 PEAK_ONLY = LINT.add(
     "peak-only",
     severity=Severity.WARNING,
-    summary="The ranking depends on `memory.peak`, which the node lacks.",
+    summary="The OOM ranking depends on `memory.peak`, which the node lacks.",
     cause="Kernels before Linux 5.19 do not have the file, so no pod would be killed. Every "
     "Talos kernel has it, so only the commands that read a node report this.",
-    fix="Write `memory_peak.or(memory_current)`.",
+    fix="Replace `memory_peak` with `memory_peak.or(memory_current)`.",
     example="`cgroupRankingExpression: double(memory_peak.orValue(0u))`",
     correction="`cgroupRankingExpression: double(memory_peak.or(memory_current).orValue(0u))`",
     source="https://docs.kernel.org/admin-guide/cgroup-v2.html",
@@ -208,7 +221,7 @@ PEAK_ONLY = LINT.add(
 INTERVAL_EXTREME = LINT.add(
     "interval-extreme",
     severity=Severity.WARNING,
-    summary="`sampleInterval` is not between 100 ms and 10 s.",
+    summary="`sampleInterval` is outside the useful range of 100ms to 10s.",
     cause="A shorter interval wastes CPU time, and a longer one reacts too late.",
     fix="Use the default of `500ms`, or at most a few seconds.",
     example="`sampleInterval: 5m`",
@@ -218,10 +231,10 @@ INTERVAL_EXTREME = LINT.add(
 PATCH_RESETS = LINT.add(
     "patch-resets",
     severity=Severity.WARNING,
-    summary="A patch resets an expression to Talos' default, which can turn a disabled handler "
-    "back on.",
-    cause="Talos replaces both expressions with those of the patch, even if the patch omits them.",
-    fix="Repeat both expressions in every OOMConfig patch.",
+    summary="A patch resets an OOM expression to the Talos default.",
+    cause="Talos replaces both expressions with those of the patch, even if the patch omits them. "
+    "This can turn a disabled OOM handler back on.",
+    fix="Repeat both `triggerExpression` and `cgroupRankingExpression` in every OOMConfig patch.",
     example='`sampleInterval: 1s` as a patch for `triggerExpression: "false"`',
     correction='`sampleInterval: 1s` and `triggerExpression: "false"` in the patch',
     source="https://github.com/siderolabs/talos/tree/v1.13.2/pkg/machinery/config/configpatcher",
@@ -229,10 +242,11 @@ PATCH_RESETS = LINT.add(
 DERIVATIVE_ALWAYS_ZERO = LINT.add(
     "derivative-always-zero",
     severity=Severity.WARNING,
-    summary="The trigger reads a derivative that is always 0 up to Talos 1.14.0-rc.1.",
+    summary="The OOM trigger uses a rate that is always 0 up to Talos 1.14.0-rc.1.",
     cause="These versions do not keep the previous sample of memory.current, memory.peak or "
     "memory.max. `watch-oom`, `replay-oom` and the development branch of Talos do.",
-    fix="On Talos, use a pressure derivative such as `d_qos_memory_full_total`.",
+    fix="On Talos, use the derivative of a memory pressure variable instead, such as "
+    "`d_qos_memory_full_total`.",
     example="`triggerExpression: d_qos_memory_current[Besteffort] > 1e8`",
     correction="`triggerExpression: d_qos_memory_full_total[System] > 0.0 && time_since_trigger > "
     'duration("5s")`',
@@ -241,10 +255,11 @@ DERIVATIVE_ALWAYS_ZERO = LINT.add(
 PATH_HAS_NO_NAMES = LINT.add(
     "path-has-no-names",
     severity=Severity.WARNING,
-    summary="The ranking looks for a pod name or namespace in `path`, where it never occurs.",
+    summary="The OOM ranking looks for a name that pod cgroup paths never contain.",
     cause="A pod's cgroup is named after its UID. `talosctl cgroups` substitutes names only for "
     "display.",
-    fix="Test `class` or `memory_max`. The default ranking spares pods that have a memory limit.",
+    fix="Use the `class` or `memory_max` variable instead of `path`. The default ranking exempts "
+    "pods that have a memory limit.",
     example="`cgroupRankingExpression: \"path.contains('kube-system') ? 0.0 : 1.0\"`",
     correction='`cgroupRankingExpression: "memory_max.hasValue() ? 0.0 : 1.0"`',
     source="https://github.com/siderolabs/talos/tree/v1.13.2/internal/app/machined/pkg/controllers/runtime",
@@ -252,11 +267,12 @@ PATH_HAS_NO_NAMES = LINT.add(
 KILLS_AT_RANDOM = LINT.add(
     "kills-at-random",
     severity=Severity.WARNING,
-    summary="No cgroup scores above 0, and the chosen Talos version kills one anyway, possibly "
-    "kubelet or etcd.",
-    cause="Before Talos 1.13.4, the highest score wins even if it is 0. Talos 1.12.9 and later "
-    "1.12 releases avoid this with `strictCgroupClassOrdering`.",
-    fix='To disable the handler, also set `triggerExpression: "false"`. Otherwise, upgrade Talos.',
+    summary="Talos can kill a random cgroup, possibly kubelet or etcd.",
+    cause="No cgroup scores above 0, but before Talos 1.13.4, the cgroup with the highest score "
+    "is killed even if that score is 0. Talos 1.12.9 and later 1.12 releases avoid this with "
+    "`strictCgroupClassOrdering`.",
+    fix='To disable the OOM handler, also set `triggerExpression: "false"`. Otherwise, upgrade '
+    "Talos.",
     example='`cgroupRankingExpression: "0.0"` and `triggerExpression: memory_full_avg10 > 12.0` '
     "on Talos 1.13.2",
     correction='`cgroupRankingExpression: "0.0"` and `triggerExpression: "false"` on Talos 1.13.2',
@@ -272,11 +288,14 @@ KILLABLE = RuleGroup(
 
 #: What list-killable and explain-oom both say about a memory limit. It holds for every version:
 #: older ones still kill a pod with a limit if no cgroup scores above 0.
-LIMIT_MOVES_KILL = "A limit can move the kill to another pod, so protect important pods first."
+LIMIT_MOVES_KILL = (
+    "After you set a limit, Talos might kill another pod instead, so protect important pods first."
+)
 KILLABLE_POD = KILLABLE.add(
     "killable-pod",
     severity=Severity.WARNING,
-    summary="The OOM handler can kill this pod.",
+    summary="The Talos OOM handler can kill a pod.",
+    predicate="can be OOM-killed by Talos",
     cause="The ranking scores the pod above 0. By default, this applies to pods without a memory "
     "limit.",
     fix="Set a memory limit on every container and init container, or change the ranking. "
@@ -288,7 +307,8 @@ KILLABLE_POD = KILLABLE.add(
 PROTECTED_POD_KILLABLE = KILLABLE.add(
     "protected-pod-killable",
     severity=Severity.ERROR,
-    summary="The OOM handler could kill a pod that must be protected.",
+    summary="The Talos OOM handler could kill a pod that must be protected.",
+    predicate="must be protected, but could be killed",
     cause="The pod is listed as protected, but the ranking does not exempt it or fails for it.",
     fix="Set a memory limit on every container and init container, or change the ranking. "
     f"{LIMIT_MOVES_KILL}",

@@ -25,7 +25,7 @@ PLAN = "-f ci/pods.yaml --capacity 64Gi --kubelet-config ci/kubelet-next.yaml"
 SCREENS = {
     f"audit-cgroups {NODE} -f worker-1/pods.json": "OK",
     "audit-cgroups --root worker-1/rolled-back.tar.gz --rollback": "FAIL",
-    "check-oom-config recordings/node-pressure.yaml": "OK",
+    "check-oom-config recordings/node-pressure.yaml": "WARNING",
     "check-oom-config recordings/node-pressure.yaml --fail-on warning": "FAIL",
     f"derive-tolerance {NODE}": "OK",
     f"audit-cgroups -o tree {NODE}": "OK",
@@ -33,7 +33,7 @@ SCREENS = {
     "doctor worker-1/before.tar.gz": "OK",
     "doctor worker-1/after.tar.gz --kernel-log dmesg.txt": "FAIL",
     "explain-oom dmesg.txt": "FAIL",
-    "list-killable -f worker-1/pods.json": "OK",
+    "list-killable -f worker-1/pods.json": "WARNING",
     "list-killable -f worker-1/pods.json --protect shop/*": "FAIL",
     "measure-events --before worker-1/before.tar.gz --after worker-1/after.tar.gz": "FAIL",
     f"plan-cgroups {PLAN} --diff ci/kubelet.yaml": "OK",
@@ -333,7 +333,7 @@ def test_oversized_pod_points_to_its_largest_container(tmp_path: Path) -> None:
         ),
         (
             f"replay-oom {QUOTED_DATA}/reports/replay-oom/talos-empty-victim/actions.yaml",
-            [": cilium-agent."],
+            ["of 5 recorded OOM actions"],
         ),
     ],
 )

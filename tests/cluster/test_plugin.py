@@ -325,7 +325,7 @@ def test_list_killable_shows_nodes_and_a_total(cluster: ControlPlane) -> None:
     result = plugin(cluster, f"list-killable {options} -v", user="admin")
 
     assert re.search(r"shop/web-b +node-2 ", result.out)
-    assert "0 of 3 pods on 2 nodes can be killed." in result.out
+    assert "0 of 3 pods on 2 nodes can be killed" in result.out
     assert result.err == "memqos: the kernel's OOM killer can still kill a pod that Talos spares\n"
 
 

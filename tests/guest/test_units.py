@@ -164,7 +164,7 @@ def test_watcher_logs_no_unexpected_message(watch: dict[str, Any]) -> None:
         r"memqos: (serving metrics on 127\.0\.0\.1:9810"
         r"|cgroup layout changed from cgroupfs to systemd"
         r"|reloaded the configuration"
-        r"|no pods found: .*|found no .*, so class .*"  # before there are any
+        r"|found no pods, .*|found no .*, so class .*"  # before there are any
         r"|a cycle took longer than the sample interval and missed [0-9]+ ticks?)"
     )
     assert [

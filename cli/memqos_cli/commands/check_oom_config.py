@@ -35,8 +35,8 @@ from memqos_cli.output.terminal import write
 def command(file: str | None, list_names: bool, policy: Policy, output: Output) -> None:
     """Validate a Talos OOMConfig and warn about risky expressions.
 
-    FILE is an OOMConfig or a Talos machine configuration. Exits 1 if Talos would reject it or
-    ignore an expression, and 3 if an expression uses CEL that memqos does not support.
+    FILE is an OOMConfig or a Talos machine configuration. The exit code is 1 if Talos would reject
+    the file or ignore an expression, and 3 if memqos cannot evaluate an expression.
 
     \b
     Examples:

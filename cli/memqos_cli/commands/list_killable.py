@@ -52,8 +52,8 @@ def command(
 ) -> None:
     """List the pods that the Talos OOM handler can kill.
 
-    Shows how to protect each pod, and the kill order as far as it does not depend on scores. Needs
-    only manifests, not a node. PATH is a file, a directory, or - for standard input.
+    The command shows how to protect each pod, and which groups of pods Talos would kill first.
+    It needs only manifests, not a node. PATH is a file, a directory, or - for standard input.
 
     \b
     Examples:
@@ -63,7 +63,7 @@ def command(
     filenames = (*paths, *filenames)
     if not filenames:
         refuse_unread_input(policy.config)
-        raise click.UsageError("no manifests; pass them as PATH or with -f")
+        raise click.UsageError("no manifests were given; pass them as PATH or with -f")
     require_one_stdin(*filenames, policy.config)
     for pattern in protect:
         if pattern.count("/") != 1:
@@ -79,6 +79,6 @@ def command(
     finish(
         result,
         output,
-        partial(killable_screen, result, talos=talos, assumed=assumed, is_wide=output.is_wide),
+        partial(killable_screen, result, output, talos=talos, assumed=assumed),
         subjects=lambda: {pod.pod: sources.locate_pod(pod.pod) for pod in result.pods},
     )

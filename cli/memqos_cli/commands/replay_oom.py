@@ -73,7 +73,7 @@ _RECORDING_OPTIONS = frozenset(
 )
 @pod_names_option
 @policy_options("config", "talos", "trigger", "ranking", "strict", "interval_ns")
-@file_option("--diff", help="A second OOMConfig to replay and compare.")
+@file_option("--diff", help="A proposed OOMConfig to replay and compare with the current one.")
 @duration_option(
     "--time-since-trigger",
     help_text="The value of time_since_trigger at the first sample.  [default: never triggered]",
@@ -126,11 +126,15 @@ def command(
 ) -> None:
     """Test an OOM policy against a recording of memory pressure.
 
-    Shows when the trigger would fire and which pod would be killed. RECORDING is a file from
-    "memqos watch-oom --record", optionally gzipped. It can also be an action log from
-    "watch-oom --actions" or "talosctl get oomactions -o yaml". An action log can test only the
-    trigger; -v shows its clauses. Exits 3 if Talos would ignore an expression of --diff, or if
-    the trigger cannot be evaluated for any sample or for one of the logged actions.
+    The command shows when the OOM trigger would fire and which pod would be killed. RECORDING is
+    a file from "memqos watch-oom --record", optionally gzipped.
+
+    RECORDING can also be a log of OOM actions from "watch-oom --actions" or
+    "talosctl get oomactions -o yaml". Such a log can test only the trigger. Pass -v to see the
+    value of each of the trigger's conditions.
+
+    The exit code is 3 if Talos would ignore an expression in the --diff file, or if the trigger
+    fails for every sample of a recording or for at least one action in a log.
 
     \b
     Examples:
@@ -174,7 +178,11 @@ def command(
         if policy.ranking is not None or policy.strict is not None:
             raise InputError(NO_CANDIDATES)
         if filenames and not any(action.path for action in result.actions):
-            note("-f is ignored: the log has no pod UIDs; use 'memqos explain-oom'", always=True)
+            note(
+                "-f is ignored because the log has no pod UIDs; to identify the pods, use "
+                "'memqos explain-oom'",
+                always=True,
+            )
         is_detailed = output.verbose or output.is_wide
         screen = partial(
             actions_screen, result, pod_names, assumed=assumed, is_detailed=is_detailed

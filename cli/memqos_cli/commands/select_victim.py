@@ -53,7 +53,8 @@ def command(
 ) -> None:
     """Show which pod the OOM handler would kill now.
 
-    Ranks the node's cgroups as Talos does when its trigger fires. Does not kill anything.
+    The command ranks the node's cgroups as Talos does when its OOM trigger fires. It does not
+    kill anything.
 
     SNAPSHOT is the same as --root. The default is the local node.
 

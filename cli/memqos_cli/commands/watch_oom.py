@@ -69,12 +69,12 @@ def command(
 ) -> None:
     """Run an OOM policy on a live node, as a dry run by default.
 
-    Each cycle reads memory metrics and evaluates the trigger. If the trigger fires, memqos selects
-    a victim. The victim is killed only if --kill is set. SIGHUP reloads the configuration, and
-    SIGTERM stops the watcher. With --layout auto, the watcher can start before kubelet.
+    At each sample interval, memqos reads the memory metrics and evaluates the OOM trigger. If the
+    trigger fires, memqos selects a victim, but kills it only if --kill is set. SIGHUP reloads the
+    configuration, and SIGTERM stops memqos. With --layout auto, memqos can start before kubelet.
 
-    With --once, exits 0 if the trigger did not fire, 1 if it fired, and 3 if it could not be
-    evaluated.
+    With --once, the exit code is 0 if the trigger did not fire, 1 if it fired, and 3 if it could
+    not be evaluated.
 
     \b
     Examples:

@@ -57,12 +57,12 @@ def _parse_uids(_ctx: Any, _param: Any, values: tuple[str, ...]) -> tuple[str, .
 
 _GUARDS = {
     "skip_unpopulated": click.option(
-        "--skip-unpopulated", is_flag=True, help="Skip cgroups without processes."
+        "--skip-unpopulated", is_flag=True, help="Never select a cgroup that has no processes."
     ),
     "skip_unknown_limit": click.option(
         "--skip-unknown-limit",
         is_flag=True,
-        help="Skip cgroups whose memory.max is unreadable.",
+        help="Never select a cgroup whose memory.max is unreadable.",
     ),
     "protected": click.option(
         "--protect-uid",
@@ -235,13 +235,19 @@ _OPTIONS: dict[str, Callable[[Any], Any]] = {
         help="The Talos version to check against, 1.12 or later.  "
         f"[default: the version in the configuration, or {DEFAULT_TALOS}]",
     ),
-    "trigger": click.option("--trigger", metavar="EXPR", help="Override triggerExpression."),
-    "ranking": click.option("--ranking", metavar="EXPR", help="Override cgroupRankingExpression."),
+    "trigger": click.option(
+        "--trigger", metavar="EXPR", help="Override triggerExpression, which decides when to kill."
+    ),
+    "ranking": click.option(
+        "--ranking",
+        metavar="EXPR",
+        help="Override cgroupRankingExpression, which decides what to kill.",
+    ),
     "strict": click.option(
         "--strict-class-order/--no-strict-class-order",
         "strict",
         default=None,
-        help="Override strictCgroupClassOrdering.",
+        help="Override strictCgroupClassOrdering, which kills a lower QoS class first.",
     ),
     "interval_ns": duration_option(
         "--interval",

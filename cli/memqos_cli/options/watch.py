@@ -80,7 +80,9 @@ destination_options = option_group(
     "destinations",
     Destinations,
     {
-        "record": _output_option("--record", help="Record samples for replay-oom."),
+        "record": _output_option(
+            "--record", help="Record each sample in this file, for replay-oom."
+        ),
         "record_size": size_option(
             "--record-size",
             help_text="Rotate the --record file to FILE.1 when it reaches this size.",
@@ -91,6 +93,8 @@ destination_options = option_group(
             help="Keep the OOM handler's last 50 actions in this file, as JSON Lines.",
         ),
         "listen": listen_option(),
-        "textfile": _output_option("--textfile", help="Write metrics for node_exporter."),
+        "textfile": _output_option(
+            "--textfile", help="Write metrics to this file, for node_exporter."
+        ),
     },
 )

@@ -41,10 +41,10 @@ from memqos.oom.selection import VictimSelection
 
 _MAX_FILE_BYTES = 64 * 1024
 _NO_RECORDING = (
-    "not a recording; expected a memqos watch-oom recording or the output of "
-    "'talosctl get oomactions -o yaml'. For logs, use explain-oom"
+    "this is not a recording; expected a memqos watch-oom recording or the output of "
+    "'talosctl get oomactions -o yaml'. For other logs, use 'memqos explain-oom'"
 )
-_TRUNCATED = "the recording is truncated; everything after its last complete sample is missing"
+_TRUNCATED = "the recording is truncated, so everything after its last complete sample is missing"
 _BUFFER_BYTES = 1024 * 1024  # one sample is about 100 KiB
 
 
@@ -262,9 +262,9 @@ def _read_actions(file: _Stream, name: str) -> tuple[ActionRecord, ...]:
     try:
         data = file.read(MAX_INPUT_BYTES + 1)
     except (OSError, EOFError, zlib.error) as error:
-        raise HostIOError(name, f"file is truncated or corrupt: {error}") from None
+        raise HostIOError(name, f"the file is truncated or corrupt: {error}") from None
     if len(data) > MAX_INPUT_BYTES:
-        raise HostIOError(name, f"action log is larger than {MAX_INPUT_BYTES} bytes")
+        raise HostIOError(name, f"the action log is larger than {MAX_INPUT_BYTES} bytes")
     try:
         return parse_actions(data)
     except InputError as error:
@@ -288,7 +288,7 @@ def _stream_samples(
                 if on_truncated is not None and samples and isinstance(error, EOFError):
                     on_truncated(f"{name}: {_TRUNCATED}")
                     return
-                raise HostIOError(name, f"file is truncated or corrupt: {error}") from None
+                raise HostIOError(name, f"the file is truncated or corrupt: {error}") from None
             if not line:
                 return
             line_number += 1
@@ -296,11 +296,11 @@ def _stream_samples(
             problem = None
             needs = MissingInput.HIGHER_SIZE_LIMIT
             if len(line) > max_line_bytes:
-                problem = f"line is longer than {max_line_bytes} bytes"
+                problem = f"the line is longer than {max_line_bytes} bytes"
             elif size > limits.size:
-                problem = f"recording is larger than {limits.size} bytes"
+                problem = f"the recording is larger than {limits.size} bytes"
             elif line_number > limits.samples:  # blank lines also cost time
-                problem = f"more than {limits.samples} samples"
+                problem = f"the recording has more than {limits.samples} samples"
                 needs = MissingInput.HIGHER_SAMPLE_LIMIT
             if problem is not None:
                 raise MissingInputError(needs, problem).locate(source=name, line=line_number)
@@ -315,7 +315,7 @@ def _stream_samples(
                 if on_truncated is not None and samples > 1 and not line.endswith(b"\n"):
                     on_truncated(f"{name}: {_TRUNCATED}")
                     return
-                problem = "line is not valid JSON" if samples > 1 else _NO_RECORDING
+                problem = "the line is not valid JSON" if samples > 1 else _NO_RECORDING
                 raise InputError(problem, source=name, line=line_number) from None
 
 

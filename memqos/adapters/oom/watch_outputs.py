@@ -127,8 +127,8 @@ class WatchOutputs:
         seconds = self._seconds(now_ns)
         if seconds >= self._next_late_warning:
             self._next_late_warning = seconds + _LATE_WARNING_SECONDS
-            ticks = counted(missed, "tick")
-            self.log(Note(f"a cycle took longer than the sample interval and missed {ticks}"))
+            samples = counted(missed, "sample")
+            self.log(Note(f"a cycle took longer than the sample interval and missed {samples}"))
 
     def write_textfile(self) -> None:
         """Write the metrics to the textfile, if one is configured."""

@@ -134,7 +134,7 @@ class Watcher:
         yield from mglru_warnings(self.config, self._read_proc(MGLRU).get(MGLRU, ""))
         yield from peak_warnings(self.config, self._candidates())
         if self.guards.available_bytes is not None and self._available_bytes() is None:
-            yield Note("cannot read MemAvailable; the available-memory threshold is ignored")
+            yield Note("cannot read MemAvailable, so available memory will not prevent a kill")
         if self.guards.protected:
             yield from unknown_uid_warnings(
                 self.guards, [item.path for item in self._candidates()]

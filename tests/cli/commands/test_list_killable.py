@@ -41,8 +41,8 @@ def test_json_lists_pods_in_manifest_order(manifests: Path) -> None:
 
 def test_table_lists_pods_in_kill_order(manifests: Path) -> None:
     lines = memqos("list-killable", "-f", manifests).out.splitlines()
-    assert lines[3].split() == ["batch/job", "BestEffort", "-", "1"]
-    assert lines[4].split() == ["prod/db", "Guaranteed", "1Gi", "never"]
+    assert lines[4].split() == ["batch/job", "BestEffort", "-", "1"]
+    assert lines[5].split() == ["prod/db", "Guaranteed", "1Gi", "never"]
 
 
 @pytest.mark.parametrize(("strict", "cells"), [(False, ["by score"] * 2), (True, ["1", "1"])])
@@ -90,8 +90,7 @@ def test_failing_ranking_makes_eligibility_unknown(manifests: Path, tmp_path: Pa
     (row,) = (line for line in result.out.splitlines() if line.startswith("batch/job"))
     assert row.endswith(" unknown")
     assert "never" not in row
-    assert "might be killed: the ranking expression fails" in result.out
-    assert "batch/job The pod can be killed" not in unwrap(result.out)
+    assert "batch/job When the OOM trigger fires, this pod might be killed" in unwrap(result.out)
     pod = memqos(*arguments, "-o", "json").json["pods"][1]
     assert (pod["eligible"], pod["order"]) == (None, None)
 
@@ -100,7 +99,7 @@ def test_failing_ranking_without_protect_is_unknown(manifests: Path, tmp_path: P
     config = config_file(tmp_path, cgroupRankingExpression="double(memory_max.value())")
     result = memqos("list-killable", "-f", manifests, "--config", config)
     assert (result.code, result.out[:8]) == (3, "UNKNOWN:")
-    assert "The ranking expression fails for 1 pod." in unwrap(result.out)
+    assert "For 1 pod, the ranking expression fails" in unwrap(result.out)
 
 
 def test_namespace_in_path_gets_a_warning(manifests: Path, tmp_path: Path) -> None:

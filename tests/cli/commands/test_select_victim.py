@@ -63,7 +63,7 @@ def test_json_lists_the_victim_and_every_candidate(tree: Path) -> None:
 def test_highest_score_wins_without_class_order(tree: Path) -> None:
     result = memqos("select-victim", "--cgroup-root", tree, "--no-strict-class-order")
     assert result.code == 0
-    assert result.out.startswith("OK: the victim would be pod2.")
+    assert result.out.splitlines()[0].endswith("victim would be pod2.")
 
 
 def test_pod_list_names_the_victim_and_wide_shows_bytes(tree: Path) -> None:
@@ -196,9 +196,9 @@ def test_tree_without_pods_is_reported(tmp_path: Path) -> None:
     (service / "memory.current").write_text("4096\n")
     result = memqos("select-victim", "--cgroup-root", tmp_path)
     assert result.code == 0
-    assert "no pods found" in result.out
+    assert "no pods, because" in result.out
     watched = memqos("watch-oom", "--cgroup-root", tmp_path, "--once")
-    assert "no pods found" in watched.err
+    assert "no pods, because" in watched.err
 
 
 def test_talosctl_table_works_for_select_victim_but_not_for_audit() -> None:
@@ -272,15 +272,13 @@ def test_notes_of_the_configuration_appear_once_and_in_json(tree: Path, tmp_path
 def test_headline_does_not_single_out_a_tied_candidate(tree: Path) -> None:
     cgroup(tree / "kubepods/besteffort/pod4", memory_current="100", memory_max="max")
     result = memqos("select-victim", "--cgroup-root", tree)
-    assert result.out.startswith("OK: the victim would be one of 2 tied candidates, such as pod1.")
+    assert result.out.splitlines()[0].endswith("one of 2 tied cgroups, such as pod1.")
 
 
 def test_headline_says_that_the_trigger_never_fires(tree: Path) -> None:
     disabled = b"{apiVersion: v1alpha1, kind: OOMConfig, triggerExpression: 'false'}"
     result = memqos("select-victim", "--cgroup-root", tree, "--config", "-", stdin=disabled)
-    assert result.out.startswith(
-        "OK: the trigger never fires. If it did, the victim would be pod1"
-    )
+    assert result.out.startswith("OK: The trigger never fires, but the victim would be pod1")
 
 
 def test_piped_snapshot_is_read_without_proc(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -32,7 +32,7 @@ from tests.support.program import PROGRAM, memqos, run_program
 
 
 VICTIM = "kubepods/besteffort/pod1234abcd-0a01"
-FIRED = "FAIL: the OOM trigger fired in 2 of 2 cycles. Dry run: nothing was killed.\n"
+FIRED = "FAIL: The OOM trigger fired in 2 of 2 samples, but this dry run killed nothing.\n"
 
 
 @pytest.fixture
@@ -766,12 +766,12 @@ def test_reload_rejects_an_empty_file_but_accepts_a_machine_config(
         config.write_text("")
         process.send_signal(signal.SIGHUP)
         line = read_until(process, "keeping the previous configuration", err=True)
-        assert "no OOMConfig: found nothing" in line
+        assert "no OOMConfig in this input (found nothing)" in line
         config.write_text("{version: v1alpha1, machine: {}}")
         process.send_signal(signal.SIGHUP)
         read_until(process, "reloaded the configuration", err=True)
         line = read_until(process, "no OOMConfig in", err=True)
-        assert line.endswith("in this machine configuration: Talos' defaults apply\n")
+        assert line.endswith("in this machine configuration, so Talos' defaults apply\n")
 
 
 @pytest.mark.sweep
@@ -880,11 +880,11 @@ def test_watcher_collects_garbage_promptly(mount: Path, monkeypatch: pytest.Monk
 @pytest.mark.parametrize(
     ("trigger", "code", "verdict"),
     [
-        (STALLED, 0, "OK: the OOM trigger did not fire in 2 cycles.\n"),
+        (STALLED, 0, "OK: The OOM trigger did not fire in 2 samples.\n"),
         (
             "1 / int(memory_full_avg10) > 0",
             3,
-            "UNKNOWN: the OOM trigger could not be evaluated.\n",
+            "UNKNOWN: The OOM trigger could not be evaluated.\n",
         ),
     ],
 )

@@ -191,7 +191,8 @@ def test_large_unclassified_cgroup_warns() -> None:
     }
     (warning,) = select_victim_in_tree(parse_config(), tree).report.notes
     assert warning.message == (
-        "cgroup docker uses 7Mi but belongs to no class, so it is never killed; "
+        "cgroup docker uses 7Mi, but the OOM handler never kills it, because it belongs "
+        "to no class of pods or node services; "
         "look for a privileged pod that created it"
     )
     tree["docker"] = {"memory.current": str(4 << 20)}

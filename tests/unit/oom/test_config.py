@@ -133,13 +133,13 @@ def test_machine_config_without_oom_config_notes_the_defaults() -> None:
     config = parse_config([MACHINE, None, {"kind": "HostnameConfig"}])
     assert config.trigger.text == DEFAULT_TRIGGER
     (note,) = config.notes
-    assert note.message == "no OOMConfig in this machine configuration: Talos' defaults apply"
+    assert note.message.endswith("Talos' defaults apply")
 
 
 @pytest.mark.parametrize(
     ("documents", "message"),
     [
-        ([], "found nothing, expected kind: OOMConfig"),
+        ([], "found nothing.*kind: OOMConfig"),
         (["EARLYOOM_ARGS"], "found plain text"),
         ([[1]], "found a list"),
         ([{}], "found an empty object"),
@@ -150,7 +150,7 @@ def test_machine_config_without_oom_config_notes_the_defaults() -> None:
         ([MACHINE, {"kind": "OMMConfig"}], "check the spelling"),
         ([MACHINE, {"triggerExpression": "1+"}], "without a kind"),
         ([{"metadata": {"type": "OOMActions.talos.dev"}, "spec": {}}], "OOMActions"),
-        ([{"nodes": [{"patches": ["@./a/oom.yaml"]}]}], r"reference to the file \./a/oom\.yaml,"),
+        ([{"nodes": [{"patches": ["@./a/oom.yaml"]}]}], r"reference to the file \./a/oom\.yaml\)"),
         ([{"kind": "Cluster", "patches": [{"file": "a/oom.yaml"}]}], "file a/oom.yaml"),
     ],
 )
@@ -280,7 +280,7 @@ def test_older_talos_needs_both_expressions(version: str, has_bug: bool) -> None
     # An expression that is not set makes the handler fail.
     assert never == ([None, False, False] if has_bug else [False, False, None])
     (note,) = parse_config([alone]).notes
-    assert "before 1.13.6, ignores triggerExpression unless" in note.message
+    assert "before 1.13.6) ignores triggerExpression unless" in note.message
     assert parse_config([both]).notes == ()
     assert parse_config([alone], ranking="1.0").notes == ()
 

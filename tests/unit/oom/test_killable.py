@@ -47,7 +47,7 @@ def test_init_container_without_a_limit_makes_the_pod_killable() -> None:
     )
     assert (result.memory_max, result.eligible) == (None, True)
     assert "setup" in result.reason
-    assert result.remedy == "set a memory limit on setup"
+    assert result.remedy == "set a memory limit on container setup"
 
 
 def test_kill_order_follows_the_class_only_when_strict() -> None:

@@ -124,7 +124,7 @@ def test_summed_argument_overrides_detection() -> None:
 def test_missing_cgroups_warn_only_for_classes_in_use() -> None:
     tree = {"init.scope": FILES}
     pods, runtime = missing_cgroup_warnings(detect_layout(tree), tree)
-    assert pods.message.startswith("no pods found")
+    assert pods.message.startswith("found no pods")
     assert runtime.needs is MissingInput.RUNTIME_CGROUP
     assert list(missing_cgroup_warnings(detect_layout(tree), tree, {int(SYSTEM)})) == [pods]
     tree |= {POD: FILES, "runtime.slice": FILES}

@@ -80,7 +80,7 @@ def test_trigger_gets_the_expected_warnings(trigger: str, expected: set[str]) ->
 def test_warning_names_the_affected_branch() -> None:
     config = parse_config(trigger=f"{PRESSURE_RISES} && {COOL} || {PRESSURE_RISES}")
     (warning,) = lint_config(config)
-    assert warning.message.startswith(f"Branch 2 ({PRESSURE_RISES}): The handler can kill")
+    assert warning.message.endswith(f"branch 2 of the trigger ({PRESSURE_RISES}).")
 
 
 BEST_EFFORT = "(class == Besteffort ? 1.0 : 0.0)"

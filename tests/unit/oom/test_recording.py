@@ -62,7 +62,7 @@ def test_real_recording_triggers_at_the_known_samples(
 def test_second_trigger_soon_after_a_kill_gets_a_note() -> None:
     summary = summarize(run("starve-classic", summed=True))
     assert summary.outcomes["fire"] == 2
-    assert "1 trigger selected a pod that would already have been killed" in str(
+    assert "1 time and selected a pod that would already have been killed" in str(
         summary.report.notes
     )
     followed = summarize(run("starve-classic", summed=True, follow_kills=True))
@@ -74,7 +74,7 @@ def test_second_trigger_soon_after_a_kill_gets_a_note() -> None:
 
 def test_starved_node_without_a_trigger_gets_a_note() -> None:
     (note,) = summarize(run("mglru-silent")).report.notes
-    assert "never fires" in note.message
+    assert "did not fire" in note.message
     assert summarize(run("quiet")).report.notes == ()
 
 

@@ -5,38 +5,51 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from memqos.findings import Finding
-from memqos.oom.config import problem_position, single_expression_note
+from memqos.oom.config import single_expression_note
 from memqos.oom.config_check import ConfigCheck
 from memqos.rules.oom import KILLS_LIMITED, TRIGGER_CONSTANT
 from memqos_cli.output.model import Screen
 from memqos_cli.output.oom.labels import assumed_talos
+from memqos_cli.output.screen import sentence
 
 
 def config_screen(check: ConfigCheck, fail_on: Collection[str], *, talos: str) -> Screen:
     """Describe whether Talos accepts the configuration."""
-    failures = check.report.failures(fail_on)
-    if check.is_valid is None:
-        headline = "an expression uses CEL that memqos does not support."
-    elif not check.is_valid:
-        headline = f"the OOMConfig is invalid. Talos will reject {failures[0].setting or 'it'}."
-    elif check.config and not check.config.has_document:
-        outcome = f"and {failures[0].summary}" if failures else "so Talos' defaults apply"
-        headline = f"there is no OOMConfig, {outcome}."
-    elif failures:
-        headline = f"Talos accepts the OOMConfig, but {failures[0].summary}."
-    else:
-        headline = "the OOMConfig is valid."
     assumed = assumed_talos(check.talos) if check.depends_on_version else ""
     ignored = check.config.ignored_field if check.config else None
     return Screen(
-        headline=headline,
+        headline=_headlines(check, fail_on),
         assumed=assumed,
         always_shown=[KILLS_LIMITED.code, TRIGGER_CONSTANT.code],
         describe=_describe,
-        scope="" if assumed else talos,
+        scope="" if assumed else f"the OOM configuration for {talos}",
         shown_notes=[single_expression_note(ignored)] if ignored else [],  # It is a finding.
     )
 
 
+def _headlines(check: ConfigCheck, fail_on: Collection[str]) -> list[str]:
+    failures = check.report.failures(fail_on)
+    if check.is_valid is None:
+        if all("undeclared" in finding.evidence for finding in check.report.findings):
+            return ["The OOMConfig uses a name that memqos does not know."]
+        return ["The OOMConfig uses a CEL feature that memqos does not support."]
+    if not check.is_valid:
+        return [
+            f"Talos will reject the OOMConfig because {subject} is invalid."
+            for subject in (failures[0].setting, "it")
+            if subject
+        ]
+    is_absent = check.config and not check.config.has_document
+    if failures:
+        start = "There is no OOMConfig, and" if is_absent else "Talos accepts the OOMConfig, but"
+        return [f"{start} {failures[0].summary}.", sentence(failures[0].summary)]
+    if is_absent:
+        return ["There is no OOMConfig, so Talos' defaults apply."]
+    return ["The OOMConfig is valid."]
+
+
 def _describe(finding: Finding) -> tuple[str, str]:
-    return problem_position(finding), finding.message
+    subject, evidence = finding.setting or "", finding.evidence
+    if "line" in evidence:
+        subject += f" (line {evidence['line']}, column {evidence['column']})"
+    return subject, finding.message

@@ -5,43 +5,48 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from memqos._util import counted
-from memqos.findings import Finding
+from memqos.findings import Finding, Status
 from memqos.oom.killable import KillablePod, KillablePods, kill_order
 from memqos.quantity import format_size
 from memqos.rules.oom import PROTECTED_POD_KILLABLE
-from memqos_cli.output.model import Screen
+from memqos_cli.output.model import Output, Screen
 from memqos_cli.output.oom.labels import class_label
 from memqos_cli.output.screen import paragraph
 from memqos_cli.output.terminal import table
 
 
-def killable_screen(result: KillablePods, *, talos: str, assumed: str, is_wide: bool) -> Screen:
+def killable_screen(result: KillablePods, output: Output, *, talos: str, assumed: str) -> Screen:
     """List the pods in the order in which they would be killed, as far as it is known."""
+    status = result.report.status(output.fail_on)
+    total = _count_killable(result.pods)
     return Screen(
-        headline=_headline(result),
+        headline=total if status is Status.OK else _problem_headline(result, status),
+        caveat="" if status is Status.OK else total,
         assumed=assumed,
-        body=_table(sorted(result.pods, key=kill_order), is_wide=is_wide)
+        body=_table(sorted(result.pods, key=kill_order), is_wide=output.is_wide)
         + _explain_ties(result.pods),
         describe=_describe,
         groups_findings=True,
-        scope="" if assumed else talos,
+        scope="" if assumed else f"{counted(len(result.pods), 'pod')} for {talos}",
     )
 
 
-def _headline(result: KillablePods) -> str:
-    violations = [item for item in result.report.findings if item.rule is PROTECTED_POD_KILLABLE]
-    if len(violations) == 1:
-        return f"the protected pod {_describe(violations[0])[0]} could be killed."
-    if violations:
-        return f"{len(violations)} protected pods could be killed."
-    pods = result.pods
+def _problem_headline(result: KillablePods, status: Status) -> str | None:
+    """Return the headline of a check that did not pass, or None to describe its first failure."""
+    if status is Status.UNKNOWN:
+        return "memqos cannot tell for every pod whether Talos can kill it."
+    violations = sum(item.rule is PROTECTED_POD_KILLABLE for item in result.report.findings)
+    return f"{violations} pods that must be protected could be killed." if violations > 1 else None
+
+
+def _count_killable(pods: Sequence[KillablePod]) -> str:
     total = counted(len(pods), "pod")
     if nodes := {pod.node for pod in pods if pod.node}:
         total += f" on {counted(len(nodes), 'node')}"
-    text = f"{sum(pod.eligible is True for pod in pods)} of {total} can be killed."
+    text = f"{sum(pod.eligible is True for pod in pods)} of {total} can be killed by Talos"
     if unknown := sum(pod.eligible is None for pod in pods):
-        text += f" The ranking expression fails for {counted(unknown, 'pod')}."
-    return text
+        text += f", and the result is unknown for {counted(unknown, 'pod')}"
+    return f"{text}."
 
 
 def _table(pods: Sequence[KillablePod], *, is_wide: bool) -> str:
@@ -67,8 +72,8 @@ def _explain_ties(pods: Sequence[KillablePod]) -> str:
     if len(set(orders)) == len(orders):
         return ""
     return "\n" + paragraph(
-        "Where KILL ORDER is the same, the highest score goes first. "
-        "To see the scores, run memqos select-victim."
+        "Among pods with the same KILL ORDER, Talos first kills the one that gets the highest "
+        "score from cgroupRankingExpression. To see the scores, run 'memqos select-victim'."
     )
 
 

@@ -11,18 +11,18 @@ from memqos.findings import Note
 from memqos.quantity import format_bytes
 from memqos.versions import assumed_talos_version
 from memqos_cli.output.advice import note_text
-from memqos_cli.output.screen import paragraph
+from memqos_cli.output.screen import paragraph, sentence
 
 
 _SHORT_UID_LENGTH = 13
 _LISTED_VICTIMS = 2
+#: Explains the SCORE column of a table.
+SCORE_LEGEND = "SCORE is the result of cgroupRankingExpression."
 
 
 def notes_text(notes: Iterable[Note]) -> str:
     """Format each note as a paragraph."""
-    return "".join(
-        paragraph(f"Note: {note_text(note).removesuffix('.')}.", hanging=2) for note in notes
-    )
+    return "".join(paragraph(f"Note: {sentence(note_text(note))}", hanging=2) for note in notes)
 
 
 def class_label(oom_class: OOMClass) -> str:

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from memqos._util import counted
+from memqos._util import counted, join_words
 from memqos.cgroup.paths import pod_uid
 from memqos.core import OOMClass
 from memqos.core._expression import NEVER_NS, SINCE_TRIGGER
@@ -19,11 +19,11 @@ from memqos.oom.replay_results import ActionsResult, RecordingResult, Replay
 from memqos.quantity import format_size
 from memqos_cli.output.model import Screen
 from memqos_cli.output.oom.labels import (
+    SCORE_LEGEND,
     cgroup_label,
     class_label,
     notes_text,
     score_label,
-    victims_text,
 )
 from memqos_cli.output.screen import paragraph, sections
 from memqos_cli.output.terminal import table, utc
@@ -31,6 +31,23 @@ from memqos_cli.output.terminal import table, utc
 
 _WITH_VICTIM = (ActionOutcome.KILLED, ActionOutcome.PARTLY_KILLED, ActionOutcome.DRY_RUN)
 _MAX_ACTION_ROWS = 10
+# Each phrase follows "The trigger".
+_TRIGGER_RESULTS: Mapping[str, str] = {
+    CycleOutcome.FIRE: "fired",
+    CycleOutcome.NO_FIRE: "did not fire",
+    CycleOutcome.EVAL_ERROR: "could not be evaluated",
+    CycleOutcome.COLLECT_ERROR: "had incomplete pressure data",
+}
+# Each phrase describes the victim. Any other outcome is shown as it appears in the log.
+_VICTIM_RESULTS: Mapping[str, str] = {
+    ActionOutcome.DRY_RUN: "not killed in a dry run",
+    ActionOutcome.INHIBITED: "kill skipped",
+    ActionOutcome.PARTLY_KILLED: "partly killed",
+    ActionOutcome.EMPTY: "already empty",
+    ActionOutcome.GONE: "removed or changed",
+    ActionOutcome.REFUSED: "kill refused",
+    ActionOutcome.FAILED: "kill failed",
+}
 
 
 def replay_screen(
@@ -43,37 +60,32 @@ def replay_screen(
 ) -> Screen:
     """Lay out one replay, or a comparison of the current and proposed configurations."""
     replays = result.replays
-    counts = [counted(len(replay.summary.fires), "time") for replay in replays]
-    verdict = f"the trigger would fire {counts[0]}"
-    titles, qualifiers = [""], [""]
+    titles = [""]
     if len(replays) > 1:
-        verdict += f" (current) and {counts[1]} (proposed)"
         titles = ["Current configuration (A):\n", "Proposed configuration (B):\n"]
-        qualifiers = [" (current)", " (proposed)"]
-    if not any(replay.summary.report.is_conclusive for replay in replays):
-        verdict = "the trigger could not be evaluated for any sample"
-    elif not all(replay.summary.report.is_conclusive for replay in replays):
-        verdict = "one of the triggers could not be evaluated for any sample"
-    elif any(step.error for replay in replays for step in replay.steps):
-        verdict += ", but some samples were skipped"
-    victims = "".join(
-        victims_text((cgroup_label(path, pod_names) for path in replay.summary.victims), qualifier)
-        for qualifier, replay in zip(qualifiers, replays)
-    )
-    sources = replays[0].summary.sources
-    cgroups = [
-        f"{', '.join(sources[oom_class]) or 'none'} ({oom_class.label})"
+    system, runtime = (
+        ", ".join(replays[0].summary.sources[oom_class]) or "none"
         for oom_class in (OOMClass.SYSTEM, OOMClass.PODRUNTIME)
-    ]
+    )
     bodies = (
         title + _replay_section(replay, pod_names, is_wide=is_wide)
         for title, replay in zip(titles, replays)
     )
     cut = [note for note in result.report.notes if note == result.truncation]
-    version = "" if assumed else f"{talos}. "
-    scope = paragraph(f"{version}Cgroups: {'; '.join(cgroups)}", hanging=2)
+    scope = paragraph(f"Cgroups in the System class (node services): {system}", hanging=2)
+    scope += paragraph(
+        f"Cgroups in the Podruntime class (kubelet and runtime): {runtime}", hanging=2
+    )
+    if any(replay.summary.fires for replay in replays):
+        scope = paragraph(SCORE_LEGEND) + scope
+    if not assumed:
+        scope += paragraph(f"This result is for {talos}.")
+    is_partial = result.report.is_conclusive and any(
+        step.error for replay in replays for step in replay.steps
+    )
     return Screen(
-        headline=_ignored_text(result.configs) or f"{verdict}.{victims}",
+        headline=_ignored_headlines(result.configs) or _replay_headlines(result, pod_names),
+        caveat="This result leaves out samples that could not be evaluated." if is_partial else "",
         assumed=assumed,
         body=sections(*bodies),
         closing=notes_text(cut) + scope,
@@ -90,11 +102,31 @@ def _notes(report: Report) -> list[Note]:
     return [note for note in report.notes if not note.is_detail]
 
 
-def _ignored_text(configs: Sequence[OOMConfig]) -> str:
-    """Return the verdict if Talos ignores an expression of the proposed configuration."""
+def _ignored_headlines(configs: Sequence[OOMConfig]) -> list[str]:
+    """Return the headlines if Talos ignores an expression of the proposed configuration."""
     if len(configs) > 1 and (field := configs[1].ignored_field):
-        return f"the proposed {field} does not work on Talos {configs[1].talos.version}."
-    return ""
+        return [
+            f"The proposed {field} does not work on Talos {configs[1].talos.version}.",
+            f"This Talos version ignores the proposed {field}.",
+        ]
+    return []
+
+
+def _replay_headlines(result: RecordingResult, pod_names: Mapping[str, str]) -> list[str]:
+    current, *proposed = (counted(len(item.summary.fires), "time") for item in result.replays)
+    if not result.report.is_conclusive:
+        subject = "each" if proposed else "the"
+        return [f"memqos cannot tell whether {subject} OOM trigger would fire."]
+    if proposed:
+        return [
+            f"The current OOM trigger would fire {current}, and the proposed one {proposed[0]}.",
+            f"The proposed trigger would fire {proposed[0]} instead of {current}.",
+        ]
+    start = f"The OOM trigger would fire {current}"
+    paths = dict.fromkeys(result.replays[0].summary.victims)
+    if victims := [cgroup_label(path, pod_names) for path in paths]:
+        return [f"{start} and kill {join_words(victims)}.", f"{start}."]
+    return [f"{start} during this recording."]
 
 
 def _replay_section(replay: Replay, pod_names: Mapping[str, str], *, is_wide: bool) -> str:
@@ -103,13 +135,16 @@ def _replay_section(replay: Replay, pod_names: Mapping[str, str], *, is_wide: bo
     uids = {pod_uid(step.victim.path) for step in fired if step.victim}
     if not is_wide and any(uid and uid not in pod_names for uid in uids):
         message = (
-            "a victim is not in the pod list; pass a list from the time of the recording"
+            "a victim is not in the pod list, so pass a list from the time of the recording"
             if pod_names
-            else "a recording has only pod UIDs; pass a pod list with -f to show names"
+            else "a recording has only pod UIDs, so pass a pod list with -f to show names"
         )
         notes.append(Note(message))
     summary = replay.summary
-    outcomes = ", ".join(f"{count} {name}" for name, count in summary.outcomes.items())
+    outcomes = [
+        f"{_TRIGGER_RESULTS[name]} in {counted(count, 'sample')}"
+        for name, count in summary.outcomes.items()
+    ]
     # By default, show each combination of true clauses only once.
     first_by_clauses: dict[tuple[str, ...], Step] = {}
     for step in fired:
@@ -119,7 +154,7 @@ def _replay_section(replay: Replay, pod_names: Mapping[str, str], *, is_wide: bo
         _trigger_table(fired, pod_names, is_wide=is_wide) if fired else "",
         *(_step_text(step, pod_names) for step in detailed),
         notes_text((*notes, *_notes(summary.report)))
-        + f"{counted(summary.steps, 'sample')}: {outcomes}",
+        + paragraph(f"The trigger {join_words(outcomes)}."),
     )
 
 
@@ -134,7 +169,7 @@ def _trigger_table(steps: Sequence[Step], pod_names: Mapping[str, str], *, is_wi
                 name += " (not killed)"
         score = score_label(victim.score if victim else None, exact=is_wide)
         rows.append((_time(step), name, score, format_size(step.available_bytes, exact=is_wide)))
-    return table(("TIME", "VICTIM", "SCORE", "AVAILABLE"), rows, align_right=(2, 3))
+    return table(("TIME", "VICTIM", "SCORE", "AVAILABLE MEMORY"), rows, align_right=(2, 3))
 
 
 def _time(step: Step) -> str:
@@ -144,12 +179,13 @@ def _time(step: Step) -> str:
 
 
 def _step_text(step: Step, pod_names: Mapping[str, str]) -> str:
-    text = f"Trigger clauses at {_time(step)}:\n{_clause_lines(step)}"
+    text = f"Conditions of the trigger at {_time(step)}:\n{_clause_lines(step)}"
     exempt = step.spared
     if exempt is not None and exempt.memory_current:
         usage = format_size(exempt.memory_current)
         text += paragraph(
-            f"Largest exempt candidate: {cgroup_label(exempt.path, pod_names)} ({usage})", 2
+            "The largest pod that was exempt from being killed was "
+            f"{cgroup_label(exempt.path, pod_names)} ({usage})."
         )
     return text
 
@@ -170,21 +206,13 @@ def actions_screen(
     With `is_detailed`, also show the clauses and variables of each trigger for each entry.
     """
     actions, results = result.actions, result.cycles
-    current, *proposed = _count_fires(results) or ["0"]
-    failures = sum(any(cycle.error for cycle in cycles) for cycles in results)
-    verdict = f"the trigger would fire for {current} of {counted(len(actions), 'logged action')}"
-    verdict += f" (current) and {proposed[0]} of {len(actions)} (proposed)." if proposed else "."
-    if failures and failures == len(actions):
-        verdict = "the trigger could not be evaluated for any logged action."
-    elif failures:
-        verdict += f" Evaluation failed for {counted(failures, 'action')}."
-    victims = (_victim_name(item, pod_names) for item in actions if item.outcome in _WITH_VICTIM)
-    verdict += victims_text(filter(None, victims), " in the log")
     details = (_action_text(action, cycles, pod_names) for action, cycles in zip(actions, results))
-    totals = _action_table(result, pod_names, ("CURRENT", "PROPOSED") if proposed else ("FIRES",))
+    titles = ("CURRENT FIRES", "PROPOSED FIRES") if len(result.configs) > 1 else ("WOULD FIRE",)
+    totals = _action_table(result, pod_names, titles)
     notes = _notes(result.report)
     return Screen(
-        headline=_ignored_text(result.configs) or verdict,
+        headline=_ignored_headlines(result.configs) or _action_headline(result),
+        caveat=_current_total(result),
         assumed=assumed,
         body=sections(totals, *details) if is_detailed else totals,
         closing=notes_text(notes),
@@ -192,6 +220,24 @@ def actions_screen(
         has_summary=False,
         shown_notes=notes,
     )
+
+
+def _action_headline(result: ActionsResult) -> str:
+    if failures := sum(any(cycle.error for cycle in cycles) for cycles in result.cycles):
+        total = counted(len(result.actions), "OOM action")
+        return f"The trigger could not be evaluated for {failures} of {total}."
+    *current, fires = _count_fires(result.cycles) or ["0"]
+    subject = "The proposed trigger" if current else "The trigger"
+    total = counted(len(result.actions), "recorded OOM action")
+    return f"{subject} would fire for {fires} of {total}."
+
+
+def _current_total(result: ActionsResult) -> str:
+    """Return the count that a proposed trigger is compared with, as a sentence."""
+    counts = _count_fires(result.cycles)
+    if len(counts) < 2 or not result.report.is_conclusive:
+        return ""
+    return f"The current trigger would fire for {counts[0]} of {len(result.actions)}."
 
 
 def _count_fires(results: Sequence[Sequence[Cycle]]) -> list[str]:
@@ -214,7 +260,7 @@ def _action_table(
         if action.outcome == ActionOutcome.NONE:
             victim = "no eligible pod"
         elif action.outcome not in _WITH_VICTIM:
-            victim = f"{victim or 'cgroup'} ({action.outcome})"
+            victim = f"{victim or 'a cgroup'} ({_victim_result(action)})"
         groups[action.node or "-", victim or "-"].append(cycles)
     by_count = sorted(groups.items(), key=lambda group: len(group[1]), reverse=True)
     shown, others = by_count[:_MAX_ACTION_ROWS], by_count[_MAX_ACTION_ROWS:]
@@ -222,7 +268,11 @@ def _action_table(
         rest = [cycles for _, results in others for cycles in results]
         shown.append((("-", f"{len(others)} more"), rest))
     rows = ((*names, str(len(results)), *_count_fires(results)) for names, results in shown)
-    return table(("NODE", "VICTIM", "ACTIONS", *titles), rows, align_right=(2, 3, 4))
+    return table(("NODE", "RECORDED VICTIM", "ACTIONS", *titles), rows, align_right=(2, 3, 4))
+
+
+def _victim_result(action: ActionRecord) -> str:
+    return _VICTIM_RESULTS.get(action.outcome, action.outcome)
 
 
 def _victim_name(action: ActionRecord, pod_names: Mapping[str, str]) -> str:
@@ -238,17 +288,24 @@ def _action_text(
     victim = ", ".join(action.processes[:3]) or "no process"
     if action.path:
         victim = cgroup_label(action.path, pod_names, full_uid=True)
-    outcome = "no eligible pod" if action.outcome == "none" else f"{action.outcome} {victim}"
+    outcome = (
+        "no eligible pod"
+        if action.outcome == "none"
+        else f"selected {victim} ({_victim_result(action)})"
+    )
     if action.outcome == "empty" and not action.path:
         outcome = "chose a cgroup that was already empty"
     node = "" if action.node is None else f" on {action.node}"
     text = paragraph(
-        f"Action {action.id}{node}: {outcome} (score {score_label(action.score)})", hanging=4
+        f"Action {action.id}{node}: {outcome}, score {score_label(action.score)}", hanging=4
     )
-    titles = ("Current trigger", "Proposed trigger") if len(cycles) > 1 else ("Trigger",)
+    titles = ("current trigger", "proposed trigger") if len(cycles) > 1 else ("trigger",)
     for title, cycle in zip(titles, cycles):
         error = "" if cycle.error is None else f" ({cycle.error})"
-        text += paragraph(f"{title}: {cycle.outcome}{error}", 2) + _clause_lines(cycle)
+        text += paragraph(
+            f"In the replay, the {title} {_TRIGGER_RESULTS[cycle.outcome]}{error}.", 2
+        )
+        text += _clause_lines(cycle)
         for name, value in cycle.values.items():
             text += paragraph(f"{name} = {_format_variable(name, value)}", 4, hanging=2)
     return text

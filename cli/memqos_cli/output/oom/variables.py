@@ -12,12 +12,16 @@ from memqos_cli.output.terminal import table
 def names_text(names: Mapping[str, Any]) -> str:
     """Format the result of `expression_names` as tables."""
     functions = [
-        paragraph(f"Trigger function: {function['signature']}: {function['help']}", hanging=2)
+        paragraph(f"Trigger function: {function['signature']} ({function['help']})", hanging=2)
         for function in names["triggerFunctions"]
     ]
     return sections(
         _variable_table("TRIGGER VARIABLE", names["triggerVariables"]),
-        paragraph("qos_* variables are indexed by QoS class. Other variables are node-wide."),
+        paragraph(
+            "The qos_* variables have one value for each class, as in qos_memory_current[System]. "
+            "The other variables are node-wide. PSI (pressure stall information) measures the "
+            "time in which some tasks (some) or all tasks (full) waited for memory."
+        ),
         _variable_table("RANKING VARIABLE", names["rankingVariables"]),
         _constant_table("CLASS", names["classes"]),
         _constant_table("UNIT", names["units"]),

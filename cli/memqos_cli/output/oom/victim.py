@@ -11,6 +11,7 @@ from memqos.oom.selection import VictimSelection
 from memqos.quantity import format_size
 from memqos_cli.output.model import Screen
 from memqos_cli.output.oom.labels import (
+    SCORE_LEGEND,
     cgroup_label,
     class_label,
     notes_text,
@@ -22,12 +23,12 @@ from memqos_cli.output.terminal import table
 
 _STATUS = {
     Eligibility.ELIGIBLE: "eligible",
-    Eligibility.LIMITED: "has limit",
+    Eligibility.LIMITED: "exempt (has limit)",
     Eligibility.NOT_POSITIVE: "exempt",
-    Eligibility.CLASS_IGNORED: "ignored",
-    Eligibility.ERROR: "error",
+    Eligibility.CLASS_IGNORED: "class is ignored",
+    Eligibility.ERROR: "ranking failed",
     Eligibility.NEVER: "protected",
-    Eligibility.OTHER_CLASS: "higher class",
+    Eligibility.OTHER_CLASS: "eligible later",
 }
 
 
@@ -44,36 +45,53 @@ def selection_screen(
     `pod_names` maps pod UIDs to pod names. `can_fire` is false if the trigger is always false.
     """
     eligible = sum(item.eligible for item in selection.scored)
-    summary = f"{talos}, {counted(len(selection.scored), 'candidate')}, {eligible} eligible"
-    verdict = "no victim. No cgroup is eligible."
-    if not selection.report.is_conclusive:
-        verdict = "the ranking could not be evaluated."
-    reason = ""
-    if victim := selection.victim:
-        name = cgroup_label(victim.path, pod_names, full_uid=True)
-        if selection.tied:
-            name = f"one of {len(selection.tied) + 1} tied candidates, such as {name}"
-        condition = "" if can_fire else "the trigger never fires. If it did, "
-        verdict = f"{condition}the victim would be {name}."
-        reason = paragraph(_reason(selection))
+    summary = (
+        f"memqos ranked {counted(len(selection.scored), 'cgroup')} for {talos}, "
+        f"and found {eligible} eligible."
+    )
     notes = [note for note in selection.report.notes if not note.is_detail]
     return Screen(
-        headline=verdict,
+        headline=_headlines(selection, pod_names, can_fire=can_fire),
         body=_table(selection, pod_names, is_wide=is_wide),
-        closing=sections(notes_text(notes), reason + paragraph(summary)),
+        closing=sections(notes_text(notes), _reason(selection) + paragraph(summary)),
         has_summary=False,
         shown_notes=notes,
     )
 
 
+def _headlines(
+    selection: VictimSelection, pod_names: Mapping[str, str], *, can_fire: bool
+) -> list[str]:
+    if not selection.report.is_conclusive:
+        return ["memqos cannot tell which pod the OOM handler would kill."]
+    if selection.victim is None:
+        return ["The OOM handler would find no eligible cgroup to kill."]
+    name = cgroup_label(selection.victim.path, pod_names, full_uid=True)
+    names = [name, cgroup_label(selection.victim.path, pod_names), "the first cgroup below"]
+    if selection.tied:
+        tied = f"one of {len(selection.tied) + 1} tied cgroups"
+        names = [f"{tied}, such as {name}", tied]
+    starts = (
+        ["If the OOM trigger fired now, the victim would be", "The OOM victim would be"]
+        if can_fire
+        else ["The trigger never fires, but the victim would be"]
+    )
+    return [f"{start} {victim}." for victim in names for start in starts]
+
+
 def _reason(selection: VictimSelection) -> str:
-    scope = "in the lowest eligible class" if selection.strict else "across all classes"
-    text = f"The victim has the highest score {scope}."
+    if selection.victim is None:
+        return ""
+    text = (
+        "A lower QoS class is killed first, and within a class, the highest score is killed first."
+        if selection.strict
+        else "The victim has the highest score across all classes."
+    )
     if any(item.candidate.is_protected for item in selection.scored):
         text += " Protected cgroups were skipped."
     if selection.tied:
-        text += f" Talos chooses at random among {len(selection.tied) + 1} tied candidates."
-    return text
+        text += f" Talos chooses at random among {len(selection.tied) + 1} tied cgroups."
+    return paragraph(f"{SCORE_LEGEND} {text}")
 
 
 def _table(selection: VictimSelection, pod_names: Mapping[str, str], *, is_wide: bool) -> str:

@@ -77,15 +77,15 @@ class Console:
         self._print(f"{_format_action(action, pod_names)}\n")
 
     def show_verdict(self, status: Status, counters: Counters, cycles: int, *, kill: bool) -> None:
-        """Print the verdict for a run of `cycles` cycles."""
+        """Print the result of a run of `cycles` cycles."""
         fires = counters.cycles[CycleOutcome.FIRE]
-        suffix = "" if kill else " Dry run: nothing was killed."
+        suffix = "" if kill else ", but this dry run killed nothing"
         texts = {
-            Status.FAIL: f"fired in {fires} of {cycles} cycles.{suffix}",
+            Status.FAIL: f"fired in {fires} of {cycles} samples{suffix}.",
             Status.UNKNOWN: "could not be evaluated.",
-            Status.OK: f"did not fire in {cycles} cycles.",
+            Status.OK: f"did not fire in {cycles} samples.",
         }
-        self._print(status_line(status, f"the OOM trigger {texts[status]}"))
+        self._print(status_line(status, f"The OOM trigger {texts[status]}"))
 
     def _print(self, text: str) -> None:
         try:
@@ -121,4 +121,6 @@ def _format_action(action: ActionRecord, pod_names: Mapping[str, str] | None) ->
         return f"trigger fired: {verb} {victim}"
     processes = counted(len(action.processes), "process")
     error = "" if action.error is None else f": {printable(action.error)}"
+    if action.outcome not in (ActionOutcome.KILLED, ActionOutcome.PARTLY_KILLED):
+        return f"trigger fired: could not kill {victim} [{action.outcome}]{error}"
     return f"trigger fired: {action.outcome} {victim}, {processes} gone{error}"

@@ -53,11 +53,11 @@ def test_invalid_expression_shows_a_hint_and_a_caret(tmp_path: Path) -> None:
     path = config_file(tmp_path, triggerExpression="memory_ful_avg10 > 12.0")
     result = memqos("check-oom-config", path)
     assert result.code == 1
-    assert "did you mean memory_full_avg10?" in unwrap(result.out)
+    assert "Did you mean memory_full_avg10?" in unwrap(result.out)
     assert "\n  | memory_ful_avg10 > 12.0\n  | ^\n" in result.out
     path = config_file(tmp_path, triggerExpression="memory_full_avg10 > 12")
     result = memqos("check-oom-config", path)
-    assert "write a number with a decimal point, such as 12.0" in unwrap(result.out)
+    assert "Write a number with a decimal point, such as 12.0" in unwrap(result.out)
     assert " | memory_full_avg10 > 12\n  | ..................^\n" in result.out
 
 
@@ -93,23 +93,23 @@ def test_foreign_syntax_suggests_the_cel_equivalent(
     expression: str, right: str, tmp_path: Path
 ) -> None:
     result = memqos("check-oom-config", config_file(tmp_path, triggerExpression=expression))
-    assert f"; write {right}" in unwrap(result.out)
+    assert f". Write {right}" in unwrap(result.out)
 
 
 @pytest.mark.parametrize(
     ("field", "expression", "hint"),
     [
-        ("triggerExpression", "False", "did you mean false?"),
+        ("triggerExpression", "False", "Did you mean false?"),
         ("triggerExpression", "class == Burstable", "only in cgroupRankingExpression"),
         ("triggerExpression", "swap_free < 9u", "Talos has no swap variables"),
         ("cgroupRankingExpression", "memory_full_avg10", "only in triggerExpression"),
-        ("cgroupRankingExpression", "0", "write a number with a decimal point"),
+        ("cgroupRankingExpression", "0", "Write a number with a decimal point"),
         (
             "cgroupRankingExpression",
             "{System: 0, Burstable: 1.0}[class]",
             "with a decimal point",
         ),
-        ("cgroupRankingExpression", "double(memory_peak)", "write NAME.orValue(0u)"),
+        ("cgroupRankingExpression", "double(memory_peak)", "Write NAME.orValue(0u)"),
         ("cgroupRankingExpression", "double(memory_peak.orValue(0))", "NAME.orValue(0u)"),
     ],
 )
@@ -144,7 +144,7 @@ def test_invalid_config_reports_each_error_with_its_position(tmp_path: Path) -> 
     assert any(field == "triggerExpression" for field, _ in actual)
     text = memqos("check-oom-config", path)
     assert text.code == 1
-    assert "cgroupRankingExpression:1:1\n  The OOM cgroup scoring" in text.out
+    assert "cgroupRankingExpression (line 1, column 1) The OOM cgroup" in unwrap(text.out)
 
 
 def test_warnings_exit_0_by_default(tmp_path: Path) -> None:
@@ -165,7 +165,7 @@ def test_warning_has_a_line_and_fails_at_the_threshold(
     path.write_text("apiVersion: v1alpha1\nkind: OOMConfig\ntriggerExpression: 'true'\n")
     result = memqos("check-oom-config", path, "--fail-on", threshold)
     assert result.code == code
-    assert result.out.startswith("FAIL: " if code else "OK: ")
+    assert result.out.startswith("FAIL: " if code else "WARNING: ")
     assert f"{path}:3: warning[trigger-constant]" in unwrap(result.out)
 
 
@@ -203,13 +203,13 @@ def test_malformed_yaml_exits_3(tmp_path: Path, text: str) -> None:
     ("name", "code", "text"),
     [
         ("config-fetched.yaml", 0, "The trigger never fires"),
-        ("config-fetched-invalid.yaml", 1, "write a number with a decimal point, such as 12.0"),
+        ("config-fetched-invalid.yaml", 1, "Write a number with a decimal point, such as 12.0"),
         ("config-without-kind.yaml", 3, "add kind: OOMConfig"),
         ("config-kind-misspelt.yaml", 3, "found kind 'OomConfig', expected OOMConfig"),
-        ("nohang.conf", 3, "expected kind: OOMConfig"),
-        ("earlyoom", 3, "expected kind: OOMConfig"),
-        ("config-patch-delete.yaml", 0, "removes the OOMConfig: Talos' defaults apply"),
-        ("config-branch-without-cooldown.yaml", 0, "[no-cool-down] triggerExpression Branch 1"),
+        ("nohang.conf", 3, "a document with kind: OOMConfig"),
+        ("earlyoom", 3, "a document with kind: OOMConfig"),
+        ("config-patch-delete.yaml", 0, "removes the OOMConfig, so Talos' defaults apply"),
+        ("config-branch-without-cooldown.yaml", 0, "pressure. This applies to branch 1"),
         ("config-score-infinite.yaml", 0, "score-infinite"),
         ("config-short-cooldown.yaml", 0, "short-cool-down"),
         ("config-short-cooldown.yaml", 0, "kills-limited"),
@@ -224,11 +224,12 @@ def test_reported_config_gets_the_expected_verdict(name: str, code: int, text: s
 def test_absent_config_is_not_called_valid(tmp_path: Path) -> None:
     machine = b"version: v1alpha1\nmachine: {type: worker}\n"
     result = memqos("check-oom-config", "-", stdin=machine)
-    assert result.out.startswith("OK: there is no OOMConfig, so Talos' defaults apply.")
+    assert result.out.startswith("OK: There is no OOMConfig, so Talos' defaults apply.")
     strict = ("--talos-version", "1.13.9", "--fail-on", "root-pressure")
     result = memqos("check-oom-config", "-", *strict, stdin=machine)
-    assert result.out.startswith("FAIL: there is no OOMConfig, and ")
+    assert (result.code, "default expression" in unwrap(result.out)) == (1, True)
+    assert not re.search("is valid|accepts the OOMConfig", result.out)
     patch = config_file(tmp_path, sampleInterval="1s")
     result = memqos("check-oom-config", "-", "--config-patch", patch, stdin=machine)
-    assert result.out.startswith("OK: the OOMConfig is valid.")
+    assert result.out.startswith("OK: The OOMConfig is valid.")
     assert "defaults apply" not in result.err

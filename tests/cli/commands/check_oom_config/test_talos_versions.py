@@ -33,6 +33,16 @@ def test_unsupported_expression_exits_3_with_a_caret(command: str) -> None:
     assert "invalid" not in result.out + result.err
 
 
+@pytest.mark.parametrize(
+    ("trigger", "cause"), [("swap_free_percent < 5.0", "a name"), ("type(1) == int", "CEL")]
+)
+def test_headline_tells_an_unknown_name_from_unsupported_cel(trigger: str, cause: str) -> None:
+    result = memqos(
+        "check-oom-config", "-", "--talos-version=1.16.0", stdin=config(trigger).encode()
+    )
+    assert re.findall("a name|CEL", result.out.splitlines()[0]) == [cause]
+
+
 def test_invalid_ranking_outweighs_unsupported_trigger() -> None:
     result = check(config("type(1) == int", "0"))
     assert (result.code, result.json["valid"]) == (1, False)
@@ -158,7 +168,10 @@ def test_verdict_names_a_decisive_assumed_release(
     text: str, options: list[str], assumed: list[str]
 ) -> None:
     result = memqos("check-oom-config", "-", *options, stdin=text.encode())
-    assert (result.code, re.findall(r"Assumed: Talos (\S+)\.", result.out)) == (0, assumed)
+    assert (result.code, re.findall(r"This result assumes Talos (\S+)\.", result.out)) == (
+        0,
+        assumed,
+    )
 
 
 @pytest.mark.parametrize(("version", "upgrade"), [("1.12.1", True), ("1.12.2", False)])

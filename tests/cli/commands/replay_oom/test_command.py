@@ -22,7 +22,7 @@ def test_recorded_storm_triggers_once() -> None:
     assert result.json["summary"]["victims"] == [fired[0]["victim"]]
     assert result.json["layout"] == "talos"
     text = memqos("replay-oom", STORM)
-    assert "60 samples: 1 fire, 59 no-fire" in text.out
+    assert "fired in 1 sample and did not fire in 59 samples" in text.out
 
 
 def test_trigger_reports_available_memory_and_largest_exempt_pod() -> None:
@@ -45,7 +45,7 @@ def test_trigger_reports_available_memory_and_largest_exempt_pod() -> None:
         "path": f"/sys/fs/cgroup/{largest}",
         "memoryCurrent": limited[largest],
     }
-    assert "Largest exempt candidate" in memqos("replay-oom", STORM).out
+    assert "largest pod that was exempt" in memqos("replay-oom", STORM).out
 
 
 def test_each_guard_protects_a_pod_in_replay_and_select_victim(tmp_path: Path) -> None:
@@ -82,7 +82,7 @@ def test_diff_replays_both_configurations(tmp_path: Path) -> None:
     assert result.json["summary"]["outcomes"]["fire"] == 1
     assert result.json["compared"]["summary"]["outcomes"] == {"no-fire": 60}
     text = memqos("replay-oom", STORM, "--diff", config)
-    assert "60 samples: 60 no-fire" in text.out.partition("Proposed configuration")[2]
+    assert "did not fire in 60 samples" in text.out.partition("Proposed configuration")[2]
     assert memqos("replay-oom", "-", "--diff", config).code == 2
 
 
@@ -92,7 +92,7 @@ def test_diff_applies_the_talos_version_to_both_configurations(tmp_path: Path) -
         "{apiVersion: v1alpha1, kind: OOMConfig, triggerExpression: 'false'}"
     )
     arguments = ("replay-oom", STORM, "--diff", tmp_path / "b.yaml", "--talos-version")
-    silent = ["60 no-fire" in memqos(*arguments, each).out for each in ("1.13.5", "1.14")]
+    silent = ["did not fire in 60" in memqos(*arguments, each).out for each in ("1.13.5", "1.14")]
     assert silent == [False, True]
 
 
@@ -165,7 +165,7 @@ def test_plot_succeeds_when_every_sample_fails(tmp_path: Path) -> None:
     assert memqos("replay-oom", recording, "--plot", tmp_path / "x.svg").code == 3
     text = memqos("replay-oom", recording).out
     assert text.startswith("UNKNOWN: ")
-    assert "2 collect-error" in text
+    assert "incomplete pressure data in 2 samples" in text
 
 
 @pytest.mark.parametrize(

@@ -121,14 +121,14 @@ def test_action_from_older_talos_suggests_talos_version(tmp_path: Path) -> None:
     path = tmp_path / "pasted"
     path.write_text(f"{json.dumps(action)}\n")
     result = memqos("replay-oom", path, "-v")
-    assert "Action 7 on a: no eligible pod (score 0)" in result.out
+    assert "Action 7 on a: no eligible pod, score 0" in result.out
     assert "pass --config or --talos-version" in " ".join(result.out.split())
-    assert "would not fire" not in result.out
-    assert "Assumed: Talos 1.12.10" in memqos("replay-oom", path, "--talos-version", "1.12").out
+    assert "did not fire" not in result.out
+    assert "assumes Talos 1.12.10" in memqos("replay-oom", path, "--talos-version", "1.12").out
     result = memqos("replay-oom", path, "--talos-version", "1.12.1", "-v")
     assert "time_since_trigger = 0.501s" in result.out
-    assert "Trigger: fire" in result.out
-    assert "pass --config" not in result.out
+    assert "In the replay, the trigger fired" in result.out
+    assert "pass --config" not in " ".join(result.out.split())
 
 
 def test_action_log_from_watch_oom_can_be_replayed(tmp_path: Path) -> None:
@@ -149,14 +149,14 @@ def test_action_log_from_watch_oom_can_be_replayed(tmp_path: Path) -> None:
     ("outcome", "is_victim"),
     [("killed", True), ("partly-killed", True), ("dry-run", True), ("held-back", False)],
 )
-def test_first_line_names_only_a_cgroup_that_was_or_would_be_killed(
+def test_table_marks_a_cgroup_whose_kill_was_skipped(
     tmp_path: Path, outcome: str, is_victim: bool
 ) -> None:
     action = {"id": 0, "outcome": outcome, "triggerContext": "{}", "path": "system.slice/backup"}
     path = tmp_path / "actions.jsonl"
     path.write_text(json.dumps(action))
-    first_line = memqos("replay-oom", path, "--trigger", "true").out.splitlines()[0]
-    assert (action["path"] in first_line.rstrip(".").split()) is is_victim
+    rows = map(str.split, memqos("replay-oom", path, "--trigger", "true").out.splitlines())
+    assert (["-", action["path"], "1", "1"] in rows) is is_victim
 
 
 @pytest.mark.parametrize(
@@ -196,7 +196,10 @@ def test_oversized_recording_names_the_line_and_the_option(
     assert option in result.err
     assert "1,000 samples" in memqos("replay-oom", path).out
     path.write_bytes(gzip.compress(b"\n" * 1000))
-    assert "line 11: more than 10 samples" in memqos("replay-oom", path, "--max-samples", "10").err
+    assert (
+        "line 11: the recording has more than 10 samples"
+        in memqos("replay-oom", path, "--max-samples", "10").err
+    )
 
 
 @pytest.mark.parametrize("compressed", [False, True])

@@ -99,15 +99,20 @@ def test_creation_time_counts_only_across_missing_records(
     assert fired(action(7, 0), action(number, seconds)) == expected
 
 
-def test_comparison_has_both_totals_on_a_short_screen(tmp_path: Path) -> None:
-    log = tmp_path / "actions.json"
-    log.write_text("".join(action(n, n * 5.5, program=f"job{n}") for n in range(50)))
+def test_comparison_has_both_totals_and_does_not_grow_with_the_log(tmp_path: Path) -> None:
     config = config_file(tmp_path, triggerExpression=DOUBLED_WAIT, cgroupRankingExpression="1.0")
 
-    lines = memqos("replay-oom", log, "--diff", config).out.splitlines()
+    def screen(count: int) -> list[str]:
+        log = "".join(action(n, n * 5.5, program=f"job{n}") for n in range(count))
+        path = tmp_path / "actions.json"
+        path.write_text(log)
+        return memqos("replay-oom", path, "--diff", config).out.splitlines()
 
-    assert "50 of 50 logged actions (current) and 25 of 50 (proposed)" in lines[0]
-    assert len(lines) <= 24
+    lines = screen(50)
+
+    assert "proposed trigger would fire for 25 of 50" in lines[0]
+    assert "current trigger would fire for 50 of 50" in lines[1]
+    assert len(lines) == len(screen(20))
 
 
 @pytest.mark.parametrize(
