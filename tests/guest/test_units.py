@@ -164,8 +164,8 @@ def test_watcher_logs_no_unexpected_message(watch: dict[str, Any]) -> None:
         r"memqos: (serving metrics on 127\.0\.0\.1:9810"
         r"|cgroup layout changed from cgroupfs to systemd"
         r"|reloaded the configuration"
-        r"|found no pods, .*|found no .*, so class .*"  # before there are any
-        r"|a cycle took longer than the sample interval and missed [0-9]+ ticks?)"
+        r"|found no pods, .*|found no .*, so the .* class .*"  # before there are any
+        r"|a cycle took longer than the sample interval and missed [0-9]+ samples?)"
     )
     assert [
         line for line in watch["log"].splitlines() if not expected_message.fullmatch(line)

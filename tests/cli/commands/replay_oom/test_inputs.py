@@ -156,7 +156,7 @@ def test_table_marks_a_cgroup_whose_kill_was_skipped(
     path = tmp_path / "actions.jsonl"
     path.write_text(json.dumps(action))
     rows = map(str.split, memqos("replay-oom", path, "--trigger", "true").out.splitlines())
-    assert (["-", action["path"], "1", "1"] in rows) is is_victim
+    assert (["-", "system.slice/backup", "1", "1"] in rows) is is_victim
 
 
 @pytest.mark.parametrize(
