@@ -329,11 +329,12 @@ NEW_POLICY = "apiVersion: v1alpha1\nkind: OOMConfig\nstrictCgroupClassOrdering: 
     ids=["plan", "validate", "killable", "oom-config"],
 )
 @pytest.mark.usefixtures("workstation")
-def test_first_line_names_an_assumed_version_that_decides(
+def test_heading_names_an_assumed_version_that_decides(
     command: str, text: str, option: str, version: str
 ) -> None:
-    def first_line(*options: str) -> str:
-        return memqos(*command.split(), "-", *options, stdin=text.encode()).out.splitlines()[0]
+    def heading(*options: str) -> str:
+        result = memqos(*command.split(), "-", *options, stdin=text.encode())
+        return " ".join(result.out.partition("\n\n")[0].lower().split())
 
-    assert first_line().lower().endswith(f"assumed: {option} {version}.")
-    assert "Assumed" not in first_line(f"--{option}-version", version)
+    assert f"assumes {option} {version}" in heading()
+    assert f"assumes {option} {version}" not in heading(f"--{option}-version", version)
