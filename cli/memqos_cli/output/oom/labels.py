@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterable, Mapping
 
 from memqos.cgroup.paths import MOUNT, pod_uid
@@ -15,7 +14,6 @@ from memqos_cli.output.screen import paragraph, sentence
 
 
 _SHORT_UID_LENGTH = 13
-_LISTED_VICTIMS = 2
 #: Explains the SCORE column of a table.
 SCORE_LEGEND = "SCORE is the result of cgroupRankingExpression."
 
@@ -44,17 +42,6 @@ def cgroup_label(path: str, pod_names: Mapping[str, str], *, full_uid: bool = Fa
         # A tree from talosctl has namespace_name in place of the UID.
         return name.replace("_", "/") if name.count("_") == 1 else name
     return path.removeprefix(f"{MOUNT}/")
-
-
-def victims_text(names: Iterable[str], qualifier: str = "") -> str:
-    """Format a sentence that names the most frequent victims, after a space, or return ""."""
-    victims = [name for name, _ in Counter(names).most_common()]
-    if not victims:
-        return ""
-    noun = "Victim" if len(victims) == 1 else "Victims"
-    omitted = len(victims) - _LISTED_VICTIMS
-    more = f" and {omitted} more" if omitted > 0 else ""
-    return f" {noun}{qualifier}: {', '.join(victims[:_LISTED_VICTIMS])}{more}."
 
 
 def score_label(score: float | None, *, exact: bool = False) -> str:
