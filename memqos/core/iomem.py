@@ -114,8 +114,8 @@ class KernelImage:
             )
         if self.is_incomplete:
             return (
-                "the input is empty or not a copy of /proc/iomem (tar and kubectl cp "
-                f"create empty copies); {_HOW_TO_COPY}"
+                "the file is empty or not a copy of /proc/iomem (tar and kubectl cp create empty "
+                f"copies); {_HOW_TO_COPY}"
             )
         if self.status is ImageStatus.ABSENT:
             return (
@@ -124,8 +124,8 @@ class KernelImage:
             )
         if self.status is ImageStatus.HIDDEN:
             return (
-                "addresses are hidden without CAP_SYS_ADMIN; run memqos as root on the "
-                "node, or in a privileged container"
+                "the kernel's addresses are hidden without CAP_SYS_ADMIN; run memqos as root on "
+                "the node, or in a privileged container"
             )
         if self.size_bytes is not None and self.size_bytes > _IMPLAUSIBLE_BYTES:
             return (
@@ -170,7 +170,7 @@ def parse_iomem(text: str) -> KernelImage:
     kernels = sum(segment.start - 1 not in ends for segment in code)  # adjacent ranges are one
     if kernels > 1:  # the combined span would be meaningless
         raise InputError(
-            f"input contains /proc/iomem from {kernels} machines or boots; expected one"
+            f"the file contains /proc/iomem from {kernels} machines or boots; pass only one"
         )
     if not segments:
         return KernelImage(

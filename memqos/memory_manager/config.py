@@ -47,10 +47,11 @@ class DriftAssumption(StrEnum):
     @property
     def message(self) -> str:
         """The assumption, as a sentence without a final period."""
-        subject = "This what-if" if self is DriftAssumption.WHAT_IF else "This verdict"
+        subject = "simulation" if self is DriftAssumption.WHAT_IF else "result"
         return (
-            f"{subject} assumes a kubelet with KEP-6232; releases up to 1.{NEWEST_KUBELET} "
-            "reject its feature gate and tolerate no drift"
+            f"This {subject} assumes a kubelet with the drift tolerance that KEP-6232 proposes. "
+            f"Releases up to 1.{NEWEST_KUBELET} reject its feature gate and require NUMA node "
+            "sizes to match the checkpoint exactly"
         )
 
     @property

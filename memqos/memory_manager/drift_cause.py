@@ -44,7 +44,9 @@ def explain_drift(drifts: Sequence[NodeDrift], image: KernelImage | None) -> str
     moved_bytes = sum(abs(drift.drift_bytes) for drift in drifts) // 2
     largest_bytes = max((abs(drift.drift_bytes) for drift in drifts), default=0)
     if not largest_bytes:
-        return "no NUMA node changed its size; only the free and reserved amounts differ"
+        return (
+            "no NUMA node changed its size, and only the recorded free and reserved memory differs"
+        )
     if largest_bytes <= BOOT_NOISE_BYTES:
         return f"a drift of {format_bytes(largest_bytes)} is normal variation between boots"
     if is_crash_kernel_loss(drifts, image):
@@ -55,19 +57,21 @@ def explain_drift(drifts: Sequence[NodeDrift], image: KernelImage | None) -> str
     if abs(net_bytes) > BOOT_NOISE_BYTES:
         return (
             f"total memory {'fell' if net_bytes < 0 else 'grew'} by "
-            f"{format_bytes(abs(net_bytes))}, and the cause is unknown (KASLR leaves the total "
-            "unchanged); check for hardware, firmware, kernel or boot parameter changes"
+            f"{format_bytes(abs(net_bytes))}, and the cause is unknown. The kernel's random load "
+            "address (KASLR) does not change the total, so check for changes to the hardware, "
+            "firmware, kernel, or boot parameters"
         )
     image_bytes = (image.size_bytes or 0) if image else 0
     # The kernel frees parts of its image during boot, but keeps far more than half.
     if moved_bytes < image_bytes // 2:
         return (
-            f"{format_bytes(moved_bytes)} moved between NUMA nodes, and the cause is unknown "
-            f"(KASLR would move most of the {format_bytes(image_bytes)} kernel image)"
+            f"{format_bytes(moved_bytes)} moved between NUMA nodes, and the cause is unknown. "
+            "The kernel's random load address (KASLR) would have moved most of the "
+            f"{format_bytes(image_bytes)} that the kernel occupies"
         )
     if image_bytes and moved_bytes <= image_bytes + BOOT_NOISE_BYTES:
         return (
-            f"a moved kernel image explains the drift (KASLR): {format_bytes(moved_bytes)} moved "
-            "between NUMA nodes, and total memory is unchanged"
+            "the kernel loads at a random address on each boot (KASLR), which moved "
+            f"{format_bytes(moved_bytes)} between NUMA nodes. Total memory is unchanged"
         )
     return f"{format_bytes(moved_bytes)} moved between NUMA nodes, and the cause is unknown"

@@ -188,9 +188,11 @@ _RELEVANT = re.compile(
 _CAUSES = {
     "start cpu manager": "the CPU Manager rejects cpu_manager_state",
     _NUMA_LIMIT: "the machine has more NUMA nodes than max-allowable-numa-nodes allows",
-    _FRACTION: "reservedMemory has an amount that is not written as a whole number, such as 1.5Gi",
+    _FRACTION: "reservedMemory has a quantity that is not written as a whole number, such as "
+    "1.5Gi",
 }
 _CHECK_NODE = "run memqos validate-checkpoint on {node} to find the cause and the fix"
+_NO_CAUSE = f"the log does not show enough, so {_CHECK_NODE}"
 _UNEXPLAINED = (
     "the expected machine state is different from the real one",
     "Invalid state, please drain node",
@@ -394,8 +396,8 @@ def _last_failures(lines: Sequence[tuple[int, str]]) -> tuple[list[str], str | N
     hosts = sorted({host[1] for line in messages if (host := _HOST.search(line))})
     if len(hosts) > 1:
         raise InputError(
-            f"input contains logs from {len(hosts)} kubelets ({', '.join(hosts[:4])}); "
-            "expected one"
+            f"the file contains logs from {len(hosts)} kubelets ({', '.join(hosts[:4])}); pass "
+            "the log of only one"
         )
     started = max(
         (number for number, line in enumerate(messages, 1) if _STARTED in line), default=0
@@ -537,32 +539,34 @@ def _advice(
     if isinstance(cause, ConfigRejection):
         for pattern, problem in _CAUSES.items():
             if re.match(pattern, cause.message):
-                text = f"{problem}; for the fix, run memqos validate-checkpoint on {node}"
+                text = f"{problem}. For the fix, run memqos validate-checkpoint on {node}"
                 return Remedy(action=Action.INVESTIGATE, explanation=text)
         return _config_advice(cause, node)
     if _is_truncated(cause):
-        text = "the log line is truncated; use journalctl --no-pager"
+        text = "the log line is truncated. Save the log again with 'journalctl --no-pager'"
         return Remedy(action=Action.INVESTIGATE, explanation=text)
     if cause.reason is not Reason.TOTAL_DIFFERS or drift_bytes is None:
-        return Remedy(action=Action.INVESTIGATE, explanation=_CHECK_NODE.format(node=node))
+        return Remedy(action=Action.INVESTIGATE, explanation=_NO_CAUSE.format(node=node))
     if too_large := explain_large_drift(drift_bytes, image):
         return Remedy(action=Action.INVESTIGATE, explanation=too_large)
     tolerance = image.tolerance_bytes if image else None
     moved = format_change(drift_bytes)
     if tolerance is None:
         text = (
-            f"a moved kernel image may explain the memory change of {moved}. "
-            "The re-baseline first checks this explanation against /proc/iomem"
+            "the kernel loads at a random address on each boot (KASLR), which may explain the "
+            f"change of {moved}. memqos will check the change against the kernel's size in "
+            "/proc/iomem before it updates the checkpoint"
         )
     elif abs(drift_bytes) <= tolerance - KernelImage.GRACE_BYTES + BOOT_NOISE_BYTES:
         text = (
-            f"a moved kernel image may explain the memory change of {moved}. "
-            "The log cannot confirm this, because it does not show every NUMA node"
+            "the kernel loads at a random address on each boot (KASLR), which may explain the "
+            f"change of {moved}. The log cannot confirm this, because it does not show every "
+            "NUMA node"
         )
     else:
         text = (
-            f"the memory of a NUMA node changed by {moved}, which exceeds the kernel image size; "
-            "the cause is unknown"
+            f"the memory of a NUMA node changed by {moved}, which exceeds the size of the kernel "
+            "image. The cause is unknown"
         )
     return Remedy(action=Action.REBASELINE, explanation=f"{text}. Apply the fix on {node}")
 
@@ -576,8 +580,9 @@ def _config_advice(cause: ConfigRejection, node: str) -> Remedy:
         if names:
             return Remedy(
                 action=Action.INVESTIGATE,
-                explanation=f"the policy name is case-sensitive; use {names[0]}. The checkpoint "
-                f"may have another policy, so then run memqos validate-checkpoint on {node}",
+                explanation=f"the policy name is case-sensitive, so use {names[0]}. Then run "
+                f"memqos validate-checkpoint on {node}, because the checkpoint may have another "
+                "policy",
                 fields={"memoryManagerPolicy": names[0]},
             )
     excess = re.match(_EXCESS_RESERVATION, cause.message)
@@ -586,35 +591,44 @@ def _config_advice(cause: ConfigRejection, node: str) -> Remedy:
         return Remedy(
             action=Action.INVESTIGATE,
             explanation=(
-                f"systemReserved, kubeReserved and evictionHard reserve {reserved}, but {node}"
-                f" has {capacity}; run memqos validate-checkpoint on that node to get "
+                f"systemReserved, kubeReserved and evictionHard reserve {reserved}, but {node} "
+                f"has {capacity}. Run memqos validate-checkpoint on that node to get "
                 "reservations that fit"
             ),
         )
     if policies := re.search(r'policy "(\w+)" differs from .* policy "(\w+)"', cause.message):
         return Remedy(
             action=Action.INVESTIGATE,
-            explanation=f"memoryManagerPolicy was changed from {policies[2]} to {policies[1]}; "
-            f"restore the old policy to keep the pinned memory, or {check_node}",
+            explanation=f"memoryManagerPolicy was changed from {policies[2]} to {policies[1]}. "
+            f"Restore the old policy to keep the pinned memory, or {check_node}",
         )
     if "no such file or directory" in cause.message:
         text = (
-            f"{node} has no kubelet configuration; kubeadm init or kubeadm join creates "
-            "it. kubelet keeps restarting until then"
+            f"{node} has no kubelet configuration. kubelet will keep restarting until 'kubeadm "
+            "init' or 'kubeadm join' creates one"
         )
         return Remedy(action=Action.CONFIGURE, explanation=text)
     if gate := re.match(r"(?:unrecognized|cannot set) feature gate:? (\w+)", cause.message):
-        text = f"remove {gate[1]} from featureGates and --feature-gates on {node}"
+        text = (
+            f"this kubelet version does not accept the setting. Remove {gate[1]} from "
+            f"featureGates and --feature-gates on {node}"
+        )
         return Remedy(action=Action.CONFIGURE, explanation=text)
     if cause.reason is Reason.CONFIG_INVALID:
-        text = f"correct the reported field in the kubelet configuration of {node}"
+        text = (
+            f"the kubelet configuration of {node} is invalid. Correct the field that the error "
+            "names"
+        )
         return Remedy(action=Action.CONFIGURE, explanation=text)
     if cause.reason in (Reason.NO_SYSTEM_RESERVED_MEMORY, Reason.RESERVED_MEMORY_UNKNOWN_NODE):
-        text = f"run memqos validate-checkpoint on {node} to get a valid reservedMemory"
+        text = (
+            "reservedMemory is missing or names the wrong NUMA nodes. Run memqos "
+            f"validate-checkpoint on {node} to get a valid reservedMemory"
+        )
         return Remedy(action=Action.INVESTIGATE, explanation=text)
     sums = re.search(r'of type "([^"]*)" is not equal to the value "([^"]*)"', cause.message)
     if sums is None:
-        return Remedy(action=Action.INVESTIGATE, explanation=check_node)
+        return Remedy(action=Action.INVESTIGATE, explanation=_NO_CAUSE.format(node=node))
     resource, required = sums.groups()
     if resource == MEMORY:
         # The log shows neither the NUMA nodes nor the checkpoint, and both decide the fix.
@@ -625,7 +639,7 @@ def _config_advice(cause: ConfigRejection, node: str) -> Remedy:
         )
     else:
         text = (
-            f"{resource} in reservedMemory must add up to {required}, the amount in "
+            f"{resource} in reservedMemory must add up to {required}, the total in "
             "systemReserved and kubeReserved. Before kubelet "
             f"1.{first_kubelet(Feature.RESERVED_HUGEPAGES)}, remove {resource} instead"
         )

@@ -114,7 +114,9 @@ def parse_mem_total(text: str) -> int:
     """
     match = re.search(_MEM_TOTAL, text)
     if match is None or len(match[1]) > 20:
-        raise InputError("no 'MemTotal: … kB' line; cAdvisor would find no NUMA topology")
+        raise InputError(
+            "the file has no 'MemTotal: … kB' line, so cAdvisor would find no NUMA topology"
+        )
     return parse_int(match[1]) * 1024 & UINT64
 
 
@@ -216,7 +218,9 @@ def find_logged_machine(text: str) -> Machine | None:
         return None
     machines = {name for line in lines for name in re.findall(r" MachineID:(\w+) ", line)}
     if len(machines) > 1:
-        raise InputError(f"input contains logs from {len(machines)} machines; expected one")
+        raise InputError(
+            f"the file contains logs from {len(machines)} machines; pass the log of only one"
+        )
     head, _, topology = lines[-1].partition(" Topology:")
     capacity = re.search(r" MemoryCapacity:(\d{1,18}) ", head, re.ASCII)
     if capacity is None or "] CloudProvider:" not in topology:  # the next field

@@ -145,20 +145,25 @@ def admit_container(
         minor_version, Feature.OUT_OF_MEMORY_REASON
     ):
         admission = evolve(admission, rejection=Rejection.OUT_OF_MEMORY)
-    notes = [Note("CPUs and devices are not modeled", is_detail=True), *admission.notes]
+    notes = [
+        Note("the pod's CPUs and devices were not checked", is_detail=True),
+        *admission.notes,
+    ]
     if config is None:
         notes.append(
             Note("topologyManagerPolicy is assumed to be none", MissingInput.KUBELET_CONFIG)
         )
     elif "prefer-closest-numa-nodes" in config.topology_manager_policy_options:
-        notes.append(Note("NUMA distances are not modeled; kubelet may choose closer NUMA nodes"))
+        notes.append(
+            Note("this result ignores NUMA distances, so kubelet may choose closer NUMA nodes")
+        )
     if config is not None and admission.rejection is None:
         admission = evolve(admission, unchecked=_unchecked_cpus(config))
     if admission.blocked_by:
         notes.append(
             Note(
-                "the blocking pods are assumed to be running; kubelet releases the memory of "
-                "deleted pods before it admits the next one",
+                "this result assumes that the blocking pods are still running. kubelet releases "
+                "the memory of deleted pods before it admits the next one",
                 is_detail=True,
             )
         )
@@ -176,8 +181,8 @@ def _unchecked_cpus(config: KubeletConfig) -> tuple[Note, ...]:
     else:
         return ()
     message = (
-        f"with cpuManagerPolicy static and {setting}, kubelet can still reject a pod that "
-        "requests a whole number of CPUs"
+        "memqos does not know the pod's CPU request. With cpuManagerPolicy static and "
+        f"{setting}, kubelet can still reject a pod that requests a whole number of CPUs"
     )
     return (Note(message),)
 
@@ -208,22 +213,29 @@ def _decide(allocation: Allocation, requests: Mapping[str, int], policy: str) ->
     # Without any hint the Topology Manager sees no preference, and allocation fails later.
     rejection = Rejection.TOPOLOGY_AFFINITY if hints else Rejection.UNEXPECTED
     if preferred_width > max_width:
-        message = f"The request needs {preferred_width} NUMA nodes, but {policy} allows only one."
+        message = (
+            f"The request needs {preferred_width} NUMA nodes, but the {policy} topology policy "
+            "allows only one."
+        )
         return Admission(message=message, rejection=rejection)
     if not free_enough:
         message = "Too little memory is free, because the rest is assigned to other containers."
     elif len(free_enough[0]) > max_width:
         message = (
             f"The free memory is spread over {len(free_enough[0])} NUMA nodes, but the {policy} "
-            f"policy allows only {max_width} for this request."
+            f"topology policy allows only {max_width} for this request."
         )
     elif hints:
         message = (
-            f"Because of the existing NUMA groups, the pod would span {len(hints[0])} NUMA nodes, "
-            f"but the {policy} topology policy allows only {max_width} for this request."
+            "Other containers are pinned to a group of NUMA nodes, so the pod would have to span "
+            f"{len(hints[0])} NUMA nodes, but the {policy} topology policy allows only "
+            f"{max_width} for this request."
         )
     else:
-        message = "Enough memory is free, but not within one NUMA group."
+        message = (
+            "Enough memory is free, but not within one NUMA group. Containers can share a NUMA "
+            "node only if they are pinned to exactly the same group of NUMA nodes."
+        )
     candidate_ids = {
         node.id for nodes in large_enough if len(nodes) == preferred_width for node in nodes
     }
@@ -296,5 +308,5 @@ def _admit_best_effort(hints: list[_Affinity], resource_count: int) -> Admission
 def _admit(affinity: _Affinity) -> Admission:
     numa_nodes = tuple(sorted(affinity))
     noun = "NUMA node" if len(numa_nodes) == 1 else "NUMA nodes"
-    message = f"The pod fits on {noun} {', '.join(map(str, numa_nodes))}."
+    message = f"The pod's memory fits on {noun} {', '.join(map(str, numa_nodes))}."
     return Admission(message=message, numa_nodes=numa_nodes)

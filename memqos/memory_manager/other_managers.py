@@ -38,7 +38,7 @@ from memqos.versions import Feature, first_kubelet
 
 #: What is wrong with a ``cpu_manager_state`` in format v1.
 FIRST_FORMAT: Final = (
-    "is in the first format, which kubelet "
+    "is in the oldest format (v1), which kubelet "
     f"1.{first_kubelet(Feature.NO_CPU_CHECKPOINT_V1)} and later reject as corrupted"
 )
 
@@ -93,7 +93,10 @@ def check_cgroup_version(
         "the node uses cgroup v1, but failCgroupV1 is true",
         {"failCgroupV1": False},
         side_effects=(
-            "The node stays on cgroup v1, which is deprecated and does not support Memory QoS.",
+            (
+                "The node will stay on cgroup v1, which is deprecated and does not support Memory "
+                "QoS."
+            ),
         ),
     )
 
@@ -151,7 +154,7 @@ def check_cpu_state(
     if is_first_format(checkpoint):
         skipped = SkippedCheck(CPU_MANAGER_STATE.code, MissingInput.KUBELET_VERSION)
         return skipped if version_assumed else _stale(FIRST_FORMAT)
-    return _stale("is corrupted: its checksum does not match its contents")
+    return _stale("is corrupted (its checksum does not match its contents)")
 
 
 def _needed_config(config: KubeletConfig | None) -> MissingInput:
@@ -256,7 +259,7 @@ def _lacks_reserved_cpus(config: KubeletConfig) -> bool:
 def _changed_cpus(recorded: Iterable[int], available: Iterable[int]) -> Finding:
     return _stale(
         f"records CPUs {format_cpu_list(recorded)}, but CPUs {format_cpu_list(available)} are "
-        "available"
+        "now available"
     )
 
 
@@ -264,5 +267,6 @@ def _stale(problem: str, side_effects: Iterable[str] = ()) -> Finding:
     return Finding(
         rule=CPU_MANAGER_STATE,
         message=f"{CPU_CHECKPOINT} {problem}",
+        summary="kubelet cannot start because it rejects its CPU Manager checkpoint",
         advice=fix(f"Let kubelet write a new {CPU_CHECKPOINT}.", side_effects=side_effects),
     )

@@ -49,7 +49,10 @@ class OtherMachineError(MissingInputError):
     """
 
     def __init__(self, inputs: ValidationInput) -> None:
-        message = "the checkpoint does not match this machine, and no kubelet has run here"
+        message = (
+            "the checkpoint does not match this machine, and no kubelet has run here, so it "
+            "probably comes from another node"
+        )
         super().__init__(MissingInput.MATCHING_MACHINE, message)
         self.inputs = inputs
 
@@ -66,7 +69,7 @@ def predict_startup(inputs: ValidationInput, *, first_start: bool = False) -> Va
     if result.starts and not inputs.has_input and not first_start:
         raise NothingCheckedError(
             MissingInput.KUBELET_CONFIG,
-            "found no checkpoint and no kubelet configuration, so all checks were skipped",
+            "memqos found no checkpoint and no kubelet configuration, so all checks were skipped",
         )
     if result._expected is not None and result.verdict not in STARTING:
         _require_hugepages(inputs, result)
@@ -255,7 +258,7 @@ def _require_kernel_image(inputs: ValidationInput, result: ValidationResult) -> 
     if tolerant.verdict not in STARTING:
         return
     message = (
-        "memory-drift-tolerance is auto and a NUMA node has drifted, so the verdict depends on "
+        "memory-drift-tolerance is auto and a NUMA node has drifted, so the result depends on "
         "the kernel image size, which is unknown"
     )
     message += f": {image.warning}" if image else " without /proc/iomem"

@@ -1,4 +1,4 @@
-"""Turn the result of a re-baseline into a report."""
+"""Turn the result of an update into a report."""
 
 from __future__ import annotations
 
@@ -37,10 +37,10 @@ class WriteResult:
 
 @frozen
 class CheckpointRebaseline:
-    """A re-baseline, and what became of it.
+    """An update of the sizes in a checkpoint, and whether it was written.
 
     Attributes:
-        validation: The validation of the original file, under the re-baseline's tolerance.
+        validation: The validation of the original file, under the update's tolerance.
         update: The new checkpoint.
         outcome: Whether it was written.
     """
@@ -51,9 +51,9 @@ class CheckpointRebaseline:
 
     @property
     def report(self) -> Report:
-        """The report, which fails only if the re-baseline was refused.
+        """The report, which fails only if the update was refused.
 
-        Otherwise, problems that a re-baseline does not repair are warnings.
+        Otherwise, problems that an update does not repair are warnings.
         """
         report = self.validation.report + Report(notes=self.outcome.notes)
         # The repair rests on the drift alone, not on the verdict about kubelet's start.

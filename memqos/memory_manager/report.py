@@ -26,7 +26,7 @@ from memqos.memory_manager.prediction import (
     predict_startup,
     startup_doubt,
 )
-from memqos.memory_manager.reasons import WRONG_TOTAL
+from memqos.memory_manager.reasons import WRONG_TOTAL, ConfigRejection, Reason
 from memqos.memory_manager.remediation.advice import (
     Action,
     Remedy,
@@ -99,7 +99,7 @@ class CheckpointValidation:
 
     Attributes:
         report: The findings, skipped checks and notes.
-        result: The verdict and its details.
+        result: The outcome of kubelet's checks, and its details.
         remedy: The first thing to do.
         inputs: The node, or None if the result comes from a kubelet log.
         image: The kernel image, if known.
@@ -186,12 +186,12 @@ def validate_checkpoint(
         first_start: Whether to accept a node with neither a checkpoint nor a configuration.
 
     Returns:
-        kubelet's verdict, and a finding for each failed check. A rejection is a result, not an
+        kubelet's decision, and a finding for each failed check. A rejection is a result, not an
         error. Locations and advice use kubelet's default paths; for those of a particular node,
         call `memqos.adapters.validate_node`.
 
     Raises:
-        MissingInputError: The verdict or the advice depends on unknown configuration fields or
+        MissingInputError: The result or the advice depends on unknown configuration fields or
             node data, or there is nothing to validate.
 
     >>> from memqos.memory_manager import Hugepages
@@ -294,7 +294,7 @@ def _with_config_details(
         diagnosis = f"{finding.evidence['diagnosis']} {repair}."
         return evolve(finding, evidence={**finding.evidence, "diagnosis": diagnosis})
     if inputs.config and source_of(inputs.config).is_pool and result.reason in WRONG_TOTAL:
-        return evolve(finding, message=f"{finding.message}; {POOL_ASSUMPTION}")
+        return evolve(finding, message=f"{finding.message}. {sentence(POOL_ASSUMPTION)}")
     return finding
 
 
@@ -331,11 +331,18 @@ def _threshold_risk(
         "which can change in a reboot. kubelet will then reject reservedMemory and fail to "
         "start, even with memqos-rebaseline.service."
     )
+    explanation = (
+        "Before the next reboot, replace the percentage with the size that it equals now."
+    )
     steps = []
     if result.memory_checks_pass and coverage_of(inputs).machine_known:
         size = eviction_threshold_bytes(config.memory_available, inputs.machine.capacity_bytes)
         thresholds = {**(config.eviction_hard or {}), MEMORY_AVAILABLE: str(bytes_quantity(size))}
         steps.append(Step(edit=Edit(KUBELET_CONFIGURATION, {"evictionHard": thresholds})))
+    elif coverage_of(inputs).machine_known:
+        explanation += " To get that size, fix the errors and run this check again."
+    else:
+        explanation += " To get that size, run memqos validate-checkpoint on the node."
     if drift_risk:
         message += f" {drift_risk.message}"
         steps += drift_risk.advice.steps or [Step(drift_risk.advice.explanation)]
@@ -344,9 +351,7 @@ def _threshold_risk(
         message=message,
         summary="a percentage in evictionHard can stop kubelet after a reboot",
         setting="evictionHard",
-        advice=fix(
-            "Before the next reboot, replace the percentage with its current size.", *steps
-        ),
+        advice=fix(explanation, *steps),
     )
 
 
@@ -364,8 +369,8 @@ def _drift_risk(
     if refusal := unknown_field_refusal(inputs):
         return Finding(
             rule=rules.STAYS_DOWN,
-            message="kubelet may not start after a reboot, and memqos-rebaseline.service cannot "
-            f"prevent that, because {refusal}.",
+            message="kubelet might fail to start after a reboot, and memqos-rebaseline.service "
+            f"cannot prevent that, because {refusal}.",
             advice=fix("Upgrade memqos to a version that knows every field of this checkpoint."),
             location=node.state_location(),
         )
@@ -373,8 +378,9 @@ def _drift_risk(
         return None
     return Finding(
         rule=rules.STAYS_DOWN,
-        message="Without a drift tolerance or the re-baseline unit, kubelet may not start after "
-        "a reboot, unless the node deletes the checkpoint at boot.",
+        message="A reboot can change the size of a NUMA node, and kubelet will not start if a "
+        "size differs from its checkpoint. This does not apply if the node deletes the "
+        "checkpoint at boot.",
         advice=reboot_advice(node.access),
         location=node.state_location(),
     )
@@ -428,12 +434,11 @@ def _memory_findings(
         findings = (Finding(rule=rules.ORDER_DEPENDENT, message=result.detail),)
     where = {key: str(value) for key, value in (result.where or {}).items()}
     pod = where.get("pod")
-    quotes_kubelet = not result.memory_checks_pass and result._difference is None
     for finding in findings:
         setting = finding.setting or next(iter(remedy.fields), None)
         located = evolve(
             finding,
-            message=finding.message if quotes_kubelet else sentence(finding.message),
+            message=_full_message(finding.message, result),
             pod=f"Pod/{node.pod_names[pod]}" if pod and pod in node.pod_names else pod,
             container=where.get("container") or None,
             setting=setting if result.rejects_config else None,
@@ -445,6 +450,20 @@ def _memory_findings(
             continue
         # For an excess reservation, the message and the explanation are the same.
         yield node.with_remedy(located, remedy, explains=result.excess is None)
+
+
+def _full_message(message: str, result: ValidationResult) -> str:
+    """Introduce kubelet's own error text, or make memqos's description a sentence."""
+    cause = result._cause
+    if result.reason is Reason.TOTAL_DIFFERS:
+        message += ", and kubelet with the Static policy starts only if the sizes match exactly"
+    if result.memory_checks_pass or result._difference or isinstance(cause, LoadFailure):
+        return sentence(message)
+    if result.excess or (isinstance(cause, ConfigRejection) and cause.findings):
+        return message  # Every command shares the messages of configuration validation.
+    if result.reason is Reason.CONFIG_INVALID and result.log_line is None:
+        return sentence(message)
+    return f"At startup, kubelet reports: {message}"
 
 
 def _checkpoint_fields(loaded: LoadedCheckpoint | LoadFailure | None) -> dict[str, Any]:

@@ -170,7 +170,7 @@ class ValidationResult:
         message = _message(self)
         others = "; ".join(failure.message for failure in self.other_failures)
         if others and self.memory_checks_pass:
-            message = f"kubelet refuses to start: {others}"
+            message = f"kubelet cannot start: {others}"
         elif others:
             message += f"; in addition, {others}"
         return f"{message}. {self.assumption.message}" if self.assumption else message
@@ -205,14 +205,14 @@ class ValidationResult:
         warnings = []
         if self.tolerance is not None and self.tolerance.saturated:
             warnings.append(
-                "memory-drift-tolerance exceeds 2^63-1, which is undefined in kubelet; "
-                "assuming 2^63-1"
+                "memory-drift-tolerance exceeds 2^63-1, which is undefined in kubelet, so memqos "
+                "assumes 2^63-1"
             )
         for node_id, node in sorted((self._expected or {}).items()):
             for resource, table in sorted(memory_map(node).items()):
                 if table is not None and table.allocatable > table.total:
                     warnings.append(
-                        f"{resource} on NUMA node {node_id}: the reservation exceeds the "
+                        f"the reservation of {resource} on NUMA node {node_id} exceeds the "
                         f"total. kubelet's subtraction underflows and yields {table.allocatable} "
                         "bytes allocatable"
                     )
@@ -236,7 +236,7 @@ def _message(decision: ValidationResult) -> str:
     if decision.reason is Reason.INITIALIZED and decision._state_after is None:
         return "the configuration checks pass"
     prefix = {Verdict.EXACT: f"{_PASSES}:", Verdict.TOLERATED: f"{_PASSES}, and"}
-    return f"{prefix.get(decision.verdict, 'kubelet refuses to start:')} {decision.detail}"
+    return f"{prefix.get(decision.verdict, 'kubelet cannot start:')} {decision.detail}"
 
 
 def _describe(decision: ValidationResult) -> str:
@@ -246,8 +246,9 @@ def _describe(decision: ValidationResult) -> str:
         return "only the configuration was checked"
     if decision.verdict is Verdict.EXACT:
         return {
-            Reason.INITIALIZED: "kubelet creates a new machine state",
-            Reason.POLICY_NONE_NOT_VALIDATED: "policy None does not compare the machine state",
+            Reason.INITIALIZED: "kubelet will write a new checkpoint",
+            Reason.POLICY_NONE_NOT_VALIDATED: "with the policy None, kubelet does not compare "
+            "the checkpoint with the node's memory",
         }.get(decision.reason, "the checkpoint matches this machine exactly")
     tolerance = decision.tolerance.bytes if decision.tolerance else 0
     if decision.verdict is Verdict.TOLERATED:
@@ -259,8 +260,8 @@ def _describe(decision: ValidationResult) -> str:
             else "only the distribution of assignments across NUMA nodes differs"
         )
         return (
-            f"kubelet re-baselines the checkpoint: {drifted}, "
-            f"within the tolerance of {_format_size(tolerance)}"
+            f"kubelet will update the checkpoint, because {drifted}, which is within the "
+            f"tolerance of {_format_size(tolerance)}"
         )
     return _describe_cause(decision, tolerance)
 
@@ -271,7 +272,7 @@ def _describe_cause(decision: ValidationResult, tolerance: int) -> str:
         return cause.message
     if isinstance(cause, LoadFailure):
         if cause.kind in CORRUPT:
-            text = f"checkpoint is corrupted: {cause.message}"
+            text = f"the checkpoint is corrupted: {cause.message}"
         else:
             text = f"the checkpoint is not valid JSON for kubelet: {cause.message}"
         return text + (f" ({cause.hint})" if cause.hint else "")
@@ -294,7 +295,7 @@ def _describe_difference(difference: Difference, tolerance: int) -> str:
     recorded = difference.recorded
     expected = difference.expected
     if difference.reason is Reason.KUBELET_WOULD_PANIC:
-        return f"it crashes at every restart while checking {location} (nil dereference)"
+        return f"kubelet crashes at every restart while checking {location} (nil dereference)"
     if difference.reason is Reason.NODE_SET_DIFFERS:
         if isinstance(recorded, int):  # logs contain only the counts
             return (
@@ -317,8 +318,8 @@ def _describe_difference(difference: Difference, tolerance: int) -> str:
         )
     if difference.reason is Reason.CELLS_DIFFER:
         return (
-            f"the NUMA group of {location} is recorded as {_format_list(recorded)}, "
-            f"but the recorded memory assignments imply the group {_format_list(expected)}"
+            f"the checkpoint puts {location} in a group of NUMA nodes ({_format_list(recorded)}) "
+            f"that differs from the group that its pod entries require ({_format_list(expected)})"
         )
     if difference.reason is Reason.DRIFT_EXCEEDS_TOLERANCE:
         text = _describe_values(difference, location)
@@ -335,7 +336,7 @@ def _describe_values(difference: Difference, location: str) -> str:
     expected = difference.expected
     field = difference.field
     if not isinstance(recorded, int) or not isinstance(expected, int):
-        return f"{field or 'the state'} of {location} differs"
+        return f"{field or 'the state'} of {location} differs from the checkpoint"
     change = expected - recorded
     if field == "total":
         node = "a NUMA node" if difference.node is None else f"NUMA node {difference.node}"
@@ -345,12 +346,15 @@ def _describe_values(difference: Difference, location: str) -> str:
             f"{difference.resource or 'memory'} than the checkpoint records"
         )
     if difference.reason in (Reason.GROUP_FREE_DIFFERS, Reason.GROUP_RESERVED_DIFFERS):
-        field = f"the group's {field}"
+        field = f"NUMA group's {field}"
     if difference.reason is Reason.ASSIGNMENT_COUNT_DIFFERS:
-        return f"{field} of {location} changed from {recorded} to {expected} ({change:+d})"
+        return (
+            f"{field} of {location} is {recorded} in the checkpoint, but kubelet expects "
+            f"{expected} ({change:+d})"
+        )
     return (
-        f"{field} of {location} changed from {format_bytes(recorded)} "
-        f"to {format_bytes(expected)} ({format_change(change)})"
+        f"the {field} value for {location} is {format_bytes(recorded)} in the checkpoint, but "
+        f"kubelet expects {format_bytes(expected)} ({format_change(change)})"
     )
 
 

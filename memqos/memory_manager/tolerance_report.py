@@ -33,7 +33,7 @@ class ToleranceReport:
         if image.size_bytes is not None:
             return Report(notes=notes)
         if image.is_incomplete:
-            message = f"{self.source} is not a complete /proc/iomem."
+            message = f"{self.source} is not a complete copy of /proc/iomem."
         elif image.status is ImageStatus.HIDDEN:
             message = f"The addresses of the kernel image are hidden in {self.source}."
         else:

@@ -201,14 +201,14 @@ class ValidationInput:
 
     def _assumptions(self) -> Iterator[Note]:
         if self.config is None:
-            assumption = "the policy is assumed to be Static, without reservations"
+            assumption = "this result assumes the Static policy without reservations"
             if isinstance(self._loaded, LoadedCheckpoint):
-                assumption = "policy and reservations are taken from the checkpoint"
+                assumption = "the policy and reservations are taken from the checkpoint"
             if self._coverage.config_gap:  # which says what to pass, if anything helps
                 yield Note(assumption)
                 return
             yield Note(
-                f"no kubelet configuration found: {assumption}", MissingInput.KUBELET_CONFIG
+                f"no kubelet configuration was found, so {assumption}", MissingInput.KUBELET_CONFIG
             )
         for name in self._coverage.missing_inputs:
             yield Note("some node files are missing, so this result is based on assumptions", name)
@@ -220,7 +220,10 @@ class ValidationInput:
         if (self.version_assumed or not is_rejected) and is_first_format(
             self.cpu_checkpoint or b""
         ):
-            yield f"{CPU_CHECKPOINT} {FIRST_FORMAT}; validate with that version before an upgrade"
+            yield (
+                f"{CPU_CHECKPOINT} {FIRST_FORMAT}. Check the node with that version before you "
+                "upgrade"
+            )
         if warning := kubelet_warning(self.minor_version):
             yield warning
         if self.configured_assumption is not None:

@@ -18,9 +18,10 @@ REBOOT = RuleGroup(
 DRIFT_EXCEEDS_BOUND = CHECKPOINT.add(
     "drift-exceeds-bound",
     severity=Severity.ERROR,
-    summary="A NUMA node's memory changed by more than the tolerance.",
-    cause="Memory was added, was removed or has failed, or the tolerance is smaller than "
-    "the kernel image.",
+    summary="kubelet cannot start because a NUMA node's size changed too much.",
+    cause="A NUMA node's size differs from the checkpoint by more than the drift tolerance. "
+    "Either memory was added, was removed or has failed, or the tolerance is smaller than the "
+    "kernel image.",
     fix="Run `memqos derive-tolerance`. If the drift is below that value, follow the steps"
     " from `memqos validate-checkpoint`. Otherwise check the hardware, then drain the "
     "node and move the checkpoint aside.",
@@ -32,8 +33,9 @@ DRIFT_EXCEEDS_BOUND = CHECKPOINT.add(
 MACHINE_STATE_EMPTY_WITH_ASSIGNMENTS = CHECKPOINT.add(
     "machine-state-empty-with-assignments",
     severity=Severity.ERROR,
-    summary="The checkpoint has memory assignments but no machine state.",
-    cause="The file was edited, or kubelet exited between two updates of it.",
+    summary="kubelet cannot start because its checkpoint lists no NUMA nodes.",
+    cause="The checkpoint has memory assignments but no machine state. The file was edited, or "
+    "kubelet exited between two updates of it.",
     fix="Drain the node and move the checkpoint aside.",
     example='`"machineState":{},"entries":{"UID":{"web":[…]}}`',
     correction="a new checkpoint, written by kubelet after a drain",
@@ -43,7 +45,7 @@ MACHINE_STATE_EMPTY_WITH_ASSIGNMENTS = CHECKPOINT.add(
 ASSIGNMENT_NUMA_MISSING = CHECKPOINT.add(
     "assignment-numa-missing",
     severity=Severity.ERROR,
-    summary="A pod is assigned memory on a NUMA node that no longer exists.",
+    summary="kubelet cannot start because a pod is pinned to a missing NUMA node.",
     cause="A firmware setting or a new instance type changed the number of NUMA nodes.",
     fix="Restore the NUMA topology, or drain the node and move the checkpoint aside.",
     example="`the memory assignment uses the NUMA that does not exist`",
@@ -54,7 +56,7 @@ ASSIGNMENT_NUMA_MISSING = CHECKPOINT.add(
 ASSIGNMENT_RESOURCE_MISSING = CHECKPOINT.add(
     "assignment-resource-missing",
     severity=Severity.ERROR,
-    summary="A pod is assigned a hugepage size that its NUMA node no longer has.",
+    summary="kubelet cannot start because a pod's hugepage size no longer exists.",
     cause="The available hugepage sizes changed, for example through the kernel command line.",
     fix="Restore the hugepages and restart kubelet, or drain the node and move the "
     "checkpoint aside.",
@@ -66,8 +68,9 @@ ASSIGNMENT_RESOURCE_MISSING = CHECKPOINT.add(
 ASSIGNMENT_DOES_NOT_FIT = CHECKPOINT.add(
     "assignment-does-not-fit",
     severity=Severity.ERROR,
-    summary="Pods are assigned more memory than their NUMA nodes now have.",
-    cause="A NUMA node that was almost fully assigned lost memory.",
+    summary="kubelet cannot start because pods no longer fit on their NUMA nodes.",
+    cause="Almost all of a NUMA node's memory was assigned to pods, and the NUMA node then lost "
+    "memory.",
     fix="Drain the node and move the checkpoint aside.",
     example="63Gi assigned on a NUMA node with 62Gi allocatable",
     correction="a new checkpoint, written by kubelet after a drain",
@@ -77,7 +80,7 @@ ASSIGNMENT_DOES_NOT_FIT = CHECKPOINT.add(
 NODE_SET_DIFFERS = CHECKPOINT.add(
     "node-set-differs",
     severity=Severity.ERROR,
-    summary="The machine's NUMA nodes differ from those in the checkpoint.",
+    summary="kubelet cannot start because the machine's NUMA nodes have changed.",
     cause="The instance type, or the firmware setting for NUMA or sub-NUMA clustering, changed.",
     fix="Restore the NUMA topology, or drain the node and move the checkpoint aside.",
     example="the checkpoint records two NUMA nodes, but the machine has one",
@@ -88,8 +91,9 @@ NODE_SET_DIFFERS = CHECKPOINT.add(
 ASSIGNMENT_COUNT_DIFFERS = CHECKPOINT.add(
     "assignment-count-differs",
     severity=Severity.ERROR,
-    summary="A NUMA node's assignment count does not match the pod entries.",
-    cause="The PodLevelResourceManagers feature gate changed, or the file was edited.",
+    summary="kubelet cannot start because its checkpoint miscounts assignments.",
+    cause="A NUMA node's `numberOfAssignments` does not match the pod entries in the checkpoint. "
+    "The PodLevelResourceManagers feature gate changed, or the file was edited.",
     fix="Restore the feature gate, or drain the node and move the checkpoint aside.",
     example="`numberOfAssignments` is 2, but the NUMA node has one pod entry",
     correction="the PodLevelResourceManagers gate set as it was when kubelet wrote the file",
@@ -99,9 +103,10 @@ ASSIGNMENT_COUNT_DIFFERS = CHECKPOINT.add(
 CELLS_DIFFER = CHECKPOINT.add(
     "cells-differ",
     severity=Severity.ERROR,
-    summary="A NUMA node's recorded group (`cells`) does not match the pod entries.",
-    cause="A pod that spans NUMA nodes joins them into a group. Either groups overlap, or "
-    "the file was edited.",
+    summary="kubelet cannot start because its checkpoint groups NUMA nodes wrongly.",
+    cause="A pod that spans NUMA nodes joins them into a group, and the recorded group (`cells`) "
+    "does not match the pod entries in the checkpoint. Either groups overlap, or the file was "
+    "edited.",
     fix="Drain the node and move the checkpoint aside.",
     example="`cells` is `[0, 1]`, but no pod spans both NUMA nodes",
     correction="a new checkpoint, written by kubelet after a drain",
@@ -111,8 +116,8 @@ CELLS_DIFFER = CHECKPOINT.add(
 RESOURCE_SET_DIFFERS = CHECKPOINT.add(
     "resource-set-differs",
     severity=Severity.ERROR,
-    summary="A NUMA node's hugepage sizes differ from those in the checkpoint.",
-    cause="The kernel was booted with different hugepage sizes.",
+    summary="kubelet cannot start because the available hugepage sizes changed.",
+    cause="The kernel was booted with hugepage sizes that differ from those in the checkpoint.",
     fix="Restore the kernel command line, or drain the node and move the checkpoint aside.",
     example="`hugepages-1Gi` is recorded, and the kernel has only `hugepages-2Mi`",
     correction="`hugepagesz=1G` back on the kernel command line",
@@ -122,23 +127,25 @@ RESOURCE_SET_DIFFERS = CHECKPOINT.add(
 TOTAL_DIFFERS = CHECKPOINT.add(
     "total-differs",
     severity=Severity.ERROR,
-    summary="A NUMA node's total memory or hugepage count differs from the checkpoint.",
-    cause="Usually KASLR: after a reboot, the kernel image occupies memory on a different "
-    "NUMA node. A changed number of hugepages also has this code. Only the Static policy is "
-    "affected.",
+    summary="kubelet cannot start because its memory checkpoint is out of date.",
+    cause="A NUMA node's total memory differs from the Memory Manager checkpoint. The usual "
+    "reason is that the kernel loads at a random address on each boot (KASLR), so it can occupy "
+    "memory on a different NUMA node. A changed number of hugepages also has this code. Only the "
+    "Static policy is affected.",
     fix="Stop kubelet and run `memqos rebaseline-checkpoint --write`, which writes nothing"
     " if there are other differences. To prevent the failure, enable "
     "`memqos-rebaseline.service`.",
     example="NUMA node 0 has 36.8Mi less memory than the checkpoint records",
-    correction="a re-baselined checkpoint that records the current size of NUMA node 0",
+    correction="an updated checkpoint that records the current size of NUMA node 0",
     source="https://github.com/kubernetes/kubernetes/issues/131253",
     stops_kubelet=True,
 )
 SYSTEM_RESERVED_DIFFERS = CHECKPOINT.add(
     "system-reserved-differs",
     severity=Severity.ERROR,
-    summary="`reservedMemory` has changed since the checkpoint was written.",
-    cause="kubelet does not update the checkpoint when its configuration changes.",
+    summary="kubelet cannot start because `reservedMemory` has changed.",
+    cause="The checkpoint records the old `reservedMemory`, and kubelet does not update the "
+    "checkpoint when its configuration changes.",
     fix="Restore the values that `memqos validate-checkpoint` prints, or drain the node "
     "and move the checkpoint aside.",
     example="the checkpoint reserves 1Gi on NUMA node 0, but the configuration reserves 2Gi",
@@ -149,8 +156,9 @@ SYSTEM_RESERVED_DIFFERS = CHECKPOINT.add(
 ALLOCATABLE_DIFFERS = CHECKPOINT.add(
     "allocatable-differs",
     severity=Severity.ERROR,
-    summary="A NUMA node's allocatable memory changed by a different amount than its total.",
-    cause="The number of hugepages changed. Hugepages are subtracted from allocatable memory.",
+    summary="kubelet cannot start because a NUMA node's allocatable memory changed.",
+    cause="The number of hugepages changed. Hugepages are subtracted from allocatable memory, so "
+    "that value changed by more or less than the NUMA node's total did.",
     fix="Restore the number of hugepages, or drain the node and move the checkpoint aside.",
     example="the checkpoint records 512 hugepages, but the NUMA node has 1024",
     correction="`nr_hugepages` of the NUMA node set back to 512",
@@ -160,8 +168,9 @@ ALLOCATABLE_DIFFERS = CHECKPOINT.add(
 GROUP_FREE_DIFFERS = CHECKPOINT.add(
     "group-free-differs",
     severity=Severity.ERROR,
-    summary="A NUMA group's recorded free memory does not match the pod entries.",
-    cause="The assignments in the file are inconsistent with its machine state.",
+    summary="kubelet cannot start because its checkpoint miscounts free memory.",
+    cause="The pod entries in the checkpoint do not add up to the value that it records for "
+    "their NUMA nodes.",
     fix="Drain the node and move the checkpoint aside.",
     example="`free` is 0, but no pod is assigned memory",
     correction="a new checkpoint, written by kubelet after a drain",
@@ -171,8 +180,9 @@ GROUP_FREE_DIFFERS = CHECKPOINT.add(
 GROUP_RESERVED_DIFFERS = CHECKPOINT.add(
     "group-reserved-differs",
     severity=Severity.ERROR,
-    summary="A NUMA group's recorded reserved memory does not match the pod entries.",
-    cause="The assignments in the file are inconsistent with its machine state.",
+    summary="kubelet cannot start because its checkpoint miscounts assigned memory.",
+    cause="The pod entries in the checkpoint do not add up to the value that it records for "
+    "their NUMA nodes.",
     fix="Drain the node and move the checkpoint aside.",
     example="`reserved` is 4Gi, but pods are assigned 2Gi",
     correction="a new checkpoint, written by kubelet after a drain",
@@ -182,8 +192,9 @@ GROUP_RESERVED_DIFFERS = CHECKPOINT.add(
 MEMORY_TABLE_INCONSISTENT = CHECKPOINT.add(
     "memory-table-inconsistent",
     severity=Severity.ERROR,
-    summary="The values recorded for a NUMA node contradict each other.",
-    cause="The file was edited. A kubelet with KEP-6232 checks this before it tolerates drift.",
+    summary="kubelet cannot start because its checkpoint contradicts itself.",
+    cause="The file was edited, so the values for a NUMA node do not add up. A kubelet with "
+    "KEP-6232 checks this before it tolerates drift.",
     fix="Restore the file from a backup, or drain the node and move the checkpoint aside.",
     example="`reserved` exceeds `allocatable`",
     correction="the file restored from a backup",
@@ -193,10 +204,10 @@ MEMORY_TABLE_INCONSISTENT = CHECKPOINT.add(
 HUGEPAGES_DIFFER = CHECKPOINT.add(
     "hugepages-differ",
     severity=Severity.ERROR,
-    summary="A NUMA node's hugepage count differs from the checkpoint. No tolerance "
-    "applies to hugepages.",
-    cause="`nr_hugepages` or the kernel command line changed, or there was too little "
-    "contiguous memory at boot. Without a drift tolerance, the code is `total-differs`.",
+    summary="kubelet cannot start because the number of hugepages has changed.",
+    cause="`nr_hugepages` or the kernel command line changed, or there was too little contiguous "
+    "memory at boot. A drift tolerance does not apply to hugepages. If none is set, the code is "
+    "`total-differs`.",
     fix="Restore the number of hugepages and restart kubelet, or drain the node and move "
     "the checkpoint aside.",
     example="the checkpoint records 512 hugepages, but the NUMA node has 500",
@@ -207,9 +218,9 @@ HUGEPAGES_DIFFER = CHECKPOINT.add(
 CHECKPOINT_CORRUPT = CHECKPOINT.add(
     "checkpoint-corrupt",
     severity=Severity.ERROR,
-    summary="The checkpoint's checksum does not match its content.",
-    cause="The file was edited, was damaged on disk, or was written by an incompatible "
-    "kubelet version.",
+    summary="kubelet cannot start because its memory checkpoint is corrupted.",
+    cause="The checksum in `memory_manager_state` does not match its content. The file was "
+    "edited, was damaged on disk, or was written by an incompatible kubelet version.",
     fix="Restore the file from a backup, or move the checkpoint aside. Under the Static "
     "policy, drain the node first.",
     example="`checkpoint is corrupted`",
@@ -220,7 +231,7 @@ CHECKPOINT_CORRUPT = CHECKPOINT.add(
 CHECKPOINT_INVALID_JSON = CHECKPOINT.add(
     "checkpoint-invalid-json",
     severity=Severity.ERROR,
-    summary="kubelet cannot parse the checkpoint as JSON.",
+    summary="kubelet cannot start because it cannot parse its memory checkpoint.",
     cause="The file is empty or truncated, for example after a power failure or on a full disk.",
     fix="Restore the file from a backup, or move the checkpoint aside. Under the Static "
     "policy, drain the node first.",
@@ -232,8 +243,9 @@ CHECKPOINT_INVALID_JSON = CHECKPOINT.add(
 POLICY_MISMATCH = CHECKPOINT.add(
     "policy-mismatch",
     severity=Severity.ERROR,
-    summary="The checkpoint was written with a different `memoryManagerPolicy`.",
-    cause="The policy changed, but the old checkpoint was kept.",
+    summary="kubelet cannot start because `memoryManagerPolicy` has changed.",
+    cause="The checkpoint was written with a different policy, and kubelet accepts it only with "
+    "that policy.",
     fix="Restore the policy, or drain the node and move the checkpoint aside.",
     example='`configured policy "Static" differs from state checkpoint policy "None"`',
     correction="`memoryManagerPolicy` set back to the policy in the checkpoint",
@@ -243,7 +255,7 @@ POLICY_MISMATCH = CHECKPOINT.add(
 KUBELET_WOULD_PANIC = CHECKPOINT.add(
     "kubelet-would-panic",
     severity=Severity.ERROR,
-    summary="kubelet panics because the checkpoint has null instead of an object.",
+    summary="kubelet panics at startup because its checkpoint has a null entry.",
     cause="The file was edited.",
     fix="Restore the file from a backup, or drain the node and move the checkpoint aside.",
     example='`"machineState":{"0":null}`',
@@ -254,7 +266,7 @@ KUBELET_WOULD_PANIC = CHECKPOINT.add(
 CONFIG_INVALID = CHECKPOINT.add(
     "config-invalid",
     severity=Severity.ERROR,
-    summary="kubelet rejects its configuration.",
+    summary="kubelet cannot start because it rejects its configuration.",
     cause="The field named in the message has an invalid value.",
     fix="Set the fields that `memqos validate-checkpoint` prints.",
     example='`cannot reserve "gpu" resource`',
@@ -265,10 +277,10 @@ CONFIG_INVALID = CHECKPOINT.add(
 CPU_MANAGER_STATE = CHECKPOINT.add(
     "cpu-manager-state",
     severity=Severity.ERROR,
-    summary="kubelet exits because the CPU Manager rejects `cpu_manager_state` or its own "
-    "configuration.",
-    cause="`cpuManagerPolicy`, the reserved CPUs or the online CPUs changed since the file"
-    " was written.",
+    summary="kubelet cannot start because a CPU Manager check fails.",
+    cause="`cpuManagerPolicy`, the reserved CPUs or the online CPUs changed since "
+    "`cpu_manager_state` was written. In a kubelet log, this code can also mean that the CPU "
+    "Manager rejects its configuration.",
     fix="Undo the change, or move `cpu_manager_state` aside. If the old or new policy is "
     "static, drain the node first.",
     example="the file records CPUs 0-7, but the instance was resized to 16 CPUs",
@@ -279,8 +291,8 @@ CPU_MANAGER_STATE = CHECKPOINT.add(
 ORDER_DEPENDENT = CHECKPOINT.add(
     "order-dependent",
     severity=Severity.WARNING,
-    summary="kubelet accepts the checkpoint at some starts, and can reject it at others.",
-    cause="Pinned pods use overlapping NUMA groups, and kubelet restores the pods' "
+    summary="kubelet might reject its Memory Manager checkpoint at any restart.",
+    cause="Pods are pinned to overlapping sets of NUMA nodes, and kubelet restores the pods' "
     "assignments in random order.",
     fix="Drain the node and move the checkpoint aside.",
     example="one pod pinned to NUMA node 0, and another to NUMA nodes 0 and 1",
@@ -290,26 +302,26 @@ ORDER_DEPENDENT = CHECKPOINT.add(
 REBASELINE_REFUSED = CHECKPOINT.add(
     "rebaseline-refused",
     severity=Severity.ERROR,
-    summary="memqos refused to re-baseline the checkpoint, and changed nothing.",
+    summary="memqos refused to update the checkpoint, and changed nothing.",
     cause="kubelet may be running, the file cannot be replaced safely, the checkpoint has a field "
     "that memqos does not know and would erase, or kubelet could still reject the repaired "
     "checkpoint.",
     fix="Run the command again while kubelet is stopped. If it still refuses, "
     "`memqos validate-checkpoint` shows what else can be done.",
-    example="a re-baseline while kubelet is running",
-    correction="a re-baseline after `systemctl stop kubelet`",
+    example="an update while kubelet is running",
+    correction="an update after `systemctl stop kubelet`",
     source="memqos",
 )
 
 STAYS_DOWN = REBOOT.add(
     "stays-down",
     severity=Severity.WARNING,
-    summary="kubelet may not start after a reboot.",
+    summary="kubelet might fail to start after this node reboots.",
     cause="The Static policy requires each NUMA node to keep its exact size, which a reboot can "
-    "change. The node has no drift tolerance and no re-baseline unit. This does not apply if the "
-    "node deletes the checkpoint at boot, as OpenShift does. A percentage for `memory.available` "
-    "in `evictionHard` is a risk on every Static node, because the required `reservedMemory` "
-    "then changes with the node's size.",
+    "change. The node has neither a drift tolerance nor `memqos-rebaseline.service`. This does "
+    "not apply if the node deletes the checkpoint at boot, as OpenShift does. A percentage for "
+    "`memory.available` in `evictionHard` is a risk on every node with the Static policy, "
+    "because the required `reservedMemory` then changes with the node's size.",
     fix="Enable `memqos-rebaseline.service`, and use a fixed size in `evictionHard`.",
     example="`memoryManagerPolicy: Static` without `memqos-rebaseline.service`",
     correction="`systemctl enable memqos-rebaseline.service`",
@@ -336,8 +348,8 @@ TOLERANCE_UNAVAILABLE = SIZING.add(
 RESERVATION_REJECTED = SIZING.add(
     "reservation-rejected",
     severity=Severity.ERROR,
-    summary="kubelet accepts no `reservedMemory` for these reservations.",
-    cause="An amount is invalid, or the total does not fit on the selected NUMA nodes.",
+    summary="There is no valid `reservedMemory` for these reservations.",
+    cause="A quantity is invalid, or the total does not fit on the selected NUMA nodes.",
     fix="Correct `systemReserved`, `kubeReserved` or `evictionHard`, or reserve memory on more "
     "NUMA nodes.",
     example="`systemReserved: {memory: 20Gi}` on a 4Gi node",
@@ -349,8 +361,8 @@ POD_REJECTED = SIZING.add(
     severity=Severity.ERROR,
     summary="kubelet would not admit a Guaranteed pod of this size.",
     cause="No set of NUMA nodes that the topology policy allows has enough free memory.",
-    fix="Run the pod on another node, or after the pods that block it have ended. If none does, "
-    "request less memory.",
+    fix="Run the pod on another node, or after the pods that block it have ended. If no pod "
+    "blocks it, request less memory.",
     example="a 200Gi pod on a node with two NUMA nodes of 64Gi",
     correction="a 100Gi pod",
     source="https://kubernetes.io/docs/tasks/administer-cluster/memory-manager/",

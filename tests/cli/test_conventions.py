@@ -96,7 +96,7 @@ def test_option_that_is_no_typo_gets_only_the_commands_that_have_it(
         ("explain-oom pod/web", 3, "| memqos explain-oom -"),
         ("explain-oom pod web", 2, "| memqos explain-oom -"),
         ("explain-oom /proc/sys", 3, "| memqos explain-oom -"),
-        ("validate-checkpoint worker-7", 3, "not the name of a node"),
+        ("validate-checkpoint worker-7", 3, "the name of a node"),
     ],
 )
 def test_argument_that_is_no_file_gets_what_the_command_takes(

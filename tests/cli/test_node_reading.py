@@ -241,7 +241,7 @@ def test_checkpoint_and_machine_alone_claim_only_their_comparison(tmp_path: Path
 
     result = memqos("validate-checkpoint", checkpoint, "--machine-info", tmp_path / "machine.json")
 
-    assert result.out.startswith("OK: the checkpoint matches the NUMA memory.")
+    assert result.out.startswith("OK: The checkpoint matches the memory")
 
 
 @pytest.mark.parametrize("has_unit", [False, True])

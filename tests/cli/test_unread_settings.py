@@ -256,7 +256,7 @@ def test_repair_without_the_configuration_claims_no_start(
     result = memqos("rebaseline-checkpoint", *options, "--write", "--textfile", metrics)
 
     assert result.code == 0
-    assert re.match("OK: re-baselined .* startup was not checked", result.out)
+    assert re.match(r"OK: memqos updated .*\smemqos could not check", result.out)
     assert "memqos_numa_node_memory_drift_bytes{" in metrics.read_text()
     assert "memqos_kubelet_starts" not in metrics.read_text()
     assert memqos("validate-checkpoint", *options).code == 3

@@ -119,7 +119,7 @@ def test_files_read_with_talosctl_are_enough_to_explain_drift(tmp_path: Path) ->
     output = run_shell(talosctl + snippet("docs/any-node.md", "talosctl"), tmp_path, exit_code=1)
 
     assert "error[total-differs]" in output
-    assert "A moved kernel image explains the drift" in output
+    assert "(KASLR), which moved" in output
     assert "talosctl service kubelet restart" in output
 
 

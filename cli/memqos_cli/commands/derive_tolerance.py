@@ -37,9 +37,10 @@ from memqos_cli.output.report import finish
 def command(snapshot: str | None, host: Host, iomem: str | None, output: Output) -> None:
     """Calculate this node's automatic drift tolerance from /proc/iomem.
 
-    The tolerance is the size of the kernel image plus a 64Mi safety margin, as KEP-6232 defines
-    it. rebaseline-checkpoint accepts drift up to this size. Run as root: the kernel hides the
-    addresses from other users.
+    Drift is the change in a NUMA node's size between boots. The tolerance is the size of the
+    kernel image plus a 64Mi safety margin, as KEP-6232 proposes. rebaseline-checkpoint repairs
+    drift up to this size. Run this command as root, because the kernel hides its addresses from
+    other users.
 
     SNAPSHOT is the same as --root, or a copy of /proc/iomem. The default is the local node.
 

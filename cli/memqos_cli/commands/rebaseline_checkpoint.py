@@ -64,7 +64,8 @@ _UNIT_PARAMETERS = ("print_unit", "checkpoint", "host", "drift_tolerance")
 @click.option(
     "--print-unit",
     is_flag=True,
-    help="Print a systemd unit that re-baselines before each start of kubelet, and exit.",
+    help="Print a systemd unit that updates the checkpoint before each start of kubelet, and "
+    "exit.",
 )
 def command(
     *,
@@ -78,6 +79,9 @@ def command(
     **options: Any,
 ) -> None:
     """Repair a drifted Memory Manager checkpoint without draining the node.
+
+    A reboot can change the size of a NUMA node, and kubelet then rejects its checkpoint. That
+    change is called drift. This command writes the current sizes to the checkpoint.
 
     This is a dry run unless you pass --write, which saves a backup and replaces CHECKPOINT
     atomically. The checkpoint keeps its assignments, format, owner and mode. The update is refused
@@ -155,7 +159,7 @@ def _finish(result: CheckpointRebaseline, inputs: NodeInputs, output: Output) ->
     if output.format not in DOCUMENT_FORMATS:
         result = evolve(result, outcome=evolve(result.outcome, refusal=refusal))
     elif refusal:
-        note(f"refused: {refusal}")
+        note(f"the update was refused: {refusal}")
     try:
         finish(
             result,
@@ -166,5 +170,5 @@ def _finish(result: CheckpointRebaseline, inputs: NodeInputs, output: Output) ->
     except OSError:
         if result.outcome.written:
             file = inputs.checkpoint_file
-            note(f"{file} was re-baselined, but writing to standard output failed")
+            note(f"{file} was updated, but writing to standard output failed")
         raise

@@ -62,13 +62,14 @@ def command(
 
     The Static policy requires reservedMemory to equal the sum of systemReserved, kubeReserved and
     the hard eviction threshold. These are read from the options, --kubelet-config or the node.
-    This command only distributes that total. To size the reservations, run doctor.
+    This command only splits that total across the NUMA nodes. To find out how much to reserve, run
+    memqos doctor.
     The SAFE FOR PODS column shows how much memory remains for pods on a NUMA node, even if a
     reboot loads the kernel there. kubelet does not enforce that limit.
 
     --pod-size checks whether a pod would be admitted, given the current checkpoint and topology
     policy. The output lists the existing memory assignments that block the pod. If you specify a
-    new reservation, the check assumes that the node has no pods. CPUs and devices are not modeled.
+    new reservation, the check assumes that the node has no pods. CPUs and devices are not checked.
 
     SNAPSHOT is the same as --root. The default is this machine, if it has kubelet's root
     directory. Elsewhere, pass a copy of the node's CHECKPOINT, or its NUMA nodes with --numa-node.

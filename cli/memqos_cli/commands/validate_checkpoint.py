@@ -34,7 +34,8 @@ def command(output: Output, textfile: MetricsFile | None, **options: Any) -> Non
     """Check whether kubelet accepts its Memory Manager checkpoint, and show how to fix it.
 
     CHECKPOINT defaults to memory_manager_state in kubelet's --root-dir. You can also pass a
-    kubelet log or a snapshot. For a checkpoint without its node, the command shows the contents.
+    kubelet log or a snapshot. If you pass another node's checkpoint by itself, the command only
+    shows what the file records.
 
     The command also checks cpu_manager_state and the Topology Manager's NUMA node limit. On a
     machine that is not a Kubernetes node, pass --kubelet-config to check only the configuration.

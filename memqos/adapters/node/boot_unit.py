@@ -1,4 +1,4 @@
-"""Fill in the systemd unit that re-baselines the checkpoint before each start of kubelet."""
+"""Fill in the systemd unit that updates the checkpoint before each start of kubelet."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def prepare_unit(
         host: The node.
         installation: The memqos to run.
         checkpoint: The path of kubelet's ``memory_manager_state``. None detects it.
-        options: More options for the re-baseline.
+        options: More options for ``memqos rebaseline-checkpoint``.
 
     Raises:
         HostIOError: A file cannot be read.
@@ -83,7 +83,7 @@ def render_unit(
         program: The command that starts memqos, with absolute paths.
         root_dir: kubelet's ``--root-dir``.
         kubelet_unit: The service that runs kubelet, without ``.service``.
-        arguments: More arguments for the re-baseline.
+        arguments: More arguments for ``memqos rebaseline-checkpoint``.
 
     Raises:
         InputError: A value has special characters, or the sandbox hides `root_dir`.
@@ -95,8 +95,8 @@ def render_unit(
             )
     if directory := _find_parent(Path(root_dir), _HIDDEN):
         raise InputError(
-            f"the unit's sandbox hides {directory}, which contains kubelet's root directory; "
-            "run the re-baseline from an ExecStartPre=- line of kubelet's unit instead"
+            f"the unit's sandbox hides {directory}, which contains kubelet's root directory; run "
+            "memqos rebaseline-checkpoint from an ExecStartPre=- line of kubelet's unit instead"
         )
     values = {
         DEFAULT_EXECUTABLE: " ".join(program),

@@ -164,7 +164,7 @@ class NodeInputs(NamedTuple):
         log: The kubelet log, if one was passed.
         image: The kernel image, if known.
         checkpoint_path: The path to display.
-        checkpoint_file: The file that a re-baseline replaces, or None if there is no such file.
+        checkpoint_file: The file that an update replaces, or None if there is no such file.
         node_checkpoint: The absolute path of the checkpoint on its node.
         is_copy: Whether the checkpoint is a copy, rather than the file on the live node.
         node_name: The name of the Node object, if known.
@@ -205,7 +205,7 @@ class NodeInputs(NamedTuple):
     def require_validation(self) -> ValidationInput:
         """Return the data to validate. Raise `InputError` if a kubelet log was passed instead."""
         if self.validation is None:
-            message = "file is a kubelet log; pass memory_manager_state instead"
+            message = "the file is a kubelet log; pass memory_manager_state instead"
             raise InputError(message, source=self.checkpoint_path)
         return self.validation
 
@@ -291,7 +291,7 @@ def _read_source(host: Host, kubelet: KubeletReader, options: ReadOptions) -> _S
         )
     is_log = data is not None and name is not None and _is_log(data)
     if not is_log and len(data or b"") > MAX_INPUT_BYTES:
-        raise HostIOError(path, f"larger than {MAX_INPUT_BYTES} bytes")
+        raise HostIOError(path, f"the file is larger than {MAX_INPUT_BYTES} bytes")
     origin = find_origin(host, name, options.machine_info, root_dir=root_dir, is_log=is_log)
     return _Source(data, path, writable_path, root_dir, is_log, origin)
 
@@ -503,7 +503,11 @@ def _check_checkpoint(
         # A .old file means that the user followed the advice to reset the checkpoint.
         if is_explicit and not missing_ok and not os.path.lexists(f"{path}.old"):
             raise MissingInputError(MissingInput.EXISTING_CHECKPOINT, "no such file", source=path)
-        return None, (Note.for_file(path, "no such file; assuming kubelet's first start"),)
+        return None, (
+            Note.for_file(
+                path, "there is no such file, so memqos assumes that this is kubelet's first start"
+            ),
+        )
     has_other_name = is_explicit and os.path.basename(path) != os.path.basename(CHECKPOINT)
     try:
         content, warning = extract_checkpoint(data, has_other_name=has_other_name, is_live=is_live)
@@ -642,6 +646,6 @@ def _read_image(
         try:
             image = read_image(host)
         except HostIOError as error:
-            problem = f"{error.message}; the kernel image's size is unknown"
+            problem = f"{error.message}, so the kernel image's size is unknown"
             return None, Note.for_file(error.path, problem)
     return image, Note.for_file(iomem, image.warning) if image.warning else None

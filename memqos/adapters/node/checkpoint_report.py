@@ -76,7 +76,7 @@ def report_node(
         program: See `node_access`.
 
     Raises:
-        InputError: The verdict depends on unknown data, or the log has no known error.
+        InputError: The result depends on unknown data, or the log has no known error.
     """
     node = NodeContext(
         access=node_access(inputs, program),
@@ -120,11 +120,11 @@ def validate_node(
         drift_tolerance: A ``memory-drift-tolerance`` to simulate, such as ``auto`` or ``64Mi``.
 
     Returns:
-        The verdict and the findings.
+        The result and the findings.
 
     Raises:
         HostIOError: A file cannot be read.
-        InputError: A file is invalid, or the verdict depends on data that the node lacks.
+        InputError: A file is invalid, or the result depends on data that the node lacks.
         TypeError: An argument has the wrong type.
     """
     return report_node(read_root(root, kubelet_version, drift_tolerance))

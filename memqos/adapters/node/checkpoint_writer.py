@@ -141,7 +141,8 @@ def _require_stopped_kubelet(host: Host, path: str) -> None:
     if is_live and not kubelet.is_complete:
         raise KubeletRunningError(
             host.display("proc"),
-            "cannot tell whether a kubelet is running, because the host's processes are hidden",
+            "memqos cannot tell whether a kubelet is running, because the host's processes are "
+            "hidden",
         )
 
 

@@ -146,7 +146,8 @@ def _parse_image_file(data: bytes, name: str) -> KernelImage:
     image = parse_iomem(text)
     if image.is_incomplete and not image.segments and text.strip("\0 \t\r\n"):
         raise InputError(
-            "not a copy of /proc/iomem; expected lines such as '01000000-02ffffff : Kernel code'",
+            "the file is not a copy of /proc/iomem, which has lines such as '01000000-02ffffff : "
+            "Kernel code'",
             source=name,
         )
     return image
@@ -178,7 +179,8 @@ def read_machine(host: Host) -> tuple[Machine, tuple[str, ...]]:
     matches = list(filter(None, map(_NODE.fullmatch, names)))
     if len(matches) > _MAX_NODES:
         raise InputError(
-            f"more than the {_MAX_NODES} NUMA nodes that Linux supports; take a new snapshot",
+            f"the directory lists more than the {_MAX_NODES} NUMA nodes that Linux supports; "
+            "take a new snapshot",
             source=host.display(_NODES),
         )
     nodes = []

@@ -27,11 +27,11 @@ _PROMPT = re.compile(r'\}\s*[^\s\0{}"][^{}"]*\Z')
 # The first key of an object, which may be truncated.
 _FIRST_KEY = re.compile(r'\s*\{\s*(?:"([^"\\]*)(?="|\Z)|\Z)')
 _MAGIC_NUMBERS = {
-    b"\xfd7zXZ\0": "file is xz-compressed; decompress it first",
-    b"\x28\xb5\x2f\xfd": "file is zstd-compressed; decompress it first",
-    b"BZh": "file is bzip2-compressed; decompress it first",
-    b"PK\x03\x04": "file is a zip archive; extract it first",
-    b"LPKSHHRH": "file is a binary journal; convert it with journalctl --file FILE -u kubelet",
+    b"\xfd7zXZ\0": "the file is xz-compressed; decompress it first",
+    b"\x28\xb5\x2f\xfd": "the file is zstd-compressed; decompress it first",
+    b"BZh": "the file is bzip2-compressed; decompress it first",
+    b"PK\x03\x04": "the file is a zip archive; extract it first",
+    b"LPKSHHRH": "the file is a binary journal; convert it with journalctl --file FILE -u kubelet",
 }
 
 
@@ -58,12 +58,14 @@ def extract_checkpoint(
                 f"{problem}; expected kubelet's memory_manager_state "
                 "(or, for validate-checkpoint, a kubelet log)"
             )
-        warning = "extracted a checkpoint with a valid checksum and ignored the surrounding text"
+        warning = (
+            "memqos extracted a checkpoint with a valid checksum and ignored the surrounding text"
+        )
         return checkpoint, warning
     # kubectl debug and ssh print their own lines before the file that they copy.
     has_banner = not is_live and not data.lstrip().startswith(b"{") and b"\n{" in data
     if has_banner and (checkpoint := restore_checkpoint(data)):
-        return checkpoint, "ignored the text before the checkpoint; its checksum is valid"
+        return checkpoint, "memqos ignored the text before the checkpoint, whose checksum is valid"
     return data, None
 
 
@@ -117,9 +119,9 @@ def describe_other_file(data: bytes) -> str | None:
         return _MAGIC_NUMBERS[magic]
     text = strip_colors(data.decode("utf-8", "replace"))
     if kind := _KIND.search(text):
-        return f"file contains a {kind[1] or kind[2]}"
+        return f"the file contains a {kind[1] or kind[2]}"
     if '"defaultCpuSet"' in text:
-        return "file is the CPU Manager's checkpoint"
+        return "the file is the CPU Manager's checkpoint"
     opening = _CHECKPOINT_START.search(text)
     if opening and (
         b"\x1b[" in data
@@ -129,13 +131,13 @@ def describe_other_file(data: bytes) -> str | None:
     ):
         return "the checkpoint contains extra text or line breaks; copy the file itself"
     if not text.strip():
-        return "file is empty"
+        return "the file is empty"
     text = text.replace("\0", "").lstrip("\ufeff\ufffd")
     if not text.strip():
         return None
     key = _FIRST_KEY.match(text)
     if key is None:
-        return "file is not a JSON object"
+        return "the file is not a JSON object"
     name = fold(key[1] or "")
     if name in _FIELDS or (key.end() == len(text) and "policyname".startswith(name)):
         return None
@@ -143,8 +145,10 @@ def describe_other_file(data: bytes) -> str | None:
     try:
         document = parse(text)
     except JSONSyntaxError:
-        return None if name in known else f"unexpected first JSON key {key[1]!r}"
+        return (
+            None if name in known else f"the file starts with the unexpected JSON key {key[1]!r}"
+        )
     names = [name for name, _ in document] if isinstance(document, Object) else []
     if known.intersection(map(fold, names)):
         return None
-    return f"file contains an unrelated JSON object with {', '.join(names[:4]) or 'no fields'}"
+    return f"the file contains an unrelated JSON object with {', '.join(names[:4]) or 'no fields'}"

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 
 from attrs import Factory, evolve, field, frozen
 
-from memqos._util import StrEnum, sentence
+from memqos._util import StrEnum, join_words, sentence
 from memqos.advice import AdviceType, MissingInputError
 from memqos.core.iomem import ImageStatus, KernelImage
 from memqos.errors import require_type
@@ -23,7 +23,12 @@ from memqos.kubelet.validation.rejections import (
 )
 from memqos.memory_manager.assignments import AssignmentFailure
 from memqos.memory_manager.checkpoint.loader import LoadFailure
-from memqos.memory_manager.config import POD_LEVEL_GATE, excess_reservation, reservation_doubt
+from memqos.memory_manager.config import (
+    POD_LEVEL_GATE,
+    ToleranceSource,
+    excess_reservation,
+    reservation_doubt,
+)
 from memqos.memory_manager.drift_cause import explain_drift, is_crash_kernel_loss
 from memqos.memory_manager.prediction import hidden_excess, predict_startup, require_verdict
 from memqos.memory_manager.reasons import (
@@ -57,7 +62,9 @@ _MAX_CORRECTIONS = 10
 # Kernel images reach about 130Mi. A much larger tolerance could hide failed memory.
 _MAX_TOLERANCE_BYTES = 256 * 1024 * 1024
 
-_STILL_FAILS = "kubelet will still fail, so resolve this before you restart it."
+_STILL_FAILS = (
+    "kubelet will still fail to start, so resolve the following problem before you restart it."
+)
 _CONFIG_ERRORS = (*POLICY_ERRORS, *RESERVATION_ERRORS, *OPTION_ERRORS, Reason.CONFIG_INVALID)
 _RESERVATIONS = frozenset({"reservedMemory", "systemReserved", "kubeReserved", "evictionHard"})
 _ASSIGNMENTS = (
@@ -78,7 +85,7 @@ class Action(StrEnum):
         NONE: No change is needed.
         REBASELINE: Update the checkpoint to match the current boot.
         CONFIGURE: Change the kubelet configuration.
-        RESET: Move a state file aside, after a drain if `Remedy.needs_drain` is set.
+        RESET: Move a checkpoint aside, after a drain if `Remedy.needs_drain` is set.
         INVESTIGATE: Investigate, because no safe fix is known.
     """
 
@@ -91,7 +98,7 @@ class Action(StrEnum):
 
 @frozen
 class WhatIf:
-    """The verdict for an alternative ``memory-drift-tolerance``."""
+    """The result for an alternative ``memory-drift-tolerance``."""
 
     option: str
     verdict: Verdict
@@ -110,7 +117,7 @@ class Remedy:
         action: The kind of remedy.
         explanation: The cause, as far as it is known.
         fields: The KubeletConfiguration fields to change, and their new values.
-        what_if: The verdicts for ``off``, ``auto`` and the smallest sufficient tolerance. A
+        what_if: The results for ``off``, ``auto`` and the smallest sufficient tolerance. A
             tolerance is omitted if it is unknown or unsafely large.
         type: Whether the action is a fix or a workaround.
         side_effects: Other consequences, one sentence each.
@@ -385,15 +392,15 @@ def _choose_remedy(inputs: ValidationInput, decision: ValidationResult) -> Remed
         remedy = _reset(
             inputs,
             (
-                "the pinned pods use overlapping NUMA groups, and kubelet restores the pods' "
-                "assignments in random order, so startup can fail intermittently"
+                "pods are pinned to overlapping sets of NUMA nodes, and kubelet restores the "
+                "pods' assignments in random order, so startup can fail intermittently"
             ),
         )
         return evolve(remedy, type=AdviceType.WORKAROUND)
     if decision.memory_checks_pass:
-        text = "Other causes of startup failure are not checked."
+        text = "kubelet can still fail to start for reasons that memqos does not check."
         if decision.verdict is Verdict.TOLERATED:
-            text += " Without this tolerance, the checkpoint needs a re-baseline."
+            text += " Without this tolerance, you must update the sizes in the checkpoint."
         return Remedy(action=Action.NONE, explanation=text)
     if reason in _CONFIG_ERRORS:
         return _configure(inputs, decision)
@@ -405,8 +412,8 @@ def _choose_remedy(inputs: ValidationInput, decision: ValidationResult) -> Remed
             return _unreadable(inputs)
         return _reset(
             inputs,
-            "kubelet accepts a checkpoint only with the policy that wrote it; to keep this "
-            f"checkpoint, set memoryManagerPolicy to {policy}",
+            "kubelet accepts a checkpoint only with the policy that wrote it. To keep this "
+            f"checkpoint instead of replacing it, set memoryManagerPolicy back to {policy}",
         )
     return _resolve_difference(inputs, decision)
 
@@ -416,12 +423,22 @@ def _resolve_difference(inputs: ValidationInput, decision: ValidationResult) -> 
     cause = explain_drift(decision.drifts, inputs.kernel_image)
     # Avoid a needless copy, which would parse the checkpoint again.
     configured = inputs if inputs.drift_tolerance is None else evolve(inputs, drift_tolerance=None)
-    if try_rebaseline(configured).checkpoint is not None:
+    update = try_rebaseline(configured)
+    if update.checkpoint is not None:
+        limit = update.decision.tolerance
+        if limit and limit.source is ToleranceSource.KERNEL_IMAGE and decision.largest_drift_bytes:
+            margin = KernelImage.GRACE_BYTES
+            cause += (
+                f". Each NUMA node's drift is within the {format_bytes(limit.bytes)} that memqos "
+                f"can repair (a {format_bytes(limit.bytes - margin)} kernel plus a "
+                f"{format_bytes(margin)} margin)"
+            )
         return Remedy(action=Action.REBASELINE, explanation=cause)
     is_crash_kernel = is_crash_kernel_loss(decision.drifts, inputs.kernel_image)
     if is_crash_kernel:
         tolerance = str(bytes_quantity(abs(decision.largest_drift_bytes)))
         if try_rebaseline(evolve(inputs, drift_tolerance=tolerance)).checkpoint is not None:
+            cause += ". This loss exceeds the drift tolerance, so the fix sets a larger one"
             return Remedy(action=Action.REBASELINE, explanation=cause, tolerance=tolerance)
     auto = _with_tolerance(inputs, "auto")
     has_gate = configured._settings.drift_tolerance_gate
@@ -492,7 +509,10 @@ def _configure(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
         if "systemReserved" in fields and "reservedMemory" not in fields:
             explanation += ". To keep reservedMemory as it is, change systemReserved"
         if any(item.has_fraction for item in inputs.config.reserved_memory):
-            explanation = f"kubelet rejects amounts such as 1.5Gi in reservedMemory. {explanation}"
+            explanation = (
+                "kubelet rejects quantities with a decimal point, such as 1.5Gi, in "
+                f"reservedMemory. {explanation}"
+            )
     elif decision.reason is Reason.UNKNOWN_POLICY and policy:
         explanation += f' (did you mean "{policy}"?)'
     if not fields:
@@ -506,7 +526,7 @@ def _unreadable(inputs: ValidationInput) -> Remedy:
         return Remedy(
             action=Action.INVESTIGATE,
             explanation=(
-                "the file is the CPU Manager's checkpoint; use memory_manager_state from the "
+                "the file is the CPU Manager's checkpoint. Pass memory_manager_state from the "
                 "same directory"
             ),
         )
@@ -514,8 +534,8 @@ def _unreadable(inputs: ValidationInput) -> Remedy:
         return Remedy(
             action=Action.INVESTIGATE,
             explanation=(
-                "the file does not look like a Memory Manager checkpoint; check the path "
-                "before you change the node"
+                "the file does not look like a Memory Manager checkpoint. Check the path before "
+                "you change the node"
             ),
         )
     hint = inputs._loaded.hint if isinstance(inputs._loaded, LoadFailure) else None
@@ -545,7 +565,7 @@ def _resolve_change(inputs: ValidationInput, decision: ValidationResult) -> Reme
             explanation = f"{drift}. Also, {explanation}"
         if fields := repair_config(inputs):
             if not _records_other_reservation(_with_fields(inputs, fields)):
-                explanation += "; restore the values that the checkpoint records"
+                explanation += ". Restore the values that the checkpoint records"
             return Remedy(action=Action.CONFIGURE, explanation=explanation, fields=fields)
         return _reset(inputs, explanation)
     if cause.reason in _ASSIGNMENTS and not any(drift.drift_bytes for drift in decision.drifts):
@@ -555,8 +575,8 @@ def _resolve_change(inputs: ValidationInput, decision: ValidationResult) -> Reme
     if cause.resource == MEMORY and auto_bytes is None and not is_broken and not too_large:
         return Remedy(
             action=Action.INVESTIGATE,
-            explanation="the cause of the drift is not known, "
-            "because the kernel image size could not be read from /proc/iomem",
+            explanation="memqos cannot tell why the size changed, because it could not read the "
+            "kernel image size from /proc/iomem",
             needs_recheck=True,
         )
     if cause.resource == MEMORY and not too_large:
@@ -574,9 +594,9 @@ def explain_large_drift(drift_bytes: int, image: KernelImage | None) -> str | No
     if abs(drift_bytes) <= limit_bytes:
         return None
     text = (
-        f"the NUMA node's memory change of {format_change(drift_bytes)} is too large for a moved "
-        f"kernel image (at most {format_bytes(limit_bytes)}). Check whether memory was added, "
-        "was removed, or has failed"
+        f"a change of {format_change(drift_bytes)} is too large to come from the kernel moving "
+        f"between NUMA nodes at boot (at most {format_bytes(limit_bytes)}). Check whether memory "
+        "was added, was removed, or has failed"
     )
     if auto_bytes is None and drift_bytes < 0:
         text += ". Also check /proc/iomem for memory that a boot parameter reserves"
@@ -586,7 +606,7 @@ def explain_large_drift(drift_bytes: int, image: KernelImage | None) -> str | No
 def _lost_assignment(cause: object) -> str:
     """Describe an assignment that the machine can no longer satisfy."""
     if not isinstance(cause, AssignmentFailure):
-        return "the checkpoint has memory assignments but no machine state"
+        return "the checkpoint has memory assignments but lists no NUMA nodes"
     holder = f"container {cause.container} of pod {cause.pod}" if cause.container else cause.pod
     if cause.missing_bytes is not None:
         shortfall = format_bytes(cause.missing_bytes)
@@ -606,7 +626,9 @@ def _assignments_differ(inputs: ValidationInput) -> Remedy:
     pass. Otherwise, recommend resetting the checkpoint, as `_reset` does.
     """
     enabled = inputs._settings.pod_level_gate
-    explanation = "the assignments of the pods do not add up to the recorded machine state"
+    explanation = (
+        "the assignments of the pods do not add up to the totals that the checkpoint records"
+    )
     if inputs._content.pod_entries:
         explanation += (
             f". {POD_LEVEL_GATE} is {'enabled' if enabled else 'off'}, so the checkpoint's "
@@ -647,9 +669,9 @@ def _describe_difference(inputs: ValidationInput, cause: Difference, too_large: 
     if cause.reason in (Reason.NODE_SET_DIFFERS, Reason.RESOURCE_SET_DIFFERS):
         kind = "NUMA node " if cause.reason is Reason.NODE_SET_DIFFERS else ""
         before, now = (item if isinstance(item, list) else [item] for item in (old, new))
-        changes = [f"{kind}{item} is new" for item in now if item not in (*before, None)]
-        changes += [f"{kind}{item} is gone" for item in before if item not in (*now, None)]
-        return f"{', '.join(changes)} since the checkpoint was written"
+        changes = [f"{kind}{item} was added" for item in now if item not in (*before, None)]
+        changes += [f"{kind}{item} was removed" for item in before if item not in (*now, None)]
+        return f"{join_words(changes)} after the checkpoint was written"
     if is_hugepages(cause.resource or "") and (writes := _hugepage_writes(inputs)):
         return (
             "the number of hugepages has changed. To keep the checkpoint instead, write "

@@ -226,15 +226,15 @@ def explain_reservation(config: KubeletConfig, machine: Machine) -> str:
     text = f"reservedMemory must add up to {total}: {' + '.join(parts) or 'nothing is reserved'}"
     if config.has_relative_threshold:
         text += (
-            f"; {threshold} depends on MemTotal, which changes at each boot regardless of "
-            "any drift tolerance. Use an absolute threshold"
+            f". A threshold of {threshold} depends on MemTotal, which changes at each boot, and "
+            "no drift tolerance covers that. Use a fixed size instead"
         )
     reservation = node_reservation(config, machine)
     listed = {resource for item in config.reserved_memory for resource in item.limits}
     for resource in sorted({*listed, *reservation} - {MEMORY}):
         text += (
-            f"; in reservedMemory, {resource} must add up to {reservation.get(resource, 0)}, "
-            "the amount in systemReserved and kubeReserved"
+            f". In reservedMemory, {resource} must add up to {reservation.get(resource, 0)}, the "
+            "total in systemReserved and kubeReserved"
         )
     return text
 

@@ -45,10 +45,10 @@ class RebaselineResult:
     """The result of `rebaseline`.
 
     Attributes:
-        decision: The validation result under the tolerance that the re-baseline used.
+        decision: The validation result under the tolerance that the update used.
         checkpoint: The new file contents, or None if nothing should be written.
         changes: The values that differ from the old checkpoint.
-        refusal: Why a re-baseline is unsafe. None if it succeeded or was not needed.
+        refusal: Why an update is unsafe. None if it succeeded or was not needed.
     """
 
     decision: ValidationResult
@@ -64,10 +64,10 @@ def rebaseline(inputs: ValidationInput) -> RebaselineResult:
 
     Args:
         inputs: The node. If it has no drift tolerance, the automatic one of KEP-6232 applies.
-            A tolerance of ``off`` prevents the re-baseline.
+            A tolerance of ``off`` prevents the update.
 
     Returns:
-        The new checkpoint, or the reason why a re-baseline is unsafe. A new checkpoint must match
+        The new checkpoint, or the reason why an update is unsafe. A new checkpoint must match
         the machine exactly, regardless of the order in which kubelet processes the pods. A
         checkpoint with a field that memqos does not know is refused. No file is written.
 
@@ -84,7 +84,7 @@ def try_rebaseline(inputs: ValidationInput) -> RebaselineResult:
     if not is_static:  # other policies reject a tolerance
         inputs = evolve(inputs, drift_tolerance=None)
     settings = inputs._settings
-    # Here `drift_tolerance` limits the re-baseline; it does not simulate KEP-6232.
+    # Here `drift_tolerance` limits the update; it does not simulate KEP-6232.
     decision = evolve(evaluate(inputs), assumption=inputs.configured_assumption)
     is_unset = (
         decision.tolerance is not None and decision.tolerance.source is ToleranceSource.UNSET
@@ -118,8 +118,8 @@ def try_rebaseline(inputs: ValidationInput) -> RebaselineResult:
     )
     if verification.reason is not Reason.EQUAL or verification.order_dependent:
         return refuse(
-            "pinned pods use overlapping NUMA groups, and kubelet restores the pods' assignments "
-            "in random order, so startup could still fail after a re-baseline"
+            "pods are pinned to overlapping sets of NUMA nodes, and kubelet restores the pods' "
+            "assignments in random order, so startup could still fail after an update"
         )
     text = _ENCODERS[original.format](evolve(original.content, machine_state=state)).encode()
     changes = _changes(loaded.content.machine_state or {}, state)
@@ -127,7 +127,7 @@ def try_rebaseline(inputs: ValidationInput) -> RebaselineResult:
 
 
 def unknown_field_refusal(inputs: ValidationInput) -> str | None:
-    """Name the checkpoint's fields that a re-baseline would erase, or return None."""
+    """Name the checkpoint's fields that an update would erase, or return None."""
     paths = set(unknown_fields(inputs.checkpoint or b""))
     if not paths:
         return None
@@ -142,8 +142,10 @@ def _explain_refusal(decision: ValidationResult) -> str:
     tolerance = decision.tolerance
     is_drift = decision.reason in _SIZE_DIFFERS and decision.largest_drift_bytes
     if tolerance is None or not is_drift:
-        causes = (failure.summary for failure in decision.memory_failures)
-        return f"a re-baseline repairs only drift, but {next(causes, 'there is none')}"
+        return (
+            "memqos can repair only a change in the size of a NUMA node, and this node has a "
+            "different problem"
+        )
     drift = max(decision.drifts, key=lambda item: abs(item.drift_bytes))
     verb = "lost" if drift.drift_bytes < 0 else "gained"
     change = f"NUMA node {drift.numa_node} {verb} {format_bytes(abs(drift.drift_bytes))}"
@@ -151,8 +153,11 @@ def _explain_refusal(decision: ValidationResult) -> str:
     if tolerance.source is ToleranceSource.KERNEL_IMAGE:
         return f"{change}, and a reboot explains at most {bound}"
     if tolerance.source is ToleranceSource.UNDERIVABLE:
-        return f"{change}, and the size of the kernel image, which bounds drift, is not known"
-    return f"{change}, and the tolerance is {bound if tolerance.bytes else 'off'}"
+        return (
+            f"{change}, and memqos cannot tell whether a reboot explains that, because the size "
+            "of the kernel image is not known"
+        )
+    return f"{change}, and the drift tolerance is {bound if tolerance.bytes else 'off'}"
 
 
 def _load_original_format(

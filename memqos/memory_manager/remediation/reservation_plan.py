@@ -7,6 +7,7 @@ from typing import Any
 
 from attrs import evolve, frozen
 
+from memqos._util import sentence
 from memqos.advice import (
     KUBELET_CONFIGURATION,
     Advice,
@@ -49,12 +50,12 @@ from memqos.versions import DEFAULT_KUBELET, NEWEST_KUBELET, kubelet_warning
 
 
 _NO_CONFIG = Note(
-    "no kubelet configuration found; defaults are assumed for unset fields",
+    "no kubelet configuration was found, so memqos assumes the defaults for unset fields",
     MissingInput.KUBELET_CONFIG,
 )
-_NOT_STATIC = "memoryManagerPolicy is {}: kubelet uses reservedMemory only with Static"
+_NOT_STATIC = "memoryManagerPolicy is {}, but kubelet uses reservedMemory only with Static"
 _NO_HUGEPAGES = Note(
-    "the machine's hugepages are unknown; any hugepages reduce the memory left for pods"
+    "the machine's hugepages are unknown. If it has any, less memory is left for pods"
 )
 _AVOID_BLOCKERS = "Run the pod on another node, or after the blocking pods have ended."
 _REQUEST_LESS = "Request less memory, or run the pod on a node with more memory per NUMA node."
@@ -213,7 +214,7 @@ def _without_sizes(
     config = inputs.config or KubeletConfig()
     eviction = reservations.get("evictionHard", config.eviction_hard)
     if has_pod or evolve(config, eviction_hard=eviction).has_relative_threshold:
-        subject = "admission" if has_pod else "a percentage in evictionHard"
+        subject = "whether kubelet admits the pod" if has_pod else "a percentage in evictionHard"
         message = f"{subject} depends on the node's memory, which is unknown"
         raise MissingInputError(MissingInput.NODE_MEMORY, message)
     if not numa_nodes and not config.reserved_memory:
@@ -234,7 +235,9 @@ def _advice(
 def _findings(reservation: Reservation, admission: Admission | None) -> Iterator[Finding]:
     if reservation.refusal:
         yield Finding(
-            rule=rules.RESERVATION_REJECTED, message=reservation.refusal, setting="reservedMemory"
+            rule=rules.RESERVATION_REJECTED,
+            message=sentence(reservation.refusal),
+            setting="reservedMemory",
         )
     if admission and admission.rejection:
         # Beside a NUMA group that the policy rules out, even the smallest pod is rejected.
@@ -258,14 +261,14 @@ def _notes(
         yield Note(warning)
     yield from unverified_gates(inputs.gates, inputs.minor_version)
     if (doubt := startup_doubt(inputs)) and not _version_doubts(inputs, reservation.config):
-        message = f"{doubt.message}; this result is for 1.{inputs.minor_version}"
+        message = f"{doubt.message}. This result is for kubelet 1.{inputs.minor_version}"
         yield evolve(doubt, message=message)
     if not reservation.fields:
         result = evaluate(inputs)
         if result.reason is Reason.POLICY_MISMATCH:
             yield Note(
                 f"the checkpoint has the policy {inputs._content.policy_name}, but the "
-                f"configuration has {inputs._settings.policy_name}; this result is for "
+                f"configuration has {inputs._settings.policy_name}. This result is for "
                 f"{reservation.state.policy_name}"
             )
         if not result.starts and coverage_of(inputs).machine_known:
@@ -283,7 +286,7 @@ def _notes(
         return
     if inputs.kernel_image is None or inputs.kernel_image.size_bytes is None:
         headroom = format_bytes(reservation.image_bytes)
-        yield Note(f"the kernel image size is unknown; assuming {headroom}")
+        yield Note(f"the kernel image size is unknown, so memqos assumes {headroom}")
     if any(node.hugepages is None for node in inputs.machine.nodes):
         yield _NO_HUGEPAGES
 

@@ -24,16 +24,17 @@ _TALOS_SHELL = (
     "without kubelet."
 )
 _CHECK_FLAGS = (
-    "Check kubelet's flags in its unit or process, which memqos could not see. If one sets a "
-    "policy or a reservation, stop here, and check again with the flags."
+    "Check kubelet's flags in its systemd unit or command line, because memqos could not see "
+    "them. If a flag sets a policy or a reservation, stop here, and run memqos again with those "
+    "flags."
 )
 _REBASELINE = "rebaseline-checkpoint"
 _DRAIN_EFFECTS = (
-    "The drain evicts the node's pods, but they stop only while kubelet runs.",
+    "The drain will evict the node's pods, but they will not stop while kubelet is down.",
     (
-        "A drain leaves DaemonSet and static pods in place. Remove those that are Guaranteed, "
-        "and restore them after kubelet has started and crictl pods no longer lists them. "
-        "Otherwise, kubelet may kill them or leave them unpinned."
+        "The drain will leave DaemonSet and static pods in place. Remove those that are "
+        "Guaranteed, and restore them after kubelet has started and 'crictl pods' no longer "
+        "lists them. Otherwise, kubelet may kill them or leave them unpinned."
     ),
 )
 
@@ -111,22 +112,25 @@ def reboot_advice(node: NodeAccess) -> Advice:
     """Return how to keep the drift of a reboot from stopping kubelet."""
     if node.is_talos:
         summary = (
-            "Talos cannot re-baseline the checkpoint at boot. Check that kubelet has started "
-            "before you reboot the next node."
+            "Talos cannot update the checkpoint at boot. Check that kubelet has started before "
+            "you reboot the next node."
         )
         return Advice(AdviceType.WORKAROUND, summary)
-    summary = "Re-baseline before each start of kubelet with memqos-rebaseline.service."
+    summary = (
+        "Let memqos-rebaseline.service update the sizes in the checkpoint before each start of "
+        "kubelet."
+    )
     return Advice(AdviceType.FIX, summary, (_install_unit(node),))
 
 
 def _state_summary(remedy: Remedy) -> str:
     sentences = ["Correct the kubelet configuration."] if remedy.fields else []
     if remedy.action is Action.REBASELINE:
-        sentences.append("Re-baseline the checkpoint.")
+        sentences.append("Update the checkpoint's sizes.")
         if not remedy.needs_drain:
-            sentences.append("Pods keep their NUMA assignments.")
+            sentences.append("Pods will keep their NUMA assignments.")
     if remedy.state_files:
-        sentences.append("Let kubelet write a new state file.")
+        sentences.append("Let kubelet write a new checkpoint.")
         if not remedy.needs_drain:
             sentences.append("No running pod depends on it, so the node needs no drain.")
     return " ".join(sentences)
@@ -174,8 +178,8 @@ def _install_unit(node: NodeAccess) -> Step:
     command = Command((*node.program, _REBASELINE, "--print-unit"))
     # The step has no command of its own, because printing the unit does not install it.
     return Step(
-        f"For future boots, install memqos-rebaseline.service. To print it, run '{command}' as "
-        "root on the node."
+        "To update the checkpoint at every boot, install memqos-rebaseline.service. To print it, "
+        f"run '{command}' as root on the node."
     )
 
 
@@ -190,7 +194,7 @@ def _move_state_file(name: str, node: NodeAccess) -> Step:
     if path.startswith("-"):
         path = f"./{path}"
     command = Command(("mv", path, f"{path}.old"), node.needs_root or not node.is_local)
-    return Step("Move the state file aside.", command)
+    return Step("Move the old checkpoint aside.", command)
 
 
 def _state_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
@@ -222,7 +226,9 @@ def _stopped_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
     for state_file in remedy.state_files:
         yield _move_state_file(state_file, node)
     if is_rebaseline:
-        yield Step("Update the checkpoint. A backup is saved.", _rebaseline_command(remedy, node))
+        yield Step(
+            "Run this command, which also saves a backup:", _rebaseline_command(remedy, node)
+        )
         if node.local_copy is not None:
             yield Step(f"Copy {node.local_copy} to {node.checkpoint} on the node.")
     yield evolve(_control("start", node), always=is_rebaseline)  # even after a refusal
@@ -230,7 +236,7 @@ def _stopped_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
 
 def _edit(remedy: Remedy) -> Step:
     if not remedy.fields:
-        return Step("Change the configuration as described.")
+        return Step("Change the configuration as described in the cause.")
     return Step("Set these fields.", edit=Edit(KUBELET_CONFIGURATION, remedy.fields))
 
 

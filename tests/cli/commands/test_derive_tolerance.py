@@ -63,7 +63,7 @@ def test_unrelated_file_exits_3_but_empty_copy_exits_1() -> None:
     result = memqos(COMMAND, "--iomem", "-", stdin=b"node 0 size: 128651 MB\n")
 
     assert result.code == 3
-    assert result.err.startswith("memqos: -: not a copy of /proc/iomem; expected lines such as")
+    assert result.err.startswith("memqos: -: the file is not a copy of /proc/iomem")
     assert memqos(COMMAND, "--iomem", "-", stdin=b"\0" * 4096).code == 1
 
 
@@ -82,7 +82,7 @@ def test_missing_iomem_or_root_exits_3(tmp_path: Path) -> None:
         (4, "truncated within the kernel image", False),  # and rodata
         (5, "truncated within the kernel image", False),  # and data, where x86 has bss as well
         (2, "no entry for the kernel image", True),
-        (0, "the input is empty", False),
+        (0, "the file is empty", False),
     ],
 )
 def test_truncated_iomem_gives_no_tolerance(
@@ -107,7 +107,7 @@ def test_iomem_from_two_machines_exits_3(tmp_path: Path) -> None:
     (tmp_path / "iomem").write_text(template.format("2a") + template.format("5a"))
     result = memqos("derive-tolerance", "--iomem", tmp_path / "iomem")
     assert (result.code, result.out) == (3, "")
-    assert "/proc/iomem from 2 machines or boots; expected one" in result.err
+    assert "/proc/iomem from 2 machines or boots; pass only one" in result.err
 
 
 @pytest.mark.parametrize("prefix", ["> > ", "/proc/iomem:", "w7: ", "  12  "])

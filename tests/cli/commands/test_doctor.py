@@ -241,7 +241,7 @@ def warns_about_reboot(root: Path) -> bool:
     """Return whether doctor warns, and check that validate-checkpoint says the same."""
     warns = ("stays-down", "warning") in problems(run(root))
     text = " ".join(memqos("validate-checkpoint", "--root", root).out.split())
-    assert ("unless the node deletes the checkpoint at boot" in text) == warns
+    assert ("if the node deletes the checkpoint at boot" in text) == warns
     return warns
 
 

@@ -111,7 +111,7 @@ def test_json_logging_is_parsed_behind_any_prefix() -> None:
         decision = explain_log(wrapper, None).decision
 
         assert str(decision.reason) == "allocatable-differs"
-        assert "changed from 5 to 3" in decision.message
+        assert "is 5 in the checkpoint, but kubelet expects 3" in decision.message
 
 
 @pytest.mark.parametrize("line", (DATA / "log-lines.txt").read_text().splitlines())
@@ -121,7 +121,7 @@ def test_each_known_error_maps_to_its_reason_and_never_advises_a_reset(line: str
 
     assert str(result.decision.reason) == reason
     assert not result.decision.starts
-    assert result.decision.message.startswith("kubelet refuses to start: ")
+    assert result.decision.message.startswith("kubelet cannot start: ")
     assert result.advice.action is not Action.RESET
 
 
@@ -130,7 +130,7 @@ def test_each_known_error_maps_to_its_reason_and_never_advises_a_reset(line: str
     [
         (8 << 30, Action.REBASELINE, "may explain"),
         ((8 << 30) + (100 << 20), Action.REBASELINE, "cause is unknown"),
-        ((8 << 30) - (109 << 20), Action.INVESTIGATE, "too large for a moved kernel image"),
+        ((8 << 30) - (109 << 20), Action.INVESTIGATE, "too large to come from the kernel"),
     ],
 )
 def test_advice_depends_on_drift_relative_to_the_kernel_image(
@@ -160,7 +160,7 @@ def test_loss_of_gigabytes_is_not_attributed_to_kaslr() -> None:
     advice = explain_log(lines, None).advice
 
     assert advice.action is Action.INVESTIGATE
-    assert "-4Gi is too large for a moved kernel image" in advice.explanation
+    assert "-4Gi is too large to come from the kernel" in advice.explanation
 
 
 def test_errors_before_a_successful_start_or_reboot_are_ignored() -> None:
@@ -349,7 +349,7 @@ def test_missing_configuration_file_points_to_kubeadm() -> None:
         '"command failed" err="failed to load kubelet config file, path: /k, error: failed '
         'to read kubelet config file \\"/k\\", error: open /k: no such file or directory"'
     )
-    assert "kubeadm join creates it" in explain_log(HEAD + line, None).advice.explanation
+    assert "kubeadm join" in explain_log(HEAD + line, None).advice.explanation
 
 
 def test_checkpoint_containing_log_phrases_is_not_a_log() -> None:

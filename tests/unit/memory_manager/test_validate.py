@@ -272,14 +272,14 @@ def test_checks_run_in_kubelet_order(
             {"policy_options": {DRIFT_TOLERANCE: "off"}},
             f'memory manager policy option "{DRIFT_TOLERANCE}" requires',
         ),
-        ("corrupt", {}, "checkpoint is corrupted: the checksum is 5"),
+        ("corrupt", {}, "the checkpoint is corrupted: the checksum is 5"),
         ("not json", {}, "the checkpoint is not valid JSON for kubelet"),
     ],
 )
 def test_failure_message_includes_the_error(name: str, changes: dict[str, Any], text: str) -> None:
     message = validate(loaded_file(name), **changes).message
 
-    assert message.startswith(f"kubelet refuses to start: {text}")
+    assert message.startswith(f"kubelet cannot start: {text}")
 
 
 def test_null_table_reports_its_node_and_resource() -> None:

@@ -26,7 +26,9 @@ def admission_text(admission: Admission, allocation: Allocation) -> str:
     """Format the free memory, and the assignments that block a pod."""
     return sections(
         _free_table(allocation) if allocation.nodes else "",
-        f"Blocked by:\n{_holdings_table(admission.blocked_by)}" if admission.blocked_by else "",
+        f"These containers block the pod:\n{_holdings_table(admission.blocked_by)}"
+        if admission.blocked_by
+        else "",
     )
 
 
@@ -41,7 +43,7 @@ def _holdings_table(holdings: Iterable[Holding]) -> str:
         )
         for holding in holdings
     )
-    return table(("POD", "CONTAINER", "RESOURCE", "SIZE", "NUMA"), rows, align_right=(3,))
+    return table(("POD", "CONTAINER", "RESOURCE", "SIZE", "NUMA NODES"), rows, align_right=(3,))
 
 
 def _free_table(allocation: Allocation) -> str:
@@ -57,9 +59,10 @@ def _free_table(allocation: Allocation) -> str:
         for resource, size in sorted(node.allocatable_bytes.items(), reverse=True)
         if size
     )
-    return table(
-        ("NUMA NODE", "GROUP", "RESOURCE", "ALLOCATABLE", "FREE"), rows, align_right=(3, 4)
+    text = table(
+        ("NUMA NODE", "NUMA GROUP", "RESOURCE", "ALLOCATABLE", "FREE"), rows, align_right=(3, 4)
     )
+    return text + "A NUMA group is a set of NUMA nodes that a container is pinned to.\n"
 
 
 def _format_nodes(numa_nodes: Sequence[int]) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterator, Sequence
 
 from memqos._util import counted
@@ -15,18 +16,18 @@ from memqos.memory_manager import (
     ValidationResult,
     Verdict,
 )
-from memqos.memory_manager.prediction import depends_on_version, upgrade_doubt
+from memqos.memory_manager.prediction import depends_on_version
 from memqos.memory_manager.remediation.advice import Remedy
 from memqos.memory_manager.report import CheckpointContents, state_notes
 from memqos.memory_manager.state import memory_map
 from memqos.memory_manager.validate import coverage_of
 from memqos.quantity import format_bytes, format_change, format_size, is_hugepages
+from memqos.rules import memory_manager as rules
 from memqos_cli.output.advice import advice_text
 from memqos_cli.output.memory_manager.allocation import allocation_text
 from memqos_cli.output.memory_manager.formatting import (
     assumption_text,
     describe_finding,
-    doubt_headline,
 )
 from memqos_cli.output.memory_manager.tolerance import tolerance_text
 from memqos_cli.output.model import Output, Screen
@@ -40,13 +41,12 @@ from memqos_cli.output.terminal import table
 
 
 _DRIFT_REASONS = (Reason.TOTAL_DIFFERS, Reason.DRIFT_EXCEEDS_TOLERANCE)
-_REFUSES = "kubelet refuses to start"
-_PASSES = "the startup checks pass"
+_CANNOT_START = "kubelet cannot start because"
 _OUTCOMES = {
-    Verdict.EXACT: "is an exact match",
-    Verdict.TOLERATED: "has drifted, which is tolerated",
+    Verdict.EXACT: "matches the node exactly",
+    Verdict.TOLERATED: "differs from the node within the tolerance",
     Verdict.REJECTED: "is rejected",
-    Verdict.ERROR: "could not be compared",
+    Verdict.ERROR: "could not be compared with the node",
 }
 
 
@@ -65,7 +65,7 @@ def validation_screen(
     return Screen(
         headline=_headline(validation, output.fail_on),
         assumed=assumed,
-        header=assumption_text(result.assumption),
+        caveat=assumption_text(result.assumption),
         body=sections(
             drift_table(result, wide=wide),
             tolerance_text(result, validation.image) if validation.inputs else "",
@@ -74,8 +74,10 @@ def validation_screen(
             _settled_text(result, validation.remedy, cautions) if is_settled else "",
         ),
         describe=describe_finding,
-        closing=_summary(inputs, result, is_detailed=is_detailed),
-        scope=_scope(inputs.validation, result, names_version=not (assumed or result.assumption)),
+        closing=_summary(inputs, result, is_detailed=is_detailed)
+        + _settings_text(
+            inputs.validation, result, names_version=not (assumed or result.assumption)
+        ),
         shown_notes=[*cautions, result.assumption.note] if result.assumption else cautions,
     )
 
@@ -90,14 +92,14 @@ def contents_screen(contents: CheckpointContents) -> Screen:
         if memory and memory.total
     ]
     return Screen(
-        headline="the checkpoint is readable, but its drift is unknown without its node.",
+        headline="memqos cannot tell whether this checkpoint matches its node.",
         body=sections(
             table(("NUMA NODE", "RESOURCE", "TOTAL", "RESERVED"), rows, align_right=(2, 3)),
             allocation_text(contents.allocation),
         ),
         closing=paragraph(
-            f"Format {loaded.format}, checksum {loaded.checksum_status}, "
-            f"policy {loaded.policy_name}."
+            f"The checkpoint has format {loaded.format} and policy {loaded.policy_name}. Its "
+            f"checksum is {loaded.checksum_status}."
         ),
         has_summary=False,
     )
@@ -148,39 +150,49 @@ def _decisive_version(validation: CheckpointValidation) -> str:
     return f"kubelet 1.{inputs.minor_version}" if depends_on_version(inputs, result) else ""
 
 
-def _headline(validation: CheckpointValidation, fail_on: Collection[str]) -> str:
+def _headline(
+    validation: CheckpointValidation, fail_on: Collection[str]
+) -> str | list[str] | None:
+    """Return the answer, or None if the summary of a warning already gives it."""
     result, inputs = validation.result, validation.inputs
-    failures = validation.report.failures(fail_on)
-    if result.starts and failures and not result.order_dependent:
-        return f"{failures[0].summary}."
-    if result.starts and (unchecked := validation.report.unchecked):
-        if inputs is not None and upgrade_doubt(inputs):
-            return f"the feature gates could not be checked for kubelet 1.{inputs.minor_version}."
-        return doubt_headline(unchecked[0])
-    if result.starts and inputs is not None and inputs.config is None:
-        return _comparison(result)
+    if not result.starts:
+        return _failure_headlines(result)
+    if validation.report.failures(fail_on):
+        return None
+    if validation.report.unchecked:
+        return "memqos cannot tell whether kubelet will start."
     if result.order_dependent:
-        return "kubelet may start or fail, depending on the order of its pods."
-    if result.starts and result._state_after is None:
-        return "the configuration checks pass."
-    if result.starts and result.assumption:
-        return f"{_PASSES} on a kubelet with KEP-6232."
-    if result.starts:
-        return f"{_PASSES}."
-    if result.reason in _DRIFT_REASONS:
-        subject = "The hugepage count" if _hugepages_differ(result) else "NUMA memory"
-        return f"{_REFUSES}. {subject} differs from the checkpoint."
+        return None
+    if inputs is not None and inputs.config is None:
+        return _comparison(result)
+    if result._state_after is None:
+        return "The kubelet configuration passes the startup checks."
+    if result.assumption:
+        return "The startup checks pass if kubelet implements KEP-6232."
+    return "kubelet passes the startup checks."
+
+
+def _failure_headlines(result: ValidationResult) -> list[str]:
+    if result.order_dependent:
+        return ["kubelet might fail to start, depending on the order of its pods."]
+    if result.reason in _DRIFT_REASONS and _hugepages_differ(result):
+        return [rules.HUGEPAGES_DIFFER.summary]
+    if result.reason is Reason.TOTAL_DIFFERS:
+        return [f"{_CANNOT_START} its Memory Manager checkpoint is out of date."]
     cause, *_ = (*result.memory_failures, *result.other_failures)
-    return f"{_REFUSES}: {cause.summary}."
+    summary = cause.summary
+    if "start" not in summary:
+        summary = f"{_CANNOT_START} {re.sub('^kubelet ', 'it ', summary)}"
+    return [sentence(summary), rules.CONFIG_INVALID.summary]
 
 
 def _comparison(result: ValidationResult) -> str:
     """State what was compared, if kubelet's configuration is unknown."""
     if result.reason is Reason.EQUAL:
-        return "the checkpoint matches the NUMA memory."
+        return "The checkpoint matches the memory of each NUMA node."
     if result.verdict is Verdict.TOLERATED:
-        return "the checkpoint's drift is within the tolerance of KEP-6232."
-    return "there is no machine state to compare."
+        return "The drift is within the tolerance that KEP-6232 proposes."
+    return "There are no recorded NUMA node sizes to compare."
 
 
 def _summary(inputs: NodeInputs, result: ValidationResult, *, is_detailed: bool) -> str:
@@ -198,35 +210,38 @@ def _summary(inputs: NodeInputs, result: ValidationResult, *, is_detailed: bool)
 def _references(inputs: NodeInputs, result: ValidationResult) -> Iterator[str]:
     validation = inputs.validation
     if validation and validation.version_assumed and not result.assumption:
-        yield "Override the version with --kubelet-version."
+        yield "To check another version, pass --kubelet-version."
     if inputs.machine_source and result._expected:
-        yield f"NUMA topology: {inputs.machine_source}"
+        yield f"The NUMA topology was read from {inputs.machine_source}."
     if not result.memory_checks_pass:
-        yield f"More: memqos explain {result.failure_codes[0]}"
+        yield f"To learn more, run 'memqos explain {result.failure_codes[0]}'."
     elif validation and validation._loaded:
         yield f"File: {inputs.checkpoint_path}"
 
 
-def _scope(
+def _settings_text(
     validation: ValidationInput | None, result: ValidationResult, *, names_version: bool
 ) -> str:
+    """Name the kubelet version and the policy that the result applies to."""
     if validation is None:
         return ""
-    policy = "unknown" if result.is_undecodable else validation._settings.policy_name
-    if not names_version:
-        return f"Policy {policy}"
-    assumed = " (assumed)" if validation.version_assumed else ""
-    return f"kubelet 1.{validation.minor_version}{assumed}, policy {policy}"
+    settings = []
+    if names_version:
+        assumed = " (assumed)" if validation.version_assumed else ""
+        settings.append(f"kubelet 1.{validation.minor_version}{assumed}")
+    if not result.is_undecodable:
+        settings.append(f"Memory Manager policy {validation._settings.policy_name}")
+    return paragraph(f"This result is for {' with '.join(settings)}.") if settings else ""
 
 
 def _checkpoint_summary(validation: ValidationInput, result: ValidationResult) -> str:
     if validation._loaded is None:
         return "There is no checkpoint to compare."
     if result.verdict is Verdict.EXACT and result.reason is not Reason.EQUAL:
-        return "The checkpoint has no machine state to compare, so it counts as an exact match."
+        return "The Memory Manager checkpoint has no NUMA node sizes to compare."
     count = validation._loaded.assignments
     assignments = "" if count is None else f" ({counted(count, 'memory assignment')})"
-    return f"The checkpoint{assignments} {_OUTCOMES[result.verdict]}."
+    return f"The Memory Manager checkpoint{assignments} {_OUTCOMES[result.verdict]}."
 
 
 def _details(inputs: NodeInputs, result: ValidationResult, remedy: Remedy) -> str:
@@ -246,10 +261,12 @@ def _details(inputs: NodeInputs, result: ValidationResult, remedy: Remedy) -> st
         )
     if result.other_order:
         verdict, reason = result.other_order
-        details.append(("Other order", f"{verdict} ({reason})"))
+        details.append(
+            ("Other order", f"{verdict} ({reason}) if kubelet restores the pods in another order")
+        )
     if result.verdict is Verdict.REJECTED:
         details += [
-            ("What if", f"with KEP-6232, memory-drift-tolerance {item.option}: {item.verdict}")
+            ("Simulation", f"{item.verdict} with memory-drift-tolerance {item.option} (KEP-6232)")
             for item in remedy.what_if
         ]
     return "".join(labeled(label, text, width=14) for label, text in details)

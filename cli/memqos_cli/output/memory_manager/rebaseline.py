@@ -1,4 +1,4 @@
-"""Render the result of a re-baseline as text."""
+"""Render the result of an update as text."""
 
 from __future__ import annotations
 
@@ -18,13 +18,14 @@ from memqos_cli.output.terminal import table
 
 
 def rebaseline_screen(result: CheckpointRebaseline, inputs: NodeInputs, *, wide: bool) -> Screen:
-    """Lay out the changes that a re-baseline makes to the checkpoint.
+    """Lay out the changes that an update makes to the checkpoint.
 
     If there are no changes, explain why. `wide` lists every changed field.
     """
     update, outcome = result.update, result.outcome
     return Screen(
         headline=_headline(result),
+        caveat=_caveat(result),
         body=sections(
             drift_table(update.decision, wide=wide),
             tolerance_text(update.decision, inputs.image),
@@ -42,17 +43,24 @@ def rebaseline_screen(result: CheckpointRebaseline, inputs: NodeInputs, *, wide:
 def _headline(result: CheckpointRebaseline) -> str:
     update, outcome = result.update, result.outcome
     if outcome.refusal is not None:
-        return f"not repaired. {sentence(outcome.refusal)}"
+        return "memqos refused to update the checkpoint."
     if update.checkpoint is None:
-        text = "nothing to re-baseline"
-    elif outcome.written:
-        text = "re-baselined the checkpoint"
-    else:
-        text = "the checkpoint can be re-baselined"
-    if not update.decision.starts:
-        return f"{text}, but another check fails."
-    is_checked = result.validation.report.is_conclusive
-    return f"{text}." if is_checked else f"{text}, but startup was not checked."
+        return "The sizes in the checkpoint need no update."
+    if outcome.written:
+        return "memqos updated the sizes in the checkpoint."
+    return "memqos can update the sizes in the checkpoint."
+
+
+def _caveat(result: CheckpointRebaseline) -> str:
+    """Give the reason for a refusal unless a finding does, or say what remains unknown."""
+    decision, refusal = result.update.decision, result.outcome.refusal
+    if refusal is not None:
+        return "" if decision.memory_checks_pass else sentence(refusal)
+    if not decision.starts:
+        return "However, another startup check fails."
+    if not result.validation.report.is_conclusive:
+        return "memqos could not check whether kubelet will start."
+    return ""
 
 
 def _changes_table(update: RebaselineResult) -> str:
@@ -73,10 +81,14 @@ def _files_text(inputs: NodeInputs, update: RebaselineResult, outcome: WriteResu
 def _status(inputs: NodeInputs, update: RebaselineResult, outcome: WriteResult) -> str:
     if outcome.written:
         return (
-            f"Updated {counted(len(update.changes), 'field')}. Pods keep their NUMA assignments."
+            f"Updated {counted(len(update.changes), 'field')}. Pods will keep their NUMA "
+            "assignments."
         )
     if outcome.refusal is not None or update.checkpoint is None:
         return "No changes were made."
     if inputs.checkpoint_file is None:
-        return "Dry run. Re-run with --write on the node, or on the unpacked files."
-    return "Dry run. Re-run with --write to apply."
+        return (
+            "This was a dry run. To update the checkpoint, pass --write on the node, or on the "
+            "unpacked files."
+        )
+    return "This was a dry run. To update the checkpoint, pass --write."

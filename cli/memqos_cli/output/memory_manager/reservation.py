@@ -19,8 +19,6 @@ from memqos_cli.output.terminal import escape, table
 
 RESERVATION_HINTS = HINTS | {
     MissingInput.CHECKPOINT: "Needs the node's memory_manager_state file.",
-    MissingInput.NUMA_TOPOLOGY: "Run on the node, or use a snapshot (--root). It must include "
-    "/sys/devices/system/node.",
 }
 
 
@@ -29,42 +27,46 @@ def reservation_screen(plan: ReservationPlan, machine_source: str, *, wide: bool
     reservation, admission = plan.reservation, plan.admission
     header = memory = ""
     if admission and plan.allocation:
-        header = "" if admission.rejection else paragraph(admission.message, indent=2)
+        header = "" if admission.rejection else paragraph(admission.message)
         memory = admission_text(admission, plan.allocation)
         if reservation.fields:
             memory += (
                 "\nThis result assumes that the node has no pods and uses the reservation below.\n"
             )
+    elif not reservation.fields:
+        header = paragraph("To calculate a value for the Static policy, pass --system-reserved.")
     proposal = _reservation_text(reservation, wide=wide) if reservation.fields else ""
     return Screen(
         headline=_headline(plan),
         header=header,
         body=sections(memory, proposal, _steps_text(plan)),
         describe=lambda finding: ("", finding.message),
-        closing=paragraph(
-            f"NUMA topology: {machine_source or 'only the IDs in reservedMemory and --numa-node'}",
-            hanging=2,
-        ),
+        closing=paragraph(_topology_text(machine_source)),
         has_summary=False,
     )
 
 
+def _topology_text(machine_source: str) -> str:
+    if machine_source:
+        return f"The NUMA topology was read from {machine_source}."
+    return "memqos knows only the NUMA node IDs, from reservedMemory and --numa-node."
+
+
 def _headline(plan: ReservationPlan) -> str:
     if admission := plan.admission:
-        if admission.admitted is None:
-            return "the pod's memory fits, but its CPUs were not checked."
-        if admission.admitted:
-            return "the pod is admitted."
-        return f"the pod is rejected with {admission.rejection}. {admission.message}"
+        if admission.rejection:
+            return f"kubelet would reject the pod with {admission.rejection}."
+        if not plan.report.is_conclusive:
+            return "memqos cannot tell whether kubelet would admit the pod."
+        return "kubelet would admit the pod."
     if plan.reservation.refusal is not None:
-        reason = sentence(plan.reservation.refusal)
-        return f"kubelet would reject this reservation under the Static policy. {reason}"
+        return "kubelet would reject this reservation under the Static policy."
     if not plan.reservation.fields:
-        return "the policy None needs no reservedMemory. For Static, pass --system-reserved."
+        return "The Memory Manager policy None needs no reservedMemory."
     if not plan.report.is_conclusive:
-        return "whether kubelet accepts this reservation depends on its version."
+        return "memqos cannot tell whether kubelet would accept this reservation."
     sizes = [node.reserved_bytes for node in plan.reservation.nodes if node.reserved_bytes]
-    return f"reserve a total of {format_bytes(sum(sizes))} on {counted(len(sizes), 'NUMA node')}."
+    return f"Reserve a total of {format_bytes(sum(sizes))} on {counted(len(sizes), 'NUMA node')}."
 
 
 def _steps_text(plan: ReservationPlan) -> str:
@@ -109,8 +111,14 @@ def _reservation_text(reservation: Reservation, *, wide: bool) -> str:
     ]
     header = ("NUMA NODE", "MEMORY", "RESERVED", "SAFE FOR PODS")
     headroom = format_bytes(reservation.image_bytes)
-    legend = paragraph(f"SAFE FOR PODS leaves {headroom} of headroom for the kernel image.")
+    legend = paragraph(
+        "SAFE FOR PODS is the memory that remains after the reservation, even if a reboot loads "
+        f"the {headroom} kernel image on that NUMA node."
+    )
     if all(node.pods_bytes is None for node in reservation.nodes):
         legend = ""
-    sizing = paragraph("This distributes the configured total. To size it, run memqos doctor.")
+    sizing = paragraph(
+        "memqos only splits this total across the NUMA nodes. To check whether the total is "
+        "large enough, run memqos doctor."
+    )
     return sections(table(header, rows, align_right=(1, 2, 3)), explanation + sizing + legend)

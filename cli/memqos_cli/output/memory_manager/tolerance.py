@@ -11,29 +11,22 @@ from memqos.memory_manager import Reason, ValidationResult
 from memqos.quantity import format_bytes
 from memqos_cli.output.advice import HINTS
 from memqos_cli.output.model import Screen
-from memqos_cli.output.screen import paragraph, sections
+from memqos_cli.output.screen import paragraph, sections, sentence
 from memqos_cli.output.terminal import table
 
 
 NO_TOLERANCE = (
-    "KEP-6232's automatic tolerance cannot be derived without the size of the kernel image. "
-    "To set a bound, pass --drift-tolerance, which is memory-drift-tolerance in kubelet."
+    "the acceptable drift cannot be calculated without the size of the kernel image. To set that "
+    "limit yourself, pass --drift-tolerance, which corresponds to the memory-drift-tolerance "
+    "option that KEP-6232 proposes for kubelet."
 )
 
 
 def tolerance_text(result: ValidationResult, image: KernelImage | None) -> str:
-    """If drift fails the exact comparison, say whether the automatic tolerance would cover it."""
-    drift_bytes = result.largest_drift_bytes
-    if result.reason is not Reason.TOTAL_DIFFERS or not drift_bytes:
-        return ""
-    if image is None or image.size_bytes is None or image.tolerance_bytes is None:
-        return paragraph(NO_TOLERANCE)
-    covers = "would cover" if image.covers(drift_bytes) else "would not cover"
-    return paragraph(
-        f"KEP-6232's bound {covers} the drift: "
-        f"{format_bytes(image.tolerance_bytes)} ({format_bytes(image.size_bytes)} kernel + "
-        f"{format_bytes(image.GRACE_BYTES)} margin)."
-    )
+    """Say how to set a tolerance if the node has drifted and the automatic one is unknown."""
+    has_drifted = result.reason is Reason.TOTAL_DIFFERS and result.largest_drift_bytes
+    is_known = image is not None and image.tolerance_bytes is not None
+    return paragraph(sentence(NO_TOLERANCE)) if has_drifted and not is_known else ""
 
 
 def image_hints(image: KernelImage | None) -> Mapping[MissingInput, str]:
@@ -46,18 +39,22 @@ def image_hints(image: KernelImage | None) -> Mapping[MissingInput, str]:
 def tolerance_screen(image: KernelImage, *, wide: bool) -> Screen:
     """Build the screen with the automatic drift tolerance and the segments of the kernel image."""
     if image.size_bytes is None or image.tolerance_bytes is None:
-        return Screen(headline="cannot calculate the drift tolerance.", has_summary=False)
+        return Screen(headline="memqos cannot calculate the drift tolerance.", has_summary=False)
     size = str if wide else format_bytes
     rows = [
         (segment.name, f"{segment.start:#x}", f"{segment.end:#x}", size(segment.size_bytes))
         for segment in image.segments
     ]
     return Screen(
-        headline=f"the automatic drift tolerance is {size(image.tolerance_bytes)}.",
+        headline=f"The automatic drift tolerance is {size(image.tolerance_bytes)}.",
         body=sections(
             table(("SEGMENT", "START", "END", "SIZE"), rows, align_right=(3,)),
-            f"{size(image.size_bytes)} kernel image (including gaps) + "
-            f"{size(image.GRACE_BYTES)} safety margin",
+            paragraph(
+                "The tolerance is the largest change in a NUMA node's size that memqos repairs "
+                f"by default. It is the size of the kernel image ({size(image.size_bytes)}, "
+                "including the gaps between its segments) plus a safety margin of "
+                f"{size(image.GRACE_BYTES)}."
+            ),
         ),
         has_summary=False,
     )

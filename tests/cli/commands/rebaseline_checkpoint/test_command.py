@@ -137,7 +137,9 @@ def test_archive_cannot_be_written(root: Path, tmp_path: Path) -> None:
     for options, code in (([], 0), (["--write"], 2)):
         result = memqos("rebaseline-checkpoint", "--root", archive, *options)
         assert result.code == code
-        assert "on the node, or on the unpacked files" in result.out + result.err
+        assert "on the node, or on the unpacked files" in " ".join(
+            (result.out + result.err).split()
+        )
 
 
 def test_running_kubelet_blocks_the_write_unless_forced(root: Path) -> None:
@@ -156,7 +158,7 @@ def test_write_needs_no_force_when_kubelet_is_stopped(root: Path) -> None:
     (root / "proc" / "1" / "comm").write_text("systemd\n", encoding="utf-8")
     (root / "proc" / "1" / "cmdline").write_text("/sbin/init\0", encoding="utf-8")
     result = memqos("rebaseline-checkpoint", "--root", root, "--write")
-    assert (result.code, result.out.split()[1]) == (0, "re-baselined")
+    assert (result.code, result.out.split()[2]) == (0, "updated")
 
 
 def test_temporary_file_of_a_killed_run_is_removed(root: Path) -> None:
@@ -182,12 +184,15 @@ def test_matching_checkpoint_exits_0_on_a_read_only_file_system(
     result = memqos(*command)
     assert (result.code, result.out.split(".")[0], result.err) == (
         0,
-        "OK: nothing to re-baseline",
+        "OK: The sizes in the checkpoint need no update",
         "",
     )
     (root / "var/lib/kubelet/.memory_manager_state.memqos").touch()
     result = memqos(*command)
-    assert (result.code, result.out.split(".")[0]) == (0, "OK: nothing to re-baseline")
+    assert (result.code, result.out.split(".")[0]) == (
+        0,
+        "OK: The sizes in the checkpoint need no update",
+    )
     assert "cannot remove a temporary file left by an earlier run" in result.err
     assert "Read-only file system" in result.err
 
@@ -200,7 +205,8 @@ def test_excess_reservation_is_reported_when_there_is_nothing_to_write(root: Pat
     result = memqos("rebaseline-checkpoint", "--root", root)
 
     assert result.code == 0
-    assert result.out.startswith("OK: nothing to re-baseline, but another check fails.")
+    assert result.out.startswith("WARNING: ")
+    assert "need no update" in result.out
     assert "warning[reservation-exceeds-capacity]" in result.out
 
 
@@ -208,7 +214,7 @@ def test_refusal_goes_to_stderr_with_json_output(root: Path) -> None:
     (root / "var/lib/kubelet/pods").mkdir()
     result = memqos("rebaseline-checkpoint", "--root", root, "--write", "-o", "json")
     assert (result.code, result.json["written"], result.json["verdict"]) == (1, False, "tolerated")
-    assert result.err.startswith("memqos: refused: ")
+    assert result.err.startswith("memqos: the update was refused: ")
     assert "cannot tell whether a kubelet is running" in result.err
 
 
@@ -239,7 +245,7 @@ def test_v3_file_stays_readable_for_old_and_new_kubelets(root: Path) -> None:
         assert isinstance(loaded, LoadedCheckpoint)
         assert loaded.format is format_
     check = memqos("validate-checkpoint", "--root", root, "--kubelet-version", "1.36")
-    assert "is an exact match" in check.out
+    assert "matches the node exactly" in check.out
 
 
 def test_v3_file_with_contradictory_legacy_fields_is_refused(root: Path) -> None:
@@ -273,7 +279,7 @@ def test_write_is_reported_on_stderr_when_stdout_fails(root: Path) -> None:
         )
     assert process.returncode == 3
     assert (root / STATE).read_bytes() != before
-    assert f"{root / STATE} was re-baselined" in process.stderr
+    assert f"{root / STATE} was updated" in process.stderr
 
 
 def test_print_unit_uses_the_root_directory_of_kubelet(
@@ -309,7 +315,7 @@ def test_lost_memory_is_one_error_with_the_loss_the_bound_and_the_steps() -> Non
     )
 
     assert re.findall(r"error\[(.+)\]", result.out) == ["drift-exceeds-bound"]
-    first_line = result.out.splitlines()[0]
-    assert re.fullmatch(r"FAIL: .*NUMA node 0 lost 521\.7Mi.* 108Mi\.", first_line)
+    reason = result.out.splitlines()[1]
+    assert re.fullmatch(r"NUMA node 0 lost 521\.7Mi.* 108Mi\.", reason)
     assert "kubectl drain" in result.out
-    assert result.out.splitlines()[-1].startswith("1 error, 0 warnings")
+    assert result.out.splitlines()[-1].startswith("Found 1 error.")

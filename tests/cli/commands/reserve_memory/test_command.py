@@ -15,7 +15,7 @@ from tests.support.nodes import configure
 from tests.support.program import memqos
 
 
-REJECTED = "FAIL: kubelet would reject this reservation under the Static policy. "
+REJECTED = "FAIL: kubelet would reject this reservation under the Static policy.\n"
 MACHINE = Path(__file__).parents[3] / "data/inputs/memory-manager/machine.json"
 
 
@@ -31,7 +31,7 @@ def test_text_names_the_file_and_prints_valid_yaml(tmp_path: Path) -> None:
     verdict, _, explanation, edit, _ = result.out.split("\n\n")
     heading, _, lines = edit.partition(":\n")
     assert (result.code, result.err) == (0, "")
-    assert verdict == "OK: reserve a total of 300Mi on 2 NUMA nodes."
+    assert verdict == "OK: Reserve a total of 300Mi on 2 NUMA nodes."
     assert heading.split() == (f"Set in {root}/var/lib/kubelet/config.yaml".split())
     assert yaml.safe_load(lines) == {
         "reservedMemory": [
@@ -93,7 +93,7 @@ def test_pod_size_works_with_machine_info_alone(size: str, code: int, nodes: lis
     assert result.code == code
     assert result.json["pod"]["numaNodes"] == nodes
     assert [finding["code"] for finding in result.json["findings"]] == ["pod-rejected"] * code
-    assert "kernel image size is unknown; assuming 128Mi" in result.err
+    assert "kernel image size is unknown, so memqos assumes 128Mi" in result.err
 
 
 @pytest.mark.parametrize(
@@ -179,7 +179,7 @@ def test_invalid_reservation_exits_1_with_the_kubelet_message(amount: str, messa
 
     assert result.code == 1
     assert result.out.startswith(REJECTED)
-    assert f"systemReserved: {message}" in result.out
+    assert f"systemReserved: {message}" in " ".join(result.out.split())
 
 
 def test_changed_reservation_drains_before_moving_the_checkpoint(tmp_path: Path) -> None:
@@ -190,7 +190,7 @@ def test_changed_reservation_drains_before_moving_the_checkpoint(tmp_path: Path)
     other = memqos("reserve-memory", "--root", EXAMPLE, "--kubelet-config", unused, *options)
 
     assert changed.out.index("kubectl drain") < changed.out.index(" mv /var/lib/kubelet/memory_")
-    assert other.err.startswith("memqos: memoryManagerPolicy is None: ")
+    assert other.err.startswith("memqos: memoryManagerPolicy is None, but ")
 
 
 def test_feature_gate_that_stops_kubelet_is_reported() -> None:

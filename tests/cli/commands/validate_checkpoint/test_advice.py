@@ -182,7 +182,7 @@ def test_fix_resolves_a_reservation_above_capacity(tmp_path: Path) -> None:
     result = memqos(*command)
     assert (result.code, result.json["kubeletStarts"]) == (1, False)
     assert 'starts="false"' in memqos(*command, "-o", "prometheus").out
-    assert "What if" not in memqos(*command, "-o", "wide").out
+    assert "Simulation" not in memqos(*command, "-o", "wide").out
     step = first_fix(result.json)
     assert step["action"] == "configure"
     follow(step, config, tmp_path / "state")

@@ -239,7 +239,7 @@ def test_refusal_that_an_older_kubelet_does_not_make_names_the_assumed_version(
     result = memqos(*arguments)
 
     assert result.code == 1
-    assert result.out.splitlines()[0].endswith("Assumed: kubelet 1.37.")
+    assert result.out.splitlines()[1] == "This result assumes kubelet 1.37."
     assert memqos(*arguments, "--kubelet-version", accepted_by).code == 0
     assert memqos(*arguments, "--kubelet-version", refused_by).code == 1
 

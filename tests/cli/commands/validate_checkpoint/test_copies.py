@@ -60,7 +60,7 @@ def test_pasted_checkpoint_is_validated_but_never_written(
     written = memqos("rebaseline-checkpoint", copy, *options, "--write")
 
     assert validated.code == 0
-    assert "is an exact match" in validated.out
+    assert "matches the node exactly" in validated.out
     assert "valid checksum and ignored the surrounding text" in validated.err
     assert (written.code, "a file with text around the checkpoint" in written.err) == (2, True)
 
@@ -86,7 +86,7 @@ def test_unsupported_machine_info_suggests_a_snapshot(text: str, tmp_path: Path)
     result = memqos("validate-checkpoint", STATE, "--machine-info", file)
 
     assert (result.code, result.err.count("\n")) == (3, 1)
-    assert "a snapshot (--root)" in result.err
+    assert "--root with a snapshot" in result.err
 
 
 def test_sosreport_with_a_top_directory_and_hard_links_is_read(tmp_path: Path) -> None:
@@ -152,6 +152,6 @@ def test_machine_info_comes_from_the_last_start_in_a_log(tmp_path: Path) -> None
     truncated = memqos("validate-checkpoint", STATE, "--machine-info", tmp_path / "cut")
 
     assert validated.code == 0
-    assert "is an exact match" in validated.out
+    assert "matches the node exactly" in validated.out
     assert (refused.code, "logs from 2 machines" in refused.err) == (3, True)
     assert (truncated.code, "is truncated" in truncated.err) == (3, True)

@@ -32,7 +32,7 @@ def test_percentage_threshold_is_replaced_by_an_absolute_value() -> None:
     )
 
     assert code == 1
-    assert "5% depends on MemTotal, which changes at each boot regardless of any drift" in message
+    assert "5% depends on MemTotal, which changes at each boot, and no drift" in message
     # 6296096408 of reservedMemory less 2829Mi of kubeReserved
     assert 'evictionHard: {"memory.available": "3329674904"' in message
 
@@ -45,7 +45,7 @@ def test_pod_counted_twice_is_reported_as_an_assignment_mismatch(gate: str, deta
     code, message = validate("pod-level-twice", f"--feature-gates=PodLevelResourceManagers={gate}")
 
     assert code == 1
-    assert "The assignments of the pods do not add up to the recorded machine state" in message
+    assert "The assignments of the pods do not add up to the totals" in message
     assert detail in message
 
 
@@ -63,7 +63,7 @@ CPU_STATE = '{"policyName":"static","defaultCpuSet":"0-3","checksum":1}'
         ("policyName: Static", "not a JSON object"),
         ('{"a": 1}', "JSON object with a;"),
         ("{}", "not a JSON object"),
-        ('{"a": ', "unexpected first JSON key 'a'"),
+        ('{"a": ', "unexpected JSON key 'a'"),
         ("[1]", "not a JSON object"),
         ("kind: Pod", "a Pod;"),
         ('# cat state\n{"policyName":"Static"}', "contains extra text"),
@@ -104,7 +104,7 @@ def test_missing_checkpoint_requires_first_start(tmp_path: Path) -> None:
     first = memqos("validate-checkpoint", tmp_path / "x", "--first-start", "--root", DRIFTED)
 
     assert (missing.code, missing.out, "--first-start" in missing.err) == (3, "", True)
-    assert (first.code, "new machine state" in first.out) == (0, True)
+    assert (first.code, "new checkpoint" in first.out) == (0, True)
 
 
 def test_cpu_state_in_place_of_the_checkpoint_is_not_moved(tmp_path: Path) -> None:

@@ -73,7 +73,7 @@ def test_drift_gate_on_an_unverified_version_states_the_assumption(
     status, output = run(*command, *version)
 
     assert status == 0
-    assert "assumes a kubelet with KEP-6232; releases up to 1.38 reject" in output
+    assert "KEP-6232 proposes. Releases up to 1.38 reject" in output
     assert ("newer than any verified" if version else "--kubelet-version") in output
 
 
@@ -87,11 +87,11 @@ def test_drift_gate_is_never_advised(drifted: Path, options: dict[str, str]) -> 
     assert not re.search(rf"{DRIFT_GATE}\W+true", output)
 
 
-def test_drift_tolerance_option_is_labeled_as_a_what_if(drifted: Path) -> None:
+def test_drift_tolerance_option_is_labeled_as_a_simulation(drifted: Path) -> None:
     result = validate(drifted, "--drift-tolerance", "auto")
 
     assert result["verdict"] == "tolerated"
-    assert "what-if assumes a kubelet with KEP-6232" in result["message"]
+    assert "simulation assumes a kubelet with the drift tolerance" in result["message"]
 
 
 @pytest.mark.parametrize(

@@ -144,7 +144,7 @@ def test_cpu_state_advice_drains_first_and_fixes_the_node(tmp_path: Path) -> Non
             {"topologyManagerPolicyOptions": {"max-allowable-numa-nodes": "4"}},
             "slow",
         ),
-        ("admission", {"systemReserved": {"memory": "2Gi"}}, "drain evicts"),
+        ("admission", {"systemReserved": {"memory": "2Gi"}}, "drain will evict"),
         ("admission", {"memoryManagerPolicy": "none"}, "no longer pinned"),
         ("admission", {"systemReserved": {"memroy": "1Gi"}}, "allocatable"),
     ],
@@ -314,7 +314,7 @@ def test_numa_limit_does_not_apply_without_a_topology_policy(tmp_path: Path) -> 
 @pytest.mark.parametrize(
     ("drifts_mib", "cause"),
     [
-        ((-37, 37), "a moved kernel image explains"),
+        ((-37, 37), "(KASLR), which moved 37Mi"),
         ((-37, 0), "total memory fell by 37Mi"),
         ((50, 50), "total memory grew by 100Mi"),
         ((-90, 90), "cause is unknown"),
@@ -427,9 +427,9 @@ def test_configuration_alone_is_not_compared_with_the_local_machine(tmp_path: Pa
         stdin=config.encode(),
     )
     assert result.code == 0
-    assert result.out.startswith("OK: the configuration checks pass.")
-    assert "Skipped: swap-refused." in result.out
-    assert "Skipped: cgroup-v1-refused." in result.out
+    assert result.out.startswith("OK: The kubelet configuration passes")
+    assert "Not checked: whether swap" in result.out
+    assert "Not checked: whether kubelet supports the node's cgroup version" in result.out
 
 
 @pytest.mark.parametrize(
@@ -570,6 +570,18 @@ def test_percentage_in_eviction_hard_is_one_warning(command: str) -> None:
     (finding,) = memqos(command, "--root", root, "-o", "json").json["findings"]
 
     assert (finding["code"], finding["severity"]) == ("stays-down", "warning")
+
+
+def test_percentage_without_a_node_says_how_to_get_its_size(tmp_path: Path) -> None:
+    config = CASES / "doctor/percent-threshold-defeats-unit/with-unit/var/lib/kubelet/config.yaml"
+
+    result = memqos(
+        "validate-checkpoint", "--root", tmp_path, "--kubelet-config", config, "-ojson"
+    )
+
+    (finding,) = result.json["findings"]
+    assert (finding["code"], finding["advice"]["fields"]) == ("stays-down", {})
+    assert "validate-checkpoint on the node" in finding["advice"]["explanation"]
 
 
 @pytest.mark.parametrize("command", ["validate-checkpoint", "rebaseline-checkpoint", "doctor"])

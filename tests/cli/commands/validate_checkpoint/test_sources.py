@@ -58,7 +58,8 @@ def test_tolerance_of_off_prevents_a_rebaseline(node: Path) -> None:
 def test_failed_comparison_shows_the_automatic_tolerance(name: str, covers: bool) -> None:
     result = memqos("validate-checkpoint", EXAMPLES / "nodes" / name)
 
-    assert ("would cover" in result.out, "would not cover" in result.out) == (covers, not covers)
+    text = " ".join(result.out.split())
+    assert ("within the 108Mi" in text, "at most 108Mi" in text) == (covers, not covers)
 
 
 @pytest.mark.parametrize("command", ["validate-checkpoint", "rebaseline-checkpoint"])

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.fixes import first_fix
+from tests.support.frame import check_frame
 from tests.support.program import memqos
 
 
@@ -31,7 +32,7 @@ def test_screen_starts_with_the_verdict_and_fits_80_columns(command: str, node: 
 
     lines = result.out.splitlines()
     assert lines[0].startswith({0: "OK: ", 1: "FAIL: "}[result.code])
-    assert lines[0].endswith(".")
+    check_frame(result)
     for line in lines[1:]:
         assert len(line) <= 80 or line.split()[0] in ("kubectl", "memqos", "mv", "sudo")
     for code in re.findall(r"error\[(.+?)\]", result.out):

@@ -82,8 +82,8 @@ def test_drift_is_repaired_only_up_to_the_tolerance(tolerance: str | None, bound
         ({"machine": machine((9 * MIB, 0)), "drift_tolerance": "8Mi"}, ["0 gained 9Mi", "8Mi"]),
         ({"machine": DRIFTED, "drift_tolerance": "off"}, ["40Mi", "off"]),
         ({"machine": DRIFTED, "kernel_image": None}, ["40Mi", "kernel image"]),
-        ({"machine": machine(pages=256)}, ["only drift"]),
-        ({"checkpoint": b"{"}, ["only drift"]),
+        ({"machine": machine(pages=256)}, ["a different problem"]),
+        ({"checkpoint": b"{"}, ["a different problem"]),
     ],
 )
 def test_refusal_gives_the_largest_drift_and_its_bound(

@@ -272,9 +272,9 @@ def test_reset_of_overlapping_numa_groups_is_a_workaround() -> None:
 @pytest.mark.parametrize(
     ("name", "cause"),
     [
-        ("unit-start/state-misses-numa-node", "NUMA node 1 is new"),
-        ("derived/node-removed", "NUMA node 1 is gone"),
-        ("derived/hugepage-size-appears", "hugepages-2Mi is new"),
+        ("unit-start/state-misses-numa-node", "NUMA node 1 was added"),
+        ("derived/node-removed", "NUMA node 1 was removed"),
+        ("derived/hugepage-size-appears", "hugepages-2Mi was added"),
         ("derived/zero-size-block-missing-resource", "hugepages-1Gi on NUMA node 0"),
         ("derived/allocatable-tampered-within-bound", "allocatable"),
         ("derived/assignment-removed-by-hand", "do not add up"),
