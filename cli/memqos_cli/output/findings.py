@@ -138,11 +138,18 @@ def _without_repeated_fixes(findings: Sequence[Finding]) -> Iterable[Finding]:
     """Show a fix that corrects several kinds of startup error only with the first kind."""
     errors = [item for item in findings if item.prevents_startup and item.advice.steps]
     for finding in findings:
-        first = next((item for item in errors if item.advice == finding.advice), finding)
+        first = next((item for item in errors if _main_fix(item) == _main_fix(finding)), finding)
         if first.code == finding.code:
             yield finding
-        else:
-            yield evolve(finding, advice=fix("The steps above also correct this error."))
+            continue
+        advice = fix("The steps above also correct this error.")
+        if finding.advice.alternative != first.advice.alternative:
+            advice = evolve(advice, alternative=finding.advice.alternative)
+        yield evolve(finding, advice=advice)
+
+
+def _main_fix(finding: Finding) -> Advice:
+    return evolve(finding.advice, alternative=None)
 
 
 def _partition(

@@ -142,3 +142,16 @@ def test_plan_matches_every_value_that_a_real_kubelet_wrote(policy: str, tmp_pat
     others -= planned.keys()
     assert all(path.read_text().strip() == defaults[path.name] for path in others)
     assert (len(planned), len(others)) == (19 * 6, 7 * 6)
+
+
+def test_upgrade_that_corrects_two_errors_is_advised_once() -> None:
+    config = {
+        "kind": "KubeletConfiguration",
+        "featureGates": {"NodeMemoryReservationPolicy": True},
+        "memoryReservationPolicy": "Hard",
+    }
+    options = ("--kubelet-config=-", "--kubelet-version=1.37")
+
+    text = memqos("plan-cgroups", *options, stdin=json.dumps(config).encode()).out
+
+    assert (text.count("error["), text.count("upgrade to kubelet 1.38")) == (2, 1)
