@@ -79,8 +79,8 @@ class Omissions:
             files = format_names(self.kustomizations)
             notes.append(
                 Note(
-                    f"kustomization not applied: {files}; "
-                    "pass the output of 'kustomize build' instead"
+                    f"the kustomization in {files} was not applied; pass the output of "
+                    "'kustomize build' instead"
                 )
             )
             skipped.append(SkippedCheck("kustomizations", MissingInput.RENDERED_MANIFESTS))
@@ -179,7 +179,8 @@ def named_entries(
             yield Entry(document if has_sources else _without_source(document), name)
     if is_empty and not allow_empty:
         raise InputError(
-            "empty; expected Kubernetes objects, such as the rendered output of 'helm template'",
+            "the input is empty; pass Kubernetes objects, such as the rendered output of 'helm "
+            "template'",
             source=name,
         )
 
@@ -189,7 +190,9 @@ def _directory_entries(
 ) -> Iterator[Entry]:
     paths = list(files_below(directory, ("",)))
     if not any(path.endswith(EXTENSIONS) for path in paths):
-        raise HostIOError(directory, f"no manifest files ({', '.join(EXTENSIONS)})")
+        raise HostIOError(
+            directory, f"the directory has no manifest files ({', '.join(EXTENSIONS)})"
+        )
     for path in paths:
         if os.path.basename(path) in KUSTOMIZATIONS:
             omissions.kustomizations.append(path)
@@ -334,7 +337,7 @@ class _BoundedStream:
             raise host_io_error(self.name, error) from error
         self.size += len(chunk)
         if self.size > MAX_STREAM_BYTES:
-            raise HostIOError(self.name, f"larger than {MAX_STREAM_BYTES} bytes")
+            raise HostIOError(self.name, f"the input is larger than {MAX_STREAM_BYTES} bytes")
         return chunk
 
 

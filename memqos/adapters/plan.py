@@ -182,7 +182,10 @@ def read_plan_input(
     unchecked = []
     if host is not None and scan.plain.running_pod_files:
         names = format_names(scan.plain.running_pod_files)
-        message = f"the pods in {names} have no usage, because a directory holds desired state"
+        message = (
+            f"memqos did not read the memory usage of the pods in {names}, because it treats the "
+            "files in a directory as manifests instead of running pods"
+        )
         unchecked.append(Note(message, MissingInput.RUNNING_PODS))
     as_reported = node._replace(overrides=evolve(node.overrides, kubelet_version=None))
     reported, _ = as_reported.resolve(

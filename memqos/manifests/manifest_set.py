@@ -107,7 +107,8 @@ class ManifestSet:
         has_only_others = self.has_objects and not pods
         if unused := [name for name in sources if name in ignored or has_only_others]:
             raise UnexpectedManifestsError(
-                "no pods with a UID found; pass the output of 'kubectl get pods -A -o json'",
+                "there are no pods with a UID, which running pods have; pass the output of "
+                "'kubectl get pods -A -o json'",
                 source=", ".join(unused),
             )
         return pods

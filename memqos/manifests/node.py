@@ -237,7 +237,9 @@ def resolve_node(
     )
     facts = merge_node_facts(detected, *nodes[:1], overrides)
     if len(nodes) > 1:
-        note = f"using the largest of {len(nodes)} nodes ({nodes[0].name or 'unnamed'})"
+        note = (
+            f"this result is for the largest of {len(nodes)} nodes ({nodes[0].name or 'unnamed'})"
+        )
         return evolve(facts, is_assumed=overrides.name is None), (
             Note(note, MissingInput.NODE_NAME),
         )

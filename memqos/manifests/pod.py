@@ -29,7 +29,7 @@ class ContainerRole(StrEnum):
 
 @frozen
 class Resources:
-    """CPU and memory amounts in 10^-9 units. None means unset, which differs from 0."""
+    """CPU and memory quantities in 10^-9 units. None means unset, which differs from 0."""
 
     cpu: int | None = None
     memory: int | None = None

@@ -34,8 +34,8 @@ from memqos.quantity import is_hugepages
 
 
 NULL_AMOUNT_HINT = (
-    "memqos reads a null quantity as 0, but client-side kubectl apply treats it as unset; "
-    "set a value or remove the key"
+    "memqos reads a null quantity as 0, but client-side kubectl apply treats it as unset. Set a "
+    "value or remove the key"
 )
 #: The API server rounds every amount up to a thousandth, which is this many 10^-9 units.
 _MILLI = 10**6
@@ -80,7 +80,7 @@ def parse_pod(
     spec = fields.mapping(spec, f"{path}.spec")
     status = fields.mapping(status, f"{path}.status")
     if status and not spec:
-        raise UnrenderedError("no containers; the object has only a status", path=f"{path}.spec")
+        raise UnrenderedError("the object has no containers, only a status", path=f"{path}.spec")
     annotations = metadata.get("annotations")
     resources = _parse_pod_requirements(spec.get("resources"), f"{path}.spec.resources")
     # Hugepages alone count as pod-level resources, but swap and pids do not.
@@ -315,7 +315,8 @@ def _parse_containers(spec: Mapping[str, object], path: str) -> tuple[Container,
             containers[container.name] = container
     if not spec.get("containers"):
         raise UnrenderedError(
-            "no containers; if this is a patch, apply it with kustomize", path=path
+            "the pod spec has no containers; if this is a patch, apply it with kustomize",
+            path=path,
         )
     return tuple(containers.values())
 
@@ -393,9 +394,9 @@ def _parse_requirements(value: object, path: str, limits_only: tuple[str, ...]) 
     limited = _parse_resource_list(limits, f"{path}.limits", _RESOURCES + limits_only)
     for name, amount in requested.items():
         if amount > limited.get(name, amount):
-            limit = f"0; {NULL_AMOUNT_HINT}" if limits[name] is None else limits[name]
+            limit = f"0. {NULL_AMOUNT_HINT}" if limits[name] is None else limits[name]
             raise InputError(
-                f"{requests[name]} is more than the {name} limit of {limit}",
+                f"the request of {requests[name]} is more than the {name} limit of {limit}",
                 path=fields.member(f"{path}.requests", name),
             )
     return Requirements(requested, limited)

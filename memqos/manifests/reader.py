@@ -275,7 +275,7 @@ class _Collector:
         notes = list(self.unknown_fields)
         if (unlisted := self.unknown_field_count - _MAX_LISTED) > 0:
             noun = "more unknown field"
-            notes.append(Note(counted(unlisted, noun), skipped=(unlisted, noun)))
+            notes.append(Note(f"ignored {counted(unlisted, noun)}", skipped=(unlisted, noun)))
         return ManifestSet(
             definitions={
                 path: workload if pod is workload.pod else evolve(workload, pod=pod)

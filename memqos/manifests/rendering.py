@@ -14,11 +14,12 @@ from memqos.errors import (
     YAMLSyntaxError,
 )
 from memqos.findings import Finding, Location
+from memqos.manifests.kustomization import KUSTOMIZATIONS
 from memqos.rules.manifests import NOT_RENDERED
 
 
 #: Not a complete command, because without the user's options it would plan another node.
-PIPE_TO_PLAN = "pipe the output to 'memqos plan-cgroups -' with the options of this run"
+PIPE_TO_PLAN = "pipe the output to 'memqos plan-cgroups -' with the same options"
 # An action or a variable in Go template, Jinja, ERB, Terraform or shell syntax.
 _ACTION = rb"\{[{%#]|<%|[%$]\{|^[ \t]*\$\w"
 _ACTION_STARTS_LINE = rb"(?m)^(?:\{[{%#]|<%|[%$]\{)"
@@ -36,12 +37,12 @@ class Cause(StrEnum):
 
 
 _REASONS = {
-    Cause.REMOTE: "a remote base or file",
-    Cause.HELM_CHARTS: "helmCharts, which needs a download",
-    Cause.DEPENDENCY: "a missing chart dependency",
-    Cause.HELM: "a required value or another Helm error",
-    Cause.KUSTOMIZE: "an error from Kustomize",
-    Cause.TEMPLATE: "template syntax or a variable",
+    Cause.REMOTE: "they need a remote base or file",
+    Cause.HELM_CHARTS: "they use helmCharts, which needs a download",
+    Cause.DEPENDENCY: "a chart dependency is missing",
+    Cause.HELM: "a required value is missing or Helm reported another error",
+    Cause.KUSTOMIZE: "Kustomize reported an error",
+    Cause.TEMPLATE: "they contain template syntax or a variable",
 }
 
 
@@ -93,6 +94,14 @@ def build_command(directory: str, *options: str) -> Command:
     return Command(("kustomize", "build", *options, _argument(directory)))
 
 
+def target_kind(file: str) -> str:
+    """Return the noun for a target, given its ``Chart.yaml``, kustomization file or template."""
+    name = file.rpartition("/")[2]
+    if name == "Chart.yaml":
+        return "Helm chart"
+    return "kustomization" if name in KUSTOMIZATIONS else "template"
+
+
 def not_rendered(name: str, file: str, error: RenderError) -> Finding:
     """Return the warning about a target.
 
@@ -103,8 +112,11 @@ def not_rendered(name: str, file: str, error: RenderError) -> Finding:
     """
     return Finding(
         rule=NOT_RENDERED,
-        message=f"Not rendered because of {_REASONS[error.cause]}. Resources mappings are checked "
-        "in values files and plain YAML, but not in templates.",
+        message=f"These manifests were not rendered because {_REASONS[error.cause]}, so their "
+        "pods were not checked. memqos still checks the requests and limits in values files and "
+        "plain YAML, but not in templates.",
+        summary=f"a {target_kind(file)} {NOT_RENDERED.predicate}",
+        predicate=NOT_RENDERED.predicate,
         advice=_advice(error.cause, file.rpartition("/")[0] or "."),
         pod=name,
         location=Location(file),
@@ -118,7 +130,7 @@ def _advice(cause: Cause, directory: str) -> Advice:
     if cause is Cause.HELM:
         return fix(
             "To check the pods, list the chart with its values files under charts in "
-            ".memqos.yaml. -v shows the error."
+            ".memqos.yaml. Pass -v to see Helm's error."
         )
     if cause is Cause.DEPENDENCY:
         download = Command(("helm", "dependency", "build", _argument(directory)))
@@ -127,7 +139,7 @@ def _advice(cause: Cause, directory: str) -> Advice:
     if cause is Cause.KUSTOMIZE:
         explanation = "Correct the error that -v shows, or add the options that the build needs."
     else:
-        explanation = "To check the pods of a target that you trust, render it."
+        explanation = "If you trust the kustomization, render it with the command below."
     return fix(f"{explanation} Then {PIPE_TO_PLAN}.", Step(command=build))
 
 

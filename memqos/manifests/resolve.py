@@ -28,7 +28,7 @@ from memqos.versions import DEFAULT_KUBELET
 #: A node about which nothing is known.
 ANY_NODE = NodeFacts()
 #: The note about manifests that define no workload at all.
-NO_WORKLOADS = Note("no pods or workloads in the manifests")
+NO_WORKLOADS = Note("there are no pods or workloads in the manifests")
 _T = TypeVar("_T")
 # A terminal truncates long messages, so a long list is split into several notes.
 _KINDS_PER_NOTE = 20
@@ -135,11 +135,11 @@ def select_pods(pods: Sequence[Pod], node: str | None) -> tuple[tuple[Pod, ...],
 
 def _why_not_running(pod: Pod, node: str | None) -> str | None:
     if not pod.active:
-        return "finished, scaled to zero, or Windows-only"
+        return "finished, scaled to zero, or only for Windows"
     if pod.node is not None and node not in (None, pod.node):
-        return f"pods on other nodes, not on {node}"
+        return f"bound to other nodes, not to {node}"
     if node is not None and pod.is_unscheduled:
-        return "pods that are not scheduled on any node"
+        return "not scheduled on any node"
     return None
 
 
@@ -154,7 +154,7 @@ def _left_out(definitions: Mapping[str, Workload], node: str | None) -> dict[str
         if reason := _why_not_running(workload.pod, node):
             reasons[path] = reason
         elif path in replaced_by_pods:
-            reasons[path] = "controllers whose pods are in the manifests"
+            reasons[path] = "represented by running pods in the manifests"
         elif controller is not None and controller.pod.path not in replaced_by_pods:
             reasons[path] = "owned by a controller in the manifests"
     return reasons
@@ -279,15 +279,16 @@ def _input_notes(manifests: ManifestSet) -> Iterator[Note]:
         yield NO_WORKLOADS
     for kinds, _ in _format_counts(manifests.custom_kinds):
         yield Note(
-            f"used the pod templates of {kinds}; their operators may change the pods",
+            f"this result uses the pod templates of {kinds}, but their operators may change the "
+            "pods",
             is_detail=True,
         )
     for kinds, count in _format_counts(manifests.unknown_kinds):
         yield Note(
-            f"skipped unknown kinds: {kinds}; if they create "
-            "pods, pass the output of 'kubectl get pods -o yaml' or 'oc process'",
+            f"skipped objects of unknown kinds: {kinds}. If they create pods, pass the output of "
+            "'kubectl get pods -o yaml' or 'oc process'",
             is_essential=not manifests.definitions,
-            skipped=(count, "unknown kind"),
+            skipped=(count, "unknown object kind"),
         )
     yield from manifests.unknown_fields
     if names := [
@@ -312,7 +313,10 @@ def _left_out_notes(reasons: Mapping[str, str], superseded: Sequence[str]) -> It
     if superseded:
         groups["listed again later with the same UID"] = list(superseded)
     for reason, paths in groups.items():
-        message = f"skipped {counted(len(paths), 'object')}: {reason} ({format_names(paths)})"
+        verb = "is" if len(paths) == 1 else "are"
+        message = (
+            f"skipped {counted(len(paths), 'object')} that {verb} {reason} ({format_names(paths)})"
+        )
         yield Note(message, is_essential=True, skipped=(len(paths), "object"))
 
 
@@ -331,16 +335,18 @@ def _admission_notes(manifests: ManifestSet, runtime_classes: set[str]) -> Itera
     paths = [pod.path for pod in pods if pod.overhead != NO_RESOURCES and not pod.runtime_class]
     if paths:
         yield (
-            f"{format_names(paths)}: the API server rejects overhead without a "
-            "RuntimeClass; assuming that the pod is static or that a webhook sets "
-            "runtimeClassName"
+            f"{format_names(paths)}: the API server rejects overhead without a RuntimeClass, so "
+            "memqos assumes that the pod is static or that a webhook sets runtimeClassName"
         )
     if paths := [pod.path for pod in pods if pod.status_qos and pod.node is None]:
         yield (
-            f"{format_names(paths)}: using status.qosClass, although the API server "
-            "ignores this field when it creates a pod. To have memqos compute the QoS "
-            "class, remove the status"
+            f"{format_names(paths)}: memqos uses status.qosClass, although the API server "
+            "ignores this field when it creates a pod. To have memqos compute the QoS class, "
+            "remove the status"
         )
     if missing := runtime_classes - manifests.overheads.keys():
         names = format_names(missing)
-        yield f"assuming no overhead for RuntimeClass {names}; add it to the manifests"
+        yield (
+            f"memqos assumes no overhead for RuntimeClass {names}. To include its overhead, add "
+            "the RuntimeClass to the manifests"
+        )

@@ -6,7 +6,8 @@ from memqos.rules import Rule, Severity
 INVALID_WORKLOAD = Rule(
     code="invalid-workload",
     severity=Severity.ERROR,
-    summary="The API server rejects a workload or its pods.",
+    summary="The API server would reject a workload or its pods.",
+    predicate="would be rejected by the API server",
     cause="A field is invalid, a request is above its limit, or the resources violate a "
     "LimitRange.",
     fix="Correct the manifest.",
@@ -17,12 +18,14 @@ INVALID_WORKLOAD = Rule(
 UNKNOWN_RESOURCES_FIELD = Rule(
     code="unknown-resources-field",
     severity=Severity.ERROR,
-    summary="A misspelled or misplaced field does not set the intended requests or limits.",
-    cause="The API server drops unknown fields, or rejects them if validation is strict. A near "
-    "miss of `resources`, `requests` or `limits` is an error in a pod spec, including one that a "
-    "chart renders. It is a warning in other Helm values, custom resources and running pods, and "
-    "for a kubelet that is newer than the verified versions. So is any other unknown field below "
-    "`resources`.",
+    summary="A field for requests or limits is misspelled or misplaced.",
+    predicate="has an unknown field for its resources",
+    cause="The API server drops unknown fields, or rejects them if validation is strict, so the "
+    "container does not get the intended requests or limits. A misspelling of `resources`, "
+    "`requests` or `limits` is an error in a pod spec, including one that a Helm chart renders. "
+    "It is a warning in other Helm values, in custom resources, in running pods, and for a "
+    "kubelet that is newer than the versions that memqos was verified against. Any other unknown "
+    "field in a `resources` block is also a warning.",
     fix="Correct the field's name or indentation.",
     example="`resources: {limit: {memory: 1Gi}}`",
     correction="`resources: {limits: {memory: 1Gi}}`",
@@ -31,9 +34,11 @@ UNKNOWN_RESOURCES_FIELD = Rule(
 INVALID_EMBEDDED_YAML = Rule(
     code="invalid-embedded-yaml",
     severity=Severity.WARNING,
-    summary="YAML in a string cannot be parsed, so its amounts were not checked.",
-    cause="A string, such as the Helm values of an Argo CD Application, has `memory` below "
-    "`requests` or `limits`, and a syntax error. Templates and scripts are not reported.",
+    summary="Embedded YAML is invalid, so its requests and limits were not checked.",
+    predicate="has invalid YAML in a string",
+    cause="A string, such as the Helm values of an Argo CD Application, contains YAML that sets "
+    "a memory request or limit and has a syntax error. memqos does not report templates and "
+    "scripts.",
     fix="Correct the YAML in the string.",
     example='`values: "limits: {memory: 1Gi"`',
     correction='`values: "limits: {memory: 1Gi}"`',
@@ -43,6 +48,7 @@ INVALID_IGNORE = Rule(
     code="invalid-ignore",
     severity=Severity.WARNING,
     summary="A memqos/ignore annotation is invalid, so it ignores nothing.",
+    predicate="has an invalid memqos/ignore annotation",
     cause="A line of the annotation has an unknown code, or no reason.",
     fix="Write each line as `CODE: REASON`.",
     example='`memqos/ignore: "min-equals-max"`',
@@ -52,13 +58,16 @@ INVALID_IGNORE = Rule(
 NOT_RENDERED = Rule(
     code="not-rendered",
     severity=Severity.WARNING,
-    summary="A target was not rendered, so its pods were not checked.",
-    cause="A chart or kustomization that memqos found in a directory needs a download or values, "
-    "or its tool reports another error. A file that is a template has the same effect. Amounts "
-    "are still checked in values files and plain YAML, but not in templates. The command exits 3 "
-    "instead if you named the target or listed it in `charts`, if Helm or Kustomize is missing, "
-    "if a manifest, patch, `values.yaml` or chart template cannot be parsed, or if the target "
-    "leaves the repository or exceeds a limit.",
+    summary="A Helm chart, kustomization, or template could not be rendered.",
+    predicate="could not be rendered",
+    cause="A Helm chart or kustomization that memqos found in a directory needs a download or "
+    "more values, or Helm or Kustomize reports another error. memqos cannot check its pods, or "
+    "the pods in any other file that is a template. It still checks the requests and limits in "
+    "values files and plain YAML. The command exits with code 3 instead if you named the "
+    "directory or listed it under `charts` in `.memqos.yaml`, if Helm or Kustomize is missing, "
+    "or if a manifest, patch, `values.yaml` or chart template cannot be parsed. It also does so "
+    "if the chart or kustomization refers to a file outside the repository, or exceeds a size or "
+    "time limit.",
     fix="Run `helm dependency build`, list the chart's values files in `.memqos.yaml`, or pipe "
     "the rendered output to `memqos plan-cgroups -`.",
     example="A kustomization with `helmCharts`",

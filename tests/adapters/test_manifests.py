@@ -63,7 +63,7 @@ def test_input_above_the_size_limit_raises(
     monkeypatch.setattr(manifest_files, "MAX_STREAM_BYTES", 200_000)
     (tmp_path / "large.yaml").write_text("# comment\n" * 30_000)
 
-    with pytest.raises(HostIOError, match=r"large\.yaml: larger than 200000 bytes"):
+    with pytest.raises(HostIOError, match=r"large\.yaml: .*larger than 200000 bytes"):
         names(tmp_path / "large.yaml")
 
 

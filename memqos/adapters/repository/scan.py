@@ -15,7 +15,7 @@ from typing import Union
 
 from attrs import Factory, define, evolve
 
-from memqos._util import counted, format_names
+from memqos._util import counted, format_names, join_words
 from memqos.adapters.fs.files import host_io_error, read_file
 from memqos.adapters.manifests import (
     EXTENSIONS,
@@ -46,7 +46,13 @@ from memqos.manifests.kustomization import (
 from memqos.manifests.manifest_set import ManifestSet, with_unique_paths
 from memqos.manifests.objects import is_manifest
 from memqos.manifests.reader import Entry, ReadOptions, Role, read_manifests
-from memqos.manifests.rendering import Cause, RenderError, is_template_error, not_rendered
+from memqos.manifests.rendering import (
+    Cause,
+    RenderError,
+    is_template_error,
+    not_rendered,
+    target_kind,
+)
 
 
 #: Directories with these names, and hidden ones, are read only if they are named as a path.
@@ -98,6 +104,7 @@ class Scan:
     _unplanned: set[str] = Factory(set)
     _unread: set[str] = Factory(set)  # other files whose amounts were not checked
     _excluded: set[str] = Factory(set)  # absolute paths, with the directories of excluded charts
+    _kinds: dict[str, str] = Factory(dict)  # the noun for each target and template, by name
     _unrendered: set[str] = Factory(set)  # the names of targets and templates
     _unrendered_files: set[str] = Factory(set)  # what those targets are made from
     _warnings: dict[str, Finding] = Factory(dict)  # about `_unrendered`, by name
@@ -173,7 +180,8 @@ class Scan:
         """The note in `report` that counts the targets that were not rendered, if any."""
         if not self._unrendered:
             return None
-        total = counted(len((self.targets.keys() - {""}) | self._unrendered), "target")
+        count, kinds = len(self._kinds), sorted(set(self._kinds.values()))
+        total = f"{count:,} {join_words([kind if count == 1 else f'{kind}s' for kind in kinds])}"
         verb = "was" if len(self._unrendered) == 1 else "were"
         return Note(f"{len(self._unrendered)} of {total} {verb} not rendered", is_essential=True)
 
@@ -197,11 +205,17 @@ class Scan:
             )
             for noun, paths in self._skipped.items()
         ]
-        for label, noun, paths in (
-            ("bases and inputs not planned by themselves", "base", self._unplanned),
-            ("not parsed, not checked", None, self._unread),
+        for label, paths in (
+            (
+                "these bases and other Helm or Kustomize inputs were not planned by themselves",
+                self._unplanned,
+            ),
+            (
+                "these files cannot be parsed, so their requests and limits were not checked",
+                self._unread,
+            ),
         ):
-            listed = list_paths(label, noun, paths, complete=self.verbose)
+            listed = list_paths(label, None, paths, complete=self.verbose)
             notes += (evolve(note, is_essential=True) for note in listed)
         notes += filter(None, [self.shortfall])
         findings = (self._warnings[name] for name in sorted(self._warnings))
@@ -460,6 +474,7 @@ class Scan:
         # A chart and a kustomization can share a directory. A file must not pass for a target.
         if name in self.targets or name in self._unrendered or os.path.isfile(name):
             name = target.file
+        self._kinds[name] = target_kind(target.file)
         sources = set()
 
         def entries() -> Iterator[Entry]:
@@ -514,7 +529,7 @@ class Scan:
                 self._warnings[name] = not_rendered(name, target.file, error)
                 return
             error = broken
-        self._fail(f"target {name} was not rendered: {error}")
+        self._fail(f"{self._kinds[name]} {name} was not rendered: {error}")
 
     def _is_requested(self, target: _Renderable) -> bool:
         """Return whether the user named the directory of a target, or listed it as a chart."""
@@ -545,6 +560,7 @@ class Scan:
 
     def _add_template(self, file: str, message: str) -> None:
         self._unrendered.add(file)
+        self._kinds.setdefault(file, target_kind(file))
         error = RenderError(message, Cause.TEMPLATE)
         self._warnings.setdefault(file, not_rendered(file, file, error))
 

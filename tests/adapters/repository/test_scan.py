@@ -204,7 +204,7 @@ def test_kustomization_that_leaves_the_repository_is_not_rendered(fields: object
 
     result = plan("app")
 
-    (reason,) = (text for text in unchecked(result) if text.startswith("target app "))
+    (reason,) = (text for text in unchecked(result) if text.startswith("kustomization app "))
     assert "run kustomize build app and pipe" in reason
     assert result.code == 3
 
@@ -252,7 +252,7 @@ def test_library_chart_is_listed_and_its_subchart_must_be_rendered() -> None:
     result = plan()
 
     assert (result.code, "1 library chart: ." in result.err) == (3, True)
-    assert [reason.split()[1] for reason in unchecked(result)] == ["charts/db"]
+    assert [reason.split()[2] for reason in unchecked(result)] == ["charts/db"]
     assert plan("--exclude", "charts/db").code == 0
 
 
@@ -575,7 +575,7 @@ def test_ignored_target_is_still_counted_and_its_amounts_are_checked() -> None:
     correct = memqos("plan-cgroups", ".", "--fail-on", "warning")
     write_files({"app/db.yaml": FAILING})
 
-    assert (correct.code, "1 of 1 target" in correct.out.splitlines()[0]) == (0, True)
+    assert (correct.code, "1 of 1 kustomization" in correct.out.splitlines()[1]) == (0, True)
     assert errors(plan()) == [("limit-below-page", "app/db.yaml", 11)]
 
 
@@ -597,10 +597,10 @@ def test_text_has_one_entry_for_each_cause_and_the_details_only_with_verbose() -
 
     brief, verbose = (memqos("plan-cgroups", ".", *options).out for options in ([], ["-v"]))
 
-    assert brief.splitlines()[0] == "OK: no errors in 1 pod. 31 of 31 targets were not rendered."
+    assert brief.splitlines()[1] == "31 of 31 kustomizations and templates were not rendered."
     assert (brief.count("[not-rendered]"), brief.count(URL)) == (2, 0)
     assert (verbose.count("[not-rendered]"), verbose.count(URL)) == (31, 30)
-    assert "31 of 31 targets" in memqos("plan-cgroups", ".", "-o", "table", "-q").err
+    assert "31 of 31" in memqos("plan-cgroups", ".", "-o", "table", "-q").err
 
 
 def test_run_exits_3_if_no_target_renders_and_none_states_an_amount() -> None:

@@ -193,4 +193,4 @@ def test_missing_pod_level_value_follows_from_the_containers(
 def test_qos_class_from_the_status_of_a_new_pod_is_reported() -> None:
     pod = {"kind": "Pod", "metadata": {"name": "p"}, "spec": spec()}
     (note,) = parse_manifests({**pod, "status": {"qosClass": "Burstable"}}).notes
-    assert "using status.qosClass" in note
+    assert "uses status.qosClass" in note

@@ -158,7 +158,7 @@ def test_stored_zero_replica_workloads_and_windows_pods_are_skipped() -> None:
     manifests = read(old, new, *windows)
 
     assert paths(manifests) == ["Deployment/default/new"]
-    note = "skipped 3 objects: finished, scaled to zero, or Windows-only"
+    note = "skipped 3 objects that are finished, scaled to zero, or only for Windows"
     assert any(
         item.message.startswith(note)
         for item in admit(manifests).report.notes
@@ -323,7 +323,7 @@ def test_pod_is_skipped_if_its_controller_is_in_the_manifests() -> None:
 
     assert paths(manifests) == ["Pod/other/p", "Deployment/default/w"]
     assert notes(manifests) == [
-        "skipped 1 object: owned by a controller in the manifests (Pod/default/p)"
+        "skipped 1 object that is owned by a controller in the manifests (Pod/default/p)"
     ]
 
 
