@@ -148,7 +148,7 @@ class BehaviorChange:
 
 @frozen
 class OtherChange:
-    """A file that changes for another reason than a new factor or policy, or at a later event.
+    """A changed cgroup file that `BehaviorChange` does not explain, or that changes later.
 
     Attributes:
         cgroup: ``container``, ``pod``, or the role of a node-level cgroup.
@@ -190,9 +190,9 @@ class ContainerMin:
 
 @frozen(kw_only=True)
 class ChangeSummary:
-    """The totals of a change over all targets.
+    """The totals of a change over all Helm charts, kustomizations and plain manifests.
 
-    Targets may never share a node, so no bytes are added up.
+    Their pods might never share a node, so the summary does not add up their memory.
 
     Attributes:
         containers: The number of planned containers.
@@ -319,9 +319,10 @@ class Plan:
         report: The findings of the node, then those of each pod, and what was not checked.
         changes: The differences from an earlier plan. Only `compare_plans` sets them.
         behavior: The change of throttling and protection. Only `compare_plans` sets it.
-        summary: The totals of `changes`. Only `plan_targets` sets it, and the next two.
+        summary: The totals of `changes`. Only `plan_targets` sets this and the next two fields.
         what_if: The KubeletConfiguration fields that override the configuration.
-        unplanned_amounts: In a comparison or a what-if, how many of `amounts` got no values.
+        unplanned_amounts: The number of ``resources`` blocks outside pod specs that a comparison
+            or `what_if` could not preview.
         usage: The effect on the measured usage. Only `preview_usage` sets it.
         version_assumed: Whether the kubelet version is the default instead of the node's.
     """
@@ -395,7 +396,7 @@ class Plan:
         """Return the plan with ``throttled-without-swap`` as a warning, if `codes` names it.
 
         The finding follows from the node's configuration, so the author of a workload cannot act
-        on it. It is information unless the configuration is the subject of the check.
+        on it. It is informational unless the configuration is the subject of the check.
         """
         if THROTTLED_WITHOUT_SWAP.code not in codes:
             return self
@@ -424,13 +425,13 @@ class Plan:
 
     @property
     def mapping_count(self) -> int:
-        """The number of mappings with requests or limits that were checked besides the pods."""
+        """The number of ``resources`` blocks that were checked besides the pods."""
         stated = [item for item in self._amounts if not (item.is_rendered or item.error)]
         return sum(not item.is_workload for item in stated) if self.pods else len(stated)
 
     @property
     def objects(self) -> tuple[Pod, ...]:
-        """The pods, and the other objects with amounts whose annotation can accept a finding."""
+        """The pods, and the other checked objects whose annotation can accept a finding."""
         owners = {item.subject: item.owner for item in self._amounts if item.owner}
         for pod in self.pods:
             owners.pop(pod.path, None)

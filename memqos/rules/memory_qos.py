@@ -11,7 +11,7 @@ from memqos.rules.manifests import (
 )
 
 
-EVICTS_PODS = "Draining evicts the node's pods, except DaemonSet and static pods."
+EVICTS_PODS = "Draining will evict the node's pods, except DaemonSet and static pods."
 
 PLAN = RuleGroup(
     page="memory-qos-plan",
@@ -27,10 +27,11 @@ PLAN.include(
 CGROUP_V1 = PLAN.add(
     "cgroup-v1",
     severity=Severity.WARNING,
-    summary="Memory QoS has no effect on this node.",
-    cause="The memory controller uses cgroup v1.",
+    summary="Memory QoS has no effect because the node uses cgroup v1.",
+    cause="Memory QoS needs `memory.min`, `memory.low` and `memory.high`, which exist only in "
+    "cgroup v2.",
     fix="Drain the node, reboot it with `systemd.unified_cgroup_hierarchy=1`, and uncordon it. "
-    f"{EVICTS_PODS} Memory QoS then applies to pods and enforced reservations, so preview its "
+    f"{EVICTS_PODS} Memory QoS will then apply to pods and enforced reservations, so preview its "
     "values before you switch.",
     example="`/sys/fs/cgroup/memory` on the node",
     correction="`systemd.unified_cgroup_hierarchy=1` on the kernel's command line",
@@ -39,7 +40,7 @@ CGROUP_V1 = PLAN.add(
 KERNEL_LIVELOCK = PLAN.add(
     "kernel-livelock",
     severity=Severity.WARNING,
-    summary="`memory.high` can hang processes on this kernel.",
+    summary="Throttling at `memory.high` can hang processes on this kernel.",
     cause="Kernels before 5.9 can throttle a process indefinitely. memqos cannot detect a "
     "backported fix. An audit reports an error if it observes throttling.",
     fix=f"Drain the node, reboot it into kernel 5.9 or later, and uncordon it. {EVICTS_PODS} "
@@ -51,7 +52,8 @@ KERNEL_LIVELOCK = PLAN.add(
 PROTECTION_EXCEEDS_ALLOCATABLE = PLAN.add(
     "protection-exceeds-allocatable",
     severity=Severity.ERROR,
-    summary="Protected memory exceeds node allocatable memory.",
+    summary="Protected memory exceeds the node's allocatable memory.",
+    predicate="protects more memory than is allocatable",
     cause="The pods on one node request more memory than it can allocate. A plan counts "
     "DaemonSets and pods with a `nodeName`, or all pods with `--replicas`.",
     fix="Move pods to other nodes, or lower their requests.",
@@ -66,12 +68,13 @@ MIN_EQUALS_MAX = PLAN.add(
     predicate="can be OOM-killed when it reads or writes files",
     cause="The request equals the limit, so `memory.min` equals `memory.max`, and the kernel "
     "cannot reclaim page cache at the limit.",
-    fix="From kubelet 1.38, set `memoryReservationPolicy: Soft` and enable the alpha gate "
-    "NodeMemoryReservationPolicy. Otherwise, set the request below the limit. The pod then "
-    "becomes Burstable, can be throttled, and loses any CPU and NUMA pinning. To give up the "
-    "protection of all requests instead, set the policy `None`, or before 1.36 turn off the "
-    "MemoryQoS gate. A fix for the whole node is complete only once the running containers are "
-    "reset or restarted; `memqos audit-cgroups -v` lists the resets.",
+    fix="With kubelet 1.38 or later, set `memoryReservationPolicy: Soft` and enable the alpha "
+    "NodeMemoryReservationPolicy feature gate. Otherwise, set the request below the limit. The "
+    "pod will then become Burstable, can be throttled, and will lose any CPU and NUMA pinning. "
+    "To give up the protection of all requests instead, set `memoryReservationPolicy: None`, or "
+    "turn off the MemoryQoS feature gate on a kubelet before 1.36. After a change to the kubelet "
+    "configuration, running containers keep their old values until they restart. To list the "
+    "commands that clear those values, run `memqos audit-cgroups -v` on the node.",
     example="a Guaranteed pod that writes files",
     correction="`requests: {memory: 900Mi}`, `limits: {memory: 1Gi}`",
     source="https://github.com/kubernetes/kubernetes/issues/126485",
@@ -90,10 +93,10 @@ SETTING_IGNORED = PLAN.add(
     "setting-ignored",
     severity=Severity.INFO,
     summary="kubelet ignores a Memory QoS setting.",
-    cause="The MemoryQoS gate is off (the default before 1.37), or this kubelet version does not "
-    "have the setting.",
-    fix="For the factor, enable the gate. For the policy, upgrade to kubelet 1.37. "
-    "Alternatively, remove the setting.",
+    cause="The MemoryQoS feature gate is off (the default before 1.37), or this kubelet version "
+    "does not have the setting.",
+    fix="To use `memoryThrottlingFactor`, enable the MemoryQoS feature gate. To use "
+    "`memoryReservationPolicy`, upgrade to kubelet 1.37. Alternatively, remove the setting.",
     example="`memoryThrottlingFactor: 0.8` with kubelet 1.36",
     correction="`memoryThrottlingFactor: 0.8` and `featureGates: {MemoryQoS: true}` with kubelet "
     "1.36",
@@ -102,9 +105,11 @@ SETTING_IGNORED = PLAN.add(
 WOULD_STALL = PLAN.add(
     "would-stall",
     severity=Severity.ERROR,
-    summary="A container already uses more anonymous memory than its planned `memory.high`.",
-    cause="The kernel cannot reclaim anonymous memory without swap, so it slows the container "
-    "almost to a stop. The check needs measured usage.",
+    summary="A container would stall at its planned `memory.high`.",
+    predicate="would stall at its planned memory.high",
+    cause="The container already uses more anonymous memory than its planned `memory.high`. The "
+    "kernel cannot reclaim anonymous memory without swap, so it slows the container almost to a "
+    "stop. This check needs the memory usage from a node.",
     fix="Raise `memoryThrottlingFactor` to the suggested value, or raise the container's limit.",
     example="200Mi of anonymous memory and a planned `memory.high` of 160Mi",
     correction="a `memory.high` of at least 220Mi",
@@ -113,8 +118,10 @@ WOULD_STALL = PLAN.add(
 NEAR_MEMORY_HIGH = PLAN.add(
     "near-memory-high",
     severity=Severity.WARNING,
-    summary="A container's anonymous memory leaves no headroom below its planned `memory.high`.",
-    cause="If the memory grows by less than 10%, the container stalls or swaps.",
+    summary="A container has too little headroom below its planned `memory.high`.",
+    predicate="would have too little headroom below memory.high",
+    cause="The container's anonymous memory would reach `memory.high` before it grows by 10%. "
+    "Above that value, the container stalls or swaps.",
     fix="Raise `memoryThrottlingFactor` to the suggested value, or raise the container's limit.",
     example="200Mi of anonymous memory and a planned `memory.high` of 210Mi",
     correction="a `memory.high` of at least 220Mi",
@@ -125,7 +132,7 @@ CACHE_ABOVE_HIGH = PLAN.add(
     severity=Severity.INFO,
     summary="A container exceeds its planned `memory.high` only with page cache.",
     cause="The kernel reclaims page cache above `memory.high`, so the container does not stall. "
-    "kubelet's Summary API counts tmpfs as page cache; `plan-cgroups --root` does not.",
+    "kubelet's Summary API counts tmpfs as page cache, but `plan-cgroups --root` does not.",
     fix="No action needed.",
     example="100Mi of anonymous memory, 160Mi of page cache and a `memory.high` of 200Mi",
     correction="No change is needed.",
@@ -136,11 +143,12 @@ THROTTLED_WITHOUT_SWAP = PLAN.add(
     severity=Severity.WARNING,
     summary="Throttled containers may stall instead of being OOM-killed promptly.",
     cause="Without swap, the kernel cannot reclaim anonymous memory to bring usage below "
-    "`memory.high`. This is a warning if the kubelet configuration is checked alone, if a change "
-    "starts or tightens throttling or takes away swap, or if `--fail-on` names it. "
-    "Otherwise, it is information.",
-    fix="Check real usage: run `memqos plan-cgroups` with a node's pods and `--root`. If no stall "
-    "is acceptable, raise `memoryThrottlingFactor`.",
+    "`memory.high`. This is a warning if you check a kubelet configuration without manifests, if "
+    "a change starts or tightens throttling or takes away swap, or if `--fail-on` names this "
+    "code. Otherwise, the finding is informational.",
+    fix="To see which containers would stall at their real usage, run `memqos plan-cgroups` with "
+    "a node's running pods and `--root`. If no stall is acceptable, raise "
+    "`memoryThrottlingFactor`.",
     example="a container with a leak that hangs instead of being OOM-killed",
     correction="`memoryThrottlingFactor: 1.0`, which keeps protection; to keep throttling, enable "
     "swap with LimitedSwap, or accept the risk and ignore this finding",
@@ -163,7 +171,7 @@ CGROUP_ROOT_SLICE = PLAN.add(
 CGROUP_ROOT_UNPROTECTED = PLAN.add(
     "cgroup-root-unprotected",
     severity=Severity.WARNING,
-    summary="Pod protection has no effect because the parent of `kubepods` is unprotected.",
+    summary="Pods get no memory protection because `cgroupRoot` is not protected.",
     cause="kubelet does not set `memory.min` or `memory.low` above `kubepods`.",
     fix="Use the default `cgroupRoot`, or set `MemoryMin` and `MemoryLow` on the parent slice. "
     + _MOVE_ROOT,
@@ -175,7 +183,8 @@ PODS_NOT_ENFORCED = PLAN.add(
     "pods-not-enforced",
     severity=Severity.INFO,
     summary="Pods may use the memory that is reserved for the system.",
-    cause="`enforceNodeAllocatable` lacks `pods`.",
+    cause="`enforceNodeAllocatable` does not include `pods`, so kubelet does not limit the pods "
+    "to the node's allocatable memory.",
     fix="Add `pods` to the list.",
     example="`enforceNodeAllocatable: [none]` with `systemReserved: {memory: 1Gi}`",
     correction="`enforceNodeAllocatable: [pods]` with `systemReserved: {memory: 1Gi}`",
@@ -186,8 +195,9 @@ RESERVED_LIMITED = PLAN.add(
     severity=Severity.INFO,
     summary="System processes are OOM-killed if they exceed their reservation.",
     cause="Enforcing `system-reserved` or `kube-reserved` sets `memory.max` on that cgroup.",
-    fix="Reserve enough for peak usage, or enforce only CPU with the `-compressible` value.",
-    example="an enforced `systemReserved` with the MemoryQoS gate off",
+    fix="Reserve enough memory for peak usage, or enforce only the CPU reservation by adding "
+    "`-compressible` to the entry in `enforceNodeAllocatable`.",
+    example="an enforced `systemReserved` with the MemoryQoS feature gate off",
     correction="`enforceNodeAllocatable: [pods, system-reserved-compressible]` with "
     "`systemReservedCgroup: /system` and `systemReserved: {memory: 1Gi}`",
     source="https://github.com/kubernetes/kubernetes/issues/128284",
@@ -195,10 +205,12 @@ RESERVED_LIMITED = PLAN.add(
 RESERVED_PROTECTED = PLAN.add(
     "reserved-protected",
     severity=Severity.WARNING,
-    summary="A reserved cgroup gets `memory.min` equal to its `memory.max`.",
-    cause="The MemoryQoS gate is on, which is the default since 1.37. Switching it off does not "
-    "reset the value.",
-    fix="Reserve more than peak usage, or enforce only CPU with the `-compressible` value.",
+    summary="A cgroup for system daemons gets a `memory.min` equal to its limit.",
+    cause="kubelet sets both `memory.min` and `memory.max` to an enforced reservation if the "
+    "MemoryQoS feature gate is on, which is the default since 1.37. Turning off the feature gate "
+    "does not reset the value.",
+    fix="Reserve more memory than the peak usage, or enforce only the CPU reservation by adding "
+    "`-compressible` to the entry in `enforceNodeAllocatable`.",
     example="`enforceNodeAllocatable: [pods, system-reserved]` with `systemReservedCgroup: "
     "/system` and `systemReserved: {memory: 1Gi}`",
     correction="`enforceNodeAllocatable: [pods, system-reserved-compressible]` with "
@@ -208,7 +220,7 @@ RESERVED_PROTECTED = PLAN.add(
 RESERVED_NESTED = PLAN.add(
     "reserved-nested",
     severity=Severity.WARNING,
-    summary="The `memory.min` of a nested reserved cgroup has no effect.",
+    summary="The `memory.min` of a nested cgroup for system daemons has no effect.",
     cause="kubelet does not protect the cgroup's ancestors. With the systemd driver, a hyphen in "
     "the name creates a nested slice.",
     fix="Use a top-level cgroup, or set `MemoryMin` on its ancestors with systemd.",
@@ -242,7 +254,7 @@ BURSTABLE_PROTECTION_INEFFECTIVE = PLAN.add(
 THROTTLING_DROPPED = PLAN.add(
     "throttling-dropped",
     severity=Severity.WARNING,
-    summary="Containers are no longer throttled after the upgrade.",
+    summary="Containers will no longer be throttled after the upgrade.",
     cause="`memoryThrottlingFactor` defaults to 0.9 before 1.37, and has no default from 1.37.",
     fix="To keep throttling, set `memoryThrottlingFactor: 0.9`.",
     example="`--kubelet-version 1.36 --diff-version 1.37`",
@@ -252,9 +264,9 @@ THROTTLING_DROPPED = PLAN.add(
 STALE_THROTTLING = PLAN.add(
     "stale-throttling",
     severity=Severity.WARNING,
-    summary="Running containers keep their old `memory.high`.",
+    summary="Running containers will keep their old `memory.high`.",
     cause="kubelet sets `memory.high` when a container is created. A resize replaces it only if "
-    "the new configuration sets a value or turns the gate off.",
+    "the new configuration sets a value or turns off the MemoryQoS feature gate.",
     fix="Restart the containers, a few at a time. Recreate pods that have pod-level resources.",
     example="removing `memoryThrottlingFactor` on a node with running pods",
     correction="restarting the containers after the change",
@@ -263,18 +275,18 @@ STALE_THROTTLING = PLAN.add(
 STALE_PROTECTION = PLAN.add(
     "stale-protection",
     severity=Severity.WARNING,
-    summary="Protection from the old configuration stays active after the change.",
+    summary="The old memory protection will stay active after the change.",
     cause="kubelet does not reset this cgroup's `memory.min` or `memory.low`.",
-    fix="After the change, run `memqos audit-cgroups -v` on the node. It prints the resets. "
-    "Add `--rollback` if Memory QoS is then off.",
+    fix="After the change, run `memqos audit-cgroups -v` on the node to list the commands that "
+    "clear the old values. Add `--rollback` if the change turns off Memory QoS.",
     example="disabling TieredReservation on a node with running pods",
-    correction="running those resets after the change",
+    correction="clearing the old values after the change",
     source="https://github.com/kubernetes/kubernetes/issues/138436",
 )
 PROTECTION_DELAYED = PLAN.add(
     "protection-delayed",
     severity=Severity.WARNING,
-    summary="Running pods get no protection until they are recreated.",
+    summary="Running pods will not get memory protection until they are recreated.",
     cause="kubelet does not update existing pod cgroups when it starts.",
     fix="Drain the node, restart kubelet with the new configuration, recreate the remaining "
     "DaemonSet and static pods, and uncordon the node. The drain evicts its pods.",
@@ -285,7 +297,8 @@ PROTECTION_DELAYED = PLAN.add(
 REQUEST_ABOVE_ALLOCATABLE = PLAN.add(
     "request-above-allocatable",
     severity=Severity.WARNING,
-    summary="A pod requests more memory than the node can schedule.",
+    summary="A pod requests more than the node's allocatable memory.",
+    predicate="requests more memory than is allocatable",
     cause="The request exceeds the capacity minus reservations, the eviction threshold and "
     "hugepages.",
     fix="Lower the request, or use a larger node.",
@@ -298,6 +311,7 @@ REQUEST_BELOW_PAGE = PLAN.add(
     "request-below-page",
     severity=Severity.ERROR,
     summary="A memory request is smaller than a page, so it protects nothing.",
+    predicate="requests less than one page of memory",
     cause="The quantity lacks a unit, or uses `m`, which means millibytes. For a pod that is "
     "already running, this is a warning.",
     fix="Use a unit such as `Mi`.",
@@ -308,8 +322,8 @@ REQUEST_BELOW_PAGE = PLAN.add(
 EMPTY_POD_RESOURCES = PLAN.add(
     "empty-pod-resources",
     severity=Severity.WARNING,
-    summary="An empty pod-level `resources` field makes the pod BestEffort despite its container "
-    "requests.",
+    summary="An empty pod-level `resources` field makes a pod BestEffort.",
+    predicate="is BestEffort despite its requests",
     cause="Before 1.37, the API server derives the QoS class from `spec.resources` even if it is "
     "empty.",
     fix="Remove the field and recreate the pod.",
@@ -321,6 +335,7 @@ LIMIT_BELOW_PAGE = PLAN.add(
     "limit-below-page",
     severity=Severity.ERROR,
     summary="A container's memory limit is less than a page, so it cannot start.",
+    predicate="has a memory limit of less than one page",
     cause="The quantity lacks a unit, or uses `m`, which means millibytes.",
     fix="Use a unit such as `Mi`.",
     example="`limits: {memory: 512m}`, which is one byte",
@@ -331,7 +346,8 @@ LIMIT_BELOW_PAGE = PLAN.add(
 LIMIT_TOO_SMALL = PLAN.add(
     "limit-too-small",
     severity=Severity.ERROR,
-    summary="A memory limit is less than container runtimes need to start a container.",
+    summary="A memory limit can be too small to start a container.",
+    predicate="has a memory limit that can be too small",
     cause="The runtime's own setup counts against the limit. A pod on runc did not start with "
     "2Mi, and did with 4Mi. CRI-O requires 12Mi with runc and 500Ki with crun. A limit below 1Mi "
     "is an error, and one below 12Mi is a warning. Running pods are not checked.",
@@ -344,7 +360,8 @@ LIMIT_TOO_SMALL = PLAN.add(
 LIMIT_FAR_ABOVE_REQUEST = PLAN.add(
     "limit-far-above-request",
     severity=Severity.WARNING,
-    summary="A memory limit is so far above its request that a unit is probably wrong.",
+    summary="A memory request or limit probably has the wrong unit.",
+    predicate="probably uses the wrong unit for memory",
     cause="The limit is at least 64Gi and 1,000 times the request, as when `Gi` is written for "
     "`Mi`. Running pods are not checked.",
     fix="Correct the unit of the limit or of the request.",
@@ -398,6 +415,7 @@ RESIZE_INFEASIBLE = PLAN.add(
     "resize-infeasible",
     severity=Severity.WARNING,
     summary="kubelet rejected an in-place resize and will not retry it.",
+    predicate="has an in-place resize that kubelet rejected",
     cause="The new size exceeds node allocatable, or a static policy forbids resizing a "
     "Guaranteed pod.",
     fix="Revert the resize, or recreate the pod with the new size.",
@@ -428,7 +446,7 @@ RESIZE_PENDING = PLAN.add(
 BESTEFFORT_THROTTLED = PLAN.add(
     "besteffort-throttled",
     severity=Severity.INFO,
-    summary="A BestEffort container is throttled at a fraction of node allocatable memory.",
+    summary="A BestEffort container is throttled although it has no limit.",
     cause="Without a limit, kubelet calculates `memory.high` from node allocatable memory.",
     fix="No action needed.",
     example="a container without `resources`",
@@ -449,8 +467,9 @@ BESTEFFORT_OVERHEAD = PLAN.add(
 EPHEMERAL_THROTTLED = PLAN.add(
     "ephemeral-throttled",
     severity=Severity.INFO,
-    summary="An ephemeral container is throttled at a fraction of node allocatable memory.",
-    cause="Ephemeral containers cannot have a limit.",
+    summary="An ephemeral container is throttled although it has no limit.",
+    cause="Ephemeral containers cannot have a limit, so kubelet calculates `memory.high` from "
+    "the node's allocatable memory.",
     fix="No action needed.",
     example="`kubectl debug`",
     correction="No change is needed.",

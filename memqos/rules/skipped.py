@@ -28,7 +28,7 @@ PHRASES: Final = {
     "latency": "the latency of the workloads",
     "manager-policy-invalid": "whether CPUs are reserved for the static CPU Manager policy",
     "memory-breakdown": "which kinds of memory were in use",
-    "memory-high-without-limit": "memory.high of containers that have no limit",
+    "memory-high-without-limit": "what memory.high is for containers without a limit",
     "memory-manager-state": "the Memory Manager checkpoint",
     "node-allocatable": "whether the pods fit in the node's allocatable memory",
     "node-state": "the node's current checkpoint and memory",

@@ -235,6 +235,6 @@ def test_skipped_input_shares_a_line_and_verbose_names_it(tmp_path: Path) -> Non
     brief, verbose = memqos(*command).err, memqos(*command, "-v").err
 
     (line,) = brief.splitlines()
-    assert "1 document and 1 file" in line
+    assert "1 document, and 1 file" in line
     assert "LICENSE" in verbose
     assert "tool.yaml" in verbose

@@ -51,7 +51,7 @@ def test_findings_point_to_the_source_of_rendered_manifests(repository: Path) ->
 
     output = run_shell(snippet("docs/ci-reference.md", "kustomize build"), repository)
 
-    assert verdicts(output) == ["OK", "OK"]
+    assert verdicts(output) == ["WARNING", "WARNING"]
     sources = re.findall(r"(\S+):\d+: warning\[min-equals-max]", output)
     assert sources == ["charts/shop/templates/pods.yaml", "deploy/pods.yaml"]
 
@@ -67,7 +67,7 @@ def test_documented_settings_list_values_and_exclude_a_directory(repository: Pat
 
     output = run_shell(snippet("docs/ci.md", "memqos plan-cgroups ."), repository)
 
-    assert verdicts(output) == ["OK"]
+    assert verdicts(output) == ["WARNING"]
     assert "values-production.yaml" in output
 
 
@@ -139,7 +139,8 @@ def test_github_workflow_previews_a_change_and_judges_only_the_proposal(
     assert bool(re.search(r"(?m)^\+ memqos .* --diff ", log)) is is_previewed
     assert re.findall(r"(?m)^::error .*?title=memqos ([\w-]+)", log) == ([error] if error else [])
     assert bool(re.search(r"(?m)^::warning .*min-equals-max", log)) is (proposed == MEMORY_QOS)
-    assert verdicts(output) == ["FAIL" if error else "OK"]
+    passing = "WARNING" if proposed == MEMORY_QOS else "OK"
+    assert verdicts(output) == ["FAIL" if error else passing]
 
 
 @pytest.mark.tools

@@ -45,7 +45,8 @@ from memqos_cli.output.terminal import note
 
 
 _DIFF_NOTE = Note(
-    "--diff replaces the whole configuration; omitted fields use defaults", is_detail=True
+    "--diff replaces the whole configuration, so omitted fields return to their defaults",
+    is_detail=True,
 )
 
 
@@ -57,8 +58,8 @@ _DIFF_NOTE = Note(
 @click.option(
     "--cgroup-driver",
     type=click.Choice([str(driver) for driver in Driver]),
-    help="kubelet's cgroup driver, which determines the paths.  [default: from the configuration, "
-    "else systemd]",
+    help="kubelet's cgroup driver, which determines the cgroup paths.  [default: from the "
+    "configuration, else systemd]",
 )
 @click.option(
     "--cgroup-version",
@@ -128,9 +129,14 @@ def command(
     PATH is a file, a directory, or - for standard input. Omit it to check only the kubelet
     configuration. Kustomizations and Helm charts in a directory are rendered and planned
     separately. LimitRange, RuntimeClass and Node objects in the manifests are taken into
-    account. With --diff or --diff-version, summarizes what changes and when; -v lists every
-    value. With --root, also names the running containers that would stall, and suggests a factor.
-    Exits 1 if kubelet would not start, a container would stall, or a finding matches --fail-on.
+    account.
+
+    With --diff or --diff-version, the command summarizes what will change and when, and -v lists
+    every value. With --root, it also names the running containers that would stall, and suggests
+    a memoryThrottlingFactor.
+
+    The exit code is 1 if there is an error, such as a configuration that kubelet rejects or a
+    container that would stall, or if a finding matches --fail-on.
 
     \b
     Examples:
@@ -148,8 +154,8 @@ def command(
         )
     if not manifests.names and not kubelet_config and root is None:
         raise click.UsageError(
-            "nothing to plan; pass manifests with -f, a configuration with --kubelet-config, "
-            "or both"
+            "there is nothing to plan; pass manifests with -f, a configuration with "
+            "--kubelet-config, or both"
         )
     if plot is not None and not (root and manifests.names):
         raise click.UsageError("--plot needs --root, and the node's running pods with -f")
@@ -199,9 +205,7 @@ def command(
     finish(
         plan,
         output,
-        lambda: plan_screen(
-            plan, output, has_config=inputs.kubelet.config is not None, shortfall=scan.shortfall
-        ),
+        lambda: plan_screen(plan, scan, output, has_config=inputs.kubelet.config is not None),
         hints=PLAN_HINTS,
         subjects=lambda: sources.locate_subjects(cgroup.pod for cgroup in plan.cgroups),
     )

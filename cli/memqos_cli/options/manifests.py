@@ -64,7 +64,8 @@ manifest_options = option_group(
             type=click.Path(readable=False, allow_dash=True),
         ),
         "filenames": filenames_option(
-            metavar="FILE|DIR|-", help="Manifests or a PodList; the same as PATH. Repeatable."
+            metavar="FILE|DIR|-",
+            help="Manifests or a pod list, as an alternative to PATH. Repeatable.",
         ),
         "exclude": click.option(
             "--exclude",

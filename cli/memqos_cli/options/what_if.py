@@ -29,14 +29,16 @@ what_if_options = option_group(
             "factor",
             type=float,
             metavar="FACTOR",
-            help="Try this memoryThrottlingFactor, with the feature gate that it needs. Overrides "
-            "the configuration, or the proposed one in a comparison.",
+            help="Plan with this memoryThrottlingFactor, and turn on the feature gate that it "
+            "needs. This overrides the kubelet configuration, or the proposed one if you preview "
+            "a change.",
         ),
         "policy": click.option(
             "--memory-reservation-policy",
             "policy",
             type=click.Choice([str(policy) for policy in ReservationPolicy]),
-            help="Try this memoryReservationPolicy in the same way.",
+            help="Plan with this memoryReservationPolicy, and turn on the feature gates that it "
+            "needs. This overrides the configuration in the same way.",
         ),
     },
 )

@@ -191,7 +191,7 @@ def _with_possible_lines(finding: Finding, lines: Collection[str]) -> Finding:
     advice = finding.advice
     if advice.edits and advice.edits[0].target == KUBELET_CONFIGURATION:
         return finding
-    explanation = f"{advice.explanation} The amount may come from {format_names(lines)}."
+    explanation = f"{advice.explanation} The value may come from {format_names(lines)}."
     return evolve(finding, advice=evolve(advice, explanation=explanation))
 
 
@@ -253,7 +253,10 @@ def _label_owners(amounts: Sequence[StatedResources]) -> tuple[StatedResources, 
 
 def _check(stated: StatedResources, plan: Plan) -> list[Finding]:
     if stated.error:
-        message = f"{sentence(stated.error.message)} The amounts in this string were not checked."
+        message = (
+            "memqos did not check the requests and limits in this string, because it cannot "
+            f"parse the YAML. {sentence(stated.error.message)}"
+        )
         return [_finding(stated, stated.field, stated.error.line, INVALID_EMBEDDED_YAML, message)]
     findings = []
     nanos = {}
@@ -269,26 +272,34 @@ def _check(stated: StatedResources, plan: Plan) -> list[Finding]:
         to_bytes(nanos.get(_REQUEST)), to_bytes(nanos.get(_LIMIT)), page
     ):
         finding = _about_amount(stated, _LIMIT, found.rule, found.message)
-        findings.append(evolve(finding, severity=found.severity, summary=found.summary))
+        findings.append(
+            evolve(
+                finding, severity=found.severity, summary=found.summary, predicate=found.predicate
+            )
+        )
         if found.rule is LIMIT_TOO_SMALL:
             tiny.append(_LIMIT)
     for name in ("memory", "cpu"):
         request, limit = ("requests", name), ("limits", name)
         if 0 < nanos.get(limit, 0) < nanos.get(request, 0):
             texts = _texts(stated)
-            message = f"{texts[request]} is more than the {name} limit of {texts[limit]}."
+            message = (
+                f"The request of {texts[request]} is more than the {name} limit of {texts[limit]}."
+            )
             finding = _about_amount(stated, request, INVALID_WORKLOAD, message)
             if limit in tiny:  # The limit, which was reported last, is the mistake.
                 finding = evolve(finding, cause=findings[-1].cause)
             findings.append(finding)
     if not tiny and 0 < nanos.get(_LIMIT, 0) == nanos.get(_REQUEST) and _sets_min(plan):
-        message = f"If the pod is Guaranteed, memory.min equals the limit, so {FILE_CACHE_KILL}."
+        message = (
+            f"The memory request equals the limit. If the pod is Guaranteed, {FILE_CACHE_KILL}."
+        )
         advice = evolve(
             fix("If the chart or operator allows it, set the memory request below the limit."),
             alternative=node_wide_fix(plan.config),
         )
         finding = _about_amount(stated, _REQUEST, MIN_EQUALS_MAX, message, advice=advice)
-        findings.append(evolve(finding, severity=Severity.INFO))
+        findings.append(evolve(finding, severity=Severity.INFO, predicate=None))
     return findings
 
 
@@ -317,7 +328,7 @@ def _below_page(
 
 def _check_spelling(stated: StatedResources) -> Iterator[Finding]:
     for key, line in stated.misspelled.items():
-        message = f"Unknown field {key}; did you mean {intended_side(key)}?"
+        message = f"The field {key} is unknown. Did you mean {intended_side(key)}?"
         finding = _finding(stated, _field(stated, key), line, UNKNOWN_RESOURCES_FIELD, message)
         # A chart or an operator can define such a key.
         yield finding if stated.is_in_pod_spec else evolve(finding, severity=Severity.WARNING)
@@ -352,7 +363,9 @@ def _finding(
         cause=(stated.subject, f"{field}:{line}"),  # A file can have several documents.
         **attributes,
     )
-    if stated.owner is None or rule is INVALID_WORKLOAD:
+    if rule is INVALID_WORKLOAD:  # The subject can be a file, which the API server never sees.
+        return evolve(finding, predicate="has an invalid request or limit")
+    if stated.owner is None:
         return finding
     annotation = accepting_annotation(rule.code)
     return evolve(finding, advice=evolve(finding.advice, annotation=annotation))

@@ -139,12 +139,14 @@ def change_findings(old: Plan, new: Plan, changes: Sequence[PlanChange]) -> Iter
     if was_default and new.config.enabled and not new.config.throttles:
         yield _warning(
             rules.THROTTLING_DROPPED,
-            f"Throttling ends: memoryThrottlingFactor defaults to {old.config.factor} in "
-            f"1.{old.config.minor_version}, but has no default in 1.{new.config.minor_version}.",
+            "Throttling will end, because memoryThrottlingFactor defaults to "
+            f"{old.config.factor} in kubelet 1.{old.config.minor_version} but has no default in "
+            f"1.{new.config.minor_version}.",
             configure(
-                "To keep throttling, set the factor explicitly.",
-                "Containers without swap may stall (throttled-without-swap).",
-                "BestEffort containers are throttled too (besteffort-throttled).",
+                "To keep throttling, set memoryThrottlingFactor explicitly.",
+                "Containers without swap will be at risk of stalling above memory.high "
+                "[throttled-without-swap].",
+                "BestEffort containers will be throttled too [besteffort-throttled].",
                 memoryThrottlingFactor=old.config.factor,
             ),
         )
@@ -178,12 +180,15 @@ def stale_findings(new: Plan, changes: Sequence[PlanChange]) -> Iterator[Finding
         Step("Recreate the remaining DaemonSet and static pods."),
     )
     if any(map(_lowers_high, changes)):
-        stall = "A new container stalls if it needs more than its new memory.high (would-stall)."
+        stall = (
+            "A new container will stall if it needs more memory than its new memory.high "
+            "[would-stall]."
+        )
         recreate = evolve(recreate, side_effects=(*recreate.side_effects, stall))
     if throttled:
         sentences = [
-            f"The old memory.high remains in {_existing(count, kind)}. It is "
-            f"replaced {describe_event(event, new.node.runtime, is_pod=kind == 'pod')}."
+            f"The old memory.high will remain in {_existing(count, kind)}. It will be replaced "
+            f"{describe_event(event, new.node.runtime, is_pod=kind == 'pod')}."
             for (kind, event), count in throttled.items()
         ]
         yield _warning(rules.STALE_THROTTLING, " ".join(sentences), recreate)
@@ -191,8 +196,8 @@ def stale_findings(new: Plan, changes: Sequence[PlanChange]) -> Iterator[Finding
         pods = _existing(len(unprotected & running), "pod").capitalize()
         yield _warning(
             rules.PROTECTION_DELAYED,
-            f"{pods} will lack the new protection until "
-            "recreated. kubelet does not update existing pod cgroups when it starts.",
+            f"{pods} will not get the new memory protection until recreated, because kubelet "
+            "does not update the cgroups of existing pods when it starts.",
             recreate,
         )
 
@@ -214,8 +219,12 @@ def _stale_protection(change: PlanChange, new: Plan) -> Finding:
     size = format_bytes(parse_int(change.before or "0"))
     return Finding(
         rule=rules.STALE_PROTECTION,
-        message=f"{change.path} keeps {change.file}={size}, because kubelet does not reset it.",
-        advice=fix(f"After the change, run {command} on the node. It prints the resets."),
+        message=f"The cgroup {change.path} will keep its {change.file} of {size}, because "
+        "kubelet does not reset it.",
+        advice=fix(
+            f"After the change, run '{command}' on the node to list the commands that clear the "
+            "old values."
+        ),
     )
 
 

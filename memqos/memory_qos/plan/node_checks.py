@@ -54,8 +54,8 @@ def kernel_livelock(node: NodeFacts, severity: Severity) -> Finding | None:
     return Finding(
         rule=rules.KERNEL_LIVELOCK,
         severity=severity,
-        message=f"memory.high can livelock processes on kernel {node.kernel}, unless the fix from "
-        "5.9 was backported.",
+        message="Throttling at memory.high can hang (livelock) processes on kernel "
+        f"{node.kernel}, unless the fix from 5.9 was backported.",
         evidence={"actual": node.kernel},
         advice=advice,
     )
@@ -169,7 +169,7 @@ def _reserved_cgroups(plan: Plan) -> list[PlannedCgroup]:
 def _check_platform(plan: Plan) -> Iterator[Finding]:
     config, node = plan.config, plan.node
     if config.enabled and node.cgroup_version != 2:
-        message = "Memory QoS has no effect with cgroup v1."
+        message = "The node uses cgroup v1, so kubelet cannot set any Memory QoS values."
         yield _finding(rules.CGROUP_V1, Severity.WARNING, message, enable_cgroup_v2(node.name))
     elif config.enabled:
         livelock = kernel_livelock(node, Severity.WARNING if config.throttles else Severity.INFO)
@@ -184,8 +184,10 @@ def _check_ignored_settings(plan: Plan) -> Iterator[Finding]:
         yield _finding(
             rules.SETTING_IGNORED,
             Severity.INFO,
-            "memoryThrottlingFactor has no effect because the feature gate MemoryQoS is off.",
-            configure("Remove the field, or enable the gate.", memoryThrottlingFactor=None),
+            "memoryThrottlingFactor has no effect because the MemoryQoS feature gate is off.",
+            configure(
+                "Remove the field, or enable the feature gate.", memoryThrottlingFactor=None
+            ),
         )
     if kubelet.memory_reservation_policy not in ("", "None") and not config.has_policy:
         yield _finding(
@@ -217,11 +219,13 @@ def _check_pods_enforced(plan: Plan) -> Iterator[Finding]:
     yield _finding(
         rules.PODS_NOT_ENFORCED,
         Severity.INFO,
-        'enforceNodeAllocatable lacks "pods", so memory.max of kubepods is the whole capacity '
-        "and pods can use the reserved memory.",
+        'enforceNodeAllocatable does not include "pods", so the limit of the kubepods cgroup '
+        "(memory.max) is the node's whole capacity. Pods can use the memory that is reserved for "
+        "the system.",
         configure(
-            "Enforce node allocatable on pods.",
-            "Pods are evicted or OOM-killed if their total usage exceeds node allocatable.",
+            "Limit the pods to the node's allocatable memory.",
+            "Pods will be evicted or OOM-killed if their total usage exceeds the node's "
+            "allocatable memory.",
             *side_effects,
             enforceNodeAllocatable=["pods", *keys],
         ),
@@ -236,7 +240,9 @@ def _check_cgroup_root(plan: Plan) -> Iterator[Finding]:
             Severity.WARNING,
             f"cgroupRoot {root} becomes {root.lstrip('/')}.slice with the systemd driver.",
             _move_root(
-                plan, "Remove the .slice suffix. kubelet adds it.", root.removesuffix(".slice")
+                plan,
+                "Remove the .slice suffix, because kubelet adds it.",
+                root.removesuffix(".slice"),
             ),
         )
     if root and plan.config.protects and plan.node.cgroup_version == 2:
@@ -244,15 +250,22 @@ def _check_cgroup_root(plan: Plan) -> Iterator[Finding]:
         yield _finding(
             rules.CGROUP_ROOT_UNPROTECTED,
             Severity.WARNING,
-            f"Pod protection has no effect because kubepods is below {parent}. kubelet leaves "
-            "that cgroup's memory.min and memory.low at 0.",
-            _move_root(plan, f"Use the default cgroupRoot, or protect {parent} yourself.", "/"),
+            "The memory protection of pods has no effect, because cgroupRoot puts them below "
+            f"{parent}, and kubelet leaves that cgroup's memory.min and memory.low at 0.",
+            _move_root(
+                plan,
+                f"Use the default cgroupRoot, or set memory.min and memory.low of {parent} "
+                "yourself.",
+                "/",
+            ),
         )
 
 
 def _move_root(plan: Plan, explanation: str, root: str) -> Advice:
     edit = Edit(KUBELET_CONFIGURATION, {"cgroupRoot": root})
-    return while_drained(explanation, plan.node.name, Step("Restart kubelet with:", edit=edit))
+    return while_drained(
+        explanation, plan.node.name, Step("Restart kubelet with this setting:", edit=edit)
+    )
 
 
 def _enforce_only_cpu(plan: Plan) -> tuple[list[str], list[str]]:
@@ -268,7 +281,8 @@ def _enforce_only_cpu(plan: Plan) -> tuple[list[str], list[str]]:
         if key != "none"
     ]
     side_effects = [
-        f"kubelet stops managing the memory of {path}, and does not reset its values."
+        f"kubelet will stop managing the memory of {path}, and will not reset the values that it "
+        "has already set."
         for path in paths.values()
     ]
     return keys, side_effects
@@ -284,17 +298,18 @@ def _check_reserved_cgroup(plan: Plan, cgroup: PlannedCgroup) -> Iterator[Findin
         yield _finding(
             rules.RESERVED_LIMITED,
             Severity.INFO,
-            f"{cgroup.path} gets memory.max={limit}. System processes are OOM-killed if they "
-            "exceed the reservation.",
+            f"kubelet sets memory.max of {cgroup.path} to the {limit} reservation. System "
+            "processes in that cgroup are OOM-killed if they use more.",
             advice,
         )
         return
     yield _finding(
         rules.RESERVED_PROTECTED,
         Severity.WARNING,
-        f"{cgroup.path} gets memory.min={limit}, equal to its memory.max. This happens whenever "
-        "the MemoryQoS gate is on (the default since 1.37). Turning the gate off does not reset "
-        "the value.",
+        f"kubelet sets both memory.min and memory.max of {cgroup.path} to the {limit} "
+        "reservation, so all of that cgroup's memory is protected from reclaim. This happens "
+        "whenever the MemoryQoS feature gate is on (the default since 1.37). Turning off the "
+        "feature gate does not reset the value.",
         advice,
     )
     if "/" in cgroup.path:
@@ -369,8 +384,8 @@ def _check_total(plan: Plan, protected: int) -> Iterator[Finding]:
         yield _finding(
             rules.PROTECTION_EXCEEDS_ALLOCATABLE,
             Severity.ERROR if protected > absolute else Severity.WARNING,
-            f"The pods on one node would protect {format_bytes(protected)}, but only "
-            f"{format_bytes(schedulable)} is allocatable.",
+            f"The pods on one node would protect {format_bytes(protected)} from reclaim, but "
+            f"only {format_bytes(schedulable)} of the node's memory is allocatable.",
             fix("Lower the requests, run fewer pods on the node, or use a larger node."),
         )
 
@@ -398,7 +413,12 @@ def _check_protection(plan: Plan, *, has_pods: bool) -> Iterator[Finding]:
             fix(
                 "Upgrade to kubelet 1.37, which sets memory.low of kubepods.",
                 Step(edit=Edit(NODE, {"kubelet": "1.37"})),
-                side_effects=["In 1.37, throttling is off unless memoryThrottlingFactor is set."],
+                side_effects=[
+                    (
+                        "After the upgrade, throttling will be off unless you set "
+                        "memoryThrottlingFactor."
+                    )
+                ],
             ),
             "memoryReservationPolicy",
         )

@@ -46,7 +46,11 @@ from memqos.memory_qos.plan.diff import (
 )
 from memqos.memory_qos.plan.node_checks import node_findings, startup_errors, swap_rejection
 from memqos.memory_qos.plan.pod_checks import pod_findings
-from memqos.memory_qos.plan.side_effects import SideEffectCache, with_side_effects
+from memqos.memory_qos.plan.side_effects import (
+    SideEffectCache,
+    new_findings_caution,
+    with_side_effects,
+)
 from memqos.memory_qos.plan.values import plan_files
 from memqos.memory_qos.plan.what_if import keep_new_setting
 from memqos.qos import ALPHA_FACTOR
@@ -65,17 +69,22 @@ from memqos.versions import (
 
 #: Stands in for a configuration that was not supplied.
 DEFAULT_CONFIG = with_source(KubeletConfig(), is_partial=True)
-DEFAULTS_ASSUMED = Note("kubelet's defaults are assumed", MissingInput.KUBELET_CONFIG)
+DEFAULTS_ASSUMED = Note(
+    "this plan assumes kubelet's default configuration", MissingInput.KUBELET_CONFIG
+)
 HIGH_ESTIMATED = Note(
-    "memory.high of containers without a limit is an estimate from the Node's allocatable memory, "
-    "which also excludes the eviction threshold and hugepages, so the real value is higher",
+    "memory.high of containers without a limit is an estimate from the Node's allocatable "
+    "memory. The real value is higher, because kubelet does not subtract the eviction threshold "
+    "and hugepages for it",
     MissingInput.KUBELET_CONFIG,
     is_essential=True,
 )
-PLAN_AGAIN = "This fix will change the values of pods, so plan again before you roll it out."
+PLAN_AGAIN = (
+    "This fix will change the cgroup values of pods, so preview them again before you roll it out."
+)
 _GATE_ALONE = Note(
-    f"kubelets before 1.{first_kubelet(Feature.MEMORY_QOS_BETA)} throttle with the {QOS_GATE} "
-    f"gate alone, at factor {ALPHA_FACTOR}",
+    f"on a kubelet before 1.{first_kubelet(Feature.MEMORY_QOS_BETA)}, the {QOS_GATE} feature "
+    f"gate alone turns on throttling, because memoryThrottlingFactor defaults to {ALPHA_FACTOR}",
     MissingInput.KUBELET_VERSION,
     is_essential=True,
 )
@@ -108,9 +117,10 @@ def plan_cgroups(
         driver: The cgroup driver. Defaults to the configured one, then to systemd.
         colocated: Whether all pods and their replicas run on this node. By default, the check of
             the node's total requests adds up only DaemonSets and pods with ``spec.nodeName``.
-        allow_empty: Whether to accept manifests that define no pods and state no amounts.
-            Otherwise, their status is UNKNOWN. An object of an unknown kind gives no pod, but its
-            amounts are checked, so a plan without `Plan.pods` can be OK; see `Report.skipped`.
+        allow_empty: Whether to accept manifests that have no pods and no memory requests or
+            limits. Otherwise, their status is UNKNOWN. An object of an unknown kind produces no
+            pod, but its requests and limits are checked, so a plan without `Plan.pods` can be OK.
+            `Report.skipped` then says that its pods were not checked.
         use_ignores: Whether to move the findings that a ``memqos/ignore`` annotation covers to
             `Report.suppressed`. Pass False if the pods' authors must not override the checks.
 
@@ -242,7 +252,7 @@ def _name_version(finding: Finding, config: MemoryQOSConfig) -> Finding:
     if not finding.prevents_startup or finding.rule is kubelet_rules.CGROUP_V1_REFUSED:
         return finding  # That rule's own message has the version.
     version = f"1.{config.minor_version}{' (assumed)' if config.version_assumed else ''}"
-    message = f"kubelet {version}: {finding.message}"
+    message = f"kubelet {version} will not start: {finding.message}"
     return evolve(finding, message=message, short_message=finding.message)
 
 
@@ -278,13 +288,10 @@ def _preview_fix(finding: Finding, plan: Plan, pods: Sequence[Pod], *, colocated
         return finding
     fixed = _checked_plan(config, node, pods, plan.driver, colocated=colocated)
     known = {item.message for item in plan.report.findings}
-    codes = sorted({item.code for item in fixed.report.findings if item.message not in known})
-    if not codes:
+    new_rules = {item.rule for item in fixed.report.findings if item.message not in known}
+    if not new_rules:
         return finding
-    effects = (
-        *finding.advice.side_effects,
-        f"After this fix, the plan also reports: {', '.join(codes)}.",
-    )
+    effects = (*finding.advice.side_effects, new_findings_caution(new_rules))
     return evolve(finding, advice=evolve(finding.advice, side_effects=effects))
 
 

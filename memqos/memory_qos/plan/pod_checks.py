@@ -34,11 +34,13 @@ from memqos.versions import Feature, kubelet_has
 
 #: What happens if memory.min equals the limit. Measured on kubelet 1.34.3.
 FILE_CACHE_KILL = (
-    "the container can be OOM-killed once the files that it reads or writes fill its limit"
+    "memory.min equals the limit and the kernel cannot reclaim the container's page cache. If "
+    "cached files fill the limit, the container can be OOM-killed"
 )
-USE_MEBIBYTES = "Use Mi. A plain number means bytes, and m means millibytes."
+USE_MEBIBYTES = "Use the unit Mi. A plain number means bytes, and the suffix m means millibytes."
 _RESET_LEFTOVERS = Step(
-    "After kubelet restarts, run the resets that this lists on the node:",
+    "Running containers will keep their old values. After kubelet restarts, run this on the node "
+    "to list the commands that clear those values:",
     list_resets(is_rollback=False),
 )
 # A ratio of request to limit that leaves almost no range for throttling.
@@ -77,15 +79,19 @@ def node_wide_fix(config: MemoryQOSConfig) -> Step | None:
     if not config.protects:
         return None
     if kubelet_has(config.minor_version, Feature.HARD_AND_SOFT):
-        change = f"set memoryReservationPolicy: Soft and the alpha gate {POLICY_GATE}"
-        loss = "The kernel can then reclaim any pod's request as a last resort."
+        change = (
+            f"set memoryReservationPolicy: Soft and enable the alpha {POLICY_GATE} feature gate"
+        )
+        loss = "The kernel will then reclaim any pod's requested memory as a last resort."
     elif config.has_policy:
         change = "set memoryReservationPolicy: None"
-        loss = "No pod's request is then protected from reclaim."
+        loss = "No pod's request will then be protected from reclaim."
     else:
         change = "turn off the MemoryQoS feature gate"
-        loss = "No pod's request is then protected from reclaim, and throttling ends."
-    description = f"Or, for the whole node, {change}. {loss} {_RESET_LEFTOVERS.description}"
+        loss = "No pod's request will then be protected from reclaim, and throttling will end."
+    description = (
+        f"As an alternative for the whole node, {change}. {loss} {_RESET_LEFTOVERS.description}"
+    )
     return Step(description, list_resets(is_rollback=not config.has_policy))
 
 
@@ -94,18 +100,18 @@ def use_soft_policy(plan: Plan) -> Advice | None:
     if not kubelet_has(plan.config.minor_version, Feature.HARD_AND_SOFT):
         return None
     advice = configure(
-        "Use the Soft policy, which protects requests with memory.low. The pod keeps its QoS "
-        "class and any pinning.",
-        f"The feature gate {POLICY_GATE} is alpha.",
-        "The kernel can then reclaim the requests of all pods on the node as a last resort.",
-        "Running pods get their memory.low only when they are recreated.",
+        "Use the Soft reservation policy, which protects requests with memory.low. The pod will "
+        "keep its QoS class and any CPU or NUMA pinning.",
+        f"This change will rely on {POLICY_GATE}, which is an alpha feature gate.",
+        "As a last resort, the kernel will reclaim the requested memory of any pod on the node.",
+        "Running pods will get their memory.low only when they are recreated.",
         memoryReservationPolicy=str(ReservationPolicy.SOFT),
         featureGates={**plan.config.kubelet.feature_gates, POLICY_GATE: True},
     )
     return evolve(
         advice,
         steps=(*advice.steps, _RESET_LEFTOVERS),
-        alternative=Step("Or set the memory request below the limit."),
+        alternative=Step("Alternatively, set the memory request below the limit."),
     )
 
 
@@ -137,7 +143,8 @@ def _check_schedulable(plan: Plan, pod: Pod) -> Iterator[Finding]:
         cause=(pod.path, "requests.memory"),
         severity=Severity.WARNING,
         message=f"The pod requests {format_bytes(request)}, but only {format_bytes(schedulable)} "
-        "is schedulable after subtracting reservations, the eviction threshold and hugepages.",
+        "is allocatable after reservations, the eviction threshold, and hugepages are "
+        "subtracted. The pod cannot be scheduled on this node.",
         pod=pod.path,
         advice=advice,
     )
@@ -147,8 +154,8 @@ def _check_schedulable(plan: Plan, pod: Pod) -> Iterator[Finding]:
             rule=rules.PROTECTION_EXCEEDS_ALLOCATABLE,
             cause=(pod.path, "requests.memory"),
             severity=Severity.ERROR if request > absolute else Severity.WARNING,
-            message=f"The pod would protect {format_bytes(request)}, but only "
-            f"{format_bytes(schedulable)} is allocatable.",
+            message=f"The pod would protect {format_bytes(request)} from reclaim, but only "
+            f"{format_bytes(schedulable)} of the node's memory is allocatable.",
             pod=pod.path,
             advice=advice,
         )
@@ -179,7 +186,7 @@ def _check_pod_cgroup(plan: Plan, pod: Pod, cgroup: PlannedCgroup) -> Iterator[F
         yield Finding(
             rule=rules.MIN_EQUALS_MAX,
             severity=Severity.WARNING,
-            message=f"memory.min equals the limit, so {FILE_CACHE_KILL}.",
+            message=f"A container requests its whole memory limit, so {FILE_CACHE_KILL}.",
             pod=pod.path,
             advice=lower_min(plan, pod),
         )
@@ -221,8 +228,9 @@ def _check_init_peak(plan: Plan, pod: Pod) -> Iterator[Finding]:
     yield Finding(
         rule=rules.INIT_PEAK,
         severity=Severity.INFO,
-        message=f"An init container keeps {format_bytes(peak)} protected for the pod's lifetime. "
-        f"The other containers request {format_bytes(running_bytes)}.",
+        message=f"An init container's request keeps {format_bytes(peak)} protected for as long "
+        "as the pod runs, although the other containers request only "
+        f"{format_bytes(running_bytes)}.",
         pod=pod.path,
         advice=edit_memory(pod, "Lower the init container's request.", sizes),
     )
@@ -255,7 +263,10 @@ def below_page(side: str, size: int) -> tuple[Rule, str]:
     """Return the rule and the message for ``requests`` or ``limits`` of less than a page."""
     problem = f"{counted(size, 'byte')} is less than a page"
     if side == "requests":
-        return rules.REQUEST_BELOW_PAGE, f"A request of {problem}, too small to protect."
+        return (
+            rules.REQUEST_BELOW_PAGE,
+            f"A memory request of {problem}, so it is too small to protect.",
+        )
     return rules.LIMIT_BELOW_PAGE, f"A memory limit of {problem}, so the container cannot start."
 
 
@@ -272,12 +283,13 @@ def implausible_limit(request: int, limit: int, page_size: int) -> Finding | Non
             severity=severity,
             message=f"A {problem}.",
             summary=f"a {problem}",
+            predicate=f"has a memory limit that {verb} too small",
         )
     if limit >= HUGE_LIMIT_BYTES and page_size <= request <= limit // _IMPLAUSIBLE_RATIO:
         return Finding(
             rule=rules.LIMIT_FAR_ABOVE_REQUEST,
-            message=f"A memory limit of {format_bytes(limit)} is at least "
-            f"{_IMPLAUSIBLE_RATIO:,} times the request. Was Gi written for Mi?",
+            message=f"A memory limit of {format_bytes(limit)} is at least {_IMPLAUSIBLE_RATIO:,} "
+            "times the request. Did you write Gi instead of Mi?",
         )
     return None
 
@@ -316,8 +328,8 @@ def _check_throttling(
     if high and not has_resources and (is_ephemeral or cgroup.qos is QOSClass.BEST_EFFORT):
         yield info(
             rule=rules.EPHEMERAL_THROTTLED if is_ephemeral else rules.BESTEFFORT_THROTTLED,
-            message=f"The container has no limit and is throttled at {format_bytes(high)}, "
-            f"{plan.config.factor:.0%} of node allocatable memory.",
+            message=f"The container has no limit, so it is throttled at {format_bytes(high)}, "
+            f"which is {plan.config.factor:.0%} of the node's allocatable memory.",
             advice=no_action("Throttling starts only if the container uses that much memory."),
         )
     if _NEAR_LIMIT * limit <= request < limit:

@@ -40,7 +40,9 @@ def resize_findings(pod: Pod) -> Iterator[Finding]:
             advice = no_action(
                 "kubelet keeps retrying. A reduced limit takes effect when usage drops below it."
             )
-        message = f"A resize is {status} ({changes}). The current values are shown."
+        message = (
+            f"An in-place resize is {status} ({changes}). memqos uses the pod's current size."
+        )
         if kubelet_message:
             message += f" kubelet reports: {kubelet_message}"
         yield Finding(rule=rule, severity=severity, message=message, pod=pod.path, advice=advice)

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from attrs import evolve
 
+from memqos._util import join_words
 from memqos.advice import Advice
 from memqos.errors import InputError
-from memqos.findings import Report
+from memqos.findings import Report, Rule
 from memqos.kubelet.config import KubeletConfig
 from memqos.manifests.pod import Pod, qos_class
 from memqos.memory_qos.model import Plan
@@ -47,9 +48,16 @@ def with_side_effects(
 def guaranteed_losses(kubelet: KubeletConfig) -> Iterator[str]:
     """Describe the CPU and NUMA pinning that a pod loses when it is no longer Guaranteed."""
     if kubelet.memory_manager_policy == "Static":
-        yield "The pod loses its NUMA memory pinning (memoryManagerPolicy: Static)."
+        yield "The pod will lose its NUMA memory pinning (memoryManagerPolicy: Static)."
     if kubelet.cpu_manager_policy == "static":
-        yield "The pod loses any exclusive, pinned CPUs (cpuManagerPolicy: static)."
+        yield "The pod will lose any exclusive, pinned CPUs (cpuManagerPolicy: static)."
+
+
+def new_findings_caution(rules: Iterable[Rule]) -> str:
+    """Describe the findings that a fix will cause, with their codes."""
+    ordered = sorted(rules, key=lambda rule: rule.code)
+    problems = join_words([f"that {rule.clause} [{rule.code}]" for rule in ordered])
+    return f"After this change, memqos will report {problems}."
 
 
 def _anonymous(pod: Pod) -> Pod:
@@ -70,21 +78,21 @@ def _side_effects(plan: Plan, pod: Pod, edited: Pod) -> Iterator[str]:
     old_class = qos_class(pod, pod_level=pod_level)
     new_class = qos_class(edited, pod_level=pod_level)
     if new_class is not old_class:
-        yield f"The QoS class changes from {old_class} to {new_class}."
+        yield f"This change will make the pod {new_class} instead of {old_class}."
         if old_class is QOSClass.GUARANTEED:
             yield from guaranteed_losses(plan.config.kubelet)
     before, after = _plan_alone(plan, pod), _plan_alone(plan, edited)
     if _roles_with(after, "memory.high", "max") - _roles_with(before, "memory.high", "max"):
-        yield "The pod gets a memory.high and can be throttled."
+        yield "The kernel will throttle a container if its usage exceeds memory.high."
     if _roles_with(after, "memory.swap.max", "0") - _roles_with(before, "memory.swap.max", "0"):
-        yield "The pod can be swapped out."
+        yield "The kernel will be able to swap out the pod's memory."
     known = {(code, item.container) for item in before.report.findings for code in item.codes}
-    new_codes = {
-        item.code for item in after.report.findings if (item.code, item.container) not in known
+    new_rules = {
+        item.rule for item in after.report.findings if (item.code, item.container) not in known
     }
-    if new_codes:
+    if new_rules:
         # These are new to the pod. The plan may already have them because of other pods.
-        yield f"The edit exposes the pod to: {', '.join(sorted(new_codes))}."
+        yield new_findings_caution(new_rules)
 
 
 def _plan_alone(plan: Plan, pod: Pod) -> Plan:

@@ -53,15 +53,15 @@ def stall_findings(plan: Plan, pods: Sequence[Pod]) -> Iterator[Finding]:
     if not plan.config.allows_swap:
         reason = "swapBehavior is NoSwap"
     elif swap_bytes is None:
-        reason = "assuming no swap, because failSwapOn is true"
+        reason = "failSwapOn is true, so memqos assumes that the node has none"
     else:
         reason = "the swap limit is 0" if swap_bytes else "the node has no swap"
     yield Finding(
         rule=rules.THROTTLED_WITHOUT_SWAP,
         setting="memoryThrottlingFactor",
         severity=Severity.INFO,
-        message=f"{subject} may stall above memory.high instead of being "
-        f"OOM-killed promptly, for lack of swap ({reason}).",
+        message=f"{subject} may stall above memory.high instead of being OOM-killed promptly, "
+        f"because the kernel cannot reclaim anonymous memory without swap ({reason}).",
         evidence={"containers": count} if count else {},
         advice=fix(rules.THROTTLED_WITHOUT_SWAP.fix.replace("`", "")),
     )
@@ -72,8 +72,8 @@ def after_usage_check(finding: Finding) -> Finding:
     if finding.rule is not rules.THROTTLED_WITHOUT_SWAP:
         return finding
     explanation = (
-        "To keep throttling, leave headroom above peak usage. If no stall is acceptable, raise "
-        "memoryThrottlingFactor."
+        "To keep throttling, leave headroom between each container's peak usage and its "
+        "memory.high. If no stall is acceptable, raise memoryThrottlingFactor."
     )
     return evolve(finding, advice=evolve(finding.advice, explanation=explanation))
 

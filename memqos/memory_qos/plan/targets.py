@@ -269,9 +269,9 @@ def _node_findings(
                 evidence={**total.evidence, "targets": names},
             )
             continue
-        message = f"In {name or 'the plain manifests'}: {finding.message}"
+        message = f"{finding.message} This occurs in {name or 'the plain manifests'}."
         if others:
-            message += f" This also occurs in {counted(len(others), 'other target')}."
+            message += f" It also occurs in {counted(len(others), 'other set')} of manifests."
         evidence = {**finding.evidence, "targets": names}
         yield evolve(finding, message=message, evidence=evidence)
 

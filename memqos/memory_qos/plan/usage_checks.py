@@ -29,7 +29,8 @@ from memqos.rules import memory_qos as rules
 #: How far anonymous memory must be able to grow before it reaches memory.high.
 HEADROOM: Final = 0.1
 ONE_READING: Final = Note(
-    "usage is one reading, not a peak; repeat the preview under peak load", is_essential=True
+    "the memory usage is one reading, not a peak, so repeat this preview under peak load",
+    is_essential=True,
 )
 NO_TMPFS: Final = Note(
     "the Summary API counts tmpfs and shared memory as page cache, although they cannot be "
@@ -127,8 +128,9 @@ def postpone_restarts(finding: Finding) -> Finding:
     if finding.rule not in (rules.STALE_THROTTLING, rules.PROTECTION_DELAYED):
         return finding
     advice = fix(
-        "Resolve would-stall first, and preview again. Do not drain the node or recreate its pods "
-        "with this configuration, because the new containers would stall."
+        "First fix the containers that would stall [would-stall], and preview the change again. "
+        "Do not drain the node or recreate its pods with this configuration, because the new "
+        "containers would stall."
     )
     return evolve(finding, advice=advice)
 
@@ -136,9 +138,9 @@ def postpone_restarts(finding: Finding) -> Finding:
 def raise_factor(factor: float) -> Advice:
     """Build the fix that gives the measured containers headroom below memory.high."""
     return configure(
-        f"Raise the factor. {factor} is the lowest that leaves {HEADROOM:.0%} headroom for every "
-        "container whose limit allows it.",
-        "Running containers keep their memory.high until they restart.",
+        f"Raise memoryThrottlingFactor to {factor}, which is the lowest value that leaves "
+        f"{HEADROOM:.0%} headroom below memory.high for every container whose limit allows it.",
+        "Running containers will keep their old memory.high until they restart.",
         memoryThrottlingFactor=factor,
     )
 
@@ -235,11 +237,15 @@ def _check(
         message = f"{anon} exceeds {planned}, so the container would swap."
     elif _needed_high(item.anon_bytes) > high:
         rule = rules.NEAR_MEMORY_HIGH
-        message = f"{anon} is only {format_bytes(high - item.anon_bytes)} below {planned}."
+        message = (
+            f"{anon} is only {format_bytes(high - item.anon_bytes)} below {planned}. If it grows "
+            "past that value, the container will stall or swap."
+        )
     else:
         rule = rules.CACHE_ABOVE_HIGH
         message = (
-            f"Usage ({format_bytes(item.usage_bytes)}) exceeds {planned} only with page cache."
+            f"Usage ({format_bytes(item.usage_bytes)}) exceeds {planned} only because of page "
+            "cache."
         )
     if rule is rules.CACHE_ABOVE_HIGH:
         advice = no_action("The kernel reclaims page cache.")
@@ -263,16 +269,16 @@ def limit_with_headroom(plan: Plan, request: int, usage: int) -> int:
 
 def _raise_limit(plan: Plan, target: _Target, item: ContainerUsage) -> Advice:
     """Build the fix for a container that is too close to its limit for any factor."""
-    reason = f"No factor leaves {HEADROOM:.0%} headroom."
+    reason = f"no memoryThrottlingFactor leaves {HEADROOM:.0%} headroom below memory.high"
     if item.limit_bytes != target.ceiling:
-        return fix(f"{reason} Move the pod to a larger node.")
+        return fix(f"Move the pod to a larger node, because {reason}.")
     limit = limit_with_headroom(plan, target.request, item.anon_bytes)
     container = next((each for each in target.pod.containers if each.name == item.container), None)
     sizes = {memory_field(container, "limits"): limit}
     pod_limit = to_bytes(target.pod.limits.memory) if target.pod.limits else 0
     if item.container and 0 < pod_limit < limit:  # The API server requires this.
         sizes[memory_field(None, "limits")] = limit
-    return edit_memory(target.pod, f"{reason} Raise the limit.", sizes)
+    return edit_memory(target.pod, f"Raise the limit, because {reason}.", sizes)
 
 
 def _never_reclaimed(plan: Plan, usage: NodeUsage) -> tuple[int, int]:

@@ -7,6 +7,7 @@ from typing import Any
 
 from attrs import evolve, frozen
 
+from memqos._util import join_words
 from memqos.advice import KUBELET_CONFIGURATION, NODE, Advice, Edit, Step, fix
 from memqos.errors import InputError
 from memqos.findings import Note
@@ -82,9 +83,9 @@ def override(config: KubeletConfig, fields: Mapping[str, Any]) -> KubeletConfig:
 
 def what_if_note(fields: Mapping[str, Any]) -> Note:
     """Label a plan that uses the result of `WhatIf.fields`."""
-    settings = [f"{name} {value}" for name, value in fields.items() if name != "featureGates"]
-    settings += (f"feature gate {gate} on" for gate in fields.get("featureGates", ()))
-    return Note(f"a what-if with {', '.join(settings)}", is_essential=True)
+    edits = [f"set {name} to {value}" for name, value in fields.items() if name != "featureGates"]
+    edits += (f"turn on the {gate} feature gate" for gate in fields.get("featureGates", ()))
+    return Note(f"this plan overrides the configuration to {join_words(edits)}", is_essential=True)
 
 
 def mark_existing(config: KubeletConfig, current: KubeletConfig) -> KubeletConfig:
@@ -129,7 +130,7 @@ def keep_new_setting(advice: Advice, config: MemoryQOSConfig) -> Advice:
     if config.throttles and kubelet.memory_throttling_factor is None:
         effects.append(f"The upgrade will end throttling unless you set {_FACTOR}.")
     explanation = f"To use {wanted.policy or _FACTOR}, {' and '.join(actions)}."
-    removal = Step("Or do without the setting:", edit=advice.edits[0])
+    removal = Step("Alternatively, do without the setting:", edit=advice.edits[0])
     return evolve(fix(explanation, *steps, side_effects=effects), alternative=removal)
 
 

@@ -45,7 +45,7 @@ def test_plan_warns_about_a_misspelled_field() -> None:
 def test_plan_with_two_equal_nodes_uses_the_first_and_says_so() -> None:
     plan = plan_cgroups(CONFIG, pods=[POD, NODE, {**NODE, "metadata": {"name": "b"}}])
     assert plan.node.name == "a"
-    assert "using the largest of 2 nodes (a)" in [note.message for note in plan.report.notes]
+    assert any("largest of 2 nodes (a)" in note.message for note in plan.report.notes)
 
 
 def test_plan_of_manifests_without_pods_needs_allow_empty() -> None:

@@ -47,7 +47,7 @@ def audit_screen(audit: Audit, names: Mapping[str, DisplayName], output: Output)
         headline=_headline(audit, output),
         name_subject=cgroup_subject,
         subject=counted(len(audit.protected), "cgroup"),
-        header=_state(audit, output),
+        header=_state(audit),
         always_shown=ALWAYS_SHOWN,
         shared_cautions=[CLEARS_OOM_GROUP, INPUT_MAY_BE_WRONG],
         has_node_fixes=True,
@@ -125,13 +125,12 @@ def _rollback_headline(audit: Audit, output: Output, active: int) -> str | list[
     return "No old Memory QoS value still throttles or protects a cgroup."
 
 
-def _state(audit: Audit, output: Output) -> str:
+def _state(audit: Audit) -> str:
     if audit.has_config:
         return state_text(
             audit.config,
             audit.cgroup_version,
             version_assumed=audit.version_assumed,
-            verbose=output.verbose,
         )
     version = f"kubelet 1.{audit.config.minor_version}"
     source = "This result assumes" if audit.version_assumed else "This result is for"

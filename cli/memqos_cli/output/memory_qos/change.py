@@ -24,13 +24,13 @@ from memqos_cli.output.terminal import table
 
 # The event that applies a value with every runtime. The tables of -v also name a resize.
 _APPLIES = {
-    None: "-",
     When.KUBELET_START: "when kubelet starts",
     When.RESIZE: "on container restart",
     When.CONTAINER_RESTART: "on container restart",
     When.POD_RECREATE: "when a pod is recreated",
     When.NEVER: "after a reboot",
 }
+_FIELDS = {"throttling": "memoryThrottlingFactor", "protection": "memoryReservationPolicy"}
 
 
 def affected_text(summary: ChangeSummary) -> str:
@@ -44,7 +44,8 @@ def affected_text(summary: ChangeSummary) -> str:
 def settings_text(plan: Plan, behavior: BehaviorChange, summary: ChangeSummary) -> str:
     """Format what changes, for how many containers, and when."""
     old, new = behavior.minor_versions
-    rows = [("kubelet", f"1.{old}", f"1.{new}", "-", "-")] if old != new else []
+    rows = [("kubelet version", f"1.{old}", f"1.{new}", "-")] if old != new else []
+    timing = ""
     state = plan.config.state(plan.node.cgroup_version)
     for name, change, count in (
         ("throttling", behavior.throttling, summary.throttling_containers),
@@ -53,19 +54,18 @@ def settings_text(plan: Plan, behavior: BehaviorChange, summary: ChangeSummary) 
         proposed = _setting_cell(change.after) if change.when else "unchanged"
         if isinstance(change.after, float) and not state[name]["explicit"]:
             proposed = f"{change.after} (default)"
-        containers = str(count) if change.when and summary.containers else "-"
-        rows.append(
-            (name, _setting_cell(change.before), proposed, containers, _APPLIES[change.when])
-        )
-    header = ("SETTING", "CURRENT", "PROPOSED", "CONTAINERS", "APPLIES")
-    text = table(header, rows, align_right=[3])
+        containers = counted(count, "container") if change.when and summary.containers else "-"
+        rows.append((_FIELDS[name], _setting_cell(change.before), proposed, containers))
+        if change.when:
+            timing += f"The change to memory {name} takes effect {_APPLIES[change.when]}.\n"
+    text = table(("EFFECTIVE SETTING", "CURRENT", "PROPOSED", "AFFECTS"), rows) + timing
     if behavior.throttling.when and behavior.throttling.before == behavior.throttling.after:
         text += f"Only kubelet 1.{max(old, new)} also throttles BestEffort pods.\n"
     return text + _other_text(summary.other_changes)
 
 
 def _setting_cell(value: object) -> str:
-    return "memory.min" if value == LEGACY_POLICY else str(value or "off")
+    return "uses memory.min" if value == LEGACY_POLICY else str(value or "off")
 
 
 def _other_text(changes: Iterable[OtherChange]) -> str:
@@ -76,7 +76,7 @@ def _other_text(changes: Iterable[OtherChange]) -> str:
         event = _APPLIES[When.POD_RECREATE if kind == "pod" else change.when]
         by_event.setdefault(event, []).append(f"{change.file} of {subject}")
     return "".join(
-        paragraph(f"Changes {event}: {', '.join(files)}.", hanging=2)
+        paragraph(f"These values will change {event}: {', '.join(files)}.", hanging=2)
         for event, files in by_event.items()
     )
 
@@ -90,7 +90,7 @@ def least_room_text(containers: Sequence[ContainerRoom]) -> str:
         for names, item in zip(_name_cells(containers), containers)
     )
     header = ("WORKLOAD", "CONTAINER", "REQUEST", "HIGH", "LIMIT")
-    title = "Least room between the request and the new memory.high:\n"
+    title = "These containers have the least room between their request and memory.high:\n"
     return title + table(header, rows, align_right=(2, 3, 4))
 
 
@@ -102,7 +102,7 @@ def largest_min_text(containers: Sequence[ContainerMin]) -> str:
         (*names, size_cell(item.min_bytes))
         for names, item in zip(_name_cells(containers), containers)
     )
-    title = "Largest new values of memory.min, which the kernel never reclaims:\n"
+    title = "These containers get the largest memory.min, which the kernel never reclaims:\n"
     return title + table(("WORKLOAD", "CONTAINER", "MIN"), rows, align_right=[2])
 
 
@@ -116,11 +116,16 @@ def _name_cells(containers: Sequence[ContainerRoom | ContainerMin]) -> Iterator[
 
 
 def not_previewed_text(plan: Plan) -> str:
-    """Count the amounts that got no values, and show how to preview their pods."""
+    """Count the ``resources`` blocks that got no values, and show how to preview their pods."""
     if not plan.unplanned_amounts:
         return ""
-    amounts = counted(plan.unplanned_amounts, "amount")
+    blocks = counted(plan.unplanned_amounts, "'resources' block")
+    verb = "was" if plan.unplanned_amounts == 1 else "were"
     return (
-        paragraph(f"Not previewed: {amounts} outside of pods. Pass the same options to:")
+        paragraph(
+            f"{blocks} outside pod specs, such as in Helm values or custom resources, {verb} not "
+            "previewed. To preview the pods that run in the cluster, pass the same options to "
+            "this command:"
+        )
         + "  kubectl get pods -A -o json | memqos plan-cgroups -\n"
     )

@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Mapping
 
-from attrs import evolve
-
-from memqos._util import counted
-from memqos.findings import Finding, Severity
+from memqos.findings import Finding
 from memqos.rules import memory_qos as rules
 from memqos_cli.output.memory_qos.labels import DisplayName, short_path, short_text
 from memqos_cli.output.model import NODE_SUBJECT
@@ -46,22 +43,3 @@ def describe_finding(
     if wide:
         return finding.path, message
     return str(names.get(finding.path) or short_path(finding.path)), message
-
-
-def condense(findings: Iterable[Finding], fail_on: Collection[str]) -> Iterator[Finding]:
-    """Shorten the visible findings that do not fail the command.
-
-    The first workload stands for all with the same problem.
-    """
-    groups: dict[object, list[Finding]] = {}
-    for finding in findings:
-        is_visible = finding.matches({Severity.WARNING, *ALWAYS_SHOWN})
-        if not is_visible or finding.matches({Severity.ERROR, *fail_on}):
-            yield finding
-        elif finding.pod is None or finding.code in ALWAYS_SHOWN:  # The reasons differ.
-            groups.setdefault((finding.code, finding.message), []).append(finding)
-        else:
-            groups.setdefault(finding.code, []).append(finding)
-    for first, *others in groups.values():
-        more = f" Also in {counted(len(others), 'other place')}." if others else ""
-        yield evolve(first, message=first.message + more)

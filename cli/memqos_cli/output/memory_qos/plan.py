@@ -10,11 +10,13 @@ from operator import attrgetter
 
 from attrs import evolve
 
-from memqos._util import counted, parse_int, sentence
+from memqos._util import clause, counted, parse_int, sentence
+from memqos.adapters.repository.scan import Scan
 from memqos.advice import MissingInput
 from memqos.findings import Finding, Note, Severity, Status
 from memqos.kubelet.config import source_of
 from memqos.kubelet.fragment import CONFIGZ_COMMAND
+from memqos.manifests.rendering import target_kind
 from memqos.memory_qos import Plan, PlannedCgroup
 from memqos.memory_qos.model import UNKNOWN, ChangeSummary, PlanChange
 from memqos.memory_qos.plan.planner import (
@@ -36,7 +38,7 @@ from memqos_cli.output.memory_qos.change import (
     not_previewed_text,
     settings_text,
 )
-from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN, condense, describe_finding
+from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN, describe_finding
 from memqos_cli.output.memory_qos.labels import value_cell
 from memqos_cli.output.memory_qos.preview import (
     behavior_text,
@@ -44,104 +46,103 @@ from memqos_cli.output.memory_qos.preview import (
     usage_table,
     usage_text,
 )
-from memqos_cli.output.memory_qos.state import state_text, version_text
-from memqos_cli.output.model import CI_FORMATS, Output, Screen
+from memqos_cli.output.memory_qos.state import state_text, version_sentence, version_text
+from memqos_cli.output.model import CI_FORMATS, Output, Screen, workload_name
 from memqos_cli.output.screen import paragraph, sections
 from memqos_cli.output.terminal import note, printable, table
-from memqos_cli.output.unrendered import group_unrendered, unrendered_line
+from memqos_cli.output.unrendered import group_unrendered
 
 
 PLAN_HINTS = HINTS | {
     MissingInput.PODS: "Pass manifests with -f.",
-    MissingInput.NUMA_TOPOLOGY: "Run validate-checkpoint on a node.",
-    MissingInput.KUBELET_CONFIG: "Pass a complete --kubelet-config.",
-    MissingInput.COMPLETE_KUBELET_CONFIG: "Pass the other files with --kubelet-config too, or "
-    "pass the node's configz.",
+    MissingInput.NUMA_TOPOLOGY: "Run 'memqos validate-checkpoint' on a node.",
+    MissingInput.KUBELET_CONFIG: "Pass the node's complete configuration with --kubelet-config.",
+    MissingInput.COMPLETE_KUBELET_CONFIG: "Pass kubelet's other configuration files with "
+    "--kubelet-config too, or pass the output of its /configz endpoint.",
 }
 
 _MAIN_FILES = ("memory.min", "memory.low", "memory.high", "memory.max")
 _MAX_ROWS = 15
-_MAX_BRIEF_ROWS = 3
 _WHAT_IF_OPTIONS = "--memory-throttling-factor or --memory-reservation-policy"
 _SWAP_FILE = "memory.swap.max"
 _ALL_FILES = (*_MAIN_FILES, _SWAP_FILE, "memory.oom.group")
 
 
-def plan_screen(
-    plan: Plan, output: Output, *, has_config: bool, shortfall: Note | None = None
-) -> Screen | str:
-    """Format a plan as ``text``, ``wide``, ``tree`` or ``table``. See `Scan.shortfall`."""
+def plan_screen(plan: Plan, scan: Scan, output: Output, *, has_config: bool) -> Screen | str:
+    """Format the plan for a scan's manifests as ``text``, ``wide``, ``tree`` or ``table``."""
     screen = _values_screen(plan, output, has_config=has_config)
     if isinstance(screen, str):
         return screen
     if plan.what_if:
-        screen = _what_if_screen(screen, plan, output, has_config=has_config)
-    if shortfall is not None:
-        screen = _with_shortfall(screen, plan, output, shortfall)
+        screen = _what_if_screen(screen, plan, has_config=has_config)
+    if scan.shortfall is not None:
+        screen = _with_shortfall(screen, plan, output, scan.shortfall)
+    if plan.report.status(output.fail_on) is Status.UNKNOWN:
+        screen = evolve(screen, headline=_unknown_headline(plan, scan), subject="")
     return screen if plan.summary is None else _change_screen(screen, plan, plan.summary, output)
 
 
-def _what_if_screen(screen: Screen, plan: Plan, output: Output, *, has_config: bool) -> Screen:
-    """Label a what-if, without the values that the screen already has."""
+def _unknown_headline(plan: Plan, scan: Scan) -> str:
+    needs = {item.needs for item in plan.report.unchecked}
+    if scan.report.unchecked:
+        return "memqos could not read or render all of the manifests."
+    if needs & {MissingInput.MANIFESTS_WITH_PODS, MissingInput.NODE_NAME}:
+        return "memqos found no pods to check."
+    if MissingInput.RUNNING_PODS in needs:
+        return "memqos could not check the memory usage of the pods."
+    if MissingInput.KUBELET_VERSION in needs:
+        return "The result depends on the kubelet version."
+    return "memqos cannot tell whether kubelet will start."
+
+
+def _name_subject(finding: Finding) -> str | None:
+    """Name the workload, file, Helm chart or kustomization that a finding is about."""
+    file = finding.location.file if finding.location else None
+    if file and finding.rule is NOT_RENDERED:
+        return f"{target_kind(file).capitalize()} {finding.pod}"
+    if file and file == finding.pod:
+        return None if file == "-" else f"File {file}"
+    return workload_name(finding)
+
+
+def _what_if_screen(screen: Screen, plan: Plan, *, has_config: bool) -> Screen:
+    """Say which settings the options override."""
     label = what_if_note(plan.what_if)
     text, shown = sentence(label.message), [label]
-    if plan.has_values and not _sets_only_limits(plan) and not output.verbose:
-        text = "A what-if: the options override the configuration."
-        if not has_config and plan.summary is None:
-            text = "A what-if on kubelet's defaults. Pass --kubelet-config to use your own."
-            shown.append(DEFAULTS_ASSUMED)
-        if gates := plan.what_if.get("featureGates"):
-            text += f" Feature gates turned on: {', '.join(gates)}."
+    if not has_config and plan.summary is None:
+        text += " It uses kubelet's defaults for all other settings."
+        shown.append(DEFAULTS_ASSUMED)
     return evolve(
-        screen,
-        header=paragraph(text, hanging=2) + screen.header,
-        shown_notes=(*screen.shown_notes, *shown),
+        screen, header=paragraph(text) + screen.header, shown_notes=(*screen.shown_notes, *shown)
     )
 
 
 def _change_screen(screen: Screen, plan: Plan, summary: ChangeSummary, output: Output) -> Screen:
-    """Lead with the totals of a comparison, and fit that of manifests on one screen."""
-    report = plan.report
-    is_ok = report.status(output.fail_on) is Status.OK
-    if summary.containers and is_ok:
-        warnings = counted(len(report.failures([Severity.WARNING])), "warning")
-        screen = evolve(screen, headline=f"{affected_text(summary)}. {warnings}.")
-    elif summary.containers:
-        screen = evolve(screen, header=screen.header + paragraph(sentence(affected_text(summary))))
-    if _lists_values(plan, output):
+    """Lead with the number of containers that a change affects."""
+    screen = evolve(screen, has_details=bool(plan.changes) and not _lists_values(plan, output))
+    if not summary.containers:
         return screen
-    if plan.usage or not (plan.pods or plan._amounts):  # The reader is about to change a node.
-        return evolve(screen, has_details=bool(plan.changes))
-    findings, unrendered = screen.findings or report.findings, ""
-    if not any(item.rule is NOT_RENDERED for item in report.failures(output.fail_on)):
-        findings = [item for item in findings if item.rule is not NOT_RENDERED]
-        unrendered = unrendered_line(item for item in report.findings if item.rule is NOT_RENDERED)
-    return evolve(
-        screen,
-        findings=list(condense(findings, output.fail_on)),
-        closing=unrendered + screen.closing,
-        has_details=True,
-        scope="",
-        has_summary=not is_ok or bool(report.suppressed),  # An OK headline has the counts.
-    )
+    affected = sentence(affected_text(summary))
+    if (plan.report + output.added).status(output.fail_on) is Status.OK:
+        return evolve(screen, headline=affected)
+    return evolve(screen, header=screen.header + paragraph(affected))
 
 
 def _lists_values(plan: Plan, output: Output) -> bool:
     return plan.summary is None or output.verbose or output.format != "text"
 
 
-def _summary_text(plan: Plan, *, is_brief: bool = False) -> str:
+def _summary_text(plan: Plan) -> str:
     if plan.summary is None or plan.behavior is None:
         return ""
     old, new = plan.behavior.minor_versions
     # Measured usage is a better guide than the request.
     least_room = () if plan.usage else plan.summary.least_room
-    rows = _MAX_BRIEF_ROWS if is_brief else None
     return sections(
         settings_text(plan, plan.behavior, plan.summary),
         upgrade_text(new) if new != old else "",
-        largest_min_text(plan.summary.largest_min[:rows]),
-        least_room_text(least_room[:rows]),
+        largest_min_text(plan.summary.largest_min),
+        least_room_text(least_room),
     )
 
 
@@ -161,15 +162,10 @@ def change_notice(plan: Plan, shortfall: Note | None) -> str:
 
 
 def _with_shortfall(screen: Screen, plan: Plan, output: Output, shortfall: Note) -> Screen:
-    report = plan.report
-    problems = report.failures([Severity.WARNING])
-    is_ok = report.status(output.fail_on) is Status.OK
-    is_only_problem = is_ok and all(item.rule is NOT_RENDERED for item in problems)
     return evolve(
         screen,
-        headline=f"no errors in {screen.subject}." if is_only_problem else screen.headline,
         caveat=sentence(shortfall.message),
-        findings=None if output.verbose else group_unrendered(report.findings),
+        findings=None if output.verbose else group_unrendered(plan.report.findings),
         always_shown={*screen.always_shown, NOT_RENDERED.code},  # Each cause has its own entry.
         shown_notes=(*screen.shown_notes, shortfall),
     )
@@ -182,7 +178,7 @@ def _values_screen(plan: Plan, output: Output, *, has_config: bool) -> Screen | 
         assumed=f"kubelet 1.{plan.config.minor_version}" if is_decisive else "",
         always_shown=ALWAYS_SHOWN | ({THROTTLED_WITHOUT_SWAP.code} if output.is_wide else set()),
         describe=partial(_describe, omits_version=is_decisive and not output.verbose),
-        scope="Nothing planned",
+        name_subject=_name_subject,
         groups_findings=True,
     )
     if not plan.has_values:
@@ -191,10 +187,9 @@ def _values_screen(plan: Plan, output: Output, *, has_config: bool) -> Screen | 
         return _exact_table(plan, with_paths=False)
     if output.format == "text" and not has_config and _sets_only_limits(plan):
         return _defaults_screen(screen, plan, output)
-    screen = evolve(screen, closing=not_previewed_text(plan), scope=_scope(plan))
-    is_brief = not _lists_values(plan, output)
-    overview = sections(_summary_text(plan, is_brief=is_brief), _usage(plan, wide=output.is_wide))
-    if is_brief:
+    screen = evolve(screen, closing=not_previewed_text(plan), scope=_footer_scope(plan))
+    overview = sections(_summary_text(plan), _usage(plan, wide=output.is_wide))
+    if not _lists_values(plan, output):
         return evolve(screen, body=overview)
     if output.is_wide:
         values = _exact_table(plan, with_paths=True)
@@ -208,9 +203,9 @@ def _values_screen(plan: Plan, output: Output, *, has_config: bool) -> Screen | 
         needs = next(skipped_for_allocatable(plan)).needs
         values = sections(values, _unknown_high_note(plan, needs))
     body = sections(overview, values, _changes(plan, exact=output.is_wide))
-    header = _state(plan, output)
+    header = _state(plan)
     if _sets_only_limits(plan) and plan.node.cgroup_version == 2:
-        header += paragraph(f"To try it, pass {_WHAT_IF_OPTIONS}.")
+        header += paragraph(f"To preview Memory QoS, pass {_WHAT_IF_OPTIONS}.")
     return evolve(screen, assumed="", header=header, body=body)
 
 
@@ -228,17 +223,18 @@ def _sets_only_limits(plan: Plan) -> bool:
 def _defaults_screen(screen: Screen, plan: Plan, output: Output) -> Screen:
     """Lay out a plan for kubelet's defaults, which leave every Memory QoS value unset."""
     report = plan.report
-    version = version_text(plan.config, assumed=plan.version_assumed)
+    version = version_sentence(plan.config, assumed=plan.version_assumed)
     return evolve(
         screen,
         assumed="",
         header=paragraph(
-            f"Memory QoS is inactive by default in {version}. To see its values, pass "
-            f"{_WHAT_IF_OPTIONS}, or a configuration with --kubelet-config. Of a pod's amounts, "
-            "only requests and limits are checked."
+            f"{version} Memory QoS is inactive by default. To preview its values, pass "
+            f"{_WHAT_IF_OPTIONS}, or a configuration with --kubelet-config. In a pod spec, "
+            "memqos checks requests and limits, but not other sizes, such as the sizeLimit of an "
+            "emptyDir."
         ),
         body=_workload_table(plan, ["memory.max"], verbose=output.verbose),
-        scope=_scope(plan),
+        scope=_footer_scope(plan),
         shown_notes=[item for item in report.notes if item.needs is MissingInput.KUBELET_CONFIG],
     )
 
@@ -247,7 +243,7 @@ def note_plan_state(plan: Plan, output: Output) -> None:
     """Print the state to standard error, if the format has no place for it."""
     if output.format not in (*CI_FORMATS, "table") or not plan.has_values or output.notice:
         return
-    text = _state(plan, output)
+    text = clause(" ".join(_state(plan).split())) + "\n"
     if plan.behavior is not None:
         old, new = plan.behavior.minor_versions
         behavior = behavior_text(plan.behavior, plan.node.runtime)
@@ -256,12 +252,12 @@ def note_plan_state(plan: Plan, output: Output) -> None:
         note(line)
 
 
-def _state(plan: Plan, output: Output) -> str:
+def _state(plan: Plan) -> str:
     return state_text(
         plan.config,
         plan.node.cgroup_version,
         version_assumed=plan.version_assumed,
-        verbose=output.verbose,
+        overridden=plan.what_if,
     )
 
 
@@ -275,11 +271,9 @@ def _usage(plan: Plan, *, wide: bool) -> str:
 
 def _subject(plan: Plan, *, has_config: bool) -> str:
     """Name what was checked. A plan without pods must not pass for a check of workloads."""
-    if pods := _pod_count(plan):
-        return counted(pods, "pod")
-    if plan.mapping_count:
-        return counted(plan.mapping_count, "resources mapping")
-    return "the kubelet configuration" if has_config else "0 pods"
+    if scope := _scope(plan):
+        return scope
+    return "the kubelet configuration" if has_config else "the manifests, but also no pods"
 
 
 def _pod_count(plan: Plan) -> int:
@@ -287,11 +281,18 @@ def _pod_count(plan: Plan) -> int:
 
 
 def _scope(plan: Plan) -> str:
-    containers = sum(cgroup.container is not None for cgroup in plan.cgroups)
-    scope = f"{counted(_pod_count(plan), 'pod')}, {counted(containers, 'container')}"
-    if mappings := plan.mapping_count:
-        scope += f", {counted(mappings, 'other resources mapping')}"
-    return scope
+    pods = _pod_count(plan)
+    parts = [counted(pods, "pod")] if pods else []
+    if blocks := plan.mapping_count:
+        parts.append(counted(blocks, "other 'resources' block" if pods else "'resources' block"))
+    return " and ".join(parts)
+
+
+def _footer_scope(plan: Plan) -> str:
+    """Name what was checked, without blaming the pods for a problem of the node."""
+    scope = _scope(plan)
+    has_node_problem = any(item.pod is None for item in plan.report.failures([Severity.WARNING]))
+    return f"the plan for {scope}" if scope and has_node_problem else scope
 
 
 def _workload_names(plan: Plan) -> dict[str, str]:
@@ -336,7 +337,7 @@ def _workload_table(plan: Plan, files: Sequence[str], *, verbose: bool) -> str:
         return ""
     text = table(header, rows, align_right=range(3, len(header)))
     if omitted := len(listed) - len(shown):
-        text += f"... and {counted(omitted, 'more row')} (show with -v)\n"
+        text += f"Pass -v to see {counted(omitted, 'more row')}.\n"
     return text
 
 
@@ -355,14 +356,13 @@ def _most_relevant(cgroups: Sequence[PlannedCgroup], plan: Plan) -> list[Planned
 
 
 def _unknown_high_note(plan: Plan, needs: MissingInput) -> str:
-    reason, hint = "the node's capacity or a reservation is unknown", PLAN_HINTS[needs]
+    text = f"HIGH is not calculated ({UNKNOWN}) for containers without a limit"
     if needs is MissingInput.RESERVATIONS and source_of(plan.config.kubelet).has_workload_memory:
-        reason = "Talos derives the reservation from the WorkloadResourceConfig"
-        hint = f"Pass the output of {CONFIGZ_COMMAND} with --kubelet-config."
-    return paragraph(
-        f"HIGH is not calculated ({UNKNOWN}) for containers without a limit, because {reason}. "
-        f"{hint}"
-    )
+        return paragraph(
+            f"{text}, because Talos derives the reservation from the WorkloadResourceConfig. "
+            f"Pass the output of {CONFIGZ_COMMAND} with --kubelet-config."
+        )
+    return paragraph(f"{text}, because the node's capacity or a reservation is unknown.")
 
 
 def _is_sum(pod: PlannedCgroup, containers: Sequence[PlannedCgroup]) -> bool:
@@ -492,5 +492,8 @@ def _changes(plan: Plan, *, exact: bool) -> str:
             )
             for change in changes
         ]
-        tables.append(paragraph(f"Applied {event}:") + table(header, rows, align_right=(2, 3)))
+        tables.append(
+            paragraph(f"These values will change {event}:")
+            + table(header, rows, align_right=(2, 3))
+        )
     return sections(*tables)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from memqos._util import counted
 from memqos.memory_qos.config import LEGACY_POLICY
 from memqos.memory_qos.model import BehaviorChange, ContainerUsage, FeatureChange, UsagePreview
 from memqos.memory_qos.plan.usage_checks import HEADROOM
@@ -35,9 +36,10 @@ def _factor_text(factor: object, minor_version: int) -> str:
     if factor is None:
         return "off"
     if factor == 1:
-        return "factor 1.0 (at the limit)"
+        return "memoryThrottlingFactor 1.0 (memory.high equals the limit)"
     has_best_effort = kubelet_has(minor_version, Feature.MEMORY_QOS_BETA)
-    return f"factor {factor} (Burstable{' and BestEffort' if has_best_effort else ''} pods)"
+    classes = "Burstable and BestEffort" if has_best_effort else "Burstable"
+    return f"memoryThrottlingFactor {factor} ({classes} pods)"
 
 
 def _policy_text(policy: object) -> str:
@@ -53,8 +55,8 @@ def _change_text(change: FeatureChange, before: str, after: str, runtime: str | 
 def upgrade_text(minor_version: int) -> str:
     """Name the command that checks what a preview of another kubelet version omits."""
     return (
-        "This preview omits kubelet's state files. Check them on each node:\n"
-        f"  memqos validate-checkpoint --kubelet-version 1.{minor_version}\n"
+        "This preview does not cover kubelet's checkpoints. Check them on each node:\n  memqos "
+        f"validate-checkpoint --kubelet-version 1.{minor_version}\n"
     )
 
 
@@ -78,14 +80,15 @@ def usage_table(usage: UsagePreview, *, wide: bool) -> str:
         return ""
     header = ("POD", "CONTAINER", "USAGE", "ANON", "HIGH", "MAX", "ANON/HIGH")
     omitted = len(throttled) - len(shown)
-    more = f"... and {omitted} more (show with -o wide)\n" if omitted else ""
-    return table(header, rows, align_right=range(2, len(header))) + more
+    more = f"Pass -o wide to see {counted(omitted, 'more row')}.\n" if omitted else ""
+    title = "Without swap, a container stalls if its anonymous memory (ANON) exceeds HIGH.\n"
+    return title + table(header, rows, align_right=range(2, len(header))) + more
 
 
 def usage_text(previews: Sequence[UsagePreview], factor: float | None) -> str:
     """Format the suggested factor, and the memory that is never reclaimed on one or more nodes."""
     lines = []
-    headroom = f"leaves every measured container {HEADROOM:.0%} headroom"
+    headroom = f"leaves every measured container {HEADROOM:.0%} headroom below memory.high"
     if factor is not None:
         lines.append(f"The lowest memoryThrottlingFactor that {headroom} is {factor}.")
     elif any(preview.throttles for preview in previews):
@@ -93,11 +96,18 @@ def usage_text(previews: Sequence[UsagePreview], factor: float | None) -> str:
     before = [preview.never_reclaimed_before for preview in previews]
     after = sum(preview.never_reclaimed_after for preview in previews)
     if previews:
-        now = "" if None in before else f"{format_bytes(sum(filter(None, before)))} now, "
-        lines.append(f"Pod memory that is never reclaimed: {now}{format_bytes(after)} as planned.")
+        now = (
+            ""
+            if None in before
+            else f", compared with {format_bytes(sum(filter(None, before)))} now"
+        )
+        lines.append(
+            f"With this plan, memory.min protects {format_bytes(after)} of the pods' current "
+            f"usage from reclaim{now}."
+        )
     if spread := sum(preview.spread_bytes for preview in previews):
         lines.append(
-            f"Of that, {format_bytes(spread)} is unused protection that spreads to Burstable and "
-            "BestEffort pods."
+            f"Of the planned total, {format_bytes(spread)} is unused protection that the kernel "
+            "passes on to Burstable and BestEffort pods."
         )
-    return "".join(paragraph(line, hanging=2) for line in lines)
+    return "".join(map(paragraph, lines))

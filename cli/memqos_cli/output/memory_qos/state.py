@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection, Iterator
+
 from memqos.memory_qos.config import MemoryQOSConfig
-from memqos_cli.output.terminal import WIDTH
+from memqos_cli.output.screen import paragraph
+
+
+_FACTOR, _POLICY = "memoryThrottlingFactor", "memoryReservationPolicy"
 
 
 def version_text(config: MemoryQOSConfig, *, assumed: bool) -> str:
@@ -11,34 +16,59 @@ def version_text(config: MemoryQOSConfig, *, assumed: bool) -> str:
     return f"kubelet 1.{config.minor_version}{' (assumed)' if assumed else ''}"
 
 
+def version_sentence(config: MemoryQOSConfig, *, assumed: bool) -> str:
+    """Say which kubelet version the result is for, and whether that is an assumption."""
+    return f"This result {'assumes' if assumed else 'is for'} kubelet 1.{config.minor_version}."
+
+
 def state_text(
-    config: MemoryQOSConfig, cgroup_version: int, *, version_assumed: bool, verbose: bool
+    config: MemoryQOSConfig,
+    cgroup_version: int,
+    *,
+    version_assumed: bool,
+    overridden: Collection[str] = (),
 ) -> str:
-    """Format whether throttling and protection are on. If both are off, explain why."""
-    state = config.state(cgroup_version)
-    throttling = _feature_text(str(config.factor), verbose=verbose, **state["throttling"])
-    policy = config.policy if config.has_policy else "memory.min"
-    protection = _feature_text(policy, verbose=verbose, **state["protection"])
-    version = version_text(config, assumed=version_assumed)
-    features = f"{version}: throttling {throttling}, protection {protection}\n"
-    if len(features.rstrip()) > WIDTH:
-        features = f"{version}: throttling {throttling},\n  protection {protection}\n"
+    """Format whether throttling and protection are on. If both are off, explain why.
+
+    The fields in `overridden` are left out, because the caller names their values.
+    """
     if cgroup_version != 2:
-        reason = "the node uses cgroup v1"
+        state = "Memory QoS is inactive because the node uses cgroup v1."
     elif not config.enabled:
-        reason = "the MemoryQoS gate is off"
-    elif config.throttles or config.protects:
-        return features
+        default = "" if config.state(cgroup_version)["gate"]["explicit"] else " by default"
+        state = f"Memory QoS is inactive because the MemoryQoS feature gate is off{default}."
+    elif config.is_on:
+        state = " ".join(_settings(config, overridden))
     else:
-        reason = (
-            "the gate is on, but throttling and protection are off.\n"
-            "They are controlled by memoryThrottlingFactor and memoryReservationPolicy"
+        state = (
+            f"Memory QoS is inactive. Its feature gate is on, but {_FACTOR} is not set and "
+            f"{_POLICY} is {_unused_policy(config)}."
         )
-    return f"Memory QoS is INACTIVE: {reason}.\n{features}"
+    return paragraph(f"{version_sentence(config, assumed=version_assumed)} {state}".rstrip())
 
 
-def _feature_text(value: str, *, on: bool, explicit: bool, verbose: bool) -> str:
-    if not verbose:  # An upgrade can change a default.
-        return (value if on else "off") + ("" if explicit else " (default)")
-    source = "explicit" if explicit else "default"
-    return f"ON ({value}, {source})" if on else f"OFF ({source})"
+def _settings(config: MemoryQOSConfig, overridden: Collection[str]) -> Iterator[str]:
+    """Describe the settings. Defaults are named as such, because an upgrade can change them."""
+    values = {
+        _FACTOR: config.factor if config.kubelet.memory_throttling_factor is not None else None,
+        _POLICY: config.policy if config.has_policy and config.protects else None,
+    }
+    explicit = [
+        f"{name} to {value}"
+        for name, value in values.items()
+        if value is not None and name not in overridden
+    ]
+    if explicit:
+        yield f"The configuration sets {' and '.join(explicit)}."
+    if not config.throttles:
+        yield f"Throttling is off because {_FACTOR} is not set."
+    elif values[_FACTOR] is None:
+        yield f"Throttling is on because {_FACTOR} defaults to {config.factor}."
+    if not config.has_policy:
+        yield "This version protects every memory request with memory.min."
+    elif not config.protects:
+        yield f"Memory protection is off because {_POLICY} is {_unused_policy(config)}."
+
+
+def _unused_policy(config: MemoryQOSConfig) -> str:
+    return config.policy if config.kubelet.memory_reservation_policy else "not set"

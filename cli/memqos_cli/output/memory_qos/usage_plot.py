@@ -38,8 +38,8 @@ def draw_usage(containers: Sequence[ContainerUsage], allocatable_bytes: int, fil
     """
     above = sum(map(_is_above_high, containers))
     summary = (
-        f"{above} of {counted(len(containers), 'container')} above memory.high without page "
-        "cache. One reading, not a peak."
+        f"Anonymous memory is above memory.high in {above} of "
+        f"{counted(len(containers), 'container')}. This is one reading, not a peak."
     )
     if len(containers) > _MAX_ROWS:
         summary += f" The closest {_MAX_ROWS} are shown."

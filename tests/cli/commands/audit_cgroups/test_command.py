@@ -381,7 +381,7 @@ def test_list_without_running_pods_exits_3(tmp_path: Path) -> None:
         result = audit(tmp_path / "t", "-o", "json", pods=pod_list(*inputs), config=OFF)
 
         assert (result.code, result.json["status"]) == (3, "UNKNOWN")
-        assert "no pods with a UID found" in result.err
+        assert "no pods with a UID" in result.err
 
 
 def test_empty_pod_list_skips_value_checks(tmp_path: Path) -> None:

@@ -186,8 +186,8 @@ def test_warning_about_oom_group_names_both_causes(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("version", "order"),
     [
-        ("1.37", ["below the limit", "requests.memory", "QoS class", "whole node", "cgroups -v"]),
-        ("1.38", ["Soft policy", '"Soft"', "cgroups -v", "is alpha", "recreated", "below the"]),
+        ("1.37", ["below the limit", "requests.memory", "Burstable", "whole node", "cgroups -v"]),
+        ("1.38", ["Soft policy", '"Soft"', "cgroups -v", "alpha", "recreated", "below the"]),
     ],
 )
 def test_each_remedy_of_min_equals_max_is_followed_by_its_own_steps(

@@ -182,7 +182,7 @@ def test_ok_does_not_vouch_for_the_size_of_a_volume() -> None:
 
     assert result.code == 0
     assert "valid" not in result.out
-    assert "only requests and limits are checked" in " ".join(result.out.split())
+    assert "but not other sizes" in " ".join(result.out.split())
 
 
 def repeated(value: str) -> str:
@@ -221,7 +221,7 @@ def test_mappings_are_counted_separately_and_make_a_repository_not_empty() -> No
     assert plan().code == 0
 
     write_files({"web.yaml": deployment()})
-    assert "1 pod, 1 container, 2 other resources mappings" in memqos("plan-cgroups", ".").out
+    assert "1 pod and 2 other 'resources' blocks" in memqos("plan-cgroups", ".").out
 
 
 @pytest.mark.parametrize(

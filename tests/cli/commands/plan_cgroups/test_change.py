@@ -49,14 +49,21 @@ def preview(*options: str) -> CommandResult:
 def test_screen_has_each_warning_once() -> None:
     result = preview()
 
-    assert result.out.startswith("OK: the change affects 24 of 24 containers.")
+    assert "24 of 24 containers" in result.out.splitlines()[1]
     assert re.findall(r"warning\[(.+?)\]", result.out) == [
         "protection-delayed",
         "throttled-without-swap",
         "min-equals-max",
         "not-rendered",
     ]
-    assert "Not previewed: 1 amount" in result.out
+    assert "1 'resources' block outside pod specs" in result.out
+
+
+def test_screen_does_not_grow_with_the_number_of_workloads() -> None:
+    lines = preview().out.count("\n")
+    write_files({f"deploy/db9{n}.yaml": deployment("1Gi, cpu: 1", f"db9{n}") for n in range(20)})
+
+    assert preview().out.count("\n") == lines
 
 
 @pytest.mark.parametrize("option", ["-v", "--fail-on=protection-delayed"])
@@ -69,7 +76,7 @@ def test_file_of_a_workload_with_a_namesake_is_named_once() -> None:
     write_files({"deploy/copy.yaml": deployment("2Gi, cpu: 1", "db0")})
 
     assert "db0@deploy/copy.yaml" in preview("-o", "json").out
-    (heading,) = (line for line in preview().out.splitlines() if "[min-equals-max]" in line)
+    (heading,) = (line for line in preview().out.splitlines() if "warning[min-equals-max]" in line)
     assert heading.count("deploy/copy.yaml") == 1
 
 

@@ -333,7 +333,7 @@ def test_github_annotations_escape_their_properties() -> None:
 
     *lines, skipped = result.out.splitlines()
     assert len(lines) == 5
-    assert skipped.startswith("::notice title=memqos::Skipped: kernel-livelock.")
+    assert skipped.startswith("::notice title=memqos::Not checked: whether throttling can hang")
     pattern = r"::(notice|warning|error) ((?:[a-z]+=[^,:]*,?)+)::(.+)"
     by_code = {}
     for line in lines:

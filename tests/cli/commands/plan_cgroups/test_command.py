@@ -359,11 +359,9 @@ def test_text_output_has_verdict_findings_and_summary(write: Any) -> None:
     )
 
     assert result.code == 0
-    assert result.out.startswith("OK: no errors in 1 pod, but 1 warning")
+    assert result.out.startswith("WARNING:")
     assert re.findall(r"k.json:1:\s+warning\[(.+)\]", result.out) == ["kernel-livelock"]
-    assert result.out.splitlines()[-1].startswith(
-        "1 pod, 1 container, 0 errors, 1 warning, 1 info"
-    )
+    assert "Found 1 warning in the plan for 1 pod." in result.out
 
 
 def test_repeated_findings_are_grouped_and_limited(write: Any) -> None:
@@ -374,7 +372,7 @@ def test_repeated_findings_are_grouped_and_limited(write: Any) -> None:
 
     assert re.findall(r"Pod/default/p(\d+)", out) == [str(number) for number in range(25)]
     assert out.count("No action needed.") == 1
-    assert "... and 4 more with besteffort-throttled (show with -v)\n" in out
+    assert "4 more findings of this kind [besteffort-throttled]" in out
 
 
 def test_rejected_config_shows_the_error_instead_of_a_table(write: Any) -> None:
@@ -384,9 +382,9 @@ def test_rejected_config_shows_the_error_instead_of_a_table(write: Any) -> None:
         result = plan(stream(pod()), *options, output=output)
 
         assert result.code == 1
-        assert result.out.startswith("FAIL: kubelet does not start")
+        assert result.out.startswith("FAIL: kubelet")
         assert "error[factor-range]" in result.out
-        assert result.out.endswith("\nNothing planned, 1 error, 0 warnings\n")
+        assert result.out.endswith("\nFound 1 error.\n")
 
 
 def test_diff_groups_changes_by_event(write: Any) -> None:
@@ -396,12 +394,12 @@ def test_diff_groups_changes_by_event(write: Any) -> None:
     changed = plan(manifests, *current, "--diff", write("then.json", {}), "-v", output="text").out
     same = plan(manifests, *current, "--diff", write("same.json", TIERED), "-v", output="text").out
 
-    titles = [line for line in changed.splitlines() if line.startswith("Applied")]
+    titles = re.findall(r"These values will change (.*:)\n", changed)
     assert titles == [
-        "Applied when kubelet starts:",
-        "Applied on container restart or resize:",
-        "Applied on container restart:",
-        "Applied when the pod is recreated:",
+        "when kubelet starts:",
+        "on container restart or resize:",
+        "on container restart:",
+        "when the pod is recreated:",
     ]
     assert "No values change." in same
 
@@ -858,8 +856,8 @@ def test_unknown_kinds_are_noted_or_rejected(write: Any) -> None:
 
     assert result.code == 0
     assert result.err == (
-        "memqos: skipped unknown kinds: "
-        "Prometheus.monitoring.coreos.com (2), StatefulSet.apps.kruise.io (1); if they create "
+        "memqos: skipped objects of unknown kinds: "
+        "Prometheus.monitoring.coreos.com (2), StatefulSet.apps.kruise.io (1). If they create "
         "pods, pass the output of 'kubectl get pods -o yaml' or 'oc process'\n"
     )
     assert (strict.code, strict.json["status"]) == (3, "UNKNOWN")
@@ -952,7 +950,7 @@ def test_owned_objects_are_skipped_if_their_controller_is_present() -> None:
     result = plan(stream(replica, replica_set, deployment("web")))
 
     assert roles(result) == ["Deployment/default/web"]
-    assert "skipped 2 objects: owned by a controller" in result.err
+    assert "skipped 2 objects that are owned by a controller" in result.err
     assert roles(plan(stream(replica))) == ["Pod/default/web-1-a"]
 
 
@@ -1017,7 +1015,7 @@ def test_capacity_overrides_node_file_which_overrides_manifests(write: Any) -> N
 
     assert in_stream.json["nodeAllocatableBytes"] == 8 * GIB
     assert from_file.json["nodeAllocatableBytes"] == 16 * GIB
-    assert "using the largest of 2 nodes (n1)" in from_file.err
+    assert "the largest of 2 nodes (n1)" in from_file.err
     assert files(from_file)["container:Pod/default/p/c"]["memory.swap.max"] == "0"
     assert codes(from_file) == ["kernel-livelock"]
     assert overridden.json["nodeAllocatableBytes"] == 4 * GIB
@@ -1091,4 +1089,4 @@ def test_oversized_pod_is_reported_once(tmp_path: Path, output: str) -> None:
     )
 
     assert result.code == 1
-    assert result.out.count("17Gi, but only") == 1
+    assert len(re.findall(r"17Gi(?: from reclaim)?, but only", result.out)) == 1

@@ -49,7 +49,7 @@ def test_nested_cgroup_root_is_reported_as_unprotected() -> None:
     result = plan(BURSTABLE, "--capacity", "memory=16Gi", config="kubelet-nested-root.yaml")
 
     messages = {item["code"]: item["message"] for item in result.json["findings"]}
-    assert "kubepods is below kubelet.slice" in messages["cgroup-root-unprotected"]
+    assert "below kubelet.slice" in messages["cgroup-root-unprotected"]
 
 
 @pytest.mark.parametrize(

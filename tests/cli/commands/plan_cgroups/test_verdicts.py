@@ -141,16 +141,16 @@ def test_pod_and_its_indirect_owner_count_once(
 @pytest.mark.parametrize(
     ("config", "version", "state_line"),
     [
-        ({}, "1.37", "INACTIVE: the gate is on"),
-        ({}, "1.36", "INACTIVE: the MemoryQoS gate is off"),
-        (FACTOR, "1.37", "throttling ON (0.9, explicit), protection OFF (default)"),
-        ({"featureGates": {"MemoryQoS": True}}, "1.36", "throttling ON (0.9, default)"),
+        ({}, "1.37", "inactive. Its feature gate is on"),
+        ({}, "1.36", "inactive because the MemoryQoS feature gate is off by default"),
+        (FACTOR, "1.37", "sets memoryThrottlingFactor to 0.9. Memory protection is off"),
+        ({"featureGates": {"MemoryQoS": True}}, "1.36", "memoryThrottlingFactor defaults to 0.9"),
     ],
 )
 def test_plan_starts_with_the_effective_state(config: Any, version: str, state_line: str) -> None:
     result = plan(config, [workload()], "--kubelet-version", version, "-v", output="text")
 
-    assert state_line in result.out.splitlines()[1]
+    assert state_line in " ".join(result.out.partition("\n\n")[0].split())
 
 
 def test_configuration_alone_passes_and_lists_skipped_checks() -> None:
@@ -158,8 +158,8 @@ def test_configuration_alone_passes_and_lists_skipped_checks() -> None:
 
     assert result.code == 0
     assert {item["needs"] for item in result.json["skippedChecks"]} == {"pods", "node-capacity"}
-    assert "pod-values. Pass manifests with -f." in plan({}, None, output="text").out
-    assert "Skipped: pod-values" in plan({}, None, output="sarif").out
+    assert "(pass manifests with -f)" in plan({}, None, output="text").out
+    assert "Not checked: each pod's cgroup values" in plan({}, None, output="sarif").out
 
 
 @pytest.mark.parametrize("objects", [[], [{"apiVersion": "v1", "kind": "Service"}]])
@@ -303,7 +303,7 @@ def test_side_effects_of_one_pod_are_not_reused_for_a_different_one() -> None:
     result = plan(TIERED | SWAP, [ordinary, critical], "--capacity=memory=16Gi,swap=8Gi")
 
     effects = [item["advice"]["sideEffects"] for item in findings(result, "min-equals-max")]
-    assert ["The pod can be swapped out." in item for item in effects] == [True, False]
+    assert ["swap out" in " ".join(item) for item in effects] == [True, False]
 
 
 @pytest.mark.parametrize("output", ["sarif", "junit", "github"])
@@ -333,7 +333,7 @@ def test_container_restart_is_not_said_to_update_the_pod_cgroup() -> None:
     )
 
     (section,) = [text for text in result.out.split("\n\n") if "(pod)" in text]
-    assert section.startswith("Applied when the pod is recreated or its memory is resized:")
+    assert "when the pod is recreated or its memory is resized:" in section.splitlines()[0]
 
 
 def test_symptom_has_its_own_entry_in_json() -> None:

@@ -88,7 +88,7 @@ def test_value_must_suit_the_planned_version(options: str, code: int) -> None:
 def test_what_if_is_labeled_once_even_if_quiet(output: str) -> None:
     result = plan({}, [workload()], f"{THROTTLE}=0.9", "-q", output=output)
 
-    assert (result.out + result.err).lower().count("what-if") == 1
+    assert (result.out + result.err).lower().count("overrides") == 1
 
 
 def test_what_if_names_each_setting_and_the_missing_file_once() -> None:
@@ -96,7 +96,7 @@ def test_what_if_names_each_setting_and_the_missing_file_once() -> None:
 
     result = memqos("plan-cgroups", "-", "--capacity=8Gi", *options, stdin=pod_list(workload()))
 
-    for word in ("what-if", "0.85", "TieredReservation", "MemoryQoS", "--kubelet-config"):
+    for word in ("overrides", "0.85", "TieredReservation", "MemoryQoS", "--kubelet-config"):
         assert result.out.count(word) == 1
     assert not result.err
 

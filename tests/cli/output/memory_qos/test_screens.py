@@ -29,7 +29,7 @@ def test_plan_shows_quantities_and_locations_within_80_columns() -> None:
 
     assert "shop/web web Burstable - 256Mi 486.4Mi 512Mi" in rows(result)
     assert "pods.yaml:34: warning[min-equals-max] StatefulSet/shop/db" in rows(result)
-    assert max(map(len, result.out.splitlines()[1:])) <= 80  # the verdict is never wrapped
+    assert max(map(len, result.out.splitlines())) <= 80
 
 
 def test_wide_plan_shows_bytes_and_paths() -> None:
@@ -38,7 +38,11 @@ def test_wide_plan_shows_bytes_and_paths() -> None:
 
 @pytest.mark.parametrize(
     ("options", "shown", "verdict"),
-    [([], 0, "OK"), (["-v"], 3, "OK"), (["--fail-on", "besteffort-throttled"], 1, "FAIL")],
+    [
+        ([], 0, "WARNING"),
+        (["-v"], 3, "WARNING"),
+        (["--fail-on", "besteffort-throttled"], 1, "FAIL"),
+    ],
 )
 def test_info_is_shown_only_if_verbose_or_failing(
     options: list[str], shown: int, verdict: str
@@ -47,7 +51,7 @@ def test_info_is_shown_only_if_verbose_or_failing(
 
     assert result.out.count("info[") == shown
     assert result.out.startswith(verdict)
-    assert "3 info" in rows(result)[-1]
+    assert (f"{3 - shown} informational" in rows(result)[-1]) is (shown < 3)
 
 
 def test_every_reason_for_no_swap_is_shown(tmp_path: Path) -> None:
@@ -113,7 +117,7 @@ def test_node_name_selects_the_node_and_its_pods() -> None:
 
 @pytest.mark.parametrize(
     ("options", "code", "verdict"),
-    [([], 0, "OK"), (["--fail-on", "stale-high"], 1, "FAIL"), (["--rollback"], 1, "FAIL")],
+    [([], 0, "WARNING"), (["--fail-on", "stale-high"], 1, "FAIL"), (["--rollback"], 1, "FAIL")],
 )
 def test_stale_high_fails_an_audit_only_on_request(
     options: list[str], code: int, verdict: str, tmp_path: Path
@@ -139,6 +143,7 @@ def test_rollback_without_kubepods_is_unknown(tmp_path: Path) -> None:
 def test_plan_without_a_configuration_has_no_empty_columns_and_one_hint() -> None:
     result = memqos("plan-cgroups", EXAMPLES / "pods.yaml")
 
-    assert result.out.startswith("OK: no errors or warnings in 3 pods.\nMemory QoS is inactive")
+    assert result.out.startswith("OK: memqos found no problems in 3 pods.")
+    assert "Memory QoS is inactive" in rows(result)[1]
     assert ["WORKLOAD", "CONTAINER", "QOS", "MAX"] in map(str.split, result.out.splitlines())
     assert (result.out + result.err).count("--kubelet-config") == 1

@@ -1,5 +1,7 @@
 """Tests for the side effects of advised manifest edits."""
 
+import re
+
 import pytest
 
 from memqos import plan_cgroups
@@ -40,7 +42,6 @@ def test_node_finding_that_the_edit_extends_to_the_pod_is_not_called_new() -> No
 
     (finding,) = (item for item in report.findings if item.code == "min-equals-max")
     assert "burstable-protection-void" in {item.code for item in report.findings}
-    assert (
-        finding.advice.side_effects[-1]
-        == "The edit exposes the pod to: burstable-protection-void."
-    )
+    assert re.findall(r"\[(.+?)\]", finding.advice.side_effects[-1]) == [
+        "burstable-protection-void"
+    ]

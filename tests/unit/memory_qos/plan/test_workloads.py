@@ -85,7 +85,7 @@ def test_equal_amounts_get_the_node_wide_fix_of_the_version(
 
     planned, stated = (item for item in plan.report.findings if item.code == "min-equals-max")
     assert (planned.severity, stated.severity, len(plan.pods)) == ("warning", "info", 1)
-    assert stated.message.startswith("If the pod is Guaranteed")
+    assert "If the pod is Guaranteed" in stated.message
     assert stated.advice.edits == ()
     assert stated.advice.alternative is not None
     assert setting in stated.advice.alternative.description
