@@ -507,7 +507,7 @@ def _age(when: str, now: float | None, uptime: float | None) -> float | None:
 
 def _with_age(finding: Finding, age: float | None, group: KillGroup) -> Finding:
     count = group.count
-    subject = "This happened" if count == 1 else f"The last of {count} events happened"
+    subject = "This happened" if count == 1 else f"This happened {count} times, most recently"
     if age is None:
         when = "at an unknown time"
     elif age <= RECENT_SECONDS:

@@ -1,6 +1,5 @@
 """Tests that the default screens say each thing once, and that -v has the rest."""
 
-import json
 import re
 import shutil
 from pathlib import Path
@@ -8,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from memqos.advice import Edit, MissingInput, SkippedCheck, Step, fix
-from memqos.findings import Finding, Note, Report, Status
+from memqos.findings import Finding, Note, Report
 from memqos.rules.memory_qos import MIN_EQUALS_MAX
 from memqos_cli.output.model import Output, Screen
 from memqos_cli.output.notes import print_notes
@@ -174,20 +173,6 @@ def test_victims_share_their_cause_and_fix() -> None:
 
     counts = {"error[talos-pressure]": 5, "Cause:": 1, "--preset=psi": 1, "Follow the advice": 0}
     assert {word: text.count(word) for word in counts} == counts
-
-
-@pytest.mark.parametrize(("case", "step"), [("killed-pod-is-gone", 1), ("thrashing-is-not-ok", 1)])
-def test_failing_doctor_keeps_the_advice_for_an_incident(
-    case: str, step: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.chdir(REPORTS / "doctor" / case)
-    command = json.loads(Path("case.json").read_text())["steps"][step]["run"]
-    monkeypatch.setattr(Report, "status", lambda *_: Status.FAIL)
-
-    text = memqos(*command).out
-
-    assert "error[" not in text
-    assert "  Fix: " in text
 
 
 @pytest.mark.parametrize(

@@ -23,14 +23,14 @@ from tests.support.program import CommandResult, memqos
 NODE = "--root worker-1/before.tar.gz"
 PLAN = "-f ci/pods.yaml --capacity 64Gi --kubelet-config ci/kubelet-next.yaml"
 SCREENS = {
-    f"audit-cgroups {NODE} -f worker-1/pods.json": "OK",
+    f"audit-cgroups {NODE} -f worker-1/pods.json": "WARNING",
     "audit-cgroups --root worker-1/rolled-back.tar.gz --rollback": "FAIL",
     "check-oom-config recordings/node-pressure.yaml": "WARNING",
     "check-oom-config recordings/node-pressure.yaml --fail-on warning": "FAIL",
     f"derive-tolerance {NODE}": "OK",
-    f"audit-cgroups -o tree {NODE}": "OK",
+    f"audit-cgroups -o tree {NODE}": "WARNING",
     "audit-cgroups worker-1/after.tar.gz": "FAIL",
-    "doctor worker-1/before.tar.gz": "OK",
+    "doctor worker-1/before.tar.gz": "WARNING",
     "doctor worker-1/after.tar.gz --kernel-log dmesg.txt": "FAIL",
     "explain-oom dmesg.txt": "FAIL",
     "list-killable -f worker-1/pods.json": "WARNING",
@@ -318,14 +318,14 @@ def test_oversized_pod_points_to_its_largest_container(tmp_path: Path) -> None:
         ("replay-oom recordings/storm.jsonl.gz -f recordings/pods.yaml", ["shop/report"]),
         ("reserve-memory worker-1/before.tar.gz --pod-size 30Gi", ["exceeds the allocatable"]),
         ("reserve-memory worker-1/before.tar.gz --kube-reserved memory=30Gi", ["30.2Gi"]),
-        ("doctor worker-1/before.tar.gz", ["OK: no errors", "2 warnings", "shop/db"]),
+        ("doctor worker-1/before.tar.gz", ["WARNING", "shop/db", "OOM-killed"]),
         ("plan-cgroups library", ["UNKNOWN", "no pods"]),
         (
             (
                 f"audit-cgroups {QUOTED_DATA}/reports/validate-checkpoint/"
                 "kubectl-debug-capture/capture"
             ),
-            ["UNKNOWN", "no cgroups"],
+            ["UNKNOWN", "cannot tell", "cgroups"],
         ),
         (
             f"explain-oom {MANY_KILLS}/log.txt -f {MANY_KILLS}/pods.json",

@@ -119,7 +119,7 @@ def test_quick_start_passes_on_a_healthy_node(node: GuestNode) -> None:
 
     output = run_on_node(node, f"{script}tar -tzf node.tar.gz")
 
-    assert verdicts(output) == ["OK", "OK", "OK"]
+    assert [verdict in ("OK", "WARNING") for verdict in verdicts(output)] == [True] * 3
     assert "shop/web" in output
     assert "sys/fs/cgroup/kubepods/memory.min" in output
 

@@ -23,7 +23,7 @@ from memqos_cli.output.model import NODE_SUBJECT, Output, Screen
 from memqos_cli.output.terminal import table
 
 
-_SUMMARY_WIDTH = 47  # What the other columns leave of a line.
+_SUMMARY_WIDTH = 45  # What the other columns leave of a line.
 DOCTOR_HINTS = HINTS | {
     MissingInput.CHECKPOINT: "Needs the node's memory_manager_state file.",
     MissingInput.COMPLETE_KUBELET_CONFIG: "Pass kubelet's configuration with --kubelet-config.",

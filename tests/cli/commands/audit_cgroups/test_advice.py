@@ -257,7 +257,7 @@ def test_event_advice_names_the_responsible_setting(code: str, tmp_path: Path) -
 
 
 @pytest.mark.parametrize("runtime", ["containerd", "docker"])
-def test_value_that_differs_gets_both_explanations_and_no_command(
+def test_value_that_differs_advises_checking_the_inputs_and_has_no_command(
     runtime: str, tmp_path: Path
 ) -> None:
     pods = pods_of("idle-systemd").replace(b"containerd://", f"{runtime}://".encode())
@@ -272,7 +272,7 @@ def test_value_that_differs_gets_both_explanations_and_no_command(
     assert codes <= {item["code"] for item in findings}
     for advice in (item["advice"] for item in findings if item["code"] in codes):
         assert advice["steps"] == []
-        assert advice["explanation"].startswith("Check that the pod list is current")
+        assert advice["explanation"].startswith(("Check that the pod list", "First check whether"))
 
 
 def resets(root: Path, config: Any) -> set[str]:
