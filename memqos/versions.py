@@ -120,7 +120,7 @@ def parse_kubelet_version(text: str) -> int:
         raise InputError(f"{text[:40]!r} is not a kubelet version such as 1.38 or v1.36.2")
     minor = parse_int(match[1])
     if minor < 10:  # These have no configuration file. YAML reads an unquoted 1.40 as 1.4.
-        raise InputError(f'kubelet 1.{minor} is too old; in YAML, quote a version such as "1.40"')
+        raise InputError(f'kubelet 1.{minor} is too old. In YAML, quote a version such as "1.40"')
     return minor
 
 
@@ -166,7 +166,7 @@ def unsupported_config(minor: int | None) -> str | None:
     if minor is None or kubelet_has(minor, Feature.CONFIGURATION):
         return None
     return (
-        f"the configuration of kubelet 1.{minor} is not understood; memqos checks only that of "
+        f"memqos cannot check the configuration of kubelet 1.{minor}, because it supports only "
         f"1.{first_kubelet(Feature.CONFIGURATION)} or later"
     )
 
@@ -174,12 +174,15 @@ def unsupported_config(minor: int | None) -> str | None:
 def kubelet_warning(minor: int) -> str | None:
     """Return a warning if the version is older or newer than any verified one."""
     if minor < min(VERIFIED_KUBELETS):
-        return f"kubelet 1.{minor} is older than any verified version; accepting unknown gates"
+        return (
+            f"kubelet 1.{minor} is older than the versions that memqos was verified against, "
+            "so it accepts feature gates that it does not know"
+        )
     if minor <= NEWEST_KUBELET:
         return None
     return (
-        f"kubelet 1.{minor} is newer than any verified version; using the rules of "
-        f"1.{NEWEST_KUBELET} and accepting unknown feature gates"
+        f"kubelet 1.{minor} is newer than the versions that memqos was verified against, so it "
+        f"uses the rules of 1.{NEWEST_KUBELET} and accepts feature gates that it does not know"
     )
 
 
@@ -223,7 +226,7 @@ def parse_talos_version(text: str) -> TalosVersion:
     match = re.fullmatch(r"v?1\.([0-9]{1,3})(?:\.([0-9]{1,3}))?(?:-.+)?", text)
     if match is None or parse_int(match[1]) < OLDEST_TALOS:
         raise InputError(
-            f"{text[:40]!r} is not a supported Talos version; expected 1.{OLDEST_TALOS} or later"
+            f"{text[:40]!r} is not a supported Talos version. Use 1.{OLDEST_TALOS} or later"
         )
     return 1, parse_int(match[1]), parse_int(match[2]) if match[2] else _LATEST_PATCH
 
@@ -254,6 +257,6 @@ def talos_warning(version: TalosVersion) -> str | None:
     if version[1] <= NEWEST_TALOS:
         return None
     return (
-        f"Talos 1.{version[1]} is newer than any verified version; using the rules of "
-        f"1.{NEWEST_TALOS}"
+        f"Talos 1.{version[1]} is newer than the versions that memqos was verified against, so it "
+        f"uses the rules of 1.{NEWEST_TALOS}"
     )

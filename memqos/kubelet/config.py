@@ -58,7 +58,7 @@ class MemoryReservation:
 
     @property
     def has_fraction(self) -> bool:
-        """Whether an amount is written with a fraction, such as ``1.5Gi``."""
+        """Whether a quantity is written with a fraction, such as ``1.5Gi``."""
         return any(amount.is_written_as_fraction for amount in self.limits.values())
 
     def document(self) -> dict[str, object]:
@@ -75,8 +75,8 @@ class SourceFacts:
         minor_version: The kubelet version that the source states, such as 34, or None.
         notes: Assumptions made and input skipped during parsing.
         is_partial: Whether kubelet may have settings that the input does not show.
-        is_pool: Whether the source describes a whole node pool. Its provisioning tool sets neither
-            the Memory Manager's policy nor ``reservedMemory`` by itself.
+        is_pool: Whether the source is a complete node pool configuration. Its provisioning tool
+            sets neither the Memory Manager's policy nor ``reservedMemory`` by itself.
         is_talos: Whether the source is a Talos machine configuration or resource.
         shows_defaults: Whether the source lists kubelet's defaults as if they were set, as
             ``/configz`` does.
@@ -118,8 +118,8 @@ class ConfigSource(SourceFacts):
         may_hide_reserved_cpu: Whether a node may reserve CPU in a place that was not seen. Its
             flags are not visible, or its CPU Manager has already run with the static policy.
         stated: The fields that the input sets, and the entries of its maps as ``FIELD.KEY``.
-        missing_files: The files that kubelet reads according to a pool or a piece, but that were
-            not supplied.
+        missing_files: The files that kubelet reads according to a node pool or a partial
+            configuration, but that were not supplied.
         lacks_main_file: Whether the input has only flags for a file that was not supplied.
         existing_fields: The Memory QoS fields that the node has already, with the same value.
     """
@@ -175,7 +175,7 @@ def _gates(value: object, path: str) -> Mapping[str, bool]:
 def _driver(value: object, path: str) -> str:
     driver = fields.string(value, path)
     if driver not in ("", "systemd", "cgroupfs"):
-        raise InputError("expected systemd or cgroupfs", path=path)
+        raise InputError("the cgroup driver must be systemd or cgroupfs", path=path)
     return driver
 
 
@@ -404,10 +404,10 @@ def parse_kubelet_config(
         InputError: The object is not a KubeletConfiguration, or a field has the wrong type.
     """
     if not isinstance(document, dict):
-        raise InputError("expected a KubeletConfiguration object", path="$")
+        raise InputError("the document is not a KubeletConfiguration object", path="$")
     config = fields.mapping(document, "$")
     if config.get("kind", _KIND) != _KIND:
-        raise InputError(f"expected {_KIND}", path="$.kind")
+        raise InputError(f"the kind must be {_KIND}", path="$.kind")
     require_kubelet_fields(config)
     unknown = list(unknown_fields(_KIND, config))
     if validate is FieldValidation.STRICT and unknown:
@@ -494,7 +494,7 @@ def reservation_bytes(amounts: Mapping[str, str]) -> int:
     """Return the memory in ``systemReserved`` or ``kubeReserved`` in bytes, or 0 if unset.
 
     Raises:
-        InputError: The amount is negative or not a quantity.
+        InputError: The reservation is negative or not a quantity.
     """
     if "memory" not in amounts:
         return 0

@@ -23,7 +23,7 @@ def parse_configz(response: object, minor_version: int | None) -> ConfigFragment
     """
     body = response.get("kubeletconfig") if isinstance(response, Mapping) else None
     if not body:
-        raise InputError("no kubelet configuration in the response", source="configz")
+        raise InputError("the response has no kubelet configuration", source="configz")
     config = dict(fields.mapping(body, "$.kubeletconfig"))
     # This kubelet runs, so it accepts its vendor's own gates, such as those of OpenShift.
     gates = fields.mapping(config.get("featureGates"), "$.featureGates")
@@ -34,6 +34,10 @@ def parse_configz(response: object, minor_version: int | None) -> ConfigFragment
     has_default = minor_version and not kubelet_has(minor_version, Feature.MEMORY_QOS_BETA)
     if has_default and config.get("memoryThrottlingFactor") == ALPHA_FACTOR:
         del config["memoryThrottlingFactor"]
-        notes.append(f"assuming that memoryThrottlingFactor {ALPHA_FACTOR} is not set explicitly")
+        notes.append(
+            f"this result assumes that memoryThrottlingFactor {ALPHA_FACTOR} is kubelet's "
+            "default, and "
+            "is not set explicitly"
+        )
     # kubelet has already merged its flags, drop-ins and defaults.
     return ConfigFragment(fields=config, notes=tuple(notes), is_merged=True)

@@ -44,12 +44,12 @@ EKS_RESERVATIONS: Final = ("kubeReserved", "evictionHard")
 #: The ``clientCAFile`` that identifies the kubelet.conf of OpenShift.
 OPENSHIFT_CA: Final = "/etc/kubernetes/kubelet-ca.crt"
 _NO_THRESHOLD_NOTE: Final = (
-    "unless you set one, memqos assumes no eviction threshold for memory: the default of k3s and "
-    "RKE2"
+    "k3s and RKE2 have no eviction threshold for memory by default, so memqos assumes none unless "
+    "you set one"
 )
 _OPENSHIFT_NOTE: Final = (
-    "OpenShift rolls out a changed KubeletConfig and resets the state files by itself; "
-    "do not stop kubelet for it"
+    "OpenShift rolls out a changed KubeletConfig and resets the checkpoints by itself, so "
+    "do not stop kubelet to apply the change"
 )
 #: Files and units that can replace the configuration of kubelet.
 _KUBELET_PATH: Final = r"kubelet|kubeadm[\w-]{0,20}\.ya?ml|node-sizing"
@@ -170,7 +170,7 @@ def _extract_one(document: Field) -> ConfigFragment | None:
     kind = document.value.get("kind")
     if isinstance(kind, str):
         if re.fullmatch(_UNSUPPORTED_KINDS, f"{document.group}/{kind}"):
-            raise InputError(f"kind {kind!r} of this tool is not supported")
+            raise InputError(f"this tool's objects of kind {kind!r} are not supported")
         extractor = _BY_KIND.get(kind)
     else:
         extractor = next((_BY_KEY[key] for key in _BY_KEY if key in document.value), None)
@@ -180,7 +180,9 @@ def _extract_one(document: Field) -> ConfigFragment | None:
 def require_one_pool(pools: Sequence[ConfigFragment]) -> ConfigFragment:
     """Return the configuration that all node pools share; raise InputError if they differ."""
     if any(pool.document() != pools[0].document() for pool in pools):
-        raise InputError(f"{len(pools)} node pools have different kubelet settings; pass one pool")
+        raise InputError(
+            f"{len(pools)} node pools have different kubelet settings. Pass one pool at a time"
+        )
     return pools[0]
 
 
@@ -208,7 +210,7 @@ def _config(field: Field, **attributes: Any) -> ConfigFragment:
     """Build a `ConfigFragment` from an object with KubeletConfiguration fields."""
     body = fields.mapping(field.value, field.path)
     if body.get("kind", KIND) != KIND:
-        raise InputError(f"expected {KIND}", path=f"{field.path}.kind")
+        raise InputError(f"the kind must be {KIND}", path=f"{field.path}.kind")
     require_kubelet_fields(body, field.path)
     return ConfigFragment(
         fields=body,
@@ -236,7 +238,7 @@ def _node_pool(tool: str, *pools: ConfigFragment) -> ConfigFragment:
     The result is marked as partial, because kubelet may have settings that the input omits.
     """
     pool = require_one_pool(pools)
-    note = f"assuming kubelet's defaults for fields that the {tool} does not set"
+    note = f"this result assumes kubelet's defaults for fields that the {tool} does not set"
     notes = (*pool.notes, note)
     return evolve(pool, fields=pool.fields or {}, notes=notes, is_partial=True, is_pool=True)
 
@@ -252,7 +254,7 @@ def _unknown_field_notes(type_name: str, field: Field) -> list[str]:
 
 
 def _opaque_error(field: Field) -> InputError:
-    message = "memqos cannot see into this, and it may override the kubelet settings"
+    message = "memqos cannot tell what this field does, and it may override the kubelet settings"
     return InputError(message, path=field.path)
 
 
@@ -278,7 +280,7 @@ def _check_user_data(owner: Field, *keys: str) -> None:
     for field in map(owner.get, keys):
         scripts = field.value if isinstance(field.value, list) else [field.value]
         text = "\n".join(map(str, scripts))
-        hint = "; its NodeConfig can be passed by itself" if "NodeConfig" in text else ""
+        hint = " (its NodeConfig can be passed by itself)" if "NodeConfig" in text else ""
         _reject_settings(field, f"in user data, which memqos does not read{hint}")
         if re.search(_OPAQUE_USER_DATA, re.sub(_UNRELATED_PATH, "", text)):
             raise _opaque_error(field)
@@ -287,7 +289,7 @@ def _check_user_data(owner: Field, *keys: str) -> None:
 def _kubelet_configuration(document: Field) -> ConfigFragment:
     version = document.get("apiVersion")
     if version.value not in (None, API_VERSION):
-        raise InputError(f"expected {API_VERSION}", path=version.path)
+        raise InputError(f"the API version must be {API_VERSION}", path=version.path)
     return _config(document, added_reservations=openshift_reservations(document.value))
 
 
@@ -384,7 +386,9 @@ def _k3s(document: Field) -> ConfigFragment | None:
         return None
     for field in lists:
         if isinstance(field.value, dict):
-            raise InputError("expected a list of NAME=VALUE, not an object", path=field.path)
+            raise InputError(
+                "the value must be a list of NAME=VALUE, not an object", path=field.path
+            )
         if field.value:
             arguments += field.value if isinstance(field.value, list) else [field.value]
     config = parse_rancher_arguments(arguments)

@@ -89,10 +89,12 @@ def decode_faults(
         record = fields.mapping(documents[0].data if documents else None, "$")
         main, drop_ins = _recorded_faults(record, "main"), _recorded_faults(record, "dropIns")
     except InputError as error:
-        error.message += "; take a new snapshot"
+        error.message += ". Take a new snapshot"
         raise error.locate(source=source) from None
     if not main and not drop_ins:
-        raise InputError("the record is empty; take a new snapshot", source=source)
+        raise InputError(
+            "this file lists no errors, so it is damaged. Take a new snapshot", source=source
+        )
     return main, drop_ins
 
 

@@ -82,8 +82,8 @@ def unverified_gates(configured: Mapping[str, bool], minor_version: int) -> tupl
     if not errors or resolve_gates(configured, minor_version).errors:
         return ()
     message = (
-        f"featureGates is not checked for kubelet 1.{minor_version}, "
-        f"and 1.{_OLDEST} rejects it: {errors[0]}"
+        f"featureGates is not checked for kubelet 1.{minor_version}, because memqos does not know "
+        f"the feature gates of that version. kubelet 1.{_OLDEST} would report: {errors[0]}"
     )
     return (Note(message, is_essential=True),)
 
@@ -201,11 +201,11 @@ def _versions_with(name: str) -> list[int]:
 
 def _hint(name: str, minor_version: int) -> str:
     if name == DRIFT_TOLERANCE_GATE:
-        return f"; KEP-6232 is not in any release up to 1.{_NEWEST}"
+        return f". KEP-6232 proposes this gate, but it is not in any release up to 1.{_NEWEST}"
     if versions := _versions_with(name):
-        return f"; it exists in 1.{versions[-1]}, but not in 1.{minor_version}"
+        return f". This feature gate exists in 1.{versions[-1]}, but not in 1.{minor_version}"
     similar = _nearest(name)
-    return f"; did you mean {similar}?" if similar else ""
+    return f". Did you mean {similar}?" if similar else ""
 
 
 def _nearest(name: str) -> str | None:

@@ -48,6 +48,7 @@ class _Form(NamedTuple):
         json_types: The types of the values, as plain data.
         accepts: Returns whether a value of one of those types is valid.
         flaw: What is wrong with a value that it does not accept.
+        limits: The range of valid values, as text that follows `hint` if a value is outside it.
     """
 
     name: str
@@ -55,15 +56,17 @@ class _Form(NamedTuple):
     json_types: tuple[type, ...]
     accepts: Callable[[Any], object] = lambda _value: True
     flaw: str = "malformed"
+    limits: str = ""
 
 
 def _integers(low: int, high: int) -> _Form:
     return _Form(
         "an integer",
-        f"an integer from {low} to {high}, without quotes",
+        "a whole number without quotes",
         (int,),
         lambda value: low <= value <= high,
         "out of range",
+        f", from {low} to {high}",
     )
 
 
@@ -193,8 +196,10 @@ class _Walker:
     ) -> DecodeFault:
         path = _json_path(keys)
         field = path.removeprefix("$.")
+        hint = form.hint
         if type(value) in form.json_types:
             problem = f"{field} is {form.flaw}"
+            hint += form.limits
         else:
             problem = f"{field} is {_JSON_TYPES[type(value)]} instead of {form.name}"
         return DecodeFault(
@@ -202,7 +207,7 @@ class _Walker:
             line=self.locate(path) if self.locate else None,
             field=field,
             problem=problem,
-            fix=f"Write {field} as {form.hint}.",
+            fix=f"Write {field} as {hint}.",
             first_minor=minor,
             hides_settings=keys[0] in FIELDS,
             patch_keys=keys if self.decoding.is_patch else (),

@@ -45,7 +45,7 @@ class FlagError(InputError):
 
 def _boolean(text: str) -> bool:
     if text not in _BOOLEANS:
-        raise InputError("expected true or false")
+        raise InputError("the value must be true or false")
     return _BOOLEANS[text]
 
 
@@ -103,7 +103,7 @@ def _reservations(text: str) -> list[dict[str, Any]]:
             raise InputError(f"an item is not of the form {form}")
         if re.search(r",[0-9]+:", limits):
             raise InputError(
-                "kubelet rejects ',' between NUMA nodes; repeat the flag for each one, or use ';'"
+                "kubelet rejects ',' between NUMA nodes. Repeat the flag for each one, or use ';'"
             )
         amounts: dict[str, str] = {}
         for limit in limits.split(","):
@@ -181,7 +181,9 @@ def split_command(text: str) -> list[str]:
             word = _unquote(token)
             starts_command = bool(words) and previous == "\n" and not word.startswith("-")
             if starts_command or _has_shell_operator(token):
-                raise InputError("found several commands; shell scripts are not supported")
+                raise InputError(
+                    "the file has several commands, but shell scripts are not supported"
+                )
             words.append(word)
         previous = token
     return words
@@ -204,7 +206,7 @@ def _tokens(text: str, *, comments: bool = False) -> Iterator[str]:
     comment = "#.*|" if comments else ""
     for match in re.finditer(rf"{comment}\\?\n|{_PIECE}+|['\"]", text):
         if match[0] in ("'", '"'):
-            raise InputError("no closing quotation mark")
+            raise InputError("a quoted value has no closing quotation mark")
         yield match[0]
 
 
@@ -244,7 +246,7 @@ def group_literal_flags(words: Sequence[str]) -> dict[str, list[str]]:
     flags, operands = _group_flags(words)
     require_literal([*operands, *flags])
     if any(operands) or any(re.search(r"\{%|%\{|&&|\|\||;$|^--$", word) for word in words):
-        raise InputError("expected only flags; shell and template syntax is not supported")
+        raise InputError("the arguments must be only flags, without shell or template syntax")
     return flags
 
 
@@ -331,16 +333,16 @@ def parse_flags(flags: Mapping[str, Iterable[str]]) -> dict[str, Any]:
     for name, values in flags.items():
         require_literal(name)
         if name and not is_field_name(name):
-            raise FlagError("invalid flag name; expected NAME=VALUE")
+            raise FlagError("a flag has an invalid name. Write each flag as NAME=VALUE")
         if name in CONFIG_ONLY_FIELDS:
             raise FlagError(
-                f"kubelet has no flag --{name}; set {CONFIG_ONLY_FIELDS[name]} "
+                f"kubelet has no flag --{name}. Set {CONFIG_ONLY_FIELDS[name]} "
                 "in its configuration file"
             )
         if name not in FLAGS:
             similar = nearest(name, FLAGS, 0.85)  # no other real flag is this similar
             if similar or not has_flag(flags):
-                hint = f"; did you mean --{similar}?" if similar else ""
+                hint = f". Did you mean --{similar}?" if similar else ""
                 raise FlagError(f"kubelet has no flag --{name}{hint}")
             continue
         try:

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from attrs import Factory, evolve, fields_dict, frozen
 
+from memqos._util import clause
 from memqos.errors import InputError, UnreadSettingError
 from memqos.formats.api_fields import FieldValidation
 from memqos.formats.fields import lookup, mapping, require_literal
@@ -25,13 +26,14 @@ from memqos.kubelet.unread import NamedSetting
 API_VERSION: Final = "kubelet.config.k8s.io/v1beta1"
 KIND: Final = "KubeletConfiguration"
 CONFIGZ_COMMAND: Final = "'kubectl get --raw /api/v1/nodes/NODE/proxy/configz'"
-CONFIGZ_HINT: Final = f"expected a KubeletConfiguration, as printed by {CONFIGZ_COMMAND}"
+CONFIGZ_HINT: Final = f"Pass a valid KubeletConfiguration, such as the output of {CONFIGZ_COMMAND}"
 SETTINGS_HINT: Final = (
-    "pass kubelet's settings as a KubeletConfiguration or as flags, together with the "
-    f"reservations that the tool adds, or if kubelet runs, pass the output of {CONFIGZ_COMMAND}"
+    "Pass kubelet's settings as a KubeletConfiguration or as flags, together with the "
+    "reservations that your provisioning tool adds. If kubelet is running, you can instead "
+    f"pass the output of {CONFIGZ_COMMAND}"
 )
 TALOS_CONFLICT: Final = (
-    "Talos rejects a KubeletConfig document beside machine.kubelet; keep only one of them"
+    "Talos rejects a KubeletConfig document together with machine.kubelet. Keep only one of them"
 )
 #: kubelet's default for ``evictionHard``.
 DEFAULT_EVICTION_HARD: Final = {
@@ -100,7 +102,7 @@ class ConfigFragment(SourceFacts):
         """Raise UnreadSettingError if a setting is `unread`. `source` is the default file name."""
         if self.unread:
             name, line, file = self.unread[0]
-            message = f"{name} is set in a place that memqos does not read; {SETTINGS_HINT}"
+            message = f"{name} is set in a place that memqos does not read. {SETTINGS_HINT}"
             raise UnreadSettingError(message, source=file or source, line=line)
 
     def document(self) -> dict[str, Any]:
@@ -158,14 +160,14 @@ class ConfigFragment(SourceFacts):
             raise InputError(f"{TALOS_CONFLICT}, or pass the patched configuration", source=source)
         document = self.document()
         missing = (
-            f"kubelet also reads {file}, which was not provided; pass that file too"
+            f"kubelet also reads {file}, which was not provided. Pass that file too"
             for file in self.referenced_files
         )
         notes = dict.fromkeys([*self._talos_notes(), *self.notes, *missing])
         try:
             for name in FIELDS:
                 if name in document:
-                    require_literal(document[name], f"$.{name}", hint=SETTINGS_HINT)
+                    require_literal(document[name], f"$.{name}", hint=clause(SETTINGS_HINT))
             config = parse_kubelet_config(document, notes=notes, validate=validate)
             facts = self._facts()
             facts.update(notes=config.notes, added_reservations=self._tool_reservations(document))

@@ -39,7 +39,9 @@ from memqos.kubelet.fragment import (
 from memqos.kubelet.unread import first_setting, settings_in_data
 
 
-_FLAGS_ONLY_NOTE: Final = "assuming kubelet's defaults for settings that the flags do not specify"
+_FLAGS_ONLY_NOTE: Final = (
+    "this result assumes kubelet's defaults for settings that the flags do not specify"
+)
 #: The ConfigMap keys of kubeadm and k0s, and common file names.
 _KUBELET_KEYS: Final = (
     "kubelet",
@@ -93,7 +95,7 @@ def parse_kubelet(config: str | Mapping[str, Any]) -> KubeletConfig:
     documents = _unwrap_talosctl([document])
     fragment = _extract_all(documents)
     if fragment is None and "kind" in config:
-        raise InputError(f"{_describe([document])}; {CONFIGZ_HINT}")
+        raise InputError(f"{_describe([document])}. {CONFIGZ_HINT}")
     fragment = fragment or ConfigFragment(fields=document.data)
     return _parse_checked(_with_unread(fragment, documents), "mapping")
 
@@ -129,10 +131,11 @@ def parse_fragment(data: bytes, source: str, *, is_drop_in: bool = False) -> Con
     try:
         config = _parse(data, source, is_drop_in=is_drop_in)
     except RecursionError:
-        raise InputError("nested too deeply", source=source) from None
+        raise InputError("the file is nested too deeply", source=source) from None
     except InputError as error:
         if not isinstance(error, UnknownFieldError):  # which already says what to write
-            error.message += f"; {_what_to_pass(error, data)}"
+            separator = " " if error.message.endswith("?") else ". "
+            error.message += f"{separator}{_what_to_pass(error, data)}"
         raise error.locate(source=source) from None
     config = evolve(config, unread=tuple(place._replace(source=source) for place in config.unread))
     if config.fields is None and not (config.notes or config.referenced_files or config.is_talos):
@@ -148,7 +151,9 @@ def _what_to_pass(error: InputError, data: bytes) -> str:
     if isinstance(error, FlagError) or (is_own_format and error.line):
         return CONFIGZ_HINT
     place = first_setting(data)
-    return f"line {place.line} has {place.name}; {SETTINGS_HINT}" if place else CONFIGZ_HINT
+    if place is None:
+        return CONFIGZ_HINT
+    return f"The file mentions {place.name} on line {place.line}. {SETTINGS_HINT}"
 
 
 def _parse(data: bytes, source: str, *, is_drop_in: bool) -> ConfigFragment:
@@ -224,7 +229,7 @@ def repeated_key_notes(document: Document, source: str) -> tuple[str, ...]:
     keys = dict.fromkeys(
         str(key) for _, key in document.repeated_keys if fields.is_field_name(key)
     )
-    note = f"{source} repeats a key ({', '.join(keys)}); later values override earlier ones"
+    note = f"{source} repeats a key ({', '.join(keys)}). Later values override earlier ones"
     return (note,) if document.repeated_keys else ()
 
 
@@ -286,7 +291,7 @@ def _select(configs: list[ConfigFragment], config_maps: Sequence[Field]) -> Conf
         configs += [config for item in config_maps for config in _extract_config_map(item, keys)]
     elif any(item.get("data", "kubelet").value for item in config_maps):
         note = (
-            "ignored a ConfigMap with a kubelet key, "
+            "a ConfigMap with a kubelet key was ignored, "
             "because the file contains another kubelet configuration"
         )
         configs = [evolve(config, notes=(*config.notes, note)) for config in configs]
@@ -330,7 +335,9 @@ def _combine(configs: Sequence[ConfigFragment]) -> ConfigFragment:
     """Merge a file's KubeletConfiguration with any kubelet flags in the same file."""
     parts = [config for config in configs if config.fields is not None]
     if len(parts) > 1:
-        raise InputError(f"found {len(parts)} KubeletConfigurations or node pools; pass only one")
+        raise InputError(
+            f"the file has {len(parts)} KubeletConfigurations or node pools. Pass only one"
+        )
     if flag_sets := [config for config in configs if config.fields is None]:
         parts.append(require_one_pool(flag_sets))
     return reduce(apply_overlay, parts)
@@ -339,25 +346,31 @@ def _combine(configs: Sequence[ConfigFragment]) -> ConfigFragment:
 def _describe(documents: Sequence[Document]) -> str:
     """Describe an unsupported input for an error message, without revealing its values."""
     if not documents:
-        return "empty"
+        return "the file is empty"
     data = documents[0].data
     if not isinstance(data, dict):
-        return "neither an object nor kubelet's flags"
+        return "the file contains neither an object nor kubelet's flags"
     kind = data.get("kind")
     if not fields.is_field_name(kind):
         keys = ", ".join([key for key in data if fields.is_field_name(key)][:4])
-        hint = f" (add kind: {KIND} if it configures kubelet, and name it *.conf if it is a patch)"
-        return f"an object without a kind ({keys}){hint if has_known_field(KIND, data) else ''}"
+        problem = "the document is an object without a kind"
+        problem += f" (its keys include {keys})" if keys else ""
+        if not has_known_field(KIND, data):
+            return problem
+        return (
+            f"{problem}. If it configures kubelet, add 'kind: {KIND}'. If it is a patch, also "
+            "name the file *.conf"
+        )
     if kind == "KubeletConfig":
-        return "a KubeletConfig without spec.kubeletConfig"
+        return "the KubeletConfig has no spec.kubeletConfig"
     if kind == "Status" and "message" in data:
-        return f"the input is an API server error: {str(data['message'])[:80]!r}"
+        return f"the document is an API server error: {str(data['message'])[:80]!r}"
     if kind == "PerformanceProfile":
         return (
-            "a PerformanceProfile is not supported; "
-            "pass the generated kubeletconfig/performance-NAME"
+            "a PerformanceProfile is not supported. "
+            "Use the KubeletConfig that it generates, kubeletconfig/performance-NAME"
         )
     if kind == KIND:
-        return "unexpected plain text between the documents"
+        return "there is unexpected plain text between the documents"
     hint = f" (did you mean {KIND}?)" if nearest(str(kind), [KIND], 0.8) else ""
-    return f"kind {kind!r}{hint}"
+    return f"memqos found no kubelet configuration in an object of kind {kind!r}{hint}"

@@ -76,7 +76,7 @@ def parse_node_file(
         return config
     for name, keys in header_keys.items():
         if any(body[key] != _HEADER[name] for key in keys):
-            message = f"{name} appears in two spellings with different values; remove one"
+            message = f"{name} appears in two spellings with different values. Remove one"
             raise InputError(message, source=file, line=document.locate(f"$.{keys[-1]}"))
     if is_drop_in:
         _require_exact_names(document, file)
@@ -110,7 +110,7 @@ def _require_exact_names(drop_in: Document, file: str) -> None:
     for key in drop_in.data:
         name = names.get(str(key).lower(), key)
         if name != key:
-            message = f"kubelet may apply {key} in a drop-in despite its spelling; write {name}"
+            message = f"kubelet may apply {key} in a drop-in despite its spelling. Write {name}"
             raise InputError(message, source=file, line=drop_in.locate(f"$.{key}"))
 
 

@@ -85,7 +85,7 @@ class Overrides(NamedTuple):
         in_drop_ins = {name for part in node.drop_ins or () for name in part.fields or ()}
         by_drop_ins = [name for name in changed if name in in_drop_ins and name not in by_flags]
         notes = (
-            f"using {', '.join(names)} from the node's kubelet {source}, "
+            f"this result uses {', '.join(names)} from the node's kubelet {source}, "
             "which override the configuration file"
             for source, names in (("flags", by_flags), ("drop-ins", by_drop_ins))
             if names
@@ -144,7 +144,7 @@ def decode_overrides(data: bytes, source: str) -> Overrides:
             _drop_ins(record.get("earlierDropIns"), "$.earlierDropIns"),
         )
     except InputError as error:
-        error.message += "; take a new snapshot"
+        error.message += ". Take a new snapshot"
         raise error.locate(source=source) from None
 
 
@@ -160,7 +160,7 @@ def _settings(value: object, path: str) -> Mapping[str, Any]:
 def _drop_ins(value: object, path: str) -> list[ConfigFragment]:
     items = fields.items(value, path)
     if len(items) > _MAX_DROP_INS:  # merging takes quadratic time
-        raise InputError(f"more than {_MAX_DROP_INS} drop-ins", path=path)
+        raise InputError(f"there are more than {_MAX_DROP_INS} drop-ins", path=path)
     parts = [used_fields(fields.mapping(item, path)) for item in items]
     # A snapshot does not record the names of the files.
     by_file = {"the node's kubelet drop-ins": frozenset(name for part in parts for name in part)}

@@ -38,35 +38,35 @@ TALOS_RESERVED: Final = {"cpu": "50m", "ephemeral-storage": "256Mi", "pid": "100
 TALOS_MEMORY: Final = {"controlplane": "512Mi", "worker": "384Mi"}
 _TALOS_CAUTION = (
     "Talos reserves cpu: 50m, ephemeral-storage: 256Mi and pid: 100 only while systemReserved is "
-    "empty. If you add the first entry, add these too."
+    "empty. Adding the first entry will remove these defaults, so add them too."
 )
 _HUGEPAGES = "hugepages-"
 _MIB = 1024 * 1024
 
 
 def reservation_error(resource: str, amount: str, minor_version: int) -> str | None:
-    """Return kubelet's error for one reserved amount, or None if the amount is valid."""
+    """Return why kubelet rejects one reserved quantity, or None if it is valid."""
     if is_hugepages(resource) and not kubelet_has(minor_version, Feature.RESERVED_HUGEPAGES):
         first = first_kubelet(Feature.RESERVED_HUGEPAGES)
-        return f'cannot reserve "{resource}" resource before kubelet 1.{first}'
+        return f'kubelet cannot reserve "{resource}" resource before version 1.{first}'
     if not is_hugepages(resource) and resource not in RESERVABLE:
         similar = nearest(resource, RESERVABLE)
-        hint = f"; did you mean {similar}?" if similar else ""
-        return f'cannot reserve "{resource}" resource{hint}'
+        hint = f". Did you mean {similar}?" if similar else ""
+        return f'kubelet cannot reserve "{resource}" resource{hint}'
     try:
         quantity = parse_quantity(amount)
     except InputError as error:
-        return f"{resource}: {error.message}"
+        return f"for {resource}, {error.message}"
     if quantity.nanos < 0:
-        return f'resource quantity for "{resource}" cannot be negative: {amount}'
+        return f'the resource quantity for "{resource}" cannot be negative: {amount}'
     if not is_hugepages(resource):
         return None
     page_size = _page_size(resource)
     if not page_size:
-        return f'invalid hugepage resource name "{resource}"'
+        return f'it has the invalid hugepage resource name "{resource}"'
     if quantity.value % page_size:
         return (
-            f'resource quantity for "{resource}" must be a positive integer multiple of page '
+            f'the resource quantity for "{resource}" must be a positive integer multiple of page '
             f"size {bytes_quantity(page_size)}"
         )
     return None
@@ -75,7 +75,7 @@ def reservation_error(resource: str, amount: str, minor_version: int) -> str | N
 def repair_reservation(amounts: Mapping[str, str], minor_version: int) -> dict[str, str]:
     """Return a corrected ``systemReserved`` or ``kubeReserved``.
 
-    Misspellings are corrected, hugepage amounts are rounded down to whole pages, and invalid
+    Misspellings are corrected, hugepage quantities are rounded down to whole pages, and invalid
     entries are dropped.
     """
     repaired = {}
@@ -103,7 +103,7 @@ def reserved_hugepages(config: KubeletConfig) -> dict[str, int]:
     The result is keyed by resource name, such as ``hugepages-2Mi``.
 
     Raises:
-        InputError: An amount is not a quantity.
+        InputError: A reservation is not a quantity.
     """
     totals: dict[str, int] = {}
     for resource, amount in (*config.system_reserved.items(), *config.kube_reserved.items()):
@@ -122,7 +122,7 @@ def allocatable_reservation(
     `hugepages` has the node's hugepage resource names, or is None if they are unknown.
 
     Raises:
-        InputError: An amount is not a quantity.
+        InputError: A reservation is not a quantity.
     """
     nanos = 0
     format_ = QuantityFormat.BINARY
@@ -149,7 +149,7 @@ def unknown_total(config: KubeletConfig) -> MissingInputError | None:
         return None
     return MissingInputError(
         MissingInput.RESERVATIONS,
-        "the total of reservedMemory is unknown, because the node gets its "
+        "the required total of reservedMemory is unknown, because the node gets its "
         f"{' and '.join(unknown_reservations(config))} from outside this configuration",
     )
 

@@ -142,7 +142,9 @@ def parse_environment(text: str, *, strict: bool = False) -> dict[str, str]:
             bare = re.split(r"(?:^|\s)#", bare)[0]
             if entry["other"] or (is_quoted and bare):
                 line = entry.string.count("\n", 0, entry.start()) + 1
-                raise InputError("expected NAME=VALUE; shell scripts are not supported", line=line)
+                raise InputError(
+                    "the line is not NAME=VALUE, and shell scripts are not supported", line=line
+                )
         if entry["name"] and (strict or not entry["export"]):
             escaped = (entry["double"] or "") + bare
             unescaped = re.sub(r'\\(?:\n|(["\\$`]))', r"\1", escaped)

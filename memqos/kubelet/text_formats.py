@@ -38,7 +38,7 @@ _KUBELET_VARIABLE: Final = r"\w*KUBELET\w*|(?:DAEMON_|EXTRA_)?(?:ARGS|OPTS|OPTIO
 _PROCESS_ROW: Final = r"(?:[\w+.-]+\s+)?(?:\d+|PID)\s"
 _PROCESS_COMMAND: Final = r"[\s/]((?:kubelet +-|(?:k3s|rke2) (?:server|agent) +-).*)"
 _LOGGED_FLAG: Final = r'(?m)^(?:[^"\n]{0,200}? flags\.go:\d+\] )?FLAG: --([\w-]+)="(.*)"$'
-_NO_KUBELET_FLAGS: Final = "no kubelet flags in the input"
+_NO_KUBELET_FLAGS: Final = "memqos found no kubelet flags"
 
 
 def parse_text(text: str) -> ConfigFragment | None:
@@ -132,7 +132,7 @@ def _parse_unit(text: str) -> ConfigFragment:
     if unit is None:
         raise InputError(_NO_KUBELET_FLAGS)
     if unit.invalid_lines:
-        message = "invalid systemd unit syntax; if the file is a template, render it first"
+        message = "this is not valid systemd unit syntax. If it is a template, render it first"
         raise InputError(message, line=unit.invalid_lines[0])
     files = tuple(path for path in unit.environment_files if "%" not in path)
     if not unit.arguments:
@@ -143,7 +143,9 @@ def _parse_unit(text: str) -> ConfigFragment:
         config = _parse_arguments(unit.arguments)
     if unit.is_drop_in:
         note = (
-            "assuming that no other systemd drop-in sets kubelet flags; check with 'systemctl cat'"
+            "this result assumes that no other systemd drop-in sets kubelet flags. You can check "
+            "this "
+            "with 'systemctl cat'"
         )
         config = evolve(config, notes=(*config.notes, note))
     return evolve(
@@ -171,13 +173,14 @@ def _parse_variables(variables: Mapping[str, str]) -> ConfigFragment:
                 # The unit decides the order of the variables.
                 if flags.setdefault(flag, values) != values and flag in FLAGS:
                     raise InputError(
-                        f"several variables set --{flag}; cannot tell which value kubelet uses"
+                        f"several variables set --{flag}, so memqos cannot tell which value "
+                        "kubelet uses"
                     )
                 if flag in FLAGS:
                     memory_variables.add(name)
     if len(memory_variables) > 1:
         notes.append(
-            "assuming that kubelet's systemd unit uses the flags in "
+            "this result assumes that kubelet's systemd unit uses the flags in "
             f"{', '.join(sorted(memory_variables))}"
         )
     config = _parse_kubelet_flags(flags)
@@ -189,7 +192,7 @@ def _parse_variables(variables: Mapping[str, str]) -> ConfigFragment:
 def _parse_process_list(text: str) -> ConfigFragment:
     rows = _content_lines(text)
     if not all(re.match(_PROCESS_ROW, row) for row in rows):
-        raise InputError("expected one process per line")
+        raise InputError("the process list must have one process per line")
     commands = [match[1] for row in rows if (match := re.search(_PROCESS_COMMAND, row))]
     if len(commands) != 1:
         raise InputError(f"the process list has {len(commands)} kubelets instead of one")
@@ -213,8 +216,8 @@ def _parse_flag_log(text: str) -> ConfigFragment:
     flags = {name: [value.strip("[]")] for name, value in re.findall(_LOGGED_FLAG, text)}
     if config_paths(flags):
         raise InputError(
-            "cannot read the configuration from this log, because kubelet logs flag defaults "
-            "instead of the values in its --config file"
+            "memqos cannot read the configuration from this log, because kubelet logs flag "
+            "defaults instead of the values in its --config file"
         )
     return _parse_kubelet_flags(flags)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from attrs import field, frozen
 
-from memqos._util import counted
+from memqos._util import counted, sentence
 from memqos.advice import SkippedCheck
 from memqos.findings import Finding, Note
 from memqos.memory_manager.assignments import AssignmentFailure
@@ -168,12 +168,12 @@ class ValidationResult:
     def message(self) -> str:
         """A short explanation of the verdict."""
         message = _message(self)
-        others = "; ".join(failure.message for failure in self.other_failures)
+        others = " ".join(sentence(failure.message) for failure in self.other_failures)
         if others and self.memory_checks_pass:
-            message = f"kubelet cannot start: {others}"
+            message = f"kubelet cannot start. {others}"
         elif others:
-            message += f"; in addition, {others}"
-        return f"{message}. {self.assumption.message}" if self.assumption else message
+            message = f"{sentence(message)} {others}"
+        return f"{sentence(message)} {self.assumption.message}" if self.assumption else message
 
     @property
     def where(self) -> dict[str, int | str] | None:

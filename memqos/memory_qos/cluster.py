@@ -439,7 +439,7 @@ def _plan_running_node(config: ConfigFragment, node: NodeFacts, pods: Sequence[P
     if not plan.kubelet_starts:
         # This kubelet is running, so its validation must differ from upstream.
         reason = plan.report.findings[0].message
-        raise InputError(f"upstream kubelet would not run with this configuration ({reason})")
+        raise InputError(f"upstream kubelet would not run with this configuration. {reason}")
     return plan
 
 

@@ -7,14 +7,14 @@ REJECTED = RuleGroup(
     page="kubelet-config",
     title="Kubelet: rejected configurations",
     introduction="kubelet does not start with these configurations. `memqos plan-cgroups` and "
-    "`memqos validate-checkpoint` report them and exit 1. The exception is "
-    "`unknown-kubelet-field`, which is a warning.",
+    "`memqos validate-checkpoint` report them and exit with code 1. The exception is "
+    "`unknown-kubelet-field`, which does not stop kubelet.",
 )
 
 RESERVATION_EXCEEDS_CAPACITY = REJECTED.add(
     "reservation-exceeds-capacity",
     severity=Severity.ERROR,
-    summary="The reservations exceed the node's capacity, so kubelet does not start.",
+    summary="kubelet cannot start because it reserves more memory than the node has.",
     cause="The configuration was probably written for a larger machine.",
     fix="Lower `systemReserved`, `kubeReserved` or the hard eviction threshold.",
     example="`systemReserved: {memory: 8Gi}` on a 4Gi node",
@@ -25,7 +25,7 @@ RESERVATION_EXCEEDS_CAPACITY = REJECTED.add(
 SWAP_REFUSED = REJECTED.add(
     "swap-refused",
     severity=Severity.ERROR,
-    summary="The node has swap, so kubelet starts only if `failSwapOn` is false.",
+    summary="kubelet cannot start because the node has swap and `failSwapOn` is true.",
     cause="`failSwapOn` is true by default. Some distributions, such as k3s, override it with a "
     "flag.",
     fix="Set `failSwapOn: false`, or turn swap off.",
@@ -37,9 +37,10 @@ SWAP_REFUSED = REJECTED.add(
 RESERVED_SERVICE = REJECTED.add(
     "reserved-service",
     severity=Severity.ERROR,
-    summary="kubelet does not start because a reserved cgroup is a systemd service.",
-    cause="The systemd driver appends `.slice` to the name.",
-    fix="Use an existing slice, or stop enforcing the reservation.",
+    summary="kubelet cannot start because a reserved cgroup is a systemd service.",
+    cause="With the systemd cgroup driver, kubelet appends `.slice` to the name in "
+    "`systemReservedCgroup` or `kubeReservedCgroup`, so it cannot find a service's cgroup.",
+    fix="Use an existing slice, or remove the reservation from `enforceNodeAllocatable`.",
     example="`kubeReservedCgroup: /system/kubelet.service` with `enforceNodeAllocatable: [pods, "
     "kube-reserved]` and `kubeReserved: {memory: 1Gi}`",
     correction="`kubeReservedCgroup: /kubelet` with `enforceNodeAllocatable: [pods, "
@@ -50,10 +51,10 @@ RESERVED_SERVICE = REJECTED.add(
 CONFIG_DIR_MISSING = REJECTED.add(
     "config-dir-missing",
     severity=Severity.ERROR,
-    summary="kubelet exits because the directory in `--config-dir` does not exist.",
+    summary="kubelet cannot start because its `--config-dir` directory is missing.",
     cause="kubelet accepts an empty drop-in directory, but not a missing one.",
-    fix="Create the directory, or remove the flag.",
-    example="a unit that passes a drop-in directory that was never created",
+    fix="Create the directory, or remove `--config-dir` from kubelet's flags.",
+    example="a systemd unit that passes a drop-in directory that was never created",
     correction="the same unit, with an empty directory at that path",
     source="https://kubernetes.io/docs/tasks/administer-cluster/kubelet-config-file/",
     stops_kubelet=True,
@@ -61,7 +62,7 @@ CONFIG_DIR_MISSING = REJECTED.add(
 CONFIG_UNDECODABLE = REJECTED.add(
     "config-undecodable",
     severity=Severity.ERROR,
-    summary="kubelet exits because it cannot decode a configuration file.",
+    summary="kubelet cannot start because it cannot load a configuration file.",
     cause="A field has a value of the wrong type, or a file that kubelet loads has a syntax error "
     "or lacks `apiVersion` or `kind`. kubelet checks nothing else until it can load its files.",
     fix="Correct the line that the finding names, and then run the check again.",
@@ -73,10 +74,10 @@ CONFIG_UNDECODABLE = REJECTED.add(
 GATE_INVALID = REJECTED.add(
     "gate-invalid",
     severity=Severity.ERROR,
-    summary="kubelet rejects `featureGates`.",
-    cause="A gate is unknown in this version, is locked to a different value, or depends on a "
-    "disabled gate.",
-    fix="Remove the gate, or correct its name.",
+    summary="kubelet cannot start because `featureGates` has an invalid entry.",
+    cause="A feature gate does not exist in this kubelet version, is locked to a different value, "
+    "or depends on a feature gate that is disabled.",
+    fix="Remove the feature gate, or correct its name.",
     example="`featureGates: {MemoryQOS: true}`",
     correction="`featureGates: {MemoryQoS: true}`",
     source="https://kubernetes.io/docs/reference/command-line-tools-reference/feature-gates/",
@@ -85,7 +86,7 @@ GATE_INVALID = REJECTED.add(
 FACTOR_RANGE = REJECTED.add(
     "factor-range",
     severity=Severity.ERROR,
-    summary="kubelet rejects `memoryThrottlingFactor`.",
+    summary="kubelet cannot start because `memoryThrottlingFactor` is out of range.",
     cause="The factor must be greater than 0 and at most 1.0.",
     fix="Use a value such as 0.9, or remove the field.",
     example="`memoryThrottlingFactor: 90`",
@@ -96,9 +97,9 @@ FACTOR_RANGE = REJECTED.add(
 FACTOR_GATE_OFF = REJECTED.add(
     "factor-gate-off",
     severity=Severity.ERROR,
-    summary="kubelet rejects `memoryThrottlingFactor` without the MemoryQoS gate.",
-    cause="The gate is disabled.",
-    fix="Enable the gate, or remove the factor.",
+    summary="kubelet cannot start with `memoryThrottlingFactor` if MemoryQoS is off.",
+    cause="`memoryThrottlingFactor` requires the `MemoryQoS` feature gate, which is disabled.",
+    fix="Enable the `MemoryQoS` feature gate, or remove `memoryThrottlingFactor`.",
     example="`memoryThrottlingFactor: 0.8` with `featureGates: {MemoryQoS: false}`",
     correction="`memoryThrottlingFactor: 0.8` with `featureGates: {MemoryQoS: true}`",
     source="https://kep.k8s.io/2570",
@@ -107,10 +108,11 @@ FACTOR_GATE_OFF = REJECTED.add(
 POLICY_GATE_OFF = REJECTED.add(
     "policy-gate-off",
     severity=Severity.ERROR,
-    summary="kubelet rejects `memoryReservationPolicy` without its feature gate.",
-    cause="`TieredReservation` needs `MemoryQoS`. `Hard` and `Soft` also need "
-    "`NodeMemoryReservationPolicy`.",
-    fix="Upgrade to kubelet 1.37 or later and enable the gate, or remove the policy.",
+    summary="kubelet cannot start because a required feature gate is disabled.",
+    cause="`memoryReservationPolicy: TieredReservation` requires the `MemoryQoS` feature gate. "
+    "`Hard` and `Soft` also require the `NodeMemoryReservationPolicy` feature gate.",
+    fix="Upgrade to kubelet 1.37 or later and enable the feature gate, or remove "
+    "`memoryReservationPolicy`.",
     example="`memoryReservationPolicy: TieredReservation` with `featureGates: {MemoryQoS: false}`",
     correction="`memoryReservationPolicy: TieredReservation` with `featureGates: {MemoryQoS: "
     "true}`",
@@ -120,8 +122,9 @@ POLICY_GATE_OFF = REJECTED.add(
 POLICY_UNKNOWN = REJECTED.add(
     "policy-unknown",
     severity=Severity.ERROR,
-    summary="kubelet does not recognize the `memoryReservationPolicy`.",
-    cause="The name is misspelled or requires a later version. Names are case-sensitive.",
+    summary="kubelet cannot start because `memoryReservationPolicy` is invalid.",
+    cause="The policy's name is misspelled, or the policy requires a later kubelet version. Names "
+    "are case-sensitive.",
     fix="Use `None` or `TieredReservation`. kubelet 1.38 adds `Hard` and `Soft`.",
     example="`memoryReservationPolicy: Tiered`",
     correction="`memoryReservationPolicy: TieredReservation`",
@@ -131,9 +134,10 @@ POLICY_UNKNOWN = REJECTED.add(
 SYSTEM_RESERVED_CGROUP_MISSING = REJECTED.add(
     "system-reserved-cgroup-missing",
     severity=Severity.ERROR,
-    summary="kubelet rejects `system-reserved` without `systemReservedCgroup`.",
-    cause="Enforcing a reservation requires a cgroup to limit.",
-    fix="Set the field, or remove `system-reserved` from `enforceNodeAllocatable`.",
+    summary="kubelet cannot start because `systemReservedCgroup` is not set.",
+    cause="`enforceNodeAllocatable` lists `system-reserved`, so kubelet needs to know which "
+    "cgroup to limit.",
+    fix="Set `systemReservedCgroup`, or remove `system-reserved` from `enforceNodeAllocatable`.",
     example="`enforceNodeAllocatable: [pods, system-reserved]`",
     correction="`enforceNodeAllocatable: [pods]`",
     source="https://kubernetes.io/docs/tasks/administer-cluster/reserve-compute-resources/",
@@ -142,9 +146,10 @@ SYSTEM_RESERVED_CGROUP_MISSING = REJECTED.add(
 KUBE_RESERVED_CGROUP_MISSING = REJECTED.add(
     "kube-reserved-cgroup-missing",
     severity=Severity.ERROR,
-    summary="kubelet rejects `kube-reserved` without `kubeReservedCgroup`.",
-    cause="Enforcing a reservation requires a cgroup to limit.",
-    fix="Set the field, or remove `kube-reserved` from `enforceNodeAllocatable`.",
+    summary="kubelet cannot start because `kubeReservedCgroup` is not set.",
+    cause="`enforceNodeAllocatable` lists `kube-reserved`, so kubelet needs to know which cgroup "
+    "to limit.",
+    fix="Set `kubeReservedCgroup`, or remove `kube-reserved` from `enforceNodeAllocatable`.",
     example="`enforceNodeAllocatable: [pods, kube-reserved]`",
     correction="`enforceNodeAllocatable: [pods]`",
     source="https://kubernetes.io/docs/tasks/administer-cluster/reserve-compute-resources/",
@@ -153,7 +158,7 @@ KUBE_RESERVED_CGROUP_MISSING = REJECTED.add(
 ENFORCE_UNKNOWN = REJECTED.add(
     "enforce-unknown",
     severity=Severity.ERROR,
-    summary="`enforceNodeAllocatable` contains an unknown value.",
+    summary="kubelet cannot start with an unknown value in `enforceNodeAllocatable`.",
     cause="The value is misspelled.",
     fix="Use `pods`, `system-reserved`, `kube-reserved`, `system-reserved-compressible`, "
     "`kube-reserved-compressible` or `none`.",
@@ -165,8 +170,8 @@ ENFORCE_UNKNOWN = REJECTED.add(
 ENFORCE_NONE_EXCLUSIVE = REJECTED.add(
     "enforce-none-exclusive",
     severity=Severity.ERROR,
-    summary="`enforceNodeAllocatable` combines `none` with other values.",
-    cause="`none` must be the only value.",
+    summary="kubelet cannot start with conflicting `enforceNodeAllocatable` values.",
+    cause="The list combines `none` with other values, but `none` must be the only value.",
     fix="Remove either `none` or the other values.",
     example="`enforceNodeAllocatable: [none, pods]`",
     correction="`enforceNodeAllocatable: [pods]`",
@@ -176,7 +181,7 @@ ENFORCE_NONE_EXCLUSIVE = REJECTED.add(
 ENFORCE_DUPLICATE = REJECTED.add(
     "enforce-duplicate",
     severity=Severity.ERROR,
-    summary="`enforceNodeAllocatable` contains a duplicate value.",
+    summary="kubelet cannot start because `enforceNodeAllocatable` repeats a value.",
     cause="Two lists were probably merged.",
     fix="Remove the duplicate.",
     example="`enforceNodeAllocatable: [pods, pods]`",
@@ -187,9 +192,10 @@ ENFORCE_DUPLICATE = REJECTED.add(
 ENFORCE_COMPRESSIBLE_CONFLICT = REJECTED.add(
     "enforce-compressible-conflict",
     severity=Severity.ERROR,
-    summary="`enforceNodeAllocatable` lists both a reservation and its `-compressible` variant.",
-    cause="The `-compressible` variant enforces only CPU, and the other enforces all resources.",
-    fix="Remove one of them.",
+    summary="kubelet cannot start because a reservation is enforced in two ways.",
+    cause="`enforceNodeAllocatable` lists both a reservation and its `-compressible` variant. The "
+    "variant enforces only CPU, and the plain name enforces all resources.",
+    fix="Remove one of the two values.",
     example="`enforceNodeAllocatable: [system-reserved, system-reserved-compressible]`",
     correction="`enforceNodeAllocatable: [system-reserved-compressible]` with "
     "`systemReservedCgroup: /system` and `systemReserved: {cpu: 500m}`",
@@ -199,8 +205,8 @@ ENFORCE_COMPRESSIBLE_CONFLICT = REJECTED.add(
 ENFORCE_NEEDS_CGROUPS_PER_QOS = REJECTED.add(
     "enforce-needs-cgroups-per-qos",
     severity=Severity.ERROR,
-    summary="kubelet rejects `enforceNodeAllocatable` without `cgroupsPerQOS`.",
-    cause="Without `cgroupsPerQOS`, there is no `kubepods` cgroup to limit.",
+    summary="kubelet cannot start with `enforceNodeAllocatable` but no QoS cgroups.",
+    cause="If `cgroupsPerQOS` is false, there is no `kubepods` cgroup to limit.",
     fix="Set `enforceNodeAllocatable: [none]`, or remove `cgroupsPerQOS: false`.",
     example="`cgroupsPerQOS: false`",
     correction="`cgroupsPerQOS: true`",
@@ -210,8 +216,9 @@ ENFORCE_NEEDS_CGROUPS_PER_QOS = REJECTED.add(
 ENFORCE_NOTHING_RESERVED = REJECTED.add(
     "enforce-nothing-reserved",
     severity=Severity.ERROR,
-    summary="`enforceNodeAllocatable` names a reservation that is not set.",
-    cause="`systemReserved` or `kubeReserved` is empty.",
+    summary="kubelet cannot start because an enforced reservation is not set.",
+    cause="`enforceNodeAllocatable` lists `system-reserved` or `kube-reserved`, but the matching "
+    "`systemReserved` or `kubeReserved` field is empty.",
     fix="Set the reservation, or remove it from `enforceNodeAllocatable`.",
     example="`enforceNodeAllocatable: [pods, system-reserved]` with `systemReservedCgroup: "
     "/system`, but no `systemReserved`",
@@ -222,12 +229,14 @@ ENFORCE_NOTHING_RESERVED = REJECTED.add(
 RESERVATION_INVALID = REJECTED.add(
     "reservation-invalid",
     severity=Severity.ERROR,
-    summary="kubelet rejects `systemReserved`, `kubeReserved` or `qosReserved`.",
-    cause="An amount is malformed or negative, or its resource cannot be reserved. Hugepages "
-    "require kubelet 1.38 and whole pages. `reservedSystemCPUs` cannot be combined with a "
-    "reserved cgroup. The static CPU policy requires reserved CPU.",
+    summary="kubelet cannot start because a reservation is invalid or missing.",
+    cause="A value in `systemReserved`, `kubeReserved` or `qosReserved` is malformed or negative, "
+    "or its resource cannot be reserved. Hugepages can be reserved only since kubelet 1.38, and "
+    "only in whole pages. kubelet also rejects `reservedSystemCPUs` together with "
+    "`systemReservedCgroup` or `kubeReservedCgroup`, and the static CPU Manager policy without a "
+    "CPU reservation.",
     fix="Use a quantity such as `512Mi`, or a percentage for `qosReserved`. For the static CPU "
-    "policy, add `cpu` to `kubeReserved`.",
+    "Manager policy, add `cpu` to `kubeReserved`.",
     example="`systemReserved: {memory: 512MB}`",
     correction="`systemReserved: {memory: 512Mi}`",
     source="https://kubernetes.io/docs/reference/kubernetes-api/common-definitions/quantity/",
@@ -236,9 +245,9 @@ RESERVATION_INVALID = REJECTED.add(
 EVICTION_INVALID = REJECTED.add(
     "eviction-invalid",
     severity=Severity.ERROR,
-    summary="kubelet rejects an eviction threshold, grace period or minimum reclaim.",
-    cause="A signal is unknown, a value is not a positive quantity or a percentage, or a soft "
-    "threshold has no grace period.",
+    summary="kubelet cannot start because an eviction setting is invalid.",
+    cause="An eviction signal is unknown, a value is not a positive quantity or a percentage, or "
+    "a soft threshold has no grace period.",
     fix="Use a threshold such as `100Mi` or `5%`, and set a grace period for each soft threshold.",
     example="`evictionHard: {memory.available: 100MB}`",
     correction="`evictionHard: {memory.available: 100Mi}`",
@@ -248,10 +257,10 @@ EVICTION_INVALID = REJECTED.add(
 SWAP_BEHAVIOR_UNKNOWN = REJECTED.add(
     "swap-behavior-unknown",
     severity=Severity.ERROR,
-    summary="kubelet rejects `memorySwap.swapBehavior`.",
+    summary="kubelet cannot start because it rejects `memorySwap.swapBehavior`.",
     cause="The valid values are `NoSwap` and `LimitedSwap`. kubelet 1.30 removed `UnlimitedSwap`. "
-    "`WorkloadControlledSwap` requires 1.38 and its feature gate.",
-    fix="Use a behavior that this kubelet supports.",
+    "`WorkloadControlledSwap` requires kubelet 1.38 and the feature gate of the same name.",
+    fix="Use a value that this kubelet version supports.",
     example="`memorySwap: {swapBehavior: UnlimitedSwap}`",
     correction="`memorySwap: {swapBehavior: LimitedSwap}`",
     source="https://kubernetes.io/docs/concepts/cluster-administration/swap-memory-management/",
@@ -260,8 +269,9 @@ SWAP_BEHAVIOR_UNKNOWN = REJECTED.add(
 MANAGER_POLICY_INVALID = REJECTED.add(
     "manager-policy-invalid",
     severity=Severity.ERROR,
-    summary="kubelet rejects a setting of the CPU, Memory or Topology Manager.",
-    cause="A policy, scope or option is invalid, or the policy exists only on Windows.",
+    summary="kubelet cannot start because a resource manager setting is invalid.",
+    cause="A policy, scope or option of the CPU Manager, Memory Manager or Topology Manager is "
+    "invalid, or the policy exists only on Windows.",
     fix="Use a supported name. Names are case-sensitive.",
     example="`memoryManagerPolicy: static`",
     correction="`memoryManagerPolicy: Static`",
@@ -271,8 +281,9 @@ MANAGER_POLICY_INVALID = REJECTED.add(
 NUMA_NODE_LIMIT = REJECTED.add(
     "numa-node-limit",
     severity=Severity.ERROR,
-    summary="The machine has more NUMA nodes than the Topology Manager allows.",
-    cause="The limit is 8 by default. It applies unless `topologyManagerPolicy` is none.",
+    summary="kubelet cannot start because the machine has too many NUMA nodes.",
+    cause="The Topology Manager allows 8 NUMA nodes by default. This limit applies unless "
+    "`topologyManagerPolicy` is `none`.",
     fix="Raise `max-allowable-numa-nodes` in `topologyManagerPolicyOptions`. Pod admission can "
     "become slow.",
     example="12 NUMA nodes after enabling sub-NUMA clustering",
@@ -283,7 +294,7 @@ NUMA_NODE_LIMIT = REJECTED.add(
 RESERVED_MEMORY_INVALID = REJECTED.add(
     "reserved-memory-invalid",
     severity=Severity.ERROR,
-    summary="kubelet rejects `reservedMemory`.",
+    summary="kubelet cannot start because it rejects `reservedMemory`.",
     cause="An entry is zero, is a duplicate, or names a resource other than memory or hugepages. "
     "With the Static policy, the total can also be wrong.",
     fix="Correct the entry. The total must equal `systemReserved` + `kubeReserved` + the hard "
@@ -296,7 +307,7 @@ RESERVED_MEMORY_INVALID = REJECTED.add(
 CGROUP_V1_REFUSED = REJECTED.add(
     "cgroup-v1-refused",
     severity=Severity.ERROR,
-    summary="kubelet does not start on a node with cgroup v1.",
+    summary="kubelet cannot start because the node uses cgroup v1.",
     cause="`failCgroupV1` is true by default since kubelet 1.35.",
     fix="Boot with `systemd.unified_cgroup_hierarchy=1`. As a temporary workaround, set "
     "`failCgroupV1: false`.",
@@ -311,16 +322,16 @@ UNKNOWN_KUBELET_FIELD = REJECTED.add(
     summary="kubelet ignores a misspelled field of its configuration.",
     cause="kubelet only logs an unknown field, and starts without the intended setting. This is "
     "only a warning on a node, and for a kubelet that is newer than the verified versions.",
-    fix="Correct the field's name.",
-    example="`memoryThrotlingFactor: 0.9` beside `maxPods: 110`",
-    correction="`memoryThrottlingFactor: 0.9` beside `maxPods: 110`",
+    fix="Correct the name of the field.",
+    example="`memoryThrotlingFactor: 0.9` together with `maxPods: 110`",
+    correction="`memoryThrottlingFactor: 0.9` together with `maxPods: 110`",
     source="https://kubernetes.io/docs/reference/config-api/kubelet-config.v1beta1/",
 )
 
 PROCESS = RuleGroup(
     page="kubelet-process",
     title="Kubelet: process findings",
-    introduction="`memqos doctor` reports this finding and exits 1.",
+    introduction="`memqos doctor` reports this finding and exits with code 1.",
 )
 NOT_RUNNING = PROCESS.add(
     "kubelet-not-running",

@@ -75,6 +75,18 @@ def test_node_and_its_snapshot_pass_if_kubelet_accepts_the_files(name: str, root
     assert (validate(root).code, validate(snapshot(root)).code) == (0, 0)
 
 
+@pytest.mark.parametrize(("value", "has_range"), [('"110"', False), ("2147483648", True)])
+def test_fix_states_the_range_only_for_a_number_outside_it(
+    value: str, has_range: bool, root: Path
+) -> None:
+    make_node(root, [f"{HEADER}maxPods: {value}"])
+
+    output = validate(root).out
+
+    assert "whole number without quotes" in output
+    assert ("2147483647" in output) == has_range
+
+
 @pytest.mark.parametrize("name", BEYOND_MEMQOS | REFUSED)
 def test_file_that_memqos_cannot_read_is_unknown(name: str, root: Path) -> None:
     make_node(root, (BEYOND_MEMQOS | REFUSED)[name])

@@ -22,4 +22,4 @@ def test_newer_talos_gets_the_newest_rules_and_a_warning() -> None:
     config = parse_config(talos="v1.20.1")
 
     assert config.trigger.text == parse_config().trigger.text
-    assert "Talos 1.20 is newer than any verified version" in config.notes[0].message
+    assert "Talos 1.20 is newer than the versions" in config.notes[0].message

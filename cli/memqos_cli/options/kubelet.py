@@ -7,7 +7,7 @@ from typing import Any
 
 import click
 
-from memqos._util import did_you_mean
+from memqos._util import did_you_mean, sentence
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import ARCHIVES, open_host
 from memqos.adapters.node.checkpoint_reader import (
@@ -95,9 +95,9 @@ def _flag(help_text: str, *, metavar: str, repeatable: bool = False) -> dict[str
             and policy not in _POLICIES
             and (hint := did_you_mean(policy.title(), _POLICIES))
         ):
-            raise click.BadParameter(f"unknown policy {policy!r}; {hint}")
+            raise click.BadParameter(f"{policy!r} is an unknown policy. {sentence(hint)}")
         if fields.get("evictionHard", {}).get("memory.available") == "0":
-            note("--eviction-hard: treating 0 as no threshold; for kubelet, write 0% instead")
+            note("0 in --eviction-hard is treated as no threshold. For kubelet, write 0%")
             fields["evictionHard"]["memory.available"] = "0%"
         return fields
 
@@ -107,17 +107,25 @@ def _flag(help_text: str, *, metavar: str, repeatable: bool = False) -> dict[str
 _RESERVATIONS = (
     click.option(
         "--system-reserved",
-        **_flag("Same as the kubelet flag.", metavar="memory=QUANTITY", repeatable=True),
+        **_flag(
+            "Memory reserved for system daemons, as in the kubelet flag.",
+            metavar="memory=QUANTITY",
+            repeatable=True,
+        ),
     ),
     click.option(
         "--kube-reserved",
-        **_flag("Same as the kubelet flag.", metavar="memory=QUANTITY", repeatable=True),
+        **_flag(
+            "Memory reserved for Kubernetes daemons, as in the kubelet flag.",
+            metavar="memory=QUANTITY",
+            repeatable=True,
+        ),
     ),
     click.option(
         "--eviction-hard",
         **_flag(
-            "Same as the kubelet flag. You can write '=' in place of '<'.  [default: "
-            "memory.available<100Mi]",
+            "The hard eviction threshold, as in the kubelet flag. You can write '=' in place of "
+            "'<'.  [default: memory.available<100Mi]",
             metavar="memory.available<QUANTITY|PERCENT",
             repeatable=True,
         ),
@@ -150,7 +158,7 @@ checkpoint_options = combine(
     click.option(
         "--reserved-memory",
         **_flag(
-            "Same as the kubelet flag. Repeatable.",
+            "Memory reserved on each NUMA node, as in the kubelet flag. Repeatable.",
             metavar="NODE:RESOURCE=QUANTITY[,...][;...]",
             repeatable=True,
         ),
@@ -159,7 +167,7 @@ checkpoint_options = combine(
     click.option(
         "--feature-gates",
         **_flag(
-            "Same as the kubelet flag. Repeatable.",
+            "Feature gates to turn on or off, as in the kubelet flag. Repeatable.",
             metavar="GATE=true|false[,...]",
             repeatable=True,
         ),

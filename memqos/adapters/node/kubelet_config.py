@@ -33,7 +33,7 @@ from memqos.versions import unsupported_config
 
 StrPath = Union[str, "os.PathLike[str]"]
 
-_NO_CONFIG = "no kubelet configuration found: defaults are assumed for unset fields"
+_NO_CONFIG = "no kubelet configuration was found, so defaults are assumed for unset fields"
 
 
 class KubeletReader:
@@ -79,8 +79,8 @@ class KubeletReader:
         if config and config.missing_config_dir and is_copy and not config.fatal_faults:
             raise MissingInputError(
                 MissingInput.DROP_INS,
-                f"kubelet's --config-dir {config.missing_config_dir} was not found; "
-                "if it does not exist on the node either, kubelet exits",
+                f"kubelet's --config-dir {config.missing_config_dir} was not found. "
+                "If it does not exist on the node either, kubelet will not start",
             )
         parsed = self._parse(source, config)
         return parsed and with_source(
@@ -254,7 +254,7 @@ def _files(name: str) -> Iterator[str]:
     if not drop_ins:
         raise HostIOError(
             name,
-            f"directory has no kubelet drop-ins (*{DROP_IN_SUFFIX}); pass other files by name",
+            f"the directory has no kubelet drop-ins (*{DROP_IN_SUFFIX}). Pass other files by name",
         )
     yield from sorted(drop_ins, key=lambda path: path.split("/"))  # as Go's filepath.WalkDir
 

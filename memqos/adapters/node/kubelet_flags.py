@@ -257,7 +257,7 @@ def find_root_dir(host: Host, configured: str | None = None) -> str:
     if len(directories) > 1:
         raise MissingInputError(
             MissingInput.KUBELET_CONFIG,
-            "kubelet processes have different values of --root-dir; pass the checkpoint's path",
+            "kubelet processes have different values of --root-dir. Pass the checkpoint's path",
         )
     return directories.pop()
 
@@ -297,8 +297,8 @@ def _resolve_root_dir(host: Host, process_flags: Flags) -> str:
     directory = directory.replace("${SNAP_COMMON}", "/var/snap/microk8s/common")
     if not directory.startswith("/") or "$" in directory:
         raise InputError(
-            "kubelet's --root-dir is a relative path or contains a variable; "
-            "pass the checkpoint's path"
+            "kubelet's --root-dir is a relative path or contains a variable. "
+            "Pass the checkpoint's path"
         )
     return posixpath.normpath(directory)
 

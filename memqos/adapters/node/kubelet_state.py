@@ -1,4 +1,4 @@
-"""Find out whether a node's kubelet is running, and whether a re-baseline precedes its start."""
+"""Find out whether a node's kubelet is running, and whether memqos runs before it starts."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from memqos.kubelet.systemd import pre_start_commands
 RUNNING_RECORD = "memqos/kubelet-running"
 #: The file in which a snapshot records the age of kubelet's process, in whole seconds.
 AGE_RECORD = "memqos/kubelet-age"
-#: Marks a snapshot of a node that re-baselines before each start of kubelet.
+#: Marks a snapshot of a node that updates the checkpoint's sizes before each start of kubelet.
 REBASELINED = "etc/systemd/system/kubelet.service.wants/memqos-rebaseline.service"
 _UNIT = "memqos-rebaseline.service"
 _REBASELINE_COMMAND = re.compile(r"\brebaseline-checkpoint\b.*\s--write")
@@ -66,7 +66,7 @@ def _read_age(host: Host, processes: Iterable[Process]) -> int | None:
 
 
 def is_rebaselined(host: Host) -> bool:
-    """Return whether the checkpoint is re-baselined before each start of kubelet.
+    """Return whether the sizes in the checkpoint are updated before each start of kubelet.
 
     This is true if kubelet's systemd unit depends on memqos-rebaseline.service. It is also true if
     a drop-in for kubelet's unit runs ``rebaseline-checkpoint --write``.
@@ -92,7 +92,7 @@ def _wants_rebaseline(host: Host, unit: str) -> bool:
 
 
 def _starts_unit(host: Host, entry: str) -> bool:
-    """Return whether an entry of a .wants or .requires directory starts the re-baseline unit.
+    """Return whether an entry of a .wants or .requires directory starts `_UNIT`.
 
     systemd ignores an entry that is not a symbolic link. It finds the unit by the link's name,
     wherever the link points. Source: ``process_deps`` in ``load-dropin.c``.

@@ -88,7 +88,7 @@ def assume_version(config: KubeletConfig) -> int:
 
 def _config_dir_errors(config: KubeletConfig) -> Iterator[Finding]:
     if (directory := source_of(config).missing_config_dir) is not None:
-        message = f"the directory {directory} in kubelet's --config-dir does not exist"
+        message = f"The directory {directory} in kubelet's --config-dir does not exist."
         yield Finding(rule=CONFIG_DIR_MISSING, message=message)
 
 
@@ -104,7 +104,7 @@ def misspellings(
     severity = Severity.WARNING if is_node or is_newer else Severity.ERROR
     for name, similar in source_of(config).misspelled_fields.items():
         summary = f"kubelet ignores the unknown field {name}"
-        message = f"{summary}; did you mean {similar}?"
+        message = f"{summary}, so the setting has no effect. Did you mean {similar}?"
         yield Finding(
             rule=UNKNOWN_KUBELET_FIELD,
             severity=severity,

@@ -5,11 +5,11 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from memqos._util import nearest
+from memqos._util import nearest, sentence
 from memqos.findings import Finding, Rule
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.reservations import repair_reservation, reservation_error
-from memqos.kubelet.validation.rejections import INVALID, decide, reject
+from memqos.kubelet.validation.rejections import decide, reject
 from memqos.rules import kubelet as rules
 from memqos.versions import Feature, kubelet_has
 
@@ -33,8 +33,7 @@ def enforce_errors(config: KubeletConfig, minor_version: int) -> Iterator[Findin
         fields = dict.fromkeys(("systemReservedCgroup", "kubeReservedCgroup"))
         yield reject(
             rules.RESERVATION_INVALID,
-            f"{INVALID}can't use reservedSystemCPUs with systemReservedCgroup or "
-            "kubeReservedCgroup",
+            "reservedSystemCPUs cannot be used with systemReservedCgroup or kubeReservedCgroup",
             {"enforceNodeAllocatable": enforceable_keys(config), **fields},
             setting="reservedSystemCPUs",
         )
@@ -48,22 +47,25 @@ def enforce_errors(config: KubeletConfig, minor_version: int) -> Iterator[Findin
         ("kube-reserved", config.kube_reserved),
     ):
         if {name, f"{name}-compressible"} & set(keys) and not amounts:
+            field = name.replace("-reserved", "Reserved")
             yield reject(
                 rules.ENFORCE_NOTHING_RESERVED,
-                f'{INVALID}"{name}" in enforceNodeAllocatable requires a matching reservation',
+                f'enforceNodeAllocatable enforces "{name}", but {field} is empty',
                 {"enforceNodeAllocatable": enforceable_keys(config)},
-                unless=(name.replace("-reserved", "Reserved"),),
+                unless=(field,),
             )
 
 
 def _enforce_problems(config: KubeletConfig, minor_version: int) -> Iterator[Finding]:
     def problem(rule: Rule, message: str, unless: tuple[str, ...] = ()) -> Finding:
         fields = {"enforceNodeAllocatable": enforceable_keys(config)}
-        return reject(rule, INVALID + message, fields, unless=unless)
+        return reject(rule, message, fields, unless=unless)
 
     keys = config.enforce_node_allocatable
     for key in sorted(set(keys) - set(_ENFORCE_KEYS)):
-        yield problem(rules.ENFORCE_UNKNOWN, f'unknown option "{key}" for enforceNodeAllocatable')
+        yield problem(
+            rules.ENFORCE_UNKNOWN, f'enforceNodeAllocatable has the unknown option "{key}"'
+        )
     if kubelet_has(minor_version, Feature.UNIQUE_ENFORCEMENT):
         for key in sorted({key for key in keys if keys.count(key) > 1}):
             yield problem(rules.ENFORCE_DUPLICATE, f'enforceNodeAllocatable has "{key}" twice')
@@ -84,17 +86,19 @@ def _enforce_problems(config: KubeletConfig, minor_version: int) -> Iterator[Fin
         if both & set(keys) and not cgroup:
             field = name.replace("-reserved", "ReservedCgroup")
             yield problem(
-                rule, f'"{name}" in enforceNodeAllocatable requires {field}', unless=(field,)
+                rule,
+                f'enforceNodeAllocatable enforces "{name}", which requires {field}',
+                unless=(field,),
             )
         if both <= set(keys):
             yield problem(
                 rules.ENFORCE_COMPRESSIBLE_CONFLICT,
-                f'enforceNodeAllocatable has both "{name}" and "{name}-compressible"',
+                f'enforceNodeAllocatable cannot have both "{name}" and "{name}-compressible"',
             )
     if not config.cgroups_per_qos and set(keys) - {"none"}:
         yield problem(
             rules.ENFORCE_NEEDS_CGROUPS_PER_QOS,
-            "enforceNodeAllocatable requires cgroupsPerQOS",
+            "enforceNodeAllocatable requires cgroupsPerQOS to be true",
             unless=("enforceNodeAllocatable",),
         )
 
@@ -118,7 +122,7 @@ def enforceable_keys(config: KubeletConfig) -> list[str]:
 
 
 def reservation_errors(config: KubeletConfig, minor_version: int) -> Iterator[Finding]:
-    """Validate every amount of ``systemReserved`` and ``kubeReserved``."""
+    """Validate every quantity in ``systemReserved`` and ``kubeReserved``."""
     for name, amounts in (
         ("systemReserved", config.system_reserved),
         ("kubeReserved", config.kube_reserved),
@@ -126,9 +130,9 @@ def reservation_errors(config: KubeletConfig, minor_version: int) -> Iterator[Fi
         errors = (
             reservation_error(resource, text, minor_version) for resource, text in amounts.items()
         )
-        if message := "; ".join(filter(None, errors)):
+        if message := " ".join(sentence(error) for error in errors if error):
             fields = {name: repair_reservation(amounts, minor_version)}
-            yield reject(rules.RESERVATION_INVALID, f"{name}: {message}", fields)
+            yield reject(rules.RESERVATION_INVALID, f"{name} is invalid. {message}", fields)
 
 
 def qos_reserved_errors(config: KubeletConfig) -> Iterator[Finding]:

@@ -21,13 +21,13 @@ def cpu_manager_errors(
     if policy not in ("none", "static"):
         yield reject(
             rules.MANAGER_POLICY_INVALID,
-            "cpuManagerPolicy must be none or static",
+            'cpuManagerPolicy must be "none" or "static"',
             {"cpuManagerPolicy": _intended_policy(config)},
         )
     if _intended_policy(config) == "none" and config.cpu_manager_policy_options:
         yield reject(
             rules.MANAGER_POLICY_INVALID,
-            "cpuManagerPolicyOptions requires cpuManagerPolicy static",
+            "cpuManagerPolicyOptions can be set only if cpuManagerPolicy is static",
             {"cpuManagerPolicyOptions": None},
             unless=("cpuManagerPolicy",),
         )
@@ -36,7 +36,7 @@ def cpu_manager_errors(
     except InputError as error:
         yield reject(
             rules.RESERVATION_INVALID,
-            f"reservedSystemCPUs: {error.message}",
+            f"reservedSystemCPUs is invalid: {error.message}",
             {"reservedSystemCPUs": _nearest_cpu_list(config.reserved_system_cpus)},
         )
         return
@@ -63,8 +63,8 @@ def unreserved_cpu_errors(config: KubeletConfig) -> Iterator[Finding]:
         return
     yield reject(
         rules.RESERVATION_INVALID,
-        "cpuManagerPolicy static requires reservedSystemCPUs, or cpu in systemReserved or "
-        "kubeReserved",
+        "cpuManagerPolicy static requires a CPU reservation in reservedSystemCPUs, "
+        "systemReserved or kubeReserved",
         # Not systemReserved, which the fix for reservedMemory may replace at the same time.
         {"kubeReserved": {**config.kube_reserved, "cpu": "1"}},
         setting="cpuManagerPolicy",
@@ -86,7 +86,7 @@ def reserved_cpu_count(config: KubeletConfig) -> int:
     """Return the CPUs in ``systemReserved`` and ``kubeReserved``, rounded up as kubelet does.
 
     Raises:
-        InputError: An amount is not a quantity.
+        InputError: A reservation is not a quantity.
     """
     reservations = (config.system_reserved, config.kube_reserved)
     nanos = sum(parse_quantity(amounts.get("cpu", "0")).nanos for amounts in reservations)

@@ -23,10 +23,11 @@ def decode_errors(config: KubeletConfig | None, minor_version: int) -> Report:
 
 
 def _error(fault: DecodeFault) -> Finding:
+    problem = fault.problem if fault.field else "a configuration file has a syntax error"
     return Finding(
         rule=CONFIG_UNDECODABLE,
         message=f"kubelet cannot load this file because {fault.problem}.",
-        summary=fault.problem if fault.field else "a file has a syntax error",
+        summary=f"kubelet cannot start because {problem}",
         advice=fix(fault.fix),
         setting=fault.field or None,
         location=Location(fault.file, fault.line),

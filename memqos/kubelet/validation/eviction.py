@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 
-from memqos._util import nearest
+from memqos._util import nearest, sentence
 from memqos.duration import parse_duration
 from memqos.errors import InputError
 from memqos.findings import Finding
@@ -15,7 +15,7 @@ from memqos.kubelet.config import (
     eviction_threshold_bytes,
     parse_percentage,
 )
-from memqos.kubelet.validation.rejections import reject
+from memqos.kubelet.validation.rejections import REPORTS, reject
 from memqos.quantity import nearest_quantity
 from memqos.rules import kubelet as rules
 
@@ -51,7 +51,8 @@ def eviction_errors(config: KubeletConfig) -> Iterator[Finding]:
     if missing and not errors:
         yield reject(
             rules.EVICTION_INVALID,
-            f"grace period must be specified for the soft eviction threshold {missing[0]}",
+            f"{REPORTS}grace period must be specified for the soft eviction threshold "
+            f"{missing[0]}",
             {
                 "evictionSoftGracePeriod": {
                     **periods,
@@ -74,8 +75,8 @@ def _field_errors(
     for name, text in values.items():
         signal = name if name in EVICTION_SIGNALS else nearest(name, EVICTION_SIGNALS)
         if signal != name:
-            hint = f"; did you mean {signal}?" if signal else ""
-            problems.append(f"unsupported eviction signal {name}{hint}")
+            hint = f". Did you mean {signal}?" if signal else ""
+            problems.append(f"{REPORTS}unsupported eviction signal {name}{hint}")
         if problem := _problem(check, text):
             problems.append(problem)
         valid = [
@@ -88,7 +89,8 @@ def _field_errors(
     if MEMORY_AVAILABLE in values:
         repaired.setdefault(MEMORY_AVAILABLE, fallback)
     if problems:
-        yield reject(rules.EVICTION_INVALID, f"{field}: {'; '.join(problems)}", {field: repaired})
+        message = f"{field} is invalid. {' '.join(map(sentence, problems))}"
+        yield reject(rules.EVICTION_INVALID, message, {field: repaired})
 
 
 def _problem(check: Callable[[str], None], text: str) -> str | None:
@@ -101,7 +103,7 @@ def _problem(check: Callable[[str], None], text: str) -> str | None:
 
 def _check_threshold(text: str) -> None:
     if eviction_threshold_bytes(text, 0) == 0 and not text.endswith("%"):
-        raise InputError(f"the eviction threshold {text} must be positive; use 0% to disable it")
+        raise InputError(f"the eviction threshold {text} must be positive. Use 0% to disable it")
 
 
 def _check_period(text: str) -> None:

@@ -17,7 +17,7 @@ from memqos.kubelet.feature_gates import (
     repair_gates,
     resolve_gates,
 )
-from memqos.kubelet.validation.rejections import INVALID, decide, reject
+from memqos.kubelet.validation.rejections import REPORTS, decide, reject
 from memqos.qos import ALPHA_FACTOR, GATED_POLICIES, ReservationPolicy
 from memqos.rules import kubelet as rules
 from memqos.versions import Feature, first_kubelet, kubelet_has
@@ -28,10 +28,13 @@ DRA_GATE = "DRANodeAllocatableResources"
 LIMITED_SWAP = "LimitedSwap"
 #: The name of both a swap behavior and its feature gate.
 WORKLOAD_SWAP = "WorkloadControlledSwap"
+_INVALID = f"{REPORTS}invalid configuration: "
 _SWAP_BEHAVIOR = "memorySwap.swapBehavior"
-_ENABLE_QOS = Step(f"Or enable the {QOS_GATE} feature gate.")
+_ENABLE_QOS = Step(f"Alternatively, enable the {QOS_GATE} feature gate.")
 # Before 1.37, the gate alone leaves Burstable pods unprotected (kubernetes/kubernetes#140267).
-_UPGRADE = Step(f"Or upgrade to kubelet 1.37, where {QOS_GATE} is on by default.")
+_UPGRADE = Step(
+    f"Alternatively, upgrade to kubelet 1.37, where the {QOS_GATE} feature gate is on by default."
+)
 
 
 def gate_errors(
@@ -54,7 +57,7 @@ def gate_errors(
         )
         yield reject(
             rules.GATE_INVALID,
-            text,
+            REPORTS + text,
             fields,
             explanation,
             setting=next(settings, None),
@@ -85,7 +88,7 @@ def factor_errors(config: KubeletConfig, *, enabled: bool, beta: bool) -> Iterat
         usable = factor / 100 if 50 <= factor <= 100 else ALPHA_FACTOR
         yield reject(
             rules.FACTOR_RANGE,
-            f"{INVALID}memoryThrottlingFactor {number_text(factor)} must be greater than 0 and "
+            f"{_INVALID}memoryThrottlingFactor {number_text(factor)} must be greater than 0 and "
             "less than or equal to 1.0",
             {"memoryThrottlingFactor": None if beta and not enabled else usable},
         )
@@ -93,7 +96,7 @@ def factor_errors(config: KubeletConfig, *, enabled: bool, beta: bool) -> Iterat
         # 0.9 is accepted, so that files written for 1.36 still start.
         yield reject(
             rules.FACTOR_GATE_OFF,
-            f"{INVALID}memoryThrottlingFactor {number_text(factor)} requires MemoryQoS feature "
+            f"{_INVALID}memoryThrottlingFactor {number_text(factor)} requires MemoryQoS feature "
             "gate to be enabled",
             {"memoryThrottlingFactor": None},
             unless=(f"featureGates.{QOS_GATE}",),
@@ -122,7 +125,7 @@ def policy_errors(
     message = f'memoryReservationPolicy "{policy}" requires {gate} feature gate to be enabled'
     yield reject(
         rules.POLICY_GATE_OFF,
-        INVALID + message,
+        _INVALID + message,
         fields,
         setting="memoryReservationPolicy",
         # The gate of Hard and Soft depends on MemoryQoS.
@@ -137,11 +140,11 @@ def _unknown_policy(policy: str, gates: Collection[str], minor_version: int) -> 
         valid += [ReservationPolicy.SOFT, ReservationPolicy.HARD]
     prefix = "" if kubelet_has(minor_version, Feature.HARD_AND_SOFT) else "option "
     message = (
-        f'{INVALID}{prefix}"{redact(policy)}" specified for memoryReservationPolicy. '
+        f'{_INVALID}{prefix}"{redact(policy)}" specified for memoryReservationPolicy. '
         f"Valid options are {_alternatives(valid)}"
     )
     if policy in GATED_POLICIES:
-        message += f"; {policy} requires kubelet 1.{first_kubelet(Feature.HARD_AND_SOFT)}"
+        message += f". {policy} requires kubelet 1.{first_kubelet(Feature.HARD_AND_SOFT)}"
     names = {name.lower(): name for name in valid}
     similar = nearest(policy.lower(), names, 0.5)
     replacement = names[similar] if similar and QOS_GATE in gates else ReservationPolicy.NONE
@@ -164,7 +167,7 @@ def swap_errors(
     usable = [name for name in valid if name != WORKLOAD_SWAP or WORKLOAD_SWAP in gates]
     if behavior in usable or not kubelet_has(minor_version, Feature.NO_UNLIMITED_SWAP):
         return
-    subject = f'{INVALID}{_SWAP_BEHAVIOR} "{redact(behavior)}"'
+    subject = f'{_INVALID}{_SWAP_BEHAVIOR} "{redact(behavior)}"'
     if behavior in valid:
         yield reject(
             rules.SWAP_BEHAVIOR_UNKNOWN,

@@ -23,6 +23,7 @@ from memqos.kubelet.reservations import (
 )
 from memqos.kubelet.validation.rejections import (
     POOL_ASSUMPTION,
+    REPORTS,
     ManagerError,
     reject,
     state_caution,
@@ -33,8 +34,8 @@ from memqos.rules import kubelet as rules
 
 _MEMORY = "memory"
 _INVALIDATES_CHECKPOINT = (
-    "If a node's Memory Manager checkpoint was written with different settings, drain the "
-    "node and reset the checkpoint."
+    "If a node's Memory Manager checkpoint was written with different settings, you will need "
+    "to drain the node and reset the checkpoint."
 )
 
 
@@ -100,9 +101,9 @@ def _fraction_error(reserved_memory: Sequence[MemoryReservation]) -> str | None:
         for resource, quantity in item.limits.items():
             if quantity.is_written_as_fraction or not quantity.is_integer:
                 return (
-                    f"could not covert a variable of type Quantity to int64: {resource} "
-                    f"on NUMA node {item.numa_node} must be written as a whole number, such as "
-                    f"{bytes_quantity(quantity.value)}"
+                    f"could not covert a variable of type Quantity to int64. The reserved "
+                    f"{resource} on NUMA node {item.numa_node} must be written as a whole number, "
+                    f"such as {bytes_quantity(quantity.value)}"
                 )
     return None
 
@@ -113,7 +114,7 @@ def static_policy_doubt(
     """Return why the input does not show whether the Static policy accepts ``reservedMemory``.
 
     Return None if it does, or if the policy is not Static. A total that does not match is an error
-    in a complete configuration or a whole node pool, but another file may correct it in a piece.
+    in a complete kubelet or node pool configuration. In a partial one, another file may fix it.
     The arguments are those of `memory_manager_errors`.
     """
     if config.memory_manager_policy != "Static":
@@ -134,12 +135,12 @@ def static_policy_doubt(
         if reservation and not _totals_error(config.reserved_memory, reservation):
             return None
         problem = (
-            "its reservedMemory does not match the reservations that it shows "
-            f"({reservation.get(_MEMORY, 'none')})"
+            "its reservedMemory does not match the memory that it reserves with systemReserved, "
+            f"kubeReserved and evictionHard ({reservation.get(_MEMORY, 'none')})"
         )
     return MissingInputError(
         MissingInput.COMPLETE_KUBELET_CONFIG,
-        f"the input is only a part of kubelet's configuration, and {problem}",
+        f"memqos read only a part of kubelet's configuration, and {problem}",
     )
 
 
@@ -161,7 +162,7 @@ def memory_manager_errors(
     if message := policy_error(policy):
         yield reject(
             rules.MANAGER_POLICY_INVALID,
-            f"memoryManagerPolicy: {message}",
+            f"memoryManagerPolicy is invalid. {REPORTS}{message}",
             {"memoryManagerPolicy": _nearest_policy(config)},
             side_effects=(_INVALIDATES_CHECKPOINT,),
         )
@@ -188,8 +189,8 @@ def memory_manager_errors(
         fields["reservedMemory"] = _matching_entries(config.reserved_memory, reservation)
     yield reject(
         rules.RESERVED_MEMORY_INVALID,
-        f"reservedMemory: {error.message}"
-        + (f"; {POOL_ASSUMPTION}" if source_of(config).is_pool else ""),
+        f"reservedMemory is invalid. {REPORTS}{error.message}"
+        + (f". {sentence(POOL_ASSUMPTION)}" if source_of(config).is_pool else ""),
         fields,
         "Make reservedMemory add up to the sum of systemReserved, kubeReserved and evictionHard.",
         map(sentence, state_caution(config)),
@@ -206,18 +207,20 @@ def reserved_memory_errors(config: KubeletConfig) -> Iterator[Finding]:
     valid: dict[int, dict[str, str]] = {}
     for item in config.reserved_memory:
         for resource, quantity in item.limits.items():
-            entry = f"reservedMemory of {resource!r} on NUMA node {item.numa_node}"
+            entry = f"the reservedMemory entry for {resource!r} on NUMA node {item.numa_node}"
             if not _is_memory(resource):
-                problems.append(f"{entry}: only memory and hugepages-* can be reserved")
+                problems.append(f"{entry} is invalid. Only memory and hugepages-* can be reserved")
             elif quantity.nanos == 0:
-                problems.append(f"{entry} is zero")
+                problems.append(f"{entry} is zero, which kubelet does not allow")
             elif resource in valid.get(item.numa_node, {}):
                 problems.append(f"{entry} is specified twice")
             else:
                 valid.setdefault(item.numa_node, {})[resource] = str(quantity)
     if problems:
         yield reject(
-            rules.RESERVED_MEMORY_INVALID, "; ".join(problems), {"reservedMemory": _entries(valid)}
+            rules.RESERVED_MEMORY_INVALID,
+            " ".join(map(sentence, problems)),
+            {"reservedMemory": _entries(valid)},
         )
 
 
@@ -235,7 +238,7 @@ def _is_memory(resource: str) -> bool:
 def whole_reservations(config: KubeletConfig) -> dict[str, object]:
     """Return new values for the reservation fields that are not a whole number of bytes.
 
-    An amount such as 1.1Gi is rounded up to the next byte.
+    A quantity such as 1.1Gi is rounded up to the next byte.
     """
     fields: dict[str, object] = {}
     for name, amounts in (
@@ -257,8 +260,8 @@ def _matching_entries(
 ) -> list[dict[str, object]]:
     """Return ``reservedMemory`` entries that add up to `reservation`.
 
-    Amounts that already add up are kept. Otherwise, memory is split evenly across the listed NUMA
-    nodes, and hugepages go to the first one.
+    Quantities that already add up are kept. Otherwise, memory is split evenly across the listed
+    NUMA nodes, and hugepages go to the first one.
     """
     nodes = sorted({item.numa_node for item in reserved_memory}) or [0]
     limits: dict[int, dict[str, str]] = {}

@@ -63,7 +63,7 @@ def active_swap_error(config: KubeletConfig) -> Finding | None:
         "the node has swap, but failSwapOn is true (the default)",
         {"failSwapOn": False},
         "Allow kubelet to start with swap, or turn swap off.",
-        ("Swap stays on, so system daemons can be swapped out.",),
+        ("Swap will stay on, so system daemons might be swapped out.",),
     )
 
 
@@ -104,8 +104,8 @@ def systemd_driver_errors(config: KubeletConfig) -> Iterator[Finding]:
             ]
             yield reject(
                 rules.RESERVED_SERVICE,
-                f"the {key} cgroup {unit}.slice does not exist; the systemd driver requires a "
-                "slice, not a service",
+                f"the {key} cgroup is a service, but the systemd cgroup driver requires a slice. "
+                f"kubelet looks for {unit}.slice, which does not exist",
                 {"enforceNodeAllocatable": others or ["none"]},
                 "Stop enforcing this reservation, or name an existing slice.",
                 unless=("cgroupDriver",),

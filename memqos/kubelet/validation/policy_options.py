@@ -48,7 +48,7 @@ def policy_option_errors(config: KubeletConfig, *, gate: bool) -> Iterator[Findi
     if error := option_error(config.memory_manager_policy, options, gate=gate):
         yield reject(
             rules.MANAGER_POLICY_INVALID,
-            f"memoryManagerPolicyOptions: {error.message}",
+            f"memoryManagerPolicyOptions is invalid: {error.message}",
             {"memoryManagerPolicyOptions": repair_options(config) or None},
             unless=_cures(config, gate=gate),
         )
@@ -81,12 +81,12 @@ def _tolerance_error(text: str) -> ManagerError | None:
     try:
         quantity = parse_quantity(text)
     except QuantityError as error:
-        message = f'{prefix}: {error.message}; expected "auto", "off" or a quantity'
+        message = f'{prefix}: {error.message}. Use "auto", "off" or a quantity'
         return ManagerError("option-bad-value", message)
     if quantity.nanos < 0:
         return ManagerError("option-negative", f"{prefix}: the quantity {text} is negative")
     if quantity.nanos == 0:
-        message = f'{prefix}: the quantity {text} is zero; use "off"'
+        message = f'{prefix}: the quantity {text} is zero. Use "off" instead'
         return ManagerError("option-bad-value", message)
     return None
 

@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from attrs import evolve, frozen
 
+from memqos._util import join_words, sentence
 from memqos.advice import KUBELET_CONFIGURATION, Edit, MissingInput, SkippedCheck, Step, fix
 from memqos.findings import Finding, Note, Report, Rule
 from memqos.kubelet.config import ConfigSource, KubeletConfig, source_of
@@ -16,28 +17,28 @@ from memqos.versions import DEFAULT_KUBELET
 
 CPU_CHECKPOINT = "cpu_manager_state"
 MEMORY_CHECKPOINT = "memory_manager_state"
-#: The prefix of kubelet's validation messages.
-INVALID = "invalid configuration: "
-#: What an error rests on if a setting that the node pool lacks would remove it.
+#: Introduces kubelet's own error text.
+REPORTS = "At startup, kubelet reports: "
+#: The assumption behind an error that a setting outside the node pool's file could resolve.
 POOL_ASSUMPTION = "this assumes that no other file configures kubelet"
 #: The settings that reserve CPU.
 RESERVED_CPU = ("reservedSystemCPUs", "systemReserved.cpu", "kubeReserved.cpu")
 #: How often to validate a configuration again, because correcting one error can reveal another.
 VALIDATION_STAGES = 3
-UNPINNED = "The memory of Guaranteed pods is no longer pinned to NUMA nodes."
+UNPINNED = "The memory of Guaranteed pods will no longer be pinned to NUMA nodes."
 
-_ALLOCATABLE_CHANGES = "The node's allocatable resources change."
+_ALLOCATABLE_CHANGES = "This will change the node's allocatable resources."
 _EFFECT_OF_FIELD = {
     "systemReserved": _ALLOCATABLE_CHANGES,
     "kubeReserved": _ALLOCATABLE_CHANGES,
     "reservedSystemCPUs": _ALLOCATABLE_CHANGES,
-    "evictionHard": "This changes the threshold at which kubelet evicts pods.",
+    "evictionHard": "This will change the threshold at which kubelet evicts pods.",
 }
 _EFFECT_OF_NO_POLICY = {
     "memoryManagerPolicy": UNPINNED,
-    "memoryReservationPolicy": "Memory requests are not protected.",
-    "cpuManagerPolicy": "Guaranteed pods no longer get exclusive CPUs.",
-    "topologyManagerPolicy": "CPUs, memory and devices are no longer aligned to NUMA nodes.",
+    "memoryReservationPolicy": "The memory that pods request will not be protected from reclaim.",
+    "cpuManagerPolicy": "Guaranteed pods will no longer get exclusive CPUs.",
+    "topologyManagerPolicy": "CPUs, memory and devices will no longer be aligned to NUMA nodes.",
 }
 
 
@@ -59,7 +60,7 @@ def reject(
     rule: Rule,
     message: str,
     fields: Mapping[str, object],
-    explanation: str = "Correct the configuration.",
+    explanation: str | None = None,
     side_effects: Iterable[str] = (),
     *,
     setting: str | None = None,
@@ -70,30 +71,37 @@ def reject(
 
     Args:
         rule: The kind of error.
-        message: The problem, in kubelet's words where it has any.
+        message: The problem, as a clause or as sentences. Introduce kubelet's text with `REPORTS`.
         fields: The KubeletConfiguration fields that correct it; None removes a field.
-        explanation: An imperative sentence that describes the correction.
+        explanation: An imperative sentence that describes the correction, or None for a default.
         side_effects: What else the correction changes, besides `describe_changes`.
         setting: The rejected field, if it is not the first of `fields`.
         unless: Each ``FIELD`` or ``FIELD.KEY`` that could cure the rejection; see `decide`.
         alternative: Another correction, which keeps the rejected setting.
     """
     step = Step(edit=Edit(KUBELET_CONFIGURATION, fields))
+    explanation = explanation or _describe_edit(fields)
     advice = fix(explanation, step, side_effects=(*describe_changes(fields), *side_effects))
     return _Rejection(
         rule=rule,
-        message=message,
+        message=sentence(message),
         advice=evolve(advice, alternative=alternative),
         setting=setting or next(iter(fields), None),
         unless=tuple(unless),
     )
 
 
+def _describe_edit(fields: Mapping[str, object]) -> str:
+    if fields and all(value is None for value in fields.values()):
+        return f"Remove {join_words(list(fields))} from the kubelet configuration."
+    return "Correct the kubelet configuration."
+
+
 def decide(config: KubeletConfig, rejections: Iterable[Finding]) -> Report:
     """Decide which rejections stand, although kubelet may have settings that were not seen.
 
     A rejection stands unless one of its cures is unset. It is then skipped if that setting is
-    expected elsewhere, and unchecked if the input is a piece or names a missing file.
+    expected elsewhere, and unchecked if the configuration is partial or names a missing file.
     """
     source, needs = source_of(config), MissingInput.COMPLETE_KUBELET_CONFIG
     errors, skipped, doubts = [], [], []
@@ -104,9 +112,10 @@ def decide(config: KubeletConfig, rejections: Iterable[Finding]) -> Report:
             skipped.append(SkippedCheck(error.code, needs))
         elif cures and (source.is_piece or source.missing_files):
             condition = f"unless another file sets {' or '.join(cures)}"
-            doubts.append(Note(f"{condition}, kubelet exits: {error.message}", needs))
+            problem = error.message.removesuffix(".")
+            doubts.append(Note(f"kubelet will not start {condition}. {problem}", needs))
         elif cures and source.is_pool:
-            errors.append(evolve(error, message=f"{error.message}; {POOL_ASSUMPTION}"))
+            errors.append(evolve(error, message=f"{error.message} {sentence(POOL_ASSUMPTION)}"))
         else:
             errors.append(error)
     return Report(findings=errors, skipped=skipped, unchecked=doubts)
@@ -129,10 +138,11 @@ def doubtful_refusal(
     failures = list(failures)
     shared = {(failure.code, failure.setting) for failure in other_failures}
     own = [failure for failure in failures if (failure.code, failure.setting) not in shared]
-    messages = "; ".join(failure.message.removesuffix(".") for failure in own or failures)
+    messages = " ".join(sentence(failure.message) for failure in own or failures)
     return Note(
-        f"the kubelet version is unknown. Version 1.{DEFAULT_KUBELET} refuses to start for a "
-        f"reason that 1.{other_version} does not have ({messages})",
+        f"the kubelet version is unknown. The following problem stops kubelet "
+        f"1.{DEFAULT_KUBELET}, "
+        f"but not 1.{other_version}. {messages.removesuffix('.')}",
         MissingInput.KUBELET_VERSION,
     )
 
@@ -151,12 +161,12 @@ def describe_changes(fields: Mapping[str, object]) -> tuple[str, ...]:
         if fields.get(name) in ("None", "none"):
             effects.append(effect)
     if ("memoryThrottlingFactor", None) in fields.items():
-        effects.append("Containers are not throttled.")
+        effects.append("Containers will not be throttled at memory.high.")
     return tuple(dict.fromkeys(effects))
 
 
 def state_caution(config: KubeletConfig, handled: Container[str] = ()) -> tuple[str, ...]:
-    """Return a clause about the state files of the static policies, or nothing if there are none.
+    """Return a caution about the checkpoints of the static policies, or nothing if there are none.
 
     `handled` names the files that were checked, or that the advice already resets.
 
@@ -172,8 +182,8 @@ def state_caution(config: KubeletConfig, handled: Container[str] = ()) -> tuple[
     if not files:
         return ()
     clause = (
-        "a node that has run with another policy or reservation needs a drain and a reset of "
-        f"{' and '.join(files)}; for the steps, run memqos validate-checkpoint on the node before "
-        "you restart kubelet"
+        "if a node has run with another policy or reservation, you will need to drain it and "
+        f"reset {' and '.join(files)}. For the steps, run 'memqos validate-checkpoint' on the "
+        "node before you restart kubelet"
     )
     return (clause,)

@@ -5,11 +5,11 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterator
 
-from memqos._util import nearest, parse_int
+from memqos._util import nearest, parse_int, sentence
 from memqos.errors import redact
 from memqos.findings import Finding
 from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.validation.rejections import INVALID, reject
+from memqos.kubelet.validation.rejections import reject
 from memqos.rules import kubelet as rules
 from memqos.versions import NEWEST_KUBELET, Feature, kubelet_has
 
@@ -43,7 +43,7 @@ def topology_errors(
         ("topologyManagerScope", config.topology_manager_scope, _SCOPES),
     ):
         if value not in choices:
-            message = f'{INVALID}{field} "{redact(value)}" must be one of: {", ".join(choices)}'
+            message = f'{field} is "{redact(value)}", but must be one of: {", ".join(choices)}'
             yield reject(
                 rules.MANAGER_POLICY_INVALID,
                 message,
@@ -71,7 +71,7 @@ def topology_errors(
             _option_problem(name, value, [_ALPHA_GATE], minor_version)
             for name, value in options.items()
         )
-        message = f"topologyManagerPolicyOptions: {'; '.join(problems)}"
+        message = f"topologyManagerPolicyOptions is invalid. {' '.join(map(sentence, problems))}"
         yield reject(
             rules.MANAGER_POLICY_INVALID,
             message,
@@ -95,8 +95,8 @@ def numa_limit_error(
     elif node_count > parse_int(limit):
         rule = rules.NUMA_NODE_LIMIT
         message = (
-            f"this machine has {node_count} NUMA nodes, but the Topology Manager allows {limit} "
-            f"({_LIMIT_OPTION})"
+            f"this machine has {node_count} NUMA nodes, but the Topology Manager allows "
+            f"only {limit} ({_LIMIT_OPTION})"
         )
     else:
         return None
@@ -105,7 +105,7 @@ def numa_limit_error(
     raised = {**options, _LIMIT_OPTION: str(max(node_count, DEFAULT_NUMA_LIMIT))}
     side_effects: tuple[str, ...] = ()
     if node_count > DEFAULT_NUMA_LIMIT:
-        side_effects = ("With more than 8 NUMA nodes, pod admission can be slow.",)
+        side_effects = ("With more than 8 NUMA nodes, pod admission might become slow.",)
     fields = {"topologyManagerPolicyOptions": raised}
     unless = (f"topologyManagerPolicyOptions.{_LIMIT_OPTION}",)
     return reject(rule, message, fields, side_effects=side_effects, unless=unless)
@@ -122,7 +122,7 @@ def _option_problem(
         return None
     is_alpha = name in (_STRATEGY_OPTION, _WEIGHTS_OPTION)
     if not is_alpha or not kubelet_has(minor_version, Feature.NUMA_SCORING):
-        return f'"{redact(name)}" is unknown to kubelet 1.{minor_version}'
+        return f'the option "{redact(name)}" is unknown to kubelet 1.{minor_version}'
     if _ALPHA_GATE not in gates:
         return f"{name} requires the feature gate {_ALPHA_GATE}"
     if name == _STRATEGY_OPTION and value not in _STRATEGIES:

@@ -301,4 +301,4 @@ def _unrelated_errors(inputs: ValidationInput, reservation: Reservation) -> Iter
     yield from report.unchecked
     for error in report.findings:
         if not edited_fields(error.advice).keys() & reservation.fields.keys():
-            yield Note(f"{kubelet} rejects another setting: {error.message}")
+            yield Note(f"{kubelet} rejects another setting. {error.message}")

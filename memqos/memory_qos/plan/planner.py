@@ -252,7 +252,7 @@ def _name_version(finding: Finding, config: MemoryQOSConfig) -> Finding:
     if not finding.prevents_startup or finding.rule is kubelet_rules.CGROUP_V1_REFUSED:
         return finding  # That rule's own message has the version.
     version = f"1.{config.minor_version}{' (assumed)' if config.version_assumed else ''}"
-    message = f"kubelet {version} will not start: {finding.message}"
+    message = f"kubelet {version} will not start. {finding.message}"
     return evolve(finding, message=message, short_message=finding.message)
 
 

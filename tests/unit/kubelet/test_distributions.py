@@ -27,11 +27,11 @@ def test_note_about_the_default_does_not_deny_a_threshold_that_is_set() -> None:
     config = read({"kubelet-arg": ["eviction-hard=memory.available<300Mi"]})
 
     assert config.memory_available == "300Mi"
-    assert all(note.startswith("unless you set one") for note in config.notes)
+    assert all(note.endswith("unless you set one") for note in config.notes)
 
 
 def test_refusal_has_the_line_of_a_setting_with_underscores() -> None:
-    with pytest.raises(InputError, match="line 2 has cpu-manager-policy"):
+    with pytest.raises(InputError, match="cpu-manager-policy on line 2"):
         parse_fragment(b'kubelet_config {\n  cpu_manager_policy = "static"\n}\n', "main.tf")
 
 
@@ -60,7 +60,7 @@ def test_workload_resources_of_talos_replace_its_default_reservation(
 def test_gardener_shoot_is_unsupported() -> None:
     """Gardener uses different names for the eviction signals."""
     kubelet = {"evictionHard": {"memoryAvailable": "5%"}}
-    with pytest.raises(InputError, match="kind 'Shoot'; line 1 has evictionHard"):
+    with pytest.raises(InputError, match=r"kind 'Shoot'.* evictionHard on line 1"):
         read({"kind": "Shoot", "spec": {"kubernetes": {"kubelet": kubelet}}})
 
 
@@ -143,10 +143,10 @@ def test_settings_at_a_fixed_path_are_read(document: dict[str, Any]) -> None:
             {"nodeGroups": [{**GROUP, "bottlerocket": {"settings": {"kubernetes": FLAGS}}}]},
             "user data",
         ),
-        *((typed("EC2NodeClass", kubelet=CONFIG, userData=text), "cannot see") for text in OPAQUE),
-        ({"nodeGroups": [{**GROUP, "launchTemplate": {"id": "lt-1"}}]}, "cannot see"),
+        *((typed("EC2NodeClass", kubelet=CONFIG, userData=text), "override") for text in OPAQUE),
+        ({"nodeGroups": [{**GROUP, "launchTemplate": {"id": "lt-1"}}]}, "override"),
         ({"nodeGroups": [{**GROUP, "overrideBootstrapCommand": SCRIPT}]}, "user data"),
-        ({"kind": "JoinConfiguration", **JOIN, "patches": {"directory": "/p"}}, "cannot see"),
+        ({"kind": "JoinConfiguration", **JOIN, "patches": {"directory": "/p"}}, "override"),
         ({"nodeGroups": [GROUP], "managedNodeGroups": [{}]}, "pools"),
         (
             {

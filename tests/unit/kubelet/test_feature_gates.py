@@ -8,9 +8,9 @@ from memqos.kubelet.feature_gates import resolve_gates
 @pytest.mark.parametrize(
     ("name", "hint"),
     [
-        ("MemoryManager", "; it exists in 1.35, but not in 1.37"),
+        ("MemoryManager", ". This feature gate exists in 1.35, but not in 1.37"),
         ("CSIMigrationAWS", ""),
-        ("MemoryQOS", "; did you mean MemoryQoS?"),
+        ("MemoryQOS", ". Did you mean MemoryQoS?"),
     ],
 )
 def test_unknown_gate_error_suggests_a_version_or_spelling(name: str, hint: str) -> None:

@@ -35,7 +35,7 @@ def test_malformed_reserved_memory_raises(text: str) -> None:
 
 
 def test_comma_between_numa_nodes_suggests_both_valid_forms() -> None:
-    with pytest.raises(InputError, match=r"repeat the flag .* ';'"):
+    with pytest.raises(InputError, match=r"Repeat the flag .* ';'"):
         parse_flags({"reserved-memory": ["0:memory=1Gi,1:memory=1Gi"]})
 
 
@@ -67,7 +67,9 @@ def test_empty_command_line_has_no_flags() -> None:
 
 
 def test_misspelled_flag_raises_but_unrelated_flags_are_skipped() -> None:
-    with pytest.raises(InputError, match="--memory-manager-polcy; did you mean --memory-manager-"):
+    with pytest.raises(
+        InputError, match=r"--memory-manager-polcy. Did you mean --memory-manager-"
+    ):
         parse_flags({"memory-manager-polcy": ["Static"]})
     assert parse_flags({"max-pods": ["9"], "node-labels": ["a=1"]}) == {}
 

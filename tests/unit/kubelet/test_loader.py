@@ -82,7 +82,7 @@ def test_flags_alone_add_a_note_about_defaults(text: str) -> None:
     fragment = parse_fragment(text.encode(), "f")
     assert fragment.parse("f").kube_reserved == {"memory": "1Gi"}
     assert fragment.notes == (
-        "assuming kubelet's defaults for settings that the flags do not specify",
+        "this result assumes kubelet's defaults for settings that the flags do not specify",
     )
 
 
@@ -134,7 +134,7 @@ IGNITION = {
         (UNIT, "kubelet also reads /etc/k.yaml"),
         (f"k3s server {K3S}", "no eviction threshold"),
         (f"[Service]\nExecStart=/usr/local/bin/k3s \\\n    server \\\n  {K3S}\n", "no eviction"),
-        (SCRIPT.splitlines()[-1], "assuming kubelet's defaults"),
+        (SCRIPT.splitlines()[-1], "this result assumes kubelet's defaults"),
     ],
 )
 def test_unit_or_launcher_yields_settings_and_assumptions(text: str, note: str) -> None:
@@ -232,32 +232,32 @@ def test_empty_feature_gates_flag_keeps_the_gates_of_the_file() -> None:
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("", "f: empty; expected a KubeletConfiguration"),
-        ("# nothing\n", "f: empty; expected"),
-        ("memoryThrottlingFactor: 0.9\n", "(memoryThrottlingFactor) (add kind: KubeletConf"),
+        ("", "f: the file is empty. Pass a valid KubeletConfiguration"),
+        ("# nothing\n", "f: the file is empty"),
+        ("memoryThrottlingFactor: 0.9\n", "add 'kind: KubeletConfiguration'"),
         (
             "kubelet-arg: {max-pods: 5}\n",
-            "f: line 1: $['kubelet-arg']: expected a list of NAME=VAL",
+            "f: line 1: $['kubelet-arg']: the value must be a list of NAME=VAL",
         ),
         ("kind: KubeletConfigurations\n", "did you mean KubeletConfiguration?"),
-        ("kind: Pod\n", "f: kind 'Pod'; expected a KubeletConfiguration"),
+        ("kind: Pod\n", "kind 'Pod'. Pass a valid KubeletConfiguration"),
         (
             "kubeletconfig: {1: 2, maxPods: 3}\n",
             "f: line 1: $.kubeletconfig: the key 1 is the number",
         ),
         ("[1]", "neither an object nor kubelet's flags"),
-        ("kind: KubeletConfig\nspec: {}\n", "f: a KubeletConfig without spec.kubeletConfig; exp"),
+        ("kind: KubeletConfig\nspec: {}\n", "f: the KubeletConfig has no spec.kubeletConfig"),
         (
             "kind: PerformanceProfile\nmetadata: {name: x}\n",
             "kubeletconfig/performance-NAME",
         ),
-        ("kubelet-arg: [resreved-memory=0:memory=1]\n", "did you mean --reserved-memory?"),
+        ("kubelet-arg: [resreved-memory=0:memory=1]\n", "Did you mean --reserved-memory?"),
         ("--frobnicate --all", "no kubelet flags"),
         ("kubelet-arg: [frobnicate=1]\n", "f: line 1: kubelet has no flag --frobnicate"),
         ("kind: KubeletConfiguration\nfoo: 1\n", "has no KubeletConfiguration fields"),
         (
             "kind: KubeletConfiguration\napiVersion: v1\n",
-            "f: line 2: $.apiVersion: expected kubelet",
+            "f: line 2: $.apiVersion: the API version must be kubelet",
         ),
         ("kind: KubeletConfiguration\n---\nkind: KubeletConfiguration\n", "2 KubeletConfig"),
     ],
@@ -288,7 +288,7 @@ def test_unknown_field_follows_the_validation_mode() -> None:
 def test_mistakes_in_the_wrapping_object_are_reported() -> None:
     text = b"version: v1alpha1\nmachine: {kubelet: {image: x, extraconfig: {maxPods: 5}}}"
     assert "did you mean extraConfig?" in " ".join(parse_fragment(text, "f").notes)
-    with pytest.raises(InputError, match="kind: expected KubeletConfiguration"):
+    with pytest.raises(InputError, match="kind: the kind must be KubeletConfiguration"):
         parse_fragment(b'{"kubeletconfig": {"kind": "Pod", "maxPods": 5}}', "f")
 
 

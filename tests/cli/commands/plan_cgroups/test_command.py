@@ -157,7 +157,7 @@ def test_config_validation_matches_vector(case: Any, write: Any) -> None:
     assert result.code == (1 if expect["errors"] else 0)
     assert [warning["code"] for warning in rejections] == expect["errors"]
     for warning, message in zip(rejections, expect.get("messages", []), strict=False):
-        assert warning["message"].endswith(message)
+        assert warning["message"].endswith(f"kubelet reports: {message}.")
     if "effective" in expect:
         assert {
             "MemoryQoS": result.json["memoryQoS"],

@@ -32,7 +32,7 @@ GUARANTEED, BURSTABLE = 1 << 30, 256 << 20
             '"InPlacePodVerticalScaling: true"',
         ),
         ({"PodLevelResources": False}, '"PodLevelResources: false"'),
-        ({"MemoryQOS": True}, "did you mean MemoryQoS"),
+        ({"MemoryQOS": True}, "Did you mean MemoryQoS"),
         ({"AllAlpha": True}, "GenericWorkload"),
         ({DRIFT_GATE: True}, f'Remove "{DRIFT_GATE}: true"'),
         ({POLICY_GATE: True, "MemoryQoS": False}, f'Remove "{POLICY_GATE}: true"'),

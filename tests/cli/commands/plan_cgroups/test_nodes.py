@@ -42,7 +42,7 @@ def test_rejected_config_exits_1_without_a_plan(config: str, code: str) -> None:
     assert (result.code, planned(result)) == (1, {})
     assert {item["code"] for item in result.json["findings"]} == {code}
     if code == "gate-invalid":
-        assert result.json["findings"][0]["message"].endswith("MemoryQOS; did you mean MemoryQoS?")
+        assert result.json["findings"][0]["message"].endswith("MemoryQOS. Did you mean MemoryQoS?")
 
 
 def test_nested_cgroup_root_is_reported_as_unprotected() -> None:

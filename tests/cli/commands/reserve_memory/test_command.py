@@ -179,7 +179,8 @@ def test_invalid_reservation_exits_1_with_the_kubelet_message(amount: str, messa
 
     assert result.code == 1
     assert result.out.startswith(REJECTED)
-    assert f"systemReserved: {message}" in " ".join(result.out.split())
+    assert "systemReserved is invalid" in result.out
+    assert message in " ".join(result.out.split())
 
 
 def test_changed_reservation_drains_before_moving_the_checkpoint(tmp_path: Path) -> None:

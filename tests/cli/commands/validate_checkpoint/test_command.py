@@ -402,7 +402,7 @@ def test_missing_input_exits_3(option: str, root: Path, tmp_path: Path) -> None:
         ("--machine-info", "", "$.topology"),
         ("--machine-info", "[1", "line 2"),
         ("--machine-info", "topology: [{node_id: 0, memory: 1Gi}]", "$.topology[0].memory"),
-        ("--kubelet-config", "kind: Pod", "expected a KubeletConfiguration"),
+        ("--kubelet-config", "kind: Pod", "Pass a valid KubeletConfiguration"),
         ("--kubelet-config", "a: 1\na: 2", "line 2"),
         ("--kubelet-config", "\n\tx", "line 2"),
         ("--kubelet-config", "- 1", "neither an object"),

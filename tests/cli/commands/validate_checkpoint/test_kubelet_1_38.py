@@ -74,7 +74,7 @@ def test_drift_gate_on_an_unverified_version_states_the_assumption(
 
     assert status == 0
     assert "KEP-6232 proposes. Releases up to 1.38 reject" in output
-    assert ("newer than any verified" if version else "--kubelet-version") in output
+    assert ("newer than the versions" if version else "--kubelet-version") in output
 
 
 @pytest.mark.parametrize("options", [{}, OPTION])

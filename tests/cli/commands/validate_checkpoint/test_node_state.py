@@ -40,8 +40,8 @@ RUNNING_PODS = CASES / "validate-checkpoint/static-switch-with-running-pods/node
         ({}, "x", "corrupted"),
         ({"cpuManagerPolicy": "none"}, "0-5", "cpuManagerPolicy is now none"),
         ({"reservedSystemCPUs": "0,7"}, "0-5", "assigns CPUs 7"),
-        ({"cpuManagerPolicy": "Static"}, "0-5", "must be none or static"),
-        (STRICT | {"cpuManagerPolicy": "none"}, "1-5", "requires cpuManagerPolicy static"),
+        ({"cpuManagerPolicy": "Static"}, "0-5", "cpuManagerPolicy must be"),
+        (STRICT | {"cpuManagerPolicy": "none"}, "1-5", "only if cpuManagerPolicy is static"),
         (STRICT, "1-5", None),
         (STRICT, "0-5", "but CPUs 1-7"),
         (STRICT | {"reservedSystemCPUs": "", "kubeReserved": {"cpu": "1500m"}}, "1-3,5", None),
@@ -138,14 +138,14 @@ def test_cpu_state_advice_drains_first_and_fixes_the_node(tmp_path: Path) -> Non
 @pytest.mark.parametrize(
     ("case", "fields", "side_effect"),
     [
-        ("many-numa-nodes", {}, "admission can be slow"),
+        ("many-numa-nodes", {}, "admission might become slow"),
         (
             "many-numa-nodes",
             {"topologyManagerPolicyOptions": {"max-allowable-numa-nodes": "4"}},
             "slow",
         ),
         ("admission", {"systemReserved": {"memory": "2Gi"}}, "drain will evict"),
-        ("admission", {"memoryManagerPolicy": "none"}, "no longer pinned"),
+        ("admission", {"memoryManagerPolicy": "none"}, "no longer be pinned"),
         ("admission", {"systemReserved": {"memroy": "1Gi"}}, "allocatable"),
     ],
 )

@@ -301,7 +301,7 @@ def test_newer_version_gets_the_newest_rules_and_a_warning() -> None:
     plan = planned(ON, minor_version=99)
 
     assert plan.cgroups == planned(ON, minor_version=38).cgroups
-    assert "newer than any verified version" in plan.config.notes[0].message
+    assert "newer than the versions" in plan.config.notes[0].message
 
 
 def test_finding_names_its_container_and_sizes() -> None:
