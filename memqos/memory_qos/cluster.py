@@ -198,7 +198,7 @@ class ClusterStatus:
     """The result of `cluster_status`.
 
     Attributes:
-        report: The verdict for the cluster, with the example of each group in `findings`.
+        report: The result for the cluster, with the example of each group in `findings`.
         nodes: The status of each Linux node, sorted by name.
         findings: The grouped findings, sorted by severity and then by workload.
         differences: The current settings that differ between nodes.
@@ -331,7 +331,7 @@ def cluster_status(
         findings=[group.example for group in groups],
         skipped=[check for result in results for check in result.report.skipped],
         notes=notes,
-        unchecked=_group_unchecked(results) if results else [Note("there is no Linux node")],
+        unchecked=_group_unchecked(results) if results else [Note("none of the nodes runs Linux")],
         suppressed=tuple(item for result in results for item in result.report.suppressed),
     )
     return ClusterStatus(
@@ -591,7 +591,9 @@ def _differences(results: Iterable[NodeStatus]) -> tuple[SettingDifference, ...]
 
 
 def _assumptions(results: Sequence[NodeStatus], proposal: Proposal | None) -> tuple[str, ...]:
-    assumptions = ["values are calculated for cgroup v2 and 4Ki pages, not read from nodes"]
+    assumptions = [
+        "the cgroup values are calculated for cgroup v2 and 4Ki pages, not read from the nodes"
+    ]
     versions = {result.node.minor_version for result in results}
     versions.add(proposal.minor_version if proposal else None)
     warnings = map(kubelet_warning, sorted(filter(None, versions)))
@@ -600,13 +602,14 @@ def _assumptions(results: Sequence[NodeStatus], proposal: Proposal | None) -> tu
         return tuple(assumptions)
     if proposal.patch:
         assumptions.append(
-            "the proposal is merged into each node's configuration; omitted fields keep their "
-            "values, and null removes a field"
+            "the proposed file is merged into each node's configuration, so omitted fields keep "
+            "their values, and null removes a field"
         )
     is_ambiguous = any(node.settings and node.settings.factor_is_old_default for node in results)
     if is_ambiguous and proposal.minor_version and "memoryThrottlingFactor" not in proposal.patch:
         assumptions.append(
             "a memoryThrottlingFactor of 0.9 is assumed to be the old default, and kubelet "
-            "1.37 has no default; to keep throttling, set the factor in the proposal"
+            "1.37 has no default. To keep throttling, set memoryThrottlingFactor in the proposed "
+            "configuration"
         )
     return tuple(assumptions)

@@ -14,6 +14,7 @@ from memqos_cli.output.memory_qos.cluster import STATUS_HINTS, status_screen
 from memqos_cli.output.model import Output
 from memqos_cli.output.report import report_text
 from tests.support.cluster import TIERED, pod_object
+from tests.support.frame import EXIT_CODES, check_frame
 from tests.support.program import CommandResult
 
 
@@ -34,11 +35,33 @@ def node_json(status: ClusterStatus) -> Any:
     return CommandResult(0, json.dumps(status.to_dict()), "").json["nodes"][0]
 
 
-def status_text(status: ClusterStatus) -> str:
+def status_text(status: ClusterStatus, *fail_on: str) -> str:
     """Return the text output, without line breaks or alignment."""
-    output = Output(format="text", command="status")
+    output = Output(format="text", command="status", fail_on=fail_on)
     text = report_text(status.report, output, status_screen(status, output), STATUS_HINTS)
+    check_frame(CommandResult(EXIT_CODES[status.report.status(fail_on)], text, ""))
     return " ".join(text.split())
+
+
+@pytest.mark.parametrize(
+    ("nodes", "fail_on", "start"),
+    [
+        ("a", "error", "WARNING: Deployment shop/web can"),
+        ("b", "error", "OK: memqos found no errors on 1 node"),
+        ("abc", "warning", "FAIL: The checks failed on 1 of 3 nodes"),
+        ("abc", "error", "UNKNOWN: memqos could not finish checking 1 of 3 nodes"),
+        ("", "error", "UNKNOWN: memqos found no node"),
+    ],
+)
+def test_headline_names_the_workload_or_counts_the_nodes(
+    nodes: str, fail_on: str, start: str
+) -> None:
+    pods = [pod_object("shop/web-x", "a", "1Gi", "1Gi", "web")]
+    configz = dict.fromkeys("ab", CONFIGZ)
+
+    status = cluster_status([evolve(NODE, name=name) for name in nodes], configz, pods)
+
+    assert status_text(status, fail_on).startswith(start)
 
 
 @pytest.mark.parametrize(
@@ -211,6 +234,7 @@ def test_rejected_proposal_fails_at_any_threshold() -> None:
     status = evaluate(TIERED, proposal=Proposal(patch={"memoryThrottlingFactor": 2}))
 
     assert (status.report.status(), status.nodes[0].proposed) == (Status.FAIL, None)
+    assert status_text(status).startswith("FAIL: kubelet will not start on 1 of 1 node")
 
 
 def test_check_that_needs_the_nodes_files_is_listed_as_skipped() -> None:

@@ -87,7 +87,7 @@ def test_repeated_options_are_all_forwarded() -> None:
         ("measure-events none.tar.gz none.tar.gz", 3, "none.tar.gz: No such file"),
         ("stauts", 2, "did you mean status?"),
         ("status -n shop", 2, "status does not take --namespace"),
-        ("status", 3, "kubectl: not found on PATH"),
+        ("status", 3, "kubectl: the program was not found on PATH"),
     ],
 )
 def test_error_is_one_line(plugin: Plugin, arguments: str, code: int, message: str) -> None:

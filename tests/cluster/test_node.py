@@ -144,7 +144,7 @@ def test_recording_of_the_node_can_be_replayed(node: GuestNode) -> None:
     recording = run_on_node(node, f"{record} &>log & {stop}; cat storm.jsonl")
 
     assert "kubepods/burstable" in json.loads(recording.splitlines()[0])["tree"]
-    assert "no-fire" in memqos("replay-oom", "-", stdin=recording.encode()).out
+    assert "did not fire" in memqos("replay-oom", "-", stdin=recording.encode()).out
 
 
 def test_downloaded_kubelet_configuration_can_be_planned(

@@ -175,7 +175,9 @@ def test_status_times_out_on_a_hanging_kubelet(cluster: ControlPlane) -> None:
     (node,) = plugin(cluster, "status -l pool=batch --timeout 500ms -o json").json["nodes"]
 
     assert node["status"] == "UNKNOWN"
-    assert [note["message"] for note in node["notes"]] == ["configz: timed out after 0.5s"]
+    assert [note["message"] for note in node["notes"]] == [
+        "configz: the request timed out after 0.5s"
+    ]
 
 
 @pytest.mark.parametrize(

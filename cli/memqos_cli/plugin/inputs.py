@@ -51,7 +51,7 @@ def fetch_inputs(
 
     Raises:
         HostIOError: A required input cannot be read.
-        click.UsageError: the node or the image is not specified.
+        click.UsageError: The node or the image is not specified.
     """
     inputs = COMMAND_INPUTS[command]
     image = _image(command, arguments)
@@ -95,13 +95,13 @@ def fetch_inputs(
         options += [inputs.snapshot, "-"]
     else:
         pods = _pods_on_node(kubectl, name)
-        note(f"totals for {name} include {counted(len(pods), 'pod')} in all namespaces")
+        note(f"the totals for {name} include {counted(len(pods), 'pod')} from all namespaces")
         hidden = []
     if command == "plan-cgroups":
         hidden = _unselected(kubectl, arguments, name, pods)
         options.append("--allow-empty")
     elif arguments.forward(SELECTORS):
-        note(f"{command} covers all pods on {name}; selectors are used only to find the node")
+        note(f"{command} covers all pods on {name}, and uses the selectors only to find the node")
     options += save(inputs.pods, "pods", _pod_list(pods))
     return options, Source.from_cluster(hidden, notes)
 
@@ -137,11 +137,15 @@ def _require_facts(node: NodeFacts, inputs: CommandInputs) -> None:
     """Reject a Node that lacks a fact, because the command would assume a default for it."""
     source = f"node {node.name}"
     if node.system == "windows":
-        raise HostIOError(source, "runs Windows; select a Linux node with --node")
+        raise HostIOError(source, "the node runs Windows; select a Linux node with --node")
     if (inputs.node or inputs.version) and node.minor_version is None:
-        raise HostIOError(source, "reports no valid kubelet version; check that kubelet runs")
+        raise HostIOError(
+            source, "the node reports no valid kubelet version; check that kubelet is running"
+        )
     if inputs.node and node.capacity_bytes is None:
-        raise HostIOError(source, "reports no memory capacity; check that kubelet runs")
+        raise HostIOError(
+            source, "the node reports no memory capacity; check that kubelet is running"
+        )
 
 
 def _get_configz(kubectl: Kubectl, node: NodeFacts) -> ConfigFragment:
@@ -153,8 +157,8 @@ def _get_configz(kubectl: Kubectl, node: NodeFacts) -> ConfigFragment:
     except (MemqosError, ValueError) as error:
         raise HostIOError(
             f"node {node.name}",
-            f"cannot read the running kubelet configuration: {error}; check that kubelet runs "
-            "and that you can get nodes/proxy",
+            f"cannot read the running kubelet configuration: {error}. Check that kubelet is "
+            "running, and that you have permission to get nodes/proxy",
         ) from None
 
 
@@ -197,7 +201,7 @@ def _read_node(
     timeout = arguments.pod_running_timeout
     # The cgroup commands work without a checkpoint, and the others without cgroups.
     snapshot_option = "--allow-incomplete" if inputs.reads_cgroups else "--no-cgroups"
-    start_stage("Running the reader pod", waits=True)
+    start_stage("Reading the node's files", waits=True)
     with reader_pod(kubectl, node, image, [snapshot_option], note) as reader:
         try:
             reader.wait_until_running(timeout)

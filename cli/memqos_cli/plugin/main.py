@@ -41,14 +41,16 @@ _NODE_ONLY_COMMANDS: Final = (
 )
 _OPTIONS_HELP: Final = """\
 Plugin options:
-  --node NAME    The node to inspect. Optional if the selected pods share one.
-  -n, -A, -l     Select pods, as in kubectl get. Node totals include all pods.
+  --node NAME    The node to inspect. You can omit this option if all selected
+                 pods run on the same node.
+  -n, -A, -l     Select pods, as in kubectl get. The totals for a node always
+                 include all of its pods.
   --image IMAGE  Read the node's files with a temporary privileged pod that
                  runs this memqos image. -n sets the namespace of that pod.
   --pod-running-timeout DURATION
                  How long to wait for that pod to start.  [default: 2m]
   --context, --kubeconfig, --as, ...
-                 Passed to kubectl.
+                 The plugin passes these connection options to kubectl.
 """
 _HELP: Final = """\
 Usage: kubectl memqos COMMAND [OPTIONS]
@@ -63,7 +65,7 @@ Usage: kubectl memqos COMMAND [OPTIONS]
 Commands:
   status                 Show memory settings and findings for every node.
 {commands}
-  Commands that read only files, such as explain-oom, also work.
+  Commands that read only local files, such as explain-oom, also work.
 
 {options}"""
 

@@ -47,11 +47,19 @@ _CONCURRENCY: Final = 16
 @file_option(
     "--diff",
     help="Preview the effect of merging this file into each node's kubelet configuration. "
-    "Omitted fields keep their current values (plan-cgroups resets them). Set a field "
-    "to null to remove it.",
+    "Unlike in plan-cgroups, fields that the file omits keep their current values. To remove "
+    "a field, set it to null.",
 )
-@click.option("--diff-version", type=KubeletVersion(), help="Preview this kubelet version.")
-@click.option("--no-ignores", is_flag=True, help="Disable the memqos/ignore annotations.")
+@click.option(
+    "--diff-version",
+    type=KubeletVersion(),
+    help="Preview the effect of changing to this kubelet version.",
+)
+@click.option(
+    "--no-ignores",
+    is_flag=True,
+    help="Also report the findings that memqos/ignore annotations suppress.",
+)
 @duration_option(
     "--timeout",
     "timeout_ns",
@@ -75,10 +83,15 @@ def command(
 ) -> None:
     """Show memory settings and findings for every node.
 
-    Reads nodes, pods and each kubelet's running configuration. Nothing needs to be installed in
-    the cluster. A preview also reads each container's memory usage, and reports those that
-    would stall. Accepts kubectl's connection options, such as --context. Exits 1 if a finding
-    matches --fail-on. Otherwise, exits 3 if a node is UNKNOWN.
+    This command reads the nodes, the pods and each kubelet's running configuration. You do not
+    need to install anything in the cluster. It accepts kubectl's connection options, such as
+    --context.
+
+    With --diff or --diff-version, it also reads each container's memory usage, and reports the
+    containers that would stall after the change.
+
+    The exit code is 1 if a finding matches --fail-on. Otherwise, it is 3 if memqos could not
+    check a node.
 
     \b
     Examples:

@@ -107,7 +107,11 @@ class APIClient:
                 time.sleep(1)
                 status, body = self._request(path, deadline, max_bytes)
         except (OSError, HTTPException) as error:
-            reason = f"timed out after {timeout:g}s" if time.monotonic() >= deadline else error
+            reason = (
+                f"the request timed out after {timeout:g}s"
+                if time.monotonic() >= deadline
+                else error
+            )
             raise HostIOError(action, str(reason)) from None
         if status != HTTPStatus.OK:
             raise HostIOError(action, _error_message(status, body))
@@ -139,7 +143,9 @@ def in_cluster_client() -> APIClient:
     """
     host = os.environ.get("KUBERNETES_SERVICE_HOST")
     if not host:
-        raise HostIOError("KUBERNETES_SERVICE_HOST", "not set; memqos is not running in a pod")
+        raise HostIOError(
+            "KUBERNETES_SERVICE_HOST", "the variable is not set, so memqos is not running in a pod"
+        )
     port = parse_int(os.environ.get("KUBERNETES_SERVICE_PORT", "443"))
     try:
         token = Path(_SERVICE_ACCOUNT, "token").read_text(encoding="ascii").strip()

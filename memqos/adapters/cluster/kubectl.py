@@ -69,9 +69,9 @@ class Kubectl:
                 **process_options,
             )
         except FileNotFoundError:
-            raise HostIOError("kubectl", "not found on PATH") from None
+            raise HostIOError("kubectl", "the program was not found on PATH") from None
         except subprocess.TimeoutExpired:
-            message = f"timed out after {timeout}s"
+            message = f"the command timed out after {timeout}s"
             raise HostIOError(f"kubectl {arguments[0]}", message) from None
 
 

@@ -55,8 +55,12 @@ class ReaderPod:
                 break
             time.sleep(1)
         if status.get("containerStatuses"):
-            raise PodStartTimeoutError(f"pod {self.name}", f"still starting after {timeout:g}s")
-        reason = f"no response from kubelet in {timeout:g}s; check that kubelet is running"
+            raise PodStartTimeoutError(
+                f"pod {self.name}", f"the pod is still starting after {timeout:g}s"
+            )
+        reason = (
+            f"there was no response from kubelet in {timeout:g}s; check that kubelet is running"
+        )
         raise HostIOError(f"pod {self.name}", reason)
 
     def read_snapshot(self) -> bytes:
@@ -65,7 +69,7 @@ class ReaderPod:
         archive = result.stdout
         # kubectl attach does not return the container's exit status.
         if len(archive) % tarfile.RECORDSIZE or not archive.endswith(_END_OF_ARCHIVE):
-            reason = f"did not send a complete snapshot: {last_line(result.stderr)}"
+            reason = f"the pod did not send a complete snapshot: {last_line(result.stderr)}"
             raise HostIOError(f"pod {self.name}", reason)
         return archive
 
@@ -113,7 +117,7 @@ def reader_pod(
             delete = ("delete", "pod", name, "--now", "--wait=false", "--ignore-not-found")
             _run_to_completion(kubectl, delete)
         except HostIOError as error:
-            warn(f"could not delete the privileged pod {name}; delete it manually: {error}")
+            warn(f"could not delete the privileged pod {name} ({error}); delete it manually")
 
 
 def remove_pod(snapshot: bytes, uid: str) -> bytes:
@@ -161,7 +165,7 @@ def _require_permissions(kubectl: Kubectl) -> None:
             missing.append(f"{verb} pods/{subresource}".rstrip("/"))
     if missing:
         raise HostIOError(
-            "reader pod",
+            "cannot start a pod to read the node",
             f"you cannot {', '.join(missing)} in this namespace; use a namespace where you have "
             "the memqos-node-reader role",
         )

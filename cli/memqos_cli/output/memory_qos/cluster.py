@@ -8,6 +8,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from typing import Final
 
+from attrs import evolve
+
 from memqos._util import counted
 from memqos.advice import MissingInput
 from memqos.findings import Finding, Severity, Status
@@ -21,7 +23,7 @@ from memqos.memory_qos.cluster import (
 from memqos.memory_qos.updates import When
 from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN
 from memqos_cli.output.memory_qos.preview import behavior_text, upgrade_text, usage_text
-from memqos_cli.output.model import Output, Screen, describe
+from memqos_cli.output.model import Output, Screen, describe, workload_name
 from memqos_cli.output.screen import paragraph, sections
 from memqos_cli.output.terminal import table
 
@@ -29,13 +31,13 @@ from memqos_cli.output.terminal import table
 _COLUMNS: Final = ("NODE", "KUBELET", "KERNEL", "FACTOR", "POLICY", "MANAGER", "PROTECTED")
 _WIDE_COLUMNS: Final = ("PODS", "MIN", "LOW", "ALLOCATABLE", "SWAP", "RUNTIME", "STATUS")
 STATUS_HINTS: Final = {
-    **dict.fromkeys(MissingInput, "Needs the node's files; run validate-checkpoint on the node."),
+    **dict.fromkeys(MissingInput, "Run 'memqos validate-checkpoint' on the node."),
     MissingInput.KERNEL_VERSION: "Needs status.nodeInfo.kernelVersion in the Node object.",
     MissingInput.SWAP_CAPACITY: "Needs status.nodeInfo.swap in the Node object.",
-    MissingInput.CONTAINER_USAGE: "kubelet reports no usage for some containers.",
-    MissingInput.VALID_KUBELET_CONFIG: "Correct the proposed configuration, and run again.",
+    MissingInput.CONTAINER_USAGE: "kubelet reports no memory usage for some containers.",
+    MissingInput.USAGE: "Needs the memory usage from kubelet's Summary API.",
+    MissingInput.VALID_KUBELET_CONFIG: "Correct the proposed configuration first.",
 }
-_COUNTED_AS: Final = {Status.OK: "passed", Status.FAIL: "failed", Status.UNKNOWN: "unknown"}
 
 
 def status_screen(status: ClusterStatus, output: Output) -> Screen:
@@ -45,21 +47,23 @@ def status_screen(status: ClusterStatus, output: Output) -> Screen:
     verdicts = [node.report.status(output.fail_on) for node in status.nodes]
     rows = [_row(node, verdict, wide=wide) for node, verdict in zip(status.nodes, verdicts)]
     changes = [node.proposed for node in status.nodes if node.proposed]
+    groups = {id(group.example): group for group in status.findings}
     body = sections(
         _behaviors(status),
-        table(header, rows),
-        "".join(paragraph(text, hanging=2) for text in _legend(status)),
+        ("Current settings:\n" if status.proposal else "") + table(header, rows),
         _proposal_table(status, wide=wide) if status.proposal else "",
+        "".join(paragraph(text, hanging=2) for text in _legend(status)),
         usage_text([change.usage for change in changes if change.usage], status.suggested_factor),
         _differences(status, wide=wide),
     )
     return Screen(
-        headline=_headline(status, verdicts) if rows else None,
+        headline=_headline(status, verdicts),
+        name_subject=partial(_workload_name, groups),
         body=body if rows else "",
         findings=[group.example for group in status.findings],
         always_shown=ALWAYS_SHOWN,
-        describe=partial(_describe, {id(group.example): group for group in status.findings}),
-        scope=f"{counted(sum(node.pods or 0 for node in status.nodes), 'pod')} checked",
+        describe=partial(_describe, groups),
+        scope=_scope(status),
     )
 
 
@@ -78,10 +82,23 @@ def _behaviors(status: ClusterStatus) -> str:
 
 
 def _headline(status: ClusterStatus, verdicts: Sequence[Status]) -> str:
-    counts = Counter(verdicts)
-    parts = [f"{counts[each]} {word}" for each, word in _COUNTED_AS.items() if counts[each]]
-    scope = " with the proposed change" if status.proposal else ""
-    return f"{counted(len(verdicts), 'node')}{scope}: {', '.join(parts)}"
+    if not verdicts:
+        return "memqos found no node that it can check."
+    nodes = counted(len(verdicts), "node")
+    change = " with the proposed change" if status.proposal else ""
+    reports = (node.report for node in status.nodes)
+    if stopped := sum(any(item.prevents_startup for item in each.findings) for each in reports):
+        return f"kubelet will not start on {stopped:,} of {nodes}{change}."
+    if failed := verdicts.count(Status.FAIL):
+        return f"The checks failed on {failed:,} of {nodes}{change}."
+    if unknown := verdicts.count(Status.UNKNOWN):
+        return f"memqos could not finish checking {unknown:,} of {nodes}."
+    return f"memqos found no errors on {nodes}{change}."
+
+
+def _scope(status: ClusterStatus) -> str:
+    pods = [node.pods for node in status.nodes if node.pods is not None]
+    return f"{counted(sum(pods), 'pod')} on {counted(len(pods), 'node')}" if pods else ""
 
 
 def _row(status: NodeStatus, verdict: Status, *, wide: bool) -> list[str]:
@@ -128,26 +145,46 @@ def _findings_cell(status: NodeStatus, verdict: Status) -> str:
     for severity in (Severity.ERROR, Severity.WARNING):
         if counts[severity]:
             return counted(counts[severity], severity)
-    return f"{counts[Severity.INFO]} info" if verdict is Status.FAIL else "none"
+    return f"{counts[Severity.INFO]} informational" if verdict is Status.FAIL else "none"
 
 
 def _legend(status: ClusterStatus) -> Iterator[str]:
     states = [state for node in status.nodes for state in (node, node.proposed) if state]
     settings = [state.settings for state in states if state.settings]
     policies = {each.memory_reservation_policy for each in settings}
+    if settings:
+        yield (
+            "FACTOR is memoryThrottlingFactor, POLICY is memoryReservationPolicy, and MANAGER is "
+            "memoryManagerPolicy. PROTECTED is the share of allocatable memory that the pods' "
+            "memory.min and memory.low protect from reclaim."
+        )
     if any(each.factor_is_old_default for each in settings):
-        yield "*: 0.9 was the default before 1.37, so it might not have been set explicitly."
+        yield (
+            "A * means that kubelet reports a factor of 0.9. That was the default before 1.37, "
+            "so it might not have been set explicitly."
+        )
     if any(
         each.memory_throttling_factor is None and each.memory_reservation_policy == "None"
         for each in settings
     ):
-        yield "With FACTOR off and POLICY None, Memory QoS is inactive even if its gate is on."
+        yield (
+            "If FACTOR is off and POLICY is None, Memory QoS is inactive, even if the MemoryQoS "
+            "feature gate is enabled."
+        )
     if "TieredReservation" in policies:
-        yield "Tiered: TieredReservation protects requests with memory.min and memory.low."
+        yield "The TieredReservation policy protects requests with memory.min and memory.low."
     if "Legacy" in policies:
-        yield "Legacy: Before 1.36, Memory QoS protects all requests with memory.min."
+        yield "Legacy is Memory QoS before 1.36, which protects all requests with memory.min."
     if any(each.memory_manager_policy == "Static" for each in settings):
-        yield "Static: kubelet may fail to start after a reboot. Run doctor."
+        yield (
+            "If MANAGER is Static, kubelet might fail to start after a reboot. To check, run "
+            "'memqos doctor' on the node."
+        )
+    if any(node.proposed and node.proposed.changed_values for node in status.nodes):
+        yield (
+            "CHANGED VALUES counts cgroup files. Restarting kubelet does not update those that "
+            "are marked as delayed."
+        )
 
 
 def _proposal_table(status: ClusterStatus, *, wide: bool) -> str:
@@ -162,7 +199,13 @@ def _proposal_table(status: ClusterStatus, *, wide: bool) -> str:
             cells = [*["-"] * 5, "will not start" if node.report.is_conclusive else Status.UNKNOWN]
         rows.append([node.node.name or "", *cells])
     header = [*(column for column in _COLUMNS if column != "KERNEL"), "CHANGED VALUES"]
-    return f"With the proposed change (all findings refer to this state):\n{table(header, rows)}"
+    return f"With the proposed change, which all findings assume:\n{table(header, rows)}"
+
+
+def _workload_name(groups: Mapping[int, FindingGroup], finding: Finding) -> str | None:
+    """Name the workload instead of the pod that serves as the example of its group."""
+    group = groups.get(id(finding))
+    return workload_name(evolve(finding, pod=group.workload) if group else finding)
 
 
 def _describe(groups: Mapping[int, FindingGroup], finding: Finding) -> tuple[str, str]:
@@ -187,5 +230,5 @@ def _differences(status: ClusterStatus, *, wide: bool) -> str:
     rows = [
         (item.setting, item.common, item.value, join(item.nodes)) for item in status.differences
     ]
-    header = ("SETTING", "MOST COMMON", "VALUE", "NODES")
+    header = ("SETTING", "MOST COMMON", "OTHER VALUE", "NODES")
     return f"Nodes that differ from the rest:\n{table(header, rows)}"
