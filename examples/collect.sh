@@ -64,7 +64,7 @@ cd "${ROOT:-/}" || exit 3
 for parent in "${TMPDIR:-/run}" /run /dev/shm /tmp; do
     work=$(mktemp -d "$parent/memqos-collect.XXXXXX" 2>/dev/null) && break
 done
-[ -n "$work" ] || fail 3 "no writable directory; set TMPDIR"
+[ -n "$work" ] || fail 3 "there is no writable temporary directory; set TMPDIR"
 trap 'rm -rf "$work"' EXIT
 trap 'exit 130' HUP INT PIPE TERM
 mkdir -p "$work/memqos" "$work/proc/self" "$work/sys/kernel/mm"

@@ -1,6 +1,6 @@
 """Read the data files that ship with memqos.
 
-These are the JSON Schemas, and the help text for each verdict, reason and finding code.
+These are the JSON Schemas, and the help text for each result, reason and finding code.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _LINK = re.compile(r"<(https?://[^>]+)>")
 
 @frozen(kw_only=True)
 class CodeText:
-    """The explanation of one verdict, reason or finding code.
+    """The explanation of one result, reason or finding code.
 
     Attributes:
         code: The code, as it appears in the output.

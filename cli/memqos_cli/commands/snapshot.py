@@ -37,7 +37,7 @@ from memqos_cli.output.terminal import note, note_replaced, printable, write_byt
 @click.option(
     "--cgroups/--no-cgroups",
     default=True,
-    help="Include the cgroup tree; validate-checkpoint does not need it.",
+    help="Include the cgroup tree. You can omit it if you need only validate-checkpoint.",
 )
 @file_option(
     "--iomem",
@@ -65,7 +65,8 @@ def command(
     writes an archive to standard output. Any other name creates a directory.
 
     Snapshots contain pod names and the kubelet settings that memqos uses, but no command lines,
-    environment variables or logs. If a required file is missing, exits 3 and saves nothing.
+    environment variables or logs. If a required file is missing, the command saves nothing and
+    exits with code 3.
 
     \b
     Examples:
@@ -94,7 +95,7 @@ def command(
     note_replaced(target)
     with exit_on_signals():
         save_snapshot(snapshot, target)
-    slash = "/" if Path(target).is_dir() else ""  # show that "node.zip" is a directory
-    headline = f"saved {counted(len(snapshot.files), 'file')} to {printable(target)}{slash}"
-    screen = Screen(headline=headline, has_summary=False)
+    kind = "directory" if Path(target).is_dir() else "archive"  # "node.zip" is a directory.
+    saved = f"memqos saved {counted(len(snapshot.files), 'file')} to the {kind}"
+    screen = Screen(headline=[f"{saved} {printable(target)}.", f"{saved}."], has_summary=False)
     finish(SavedSnapshot(snapshot, target), output, lambda: screen)

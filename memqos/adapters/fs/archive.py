@@ -173,7 +173,7 @@ class Archive(Host):
         self._entries: dict[str, _Entry] = {"": None}
         self._limits = ArchiveLimits()
         self._paths_read: dict[str, set[str]] = defaultdict(set)  # by the entry they lead to
-        problem = "neither a directory nor a tar archive"
+        problem = "this is neither a directory nor a tar archive"
         try:
             with ExitStack() as stack:
                 file = _ForwardReader(_open_decompressed(root, stack))
@@ -185,7 +185,9 @@ class Archive(Host):
             self._link_top_directory()
         except TooLargeError as error:
             advice = "extract it and pass the directory"
-            raise HostIOError(self.root, f"too large for a snapshot: {error}; {advice}") from None
+            raise HostIOError(
+                self.root, f"the archive is too large for a snapshot ({error}); {advice}"
+            ) from None
         except ImportError as error:
             raise HostIOError(
                 root, f"this Python build cannot decompress the file: {error}"
@@ -194,7 +196,7 @@ class Archive(Host):
             if isinstance(error, OSError) and error.errno is not None:
                 raise host_io_error(root, error) from error
             if str(error) == "empty file":  # tarfile's message
-                problem = "the file is empty: nothing was collected"
+                problem = "the file is empty, so nothing was collected"
             raise HostIOError(root, problem) from None
 
     def _read(self, tar: tarfile.TarFile, file: _ForwardReader) -> None:
@@ -261,7 +263,7 @@ class Archive(Host):
         if not isinstance(entry, bytes):
             raise HostIOError(self.display(path), "is a directory", errno.EISDIR)
         if len(entry) > limit:
-            raise HostIOError(self.display(path), f"larger than {limit} bytes")
+            raise HostIOError(self.display(path), f"the file is larger than {limit} bytes")
         self._count_copy(path, name, [entry])
         return entry
 
@@ -288,7 +290,9 @@ class Archive(Host):
                 for content in contents:
                     self._limits.add_entry(path, content)
             except TooLargeError as error:
-                message = f"too large for a snapshot: its links expand to {error}"
+                message = (
+                    f"the archive is too large for a snapshot, because its links expand to {error}"
+                )
                 raise InputError(f"{message}; take a new snapshot", source=self.root) from None
         paths.add(path)
 
@@ -378,7 +382,7 @@ class Listing(Archive):
             for name, content in parse_listing(text).items():
                 self._add(_normalize(f"{MOUNT}/{name}"), content.encode())
         except TooLargeError as error:
-            raise HostIOError(root, f"too large for a snapshot: {error}") from None
+            raise HostIOError(root, f"the listing is too large for a snapshot ({error})") from None
 
 
 def _entry(tar: tarfile.TarFile, member: tarfile.TarInfo) -> _Entry:
@@ -389,9 +393,9 @@ def _entry(tar: tarfile.TarFile, member: tarfile.TarInfo) -> _Entry:
     if member.isdir():
         return None
     if not member.isreg():
-        return _Unreadable("is not a regular file")
+        return _Unreadable("this is not a regular file")
     if member.size > MAX_INPUT_BYTES:
-        return _Unreadable(f"larger than {MAX_INPUT_BYTES} bytes")
+        return _Unreadable(f"the file is larger than {MAX_INPUT_BYTES} bytes")
     content = tar.extractfile(member)
     return content.read() if content else b""
 

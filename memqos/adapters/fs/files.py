@@ -28,7 +28,7 @@ MAX_LOG_BYTES = 256 * 1024 * 1024
 #: The start of a file, which is enough to recognize it.
 HEAD_BYTES = 1024 * 1024
 _MAX_LOG_LINES = 2_000_000
-_IS_LINK = "is a symbolic link; pass the file that it points to"
+_IS_LINK = "this is a symbolic link; pass the file that it points to"
 _UTF16 = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 
 
@@ -74,7 +74,9 @@ def decode_log(data: bytes, name: str) -> str:
         HostIOError: The log has too many lines to hold in memory.
     """
     if data.count(b"\n") > _MAX_LOG_LINES:
-        raise HostIOError(name, f"log has more than {_MAX_LOG_LINES} lines; shorten it with tail")
+        raise HostIOError(
+            name, f"the log has more than {_MAX_LOG_LINES} lines; shorten it with tail"
+        )
     return indent_binary_fields(data).decode("utf-8", "replace")
 
 
@@ -86,7 +88,7 @@ def _read_named(name: str, limit: int) -> bytes:
     except OSError as error:
         raise host_io_error("standard input", error) from error
     if len(data) > limit:
-        raise HostIOError("standard input", f"larger than {limit} bytes")
+        raise HostIOError("standard input", f"the input is larger than {limit} bytes")
     return data
 
 
@@ -97,7 +99,7 @@ def standard_input() -> BinaryIO:
         HostIOError: Standard input is closed.
     """
     if sys.stdin is None:
-        raise HostIOError("standard input", "is closed")
+        raise HostIOError("standard input", "the stream is closed")
     with suppress(OSError):  # a replaced sys.stdin may have no descriptor
         os.set_blocking(sys.stdin.fileno(), True)
     return io.BufferedReader(_CopyingReader(sys.stdin.buffer, standard_input_head()))
@@ -184,7 +186,7 @@ def _read(descriptor: int, path: str, limit: int) -> bytes:
             chunks.append(chunk)
             size += len(chunk)
             if size > limit:
-                raise HostIOError(path, f"larger than {limit} bytes")
+                raise HostIOError(path, f"the file is larger than {limit} bytes")
         return b"".join(chunks)
     except OSError as error:
         raise host_io_error(path, error) from error
@@ -206,7 +208,7 @@ def _open(path: str, *, pipes: bool = False) -> int:
     """Open a regular file. If `pipes` is set, also accept a pipe such as ``<(command)``."""
     if "://" in path:
         raise HostIOError(
-            path, "is a URL; download the file first, or pipe it from curl and pass '-'"
+            path, "this is a URL; download the file first, or pipe it from curl and pass '-'"
         )
     try:
         # Opening a FIFO for reading would wait for a writer.
@@ -228,7 +230,7 @@ def _open(path: str, *, pipes: bool = False) -> int:
         os.close(descriptor)
         if stat.S_ISDIR(mode):
             raise HostIOError(path, "is a directory", errno.EISDIR)
-        raise HostIOError(path, "is not a regular file; to read standard input, pass '-'")
+        raise HostIOError(path, "this is not a regular file; to read standard input, pass '-'")
     return descriptor
 
 
@@ -315,7 +317,7 @@ def open_state_file(path: str, flags: int) -> int:
             if error.errno == errno.ELOOP:
                 raise HostIOError(path, _IS_LINK, error.errno) from None
             if error.errno == errno.ENXIO:  # a FIFO without a reader, or a socket
-                raise HostIOError(path, "is not a regular file") from None
+                raise HostIOError(path, "this is not a regular file") from None
             raise
     try:
         _check_own(path, os.fstat(descriptor))
@@ -350,12 +352,12 @@ def _check_regular(path: str, mode: int) -> None:
     if stat.S_ISLNK(mode):
         raise HostIOError(path, _IS_LINK)
     if not stat.S_ISREG(mode):
-        raise HostIOError(path, "is not a regular file")
+        raise HostIOError(path, "this is not a regular file")
 
 
 def _check_own(path: str, status: os.stat_result) -> None:
     _check_regular(path, status.st_mode)
     if status.st_uid != os.geteuid():
-        raise HostIOError(path, f"belongs to another user, with UID {status.st_uid}")
+        raise HostIOError(path, f"the file belongs to another user, with UID {status.st_uid}")
     if status.st_nlink > 1:
-        raise HostIOError(path, "has multiple hard links; pass a different path")
+        raise HostIOError(path, "the file has multiple hard links; pass a different path")

@@ -108,7 +108,7 @@ class Host:
             HostIOError: The path contains a NUL or too many links.
         """
         if "\0" in self.display(path):  # a path read from a snapshot can contain one
-            raise HostIOError(self.display(path), "path contains a NUL byte")
+            raise HostIOError(self.display(path), "the path contains a NUL byte")
         if self.root == "/":
             return self.display(path)
         # The ancestors resolved so far, each with a trailing slash.

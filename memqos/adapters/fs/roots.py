@@ -61,7 +61,8 @@ def _open_file_root(name: str) -> Host:
         return Archive(name)
     if table and b"MemMax" not in table[0]:
         raise HostIOError(
-            name, "the table lacks MemMax; use the output of 'talosctl cgroups --preset memory'"
+            name,
+            "the table has no MemMax column; use the output of 'talosctl cgroups --preset memory'",
         )
     text = decode_log(read_input(name, limit=MAX_STREAM_BYTES), name)
     listing = Listing(name, table_to_listing(text) if table else text)

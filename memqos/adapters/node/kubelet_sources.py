@@ -159,6 +159,7 @@ def read_node_files(host: Host) -> dict[str, ConfigFragment]:
 def _read_main_file(host: Host, sources: _Sources) -> ConfigFragment | None:
     if sources.file is None:
         return None
+    _require_saved(host, sources.file)
     if sources.found_at == sources.file and not mentions_header(data := host.read(sources.file)):
         # Another distribution can use the same path for a kubeconfig or a file of flags.
         file = parse_file(data, host.display(sources.file))
@@ -167,6 +168,23 @@ def _read_main_file(host: Host, sources: _Sources) -> ConfigFragment | None:
     # k3s and RKE2 copy the file to their drop-ins.
     file = _read_file(host, sources.file, is_drop_in=sources.is_rancher, is_guessed=is_guessed)
     return evolve(file, faults=(*sources.file_faults, *file.faults))
+
+
+def _require_saved(host: Host, file: str) -> None:
+    """Raise HostIOError if a snapshot has a directory in place of a configuration file."""
+    has_records = host.root != "/" and host.exists(os.path.dirname(OVERRIDES_RECORD))
+    if file != KUBELET_CONFIGS[0][0] or not (host.is_archive or has_records):
+        return
+    try:
+        host.read(file)
+    except HostIOError as error:
+        if error.errno != errno.EISDIR:
+            raise
+        message = (
+            "the kubelet configuration is not in this snapshot, because memqos could not read or "
+            "parse it; to see why, run memqos on the node"
+        )
+        raise HostIOError(error.path, message, error.errno) from None
 
 
 def _snapshot_sources(host: Host) -> _Sources:

@@ -247,7 +247,7 @@ def _add_checkpoint(host: Host, snapshot: Snapshot) -> None:
 
 
 def _add_kubelet(host: Host, snapshot: Snapshot) -> None:
-    """Add kubelet's configuration and version, and whether it is re-baselined at boot."""
+    """Add kubelet's configuration and version, and whether memqos-rebaseline.service runs."""
     try:
         overrides = find_overrides(host)
         if overrides is not None:
@@ -487,7 +487,9 @@ def write_archive(
                 tar.members.clear()  # tarfile caches every member
                 limits.check_offset(tar.offset)
     except TooLargeError:
-        raise HostIOError(target, "too large for an archive; save a directory instead") from None
+        raise HostIOError(
+            target, "the snapshot is too large for an archive; save a directory instead"
+        ) from None
 
 
 def _format(entry: tarfile.TarInfo) -> int:

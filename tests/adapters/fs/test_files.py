@@ -26,7 +26,7 @@ def test_read_file_accepts_exactly_the_limit(tmp_path: Path) -> None:
 
     assert read_file(str(path)) == path.read_bytes()
     assert read_file(str(path), limit=6_000_000) == path.read_bytes()
-    with pytest.raises(HostIOError, match=f"{path}: larger than 5999999 bytes"):
+    with pytest.raises(HostIOError, match=f"{path}: the file is larger than 5999999 bytes"):
         read_file(str(path), limit=5_999_999)
 
 

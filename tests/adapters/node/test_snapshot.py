@@ -348,7 +348,8 @@ def test_archive_with_too_many_members_is_rejected(
     with pytest.raises(HostIOError) as caught:
         make_tar(tmp_path / "x.tar", *((f"a/{name}", b"") for name in "bcdef"))
     assert str(caught.value) == (
-        f"{tmp_path}/x.tar: too large for a snapshot: more than 5 files and directories; "
+        f"{tmp_path}/x.tar: the archive is too large for a snapshot "
+        "(more than 5 files and directories); "
         "extract it and pass the directory"
     )
 
@@ -441,9 +442,12 @@ def test_writer_stays_within_the_limits_of_the_reader(
         path.write_bytes(b"old")
         refused = error_message(lambda: save_snapshot(small_files(200), str(path)))
         unread = error_message(lambda: Archive(str(existing)))
-        assert refused in ("", f"{path}: too large for an archive; save a directory instead")
+        assert refused in (
+            "",
+            f"{path}: the snapshot is too large for an archive; save a directory instead",
+        )
         assert unread == "" or unread.startswith(
-            f"{existing}: too large for a snapshot: more than "
+            f"{existing}: the archive is too large for a snapshot (more than "
         )
         assert (path.read_bytes() == b"old") is (refused != "")
         outcomes.append((not refused, not unread))

@@ -406,6 +406,19 @@ def test_malformed_config_is_not_copied(tmp_path: Path) -> None:
     assert b"hunter2" not in (tmp_path / "saved.tar").read_bytes()
 
 
+@pytest.mark.parametrize("target", ["saved", "saved.tar"])
+def test_snapshot_says_why_it_lacks_the_configuration(target: str, tmp_path: Path) -> None:
+    root = tmp_path / "host"
+    shutil.copytree(DRIFTED, root)
+    CHANGES["config-too-deep"](root)
+    memqos("snapshot", "--root", root, "--allow-incomplete", tmp_path / target)
+
+    result = memqos("validate-checkpoint", "--root", tmp_path / target)
+
+    assert result.code == 3
+    assert "config.yaml: the kubelet configuration is not in this snapshot" in result.err
+
+
 ZEROED = b"00000000-00000000 : Kernel code\n"
 
 
@@ -479,14 +492,16 @@ def test_dangling_link_exits_3_on_node_and_snapshot(name: str, tmp_path: Path) -
 def test_invalid_archive_on_stdin_names_stdin_in_the_error() -> None:
     result = memqos("validate-checkpoint", "--root", "-", stdin=b"garbage")
     assert (result.code, result.out) == (3, "")
-    assert result.err == "memqos: standard input: neither a directory nor a tar archive\n"
+    assert result.err == "memqos: standard input: this is neither a directory nor a tar archive\n"
 
 
-def test_unknown_suffix_is_reported_as_a_directory(tmp_path: Path) -> None:
-    target = tmp_path / "node.zip"
-    result = memqos("snapshot", "--root", "examples/kep-6232", target)
-    assert result.out.startswith("OK: saved ")
-    assert result.out.endswith(f" {target}/\n")
+def test_unknown_suffix_is_reported_as_a_directory(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    result = memqos("snapshot", "--root", DRIFTED, "node.zip")
+    assert result.out.startswith("OK: ")
+    assert result.out.endswith(" directory node.zip.\n")
 
 
 def test_piped_snapshot_gives_the_same_drift() -> None:
