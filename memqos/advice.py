@@ -339,7 +339,7 @@ class MissingInput(StrEnum):
 
 
 class MissingInputError(InputError):
-    """Raised when memqos cannot reach a verdict because an input was not provided.
+    """Raised when memqos cannot reach a result because an input was not provided.
 
     Attributes:
         needs: The input to supply.

@@ -42,7 +42,9 @@ def parse_duration(text: str) -> int:
             raise InputError(f"{redact(text)!r} is not a duration, such as 500ms, 10s or 1h30m")
         if unit not in _UNIT_NS:
             problem = f"the unknown unit {redact(unit)!r}" if unit else "no unit"
-            raise InputError(f"{redact(text)!r} has {problem}; units are ns, us, ms, s, m, h")
+            raise InputError(
+                f"{redact(text)!r} has {problem}; the units are ns, us, ms, s, m and h"
+            )
         total += _term_ns(integer, fraction, _UNIT_NS[unit])
         # Like Go, check after each term. The range of int64 is asymmetric.
         if total > _LIMIT or (total == _LIMIT and not negative):

@@ -1,6 +1,6 @@
 """Exceptions for invalid input and failed I/O.
 
-A negative verdict, such as "kubelet will not start", is a return value and never an exception.
+A negative result, such as "kubelet will not start", is a return value and never an exception.
 """
 
 from __future__ import annotations
@@ -94,7 +94,7 @@ class QuantityError(InputError):
 
 
 class UnrenderedError(InputError):
-    """The input is a template or a patch, so it cannot be judged before it is rendered."""
+    """The input is a template or a patch, so it cannot be checked before it is rendered."""
 
 
 class TemplateError(UnrenderedError):
@@ -155,7 +155,7 @@ class WrongFileError(InputError):
     """
 
     def __init__(self, kind: FileKind, *, source: str | None = None) -> None:
-        super().__init__(f"is {kind.value}", source=source)
+        super().__init__(f"this is {kind.value}", source=source)
         self.kind = kind
 
 

@@ -1,4 +1,4 @@
-"""Findings and reports: how every check states its result, and the verdict rule."""
+"""Findings and reports: how every check states its result, and when it fails."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ __all__ = ["Finding", "Location", "Note", "Report", "Rule", "Severity", "Status"
 
 
 class Status(StrEnum):
-    """The verdict of a report.
+    """The overall result of a report.
 
     Attributes:
         OK: The checks ran, and no finding reached the threshold.
@@ -49,7 +49,7 @@ def _require_selector(name: str) -> None:
         return
     if level := nearest(name.lower(), Severity, 0.7):
         raise InputError(f"fail_on: {name!r} is not a severity; did you mean {level}?")
-    hint = did_you_mean(name, sorted(RULES)) or "'memqos explain' lists the codes"
+    hint = did_you_mean(name, sorted(RULES)) or "see the list of finding codes"
     raise InputError(f"fail_on: {name!r} is not a finding code; {hint}")
 
 
@@ -94,16 +94,17 @@ class Finding:
         predicate: The same problem as text that follows the name of the workload or cgroup, such
             as ``is throttled at memory.high``. Defaults to the rule's, unless `summary` is set.
         advice: The fix or workaround. Defaults to the rule's fix.
-        pod: The pod or workload, as ``Kind/namespace/name``. For an amount outside of a workload,
-            its object or else its file. For a target that was not rendered, its path.
-        container: The container's name, or the field that has such an amount.
+        pod: The pod or workload, as ``Kind/namespace/name``. For a request or limit outside of a
+            workload, this is its object or else its file. For a Helm chart or kustomization that
+            was not rendered, this is its path.
+        container: The container's name, or the field that has such a request or limit.
         path: The cgroup's path.
         setting: The configuration field, such as ``memoryThrottlingFactor`` or
             ``featureGates.MemoryQoS``.
         location: The line to edit, if the subject was read from a file.
         evidence: The facts behind the message, by name. Common names are ``file`` (a cgroup
             file), ``expected``, ``actual``, ``ancestor`` (the cgroup that limits protection),
-            ``cleared_by`` (the event that clears a stale value) and ``excerpt`` (quoted input).
+            ``cleared_by`` (the event that clears an old value) and ``excerpt`` (quoted input).
         cause: The origin of the problem, as (cgroup or pod, setting). Findings that have the same
             cause are merged.
         symptoms: The other findings with this cause. They do not count as separate problems.
@@ -187,7 +188,7 @@ class Note:
     Attributes:
         message: The fact, as a lowercase clause without a final period.
         needs: The input that would make the note unnecessary, if there is one.
-        is_essential: Whether the verdict is misleading without the note, so that even quiet
+        is_essential: Whether the result is misleading without the note, so that even quiet
             output must show it.
         is_detail: Whether it is a general fact that needs no action, for verbose output only.
         cause: The fact without the names that differ between nodes or objects, if `message` has
@@ -310,7 +311,7 @@ class Report:
         return tuple(finding for finding in self.findings if finding.matches(selectors))
 
     def status(self, fail_on: Collection[str] = ()) -> Status:
-        """Return the verdict. See `failures` for `fail_on`."""
+        """Return the overall result. See `failures` for `fail_on`."""
         if self.failures(fail_on):
             return Status.FAIL
         return Status.OK if self.is_conclusive else Status.UNKNOWN

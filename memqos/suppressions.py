@@ -117,7 +117,7 @@ def _unused_suppressions(
         ):
             subject = "" if rule.pattern == "*" else f" in {rule.pattern}"
             yield Note(
-                f"the rule for {rule.code}{subject} in {rule.source} matches no finding",
+                f"the ignore rule for {rule.code}{subject} in {rule.source} matches no finding",
                 cause=_UNUSED,
             )
     found = {(finding.pod, finding.code) for finding in findings}
@@ -125,13 +125,15 @@ def _unused_suppressions(
         for rule in rules:
             if rule.code in codes and (pod, rule.code) not in found:
                 yield Note(
-                    f"the annotation for {rule.code} on {pod} matches no finding", cause=_UNUSED
+                    f"the memqos/ignore annotation for {rule.code} on {pod} matches no finding",
+                    cause=_UNUSED,
                 )
     stale = {key[1:] for key in suppressions.baseline} - {_key(item)[1:] for item in findings}
     if stale:
         names = format_names([f"{code} in {pod or 'node'}" for code, pod, *_ in stale])
         yield Note(
-            f"the baseline has {counted(len(stale), 'finding')} no longer reported: {names}",
+            f"the baseline has {counted(len(stale), 'finding')} that memqos no longer reports: "
+            f"{names}",
             cause=_UNUSED,
         )
 
@@ -171,7 +173,8 @@ def suppress_for_pods(
 def _ignored_note(rule: IgnoreRule | None, count: int) -> Note:
     if rule is None:
         return Note(f"ignored {counted(count, 'finding')} listed in the baseline", cause=_IGNORED)
-    return Note(f"ignored {count} {rule.code}: {rule.reason} ({rule.source})", cause=_IGNORED)
+    findings = counted(count, f"{rule.code} finding")
+    return Note(f"ignored {findings} (reason from {rule.source}: {rule.reason})", cause=_IGNORED)
 
 
 def parse_ignore_rules(
@@ -242,7 +245,8 @@ def parse_ignore_annotations(
                     Finding(rule=INVALID_IGNORE, message=message + ending, pod=pod.path)
                 )
             else:
-                notes.append(Note(f"annotation memqos/ignore of {pod.path}: {error.message}"))
+                message = f"in the annotation memqos/ignore of {pod.path}, {error.message}"
+                notes.append(Note(message))
     return rules, Report(findings=findings, notes=notes)
 
 

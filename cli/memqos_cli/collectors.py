@@ -107,7 +107,7 @@ class MetricsCache:
             except Exception as error:  # noqa: BLE001  # even a bug must not stop the other collectors
                 self._latest[name] = _Collection(failures=previous.failures + 1)
                 reason = error_text(error) if isinstance(error, MemqosError) else repr(error)
-                note(f"{name} collector failed: {reason}")
+                note(f"the {name} collector failed: {reason}")
             else:
                 self._latest[name] = evolve(previous, metrics=metrics, finished_ns=self.now_ns())
 

@@ -16,11 +16,11 @@ COMMAND_GROUPS = {
     "Everyday commands": {
         "doctor": "Find out what is wrong with a node's memory.",
         "plan-cgroups": "Preview the cgroup memory values for manifests.",
-        "audit-cgroups": "Find wrong, stale or ineffective values on a node.",
+        "audit-cgroups": "Find wrong or ineffective cgroup values on a node.",
         "validate-checkpoint": "Check whether kubelet accepts its memory checkpoint.",
         "rebaseline-checkpoint": "Repair the checkpoint without draining the node.",
         "explain-oom": "Explain an OOM kill or eviction from logs.",
-        "explain": "Explain a finding, reason or exit code.",
+        "explain": "Explain a finding's code or an exit code.",
     },
     "Memory QoS": {
         "measure-events": "Measure throttling, stalls and OOM kills over time.",
@@ -32,14 +32,14 @@ COMMAND_GROUPS = {
         "check-oom-config": "Validate a Talos OOMConfig.",
         "list-killable": "List the pods that the OOM handler can kill.",
         "select-victim": "Show which pod the OOM handler would kill now.",
-        "replay-oom": "Test an OOM policy against a recording.",
+        "replay-oom": "Test an OOM policy against recorded memory usage.",
         "watch-oom": "Run the OOM handler (a dry run without --kill).",
     },
     "Advanced": {
         "snapshot": "Save a node's files for offline analysis.",
-        "serve-metrics": "Serve checkpoint and audit metrics for Prometheus.",
-        "derive-tolerance": "Calculate this node's automatic drift tolerance.",
-        "schema": "Print the JSON Schema of an output kind.",
+        "serve-metrics": "Serve checkpoint and cgroup metrics for Prometheus.",
+        "derive-tolerance": "Calculate how much NUMA memory a reboot can move.",
+        "schema": "Print the JSON Schema of a command's JSON output.",
     },
     "Other": {
         "completion": "Print a shell completion script.",
@@ -126,7 +126,8 @@ class _LazyGroup(click.Group):
     cls=_LazyGroup,
     no_args_is_help=False,
     context_settings=CONTEXT_SETTINGS,
-    epilog="\b\nExit codes: 0 OK, 1 FAIL, 2 usage error, 3 UNKNOWN or unusable input.\n"
+    epilog="\b\nThe exit code is 0 for OK or WARNING, 1 for FAIL, 2 for a usage error, and\n"
+    "3 for UNKNOWN or unusable input.\n"
     "Run 'memqos COMMAND --help' for a command's options.",
 )
 @click.version_option(__version__, prog_name="memqos")
@@ -140,6 +141,6 @@ def cli() -> None:
       kubectl memqos status                                       # on a cluster
 
     \b
-    For a pod in UnexpectedAdmissionError or TopologyAffinityError:
+    If a pod fails with UnexpectedAdmissionError or TopologyAffinityError:
       sudo memqos reserve-memory --pod-size 16Gi
     """

@@ -135,7 +135,7 @@ def wrap_mapping(mapping: Mapping[str, Any], name: str) -> Document:
 
 def _plain_data(value: object, depth: int) -> object:
     if depth > MAX_DEPTH:
-        raise InputError(f"nested more than {MAX_DEPTH} levels deep")
+        raise InputError(f"the document is nested more than {MAX_DEPTH} levels deep")
     if isinstance(value, Mapping):
         return {key: _plain_data(item, depth + 1) for key, item in value.items()}
     if isinstance(value, (list, tuple)):
@@ -191,7 +191,9 @@ class _TextStream:
                 text = self._decoder.decode(chunk, final=not chunk)
             except UnicodeDecodeError as error:
                 line = self._line + error.object.count(b"\n", 0, error.start)
-                raise InputError("not UTF-8 text", source=self.source, line=line) from None
+                raise InputError(
+                    "the input is not UTF-8 text", source=self.source, line=line
+                ) from None
             text = self._check_separators(text)
             self._line += chunk.count(b"\n")
             self.has_template_syntax |= "{{" in text
@@ -245,7 +247,7 @@ class _HelmSources:
 def _parse_json(text: str, source: str) -> list[Document] | None:
     """Parse concatenated JSON documents. Return None for invalid JSON, which may still be YAML."""
     if sum(map(text.count, "[{,")) > _MAX_VALUES:
-        raise InputError(f"more than {_MAX_VALUES} values", source=source)
+        raise InputError(f"the input has more than {_MAX_VALUES} values", source=source)
     decoder = json.JSONDecoder(parse_constant=_reject_constant, object_pairs_hook=_unique_members)
     content = re.compile(r"[^ \t\r\n]")
     documents: list[Document] = []
@@ -340,7 +342,7 @@ def _parse_yaml(
         fix = SYNTAX_HINTS.get(error.message)
         if text.has_template_syntax:
             fix = "{{ }} looks like a template, so render it first, for example with helm template"
-        error.message = "; ".join(filter(None, [f"not YAML: {error.message}", fix, hint]))
+        error.message = "; ".join(filter(None, [f"this is not YAML: {error.message}", fix, hint]))
         raise error.locate(source=text.source) from None
     except InputError as error:
         raise error.locate(source=text.source) from None

@@ -36,7 +36,7 @@ def require_literal(value: object, path: str | None = None, *, hint: str = "") -
         elif isinstance(item, list):
             pending += item
         elif isinstance(item, str) and is_template(item):
-            problem = "contains an unexpanded variable or template"
+            problem = "the value contains an unexpanded variable or template"
             raise TemplateError(f"{problem}; {hint}" if hint else problem, path=path)
 
 

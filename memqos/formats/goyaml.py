@@ -217,7 +217,9 @@ class YAMLDocument:
                 self._blocks[id(event.value)] = _line(event)
             return event.value
         if depth > MAX_DEPTH:
-            raise InputError(f"nested more than {MAX_DEPTH} levels deep", line=_line(event))
+            raise InputError(
+                f"the document is nested more than {MAX_DEPTH} levels deep", line=_line(event)
+            )
         if type(event) is MappingStartEvent:
             return self._mapping(depth + 1)
         return self._sequence(depth + 1)
@@ -277,9 +279,11 @@ class YAMLDocument:
         size, levels = self._expansion(value)
         self.alias_bytes += size
         if depth + levels - 1 > MAX_DEPTH:
-            raise InputError(f"nested more than {MAX_DEPTH} levels deep", line=_line(event))
+            raise InputError(
+                f"the document is nested more than {MAX_DEPTH} levels deep", line=_line(event)
+            )
         if self.alias_bytes > _MAX_ALIAS_BYTES:
-            message = f"aliases expand to more than {_MAX_ALIAS_BYTES} bytes"
+            message = f"the YAML aliases expand to more than {_MAX_ALIAS_BYTES} bytes"
             raise InputError(message, line=_line(event))
         return value
 

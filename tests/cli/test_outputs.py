@@ -9,6 +9,7 @@ import click
 import pytest
 import yaml
 
+from memqos.rules.skipped import describe_check
 from memqos_cli.main import COMMANDS, cli
 from tests.support.cgroups import captured, write_tree
 from tests.support.input_formats import INPUTS, OOM_CONFIG, PODS, REPORTS, ROOT
@@ -181,7 +182,7 @@ def test_quiet_metrics_still_name_the_skipped_checks() -> None:
     result = memqos("audit-cgroups", SNAPSHOTS[1], "-o", "prometheus", "-q")
 
     assert skipped
-    assert all(item["check"] in result.err for item in skipped)
+    assert all(describe_check(item["check"]) in result.err for item in skipped)
 
 
 def test_renderers_do_not_read_the_click_context() -> None:

@@ -34,8 +34,9 @@ def _complete(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> 
 def command(code: str | None, list_all: bool) -> None:
     """Explain a code that memqos reports, including its cause and fix.
 
-    CODE identifies a finding, a skipped check, a reason, an outcome or an exit status. It can also
-    be a word that kubectl shows, such as OOMKilled or 137, or a cgroup file, such as memory.high.
+    CODE is the name in brackets in a finding, as in warning[min-equals-max]. It can also be an
+    exit code, a code from the JSON output, a word that kubectl shows, such as OOMKilled or 137,
+    or a cgroup file, such as memory.high.
 
     \b
     Examples:
@@ -68,7 +69,7 @@ def _look_up(code: str) -> list[CodeText]:
     if is_kubelet_log(code.encode(errors="replace")):
         raise click.UsageError(
             "this is an error from kubelet, not a code; to find its cause, run "
-            "'memqos validate-checkpoint' on the node, or pass that command kubelet's log"
+            "'memqos validate-checkpoint' on the node, or pass kubelet's log to that command"
         )
     # The argument may be a phrase from the text output, which the examples quote.
     quoted_by = [entry.code for entry in entries if code.lower() in entry.example.lower()]

@@ -18,7 +18,9 @@ def _complete(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> 
 @click.argument("kind", required=False, shell_complete=_complete)
 @verbosity_options
 def command(kind: str | None) -> None:
-    """Print the JSON Schema of an output KIND, or list the kinds.
+    """Print the JSON Schema of a command's JSON output.
+
+    KIND is the value of the "kind" field in that output. Omit it to list all kinds.
 
     \b
     Example:

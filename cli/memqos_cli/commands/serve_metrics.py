@@ -30,14 +30,14 @@ _MAX_COLLECTION_NS: Final = 120 * 10**9
     "interval_ns",
     default="1m",
     above_zero=True,
-    help_text="The time between collections.",
+    help_text="How often to collect the metrics.",
 )
 @click.option(
     "--node",
     "node_name",
     metavar="NAME",
-    help="Read the kubelet version from the Node object with this name. Uses the service "
-    "account of the pod that runs memqos.",
+    help="Read the kubelet version from the Node object with this name. memqos uses the "
+    "service account of its own pod.",
 )
 @checkpoint_options
 def command(
@@ -45,8 +45,8 @@ def command(
 ) -> None:
     """Serve the metrics of validate-checkpoint and audit-cgroups on /metrics.
 
-    Collects the metrics every --interval and on SIGHUP. Writes no files. If a collection fails,
-    its metrics are omitted and memqos_collection_success is 0.
+    This command collects the metrics at each --interval, and when it receives SIGHUP. It writes
+    no files. If a collection fails, its metrics are omitted and memqos_collection_success is 0.
 
     \b
     Examples:

@@ -158,7 +158,7 @@ drift_tolerance_option = click.option(
     metavar="auto|off|QUANTITY",
     callback=_check_tolerance,
     help="Simulate a kubelet that has memory-drift-tolerance (KEP-6232) set to this value. "
-    "For rebaseline-checkpoint, this is the largest drift to accept.",
+    "For rebaseline-checkpoint, this is the largest change in the size of a NUMA node to accept.",
 )
 
 root_option = click.option(
@@ -210,8 +210,9 @@ kubelet_config_option = file_option(
     multiple=True,
     metavar="FILE|DIR",
     help="A KubeletConfiguration, configz output, kubelet flags, or a kubeadm, OpenShift, "
-    "Talos, EKS or k3s configuration. Repeat to add drop-in files or directories. On a node, "
-    "it replaces only the file; the node's flags and drop-ins still apply.",
+    "Talos, EKS or k3s configuration. Repeat the option to add drop-in files or directories. On "
+    "a node, it replaces only kubelet's main configuration file, so the node's flags and drop-in "
+    "files still apply.",
 )
 
 

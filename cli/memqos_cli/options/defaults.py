@@ -125,14 +125,15 @@ def read_settings() -> CLIDefaults:
     is_world_writable = os.stat(".").st_mode & stat.S_IWOTH
     if is_world_writable and os.stat(SETTINGS_FILE).st_uid not in (0, os.geteuid()):
         raise InputError(
-            "file is owned by another user, and its directory is world-writable; remove the file",
+            "the file is owned by another user, and its directory is world-writable; remove "
+            "the file",
             source=SETTINGS_FILE,
         )
     documents = parse_documents(read_input(SETTINGS_FILE), SETTINGS_FILE)
     if not documents:
         return CLIDefaults()
     if len(documents) > 1:
-        raise InputError("file has several documents; expected one", source=SETTINGS_FILE)
+        raise InputError("the file has several documents; expected one", source=SETTINGS_FILE)
     try:
         body = dict(fields.mapping(documents[0].data, "$"))
         ignore = body.pop("ignore", None)

@@ -26,5 +26,6 @@ listen_option = partial(
     "--listen",
     metavar="[ADDR]:PORT",
     callback=parsed_with(_address),
-    help="Serve Prometheus metrics. ADDR defaults to 127.0.0.1; put an IPv6 address in brackets.",
+    help="Serve Prometheus metrics on this address. ADDR defaults to 127.0.0.1. Put an IPv6 "
+    "address in brackets.",
 )

@@ -186,7 +186,7 @@ def _redirect(ctx: click.Context, kind: FileKind, name: str | None) -> InputErro
         hint = "pass it as the argument, without an option"
     if kind in (FileKind.MANIFESTS, FileKind.POD_LIST):
         hint += _killable_hint(ctx)
-    return InputError(f"is {kind.value}; {hint}", source=name)
+    return InputError(f"this is {kind.value}; {hint}", source=name)
 
 
 def _run_hint(kind: FileKind, name: str | None) -> str:

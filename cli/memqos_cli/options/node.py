@@ -58,7 +58,8 @@ def _read_nodes(path: str) -> Sequence[NodeFacts]:
     nodes = load_manifests([path], directories=False).nodes
     if not nodes:
         raise InputError(
-            "no v1 Node found; pass the output of 'kubectl get node NAME -o yaml'", source=path
+            "the file has no v1 Node object; pass the output of 'kubectl get node NAME -o yaml'",
+            source=path,
         )
     return nodes
 
@@ -125,7 +126,9 @@ node_options = option_group(
             help="Select this node, and skip pods that run on other nodes.",
         ),
         "file": file_option(
-            "--node-file", "file", help="Read the capacity and versions from a Node or NodeList."
+            "--node-file",
+            "file",
+            help="Read the node's capacity and versions from a Node or NodeList object.",
         ),
         "capacity": click.option(
             "--capacity",

@@ -14,7 +14,9 @@ from memqos_cli.options.named_files import config_files
 
 
 pod_names_option = filenames_option(
-    metavar="FILE|DIR|-", help="A PodList, used to show pod names instead of UIDs. Repeatable."
+    metavar="FILE|DIR|-",
+    help="The output of 'kubectl get pods -A -o json', which lets memqos show pod names instead "
+    "of UIDs. Repeatable.",
 )
 
 

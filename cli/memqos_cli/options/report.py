@@ -36,8 +36,8 @@ def report_options(groups: Sequence[RuleGroup], *formats: str) -> Callable[[Comm
         default=["error"],
         show_default=True,
         metavar="CODE|SEVERITY",
-        help="A finding code or a minimum severity (info, warning). Exit 1 if any finding "
-        "matches. Findings of severity error always cause exit code 1. Repeatable.",
+        help="Exit with code 1 if a finding has this code, or at least this severity (info or "
+        "warning). Errors always cause exit code 1. Repeatable.",
     )
     return option_group("output", _output, {"fail_on": fail_on, "output": output_option(*formats)})
 

@@ -21,7 +21,8 @@ suppression_options = combine(
         type=click.Path(readable=False),
         metavar="FILE",
         help="Ignore the findings listed in this file, which is the -o json output of an "
-        "earlier run. An empty value overrides the setting.",
+        "earlier run. Pass an empty value to turn off a baseline that .memqos.yaml or "
+        "MEMQOS_BASELINE sets.",
     ),
     click.option(
         "--no-ignores",

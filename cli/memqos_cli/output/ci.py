@@ -237,7 +237,11 @@ def _once_per_line(findings: Iterable[Finding]) -> Iterator[Finding]:
         groups.setdefault(key if finding.pod and finding.location else index, []).append(finding)
     for first, *others in groups.values():
         names = format_names([item.subject for item in others], _MAX_NAMES)
-        yield evolve(first, message=f"{first.message} Also in {names}.") if others else first
+        yield (
+            evolve(first, message=f"{first.message} The same problem affects {names}.")
+            if others
+            else first
+        )
 
 
 def _annotation(severity: Severity, properties: Mapping[str, str], message: str) -> str:

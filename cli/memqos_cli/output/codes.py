@@ -46,7 +46,9 @@ def entry_text(entry: CodeText) -> str:
 def _ignore_text(entry: CodeText) -> str:
     if entry.page != PLAN.page or RULES[entry.code] in _WITHOUT_ANNOTATION:
         return ""
-    text = labeled("Ignore", "If the finding names a workload, you can add this annotation:", 12)
+    text = labeled(
+        "Ignore", "To accept this finding for a workload, add this annotation to it:", 12
+    )
     return f"{text}{'':12}{accepting_annotation(entry.code)}\n"
 
 

@@ -43,7 +43,7 @@ def test_settings_file_is_applied_and_reported() -> None:
 
     assert result.code == 1
     assert "memqos: .memqos.yaml sets kubelet-config, capacity\n" in result.err
-    assert "node-allocatable" not in result.out
+    assert "--capacity" not in result.out
 
 
 @pytest.mark.usefixtures("directory")
@@ -135,7 +135,9 @@ def test_ignore_rule_suppresses_and_reports_the_finding(directory: Path, name: s
     result = plan()
 
     assert (result.code, "request-below-page" in result.out) == (0, False)
-    assert "memqos: ignored 1 request-below-page: a test (.memqos.yaml)\n" in result.err
+    assert (
+        "ignored 1 request-below-page finding (reason from .memqos.yaml: a test)\n" in result.err
+    )
     assert plan("--no-ignores").code == 1
 
 
@@ -202,7 +204,7 @@ def test_audit_continues_after_an_invalid_annotation(directory: Path) -> None:
 
     assert result.code in (0, 1)
     assert (
-        "annotation memqos/ignore of Pod/default/a: min-equals-max is ignored without"
+        "annotation memqos/ignore of Pod/default/a, min-equals-max is ignored without"
         in result.err
     )
 
@@ -269,7 +271,7 @@ def test_annotation_with_generate_name_does_not_cover_other_pods(
     (directory / "pod.yaml").write_text(f"{annotated}---\n{POD.format(name='web', ignore='')}")
     result = memqos("plan-cgroups", "-f", "pod.yaml", "--fail-on", "request-below-page")
     assert result.code == 1
-    assert ", 1 finding suppressed" in result.out.splitlines()[-1]
+    assert "1 finding was suppressed" in " ".join(result.out.split())
 
 
 def test_quiet_still_names_settings_and_counts_suppressions(
@@ -280,7 +282,7 @@ def test_quiet_still_names_settings_and_counts_suppressions(
     monkeypatch.setenv("MEMQOS_KUBELET_VERSION", "1.37")
     monkeypatch.setenv("MEMQOS_CAPACITY", "")
     result = memqos("plan-cgroups", "-f", "pod.yaml", "--quiet")
-    assert ", 1 finding suppressed" in result.out.splitlines()[-1]
+    assert "1 finding was suppressed" in " ".join(result.out.split())
     assert result.err.splitlines() == [
         "memqos: environment variable MEMQOS_KUBELET_VERSION sets kubelet-version",
         "memqos: .memqos.yaml sets kubelet-config, capacity",

@@ -287,7 +287,7 @@ def test_excessive_whitespace_or_json_values_raise(monkeypatch: pytest.MonkeyPat
     assert "whitespace" in parse_error(b"\n" * (17 << 20)).message
     monkeypatch.setattr(documents, "_MAX_VALUES", 5)
     assert data("[[], [], 1]") == [[[], [], 1]]
-    assert parse_error("[[], [], 1, 2]").message == "more than 5 values"
+    assert parse_error("[[], [], 1, 2]").message == "the input has more than 5 values"
 
 
 @pytest.mark.parametrize(

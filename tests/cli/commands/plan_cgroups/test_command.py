@@ -1027,7 +1027,7 @@ def test_node_file_without_a_linux_node_exits_3(write: Any) -> None:
     result = plan(stream(pod()), "--node-file", write("service.json", service))
 
     assert result.code == 3
-    assert "service.json: no v1 Node found" in result.err
+    assert "service.json: the file has no v1 Node" in result.err
     windows = {"metadata": {"name": "w"}, "status": {"nodeInfo": {"operatingSystem": "windows"}}}
     result = plan(stream(pod()), "--node-file", write("w.json", {"kind": "Node", **windows}))
     assert (result.code, result.err) == (3, "memqos: node w runs Windows, which has no cgroups\n")
