@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 from attrs import evolve
-from hypothesis import HealthCheck, assume, given, settings
+from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 
 from memqos.cgroup import CgroupFiles, CgroupTree
@@ -59,10 +59,10 @@ def make_inputs(rng: Random, minor: int = 38) -> ValidationInput:
     )
 
 
-@pytest.mark.slow
-@settings(max_examples=20)
-@with_rng
-def test_rebaselined_checkpoint_matches_exactly(rng: Random) -> None:
+@pytest.mark.sweep(keep=2)
+@pytest.mark.parametrize("seed", range(20))
+def test_rebaselined_checkpoint_matches_exactly(seed: int) -> None:
+    rng = Random(seed)
     starts = (evolve(make_inputs(rng), drift_tolerance="64Mi") for _ in range(1000))
     inputs = next(inputs for inputs in starts if rebaseline(inputs).checkpoint is not None)
     repaired = rebaseline(inputs)
@@ -140,13 +140,16 @@ def applied(plan: Plan, pods: list[Pod]) -> CgroupTree:
     )
 
 
-@pytest.mark.slow
-@settings(max_examples=50, suppress_health_check=list(HealthCheck))
-@with_rng
-def test_applied_plan_has_no_wrong_or_missing_values(rng: Random) -> None:
-    config, node, pods, driver = make_plan(rng)
-    plan = plan_cgroups(config, node, pods, driver=driver)
-    assume(plan.kubelet_starts)
+@pytest.mark.sweep(keep=5)
+@pytest.mark.parametrize("seed", range(50))
+def test_applied_plan_has_no_wrong_or_missing_values(seed: int) -> None:
+    rng = Random(seed)
+    for _ in range(100):
+        config, node, pods, driver = make_plan(rng)
+        plan = plan_cgroups(config, node, pods, driver=driver)
+        if plan.kubelet_starts:
+            break
+    assert plan.kubelet_starts
     audit = audit_cgroups(applied(plan, pods), config, node, pods, kubelet_version=37)
     wrong = {"value-differs", "value-missing", "cgroup-missing"}
     assert [item for item in audit.report.findings if item.code in wrong] == []
@@ -197,9 +200,10 @@ def test_effective_protection_is_limited_by_parent_and_own_value(rng: Random) ->
 # --- victims -------------------------------------------------------------------------------------
 
 
-@pytest.mark.slow
-@with_rng
-def test_victim_does_not_depend_on_cgroup_order(rng: Random) -> None:
+@pytest.mark.sweep(keep=4)
+@pytest.mark.parametrize("seed", range(100))
+def test_victim_does_not_depend_on_cgroup_order(seed: int) -> None:
+    rng = Random(seed)
     tree = {
         f"kubepods/{group}pod{number}": {
             "memory.current": str(rng.choice((1, 2, 3)) * MIB),

@@ -170,7 +170,8 @@ DECOYS = [
     "Data\n====",
     "kind: OOMConfig\ntriggerExpression: 'true'",
     "kind: KubeletConfiguration\nmemoryThrottlingFactor: 0.1",
-    POD_YAML.replace("4Gi", "1Gi"),
+    # With a memory limit, the text next to this pod would cause invalid-embedded-yaml.
+    POD_YAML.replace("memory", "ephemeral-storage"),
 ]
 STRINGS = st.lists(st.sampled_from(DECOYS) | st.text(), min_size=1, max_size=3).map("\n".join)
 CONFIGS = st.fixed_dictionaries(
@@ -211,37 +212,44 @@ def disguised(document: object, noise: str, random: Random) -> str:
     return "\n".join(lines).replace("\n", random.choice(["\n", "\r\n"]))
 
 
-@pytest.mark.slow
-@settings(max_examples=40, deadline=None)
-@given(config=CONFIGS, noise=STRINGS, random=st.randoms(use_true_random=True))
-def test_presentation_never_changes_a_verdict_or_value(
-    tmp_path_factory: pytest.TempPathFactory, config: dict[str, Any], noise: str, random: Random
-) -> None:
+@pytest.mark.sweep
+@pytest.mark.parametrize("examples", [4, 40])
+def test_presentation_never_changes_a_verdict_or_value(examples: int, tmp_path: Path) -> None:
     """Comments, key order, CRLF, YAML or JSON, and unrelated documents make no difference."""
-    path = tmp_path_factory.getbasetemp() / "disguised-kubelet"
+    path = tmp_path / "disguised-kubelet"
 
-    def plan(config_text: str, manifests: str) -> CommandResult:
-        assert parse_kubelet(config_text) == parse_kubelet(config)
-        path.write_bytes(config_text.encode())
-        options = ("--kubelet-config", path, "--fail-on", "warning", "-o", "json")
-        return memqos(*PLAN, "-f", "-", *options, stdin=manifests.encode())
+    @settings(max_examples=examples)
+    @given(config=CONFIGS, noise=STRINGS, random=st.randoms(use_true_random=True))
+    def check(config: dict[str, Any], noise: str, random: Random) -> None:
+        def plan(config_text: str, manifests: str) -> CommandResult:
+            assert parse_kubelet(config_text) == parse_kubelet(config)
+            path.write_bytes(config_text.encode())
+            options = ("--kubelet-config", path, "--fail-on", "warning", "-o", "json")
+            return memqos(*PLAN, "-f", "-", *options, stdin=manifests.encode())
 
-    expected = plan(json.dumps(config), POD_YAML)
-    actual = plan(disguised(config, noise, random), disguised(POD, noise, random))
-    assert actual.code == expected.code
-    document = json.loads(actual.out)
-    assert document["skippedChecks"].pop()["check"] == "unknown-kinds"  # for the Note
-    wanted = json.loads(expected.out)
-    for item in (document, wanted):
-        del item["notes"]  # they name the ignored input
-        for finding in item["findings"]:
-            del finding["location"]
-    assert document == wanted
+        expected = plan(json.dumps(config), POD_YAML)
+        actual = plan(disguised(config, noise, random), disguised(POD, noise, random))
+        assert actual.code == expected.code
+        document = json.loads(actual.out)
+        assert document["skippedChecks"].pop()["check"] == "unknown-kinds"  # for the Note
+        wanted = json.loads(expected.out)
+        for item in (document, wanted):
+            del item["notes"]  # they name the ignored input
+            for finding in item["findings"]:
+                del finding["location"]
+        assert document == wanted
+
+    check()
 
 
-@pytest.mark.slow
-@settings(max_examples=40, deadline=None)
-@given(noise=STRINGS, random=st.randoms(use_true_random=True))
-def test_presentation_never_changes_an_oom_config(noise: str, random: Random) -> None:
+@pytest.mark.sweep
+@pytest.mark.parametrize("examples", [4, 40])
+def test_presentation_never_changes_an_oom_config(examples: int) -> None:
     config = {"apiVersion": "v1alpha1", "kind": "OOMConfig", "triggerExpression": "false"}
-    assert find_configs(disguised(config, noise, random)) == [config]
+
+    @settings(max_examples=examples)
+    @given(noise=STRINGS, random=st.randoms(use_true_random=True))
+    def check(noise: str, random: Random) -> None:
+        assert find_configs(disguised(config, noise, random)) == [config]
+
+    check()

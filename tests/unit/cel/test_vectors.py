@@ -6,7 +6,14 @@ import pytest
 
 from memqos.cel.errors import CompileError, EvaluationError, UnsupportedError
 from memqos.core._expression import compile_ranking, compile_trigger
-from tests.support.cel_vectors import cases, check_vectors, ranking_values, trigger_values
+from tests.support.cel_vectors import (
+    UNSUPPORTED,
+    cases,
+    check_vectors,
+    outcome,
+    ranking_values,
+    trigger_values,
+)
 
 
 def error_message(case: dict[str, Any]) -> str | None:
@@ -25,6 +32,13 @@ def error_message(case: dict[str, Any]) -> str | None:
     except EvaluationError as error:
         return str(error)
     return "no error"
+
+
+def test_sample_of_the_vectors_has_the_results_of_cel_go() -> None:
+    for case in cases("cel.json")[::20]:
+        assert outcome(case) in (case["expect"], UNSUPPORTED), case["expression"]
+    for case in cases("cel-plausible.json")[::20]:
+        assert outcome(case) == case["expect"], case["expression"]
 
 
 @pytest.mark.slow

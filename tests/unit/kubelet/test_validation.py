@@ -130,13 +130,14 @@ def checkpoints() -> list[bytes | None]:
     return [b'{"policyName":', *(node.with_new_checkpoint().checkpoint for node in nodes)]
 
 
-@pytest.mark.slow
-def test_checkpoint_does_not_hide_the_code_of_a_rejected_configuration() -> None:
+@pytest.mark.sweep
+@pytest.mark.parametrize("stride", [20, 1])
+def test_checkpoint_does_not_hide_the_code_of_a_rejected_configuration(stride: int) -> None:
     node = NodeFacts(capacity_bytes=CAPACITY_BYTES)
     files = checkpoints()
     checkpoint_codes = {"checkpoint-invalid-json", "policy-mismatch", "system-reserved-differs"}
     seen = set()
-    for config in configurations():
+    for config in (*map(parse_kubelet_config, TOO_LARGE), *list(configurations())[::stride]):
         plan = plan_cgroups(config, node)
         planned = {item.code for item in plan.report.findings if item.prevents_startup}
         for checkpoint in files if planned else ():

@@ -39,11 +39,12 @@ def random_config(rng: Random) -> dict[str, Any]:
     return {name: value for name, value in fields.items() if rng.random() < 0.6}
 
 
-@pytest.mark.slow
-def test_advised_configuration_needs_no_second_round() -> None:
+@pytest.mark.sweep
+@pytest.mark.parametrize("count", [30, 400])
+def test_advised_configuration_needs_no_second_round(count: int) -> None:
     rng = Random(1)
     advised = 0
-    for _ in range(400):
+    for _ in range(count):
         case, document = rng.choice(of.vectors("validate")), random_config(rng)
         inputs = ValidationInput(
             machine=of.machine(case),
@@ -66,7 +67,7 @@ def test_advised_configuration_needs_no_second_round() -> None:
         assert not remaining.fields
         is_settled = advice.action in (Action.CONFIGURE, Action.RESET)
         assert remaining.action is (Action.NONE if is_settled else advice.action)
-    assert advised > 120
+    assert advised > 0.3 * count
 
 
 def test_only_a_reset_of_a_static_node_needs_a_drain() -> None:
