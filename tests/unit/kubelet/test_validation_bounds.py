@@ -8,10 +8,16 @@ from typing import Any
 
 import pytest
 
+from memqos.kubelet import parse_kubelet
 from memqos.kubelet.config import parse_kubelet_config
-from memqos.kubelet.validation import manager_errors, validate_config
-from memqos.kubelet.validation.cpu_manager import cpu_manager_errors, reserved_cpu_count
+from memqos.kubelet.validation import manager_errors, misspellings, validate_config
+from memqos.kubelet.validation.cpu_manager import (
+    cpu_manager_errors,
+    reserved_cpu_count,
+    unreserved_cpu_errors,
+)
 from memqos.kubelet.validation.topology import numa_limit_error
+from memqos.versions import NEWEST_KUBELET
 
 
 MIB = 1 << 20
@@ -166,3 +172,114 @@ def test_reserved_cpus_are_added_before_they_are_rounded_up(
     )
 
     assert reserved_cpu_count(config) == count
+
+
+@pytest.mark.parametrize(
+    ("factor", "is_enabled", "corrected"),
+    [(49, True, 0.9), (50, True, 0.5), (100, True, 1.0), (101, True, 0.9), (50, False, None)],
+)
+def test_factor_from_50_to_100_is_corrected_as_a_percentage(
+    factor: int, is_enabled: bool, corrected: float | None
+) -> None:
+    config = parse_kubelet_config(
+        {"memoryThrottlingFactor": factor, "featureGates": {"MemoryQoS": is_enabled}}
+    )
+
+    (error,) = validate_config(config, 37).findings
+
+    assert error.advice.edits[0].fields == {"memoryThrottlingFactor": corrected}
+
+
+@pytest.mark.parametrize(
+    ("settings", "first_minor", "code"),
+    [
+        ({"memorySwap": {"swapBehavior": "UnlimitedSwap"}}, 30, "swap-behavior-unknown"),
+        ({"enforceNodeAllocatable": ["pods", "pods"]}, 31, "enforce-duplicate"),
+        ({"memoryReservationPolicy": "Other"}, 36, "policy-unknown"),
+    ],
+)
+def test_setting_is_rejected_from_the_version_that_checks_it(
+    settings: dict[str, Any], first_minor: int, code: str
+) -> None:
+    assert errors(first_minor - 1, **settings) == []
+    assert errors(first_minor, **settings) == [code]
+
+
+@pytest.mark.parametrize(
+    ("weights", "has_gate", "minor_version", "is_valid"),
+    [
+        ("cpu=0,memory=100", True, 38, True),
+        ("cpu=101", True, 38, False),
+        ("cpu=-1", True, 38, False),
+        ("cpu=1,cpu=2", True, 38, False),
+        ("cpu=1", False, 38, False),
+        ("cpu=1", True, 37, False),
+    ],
+)
+def test_numa_weights_from_0_to_100_need_both_the_gate_and_the_version(
+    weights: str, has_gate: bool, minor_version: int, is_valid: bool
+) -> None:
+    codes = errors(
+        minor_version,
+        topologyManagerPolicy="restricted",
+        topologyManagerPolicyOptions={"numa-score-weights": weights},
+        featureGates={"TopologyManagerPolicyAlphaOptions": has_gate},
+    )
+
+    assert codes == ([] if is_valid else ["manager-policy-invalid"])
+
+
+@pytest.mark.parametrize(
+    ("settings", "codes"),
+    [
+        ({"kubeReserved": {"cpu": "0"}}, ["reservation-invalid"]),
+        ({"kubeReserved": {"cpu": "1m"}}, []),
+        ({"systemReserved": {"cpu": "1m"}}, []),
+        ({"reservedSystemCPUs": "0"}, []),
+    ],
+)
+def test_any_reserved_cpu_satisfies_the_static_cpu_policy(
+    settings: dict[str, Any], codes: list[str]
+) -> None:
+    config = parse_kubelet_config({"cpuManagerPolicy": "static", **settings})
+
+    assert [item.code for item in unreserved_cpu_errors(config)] == codes
+
+
+@pytest.mark.parametrize("field", ["systemReservedCgroup", "kubeReservedCgroup"])
+def test_either_reserved_cgroup_conflicts_with_reserved_cpus(field: str) -> None:
+    assert errors(37, **{field: "/a.slice"}) == []
+    assert errors(37, reservedSystemCPUs="0", **{field: "/a.slice"}) == ["reservation-invalid"]
+
+
+@pytest.mark.parametrize(
+    ("node", "resource", "codes"),
+    [(0, "memory", ["reserved-memory-invalid"]), (1, "memory", []), (0, "hugepages-2Mi", [])],
+)
+def test_reserved_memory_is_a_duplicate_only_for_the_same_node_and_resource(
+    node: int, resource: str, codes: list[str]
+) -> None:
+    entries = [
+        {"numaNode": 0, "limits": {"memory": "2Mi"}},
+        {"numaNode": node, "limits": {resource: "2Mi"}},
+    ]
+
+    assert errors(reservedMemory=entries) == codes
+
+
+@pytest.mark.parametrize(
+    ("minor_version", "is_node", "severity"),
+    [
+        (NEWEST_KUBELET, False, "error"),
+        (NEWEST_KUBELET + 1, False, "warning"),
+        (NEWEST_KUBELET, True, "warning"),
+    ],
+)
+def test_misspelled_field_is_a_warning_on_a_node_or_for_an_unverified_version(
+    minor_version: int, is_node: bool, severity: str
+) -> None:
+    config = parse_kubelet({"kind": "KubeletConfiguration", "memoryThrotlingFactor": 0.9})
+
+    (finding,) = misspellings(config, minor_version, is_node=is_node)
+
+    assert finding.severity == severity

@@ -7,7 +7,7 @@ import pytest
 
 from memqos.errors import InputError
 from memqos.manifests import parse_manifests
-from memqos.manifests.admission import admit_pod, parse_limit_range
+from memqos.manifests.admission import admit_pod, parse_limit_range, parse_overhead
 from memqos.manifests.pod import Pod, pod_request, qos_class, to_bytes
 from memqos.manifests.pod_spec import parse_pod
 from tests.support.program import memqos
@@ -194,3 +194,85 @@ def test_qos_class_from_the_status_of_a_new_pod_is_reported() -> None:
     pod = {"kind": "Pod", "metadata": {"name": "p"}, "spec": spec()}
     (note,) = parse_manifests({**pod, "status": {"qosClass": "Burstable"}}).notes
     assert "uses status.qosClass" in note
+
+
+def hugepages(request: str, limit: str) -> dict[str, Any]:
+    return {"requests": {"cpu": 1, "hugepages-2Mi": request}, "limits": {"hugepages-2Mi": limit}}
+
+
+@pytest.mark.parametrize(
+    ("accepted", "rejected"),
+    [
+        (memory(200, 200), memory(201, 200)),
+        (memory(0, 0), memory(1, 0)),
+        (hugepages("4Mi", "4Mi"), hugepages("2Mi", "4Mi")),
+        (hugepages("2Mi", "2Mi"), hugepages("3Mi", "3Mi")),
+    ],
+)
+def test_request_must_fit_its_limit_and_its_page_size(accepted: Any, rejected: Any) -> None:
+    """The source is ValidateResourceRequirements."""
+    admitted(spec(accepted))
+
+    with pytest.raises(InputError):
+        admitted(spec(rejected))
+
+
+def with_sidecar(limit: int, **fields: Any) -> dict[str, Any]:
+    """Build a PodSpec with a container that is limited to 100 bytes, and a sidecar."""
+    sidecar = {"name": "s", "restartPolicy": "Always", "resources": memory(None, limit)}
+    return spec(memory(100, 100), initContainers=[sidecar], **fields)
+
+
+@pytest.mark.parametrize(
+    ("kind", "accepted", "rejected"),
+    [
+        ("Container", with_sidecar(200), with_sidecar(201)),
+        ("Pod", with_sidecar(100), with_sidecar(101)),
+        ("Pod", spec(memory(1, 100), memory(1, 200)), spec(memory(1, 100), memory(1, 201))),
+        (
+            "Pod",
+            with_sidecar(1, resources=memory(None, 200)),
+            with_sidecar(1, resources=memory(None, 201)),
+        ),
+    ],
+)
+def test_limit_range_for_pods_adds_up_only_what_runs_at_the_same_time(
+    kind: str, accepted: Any, rejected: Any
+) -> None:
+    item = {"type": kind, "max": {"memory": 200}}
+    admitted(accepted, item)
+
+    with pytest.raises(InputError):
+        admitted(rejected, item)
+
+
+@pytest.mark.parametrize(
+    ("sidecar_limit", "minor_version", "pod_limit"),
+    [(50, 36, 0), (50, 37, 150), (0, 37, 150), (0, 38, 0)],
+)
+def test_default_pod_limit_depends_on_the_version_and_on_zero_limits(
+    sidecar_limit: int, minor_version: int, pod_limit: int
+) -> None:
+    pod = admitted(
+        with_sidecar(sidecar_limit, resources=memory(150, None)), minor_version=minor_version
+    )
+
+    assert pod.limits is not None
+    assert to_bytes(pod.limits.memory) == pod_limit
+
+
+@pytest.mark.parametrize(
+    ("accepted", "rejected"), [({}, {"memory": 99}), ({"memory": 100}, {"memory": 101})]
+)
+def test_overhead_must_be_omitted_or_equal_that_of_the_runtime_class(
+    accepted: Any, rejected: Any
+) -> None:
+    overheads = {"kata": parse_overhead({"overhead": {"podFixed": {"memory": 100}}}, "$")}
+    valid, invalid = (
+        parse_pod("Pod", {"name": "p"}, spec(runtimeClassName="kata", overhead=overhead))
+        for overhead in (accepted, rejected)
+    )
+
+    assert to_bytes(admit_pod(valid, (), overheads).overhead.memory) == 100
+    with pytest.raises(InputError):
+        admit_pod(invalid, (), overheads)
