@@ -102,3 +102,49 @@ def test_counters_of_a_recreated_cgroup_start_at_zero(
     delta = event_delta(CounterSample("1", {"high": 5}), CounterSample(inode, {"high": count}))
 
     assert (delta.state, delta.events) == (state, {"high": increase})
+
+
+@pytest.mark.parametrize(
+    ("parent", "child", "code", "counts"),
+    [
+        ({"high": 3}, {"high": 3}, "throttled", {"/a/b": "3"}),
+        ({"high": 4}, {"high": 3}, "throttled", {"/a": "1", "/a/b": "3"}),
+        # The parent is read first, so its counter can lag behind.
+        ({"high": 2}, {"high": 3}, "throttled", {"/a/b": "3"}),
+        ({"low": 4}, {"low": 3}, "low-breached", {"/a/b": "3"}),
+        ({"low": 4}, {"low": 0}, "low-breached", {"/a": "4"}),
+    ],
+)
+def test_events_of_a_child_are_not_reported_again_for_its_parent(
+    parent: dict[str, int], child: dict[str, int], code: str, counts: dict[str, str]
+) -> None:
+    deltas = {
+        "/a": event_delta(None, CounterSample(events=parent)),
+        "/a/b": event_delta(None, CounterSample(events=child)),
+    }
+
+    findings = list(event_findings(deltas))
+
+    assert {item.code for item in findings} == {code}
+    assert {item.path: item.evidence["actual"] for item in findings} == counts
+
+
+@pytest.mark.parametrize(
+    ("event", "count", "is_removed", "codes"),
+    [
+        ("high", 1, True, ["throttled"]),
+        ("high", 0, True, []),
+        ("high", 1, False, []),
+        ("oom_kill", 1, False, ["oom-kill"]),
+    ],
+)
+def test_surplus_of_throttling_needs_a_removed_child_but_a_surplus_of_kills_does_not(
+    event: str, count: int, is_removed: bool, codes: list[str]
+) -> None:
+    idle = CounterSample(events={}, local={})
+    deltas = {
+        "/a": event_delta(idle, CounterSample(events={event: count}, local={})),
+        "/a/b": event_delta(idle, None if is_removed else idle),
+    }
+
+    assert [item.code for item in event_findings(deltas)] == codes

@@ -715,3 +715,154 @@ def test_leftover_in_any_child_of_a_pod_is_reset_without_naming_a_host_unit(name
 
     (command,) = finding.advice.commands
     assert command.output_file == f"/sys/fs/cgroup{path}/memory.high"
+
+
+@pytest.mark.parametrize(
+    ("current", "page_size", "refaults", "refaulted_bytes"),
+    [
+        (90, 4096, 76_800, 300 * MIB),
+        (90, 4096, 76_799, None),
+        (89, 4096, 76_800, None),
+        (90, 65536, 4800, 300 * MIB),
+    ],
+)
+def test_thrashing_starts_at_90_percent_of_the_limit_and_three_times_its_size_in_refaults(
+    current: int, page_size: int, refaults: int, refaulted_bytes: int | None
+) -> None:
+    files = {
+        **STALL,
+        "memory.current": current * MIB,
+        "memory.max": 100 * MIB,
+        "memory.stat": flat(workingset_refault_file=refaults),
+    }
+
+    (finding,) = found(audit({CONTAINER: files}, tree={"page_size": page_size}), "pressure")
+
+    assert finding.evidence.get("refaulted_bytes") == refaulted_bytes
+
+
+@pytest.mark.parametrize(
+    ("pages", "severity"),
+    [
+        ([100], "warning"),
+        ([99], "info"),
+        ([99, 0], "info"),
+        ([50, 49], "warning"),
+        ([49, 49], "info"),
+    ],
+)
+def test_rounding_may_take_one_page_from_the_protection_for_each_further_container(
+    pages: list[int], severity: str
+) -> None:
+    cgroups = {POD: {"memory.min": 100 * 4096, "memory.max": 100 * 4096}}
+    for number, count in enumerate(pages):
+        cgroups[f"{POD}/{number:064}"] = {"memory.min": count * 4096}
+
+    assert [item.severity for item in found(audit(cgroups), "min-equals-max")] == [severity]
+
+
+TIERED = {"memoryReservationPolicy": "TieredReservation"}
+
+
+@pytest.mark.parametrize(
+    ("ooms", "config", "severity"),
+    [(1, TIERED, "warning"), (0, TIERED, "info"), (1, {}, "info"), (1, None, "info")],
+)
+def test_pod_between_restarts_is_at_risk_only_after_an_oom_on_a_node_with_protection(
+    ooms: int, config: Any, severity: str
+) -> None:
+    files = {"memory.min": MIB, "memory.max": MIB, "memory.events.local": flat(oom=ooms)}
+
+    result = audit({POD: files, CONTAINER: {}}, config, kubelet_version=37)
+
+    assert [item.severity for item in found(result, "min-equals-max")] == [severity]
+
+
+@pytest.mark.parametrize(
+    ("file", "second", "severities"),
+    [("memory.min", 4000, []), ("memory.min", 4001, ["error"]), ("memory.low", 4001, [])],
+)
+def test_top_level_cgroups_may_protect_the_whole_node(
+    file: str, second: int, severities: list[str]
+) -> None:
+    result = audit({"/a": {file: 6000 * MIB}, "/b": {file: second * MIB}})
+
+    assert [
+        item.severity for item in found(result, "protection-exceeds-allocatable")
+    ] == severities
+
+
+@pytest.mark.parametrize(
+    ("parent", "used", "is_listed", "effective"),
+    [
+        (100, 100, True, []),
+        (99, 100, True, [99]),
+        (99, 99, True, []),  # A cgroup claims only the protection that it uses.
+        (99, 100, False, []),
+        (0, 100, False, [0]),
+    ],
+)
+def test_partial_protection_is_reported_only_for_a_listed_pod(
+    parent: int, used: int, is_listed: bool, effective: list[int]
+) -> None:
+    sizes = {
+        "/kubepods": parent,
+        "/kubepods/burstable": parent,
+        f"/kubepods/burstable/pod{UID}": 100,
+    }
+    cgroups = {path: usage(used) | {"memory.low": size * MIB} for path, size in sizes.items()}
+    pods = [pod_object("a", UID, "100Mi")] if is_listed else None
+
+    findings = found(audit(cgroups, TIERED, pods=pods, kubelet_version=37), "ineffective-ancestor")
+
+    assert [int(item.evidence["actual"]) // MIB for item in findings] == effective
+
+
+@pytest.mark.parametrize(("used", "first"), [(100, "default/high"), (101, "default/low")])
+def test_pod_that_uses_exactly_its_request_is_evicted_last(used: int, first: str) -> None:
+    """The source is exceedMemoryRequests in kubelet's eviction manager."""
+    cgroups = {"/": root(9800), POD: usage(used), f"/kubepods/pod{OTHER_UID}": usage(200)}
+    pods = [pod_object("low", UID, "100Mi"), pod_object("high", OTHER_UID, "100Mi", priority=1)]
+
+    (finding,) = found(audit(cgroups, {}, pods=pods), "eviction-headroom")
+
+    assert finding.evidence["pods"][0] == first
+
+
+@pytest.mark.parametrize(("available", "for_kernel"), [(600, MIB), (599, None)])
+def test_shortage_is_reported_for_either_kubelet_or_the_kernel(
+    available: int, for_kernel: int | None
+) -> None:
+    result = audit({"/": root(10000 - available)}, {}, tree=meminfo(available=1))
+
+    (finding,) = found(result, "eviction-headroom")
+
+    assert finding.evidence.get("mem_available_bytes") == for_kernel
+
+
+@pytest.mark.parametrize(
+    ("limit", "config", "allocatable"),
+    [("max", None, 10000), ("max", {}, 9900), (9901 * MIB, {}, 9900), (9899 * MIB, {}, 9899)],
+)
+def test_lowest_known_bound_is_the_memory_that_pods_can_use(
+    limit: object, config: Any, allocatable: int
+) -> None:
+    result = audit({"/kubepods": {"memory.max": limit}}, config)
+
+    assert result.memory.allocatable_bytes == allocatable * MIB
+
+
+@pytest.mark.parametrize(("extra", "ancestor"), [(4095, "/kube"), (4096, None)])
+def test_enforced_limit_is_the_reservation_rounded_down_to_a_page(
+    extra: int, ancestor: str | None
+) -> None:
+    config = {
+        "kubeReserved": {"memory": str(512 * MIB + extra)},
+        "kubeReservedCgroup": "/kube",
+        "enforceNodeAllocatable": ["pods", "kube-reserved"],
+    }
+    files = usage(512) | STALL | {"memory.max": 512 * MIB}
+
+    (finding,) = found(audit({"/kube": files}, config), "pressure")
+
+    assert finding.evidence.get("ancestor") == ancestor

@@ -1,31 +1,119 @@
-"""Tests for the bound above which the audit does not advise restarting a container."""
+"""Tests for the comparison of cgroup values with those that kubelet writes."""
+
+from typing import Any
 
 import pytest
 
-from memqos.memory_qos.audit.expected import AuditedCgroup
-from memqos.memory_qos.audit.value_checks import _would_stall
+from memqos import audit_cgroups
+from memqos.findings import Finding, expand_findings
+from memqos.manifests import NodeFacts
+from memqos.manifests.pod import Pod
+from memqos.manifests.pod_spec import parse_pod
+from tests.support.audit_trees import ID, MIB, tree
+from tests.support.plans import OFF, SWAP, TIERED, pod, resources
+
+
+BURSTABLE = "/kubepods/burstable"
+POD = f"{BURSTABLE}/poda"
+CONTAINER = f"{POD}/{ID}"
+PAGE = 4096
+
+
+def listed(uid: str, request: str, **status: Any) -> Pod:
+    spec = pod(resources(request, "300Mi"))["spec"]
+    return parse_pod("Pod", {"name": uid, "uid": uid}, spec, status)
+
+
+RUNNING = listed(
+    "a", "100Mi", containerStatuses=[{"name": "c0", "containerID": f"containerd://{ID}"}]
+)
+
+
+def value_findings(
+    path: str, files: dict[str, Any], config: Any, *pods: Pod, swap_gib: int = 0
+) -> list[Finding]:
+    """Audit a node with 16Gi of memory, and return the wrong or missing values at `path`."""
+    cgroups = tree({"/kubepods": {}, BURSTABLE: {}, POD: {}, path: files})
+    node = NodeFacts(capacity_bytes=16 << 30, swap_bytes=swap_gib << 30)
+    report = audit_cgroups(cgroups, config, node, pods, kubelet_version=37).report
+    return [
+        item
+        for item in expand_findings(report.findings)
+        if item.path == path and item.code.startswith("value-")
+    ]
 
 
 @pytest.mark.parametrize(
-    ("anon", "tmpfs", "swap", "stalls"),
+    ("anon", "tmpfs", "swap_gib", "stalls"),
     [
-        (100, 0, "0", False),
-        (101, 0, "0", True),
-        (100, 1, "0", True),
-        (150, 0, "50", False),
-        (151, 0, "50", True),
-        (151, 0, "max", False),
+        (200 * MIB, 0, 0, False),
+        (200 * MIB + 1, 0, 0, True),
+        (200 * MIB, 1, 0, True),
+        (250 * MIB, 0, 8, False),
+        (250 * MIB + 1, 0, 8, True),
     ],
 )
-def test_container_stalls_only_above_memory_high_plus_its_swap(
-    anon: int, tmpfs: int, swap: str, stalls: bool
+def test_advice_changes_if_the_container_would_stall_after_a_restart(
+    anon: int, tmpfs: int, swap_gib: int, stalls: bool
 ) -> None:
-    cgroup = AuditedCgroup(
-        path="/app",
-        role="container",
-        desired={"memory.swap.max": swap},
-        actual={"memory.current": "500", "memory.stat": f"anon {anon}\nshmem {tmpfs}\n"},
-        sizes={},
+    """The expected memory.high is 200Mi, and the container's share of 8Gi of swap is 50Mi."""
+    config = SWAP | {"memoryThrottlingFactor": 0.5}
+    idle = {"high": "max", "current": 260 * MIB, "stat": "anon 0"}
+    busy = idle | {"stat": f"anon {anon}\nshmem {tmpfs}"}
+
+    (usual,) = value_findings(CONTAINER, idle, config, RUNNING, swap_gib=swap_gib)
+    (finding,) = value_findings(CONTAINER, busy, config, RUNNING, swap_gib=swap_gib)
+
+    assert finding.evidence["expected"] == str(200 * MIB)
+    assert (finding.advice != usual.advice) is stalls
+
+
+@pytest.mark.parametrize(
+    ("actual", "codes"),
+    [
+        (MIB, []),
+        (MIB + PAGE, ["value-differs"]),
+        (MIB - PAGE, ["value-differs"]),
+        (0, ["value-missing"]),
+    ],
+)
+def test_expected_value_is_rounded_down_to_a_page(actual: int, codes: list[str]) -> None:
+    findings = value_findings(POD, {"low": actual}, TIERED, listed("a", str(MIB + PAGE - 1)))
+
+    assert [item.code for item in findings] == codes
+
+
+@pytest.mark.parametrize(
+    ("path", "mebibytes", "codes"),
+    [
+        (BURSTABLE, 100, []),
+        (BURSTABLE, 130, []),
+        (BURSTABLE, 129, ["value-differs"]),
+        (BURSTABLE, 200, ["value-differs"]),
+        (POD, 130, ["value-differs"]),
+    ],
+)
+def test_only_a_total_may_still_include_the_request_of_a_finished_pod(
+    path: str, mebibytes: int, codes: list[str]
+) -> None:
+    finished = listed("b", "30Mi", phase="Failed")
+
+    findings = value_findings(path, {"low": mebibytes * MIB}, TIERED, RUNNING, finished)
+
+    assert [item.code for item in findings] == codes
+
+
+@pytest.mark.parametrize(
+    ("file", "pod_limit", "severity"),
+    [("min", MIB, "error"), ("min", MIB + PAGE, "info"), ("low", MIB, "info")],
+)
+def test_stale_value_below_unprotected_ancestors_matters_only_if_it_blocks_reclaim(
+    file: str, pod_limit: int, severity: str
+) -> None:
+    cgroups = tree(
+        {"/kubepods": {}, BURSTABLE: {}, POD: {"max": pod_limit}, CONTAINER: {file: MIB}}
     )
 
-    assert _would_stall(cgroup, high=100) is stalls
+    findings = expand_findings(audit_cgroups(cgroups, OFF, kubelet_version=37).report.findings)
+
+    assert [item.severity for item in findings if item.path == CONTAINER] == [severity]

@@ -190,6 +190,11 @@ def test_scaling_does_not_lower_a_request_below_one_mebibyte(
     [
         ("limit-below-page", pod(resources("500m", "1000m")), ["500Mi", "1000Mi"]),
         ("limit-below-page", pod(resources("128", "256")), ["128Mi", "256Mi"]),
+        # A plain number from 10 to 99,999 is plausible as a size in Mi. 9 is the same as 9000m.
+        ("request-below-page", pod(resources("9")), ["9000Mi"]),
+        ("request-below-page", pod(resources("10")), ["10Mi"]),
+        ("request-below-page", pod(resources("10", "99999")), ["10Mi", "99999Mi"]),
+        ("request-below-page", pod(resources("10", "100000")), ["100000"]),
         ("request-below-page", pod(resources("2000m", "4Gi")), ["2000Mi"]),
         ("request-below-page", pod(resources("2048", "8192")), ["2Gi", "8Gi"]),
         ("request-below-page", pod(resources("128", "512Ki")), ["512Ki"]),
@@ -245,3 +250,24 @@ def test_fix_applies_to_init_containers_and_sidecars(code: str, amounts: Any, po
     workload = pod(GUARANTEED, initContainers=[{"name": "i", "resources": amounts, **policy}])
 
     assert code in check_fixes(TIERED | FACTOR, {"pods": [workload]})
+
+
+@pytest.mark.parametrize(
+    ("overhead", "expected"), [("8092Mi", ["8Gi"]), ("16283Mi", ["1Mi"]), ("16284Mi", [])]
+)
+def test_advised_request_leaves_room_for_the_overhead(overhead: str, expected: list[str]) -> None:
+    """The node has 16284Mi for requests."""
+    workload = pod(resources("16Gi"), overhead={"memory": overhead})
+
+    assert advised_values("request-above-allocatable", workload) == expected
+
+
+@pytest.mark.parametrize(("is_sidecar_first", "expected"), [(True, "100Mi"), (False, "130Mi")])
+def test_advised_init_request_leaves_room_only_for_earlier_sidecars(
+    is_sidecar_first: bool, expected: str
+) -> None:
+    sidecar = {"name": "s", "resources": resources("30Mi"), "restartPolicy": "Always"}
+    init = {"name": "i", "resources": resources("131Mi")}
+    order = [sidecar, init] if is_sidecar_first else [init, sidecar]
+
+    assert advised_values("init-peak", pod(resources("100Mi"), initContainers=order)) == [expected]

@@ -58,15 +58,21 @@ def test_finding_is_reported_only_for_its_trigger(case: Any) -> None:
         ("4Ki", "12Mi", "limit-too-small", None),
         ("4095", "4095", "limit-too-small", None),
         ("4095", "4095", "limit-below-page", "error"),
+        ("4096", "4096", "limit-below-page", None),
         # The limit must be at least 64Gi, and at least 1,000 times the request.
         ("1Mi", "64Gi", "limit-far-above-request", "warning"),
         ("1Mi", "65535Mi", "limit-far-above-request", None),
         ("100Mi", "100000Mi", "limit-far-above-request", "warning"),
         ("100Mi", "99999Mi", "limit-far-above-request", None),
+        ("4096", "64Gi", "limit-far-above-request", "warning"),
+        ("4095", "64Gi", "limit-far-above-request", None),
         ("0", "64Gi", "limit-far-above-request", None),
         # The eviction threshold of 100Mi leaves 16284Mi of the node for requests.
+        ("16284Mi", None, "request-above-allocatable", None),
         ("16285Mi", None, "request-above-allocatable", "warning"),
+        ("16284Mi", None, "protection-exceeds-allocatable", None),
         ("16285Mi", None, "protection-exceeds-allocatable", "warning"),
+        ("16384Mi", None, "protection-exceeds-allocatable", "warning"),
         ("16385Mi", None, "protection-exceeds-allocatable", "error"),
     ],
 )
@@ -474,3 +480,88 @@ def test_pod_of_a_controller_is_a_skipped_check_only_while_it_runs(
     plan = plan_cgroups(TIERED, NodeFacts(), [job, owned])
 
     assert any(item.check == "running-pods" for item in plan.report.skipped) is is_skipped
+
+
+@pytest.mark.parametrize(
+    ("limit", "code", "severity"),
+    [
+        (None, "request-below-page", "warning"),
+        ("4095", "limit-below-page", "error"),
+        ("1Mi", "limit-too-small", None),
+    ],
+)
+def test_existing_pod_fails_only_for_a_limit_below_a_page(
+    limit: str | None, code: str, severity: str | None
+) -> None:
+    existing = parse_pod("Pod", {"name": "p", "uid": "u"}, pod(resources("4095", limit))["spec"])
+
+    report = plan_cgroups({}, pods=[existing]).report
+
+    assert {item.code: item.severity for item in report.findings}.get(code) == severity
+
+
+@pytest.mark.parametrize(
+    ("requested", "limit", "can_stall"), [("988Mi", "1012Mi", False), ("986Mi", "1014Mi", True)]
+)
+def test_stall_needs_a_limit_more_than_1_3_percent_above_memory_high(
+    requested: str, limit: str, can_stall: bool
+) -> None:
+    """memory.high is 1000Mi in both cases."""
+    by_code = findings({"memoryThrottlingFactor": 0.5}, pod(resources(requested, limit)))
+
+    assert ("throttled-without-swap" in by_code) is can_stall
+
+
+RESERVED = {"kubeReserved": {"memory": "1Gi"}}
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "pods", "severity"),
+    [
+        ({}, {"memoryThrottlingFactor": 0.89}, [], "warning"),
+        ({}, {"memoryThrottlingFactor": 0.91}, [], "info"),
+        ({}, RESERVED, [], "warning"),
+        (RESERVED, {}, [], "info"),
+        # A reservation changes memory.high only for a container without a limit.
+        ({}, RESERVED, [PLAIN], "warning"),
+        (RESERVED, {}, [PLAIN], "info"),
+        ({}, RESERVED, [SMALL], "info"),
+        (SWAP, {}, [PLAIN], "warning"),
+        ({}, SWAP, [PLAIN], "info"),
+    ],
+)
+def test_stall_is_a_warning_only_in_the_direction_that_tightens_throttling(
+    old: Any, new: Any, pods: list[Any], severity: str
+) -> None:
+    report = compare_plans(planned(FACTOR | old, *pods), planned(FACTOR | new, *pods)).report
+
+    assert {item.code: item.severity for item in report.findings}[
+        "throttled-without-swap"
+    ] == severity
+
+
+@pytest.mark.parametrize(
+    ("kind", "colocated", "severity"),
+    [("DaemonSet", False, "warning"), ("Pod", False, None), ("Pod", True, "warning")],
+)
+def test_unscheduled_pod_adds_to_a_node_only_if_it_must_run_there(
+    kind: str, colocated: bool, severity: str | None
+) -> None:
+    pods = [
+        parse_pod("Pod", {"name": "a"}, pod(resources("8Gi"), nodeName="a")["spec"]),
+        parse_pod(kind, {"name": "b"}, pod(resources("8093Mi"))["spec"]),
+    ]
+
+    plan = plan_cgroups(TIERED, NodeFacts(capacity_bytes=16 << 30), pods, colocated=colocated)
+
+    severities = {item.code: item.severity for item in plan.report.findings}
+    assert severities.get("protection-exceeds-allocatable") == severity
+
+
+@pytest.mark.parametrize(("version", "severity"), [(35, None), (36, "warning"), (37, None)])
+def test_ineffective_burstable_protection_is_only_a_warning_without_pods(
+    version: int, severity: str | None
+) -> None:
+    finding = findings(TIERED | ON, minor_version=version).get("burstable-protection-void")
+
+    assert (finding.severity if finding else None) == severity

@@ -289,3 +289,40 @@ def test_no_node_is_drained_while_a_container_on_another_would_stall() -> None:
 
     stale = [item for item in status.report.findings if item.code == "stale-throttling"]
     assert [item.advice.commands for item in stale] == [()]
+
+
+@pytest.mark.parametrize(
+    ("pod_limit", "pod_edit"), [("538Mi", {"resources.limits.memory": "539Mi"}), ("539Mi", {})]
+)
+def test_pod_limit_is_raised_only_if_the_new_container_limit_exceeds_it(
+    pod_limit: str, pod_edit: dict[str, str]
+) -> None:
+    workload = pod(resources("100Mi", "300Mi"), resources=resources("500Mi", pod_limit))
+
+    fixes = usage_fixes(measured(planned(HALF, workload), 290))
+
+    assert fixes == {"would-stall": {"containers[c0].resources.limits.memory": "539Mi"} | pod_edit}
+
+
+def test_no_factor_is_suggested_if_it_helps_only_one_of_two_containers() -> None:
+    workload = pod(resources("100Mi", "300Mi"), resources("100Mi", "400Mi"))
+
+    usage = measured(planned(HALF, workload), 290).usage
+
+    assert usage is not None
+    assert usage.suggested_factor is None
+
+
+@pytest.mark.parametrize(
+    ("cgroup_root", "used", "protected"),
+    [("/", 1023, 1023), ("/", 1025, 1024), ("/edge", 1023, 0)],
+)
+def test_memory_min_protects_the_usage_up_to_the_request(
+    cgroup_root: str, used: int, protected: int
+) -> None:
+    workload = pod(resources("1Gi"))
+
+    usage = measured(planned(TIERED | {"cgroupRoot": cgroup_root}, workload), used).usage
+
+    assert usage is not None
+    assert usage.never_reclaimed_after == protected * MIB

@@ -10,6 +10,7 @@ from memqos.kubelet.loader import parse_kubelet
 from memqos.manifests.node import NodeFacts
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.planner import compare_plans, plan_cgroups
+from memqos.versions import NEWEST_KUBELET
 
 
 FACTOR = {"memoryThrottlingFactor": 0.9}
@@ -156,3 +157,39 @@ def test_stated_version_applies_unless_another_is_given(text: str) -> None:
 def test_misplaced_setting_is_not_replaced_by_defaults() -> None:
     with pytest.raises(InputError):
         parse_kubelet("cluster-init: true\nkubelet-args: [feature-gates=MemoryQoS=true]\n")
+
+
+@pytest.mark.parametrize(
+    ("resource", "requested", "limit", "expected"),
+    [
+        ("memory", "0", "1Gi", {}),
+        ("memory", "4095", "1Gi", {"request-below-page": "error"}),
+        ("memory", "4096", "1Gi", {}),
+        ("memory", "1023Mi", "1Gi", {}),
+        ("memory", "1024Mi", "1Gi", {"min-equals-max": "info"}),
+        ("memory", "1025Mi", "1Gi", {"invalid-workload": "error"}),
+        ("memory", "0", "0", {}),
+        ("memory", "1Mi", "1Mi", {"limit-too-small": "warning"}),
+        ("cpu", "1000m", "1", {}),
+        ("cpu", "1001m", "1", {"invalid-workload": "error"}),
+    ],
+)
+def test_request_in_a_custom_resource_must_lie_between_a_page_and_its_limit(
+    resource: str, requested: str, limit: str, expected: dict[str, str]
+) -> None:
+    resources = {"requests": {"memory": "1Gi", resource: requested}, "limits": {resource: limit}}
+
+    plan = plan_cgroups(TIERED, NODE, custom(resources=resources))
+
+    assert {item.code: item.severity for item in plan.report.findings if item.pod} == expected
+
+
+@pytest.mark.parametrize(
+    ("version", "severity"), [(NEWEST_KUBELET, "error"), (NEWEST_KUBELET + 1, "warning")]
+)
+def test_unknown_resources_field_is_a_warning_for_an_unverified_version(
+    version: int, severity: str
+) -> None:
+    plan = plan_cgroups({}, NODE, pod(limit={"memory": "1Gi"}), kubelet_version=version)
+
+    assert severities(plan) == {"unknown-resources-field": severity}
