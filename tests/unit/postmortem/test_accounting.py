@@ -243,3 +243,38 @@ def test_breakdown_never_exceeds_memory_plus_swap(
     kill = explain(*kept, prefix="[ 1.0] ")[0]
 
     assert sum(kill.memory.breakdown.values()) <= (8000 + swap_mib) * MIB
+
+
+@pytest.mark.parametrize(
+    ("lines", "kind", "mebibytes"),
+    [
+        # Counters that exceed the total are scaled down to it.
+        (node_report(6000, shmem=4000), MemoryKind.ANON, 4800),
+        (node_report(6000, shmem=4000), MemoryKind.UNEXPLAINED, 0),
+        # Locked shared memory is on the unevictable list instead of the anonymous ones.
+        (node_report(active_anon=100, shmem=300, unevictable=500), MemoryKind.UNEVICTABLE, 300),
+        (node_report(active_anon=400, shmem=300, unevictable=500), MemoryKind.UNEVICTABLE, 500),
+        (node_report(active_file=500, dirty=100, writeback=50), MemoryKind.CACHE, 350),
+        # Since Linux 5.18, "kernel" includes the other counters of kernel memory.
+        (cgroup_report(kernel_stack=2, percpu=1), MemoryKind.OTHER_KERNEL, 3),
+        (cgroup_report(kernel=9, pagetables=4, kernel_stack=2), MemoryKind.OTHER_KERNEL, 5),
+    ],
+)
+def test_overlapping_counters_are_not_added_up(
+    lines: list[str], kind: MemoryKind, mebibytes: int
+) -> None:
+    assert explain(*lines)[0].memory.size_of(kind) == mebibytes * MIB
+
+
+@pytest.mark.parametrize(
+    ("memory", "combined", "is_reached"),
+    [(500, 594, True), (500, 593, False), (593, 600, True), (594, 600, False)],
+)
+def test_limit_of_memory_plus_swap_has_a_tolerance_of_one_percent(
+    memory: int, combined: int, is_reached: bool
+) -> None:
+    lines = cgroup_report()
+    lines[1] = f"memory: usage {memory << 10}kB, limit 614400kB"
+    lines[2] = f"memory+swap: usage {combined << 10}kB, limit 614400kB"
+
+    assert explain(*lines)[0].event.combined_limit_bytes == (600 * MIB if is_reached else None)

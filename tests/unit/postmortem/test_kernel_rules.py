@@ -248,6 +248,15 @@ def test_diagnosis_follows_the_evidence(name: str) -> None:
         # A victim is a bystander if another process was at least twice as large.
         (node_report(2100, [("leaker", 4199)]), "bystander", None),
         (node_report(2100, [("leaker", 4200)]), "bystander", True),
+        # Next to a large victim, another process is blamed only if it held more than half.
+        (node_report(2100, [("leaker", 4000)]), "process-memory", None),
+        (node_report(2100, [("leaker", 4001)]), "process-memory", True),
+        # A node is overcommitted only if the task table lacks at most 30% of the memory.
+        (node_report(2000, active_anon=4400), "overcommitted", True),
+        (node_report(2000, active_anon=4401), "overcommitted", None),
+        (node_report(2000, active_anon=4400, constraint="CPUSET"), "overcommitted", None),
+        (node_report(100, free=5500), "unaccounted", None),
+        (node_report(100, free=5499), "unaccounted", False),
         # Without statistics, only a process of at least 1Gi is a suspect.
         ([killed_line(mib=1023, by_limit=False)], "process-memory", None),
         ([killed_line(mib=1024, by_limit=False)], "process-memory", False),
@@ -603,3 +612,74 @@ def test_smaller_hugepage_pool_comes_with_the_step_for_the_checkpoint() -> None:
     advice = next(item.advice for item in findings if item.code == "hugepages")
     steps = " ".join(step.description for step in advice.steps)
     assert steps.index("Drain") < steps.index("memory_manager_state") < steps.index("Reboot")
+
+
+@pytest.mark.parametrize(
+    ("shmem", "first", "second"),
+    [(257, "tmpfs", "process-memory"), (255, "process-memory", "tmpfs")],
+)
+def test_certain_cause_is_the_error_and_a_possible_one_is_a_warning(
+    shmem: int, first: str, second: str
+) -> None:
+    (kill,) = explain(*cgroup_report(anon=512 - shmem, file=shmem, shmem=shmem))
+
+    assert [(item.code, item.severity, item.evidence["percent"]) for item in kill.diagnoses] == [
+        (first, "error", 50),
+        (second, "warning", 49),
+    ]
+
+
+@pytest.mark.parametrize(("cache", "code"), [(256, "undetermined"), (257, "protected-page-cache")])
+def test_page_cache_of_a_pod_without_memory_min_is_suspected_only_above_half(
+    cache: int, code: str
+) -> None:
+    log = log_text(cgroup_report(POD, anon=9, file=cache, shmem=0, file_dirty=0))
+
+    (kill,) = explain_oom(log, min_equals_max={POD: None}).events
+
+    assert kill.diagnoses[0].code == code
+
+
+@pytest.mark.parametrize(
+    ("limited", "adjustment", "code"),
+    [(POD, 0, "bystander"), (POD, 984, "process-memory"), (CONTAINER, 0, "process-memory")],
+)
+def test_victim_at_a_limit_is_a_bystander_only_of_another_container(
+    limited: str, adjustment: int, code: str
+) -> None:
+    """The processes of one container have the same oom_score_adj."""
+    *report, summary, _ = cgroup_report(limited)
+    table = ["[7] 0 7 256 256 4096 0 984 app", f"[8] 0 8 127744 127744 4096 0 {adjustment} db"]
+
+    (kill,) = explain(*report, *table, summary, killed_line(mib=1))
+
+    assert certain_causes(kill) == [code]
+
+
+@pytest.mark.parametrize(
+    ("limit_mib", "edits"),
+    [(1023, [{"containers[app].resources.limits.memory": "2046Mi"}]), (1024, [])],
+)
+def test_limit_that_dirty_pages_fill_is_doubled_only_below_one_gibibyte(
+    limit_mib: int, edits: list[object]
+) -> None:
+    app = Container("app", ContainerRole.APP)
+    pod = Pod(kind="Pod", namespace="shop", name="web", uid=UID, containers=(app,))
+    log = log_text(cgroup_report(anon=9, file=1000, file_dirty=990))
+
+    (finding,) = explain_oom(
+        log.replace("524288kB", f"{limit_mib << 10}kB"), [pod]
+    ).report.findings
+
+    assert finding.code == "dirty-pages"
+    assert [edit.fields for edit in finding.advice.edits] == edits
+
+
+@pytest.mark.parametrize(("seconds", "groups"), [(5, [[7, 8]]), (6, [[7], [8]])])
+def test_group_kill_includes_the_kills_of_the_next_five_seconds(
+    seconds: int, groups: list[list[int]]
+) -> None:
+    log = log_text([*cgroup_report(), group_line()], "[ 1.0] ")
+    log += log_text([killed_line(8)], f"[ {1 + seconds}.0] ")
+
+    assert [pids(kill) for kill in explain_oom(log).events] == groups

@@ -38,6 +38,10 @@ def explain(records: str, *objects: dict[str, Any]) -> OOMAnalysis:
         ([pod("a", 10), pod("b", 10, host=22), pod("c", 50)], "shop/a"),
         ([pod("a", 10), pod("b", 11)], None),
         ([pod("a", 10), pod("b", 10, reason="OOMKilled")], None),
+        ([pod("a", 7)], None),
+        ([pod("a", 8)], "shop/a"),
+        ([pod("a", 12)], "shop/a"),
+        ([pod("a", 13)], None),
         ([pod("a", 15)], None),
         ([pod("a", 10, host=22)], None),
     ],
@@ -209,3 +213,53 @@ def test_more_ram_is_advised_for_a_control_plane_that_fills_a_small_node(
     (finding,) = explain_oom(record).report.findings
 
     assert ("need more RAM" in finding.advice.explanation) is is_small
+
+
+@pytest.mark.parametrize(("seconds", "bursts"), [(60, 1), (61, 2)])
+def test_burst_continues_for_a_minute(seconds: int, bursts: int) -> None:
+    assert len(find_bursts(explain_oom(action(0, 0) + action(1, seconds)).events)) == bursts
+
+
+@pytest.mark.parametrize(
+    ("key", "score_mib", "is_blamed"),
+    [
+        # The default ranking weights BestEffort pods with 1, and Burstable pods with 0.5.
+        ("0", 500, False),
+        ("0", 501, True),
+        ("1", 250, False),
+        ("1", 251, True),
+        # A pod may grow by 10% after Talos has measured its class.
+        ("0", 1100, True),
+        ("0", 1101, False),
+    ],
+)
+def test_advice_changes_if_the_score_means_more_than_half_of_the_memory(
+    key: str, score_mib: int, is_blamed: bool
+) -> None:
+    usage = {key: 1000 << 20}
+
+    (small,) = explain_oom(action(0, 10, qos_memory_current=usage)).report.findings
+    (finding,) = explain_oom(
+        action(0, 10, score=score_mib << 20, qos_memory_current=usage)
+    ).report.findings
+
+    assert (finding.advice != small.advice) is is_blamed
+
+
+@pytest.mark.parametrize(
+    ("stalls", "node", "is_advised"),
+    [
+        ({"1": 1, "3": 0.99}, 0, True),
+        ({"1": 1, "3": 1}, 0, False),
+        ({}, 1, True),
+        ({}, 0.99, False),
+    ],
+)
+def test_search_for_a_stalled_pod_ignores_stalls_below_one_percent(
+    stalls: dict[str, float], node: float, is_advised: bool
+) -> None:
+    record = action(0, 10, qos_memory_full_avg10=stalls, memory_full_avg10=node)
+
+    (finding,) = explain_oom(record).report.findings
+
+    assert any("--preset=psi" in item.argv for item in finding.advice.commands) is is_advised

@@ -12,7 +12,9 @@ from memqos.errors import MissingDependencyError
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
 from memqos.oom.config import parse_config
 from memqos.oom.killable import check_killable
+from memqos.postmortem.events import ContainerUsage, Eviction
 from memqos.postmortem.report import PRESSURE_WITHOUT_EVICTION, OOMAnalysis, explain_oom
+from memqos.postmortem.userspace_rules import find_runaway
 from memqos.quantity import NANO
 from tests.support.oom_logs import (
     MIB,
@@ -422,6 +424,12 @@ KERNEL_LINE = "2025-12-01T00:00:00+0000 a kernel: eth0: link up\n"
         (KERNEL_LINE + "2025-12-01T00:00:01+0000 a systemd[1]: x", "OK"),
         ("2026-01-01T01:00:00+0000 a kubelet[1]: x\n" + KERNEL_LINE, "OK"),
         (KERNEL_LINE + "Dec 30 16:00:15 a kubelet[1]: x\nJan  1 01:00:00 a kernel: x", "OK"),
+        ("2026-01-01T00:00:14+0000 a kernel: x", "OK"),
+        ("2026-01-01T00:00:15+0000 a kernel: x", "UNKNOWN"),
+        (KERNEL_LINE + "2026-01-01T00:00:13+0000 a kubelet[1]: x", "UNKNOWN"),
+        # A time without a zone can be up to 12 hours behind UTC.
+        (KERNEL_LINE + "Dec 31 12:00:14 a kubelet[1]: x", "OK"),
+        (KERNEL_LINE + "Dec 31 12:00:13 a kubelet[1]: x", "UNKNOWN"),
         (KERNEL_LINE + "Dec 31 16:00:15 a kubelet[1]: x", "OK"),
         (KERNEL_LINE + "Dec 30 16:00:15 a kubelet[1]: x", "UNKNOWN"),
     ],
@@ -478,7 +486,10 @@ def test_kill_of_the_runtime_is_recognized(text: str) -> None:
     assert (kill.pod, kill.diagnoses[0].code) == ("shop/web", "limit-below-runtime")
 
 
-@pytest.mark.parametrize(("mebibytes", "code"), [(4, "limit-below-runtime"), (64, "tmpfs")])
+@pytest.mark.parametrize(
+    ("mebibytes", "code"),
+    [(4, "limit-below-runtime"), (32, "limit-below-runtime"), (33, "tmpfs"), (64, "tmpfs")],
+)
 def test_logged_kill_of_the_runtime_is_judged_by_the_lowest_limit_of_the_pod(
     mebibytes: int, code: str
 ) -> None:
@@ -715,3 +726,35 @@ def test_list_killable_and_explain_oom_agree_about_a_limit() -> None:
 
     (caution,) = killable.advice.side_effects
     assert caution in killed.advice.explanation
+
+
+@pytest.mark.parametrize(
+    ("usage", "requested", "is_runaway"),
+    [
+        ("1Gi", "256Mi", True),
+        ("1Gi", "257Mi", False),
+        ("1023Mi", "0", False),
+        ("16Gi", "8Gi", True),
+        ("16Gi", "8193Mi", False),
+        ("16383Mi", "5Gi", False),
+    ],
+)
+def test_runaway_uses_1gi_and_four_times_its_request_or_16gi_and_twice(
+    usage: str, requested: str, is_runaway: bool
+) -> None:
+    eviction = Eviction(containers=(ContainerUsage("web", usage, requested),))
+
+    assert (find_runaway(eviction) is not None) is is_runaway
+
+
+@pytest.mark.parametrize(("reason", "codes"), [("Error", []), ("OOMKilled", ["process-memory"])])
+def test_deletion_of_a_pod_explains_exit_code_137_but_not_an_oom_kill(
+    reason: str, codes: list[str]
+) -> None:
+    pod = killed_pod("web", limit="1Gi", reason=reason)
+    pod["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
+    listed = Pod(kind="Pod", namespace="shop", name="web", uid=UID, node="a")
+
+    report = explain_oom(BOOT, [listed], pod_objects={"pods.json": [pod]}).report
+
+    assert [item.code for item in report.findings] == codes
