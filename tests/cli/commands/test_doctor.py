@@ -766,7 +766,7 @@ def test_evictions_are_not_ruled_out_without_the_pods_of_the_node(node: Path, ne
 @pytest.mark.parametrize(
     ("message", "cause"),
     [
-        ("The node was low on resource: memory. ", "low on memory"),
+        ("The node was low on resource: memory. ", "available memory fell"),
         ('Usage of EmptyDir volume "cache" exceeds the limit "1Gi". ', "EmptyDir"),
     ],
 )

@@ -26,7 +26,7 @@ from memqos_cli.output.memory_qos.labels import (
     value_cell,
 )
 from memqos_cli.output.memory_qos.protection import protection_tree
-from memqos_cli.output.memory_qos.state import state_text
+from memqos_cli.output.memory_qos.state import state_text, version_sentence
 from memqos_cli.output.model import Output, Screen
 from memqos_cli.output.screen import labeled, paragraph, sections
 from memqos_cli.output.terminal import table
@@ -132,9 +132,8 @@ def _state(audit: Audit) -> str:
             audit.cgroup_version,
             version_assumed=audit.version_assumed,
         )
-    version = f"kubelet 1.{audit.config.minor_version}"
-    source = "This result assumes" if audit.version_assumed else "This result is for"
-    return f"{source} {version}. The kubelet configuration is unknown.\n"
+    version = version_sentence(audit.config, assumed=audit.version_assumed)
+    return f"{version} The kubelet configuration is unknown.\n"
 
 
 def _container_table(audit: Audit, names: Mapping[str, DisplayName], *, wide: bool) -> str:

@@ -187,7 +187,7 @@ def test_warning_about_oom_group_names_both_causes(tmp_path: Path) -> None:
     ("version", "order"),
     [
         ("1.37", ["below the limit", "requests.memory", "Burstable", "whole node", "cgroups -v"]),
-        ("1.38", ["Soft policy", '"Soft"', "cgroups -v", "alpha", "recreated", "below the"]),
+        ("1.38", ["Use the Soft", '"Soft"', "cgroups -v", "alpha", "recreated", "below the"]),
     ],
 )
 def test_each_remedy_of_min_equals_max_is_followed_by_its_own_steps(
