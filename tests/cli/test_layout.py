@@ -306,8 +306,8 @@ def test_oversized_pod_points_to_its_largest_container(tmp_path: Path) -> None:
     ("command", "words"),
     [
         ("audit-cgroups worker-1/after.tar.gz", ["shop/web", "memory.high"]),
-        ("validate-checkpoint nodes/corrupt", ["checkpoint", "checksum"]),
-        ("rebaseline-checkpoint nodes/corrupt", ["checkpoint", "checksum"]),
+        ("validate-checkpoint nodes/corrupt", ["checkpoint", "corrupted"]),
+        ("rebaseline-checkpoint nodes/corrupt", ["checkpoint", "refused"]),
         ("list-killable worker-1/pods.json --protect shop/api*", ["shop/api", "killed"]),
         (
             "plan-cgroups ci/pods.yaml --kubelet-config ci/kubelet-next.yaml --fail-on warning",
@@ -316,8 +316,11 @@ def test_oversized_pod_points_to_its_largest_container(tmp_path: Path) -> None:
         (f"explain-oom {QUOTED_DATA}/inputs/oom/dmesg-pod-limit", ["2 OOM kills", "memory limit"]),
         ("explain-oom dmesg.txt", ["2 OOM kills", "affecting"]),
         ("replay-oom recordings/storm.jsonl.gz -f recordings/pods.yaml", ["shop/report"]),
-        ("reserve-memory worker-1/before.tar.gz --pod-size 30Gi", ["exceeds the allocatable"]),
-        ("reserve-memory worker-1/before.tar.gz --kube-reserved memory=30Gi", ["30.2Gi"]),
+        ("reserve-memory worker-1/before.tar.gz --pod-size 30Gi", ["UnexpectedAdmissionError"]),
+        (
+            "reserve-memory worker-1/before.tar.gz --kube-reserved memory=30Gi",
+            ["reject", "reservation"],
+        ),
         ("doctor worker-1/before.tar.gz", ["WARNING", "shop/db", "OOM-killed"]),
         ("plan-cgroups library", ["UNKNOWN", "no pods"]),
         (

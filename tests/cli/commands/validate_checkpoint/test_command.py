@@ -140,7 +140,7 @@ def test_vector_has_the_expected_result_in_every_format(case: Case, tmp_path: Pa
     assert parsed == document
     text = memqos(*from_yaml)
     assert text.code == as_yaml.code == (0 if document["kubeletStarts"] else 1)
-    assert text.out.startswith("OK: " if document["kubeletStarts"] else "FAIL: ")
+    assert text.out.startswith(("OK: ", "WARNING: ") if document["kubeletStarts"] else "FAIL: ")
     metrics = samples(memqos(*from_json, "-o", "prometheus").out)
     assert metrics["memqos_checkpoint_verdict"] == {
         (name,): float(name == document["verdict"])

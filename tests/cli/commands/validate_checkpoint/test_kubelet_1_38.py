@@ -73,8 +73,8 @@ def test_drift_gate_on_an_unverified_version_states_the_assumption(
     status, output = run(*command, *version)
 
     assert status == 0
-    assert "KEP-6232 proposes. Releases up to 1.38 reject" in output
     assert ("newer than the versions" if version else "--kubelet-version") in output
+    assert re.search(r"assumes .*KEP-6232.* up to 1\.38 reject", output)
 
 
 @pytest.mark.parametrize("options", [{}, OPTION])

@@ -580,7 +580,7 @@ def test_percentage_without_a_node_says_how_to_get_its_size(tmp_path: Path) -> N
     )
 
     (finding,) = result.json["findings"]
-    assert (finding["code"], finding["advice"]["fields"]) == ("stays-down", {})
+    assert (finding["code"], finding["advice"]["fields"]) == ("stays-down", None)
     assert "validate-checkpoint on the node" in finding["advice"]["explanation"]
 
 

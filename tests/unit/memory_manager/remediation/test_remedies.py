@@ -83,7 +83,7 @@ def test_leaving_a_static_policy_needs_a_drain() -> None:
 
     assert (remedy.action, remedy.needs_drain, remedy.what_if) == (Action.RESET, True, ())
     assert remedy.side_effects == (UNPINNED,)
-    assert "memoryManagerPolicy to Static" in remedy.explanation
+    assert "memoryManagerPolicy back to Static" in remedy.explanation
     assert reset_needs_drain(static_node(cpu_checkpoint=b'{"policyName":"static"'), CPU)
 
 
