@@ -20,7 +20,7 @@ from attrs import define, evolve, field
 from memqos._util import parse_int
 from memqos.cgroup.paths import is_below
 from memqos.postmortem.events import KilledProcess, KillOutcome, OOMEvent, Task
-from memqos.postmortem.log_lines import LogLine, seconds_between
+from memqos.postmortem.log_lines import LogLine, min_seconds_between
 
 
 _NUMBER = r"([0-9]{1,18})"
@@ -383,7 +383,7 @@ class KernelLogParser:
         report = self._run.get(process.pid)
         if report is None or self._killed[process.pid].name != process.name:
             return False
-        elapsed = seconds_between(report.event.when, self._line.when) or 0
+        elapsed = min_seconds_between(report.event.when, self._line.when)
         return 0 <= elapsed <= _MAX_GROUP_KILL_SECONDS
 
     def _regroup(self, pid: int) -> None:
@@ -418,7 +418,7 @@ class KernelLogParser:
     def _add_process(self, process: KilledProcess) -> _Report:
         self._killed[process.pid] = process
         report = self._current
-        elapsed = seconds_between(report.event.when, self._line.when) or 0
+        elapsed = min_seconds_between(report.event.when, self._line.when)
         if report.stage is _Stage.VICTIM_CHOSEN:
             report.processes.clear()  # Old kernels may kill a child of the chosen process.
             report.stage = _Stage.FINISHED

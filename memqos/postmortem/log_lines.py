@@ -82,6 +82,7 @@ _LOST_NEWLINE = re.compile(
 _MIN_WRAP_COLUMN = 79
 # journalctl and dmesg indent the further lines of a message by the width of its prefix.
 _MIN_PREFIX_WIDTH = len("[    0.000000] ")
+_SECONDS_PER_DAY = 24 * 3600
 _TIME_OF_DAY = re.compile(r"([0-9]{2}):([0-9]{2}):([0-9]{2})")
 
 
@@ -115,6 +116,17 @@ def seconds_between(earlier: str, later: str) -> float | None:
     if start is None or end is None or start[0] != end[0]:
         return None
     return end[1] - start[1]
+
+
+def min_seconds_between(earlier: str, later: str) -> float:
+    """Return the shortest time that can have passed between two log timestamps, or 0 if unknown.
+
+    Dates come in many formats and languages, so a different date counts as the next day.
+    """
+    start, end = _split_timestamp(earlier), _split_timestamp(later)
+    if start is None or end is None or bool(start[0]) != bool(end[0]):
+        return 0
+    return end[1] - start[1] + (0 if start[0] == end[0] else _SECONDS_PER_DAY)
 
 
 def _split_timestamp(when: str) -> tuple[str, float] | None:

@@ -141,3 +141,16 @@ def test_cgroup_v1_statistics_are_summed_over_the_subtree() -> None:
 
     assert kill.event.limited_cgroup == POD
     assert kill.event.cgroup_stats == {"anon": 2 * MIB, "file": 16384, "kernel": 4096}
+
+
+@pytest.mark.parametrize(
+    ("when", "events"), [("Mar 02 00:00:00", 1), ("Mar 04 09:00:00", 2), ("Mar 04 23:59:59", 2)]
+)
+def test_kill_on_another_date_is_part_of_a_group_kill_only_at_midnight(
+    when: str, events: int
+) -> None:
+    killed = "{} node kernel: Memory cgroup out of memory: Killed process {} (app) total-vm:9kB\n"
+    # The kernel lists the first victim of a group kill twice.
+    group_kill = killed.format("Mar 01 23:59:59", 7) * 2
+
+    assert len(explain_oom(group_kill + killed.format(when, 8)).events) == events
