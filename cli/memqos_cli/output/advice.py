@@ -68,8 +68,8 @@ HINTS: Final = {
     MissingInput.IOMEM: "Run as root, or pass the node's /proc/iomem with --iomem.",
     MissingInput.KERNEL_LOG: "Pass the node's kernel log, which dmesg or 'journalctl -k' prints "
     "when run as root.",
-    MissingInput.KERNEL_REPORT: "Pass the unfiltered kernel log, although the kernel omits its "
-    "OOM report when kills are frequent, and the process list when vm.oom_dump_tasks is 0.",
+    MissingInput.KERNEL_REPORT: "Pass the unfiltered kernel log, which has these details unless "
+    "kills were very frequent or vm.oom_dump_tasks is 0.",
     MissingInput.KUBELET_CONFIG: "Pass --kubelet-config.",
     MissingInput.KUBELET_VERSION: "Pass --kubelet-version.",
     MissingInput.MANIFESTS_WITH_PODS: "Render them with 'helm template' or 'kustomize build' and "
