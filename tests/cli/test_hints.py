@@ -192,4 +192,4 @@ def test_misspelled_policy_option_is_not_blamed_on_the_node(policy: str) -> None
     result = memqos("validate-checkpoint", "--memory-manager-policy", policy)
 
     assert result.code == 2
-    assert "did you mean Static?" in " ".join(result.err.split())
+    assert "Did you mean Static?" in " ".join(result.err.split())

@@ -180,7 +180,9 @@ def test_missing_drop_in_directory_is_a_verdict_only_on_the_node_itself(
     document = memqos(command, "--root", "/", "--kubelet-version", "1.35", "-o", "json").json
     assert document["status"] == "FAIL"
     assert document["findings"][0]["code"] == "config-dir-missing"
-    assert document["findings"][0]["advice"]["explanation"] == CONFIG_DIR_MISSING.fix
+    assert document["findings"][0]["advice"]["explanation"] == CONFIG_DIR_MISSING.fix.replace(
+        "`", ""
+    )
 
 
 def test_node_with_unseen_drop_ins_is_repaired_and_monitored_but_never_ok(tmp_path: Path) -> None:
