@@ -199,7 +199,11 @@ def skipped_phrases(skipped: Iterable[SkippedCheck]) -> dict[MissingInput, str]:
     phrases: dict[MissingInput, list[str]] = {}
     for item in skipped:
         phrases.setdefault(item.needs, []).append(describe_check(item.check))
-    return {needs: join_words(checks) for needs, checks in phrases.items()}
+    # Even two phrases need a comma, or the second one reads as a part of the first.
+    return {
+        needs: ", and ".join(checks) if len(checks) == 2 else join_words(checks)
+        for needs, checks in phrases.items()
+    }
 
 
 def skipped_lines(skipped: Iterable[SkippedCheck], hints: Mapping[MissingInput, str]) -> list[str]:

@@ -32,6 +32,7 @@ class FindingFormatter:
         self._screen = screen
         self._output = output
         self._said: set[str] = set()
+        self._first: Finding | None = None
 
     def blocks(self, findings: Sequence[Finding]) -> str:
         """Format findings and their fixes, most severe first. Without -v, limit them per code."""
@@ -91,6 +92,11 @@ class FindingFormatter:
         """Format findings that have the same advice, and then that advice."""
         advice = self._without_repeats(self.advice(findings[0]))
         advice = _without_target(advice, findings[0])
+        first = self._first = self._first or findings[0]
+        if first is not findings[0] and advice.side_effects and first.advice == findings[0].advice:
+            advice = evolve(
+                fix("The advice for the first finding also applies here."), type=advice.type
+            )
         problems = sections(*(_problem_text(finding, self._screen) for finding in findings))
         if len(findings) > 1:
             problems += "\n" + paragraph(f"For the {len(findings)} findings above:")
@@ -106,7 +112,9 @@ class FindingFormatter:
         for symptom in finding.symptoms:
             subject, _ = self._screen.describe(symptom)
             name = _symptom_name(symptom, finding)
-            line = paragraph(f"Same cause: {name} in {subject}.", indent=2, hanging=2)
+            line = paragraph(
+                f"The same cause also leads to {name} in {subject}.", indent=2, hanging=2
+            )
             if _actions(symptom.advice) <= actions:
                 text += line
             else:
@@ -201,7 +209,7 @@ def _actions(advice: Advice) -> set[Step]:
 
 def _symptom_name(symptom: Finding, main: Finding) -> str:
     is_other_file = symptom.file not in (None, main.file)
-    return f"{symptom.code} for {symptom.file}" if is_other_file else symptom.code
+    return f"[{symptom.code}] for {symptom.file}" if is_other_file else f"[{symptom.code}]"
 
 
 def by_severity(findings: Iterable[Finding]) -> list[Finding]:

@@ -122,7 +122,7 @@ class AuditInput:
         if self.page_size_assumed and (self.pods is not None or shows_protection):
             notes.append(_PAGE_SIZE_ASSUMED)
         if self.is_copy and any(finding.advice.commands for finding in report.findings):
-            notes.append(Note("run the suggested commands on the node that these files came from"))
+            notes.append(Note("this is a copy of a node's files, so apply any fix on the node"))
         report += Report(notes=notes, unchecked=() if rollback else self.unchecked)
         return evolve(audit, report=report, labels=labels)
 

@@ -53,7 +53,7 @@ def test_skipped_text_has_one_entry_for_each_missing_input() -> None:
     hints = {MissingInput.PODS: "Pass -f.", MissingInput.QUERIES: "Pass --query."}
 
     assert skipped_text(skipped, hints).splitlines() == [
-        "Not checked: evictions and pod names (pass -f)",
+        "Not checked: evictions, and pod names (pass -f)",
         "Not checked: the latency of the workloads (pass --query)",
     ]
 
