@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Iterator, Sequence
 
 from memqos._util import counted
@@ -24,6 +23,7 @@ from memqos.memory_manager.validate import coverage_of
 from memqos.quantity import format_bytes, format_change, format_size, is_hugepages
 from memqos.rules import memory_manager as rules
 from memqos_cli.output.advice import advice_text
+from memqos_cli.output.headline import problem_headlines
 from memqos_cli.output.memory_manager.allocation import allocation_text
 from memqos_cli.output.memory_manager.formatting import (
     assumption_text,
@@ -41,7 +41,6 @@ from memqos_cli.output.terminal import table
 
 
 _DRIFT_REASONS = (Reason.TOTAL_DIFFERS, Reason.DRIFT_EXCEEDS_TOLERANCE)
-_CANNOT_START = "kubelet cannot start because"
 _OUTCOMES = {
     Verdict.EXACT: "matches the node exactly",
     Verdict.TOLERATED: "differs from the node within the tolerance",
@@ -178,12 +177,9 @@ def _failure_headlines(result: ValidationResult) -> list[str]:
     if result.reason in _DRIFT_REASONS and _hugepages_differ(result):
         return [rules.HUGEPAGES_DIFFER.summary]
     if result.reason is Reason.TOTAL_DIFFERS:
-        return [f"{_CANNOT_START} its Memory Manager checkpoint is out of date."]
+        return ["kubelet cannot start because its Memory Manager checkpoint is out of date."]
     cause, *_ = (*result.memory_failures, *result.other_failures)
-    summary = cause.summary
-    if "start" not in summary:
-        summary = f"{_CANNOT_START} {re.sub('^kubelet ', 'it ', summary)}"
-    return [sentence(summary), rules.CONFIG_INVALID.summary]
+    return list(problem_headlines(cause, name=None))
 
 
 def _comparison(result: ValidationResult) -> str:
