@@ -237,6 +237,15 @@ def test_rejected_proposal_fails_at_any_threshold() -> None:
     assert status_text(status).startswith("FAIL: kubelet will not start on 1 of 1 node")
 
 
+def test_findings_of_a_proposal_are_not_listed_with_the_current_settings() -> None:
+    status = evaluate(TIERED, proposal=Proposal(patch={"memoryThrottlingFactor": 2}))
+
+    current, proposed = status_text(status).split("With the proposed change")
+
+    assert "1 error" not in current
+    assert "will not start 1 error" in proposed
+
+
 def test_check_that_needs_the_nodes_files_is_listed_as_skipped() -> None:
     reserved = [{"numaNode": 0, "limits": {"memory": "100Mi"}}]
     status = evaluate({"memoryManagerPolicy": "Static", "reservedMemory": reserved})

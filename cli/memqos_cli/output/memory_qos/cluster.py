@@ -29,7 +29,7 @@ from memqos_cli.output.terminal import table
 
 
 _COLUMNS: Final = ("NODE", "KUBELET", "KERNEL", "FACTOR", "POLICY", "MANAGER", "PROTECTED")
-_WIDE_COLUMNS: Final = ("PODS", "MIN", "LOW", "ALLOCATABLE", "SWAP", "RUNTIME", "STATUS")
+_WIDE_COLUMNS: Final = ("PODS", "MIN", "LOW", "ALLOCATABLE", "SWAP", "RUNTIME")
 STATUS_HINTS: Final = {
     **dict.fromkeys(MissingInput, "Run 'memqos validate-checkpoint' on the node."),
     MissingInput.KERNEL_VERSION: "Needs status.nodeInfo.kernelVersion in the Node object.",
@@ -43,15 +43,12 @@ STATUS_HINTS: Final = {
 def status_screen(status: ClusterStatus, output: Output) -> Screen:
     """Build the node table, the differences and the grouped findings."""
     wide = output.is_wide
-    header = (*_COLUMNS, *(_WIDE_COLUMNS if wide else ()), "FINDINGS")
     verdicts = [node.report.status(output.fail_on) for node in status.nodes]
-    rows = [_row(node, verdict, wide=wide) for node, verdict in zip(status.nodes, verdicts)]
     changes = [node.proposed for node in status.nodes if node.proposed]
     groups = {id(group.example): group for group in status.findings}
     body = sections(
         _behaviors(status),
-        ("Current settings:\n" if status.proposal else "") + table(header, rows),
-        _proposal_table(status, wide=wide) if status.proposal else "",
+        _node_tables(status, verdicts, wide=wide),
         "".join(paragraph(text, hanging=2) for text in _legend(status)),
         usage_text([change.usage for change in changes if change.usage], status.suggested_factor),
         _differences(status, wide=wide),
@@ -59,7 +56,7 @@ def status_screen(status: ClusterStatus, output: Output) -> Screen:
     return Screen(
         headline=_headline(status, verdicts),
         name_subject=partial(_workload_name, groups),
-        body=body if rows else "",
+        body=body if status.nodes else "",
         findings=[group.example for group in status.findings],
         always_shown=ALWAYS_SHOWN,
         describe=partial(_describe, groups),
@@ -101,7 +98,25 @@ def _scope(status: ClusterStatus) -> str:
     return f"{counted(sum(pods), 'pod')} on {counted(len(pods), 'node')}" if pods else ""
 
 
-def _row(status: NodeStatus, verdict: Status, *, wide: bool) -> list[str]:
+def _node_tables(status: ClusterStatus, verdicts: Sequence[Status], *, wide: bool) -> str:
+    """Format the settings of each node, with its result next to those that were checked."""
+    header = [*_COLUMNS, *(_WIDE_COLUMNS if wide else ())]
+    rows = [_row(node, wide=wide) for node in status.nodes]
+    text = ""
+    if status.proposal:
+        text = f"Current settings:\n{table(header, rows)}\n"
+        text += "With the proposed change, which all findings assume:\n"
+        header = [*(column for column in _COLUMNS if column != "KERNEL"), "CHANGED VALUES"]
+        rows = [_proposal_row(node, wide=wide) for node in status.nodes]
+    header += ["STATUS", "FINDINGS"] if wide else ["FINDINGS"]
+    for row, node, verdict in zip(rows, status.nodes, verdicts):
+        if wide:
+            row.append(verdict)
+        row.append(_findings_cell(node, verdict))
+    return text + table(header, rows)
+
+
+def _row(status: NodeStatus, *, wide: bool) -> list[str]:
     node = status.node
     versions = [node.kubelet_version or "-", node.kernel or "-"]
     if not wide:
@@ -114,8 +129,8 @@ def _row(status: NodeStatus, verdict: Status, *, wide: bool) -> list[str]:
         row.append("-" if status.pods is None else str(status.pods))
         row += ["-" if size is None else str(size) for size in totals]
         row.append(status.settings.swap_behavior if status.settings else "-")
-        row += [node.runtime or "-", verdict]
-    return [*row, _findings_cell(status, verdict)]
+        row.append(node.runtime or "-")
+    return row
 
 
 def _state_cells(state: NodeStatus | NodeChange, *, wide: bool) -> list[str]:
@@ -187,19 +202,15 @@ def _legend(status: ClusterStatus) -> Iterator[str]:
         )
 
 
-def _proposal_table(status: ClusterStatus, *, wide: bool) -> str:
-    rows = []
-    for node in status.nodes:
-        if change := node.proposed:
-            total = sum(change.changed_values.values())
-            delayed = total - change.changed_values.get(When.KUBELET_START, 0)
-            values = f"{total} ({delayed} delayed)" if delayed else str(total)
-            cells = [change.settings.kubelet_version, *_state_cells(change, wide=wide), values]
-        else:
-            cells = [*["-"] * 5, "will not start" if node.report.is_conclusive else Status.UNKNOWN]
-        rows.append([node.node.name or "", *cells])
-    header = [*(column for column in _COLUMNS if column != "KERNEL"), "CHANGED VALUES"]
-    return f"With the proposed change, which all findings assume:\n{table(header, rows)}"
+def _proposal_row(node: NodeStatus, *, wide: bool) -> list[str]:
+    if change := node.proposed:
+        total = sum(change.changed_values.values())
+        delayed = total - change.changed_values.get(When.KUBELET_START, 0)
+        values = f"{total} ({delayed} delayed)" if delayed else str(total)
+        cells = [change.settings.kubelet_version, *_state_cells(change, wide=wide), values]
+    else:
+        cells = [*["-"] * 5, "will not start" if node.report.is_conclusive else Status.UNKNOWN]
+    return [node.node.name or "", *cells]
 
 
 def _workload_name(groups: Mapping[int, FindingGroup], finding: Finding) -> str | None:
