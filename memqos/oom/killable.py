@@ -171,13 +171,17 @@ def kill_order(pod: KillablePod) -> tuple[bool, bool, int, str]:
 def _finding(pod: KillablePod, *, is_protected: bool) -> Finding:
     remedy = pod.remedy or ""
     cautions = [rules.LIMIT_MOVES_KILL] if pod.needs_limit else []
-    return Finding(
+    finding = Finding(
         rule=rules.PROTECTED_POD_KILLABLE if is_protected else rules.KILLABLE_POD,
         pod=pod.pod,
         message=f"When the OOM trigger fires, this pod {'can' if pod.eligible else 'might'} be "
         f"killed because {pod.reason}.",
         advice=fix(f"{remedy[:1].upper()}{remedy[1:]}.", side_effects=cautions),
     )
+    if pod.eligible or is_protected:
+        return finding
+    predicate = "might be OOM-killed by Talos"
+    return evolve(finding, summary=f"a pod {predicate}", predicate=predicate)
 
 
 def find_killable(config: OOMConfig, pods: Iterable[Pod]) -> tuple[KillablePod, ...]:

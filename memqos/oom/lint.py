@@ -151,7 +151,7 @@ def _lint_extremes(config: OOMConfig) -> Iterator[Finding]:
         scenario = "a completely stalled node"
         if not trigger.evaluate(_stalled_node(config)):
             message = (
-                f"The trigger does not fire even on {scenario}, so the OOM handler will not free "
+                f"The trigger does not fire even on {scenario}, so the OOM handler might not free "
                 "memory on such a node."
             )
             yield _trigger_warning(rules.NEVER_FIRES, message)

@@ -29,8 +29,8 @@ NO_CANDIDATES = (
     "'talosctl cgroups --preset memory' to 'memqos select-victim' instead"
 )
 _ONLY_TRIGGER = Note(
-    "the log has one action for each time that the node's trigger fired, so memqos tested the "
-    "trigger only at those moments, and did not test which pod would be killed"
+    "the log shows only moments at which the node's trigger fired, so memqos tested the trigger "
+    "only at those moments, and did not test which pod would be killed"
 )
 
 

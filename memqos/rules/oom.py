@@ -41,7 +41,8 @@ NO_COOLDOWN = LINT.add(
     summary="The OOM trigger does not wait between kills.",
     cause="The trigger has no condition on `time_since_trigger`, so it can fire at every sample. "
     "The kernel's pressure averages fall slowly, so one memory shortage kills several pods.",
-    fix='Add `&& time_since_trigger > duration("5s")` to the trigger.',
+    fix='Add `&& time_since_trigger > duration("5s")` to the trigger. If the trigger has '
+    "branches that are joined with `||`, add it to each branch that does not wait.",
     example="`triggerExpression: qos_memory_full_avg10[System] > 10.0`",
     correction="`triggerExpression: qos_memory_full_avg10[System] > 10.0 && time_since_trigger > "
     'duration("5s")`',

@@ -13,12 +13,16 @@ from memqos_cli.output.oom.labels import assumed_talos
 from memqos_cli.output.screen import sentence
 
 
+_ABSENT = "There is no OOMConfig, so Talos' defaults apply."
+
+
 def config_screen(check: ConfigCheck, fail_on: Collection[str], *, talos: str) -> Screen:
     """Describe whether Talos accepts the configuration."""
     assumed = assumed_talos(check.talos) if check.depends_on_version else ""
     ignored = check.config.ignored_field if check.config else None
     return Screen(
         headline=_headlines(check, fail_on),
+        caveat=_ABSENT if _is_absent(check) and check.report.failures(fail_on) else "",
         assumed=assumed,
         always_shown=[KILLS_LIMITED.code, TRIGGER_CONSTANT.code],
         describe=_describe,
@@ -39,13 +43,15 @@ def _headlines(check: ConfigCheck, fail_on: Collection[str]) -> list[str]:
             for subject in (failures[0].setting, "it")
             if subject
         ]
-    is_absent = check.config and not check.config.has_document
     if failures:
-        start = "There is no OOMConfig, and" if is_absent else "Talos accepts the OOMConfig, but"
-        return [f"{start} {failures[0].summary}.", sentence(failures[0].summary)]
-    if is_absent:
-        return ["There is no OOMConfig, so Talos' defaults apply."]
-    return ["The OOMConfig is valid."]
+        problem = failures[0].summary
+        accepted = [] if _is_absent(check) else [f"Talos accepts the OOMConfig, but {problem}."]
+        return [*accepted, sentence(problem)]
+    return [_ABSENT if _is_absent(check) else "The OOMConfig is valid."]
+
+
+def _is_absent(check: ConfigCheck) -> bool:
+    return check.config is not None and not check.config.has_document
 
 
 def _describe(finding: Finding) -> tuple[str, str]:

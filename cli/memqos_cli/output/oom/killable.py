@@ -34,6 +34,8 @@ def killable_screen(result: KillablePods, output: Output, *, talos: str, assumed
 def _problem_headline(result: KillablePods, status: Status) -> str | None:
     """Return the headline of a check that did not pass, or None to describe its first failure."""
     if status is Status.UNKNOWN:
+        if all(pod.eligible is not None for pod in result.pods):
+            return "memqos did not find all of the pods that it was asked to check."
         return "memqos cannot tell for every pod whether Talos can kill it."
     violations = sum(item.rule is PROTECTED_POD_KILLABLE for item in result.report.findings)
     return f"{violations} pods that must be protected could be killed." if violations > 1 else None

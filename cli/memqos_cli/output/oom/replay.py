@@ -123,7 +123,8 @@ def _replay_headlines(result: RecordingResult, pod_names: Mapping[str, str]) -> 
             f"The proposed trigger would fire {proposed[0]} instead of {current}.",
         ]
     start = f"The OOM trigger would fire {current}"
-    paths = dict.fromkeys(result.replays[0].summary.victims)
+    kills = (step for step in result.replays[0].steps if step.fired and not step.is_inhibited)
+    paths = dict.fromkeys(step.victim.path for step in kills if step.victim)
     if victims := [cgroup_label(path, pod_names) for path in paths]:
         return [f"{start} and kill {join_words(victims)}.", f"{start}."]
     return [f"{start} during this recording."]

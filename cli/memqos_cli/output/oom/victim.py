@@ -83,7 +83,8 @@ def _reason(selection: VictimSelection) -> str:
     if selection.victim is None:
         return ""
     text = (
-        "A lower QoS class is killed first, and within a class, the highest score is killed first."
+        "Among eligible cgroups, a lower QoS class is killed first, and within a class, the "
+        "highest score is killed first."
         if selection.strict
         else "The victim has the highest score across all classes."
     )

@@ -228,6 +228,7 @@ def test_absent_config_is_not_called_valid(tmp_path: Path) -> None:
     strict = ("--talos-version", "1.13.9", "--fail-on", "root-pressure")
     result = memqos("check-oom-config", "-", *strict, stdin=machine)
     assert (result.code, "default expression" in unwrap(result.out)) == (1, True)
+    assert result.out.count("There is no OOMConfig") == 1
     assert not re.search("is valid|accepts the OOMConfig", result.out)
     patch = config_file(tmp_path, sampleInterval="1s")
     result = memqos("check-oom-config", "-", "--config-patch", patch, stdin=machine)
