@@ -183,7 +183,10 @@ def _unchecked_text(report: Report, hints: Mapping[MissingInput, str]) -> str:
 
 def _counts(report: Report, screen: Screen) -> list[str]:
     """Return the sentences that count the errors, the warnings and the suppressed findings."""
-    counts = Counter(finding.severity for finding in report.findings)
+    # A screen lists a symptom by itself if it shows the main finding in a table.
+    symptoms = {id(item) for finding in report.findings for item in finding.symptoms}
+    listed = [item for item in screen.findings or () if id(item) in symptoms]
+    counts = Counter(finding.severity for finding in (*report.findings, *listed))
     found = [
         counted(counts[severity], severity)
         for severity in (Severity.ERROR, Severity.WARNING)

@@ -308,7 +308,8 @@ def _check_eviction(
     message = _describe_signal(signal)
     summary = f"{holder} only {available} of memory available"
     if signal.threshold:
-        summary = f"kubelet may evict pods because only {available} of memory is available"
+        state = "of memory is available" if signal.name == MEMORY_AVAILABLE else "is left for pods"
+        summary = f"kubelet may evict pods because only {available} {state}"
     advice = _free_memory(memory, node) if signal.name == MEMORY_AVAILABLE else _MOVE_PODS
     pods = list(_pod_usages(node, names))
     if cache := _active_cache(signal, memory, node):

@@ -167,6 +167,7 @@ def _check_min_equals_max(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[
         item.is_leftover("memory.min", node.plan.config) for item in (cgroup, *children)
     )
     severity = Severity.INFO
+    summary = "a cgroup's memory.min equals its limit"
     message = f"memory.min equals the {format_bytes(limit)} limit."
     advice = no_action(
         "The kernel can reclaim page cache as long as the child cgroups protect less than the "
@@ -178,6 +179,7 @@ def _check_min_equals_max(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[
         or (not is_stale and _was_killed(cgroup, node))
     ):
         severity = Severity.WARNING
+        summary = rules.MIN_EQUALS_MAX.clause
         message += (
             " The kernel therefore cannot reclaim page cache, and cached files that fill the "
             "limit can cause an OOM kill."
@@ -194,6 +196,7 @@ def _check_min_equals_max(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[
             "actual": str(node.claims[cgroup.path, "memory.min"] if is_filled else minimum),
         },
         message=message,
+        summary=summary,
         advice=advice,
     )
 

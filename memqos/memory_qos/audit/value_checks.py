@@ -132,7 +132,8 @@ def _missing_cgroup(cgroup: AuditedCgroup) -> Finding:
         path=cgroup.path,
         pod=cgroup.pod,
         container=cgroup.container,
-        message="kubelet should have created this cgroup, but it does not exist.",
+        message=f"The {'pod list' if cgroup.pod else 'kubelet configuration'} calls for this "
+        "cgroup, but it does not exist.",
         summary="an expected cgroup is missing",
         predicate="is missing a cgroup" if cgroup.pod else "is missing",
         advice=advice,

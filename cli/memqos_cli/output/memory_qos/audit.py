@@ -73,11 +73,12 @@ def _rollback_screen(
     body = _stale_table(stale, names, wide=output.is_wide)
     if stale:
         found = counted(len(stale), "value")
-        source = (
-            "that would be left over"
-            if audit.is_preview
-            else "that the current configuration does not set"
-        )
+        if audit.is_preview:
+            source = "that would be left over"
+        elif audit.has_config:
+            source = "that the current configuration does not set"
+        else:
+            source = "that kubelet does not set if Memory QoS is off"
         body = paragraph(f"Found {found} {source} ({active} active):") + body
     listed = audit.report
     if stale and not output.verbose:
@@ -106,7 +107,7 @@ def _rollback_screen(
 def _headline(audit: Audit, output: Output) -> str | None:
     if audit.report.status(output.fail_on) is Status.UNKNOWN:
         return "memqos cannot tell whether the node's cgroups are correct."
-    return None if audit.protected or audit.report.findings else "There were no cgroups to check."
+    return None if audit.protected or audit.report.findings else "No cgroups were checked."
 
 
 def _rollback_headline(audit: Audit, output: Output, active: int) -> str | list[str] | None:
