@@ -227,7 +227,11 @@ def _findings(
 ) -> Iterator[Finding]:
     for path, workload in definitions.items():
         if path in errors:
-            yield _finding(INVALID_WORKLOAD, workload, errors[path])
+            finding = _finding(INVALID_WORKLOAD, workload, errors[path])
+            if workload.error is None and not path.startswith("Pod/"):
+                # Admission, such as by a LimitRange, rejects the pods but not their controller.
+                finding = evolve(finding, predicate="would have its pods rejected")
+            yield finding
         for error in workload.unknown_fields:
             finding = _finding(UNKNOWN_RESOURCES_FIELD, workload, error)
             # Another name, or one that an API server has stored, can be from a later version.

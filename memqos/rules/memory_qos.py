@@ -234,7 +234,8 @@ PROTECTION_NODE_WIDE = PLAN.add(
     "protection-node-wide",
     severity=Severity.INFO,
     summary="Every pod's memory request is protected, including page cache.",
-    cause="`memoryReservationPolicy` applies to the whole node. Pods cannot opt out.",
+    cause="`memoryReservationPolicy` turns on protection for the whole node, as the MemoryQoS "
+    "feature gate does before kubelet 1.36. Pods cannot opt out.",
     fix="No action needed.",
     example="a backup job whose request protects its page cache",
     correction="No change is needed.",

@@ -299,7 +299,8 @@ def _check(stated: StatedResources, plan: Plan) -> list[Finding]:
             alternative=node_wide_fix(plan.config),
         )
         finding = _about_amount(stated, _REQUEST, MIN_EQUALS_MAX, message, advice=advice)
-        findings.append(evolve(finding, severity=Severity.INFO, predicate=None))
+        summary = "cached files can cause an OOM kill if a pod is Guaranteed"
+        findings.append(evolve(finding, severity=Severity.INFO, summary=summary, predicate=None))
     return findings
 
 

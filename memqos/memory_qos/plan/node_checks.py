@@ -303,16 +303,17 @@ def _check_reserved_cgroup(plan: Plan, cgroup: PlannedCgroup) -> Iterator[Findin
             advice,
         )
         return
+    is_nested = "/" in cgroup.path
+    effect = "" if is_nested else ", so all of that cgroup's memory is protected from reclaim"
     yield _finding(
         rules.RESERVED_PROTECTED,
         Severity.WARNING,
         f"kubelet sets both memory.min and memory.max of {cgroup.path} to the {limit} "
-        "reservation, so all of that cgroup's memory is protected from reclaim. This happens "
-        "whenever the MemoryQoS feature gate is on (the default since 1.37). Turning off the "
-        "feature gate does not reset the value.",
+        f"reservation{effect}. This happens whenever the MemoryQoS feature gate is on (the "
+        "default since 1.37). Turning off the feature gate does not reset the value.",
         advice,
     )
-    if "/" in cgroup.path:
+    if is_nested:
         yield _finding(
             rules.RESERVED_NESTED,
             Severity.WARNING,
@@ -395,8 +396,7 @@ def _check_protection(plan: Plan, *, has_pods: bool) -> Iterator[Finding]:
         yield _finding(
             rules.PROTECTION_NODE_WIDE,
             Severity.INFO,
-            "Every pod's memory request is protected, including page cache. No pod can opt out "
-            "of memoryReservationPolicy.",
+            "Every pod's memory request is protected, including page cache. No pod can opt out.",
             no_action("Protection is a node-wide setting."),
             "memoryReservationPolicy",
         )

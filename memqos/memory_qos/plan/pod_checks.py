@@ -156,6 +156,7 @@ def _check_schedulable(plan: Plan, pod: Pod) -> Iterator[Finding]:
             severity=Severity.ERROR if request > absolute else Severity.WARNING,
             message=f"The pod would protect {format_bytes(request)} from reclaim, but only "
             f"{format_bytes(schedulable)} of the node's memory is allocatable.",
+            predicate="would protect more memory than is allocatable",
             pod=pod.path,
             advice=advice,
         )
@@ -183,10 +184,13 @@ def _check_pod_cgroup(plan: Plan, pod: Pod, cgroup: PlannedCgroup) -> Iterator[F
     # Init containers exit before the others start, so only the largest phase counts.
     protected = to_bytes(largest_phase(pod.containers, requests=True))
     if "memory.min" in cgroup.files and plan.node.page_size <= limit <= protected:
+        reason = "A container requests its whole memory limit"
+        if pod.limits and pod.limits.memory:
+            reason = "The containers request the whole pod-level memory limit"
         yield Finding(
             rule=rules.MIN_EQUALS_MAX,
             severity=Severity.WARNING,
-            message=f"A container requests its whole memory limit, so {FILE_CACHE_KILL}.",
+            message=f"{reason}, so {FILE_CACHE_KILL}.",
             pod=pod.path,
             advice=lower_min(plan, pod),
         )

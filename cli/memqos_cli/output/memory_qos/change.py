@@ -17,6 +17,7 @@ from memqos.memory_qos.model import (
     Plan,
 )
 from memqos.memory_qos.updates import When
+from memqos.versions import Feature, kubelet_has
 from memqos_cli.output.memory_qos.labels import size_cell
 from memqos_cli.output.screen import paragraph
 from memqos_cli.output.terminal import table
@@ -30,7 +31,6 @@ _APPLIES = {
     When.POD_RECREATE: "when a pod is recreated",
     When.NEVER: "after a reboot",
 }
-_FIELDS = {"throttling": "memoryThrottlingFactor", "protection": "memoryReservationPolicy"}
 
 
 def affected_text(summary: ChangeSummary) -> str:
@@ -45,6 +45,11 @@ def settings_text(plan: Plan, behavior: BehaviorChange, summary: ChangeSummary) 
     """Format what changes, for how many containers, and when."""
     old, new = behavior.minor_versions
     rows = [("kubelet version", f"1.{old}", f"1.{new}", "-")] if old != new else []
+    has_policy = kubelet_has(max(old, new), Feature.RESERVATION_POLICY)
+    labels = {
+        "throttling": "memoryThrottlingFactor",
+        "protection": "memoryReservationPolicy" if has_policy else "memory protection",
+    }
     timing = ""
     state = plan.config.state(plan.node.cgroup_version)
     for name, change, count in (
@@ -55,7 +60,7 @@ def settings_text(plan: Plan, behavior: BehaviorChange, summary: ChangeSummary) 
         if isinstance(change.after, float) and not state[name]["explicit"]:
             proposed = f"{change.after} (default)"
         containers = counted(count, "container") if change.when and summary.containers else "-"
-        rows.append((_FIELDS[name], _setting_cell(change.before), proposed, containers))
+        rows.append((labels[name], _setting_cell(change.before), proposed, containers))
         if change.when:
             timing += f"The change to memory {name} takes effect {_APPLIES[change.when]}.\n"
     text = table(("EFFECTIVE SETTING", "CURRENT", "PROPOSED", "AFFECTS"), rows) + timing

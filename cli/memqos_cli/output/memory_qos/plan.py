@@ -53,7 +53,7 @@ from memqos_cli.output.terminal import note, printable, table
 from memqos_cli.output.unrendered import group_unrendered
 
 
-PLAN_HINTS = HINTS | {
+_HINTS = HINTS | {
     MissingInput.PODS: "Pass manifests with -f.",
     MissingInput.NUMA_TOPOLOGY: "Run 'memqos validate-checkpoint' on a node.",
     MissingInput.KUBELET_CONFIG: "Pass the node's complete configuration with --kubelet-config.",
@@ -66,6 +66,14 @@ _MAX_ROWS = 15
 _WHAT_IF_OPTIONS = "--memory-throttling-factor or --memory-reservation-policy"
 _SWAP_FILE = "memory.swap.max"
 _ALL_FILES = (*_MAIN_FILES, _SWAP_FILE, "memory.oom.group")
+
+
+def plan_hints(plan: Plan) -> dict[MissingInput, str]:
+    """Return how to supply each missing input, without advising a setting that Talos rejects."""
+    if not source_of(plan.config.kubelet).has_workload_memory:
+        return _HINTS
+    hint = f"Pass the output of {CONFIGZ_COMMAND} with --kubelet-config."
+    return _HINTS | {MissingInput.RESERVATIONS: hint}
 
 
 def plan_screen(plan: Plan, scan: Scan, output: Output, *, has_config: bool) -> Screen | str:
@@ -229,9 +237,8 @@ def _defaults_screen(screen: Screen, plan: Plan, output: Output) -> Screen:
         assumed="",
         header=paragraph(
             f"{version} Memory QoS is inactive by default. To preview its values, pass "
-            f"{_WHAT_IF_OPTIONS}, or a configuration with --kubelet-config. In a pod spec, "
-            "memqos checks requests and limits, but not other sizes, such as the sizeLimit of an "
-            "emptyDir."
+            f"{_WHAT_IF_OPTIONS}. In a pod spec, memqos checks requests and limits, but not "
+            "other sizes, such as the sizeLimit of an emptyDir."
         ),
         body=_workload_table(plan, ["memory.max"], verbose=output.verbose),
         scope=_footer_scope(plan),
@@ -356,13 +363,12 @@ def _most_relevant(cgroups: Sequence[PlannedCgroup], plan: Plan) -> list[Planned
 
 
 def _unknown_high_note(plan: Plan, needs: MissingInput) -> str:
-    text = f"HIGH is not calculated ({UNKNOWN}) for containers without a limit"
+    reason = "the node's capacity or a reservation is unknown"
     if needs is MissingInput.RESERVATIONS and source_of(plan.config.kubelet).has_workload_memory:
-        return paragraph(
-            f"{text}, because Talos derives the reservation from the WorkloadResourceConfig. "
-            f"Pass the output of {CONFIGZ_COMMAND} with --kubelet-config."
-        )
-    return paragraph(f"{text}, because the node's capacity or a reservation is unknown.")
+        reason = "Talos derives the reservation from the WorkloadResourceConfig"
+    return paragraph(
+        f"HIGH is not calculated ({UNKNOWN}) for containers without a limit, because {reason}."
+    )
 
 
 def _is_sum(pod: PlannedCgroup, containers: Sequence[PlannedCgroup]) -> bool:

@@ -146,5 +146,5 @@ def test_plan_without_a_configuration_has_no_empty_columns_and_one_hint() -> Non
     assert result.out.startswith("OK: memqos found no problems in 3 pods.")
     assert "Memory QoS is inactive" in rows(result)[1]
     assert ["WORKLOAD", "CONTAINER", "QOS", "MAX"] in map(str.split, result.out.splitlines())
-    assert result.out.partition("Not checked:")[0].count("--kubelet-config") == 1
+    assert result.out.count("--kubelet-config") == 1
     assert not result.err
