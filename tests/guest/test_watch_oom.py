@@ -74,7 +74,7 @@ def test_memory_is_locked_only_with_kill(results: dict[str, Any]) -> None:
     result = results["talos"]
     assert result["locked_kib"] > 0
     assert result["dry_locked_kib"] == 0
-    assert "cannot protect" not in result["kill"]["err"]
+    assert "cannot lock" not in result["kill"]["err"]
 
 
 @pytest.mark.parametrize("layout", LAYOUTS)

@@ -89,7 +89,8 @@ def check_step(step: Step) -> None:
     for pattern in step.says:
         assert re.search(pattern, text, re.IGNORECASE | re.DOTALL), f"lacks {pattern}{screen}"
     for pattern in step.never:
-        assert not re.search(pattern, text, re.IGNORECASE | re.DOTALL), f"says {pattern}{screen}"
+        wrapped = re.sub(r"(?<=\w) (?=\w)", r"\\s+", pattern)  # A phrase can span two lines.
+        assert not re.search(wrapped, text, re.IGNORECASE | re.DOTALL), f"says {pattern}{screen}"
     if not (step.findings or step.json):
         return
 

@@ -368,7 +368,7 @@ def test_node_is_selected_by_the_pods_in_the_tree(tmp_path: Path) -> None:
     )
 
     assert result.json["kubeletVersion"] == "1.36"
-    assert "left out" not in result.err
+    assert "on other nodes" not in result.err
 
 
 def test_list_without_running_pods_exits_3(tmp_path: Path) -> None:

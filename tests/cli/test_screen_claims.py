@@ -1,0 +1,71 @@
+"""Tests that the Memory QoS and OOM screens claim only what holds for their input."""
+
+import json
+from pathlib import Path
+
+from tests.support.examples import EXAMPLES
+from tests.support.oom_commands import config_file, unwrap
+from tests.support.program import memqos
+
+
+PODS = EXAMPLES / "ci/pods.yaml"
+STORM = EXAMPLES / "recordings/storm.jsonl.gz"
+
+
+def manifest(kind: str, spec: object, api_version: str = "v1") -> bytes:
+    body = {"apiVersion": api_version, "kind": kind, "metadata": {"name": "a"}, "spec": spec}
+    return f"---\n{json.dumps(body)}\n".encode()
+
+
+def test_rollback_footer_counts_the_warning_that_the_screen_shows() -> None:
+    result = memqos("audit-cgroups", EXAMPLES / "worker-1/rolled-back.tar.gz", "--rollback")
+
+    assert result.out.count("warning[") == 1
+    assert "Found 10 errors and 1 warning" in result.out
+
+
+def test_plan_does_not_name_the_reservation_policy_before_kubelet_has_it() -> None:
+    versions = ("--kubelet-version", "1.34", "--diff-version", "1.35")
+    config = EXAMPLES / "worker-1/kubelet.yaml"
+
+    result = memqos("plan-cgroups", PODS, "--kubelet-config", config, *versions, "-v")
+
+    assert "[protection-node-wide]" in result.out
+    assert "memoryReservationPolicy" not in result.out
+
+
+def test_limit_range_rejects_the_pods_and_not_their_controller() -> None:
+    limits = manifest("LimitRange", {"limits": [{"type": "Container", "max": {"memory": "1Gi"}}]})
+    container = {"name": "app", "resources": {"limits": {"memory": "2Gi"}}}
+    job = manifest("Job", {"template": {"spec": {"containers": [container]}}}, "batch/v1")
+
+    result = memqos("plan-cgroups", "-", stdin=limits + job)
+
+    assert result.out.startswith("FAIL: Job default/a would have its pods rejected.")
+
+
+def test_pod_level_limit_is_not_attributed_to_a_container() -> None:
+    size = {"cpu": "1", "memory": "2Gi"}
+    containers = [{"name": name, "resources": {"requests": {"memory": "1Gi"}}} for name in "ab"]
+    spec = {"resources": {"requests": size, "limits": size}, "containers": containers}
+    policy = ("--memory-reservation-policy", "TieredReservation")
+
+    result = memqos("plan-cgroups", "-", *policy, stdin=manifest("Pod", spec))
+
+    assert "whole pod-level memory limit" in unwrap(result.out)
+
+
+def test_replay_headline_reports_no_kill_that_available_memory_prevents() -> None:
+    guarded = memqos("replay-oom", STORM, "--unless-available", "1Ki")
+
+    assert "and kill" in memqos("replay-oom", STORM).out.splitlines()[0]
+    assert "(not killed)" in guarded.out
+    assert "kill" not in guarded.out.splitlines()[0]
+
+
+def test_pod_whose_ranking_fails_is_not_called_killable(tmp_path: Path) -> None:
+    config = config_file(tmp_path, cgroupRankingExpression="double(memory_max.value()) * 0.0")
+
+    result = memqos("list-killable", PODS, "--config", config, "--fail-on", "warning")
+
+    assert "might be OOM-killed" in result.out.splitlines()[0]
