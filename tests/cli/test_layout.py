@@ -102,9 +102,9 @@ def test_screen_starts_with_the_exit_codes_verdict_and_fits_80_columns(
 @pytest.mark.parametrize(
     ("options", "config", "verdict"),
     [
-        ("", {"maxPods": 110}, "OK"),
+        ("", {"maxPods": 110}, "WARNING"),
         ("--fail-on warning", {"maxPods": 110}, "FAIL"),
-        ("--diff ci/kubelet-next.yaml --diff-version 1.38", {"maxPods": 110}, "OK"),
+        ("--diff ci/kubelet-next.yaml --diff-version 1.38", {"maxPods": 110}, "WARNING"),
         ("", None, "UNKNOWN"),
     ],
 )

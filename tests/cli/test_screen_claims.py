@@ -9,7 +9,7 @@ from tests.support.program import memqos
 
 
 PODS = EXAMPLES / "ci/pods.yaml"
-STORM = EXAMPLES / "recordings/storm.jsonl.gz"
+RECORDING = EXAMPLES / "recordings/throttled.jsonl.gz"
 
 
 def manifest(kind: str, spec: object, api_version: str = "v1") -> bytes:
@@ -56,9 +56,11 @@ def test_pod_level_limit_is_not_attributed_to_a_container() -> None:
 
 
 def test_replay_headline_reports_no_kill_that_available_memory_prevents() -> None:
-    guarded = memqos("replay-oom", STORM, "--unless-available", "1Ki")
+    replay = ("replay-oom", RECORDING, "--trigger", "time_since_trigger > duration('1h')")
 
-    assert "and kill" in memqos("replay-oom", STORM).out.splitlines()[0]
+    guarded = memqos(*replay, "--unless-available", "1Ki")
+
+    assert "and kill" in memqos(*replay).out.splitlines()[0]
     assert "(not killed)" in guarded.out
     assert "kill" not in guarded.out.splitlines()[0]
 

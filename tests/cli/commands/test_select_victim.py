@@ -229,7 +229,7 @@ def test_talosctl_table_works_for_select_victim_but_not_for_audit() -> None:
 @pytest.mark.parametrize(
     ("source", "message"),
     [
-        (".", "not a cgroup tree; pass its sys/fs/cgroup subdirectory"),
+        (".", "this is not a cgroup tree; pass its sys/fs/cgroup subdirectory"),
         ("proc", "no cgroup tree found: no directory contains memory.current"),
         ("sys/fs/cgroup/memory", "a cgroup v1 hierarchy is not supported; use cgroup v2"),
         ("sys/fs/cgroup/memory/kubepods", "a cgroup v1 hierarchy is not supported; use cgroup v2"),
@@ -252,7 +252,8 @@ def test_cgroup_tree_passed_as_root_names_the_correct_option(command: str, tmp_p
     (tmp_path / "kubepods.slice").mkdir()
     result = memqos(command, "--root", tmp_path)
     message = (
-        "is a cgroup tree, not a node's root. Pass the root cgroup directory with --cgroup-root."
+        "this is a cgroup tree, not a node's root. "
+        "Pass the root cgroup directory with --cgroup-root."
     )
     assert (result.code, result.err) == (3, f"memqos: {tmp_path}: {message}\n")
 
