@@ -191,8 +191,7 @@ _CAUSES = {
     _FRACTION: "reservedMemory has a quantity that is not written as a whole number, such as "
     "1.5Gi",
 }
-_CHECK_NODE = "run memqos validate-checkpoint on {node} to find the cause and the fix"
-_NO_CAUSE = f"the log does not show enough, so {_CHECK_NODE}"
+_NO_CAUSE = "the log does not show the cause"
 _UNEXPLAINED = (
     "the expected machine state is different from the real one",
     "Invalid state, please drain node",
@@ -206,11 +205,13 @@ class LogDiagnosis:
     Attributes:
         decision: The verdict that kubelet logged.
         advice: The recommended action on the node.
+        instruction: Sentences that complete the usual fix for that action, if there are any.
         is_talos: Whether the log comes from a Talos node.
     """
 
     decision: ValidationResult
     advice: Remedy
+    instruction: str = ""
     is_talos: bool = False
 
 
@@ -281,9 +282,19 @@ def explain_log(text: str, image: KernelImage | None = None) -> LogDiagnosis:
     drift_bytes = max(changes, key=abs, default=_drift_without_node(cause))
     advice = _advice(cause, drift_bytes, image, host or "the affected node")
     if is_crash_kernel_loss(decision.drifts, image):
-        advice = evolve(advice, explanation=explain_drift(decision.drifts, image))
-    advice = evolve(advice, needs_recheck=advice.action is Action.INVESTIGATE)
-    return LogDiagnosis(decision=decision, advice=advice, is_talos=is_talos_log(text))
+        advice = advice._replace(cause=explain_drift(decision.drifts, image), instruction="")
+    remedy = Remedy(
+        action=advice.action,
+        explanation=advice.cause,
+        fields=advice.fields or {},
+        needs_recheck=advice.action is Action.INVESTIGATE,
+    )
+    return LogDiagnosis(
+        decision=decision,
+        advice=remedy,
+        instruction=advice.instruction,
+        is_talos=is_talos_log(text),
+    )
 
 
 class _LoggedFailure(NamedTuple):
@@ -526,12 +537,25 @@ def _parse_error(line: str) -> ConfigRejection | None:
     return None
 
 
+class _Recommendation(NamedTuple):
+    """The cause of a logged failure as a clause, and what to do about it as sentences."""
+
+    cause: str
+    instruction: str
+    action: Action = Action.INVESTIGATE
+    fields: Mapping[str, object] | None = None
+
+
+def _check_node(node: str, goal: str = "get the fix") -> str:
+    return f"Run memqos validate-checkpoint on {node} to {goal}."
+
+
 def _advice(
     cause: Difference | ConfigRejection,
     drift_bytes: int | None,
     image: KernelImage | None,
     node: str,
-) -> Remedy:
+) -> _Recommendation:
     """Recommend a fix for the startup failure that kubelet logged.
 
     `drift_bytes` is the largest change in the memory of any NUMA node, or None if it is unknown.
@@ -539,16 +563,18 @@ def _advice(
     if isinstance(cause, ConfigRejection):
         for pattern, problem in _CAUSES.items():
             if re.match(pattern, cause.message):
-                text = f"{problem}. For the fix, run memqos validate-checkpoint on {node}"
-                return Remedy(action=Action.INVESTIGATE, explanation=text)
+                return _Recommendation(problem, _check_node(node))
         return _config_advice(cause, node)
     if _is_truncated(cause):
-        text = "the log line is truncated. Save the log again with 'journalctl --no-pager'"
-        return Remedy(action=Action.INVESTIGATE, explanation=text)
+        return _Recommendation(
+            "the log line is truncated, so it does not show the cause",
+            "Save the log again with 'journalctl --no-pager'.",
+        )
     if cause.reason is not Reason.TOTAL_DIFFERS or drift_bytes is None:
-        return Remedy(action=Action.INVESTIGATE, explanation=_NO_CAUSE.format(node=node))
+        return _Recommendation(_NO_CAUSE, _check_node(node))
     if too_large := explain_large_drift(drift_bytes, image):
-        return Remedy(action=Action.INVESTIGATE, explanation=too_large)
+        problem, checks = too_large
+        return _Recommendation(problem, f"{checks}.")
     tolerance = image.tolerance_bytes if image else None
     moved = format_change(drift_bytes)
     if tolerance is None:
@@ -568,79 +594,72 @@ def _advice(
             f"the memory of a NUMA node changed by {moved}, which exceeds the size of the kernel "
             "image. The cause is unknown"
         )
-    return Remedy(action=Action.REBASELINE, explanation=f"{text}. Apply the fix on {node}")
+    return _Recommendation(text, f"Apply the fix on {node}.", Action.REBASELINE)
 
 
-def _config_advice(cause: ConfigRejection, node: str) -> Remedy:
-    check_node = _CHECK_NODE.format(node=node)
+def _config_advice(cause: ConfigRejection, node: str) -> _Recommendation:
     if cause.reason is Reason.UNKNOWN_POLICY:
         names = [
             name for name in ("Static", "None") if f'"{name.lower()}"' in cause.message.lower()
         ]
         if names:
-            return Remedy(
-                action=Action.INVESTIGATE,
-                explanation=f"the policy name is case-sensitive, so use {names[0]}. Then run "
-                f"memqos validate-checkpoint on {node}, because the checkpoint may have another "
-                "policy",
+            return _Recommendation(
+                "the policy name is case-sensitive",
+                f"Use {names[0]} as the name. Then run memqos validate-checkpoint on {node}, "
+                "because the checkpoint may have another policy.",
                 fields={"memoryManagerPolicy": names[0]},
             )
     excess = re.match(_EXCESS_RESERVATION, cause.message)
     if excess and excess[1] == MEMORY:
         reserved, capacity = (format_bytes(parse_int(excess[n])) for n in (2, 3))
-        return Remedy(
-            action=Action.INVESTIGATE,
-            explanation=(
-                f"systemReserved, kubeReserved and evictionHard reserve {reserved}, but {node} "
-                f"has {capacity}. Run memqos validate-checkpoint on that node to get "
-                "reservations that fit"
-            ),
+        return _Recommendation(
+            f"systemReserved, kubeReserved and evictionHard reserve {reserved}, but {node} "
+            f"has {capacity}",
+            _check_node(node, "get reservations that fit"),
         )
     if policies := re.search(r'policy "(\w+)" differs from .* policy "(\w+)"', cause.message):
-        return Remedy(
-            action=Action.INVESTIGATE,
-            explanation=f"memoryManagerPolicy was changed from {policies[2]} to {policies[1]}. "
-            f"Restore the old policy to keep the pinned memory, or {check_node}",
+        return _Recommendation(
+            f"memoryManagerPolicy was changed from {policies[2]} to {policies[1]}",
+            "Restore the old policy to keep the pinned memory, or run memqos validate-checkpoint "
+            f"on {node} to get the fix.",
         )
     if "no such file or directory" in cause.message:
-        text = (
-            f"{node} has no kubelet configuration. kubelet will keep restarting until 'kubeadm "
-            "init' or 'kubeadm join' creates one"
+        return _Recommendation(
+            f"there is no kubelet configuration on {node}",
+            "kubelet will keep restarting until 'kubeadm init' or 'kubeadm join' creates it.",
+            Action.CONFIGURE,
         )
-        return Remedy(action=Action.CONFIGURE, explanation=text)
     if gate := re.match(r"(?:unrecognized|cannot set) feature gate:? (\w+)", cause.message):
-        text = (
-            f"this kubelet version does not accept the setting. Remove {gate[1]} from "
-            f"featureGates and --feature-gates on {node}"
+        return _Recommendation(
+            "this kubelet version does not accept the setting",
+            f"Remove {gate[1]} from featureGates and --feature-gates on {node}.",
+            Action.CONFIGURE,
         )
-        return Remedy(action=Action.CONFIGURE, explanation=text)
     if cause.reason is Reason.CONFIG_INVALID:
-        text = (
-            f"the kubelet configuration of {node} is invalid. Correct the field that the error "
-            "names"
+        return _Recommendation(
+            f"the kubelet configuration of {node} is invalid",
+            "Change the field that the error names.",
+            Action.CONFIGURE,
         )
-        return Remedy(action=Action.CONFIGURE, explanation=text)
     if cause.reason in (Reason.NO_SYSTEM_RESERVED_MEMORY, Reason.RESERVED_MEMORY_UNKNOWN_NODE):
-        text = (
-            "reservedMemory is missing or names the wrong NUMA nodes. Run memqos "
-            f"validate-checkpoint on {node} to get a valid reservedMemory"
+        return _Recommendation(
+            "reservedMemory is missing or names the wrong NUMA nodes",
+            _check_node(node, "get a valid reservedMemory"),
         )
-        return Remedy(action=Action.INVESTIGATE, explanation=text)
     sums = re.search(r'of type "([^"]*)" is not equal to the value "([^"]*)"', cause.message)
     if sums is None:
-        return Remedy(action=Action.INVESTIGATE, explanation=_NO_CAUSE.format(node=node))
+        return _Recommendation(_NO_CAUSE, _check_node(node))
     resource, required = sums.groups()
     if resource == MEMORY:
         # The log shows neither the NUMA nodes nor the checkpoint, and both decide the fix.
-        text = (
+        return _Recommendation(
             f"reservedMemory must add up to {required}, the sum of systemReserved, kubeReserved "
-            "and the hard eviction threshold. The threshold is 100Mi by default. For the fix, "
-            f"run memqos validate-checkpoint on {node}"
+            "and the hard eviction threshold. The threshold is 100Mi by default",
+            _check_node(node),
         )
-    else:
-        text = (
-            f"{resource} in reservedMemory must add up to {required}, the total in "
-            "systemReserved and kubeReserved. Before kubelet "
-            f"1.{first_kubelet(Feature.RESERVED_HUGEPAGES)}, remove {resource} instead"
-        )
-    return Remedy(action=Action.INVESTIGATE, explanation=text)
+    return _Recommendation(
+        f"{resource} in reservedMemory must add up to {required}, the total in systemReserved "
+        "and kubeReserved",
+        f"Make the totals match. Before kubelet 1.{first_kubelet(Feature.RESERVED_HUGEPAGES)}, "
+        f"remove {resource} instead.",
+    )

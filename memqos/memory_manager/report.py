@@ -408,10 +408,11 @@ def report_log(
     result = diagnosis.decision
     if diagnosis.is_talos:
         node = evolve(node, access=evolve(node.access, is_talos=True))
-    findings = [
-        evolve(finding, location=Location(node.source, result.log_line))
-        for finding in _memory_findings(result, diagnosis.advice, node)
-    ]
+    location, findings = Location(node.source, result.log_line), []
+    for finding in _memory_findings(result, diagnosis.advice, node):
+        explanation = f"{finding.advice.explanation} {diagnosis.instruction}".rstrip()
+        advice = evolve(finding.advice, explanation=explanation)
+        findings.append(evolve(finding, advice=advice, location=location))
     return CheckpointValidation(
         report=Report(findings=findings, skipped=result.skipped, notes=node.notes),
         result=result,
@@ -461,7 +462,8 @@ def _full_message(message: str, result: ValidationResult) -> str:
         return sentence(message)
     if result.excess or (isinstance(cause, ConfigRejection) and cause.findings):
         return message  # Every command shares the messages of configuration validation.
-    if result.reason is Reason.CONFIG_INVALID and result.log_line is None:
+    paraphrased = (Reason.CONFIG_INVALID, Reason.OPTION_BAD_VALUE, Reason.OPTION_NEGATIVE)
+    if result.reason in paraphrased and result.log_line is None:
         return sentence(message)
     return f"At startup, kubelet reports: {message}"
 

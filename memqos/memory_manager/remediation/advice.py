@@ -555,7 +555,7 @@ def _resolve_change(inputs: ValidationInput, decision: ValidationResult) -> Reme
     if not isinstance(cause, Difference):
         return _reset(inputs, _lost_assignment(cause))
     drift_bytes = decision.largest_drift_bytes
-    too_large = explain_large_drift(drift_bytes, inputs.kernel_image)
+    too_large = ". ".join(explain_large_drift(drift_bytes, inputs.kernel_image) or ())
     if is_crash_kernel_loss(decision.drifts, inputs.kernel_image):
         too_large = explain_drift(decision.drifts, inputs.kernel_image)
     if cause.reason is Reason.SYSTEM_RESERVED_DIFFERS:
@@ -587,20 +587,20 @@ def _resolve_change(inputs: ValidationInput, decision: ValidationResult) -> Reme
     return _reset(inputs, _describe_difference(inputs, cause, too_large))
 
 
-def explain_large_drift(drift_bytes: int, image: KernelImage | None) -> str | None:
-    """Return a warning if a drift is too large to be caused by KASLR, otherwise None."""
+def explain_large_drift(drift_bytes: int, image: KernelImage | None) -> tuple[str, str] | None:
+    """Return a warning and what to check if a drift is too large for KASLR, otherwise None."""
     auto_bytes = image.tolerance_bytes if image else None
     limit_bytes = _MAX_TOLERANCE_BYTES if auto_bytes is None else auto_bytes
     if abs(drift_bytes) <= limit_bytes:
         return None
     text = (
         f"a change of {format_change(drift_bytes)} is too large to come from the kernel moving "
-        f"between NUMA nodes at boot (at most {format_bytes(limit_bytes)}). Check whether memory "
-        "was added, was removed, or has failed"
+        f"between NUMA nodes at boot (at most {format_bytes(limit_bytes)})"
     )
+    checks = "Check whether memory was added, was removed, or has failed"
     if auto_bytes is None and drift_bytes < 0:
-        text += ". Also check /proc/iomem for memory that a boot parameter reserves"
-    return text
+        checks += ". Also check /proc/iomem for memory that a boot parameter reserves"
+    return text, checks
 
 
 def _lost_assignment(cause: object) -> str:
@@ -663,7 +663,7 @@ def _hugepage_writes(inputs: ValidationInput) -> list[str]:
     return shrinking + growing  # One pool may need the memory that another frees.
 
 
-def _describe_difference(inputs: ValidationInput, cause: Difference, too_large: str | None) -> str:
+def _describe_difference(inputs: ValidationInput, cause: Difference, too_large: str) -> str:
     old = cause.recorded
     new = cause.expected
     if cause.reason in (Reason.NODE_SET_DIFFERS, Reason.RESOURCE_SET_DIFFERS):

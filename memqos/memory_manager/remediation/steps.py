@@ -236,7 +236,7 @@ def _stopped_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
 
 def _edit(remedy: Remedy) -> Step:
     if not remedy.fields:
-        return Step("Change the configuration as described in the cause.")
+        return Step("Change the configuration as described above.")
     return Step("Set these fields.", edit=Edit(KUBELET_CONFIGURATION, remedy.fields))
 
 

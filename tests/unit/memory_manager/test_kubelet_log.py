@@ -17,6 +17,7 @@ from memqos.errors import InputError
 from memqos.memory_manager.kubelet_log import explain_log, is_kubelet_log
 from memqos.memory_manager.log_lines import startup_lines
 from memqos.memory_manager.remediation.advice import Action
+from memqos.memory_manager.report import NodeContext, report_log
 
 
 DATA = Path(__file__).parents[2] / "data/inputs/memory-manager"
@@ -324,7 +325,7 @@ def test_pod_admission_error_is_not_a_startup_failure(line: str) -> None:
 
 def test_missing_reservation_advises_checking_on_the_node() -> None:
     text = "[memorymanager] you should specify the system reserved memory"
-    assert "to get a valid reservedMemory" in explain_log(text, None).advice.explanation
+    assert "to get a valid reservedMemory" in explain_log(text, None).instruction
 
 
 def test_errors_of_other_programs_are_ignored() -> None:
@@ -349,7 +350,7 @@ def test_missing_configuration_file_points_to_kubeadm() -> None:
         '"command failed" err="failed to load kubelet config file, path: /k, error: failed '
         'to read kubelet config file \\"/k\\", error: open /k: no such file or directory"'
     )
-    assert "kubeadm join" in explain_log(HEAD + line, None).advice.explanation
+    assert "kubeadm join" in explain_log(HEAD + line, None).instruction
 
 
 def test_checkpoint_containing_log_phrases_is_not_a_log() -> None:
@@ -368,7 +369,7 @@ def test_reservation_mismatch_advises_the_logged_sum() -> None:
     assert "must add up to 993Mi" in advice.explanation
     assert (advice.action, advice.fields) == ("look", {})  # the split depends on the node
     hugepages = text.replace('"memory', '"hugepages-2Mi')
-    assert "remove hugepages-2Mi" in explain_log(hugepages, None).advice.explanation
+    assert "remove hugepages-2Mi" in explain_log(hugepages, None).instruction
 
 
 @pytest.mark.parametrize(
@@ -426,16 +427,15 @@ def test_similar_errors_of_other_managers_are_ignored(text: str) -> None:
 
 def test_advice_names_the_logged_node() -> None:
     assert (
-        "Apply the fix on w7"
-        in explain_log(failed_start(0, (8 << 30) + 4096), None).advice.explanation
+        "Apply the fix on w7" in explain_log(failed_start(0, (8 << 30) + 4096), None).instruction
     )
-    advice = explain_log(
+    diagnosis = explain_log(
         'Mar 11 08:14:07 w7 kubelet[9120]: err="[memorymanager] configured policy "None" differs '
         'from state checkpoint policy "Static""',
         None,
-    ).advice
-    assert "changed from Static to None" in advice.explanation
-    assert "validate-checkpoint on w7" in advice.explanation
+    )
+    assert "changed from Static to None" in diagnosis.advice.explanation
+    assert "validate-checkpoint on w7" in diagnosis.instruction
 
 
 def test_error_about_another_checkpoint_names_that_file() -> None:
@@ -463,3 +463,20 @@ def test_indented_journal_line_is_not_a_kubelet_message(forged_prefix: str) -> N
     message = f"{forged_prefix}{HEAD}{TOTAL}"
     assert [number for number, _ in startup_lines(segfault + message)] == [2]
     assert list(startup_lines(segfault + " " * len(prefix) + message)) == []
+
+
+@pytest.mark.parametrize(
+    ("line", "instruction"),
+    [
+        (MISMATCH, "validate-checkpoint"),
+        (TOTAL, "Apply the fix"),
+        (TOTAL.replace("8589930496", "4294967296"), "Check whether memory"),
+    ],
+)
+def test_instruction_is_part_of_the_fix_and_not_of_the_cause(line: str, instruction: str) -> None:
+    diagnosis = explain_log(HEAD + line, IMAGE)
+
+    (finding,) = report_log(diagnosis, IMAGE, NodeContext()).report.findings
+
+    assert instruction in finding.advice.explanation
+    assert instruction not in finding.evidence["diagnosis"]
