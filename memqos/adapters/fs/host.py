@@ -86,6 +86,10 @@ class Host:
         except HostIOError:
             return False
 
+    def is_snapshot(self) -> bool:
+        """Return whether the root is an archive, or a directory with the records of a snapshot."""
+        return self.is_archive or (self.root != "/" and self.exists("memqos"))
+
     def is_link(self, path: str) -> bool:
         """Return whether the last component of a path is a symbolic link."""
         return os.path.islink(self._resolve_parent(path))
@@ -143,3 +147,17 @@ def list_or_empty(host: Host, directory: str) -> list[str]:
         return host.list(directory)
     except HostIOError:
         return []
+
+
+def explain_placeholder(host: Host, error: HostIOError) -> HostIOError:
+    """Reword the error for a directory that a snapshot has in place of an unreadable file.
+
+    Any other error is returned unchanged.
+    """
+    if error.errno != errno.EISDIR or not host.is_snapshot():
+        return error
+    message = (
+        "the file could not be read when this snapshot was taken; take a new snapshot as root, "
+        "or run memqos on the node"
+    )
+    return HostIOError(error.path, message, error.errno)

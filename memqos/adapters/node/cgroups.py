@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, cast
 from attrs import evolve
 
 from memqos.adapters.fs.files import host_io_error
-from memqos.adapters.fs.host import Host, list_or_empty
+from memqos.adapters.fs.host import Host, explain_placeholder, list_or_empty
 from memqos.adapters.fs.roots import Root, open_host
 from memqos.adapters.node.capture_time import read_capture_time
 from memqos.adapters.node.cgroup_mount import CGROUP_MOUNT, MOUNT_TABLES, read_mount
@@ -115,8 +115,12 @@ def read_tree(
     Raises:
         HostIOError: The tree does not exist, or `unreadable` raised.
     """
+
+    def unreadable_file(path: str, error: HostIOError) -> None:
+        unreadable(path, explain_placeholder(host, error))
+
     if root is None and host.is_archive:
-        yield from _walk_archive(cast("Archive", host), names, unreadable)
+        yield from _walk_archive(cast("Archive", host), names, unreadable_file)
         return
     start = host.resolve(CGROUP_MOUNT) if root is None else root
     requested_names = frozenset(names)
@@ -143,7 +147,7 @@ def read_tree(
                             files.append(name)
                         elif name not in TREE_FILES and entry.is_dir(follow_symlinks=False):
                             children.append((name, entry.inode()))
-                contents = _read_files(dir_fd, files, prefix, location, unreadable)
+                contents = _read_files(dir_fd, files, prefix, location, unreadable_file)
             finally:
                 os.close(dir_fd)
         except OSError as error:

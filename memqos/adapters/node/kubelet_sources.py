@@ -172,8 +172,7 @@ def _read_main_file(host: Host, sources: _Sources) -> ConfigFragment | None:
 
 def _require_saved(host: Host, file: str) -> None:
     """Raise HostIOError if a snapshot has a directory in place of a configuration file."""
-    has_records = host.root != "/" and host.exists(os.path.dirname(OVERRIDES_RECORD))
-    if file != KUBELET_CONFIGS[0][0] or not (host.is_archive or has_records):
+    if file != KUBELET_CONFIGS[0][0] or not host.is_snapshot():
         return
     try:
         host.read(file)

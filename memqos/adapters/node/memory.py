@@ -9,7 +9,7 @@ from contextlib import suppress
 
 from memqos._util import parse_int
 from memqos.adapters.fs.files import read_file, read_input
-from memqos.adapters.fs.host import Host
+from memqos.adapters.fs.host import Host, explain_placeholder
 from memqos.adapters.fs.roots import ARCHIVES, MAX_STREAM_BYTES, open_host, open_piped
 from memqos.advice import MissingFileError, MissingInput
 from memqos.core import KernelImage, parse_iomem
@@ -72,8 +72,13 @@ def read_checkpoint(
         return read_file(path, limit=limit)
     except HostIOError as error:
         if path is None and error.errno == errno.EISDIR and host.exists(_NOT_COLLECTED):
-            message = "was not collected; run collect.sh as root, and pass it kubelet's --root-dir"
+            message = (
+                "the file was not collected; run collect.sh as root, and pass it kubelet's "
+                "--root-dir"
+            )
             raise HostIOError(error.path, message) from None
+        if path is None and error.errno == errno.EISDIR:
+            raise explain_placeholder(host, error) from None
         if error.errno != errno.ENOENT or path == "":
             raise
         directory = os.path.dirname(location if path is None else path)

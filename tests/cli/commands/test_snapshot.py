@@ -419,6 +419,28 @@ def test_snapshot_says_why_it_lacks_the_configuration(target: str, tmp_path: Pat
     assert "config.yaml: the kubelet configuration is not in this snapshot" in result.err
 
 
+@pytest.mark.parametrize("target", ["saved", "saved.tar"])
+@pytest.mark.parametrize(
+    ("command", "file"),
+    [("validate-checkpoint", STATE), ("audit-cgroups", "sys/fs/cgroup/kubepods/memory.max")],
+)
+def test_snapshot_says_that_a_file_was_unreadable(
+    command: str, file: str, target: str, tmp_path: Path
+) -> None:
+    root = tmp_path / "host"
+    shutil.copytree(DRIFTED, root)
+    (root / "sys/fs/cgroup/kubepods").mkdir(parents=True)
+    (root / "sys/fs/cgroup/cgroup.controllers").write_text("memory\n")
+    (root / file).unlink(missing_ok=True)
+    (root / file).symlink_to(Path(file).name)  # Not even root can read a loop.
+    memqos("snapshot", "--root", root, "--allow-incomplete", tmp_path / target)
+
+    result = memqos(command, "--root", tmp_path / target)
+
+    assert result.code == 3
+    assert f"{file}: the file could not be read when this snapshot" in result.err
+
+
 ZEROED = b"00000000-00000000 : Kernel code\n"
 
 
