@@ -178,9 +178,12 @@ def brief_advice(advice: Advice) -> Advice:
     """Reduce advice to one fix, with its edit or command and all of its cautions.
 
     The steps of a procedure are left out together, because an edit can be harmful without the
-    drain. Edits with at most one other step are not a procedure.
+    drain. Edits with at most one other step are not a procedure, and neither is a list of
+    commands that needs no caution.
     """
     brief = evolve(advice, alternative=None, annotation=None)
+    if not advice.side_effects and all(step.command for step in advice.steps):
+        return brief
     if _is_numbered(advice) and sum(step.edit is None for step in advice.steps) > 1:
         return evolve(
             brief, explanation=f"{advice.explanation} Pass -v to see the steps.", steps=()

@@ -93,7 +93,11 @@ class FindingFormatter:
         advice = self._without_repeats(self.advice(findings[0]))
         advice = _without_target(advice, findings[0])
         first = self._first = self._first or findings[0]
-        if first is not findings[0] and advice.side_effects and first.advice == findings[0].advice:
+        # The first finding may have been shown without the steps that this one needs.
+        is_repeated = first.advice == findings[0].advice and (
+            self._output.is_brief(findings[0]) or not self._output.is_brief(first)
+        )
+        if first is not findings[0] and advice.side_effects and is_repeated:
             advice = evolve(
                 fix("The advice for the first finding also applies here."), type=advice.type
             )

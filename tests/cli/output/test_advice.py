@@ -10,6 +10,7 @@ from memqos.rules.skipped import PHRASES, describe_check
 from memqos_cli.output.advice import (
     HINTS,
     advice_text,
+    brief_advice,
     command_line,
     skipped_text,
 )
@@ -81,3 +82,9 @@ def test_json_has_no_command_line_that_skips_a_manual_step(
     steps.insert(position, Step("Stop kubelet."))
 
     assert Advice(AdviceType.FIX, "Fix it.", tuple(steps)).to_dict()["command"] == line
+
+
+def test_brief_advice_keeps_commands_that_have_descriptions() -> None:
+    steps = (Step("List tmpfs:", Command(("df",))), Step("List segments:", Command(("ipcs",))))
+
+    assert brief_advice(Advice(AdviceType.FIX, "Find the memory.", steps)).steps == steps
