@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from attrs import evolve
+
 from memqos._util import counted
 from memqos.postmortem.events import KillCause, Killer, KillOutcome
 from memqos.postmortem.incident import is_certain
@@ -39,9 +41,11 @@ def summarize(group: KillGroup) -> tuple[str, str | None]:
         return f"{killer} ran, but the log does not name a victim", None
     if victim_name(kill) is None:
         return f"{killer} killed {counted(count, 'unidentified process')}", None
-    outcome = describe_outcome(group)
-    predicate = f"{outcome} {_circumstance(kill)}".rstrip()
-    return name_victim(kill, predicate, outcome), predicate
+    outcome, circumstance = describe_outcome(group), _circumstance(kill)
+    summary = name_victim(kill, f"{outcome} {circumstance}".rstrip(), outcome)
+    # A predicate follows the name of one pod, so it must not count the events of other pods.
+    own = evolve(group, events=tuple(item for item in group.events if item.pod == kill.pod))
+    return summary, f"{describe_outcome(own)} {circumstance}".rstrip()
 
 
 def name_victim(kill: KillExplanation, *predicates: str) -> str:
@@ -51,7 +55,11 @@ def name_victim(kill: KillExplanation, *predicates: str) -> str:
     """
     subjects = filter(None, (victim_name(kill), "a workload"))
     clauses = [f"{subject} {predicate}" for subject in subjects for predicate in predicates]
-    return next((text for text in clauses if len(text) <= _MAX_SUMMARY_LENGTH), clauses[-1])
+    # A process chooses its own name, and the screen escapes any control characters in it.
+    fitting = (
+        text for text in clauses if len(text.encode("unicode_escape")) <= _MAX_SUMMARY_LENGTH
+    )
+    return next(fitting, clauses[-1])
 
 
 def victim_name(kill: KillExplanation) -> str | None:

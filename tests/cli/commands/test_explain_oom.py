@@ -20,6 +20,7 @@ from tests.support.oom_logs import (
     talos_kill_line,
 )
 from tests.support.program import memqos
+from tests.support.talos_actions import action
 
 
 REPORTS = Path(__file__).parents[2] / "data/inputs/oom"
@@ -307,3 +308,11 @@ def test_pod_list_as_both_inputs_counts_each_kill_once(tmp_path: Path) -> None:
     pods = write_pods(tmp_path / "pods.json", killed_pod())
 
     assert len(memqos("explain-oom", pods, "-f", pods, "-ojson").json["kills"]) == 1
+
+
+def test_talos_action_without_processes_is_not_described_as_a_kill() -> None:
+    record = action(1, 0).replace('["agent"]', "[]")
+
+    result = memqos("explain-oom", "-", stdin=record.encode())
+
+    assert "Talos recorded 1 action with no victim" in result.out

@@ -192,13 +192,20 @@ def _bursts_text(bursts: Sequence[Sequence[KillExplanation]]) -> str:
             heading += f" to {last.when.rpartition('T')[2]}"
         if first.node:
             heading += f" on {first.node}"
-        counts = Counter(map(_victim_label, burst))
-        victims = (
-            f"{name} ({count} times)" if count > 1 else name for name, count in counts.items()
-        )
-        heading += f": Talos killed {', '.join(victims)}"
+        heading += f": Talos {_burst_outcome(burst)}"
         texts.append(paragraph(heading, hanging=4) + _classes_text(first.action))
     return sections(*texts)
+
+
+def _burst_outcome(burst: Sequence[KillExplanation]) -> str:
+    """Name the victims of a burst, and count the actions that did not record a kill."""
+    kills = [item for item in burst if item.event.outcome is KillOutcome.KILLED]
+    counts = Counter(map(_victim_label, kills))
+    victims = [f"{name} ({count} times)" if count > 1 else name for name, count in counts.items()]
+    parts = [f"killed {', '.join(victims)}"] if victims else []
+    if others := len(burst) - len(kills):
+        parts.append(f"recorded {counted(others, 'action')} with no victim")
+    return ", and ".join(parts)
 
 
 def _class_name(oom_class: OOMClass) -> str:
