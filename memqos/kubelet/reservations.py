@@ -5,6 +5,7 @@ Source: parseResourceList in kubelet's server.go.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Mapping
 from typing import Final
 
@@ -72,6 +73,17 @@ def reservation_error(resource: str, amount: str, minor_version: int) -> str | N
     return None
 
 
+def _intended_amount(resource: str | None, text: str, minor_version: int) -> str | None:
+    """Return a quantity as it was probably meant, or None if that is unknown."""
+    if reservation_error("memory", text, minor_version) is None:
+        return text
+    if resource != "cpu":
+        return nearest_quantity(text)
+    # For CPU, "m" means millicores. It is not a misspelled "M", as it would be for memory.
+    match = re.fullmatch(r"-?([0-9.]+m?)", text.replace(" ", ""))
+    return match[1] if match else None
+
+
 def repair_reservation(amounts: Mapping[str, str], minor_version: int) -> dict[str, str]:
     """Return a corrected ``systemReserved`` or ``kubeReserved``.
 
@@ -84,9 +96,7 @@ def repair_reservation(amounts: Mapping[str, str], minor_version: int) -> dict[s
             repaired[name] = text
             continue
         resource = name if is_hugepages(name) else nearest(name, RESERVABLE)
-        amount = (
-            nearest_quantity(text) if reservation_error("memory", text, minor_version) else text
-        )
+        amount = _intended_amount(resource, text, minor_version)
         if not resource or not amount:
             continue
         if page_size := _page_size(resource):
