@@ -176,13 +176,13 @@ def kubelet_warning(minor: int) -> str | None:
     if minor < min(VERIFIED_KUBELETS):
         return (
             f"kubelet 1.{minor} is older than the versions that memqos was verified against, "
-            "so it accepts feature gates that it does not know"
+            "so memqos does not report unknown feature gates"
         )
     if minor <= NEWEST_KUBELET:
         return None
     return (
-        f"kubelet 1.{minor} is newer than the versions that memqos was verified against, so it "
-        f"uses the rules of 1.{NEWEST_KUBELET} and accepts feature gates that it does not know"
+        f"kubelet 1.{minor} is newer than the versions that memqos was verified against, so "
+        f"memqos uses the rules of 1.{NEWEST_KUBELET} and does not report unknown feature gates"
     )
 
 
@@ -257,6 +257,6 @@ def talos_warning(version: TalosVersion) -> str | None:
     if version[1] <= NEWEST_TALOS:
         return None
     return (
-        f"Talos 1.{version[1]} is newer than the versions that memqos was verified against, so it "
-        f"uses the rules of 1.{NEWEST_TALOS}"
+        f"Talos 1.{version[1]} is newer than the versions that memqos was verified against, so "
+        f"memqos uses the rules of 1.{NEWEST_TALOS}"
     )

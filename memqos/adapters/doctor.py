@@ -121,7 +121,8 @@ def _read_cgroups(host: Host, kubelet: KubeletReader, pods: tuple[Pod, ...] | No
     except MemqosError as error:
         # If the file was read but not decoded, the startup check says why.
         note = Note(
-            "the expected cgroup values are unknown, because kubelet's configuration is invalid"
+            "the expected cgroup values are unknown, because memqos could not decode kubelet's "
+            "configuration"
         )
         unchecked.append(describe_error(error) if config is None else note)
         kubelet = KubeletReader(None, version=kubelet.version)

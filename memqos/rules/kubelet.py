@@ -14,7 +14,7 @@ REJECTED = RuleGroup(
 RESERVATION_EXCEEDS_CAPACITY = REJECTED.add(
     "reservation-exceeds-capacity",
     severity=Severity.ERROR,
-    summary="kubelet cannot start because it reserves more memory than the node has.",
+    summary="kubelet cannot start because a reservation exceeds the node's capacity.",
     cause="The configuration was probably written for a larger machine.",
     fix="Lower `systemReserved`, `kubeReserved` or the hard eviction threshold.",
     example="`systemReserved: {memory: 8Gi}` on a 4Gi node",
