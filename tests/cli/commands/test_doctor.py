@@ -801,8 +801,8 @@ def test_warnings_with_the_same_fix_show_it_once() -> None:
     text = memqos("doctor", case / "before.tar.gz", "--kernel-log", case / "dmesg.txt").out
 
     assert text.count("warning[min-equals-max]") == 3
-    warnings = " ".join(text.partition("warning[min-equals-max]")[2].split())
-    assert warnings.count("request below its limit") == warnings.count("make it Burstable") == 1
+    screen = " ".join(text.split())
+    assert screen.count("request below its limit") == screen.count("make it Burstable") == 1
 
 
 @pytest.mark.parametrize("populated", [0, 1])
