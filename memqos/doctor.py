@@ -236,7 +236,10 @@ def reboot_area(validation: CheckpointValidation, *, is_rebaselined: bool) -> Ar
         return Area(name, _INCOMPLETE, Report(unchecked=report.unchecked))
     measure = "kubelet has a drift tolerance for changes in the size of a NUMA node."
     if is_rebaselined:
-        measure = "memqos will update the checkpoint before kubelet starts."
+        measure = (
+            "memqos-rebaseline.service (or an equivalent drop-in) is enabled, and will update "
+            "the Memory Manager checkpoint before kubelet starts."
+        )
     caution = (
         "kubelet can still fail to start if pinned pods fill a NUMA node that then loses memory."
     )
@@ -291,14 +294,14 @@ def _describe_healthy(memory: NodeMemory, report: Report) -> Iterator[str]:
     node, pods = memory.available_bytes, memory.allocatable_available_bytes
     if node is not None and pods is not None and pods <= node:
         yield (
-            f"The node has {format_bytes(node)} available, of which pods can use "
+            f"The node now has {format_bytes(node)} available, of which pods can use "
             f"{format_bytes(pods)}."
         )
         return
     if node is not None:
-        yield f"The node has {format_bytes(node)} available."
+        yield f"The node now has {format_bytes(node)} available."
     if pods is not None:
-        yield f"Pods are {format_bytes(pods)} below their shared kubepods limit."
+        yield f"Total pod usage is {format_bytes(pods)} below the kubepods cgroup's limit."
 
 
 def _lower_differences(report: Report, *, is_kubelet_down: bool) -> Iterator[Finding]:
@@ -378,18 +381,25 @@ def oom_area(
         "pod list": has_pods,
     }
     read = " or the ".join(name for name, is_read in sources.items() if is_read)
+    # A missing log is listed as a skipped check, so the summary does not repeat that.
+    lacks_log = NO_KERNEL_LOG in gaps.skipped
+    is_skipped = lacks_log and not report.findings
     parts = []
     if analysis and report.findings:
         events = analysis.count_events()
-        parts.append(sentence(f"memqos found {events}" if events else report.findings[0].summary))
+        found = f"the pod list shows {events}" if lacks_log else f"memqos found {events}"
+        parts.append(sentence(found if events else report.findings[0].summary))
         parts += _raised_limits(report)
+    elif is_skipped and has_pods:
+        parts.append("The pod list alone cannot rule out OOM kills.")
+    elif is_skipped:
+        parts.append("This check needs the kernel log.")
     elif read:
         parts.append(f"There are no OOM kills in the {read}.")
     if any(note.needs is MissingInput.ROOT_ACCESS for note in gaps.unchecked):
         parts.append("memqos needs root access to read the kernel log.")
-    elif not sources["kernel log"]:
+    elif not gaps.is_conclusive and not lacks_log:
         parts.append("The kernel log was not checked.")
-    is_skipped = NO_KERNEL_LOG in gaps.skipped and not report.findings
     omission = Omission.SKIPPED if is_skipped else None
     report += Report(findings=analysis.exits if analysis else ())
     return Area(AreaName.OOM_KILLS, " ".join(parts), report, omission)

@@ -16,6 +16,7 @@ from memqos.findings import Finding, Severity, Status, expand_findings
 from memqos.memory_qos.advice import CLEARS_OOM_GROUP
 from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.quantity import format_bytes
+from memqos.rules.memory_manager import STAYS_DOWN
 from memqos_cli.output.advice import HINTS
 from memqos_cli.output.memory_qos.findings import describe_finding
 from memqos_cli.output.memory_qos.labels import DisplayName, cgroup_subject, display_names
@@ -51,10 +52,19 @@ def diagnosis_screen(
         name_subject=_name_subject,
         subject="the areas that it checked",
         body=table(("AREA", "STATUS", "SUMMARY"), rows),
+        findings=[_with_installation(finding) for finding in diagnosis.report.findings],
         shared_cautions=[CLEARS_OOM_GROUP],
         describe=describe,
         has_node_fixes=True,
     )
+
+
+def _with_installation(finding: Finding) -> Finding:
+    """Show how to install memqos-rebaseline.service as the fix, since brief text omits a step."""
+    if finding.rule is not STAYS_DOWN or finding.setting or not finding.advice.steps:
+        return finding
+    (step,) = finding.advice.steps
+    return evolve(finding, advice=evolve(finding.advice, explanation=step.description, steps=()))
 
 
 def summarize_deleted_pods(diagnosis: NodeDiagnosis) -> NodeDiagnosis:
@@ -91,7 +101,7 @@ def _deleted_pods(findings: Sequence[Finding]) -> Finding:
         rule=findings[0].rule,
         severity=Severity.WARNING,
         summary=f"pods that are no longer on this node had {kills}",
-        message=f"Pods that are no longer on this node had {kills}, which affected "
+        message=f"Pods that are no longer on this node had {kills}. The kernel killed "
         f"{format_names(victims)}.",
         advice=fix("If you have not fixed these workloads, pass -v to see the advice for each."),
     )
