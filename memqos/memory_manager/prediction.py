@@ -50,8 +50,8 @@ class OtherMachineError(MissingInputError):
 
     def __init__(self, inputs: ValidationInput) -> None:
         message = (
-            "the checkpoint does not match this machine, and no kubelet has run here, so it "
-            "probably comes from another node"
+            "the checkpoint was probably copied from another machine, because the one that runs "
+            "memqos does not match it and has not run kubelet"
         )
         super().__init__(MissingInput.MATCHING_MACHINE, message)
         self.inputs = inputs

@@ -236,8 +236,6 @@ def report_validation(
     remedy = advise_with_excess(inputs) if hidden else advise(inputs, result)
     remedy = _cover_unseen_state(inputs, remedy)
     risk = _drift_risk(inputs, result, node)
-    if risk and remedy.action is Action.NONE:
-        remedy = evolve(remedy, explanation=f"{remedy.explanation} {risk.message}")
     failures = [(result, remedy), *([(hidden, remedy)] if hidden else [])]
     failures += (
         (later, explained)
@@ -379,8 +377,8 @@ def _drift_risk(
     return Finding(
         rule=rules.STAYS_DOWN,
         message="A reboot can change the size of a NUMA node, and kubelet will not start if a "
-        "size differs from its checkpoint. This does not apply if the node deletes the "
-        "checkpoint at boot.",
+        "size differs from its Memory Manager checkpoint. This does not apply if the node "
+        "deletes the checkpoint at boot.",
         advice=reboot_advice(node.access),
         location=node.state_location(),
     )

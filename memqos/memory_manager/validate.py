@@ -203,7 +203,9 @@ class ValidationInput:
         if self.config is None:
             assumption = "this result assumes the Static policy without reservations"
             if isinstance(self._loaded, LoadedCheckpoint):
-                assumption = "the policy and reservations are taken from the checkpoint"
+                assumption = (
+                    "the Memory Manager policy and reservations are taken from the checkpoint"
+                )
             if self._coverage.config_gap:  # which says what to pass, if anything helps
                 yield Note(assumption)
                 return
@@ -211,7 +213,11 @@ class ValidationInput:
                 f"no kubelet configuration was found, so {assumption}", MissingInput.KUBELET_CONFIG
             )
         for name in self._coverage.missing_inputs:
-            yield Note("some node files are missing, so this result is based on assumptions", name)
+            yield Note(
+                "some node files are missing, so this result is based on assumptions",
+                name,
+                is_detail=name is MissingInput.KUBELET_CONFIG,  # The note above says which.
+            )
 
     def _warnings(self) -> Iterator[str]:
         if isinstance(self._loaded, LoadedCheckpoint) and self._loaded.dropped_pod_entries:

@@ -70,9 +70,8 @@ _LOCAL_MACHINE = Note(
     "but the file may come from a different node",
     MissingInput.MATCHING_MACHINE,
 )
-_NO_IOMEM = Note(
-    "the kernel image size is unknown without the node's /proc/iomem", MissingInput.REMOTE_IOMEM
-)
+_UNKNOWN_DRIFT = "memqos cannot tell how much a reboot can change the size of a NUMA node"
+_NO_IOMEM = Note(f"without the node's /proc/iomem, {_UNKNOWN_DRIFT}", MissingInput.REMOTE_IOMEM)
 
 
 class Origin(NamedTuple):
@@ -503,11 +502,8 @@ def _check_checkpoint(
         # A .old file means that the user followed the advice to reset the checkpoint.
         if is_explicit and not missing_ok and not os.path.lexists(f"{path}.old"):
             raise MissingInputError(MissingInput.EXISTING_CHECKPOINT, "no such file", source=path)
-        return None, (
-            Note.for_file(
-                path, "there is no such file, so memqos assumes that this is kubelet's first start"
-            ),
-        )
+        problem = "there is no such file, so memqos assumes that this is kubelet's first start"
+        return None, (evolve(Note.for_file(path, problem), is_detail=True),)
     has_other_name = is_explicit and os.path.basename(path) != os.path.basename(CHECKPOINT)
     try:
         content, warning = extract_checkpoint(data, has_other_name=has_other_name, is_live=is_live)
@@ -646,6 +642,6 @@ def _read_image(
         try:
             image = read_image(host)
         except HostIOError as error:
-            problem = f"{error.message}, so the kernel image's size is unknown"
-            return None, Note.for_file(error.path, problem)
+            problem = f"{error.message}, so {_UNKNOWN_DRIFT}"
+            return None, evolve(Note.for_file(error.path, problem), is_detail=True)
     return image, Note.for_file(iomem, image.warning) if image.warning else None

@@ -438,7 +438,7 @@ def _resolve_difference(inputs: ValidationInput, decision: ValidationResult) -> 
     if is_crash_kernel:
         tolerance = str(bytes_quantity(abs(decision.largest_drift_bytes)))
         if try_rebaseline(evolve(inputs, drift_tolerance=tolerance)).checkpoint is not None:
-            cause += ". This loss exceeds the drift tolerance, so the fix sets a larger one"
+            cause += ". This is more than memqos repairs by default, so the fix raises that limit"
             return Remedy(action=Action.REBASELINE, explanation=cause, tolerance=tolerance)
     auto = _with_tolerance(inputs, "auto")
     has_gate = configured._settings.drift_tolerance_gate

@@ -132,7 +132,7 @@ def unknown_field_refusal(inputs: ValidationInput) -> str | None:
     if not paths:
         return None
     return (
-        "updating the checkpoint would erase data that this version of memqos does not know "
+        "updating the checkpoint would erase fields that this version of memqos does not know "
         f"({format_names(paths, limit=3)})"
     )
 

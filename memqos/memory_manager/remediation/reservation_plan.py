@@ -286,7 +286,10 @@ def _notes(
         return
     if inputs.kernel_image is None or inputs.kernel_image.size_bytes is None:
         headroom = format_bytes(reservation.image_bytes)
-        yield Note(f"the kernel image size is unknown, so memqos assumes {headroom}")
+        yield Note(
+            f"the kernel image size is unknown, so memqos assumes {headroom} when it calculates "
+            "how much memory is safe for pods"
+        )
     if any(node.hugepages is None for node in inputs.machine.nodes):
         yield _NO_HUGEPAGES
 

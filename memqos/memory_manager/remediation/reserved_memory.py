@@ -109,8 +109,8 @@ class Reservation:
         if not is_changed:
             return None
         explanation = (
-            "kubelet will not start with a checkpoint that was written with a different policy "
-            "or reservedMemory"
+            "kubelet starts only if the checkpoint was written with the same policy and "
+            "reservedMemory"
         )
         fields = {} if self.is_set_in(current) else self.fields
         change = Remedy(action=Action.CONFIGURE, explanation=explanation, fields=fields)

@@ -24,17 +24,22 @@ _TALOS_SHELL = (
     "without kubelet."
 )
 _CHECK_FLAGS = (
-    "Check kubelet's flags in its systemd unit or command line, because memqos could not see "
-    "them. If a flag sets a policy or a reservation, stop here, and run memqos again with those "
-    "flags."
+    "Check kubelet's flags in its systemd unit or command line, because memqos may not have "
+    "seen all of them. If one sets a policy or a reservation (such as --cpu-manager-policy, "
+    "--memory-manager-policy, or --kube-reserved), stop here, save all the flags to a file, and "
+    "run memqos again with '--kubelet-config CONFIG_FILE --kubelet-config FLAGS_FILE'."
 )
 _REBASELINE = "rebaseline-checkpoint"
 _DRAIN_EFFECTS = (
-    "The drain will evict the node's pods, but they will not stop while kubelet is down.",
     (
-        "The drain will leave DaemonSet and static pods in place. Remove those that are "
-        "Guaranteed, and restore them after kubelet has started and 'crictl pods' no longer "
-        "lists them. Otherwise, kubelet may kill them or leave them unpinned."
+        "The drain will evict the node's pods. If kubelet is down, they will keep running until "
+        "it starts again."
+    ),
+    (
+        "The drain will skip DaemonSet and static pods. If any of those are Guaranteed, remove "
+        "them yourself during the drain step, or kubelet may kill them or run them unpinned. "
+        "Restore them only after kubelet has started again and 'crictl pods' no longer lists "
+        "the old pods."
     ),
 )
 
@@ -178,8 +183,9 @@ def _install_unit(node: NodeAccess) -> Step:
     command = Command((*node.program, _REBASELINE, "--print-unit"))
     # The step has no command of its own, because printing the unit does not install it.
     return Step(
-        "To update the checkpoint at every boot, install memqos-rebaseline.service. To print it, "
-        f"run '{command}' as root on the node."
+        "To update the checkpoint at every boot, install memqos-rebaseline.service. As root on "
+        f"the node, save the output of '{command}' as "
+        "/etc/systemd/system/memqos-rebaseline.service, and enable it with systemctl."
     )
 
 

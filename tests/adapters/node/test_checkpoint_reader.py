@@ -74,7 +74,7 @@ def test_mismatch_on_a_machine_without_kubelet_raises(fs: FakeFilesystem) -> Non
     one_node = Machine(healthy.machine.nodes[:1], healthy.machine.capacity_bytes)
 
     for start in (drifted, evolve(healthy, machine=one_node)):
-        with pytest.raises(InputError, match="no kubelet has run here"):
+        with pytest.raises(InputError, match="has not run kubelet"):
             _check_local_machine(Host("/"), "state.json", None, start)
 
 

@@ -242,6 +242,8 @@ def warns_about_reboot(root: Path) -> bool:
     warns = ("stays-down", "warning") in problems(run(root))
     text = " ".join(memqos("validate-checkpoint", "--root", root).out.split())
     assert ("if the node deletes the checkpoint at boot" in text) == warns
+    for screen in (text, memqos("doctor", root).out):
+        assert ("--print-unit" in screen) == warns
     return warns
 
 
@@ -262,7 +264,7 @@ def test_rebaseline_unit_is_detected_on_the_node_and_in_its_snapshot(
     assert not warns_about_reboot(node)
     assert not warns_about_reboot(saved)
     screen = " ".join(memqos("doctor", saved).out.split())
-    assert "memqos will update the checkpoint" in screen
+    assert "will update the Memory Manager checkpoint" in screen
     assert "can still fail to start if pinned pods fill a NUMA node" in screen
     assert not any(b"hunter2" in file.read_bytes() for file in saved.rglob("*") if file.is_file())
 
@@ -741,7 +743,7 @@ def test_kill_in_a_status_of_this_node_counts_once_and_ages(
     result = run(node, "-f", pods, *(["--kernel-log", str(log)] if has_log else []))
 
     assert kills(result) == [("Pod/default/app", severity)]
-    assert "found 1 OOM kill" in result.json["areas"][-1]["summary"]
+    assert "shows 1 OOM kill" in result.json["areas"][-1]["summary"]
 
 
 def test_recent_eviction_is_an_error_even_if_the_log_is_unusable() -> None:
@@ -849,8 +851,7 @@ def test_screen_starts_with_the_cause_and_gives_each_warning_one_fix() -> None:
     assert brief.out.count("  Fix: ") == brief.out.count("warning[") == 2
     assert brief.out.count("audit-cgroups --rollback -v") == 1
     assert all(word in lines[0] for word in ("shop/web", "memory.high"))
-    assert "--print-unit" in verbose
-    assert "--print-unit" not in brief.out
+    assert brief.out.count("--print-unit") == verbose.count("--print-unit") == 1
 
 
 def test_stall_comes_before_a_mere_risk(node: Path) -> None:

@@ -47,21 +47,22 @@ def _holdings_table(holdings: Iterable[Holding]) -> str:
 
 
 def _free_table(allocation: Allocation) -> str:
-    rows = (
+    rows = [
         (
             str(node.id),
-            _format_nodes(node.group),
             resource,
             format_bytes(size),
             format_bytes(node.free_bytes[resource]),
+            _format_nodes(node.group),
         )
         for node in allocation.nodes
         for resource, size in sorted(node.allocatable_bytes.items(), reverse=True)
         if size
-    )
-    text = table(
-        ("NUMA NODE", "NUMA GROUP", "RESOURCE", "ALLOCATABLE", "FREE"), rows, align_right=(3, 4)
-    )
+    ]
+    header = ("NUMA NODE", "RESOURCE", "ALLOCATABLE", "FREE")
+    if not any(node.group for node in allocation.nodes):
+        return table(header, (row[:-1] for row in rows), align_right=(2, 3))
+    text = table((*header, "NUMA GROUP"), rows, align_right=(2, 3))
     return text + "A NUMA group is a set of NUMA nodes that a container is pinned to.\n"
 
 

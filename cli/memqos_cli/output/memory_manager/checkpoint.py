@@ -70,7 +70,7 @@ def validation_screen(
             tolerance_text(result, validation.image) if validation.inputs else "",
             allocation_text(allocation) if allocation and allocation.nodes else "",
             _details(inputs, result, validation.remedy) if is_detailed else "",
-            _settled_text(result, validation.remedy, cautions) if is_settled else "",
+            _settled_text(validation, cautions) if is_settled else "",
         ),
         describe=describe_finding,
         closing=_summary(inputs, result, is_detailed=is_detailed)
@@ -92,6 +92,8 @@ def contents_screen(contents: CheckpointContents) -> Screen:
     ]
     return Screen(
         headline="memqos cannot tell whether this checkpoint matches its node.",
+        caveat="The tables show only what the checkpoint records. Allocatable memory is the "
+        "total minus reserved memory and hugepages.",
         body=sections(
             table(("NUMA NODE", "RESOURCE", "TOTAL", "RESERVED"), rows, align_right=(2, 3)),
             allocation_text(contents.allocation),
@@ -108,11 +110,20 @@ def _hugepages_differ(result: ValidationResult) -> bool:
     return result._difference is not None and is_hugepages(result._difference.resource or "")
 
 
-def drift_table(result: ValidationResult, *, wide: bool) -> str:
-    """Format the recorded and current memory of each NUMA node."""
+def drift_table(result: ValidationResult, *, wide: bool, is_repair: bool = False) -> str:
+    """Format the recorded and current memory of each NUMA node.
+
+    With `is_repair`, the tolerance limits an update by memqos. Otherwise, it is kubelet's.
+    """
     if _hugepages_differ(result) and not result.largest_drift_bytes and not wide:
         return ""
-    tolerance_bytes = result.tolerance.bytes if result.tolerance else None
+    if result.tolerance is None:
+        tolerance = "unknown"
+    elif not result.tolerance.bytes:
+        tolerance = "none (must match exactly)"
+    else:
+        tolerance = format_size(result.tolerance.bytes, exact=wide)
+        tolerance += " (for a repair by memqos)" if is_repair else " (in kubelet)"
 
     def total(value: int) -> str:
         # Rounding to Gi would hide a typical drift of tens of Mi.
@@ -124,7 +135,7 @@ def drift_table(result: ValidationResult, *, wide: bool) -> str:
             total(drift.recorded_bytes),
             total(drift.current_bytes),
             format_change(drift.drift_bytes, exact=wide),
-            "none" if tolerance_bytes == 0 else format_size(tolerance_bytes, exact=wide),
+            tolerance,
         )
         for drift in result.drifts
     ]
@@ -132,14 +143,21 @@ def drift_table(result: ValidationResult, *, wide: bool) -> str:
     return table(header, rows, align_right=(1, 2, 3)) if rows else ""
 
 
-def _settled_text(result: ValidationResult, remedy: Remedy, cautions: Sequence[Note]) -> str:
+def _settled_text(validation: CheckpointValidation, cautions: Sequence[Note]) -> str:
+    result, explanation = validation.result, validation.remedy.explanation
     is_in_summary = result.reason is Reason.EQUAL
     detail = "Only the configuration was checked" if result._state_after is None else result.detail
     text = "" if is_in_summary else paragraph(sentence(detail))
     caution = "".join(
         paragraph(f"Caution: {sentence(note.message)}", hanging=2) for note in cautions
     )
-    return text + (caution or advice_text(no_action(remedy.explanation)))
+    if caution:
+        return text + caution
+    if risk := validation.reboot_risk:
+        steps = " ".join(step.description for step in risk.advice.steps)
+        prevention = paragraph(steps or risk.advice.explanation)
+        return sections(text + paragraph(explanation), paragraph(risk.message) + prevention)
+    return text + advice_text(no_action(explanation))
 
 
 def _decisive_version(validation: CheckpointValidation) -> str:
@@ -196,8 +214,11 @@ def _summary(inputs: NodeInputs, result: ValidationResult, *, is_detailed: bool)
     lines = []
     if validation is None:
         lines.append("Only the kubelet log was checked.")
+    elif validation._loaded is None:  # The checkpoint is listed as a skipped check.
+        if result.starts and inputs.machine_source:
+            lines.append(first_start_text(inputs))
     elif is_detailed or result.memory_checks_pass:  # Otherwise, a finding says it.
-        lines.append(_checkpoint_summary(validation, result))
+        lines.append(_checkpoint_summary(validation._loaded.assignments, result))
     if is_detailed:
         lines += _references(inputs, result)
     return "".join(paragraph(line, hanging=2) for line in lines)
@@ -230,14 +251,21 @@ def _settings_text(
     return paragraph(f"This result is for {' with '.join(settings)}.") if settings else ""
 
 
-def _checkpoint_summary(validation: ValidationInput, result: ValidationResult) -> str:
-    if validation._loaded is None:
-        return "There is no checkpoint to compare."
+def first_start_text(inputs: NodeInputs) -> str:
+    """Say what memqos assumes about a node that has no checkpoint."""
+    return (
+        f"memqos assumes that this is kubelet's first start, because {inputs.checkpoint_path} "
+        "does not exist."
+    )
+
+
+def _checkpoint_summary(assignments: int | None, result: ValidationResult) -> str:
     if result.verdict is Verdict.EXACT and result.reason is not Reason.EQUAL:
         return "The Memory Manager checkpoint has no NUMA node sizes to compare."
-    count = validation._loaded.assignments
-    assignments = "" if count is None else f" ({counted(count, 'memory assignment')})"
-    return f"The Memory Manager checkpoint{assignments} {_OUTCOMES[result.verdict]}."
+    text = f"The Memory Manager checkpoint {_OUTCOMES[result.verdict]}."
+    if assignments:
+        text += f" It records {counted(assignments, 'assignment')} of NUMA memory to pods."
+    return text
 
 
 def _details(inputs: NodeInputs, result: ValidationResult, remedy: Remedy) -> str:

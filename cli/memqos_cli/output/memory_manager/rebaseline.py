@@ -9,6 +9,7 @@ from memqos.memory_manager.drift_cause import explain_drift
 from memqos.rules.memory_manager import REBASELINE_REFUSED
 from memqos_cli.output.memory_manager.checkpoint import (
     drift_table,
+    first_start_text,
 )
 from memqos_cli.output.memory_manager.formatting import describe_finding
 from memqos_cli.output.memory_manager.tolerance import tolerance_text
@@ -25,9 +26,9 @@ def rebaseline_screen(result: CheckpointRebaseline, inputs: NodeInputs, *, wide:
     update, outcome = result.update, result.outcome
     return Screen(
         headline=_headline(result),
-        caveat=_caveat(result),
+        caveat=_caveat(result, inputs),
         body=sections(
-            drift_table(update.decision, wide=wide),
+            drift_table(update.decision, wide=wide, is_repair=True),
             tolerance_text(update.decision, inputs.image),
             _changes_table(update) if wide and update.changes else "",
             _files_text(inputs, update, outcome),
@@ -51,15 +52,30 @@ def _headline(result: CheckpointRebaseline) -> str:
     return "memqos can update the sizes in the checkpoint."
 
 
-def _caveat(result: CheckpointRebaseline) -> str:
-    """Give the reason for a refusal unless a finding does, or say what remains unknown."""
+def _caveat(result: CheckpointRebaseline, inputs: NodeInputs) -> str:
+    """Explain a refusal and its effect on kubelet, or say what remains unknown."""
     decision, refusal = result.update.decision, result.outcome.refusal
     if refusal is not None:
-        return "" if decision.memory_checks_pass else sentence(refusal)
+        reason = "" if decision.memory_checks_pass else sentence(refusal)  # or a finding has it
+        return f"{reason} {_effect_of_refusal(result, inputs)}".strip()
     if not decision.starts:
         return "However, another startup check fails."
     if not result.validation.report.is_conclusive:
         return "memqos could not check whether kubelet will start."
+    if inputs.require_validation().checkpoint is None and inputs.machine_source:
+        return first_start_text(inputs)
+    return ""
+
+
+def _effect_of_refusal(result: CheckpointRebaseline, inputs: NodeInputs) -> str:
+    decision = result.update.decision
+    # A kubelet with a drift tolerance of its own can start without the update.
+    may_tolerate = inputs.require_validation().configured_assumption is not None
+    verb = "will" if result.validation.report.is_conclusive and not may_tolerate else "might"
+    if not decision.memory_checks_pass:
+        return f"kubelet {verb} fail to start until this is fixed."
+    if decision.largest_drift_bytes:
+        return f"kubelet {verb} fail to start as long as the sizes below differ."
     return ""
 
 

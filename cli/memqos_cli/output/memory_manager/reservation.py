@@ -6,11 +6,12 @@ import json
 from collections.abc import Mapping
 
 from memqos._util import counted
-from memqos.advice import Edit, MissingInput
+from memqos.advice import Advice, Edit, MissingInput
+from memqos.memory_manager.remediation.advice import Action, Remedy
 from memqos.memory_manager.remediation.reservation_plan import ReservationPlan
 from memqos.memory_manager.remediation.reserved_memory import Reservation
 from memqos.quantity import format_bytes, format_size
-from memqos_cli.output.advice import HINTS, advice_text, edit_lines
+from memqos_cli.output.advice import HINTS, advice_text, edit_lines, steps_text
 from memqos_cli.output.memory_manager.allocation import admission_text
 from memqos_cli.output.model import Screen
 from memqos_cli.output.screen import paragraph, sections, sentence
@@ -74,8 +75,22 @@ def _steps_text(plan: ReservationPlan) -> str:
         is_set = plan.reservation.fields and not plan.reservation.refusal
         return "The configuration already has this reservation.\n" if is_set else ""
     if plan.rollout:
-        return paragraph(sentence(plan.rollout.explanation)) + advice_text(plan.advice)
+        return _rollout_text(plan.rollout, plan.advice)
     return "".join(map(_edit_text, plan.advice.edits))
+
+
+def _rollout_text(rollout: Remedy, advice: Advice) -> str:
+    """Format the steps that apply a reservation and replace the checkpoint."""
+    if rollout.action is Action.INVESTIGATE:
+        return paragraph(sentence(rollout.explanation)) + advice_text(advice)
+    introduction = (
+        "To apply this reservation, follow these steps. They replace the Memory Manager "
+        f"checkpoint, because {rollout.explanation}."
+    )
+    if not rollout.needs_drain:
+        introduction += " No running pod depends on the checkpoint, so the node needs no drain."
+    cautions = (paragraph(f"Caution: {effect}", hanging=2) for effect in advice.side_effects)
+    return paragraph(introduction) + steps_text(advice, 2) + "".join(cautions)
 
 
 def _edit_text(edit: Edit) -> str:
@@ -115,10 +130,12 @@ def _reservation_text(reservation: Reservation, *, wide: bool) -> str:
         "SAFE FOR PODS is the memory that remains after the reservation, even if a reboot loads "
         f"the {headroom} kernel image on that NUMA node."
     )
+    sizes = table(header, rows, align_right=(1, 2, 3))
     if all(node.pods_bytes is None for node in reservation.nodes):
-        legend = ""
+        reserved = ((numa_node, size) for numa_node, _, size, _ in rows)
+        sizes, legend = table(("NUMA NODE", "RESERVED"), reserved, align_right=(1,)), ""
     sizing = paragraph(
         "memqos only splits this total across the NUMA nodes. To check whether the total is "
         "large enough, run memqos doctor."
     )
-    return sections(table(header, rows, align_right=(1, 2, 3)), explanation + sizing + legend)
+    return sections(sizes + legend, explanation + sizing)

@@ -16,9 +16,9 @@ from memqos_cli.output.terminal import table
 
 
 NO_TOLERANCE = (
-    "the acceptable drift cannot be calculated without the size of the kernel image. To set that "
-    "limit yourself, pass --drift-tolerance, which corresponds to the memory-drift-tolerance "
-    "option that KEP-6232 proposes for kubelet."
+    "memqos needs the size of the kernel image to calculate how much drift a reboot can cause. To "
+    "set that limit yourself, pass --drift-tolerance, which corresponds to the "
+    "memory-drift-tolerance option that KEP-6232 proposes for kubelet."
 )
 
 
@@ -51,7 +51,8 @@ def tolerance_screen(image: KernelImage, *, wide: bool) -> Screen:
             table(("SEGMENT", "START", "END", "SIZE"), rows, align_right=(3,)),
             paragraph(
                 "The tolerance is the largest change in a NUMA node's size that memqos repairs "
-                f"by default. It is the size of the kernel image ({size(image.size_bytes)}, "
+                "by default in kubelet's Memory Manager checkpoint. It is the size of the kernel "
+                f"image ({size(image.size_bytes)}, "
                 "including the gaps between its segments) plus a safety margin of "
                 f"{size(image.GRACE_BYTES)}."
             ),

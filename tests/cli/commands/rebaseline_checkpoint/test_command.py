@@ -316,6 +316,6 @@ def test_lost_memory_is_one_error_with_the_loss_the_bound_and_the_steps() -> Non
 
     assert re.findall(r"error\[(.+)\]", result.out) == ["drift-exceeds-bound"]
     reason = result.out.splitlines()[1]
-    assert re.fullmatch(r"NUMA node 0 lost 521\.7Mi.* 108Mi\.", reason)
+    assert re.match(r"NUMA node 0 lost 521\.7Mi.* 108Mi\. kubelet will fail", reason)
     assert "kubectl drain" in result.out
     assert result.out.splitlines()[-1].startswith("Found 1 error.")

@@ -42,8 +42,8 @@ def test_screen_starts_with_the_verdict_and_fits_80_columns(command: str, node: 
 @pytest.mark.parametrize(
     ("output", "row"),
     [
-        ("text", "0 1006.6Mi 969.8Mi -36.8Mi none"),
-        ("wide", "0 1055453184 1016893440 -38559744 none"),
+        ("text", "0 1006.6Mi 969.8Mi -36.8Mi none (must match exactly)"),
+        ("wide", "0 1055453184 1016893440 -38559744 none (must match exactly)"),
     ],
 )
 def test_drift_table_has_exact_bytes_only_in_wide_output(output: str, row: str) -> None:
