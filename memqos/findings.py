@@ -49,7 +49,7 @@ def _require_selector(name: str) -> None:
         return
     if level := nearest(name.lower(), Severity, 0.7):
         raise InputError(f"fail_on: {name!r} is not a severity; did you mean {level}?")
-    hint = did_you_mean(name, sorted(RULES)) or "see the list of finding codes"
+    hint = did_you_mean(name, sorted(RULES)) or "'memqos explain' lists the codes"
     raise InputError(f"fail_on: {name!r} is not a finding code; {hint}")
 
 

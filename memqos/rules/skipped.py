@@ -38,7 +38,7 @@ PHRASES: Final = {
     "other-nodes": "the values on the other nodes",
     "pod-cgroups": "the cgroups of pods",
     "pod-names": "pod names",
-    "pod-values": "each pod's cgroup values",
+    "pod-values": "each pod's expected cgroup values",
     "protection-totals": "whether parent cgroups protect as much memory as their pods need",
     "reservation-exceeded": "whether system daemons use more memory than is reserved for them",
     "reservation-fits-machine": "whether the reserved memory fits on each NUMA node",

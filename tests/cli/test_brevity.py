@@ -82,6 +82,7 @@ def test_each_listed_workload_has_its_edit_below_one_caution() -> None:
     ]
 
     text = report_text(Report(findings=findings), TEXT, Screen(groups_findings=True))
+    text = text.partition("\n")[2]  # The headline also names the first workload.
 
     assert re.findall(r"web(\d).*?size: (\d)", text, re.DOTALL) == [(n, n) for n in "01234"]
     assert [text.count(word) for word in ("web0", "Remedy.", "Slow.", "2 more")] == [1, 1, 1, 1]

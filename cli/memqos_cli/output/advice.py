@@ -51,10 +51,12 @@ HINTS: Final = {
     "wrote the checkpoint.",
     MissingInput.CPU_CHECKPOINT: "Needs the node's cpu_manager_state file.",
     MissingInput.CPU_TOPOLOGY: "Needs the node's /sys/devices/system/cpu/online.",
-    MissingInput.CGROUP_FILES: "Take a new snapshot, because some cgroup files are missing.",
+    MissingInput.CGROUP_FILES: "Capture the node again with 'memqos snapshot', because some "
+    "cgroup files are missing.",
     MissingInput.RUNTIME_CONTAINERS: "kubelet starts only if 'crictl ps -a' lists every "
     "container ID in cpu_manager_state.",
-    MissingInput.CPUSETS: "Take a new snapshot that includes each container's cpuset.mems.",
+    MissingInput.CPUSETS: "Capture the node again with 'memqos snapshot', which saves each "
+    "container's cpuset.mems.",
     MissingInput.CONTAINER_USAGE: "Needs a current list of the running pods, and memory.current "
     "and memory.stat of their containers.",
     MissingInput.CURRENT_PODS: "Pass a current pod list with -f, because this one lacks some "
@@ -112,7 +114,7 @@ HINTS: Final = {
     MissingInput.RESERVED_CPUS: "Needs reservedSystemCPUs in the kubelet configuration.",
     MissingInput.USAGE: "Pass the node with --root and its running pods with -f.",
     MissingInput.VALID_KUBELET_CONFIG: "Correct the kubelet configuration, and run memqos again.",
-    MissingInput.VALID_WORKLOADS: "No pod could be planned from the manifests.",
+    MissingInput.VALID_WORKLOADS: "Needs manifests with at least one valid pod.",
 }
 _LABELS: Final = {
     AdviceType.FIX: "Fix:",
@@ -159,7 +161,7 @@ def advice_text(advice: Advice, indent: int = 0, *, is_brief: bool = False) -> s
     if advice.alternative:
         lines += _step_lines(advice.alternative, "", indent)
     if advice.annotation:
-        lines.append(_paragraph("To accept this instead, add the annotation:", indent))
+        lines.append(_paragraph("To ignore this finding instead, add this annotation:", indent))
         lines.append(" " * (indent + 2) + advice.annotation)
     return "".join(f"{line}\n" for line in lines)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from time import time as now
 from typing import NoReturn
 
@@ -149,15 +149,18 @@ def report_text(
         item.symptoms or formatter.advice(item) != item.advice for item in visible
     )
     footer = _counts(report, screen) if screen.has_summary else []
+    if report.failures(output.fail_on) and not report.failures():
+        footer.append("The check fails because of --fail-on.")
     if not output.verbose:
-        footer += _verbose_hint(len(findings) - len(visible), has_details=has_details)
+        footer += _verbose_hint(findings, visible, has_details=has_details)
     explained = {item.needs for item in report.unchecked}
     skipped = [item for item in report.skipped if item.needs not in explained]
     return sections(
         _heading(report, output.fail_on, screen),
         screen.body,
         formatter.blocks(visible),
-        _unchecked_text(report, hints) + screen.closing,
+        _unchecked_text(report, hints),
+        screen.closing,
         skipped_text(skipped, hints) + (paragraph(" ".join(footer)) if footer else ""),
     )
 
@@ -203,10 +206,13 @@ def _counts(report: Report, screen: Screen) -> list[str]:
     return sentences
 
 
-def _verbose_hint(hidden_findings: int, *, has_details: bool) -> list[str]:
+def _verbose_hint(
+    findings: Sequence[Finding], visible: Sequence[Finding], *, has_details: bool
+) -> list[str]:
     additions = ["details"] if has_details else []
-    if hidden_findings:
-        additions.append(counted(hidden_findings, "informational finding"))
+    if hidden := len(findings) - len(visible):
+        more = "more " if any(item.severity is Severity.INFO for item in visible) else ""
+        additions.append(counted(hidden, f"{more}informational finding"))
     return [f"Pass -v for {join_words(additions)}."] if additions else []
 
 

@@ -159,7 +159,7 @@ def test_configuration_alone_passes_and_lists_skipped_checks() -> None:
     assert result.code == 0
     assert {item["needs"] for item in result.json["skippedChecks"]} == {"pods", "node-capacity"}
     assert "(pass manifests with -f)" in plan({}, None, output="text").out
-    assert "Not checked: each pod's cgroup values" in plan({}, None, output="sarif").out
+    assert "Not checked: each pod's expected cgroup values" in plan({}, None, output="sarif").out
 
 
 @pytest.mark.parametrize("objects", [[], [{"apiVersion": "v1", "kind": "Service"}]])
