@@ -257,6 +257,14 @@ def test_baseline_accepts_only_the_mappings_that_it_lists() -> None:
     ]
 
 
+def test_committed_baseline_is_not_an_unknown_kind() -> None:
+    write_files({"web.yaml": deployment()})
+    before = plan()
+    write_files({"baseline.json": before.out})
+
+    assert plan("--baseline=baseline.json").json["skippedChecks"] == before.json["skippedChecks"]
+
+
 def test_unused_patch_is_checked() -> None:
     patch = deployment("512m").partition("        image")[0]
     write_files({"kustomization.yaml": "", "patch.yaml": patch})
