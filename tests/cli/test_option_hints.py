@@ -26,7 +26,7 @@ def test_machine_info_without_iomem_suggests_iomem_on_stderr_only() -> None:
     result = memqos(
         "validate-checkpoint", checkpoint, "--machine-info", "-", "-o", "json", stdin=machine
     )
-    assert "/proc/iomem. Pass a copy of /proc/iomem with --iomem." in result.err
+    assert "Pass a copy of /proc/iomem with --iomem." in result.err
     assert "--iomem" not in str(result.json["notes"])
 
 

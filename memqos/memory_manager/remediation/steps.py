@@ -23,12 +23,6 @@ _TALOS_SHELL = (
     "Open a shell with 'talosctl debug IMAGE --args /bin/sh' (Talos 1.13 or later), which works "
     "without kubelet."
 )
-_CHECK_FLAGS = (
-    "Check kubelet's flags in its systemd unit or command line, because memqos may not have "
-    "seen all of them. If one sets a policy or a reservation (such as --cpu-manager-policy, "
-    "--memory-manager-policy, or --kube-reserved), stop here, save all the flags to a file, and "
-    "run memqos again with '--kubelet-config CONFIG_FILE --kubelet-config FLAGS_FILE'."
-)
 _REBASELINE = "rebaseline-checkpoint"
 _DRAIN_EFFECTS = (
     (
@@ -172,6 +166,17 @@ def _rebaseline_command(remedy: Remedy, node: NodeAccess) -> Command:
     return Command(argv, node.needs_root)
 
 
+def _check_flags(node: NodeAccess) -> Step:
+    files = ("--kubelet-config", "CONFIG_FILE", "--kubelet-config", "FLAGS_FILE")
+    command = Command((*node.program, "...", *files))
+    return Step(
+        "Check kubelet's flags in its systemd unit or command line, because memqos may not have "
+        "seen all of them. If one sets a policy or a reservation (such as --cpu-manager-policy, "
+        "--memory-manager-policy, or --kube-reserved), stop here, save all the flags to a file, "
+        f"and repeat your command as '{command}'."
+    )
+
+
 def _save_piped_input(node: NodeAccess) -> Iterator[Step]:
     # Otherwise, the command would wait for its input while kubelet is stopped.
     for name in node.arguments:
@@ -184,8 +189,8 @@ def _install_unit(node: NodeAccess) -> Step:
     # The step has no command of its own, because printing the unit does not install it.
     return Step(
         "To update the checkpoint at every boot, install memqos-rebaseline.service. As root on "
-        f"the node, save the output of '{command}' as "
-        "/etc/systemd/system/memqos-rebaseline.service, and enable it with systemctl."
+        f"the node, save the output of '{command}' under that name in /etc/systemd/system, "
+        "and enable it with systemctl."
     )
 
 
@@ -208,7 +213,7 @@ def _state_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
     name = node_argument(node.name)
     is_rebaseline = remedy.action is Action.REBASELINE
     if remedy.state_files and not node.shows_flags:
-        yield Step(_CHECK_FLAGS)
+        yield _check_flags(node)
     if is_rebaseline:
         yield from _save_piped_input(node)
     if remedy.needs_drain:

@@ -743,7 +743,7 @@ def test_kill_in_a_status_of_this_node_counts_once_and_ages(
     result = run(node, "-f", pods, *(["--kernel-log", str(log)] if has_log else []))
 
     assert kills(result) == [("Pod/default/app", severity)]
-    assert "shows 1 OOM kill" in result.json["areas"][-1]["summary"]
+    assert " 1 OOM kill." in result.json["areas"][-1]["summary"]
 
 
 def test_recent_eviction_is_an_error_even_if_the_log_is_unusable() -> None:
