@@ -81,21 +81,21 @@ def suppress(
     """
     active = []
     suppressed = []
-    counts: Counter[IgnoreRule | None] = Counter()
+    by_rule: dict[IgnoreRule | None, list[Finding]] = {}
     for finding in expand_findings(report.findings):
         label = (labels or {}).get(finding.path or "", "")
         rule = _matching_rule(finding, label, suppressions)
         is_accepted = rule is not None or _key(finding) in suppressions.baseline
         if is_accepted and not finding.prevents_startup:
             suppressed.append(finding)
-            counts[rule] += 1
+            by_rule.setdefault(rule, []).append(finding)
         else:
             active.append(finding)
     return evolve(
         report,
         findings=active,
         suppressed=(*report.suppressed, *suppressed),
-        notes=(*report.notes, *(_ignored_note(rule, count) for rule, count in counts.items())),
+        notes=(*report.notes, *(_ignored_note(rule, items) for rule, items in by_rule.items())),
     )
 
 
@@ -170,11 +170,14 @@ def suppress_for_pods(
     return report
 
 
-def _ignored_note(rule: IgnoreRule | None, count: int) -> Note:
+def _ignored_note(rule: IgnoreRule | None, findings: Collection[Finding]) -> Note:
     if rule is None:
-        return Note(f"ignored {counted(count, 'finding')} listed in the baseline", cause=_IGNORED)
-    findings = counted(count, f"{rule.code} finding")
-    return Note(f"ignored {findings} (reason from {rule.source}: {rule.reason})", cause=_IGNORED)
+        ignored = counted(len(findings), "finding")
+        return Note(f"ignored {ignored} listed in the baseline", cause=_IGNORED)
+    ignored = counted(len(findings), f"{rule.code} finding")
+    if names := {name for finding in findings if (name := finding.pod or finding.path)}:
+        ignored += f" in {format_names(names, limit=3)}"
+    return Note(f"ignored {ignored} (reason from {rule.source}: {rule.reason})", cause=_IGNORED)
 
 
 def parse_ignore_rules(

@@ -87,7 +87,9 @@ def tool_defaults(objects: Sequence[Field]) -> ConfigFragment | None:
     config = parse_rancher_arguments([]) if tool is _Tool.RANCHER else ConfigFragment()
     if tool in (_Tool.EKS, _Tool.EKSCTL, _Tool.KARPENTER):
         config = ConfigFragment(added_reservations=EKS_RESERVATIONS)
-    note = f"the {tool.value} configuration has no kubelet settings, so the defaults are assumed"
+    note = (
+        f"the {tool.value} configuration changes no kubelet setting, so memqos uses the defaults"
+    )
     is_pool = tool is not _Tool.KUBEADM
     return evolve(config, fields={}, notes=(note, *config.notes), is_partial=True, is_pool=is_pool)
 

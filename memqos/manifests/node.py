@@ -178,7 +178,7 @@ class NodeChoice(NamedTuple):
         names = {node.name for node in nodes}
         if name is not None and names and names.isdisjoint((name, None)):
             raise InputError(
-                f"the Node object is that of {format_names(list(map(str, names)))}, but this "
+                f"the Node object describes node {format_names(list(map(str, names)))}, but this "
                 f"node is {name}; pass the output of "
                 f"'kubectl get node {node_argument(name)} -o yaml'"
             )

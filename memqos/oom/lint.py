@@ -80,7 +80,8 @@ def lint_config(config: OOMConfig) -> Iterator[Finding]:
             target = "Talos 1.14 or later" if is_root else upgrade_target(config.talos)
             yield evolve(
                 warning,
-                message=f"Talos uses this version's default expression. {warning.message}",
+                message="This warning is about the default expression, which this Talos version "
+                f"uses here. {warning.message}",
                 advice=fix(
                     f"Set your own {TRIGGER_FIELD} and {RANKING_FIELD}, or upgrade to {target}."
                 ),

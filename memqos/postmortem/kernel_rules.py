@@ -501,7 +501,7 @@ def explain_victim_choice(incident: Incident) -> str | None:
         return None
     rival = memory.consumers[0] if memory.consumers else _largest_next_victim(incident)
     if rival == own:
-        reason = "it was the largest single process"
+        reason = "no other process was larger"
     elif rival is None or not _was_spared_by_score(rival, own):
         reason = "it had the highest OOM score"
     elif (own.oom_score_adj or 0) > 0:
@@ -510,7 +510,7 @@ def explain_victim_choice(incident: Incident) -> str | None:
         reason = f"an oom_score_adj of {rival.oom_score_adj} protected process {rival.name}"
     qualifier = "probably " if memory.total_bytes is None else ""
     return (
-        f"That process was {qualifier}not the main user of the memory. The kernel chose it "
+        f"That process {qualifier}did not use most of the memory, but the kernel chose it "
         f"because {reason}."
     )
 

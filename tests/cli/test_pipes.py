@@ -52,7 +52,7 @@ def test_waiting_data_is_refused_and_left_in_the_pipe(
         result = run_program(*command, stdin=stdin)
 
         assert (result.returncode, result.stdout) == (USAGE_ERROR, "")
-        assert "add - " in result.stderr
+        assert "add '-' " in result.stderr
         assert "</dev/null" in result.stderr
         assert os.read(stdin, 1 << 16) == MANIFESTS
 

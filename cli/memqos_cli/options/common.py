@@ -349,7 +349,8 @@ def refuse_unread_input(*names: str | None, includes_idle: bool = False) -> None
     """
     if has_unread_input(names, includes_idle=includes_idle):
         raise click.UsageError(
-            "no argument reads standard input; add - to read it, or </dev/null to ignore it"
+            "standard input is redirected, but the command line does not say to read it; "
+            "add '-' to read it, or '</dev/null' to ignore it"
         )
 
 

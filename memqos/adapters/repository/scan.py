@@ -207,7 +207,7 @@ class Scan:
         ]
         for label, paths in (
             (
-                "these bases and other Helm or Kustomize inputs were not planned by themselves",
+                "no separate cgroup values were calculated for these Kustomize or Helm inputs",
                 self._unplanned,
             ),
             (

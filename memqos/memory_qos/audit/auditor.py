@@ -681,7 +681,7 @@ def _rollback_findings(
             continue
         message = finding.message
         if is_preview:
-            message = f"This would apply after a rollback: {message}"
+            message = f"This problem would remain after a rollback: {message}"
             advice = fix(
                 "Change nothing yet. After the rollback, audit the node again to list the "
                 "commands that clear the old values."

@@ -41,7 +41,8 @@ def resize_findings(pod: Pod) -> Iterator[Finding]:
                 "kubelet keeps retrying. A reduced limit takes effect when usage drops below it."
             )
         message = (
-            f"An in-place resize is {status} ({changes}). memqos uses the pod's current size."
+            f"An in-place resize is {status} ({changes}). This result is for the pod's "
+            "current size."
         )
         if kubelet_message:
             message += f" kubelet reports: {kubelet_message}"
@@ -50,12 +51,12 @@ def resize_findings(pod: Pod) -> Iterator[Finding]:
 
 def _memory_changes(pod: Pod, resize: Resize) -> Iterator[str]:
     pairs = [
-        ("pod request", pod.requests or NO_RESOURCES, resize.requests or NO_RESOURCES),
-        ("pod limit", pod.limits or NO_RESOURCES, resize.limits or NO_RESOURCES),
+        ("pod-level request", pod.requests or NO_RESOURCES, resize.requests or NO_RESOURCES),
+        ("pod-level limit", pod.limits or NO_RESOURCES, resize.limits or NO_RESOURCES),
     ]
     for current, desired in zip(pod.containers, resize.containers):
-        pairs.append((f"{current.name} request", current.requests, desired.requests))
-        pairs.append((f"{current.name} limit", current.limits, desired.limits))
+        pairs.append((f"request of container {current.name}", current.requests, desired.requests))
+        pairs.append((f"limit of container {current.name}", current.limits, desired.limits))
     for name, old, new in pairs:
         if old.memory != new.memory:
             yield f"{name} from {_memory_text(old)} to {_memory_text(new)}"

@@ -130,7 +130,7 @@ def keep_new_setting(advice: Advice, config: MemoryQOSConfig) -> Advice:
     if config.throttles and kubelet.memory_throttling_factor is None:
         effects.append(f"The upgrade will end throttling unless you set {_FACTOR}.")
     explanation = f"To use {wanted.policy or _FACTOR}, {' and '.join(actions)}."
-    removal = Step("Alternatively, do without the setting:", edit=advice.edits[0])
+    removal = Step("Alternatively, turn the setting off:", edit=advice.edits[0])
     return evolve(fix(explanation, *steps, side_effects=effects), alternative=removal)
 
 

@@ -346,7 +346,7 @@ def test_suppressions_that_match_nothing_are_reported() -> None:
     write_files({"web.yaml": deployment()})
     unused = memqos("plan-cgroups", ".", "-v").err
 
-    assert "Deployment/default/web" not in in_use
+    assert "limit-below-page in Deployment/default/web" not in in_use
     assert unused.count("limit-below-page in Deployment/default/web") == 2
 
 

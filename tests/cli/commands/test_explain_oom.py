@@ -211,7 +211,7 @@ def test_group_of_processes_is_listed_with_its_largest_member() -> None:
     text = memqos("explain-oom", REAL_LOGS / "shared-mapping.log").out
 
     # Each of the eight has an RSS of 17244 pages.
-    assert "database 67.4Mi (the largest of 8)" in " ".join(text.split())
+    assert "database 67.4Mi (the largest of 8 with this name)" in " ".join(text.split())
 
 
 @pytest.mark.parametrize(

@@ -41,7 +41,7 @@ def test_json_lists_pods_in_manifest_order(manifests: Path) -> None:
 
 def test_table_lists_pods_in_kill_order(manifests: Path) -> None:
     lines = memqos("list-killable", "-f", manifests).out.splitlines()
-    assert lines[4].split() == ["batch/job", "BestEffort", "-", "1"]
+    assert lines[4].split() == ["batch/job", "BestEffort", "none", "1"]
     assert lines[5].split() == ["prod/db", "Guaranteed", "1Gi", "never"]
 
 

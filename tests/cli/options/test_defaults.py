@@ -136,7 +136,8 @@ def test_ignore_rule_suppresses_and_reports_the_finding(directory: Path, name: s
 
     assert (result.code, "request-below-page" in result.out) == (0, False)
     assert (
-        "ignored 1 request-below-page finding (reason from .memqos.yaml: a test)\n" in result.err
+        "ignored 1 request-below-page finding in Pod/default/web "
+        "(reason from .memqos.yaml: a test)\n" in result.err
     )
     assert plan("--no-ignores").code == 1
 

@@ -112,7 +112,7 @@ def test_large_processes_keep_their_size_and_are_not_bystanders() -> None:
     (kill,) = explain(*lines)
 
     assert listed(kill) == [("app", 4, 1843)]
-    assert "not the main user" not in kill.message
+    assert "did not use most" not in kill.message
 
 
 @pytest.mark.parametrize(

@@ -385,7 +385,7 @@ def test_largest_process_of_an_overcommitted_node_is_not_a_bystander() -> None:
     (kill,) = explain(*node_report(2200, [(f"p{n}", 1100) for n in range(5)]))
 
     assert certain_causes(kill) == ["overcommitted"]
-    assert "not the main user" not in kill.message
+    assert "did not use most" not in kill.message
 
 
 def test_kill_an_hour_later_is_not_blamed() -> None:
@@ -400,9 +400,9 @@ def test_only_a_small_victim_is_called_a_bystander() -> None:
     (small,) = explain(*node_report(5, [("leaker", 7000)]))
     (large,) = explain(*node_report(7000))
 
-    assert "not the main user" in small.message
+    assert "did not use most" in small.message
     assert "because its oom_score_adj of 984" in small.message
-    assert "not the main user" not in large.message
+    assert "did not use most" not in large.message
 
 
 @pytest.mark.parametrize("scenario", PROVOKED_CAUSES)

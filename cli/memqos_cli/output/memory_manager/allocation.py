@@ -36,7 +36,7 @@ def _holdings_table(holdings: Iterable[Holding]) -> str:
     rows = (
         (
             holding.pod or holding.pod_uid,
-            holding.container or "(pod)",
+            holding.container or "(whole pod)",
             holding.resource,
             format_bytes(holding.size_bytes),
             _format_nodes(holding.numa_nodes),

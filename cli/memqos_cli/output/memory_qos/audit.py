@@ -37,7 +37,7 @@ _CLEARED_BY = {
     When.RESIZE: "container restart/resize",
     When.CONTAINER_RESTART: "container restart",
     When.POD_RECREATE: "recreating the pod",
-    When.NEVER: "manual write",
+    When.NEVER: "writing to the file",
 }
 
 

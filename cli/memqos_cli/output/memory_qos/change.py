@@ -117,7 +117,7 @@ def _name_cells(containers: Sequence[ContainerRoom | ContainerMin]) -> Iterator[
     counts = Counter((names[item.pod], item.container) for item in containers)
     for item in containers:
         is_unique = counts[names[item.pod], item.container] == 1
-        yield names[item.pod] if is_unique else item.pod, item.container or "(pod)"
+        yield names[item.pod] if is_unique else item.pod, item.container or "(whole pod)"
 
 
 def not_previewed_text(plan: Plan) -> str:

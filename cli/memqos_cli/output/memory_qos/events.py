@@ -26,8 +26,8 @@ COMPARISON_HINTS = HINTS | {
 }
 _EVENTS = ("low", "high", "max", "oom", "oom_kill")
 _LEGEND = (
-    "The counts are the new events in each cgroup's memory.events. STALLED is the time that all "
-    "of its tasks spent waiting for memory."
+    "LOW through OOM_KILL count the new events in each cgroup's memory.events file (- if it has "
+    "no such counter). STALLED is the time that all of its tasks spent waiting for memory."
 )
 
 

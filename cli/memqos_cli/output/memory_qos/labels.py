@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import NamedTuple
 
-from memqos._util import parse_int
+from memqos._util import counted, parse_int
 from memqos.cgroup.paths import find_pod, parent_of
 from memqos.findings import Finding
 from memqos.memory_qos.hierarchy import CgroupNames
@@ -116,5 +116,6 @@ def size_cell(size: int | None, *, exact: bool = False) -> str:
 def value_cell(value: str | None, *, exact: bool = False) -> str:
     """Format the content of a cgroup file, which is a number of bytes or ``max``."""
     if value and value.isdecimal() and not exact:
-        return size_cell(parse_int(value))
+        size = parse_int(value)
+        return counted(size, "byte") if 0 < size < 1024 else size_cell(size)
     return value or "-"

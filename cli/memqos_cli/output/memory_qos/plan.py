@@ -56,7 +56,8 @@ from memqos_cli.output.unrendered import group_unrendered
 _HINTS = HINTS | {
     MissingInput.PODS: "Pass manifests with -f.",
     MissingInput.NUMA_TOPOLOGY: "Run 'memqos validate-checkpoint' on a node.",
-    MissingInput.KUBELET_CONFIG: "Pass the node's complete configuration with --kubelet-config.",
+    MissingInput.KUBELET_CONFIG: "Pass the node's complete configuration, such as the output of "
+    "kubelet's /configz endpoint, with --kubelet-config.",
     MissingInput.COMPLETE_KUBELET_CONFIG: "Pass kubelet's other configuration files with "
     "--kubelet-config too, or pass the output of its /configz endpoint.",
 }
@@ -64,6 +65,10 @@ _HINTS = HINTS | {
 _MAIN_FILES = ("memory.min", "memory.low", "memory.high", "memory.max")
 _MAX_ROWS = 15
 _WHAT_IF_OPTIONS = "--memory-throttling-factor or --memory-reservation-policy"
+_CHECKED_SIZES = (
+    "In a pod spec, memqos checks requests and limits, but not other sizes, such as the sizeLimit "
+    "of an emptyDir."
+)
 _SWAP_FILE = "memory.swap.max"
 _ALL_FILES = (*_MAIN_FILES, _SWAP_FILE, "memory.oom.group")
 
@@ -201,6 +206,8 @@ def _values_screen(plan: Plan, output: Output, *, has_config: bool) -> Screen | 
         return evolve(screen, body=overview)
     if output.is_wide:
         values = _exact_table(plan, with_paths=True)
+        if any(UNKNOWN in cgroup.path for cgroup in plan.cgroups):
+            values += f"In PATH, {UNKNOWN} stands for an unknown pod UID or container ID.\n"
     elif output.format == "tree":
         values = _tree(plan)
     else:
@@ -211,10 +218,16 @@ def _values_screen(plan: Plan, output: Output, *, has_config: bool) -> Screen | 
         needs = next(skipped_for_allocatable(plan)).needs
         values = sections(values, _unknown_high_note(plan, needs))
     body = sections(overview, values, _changes(plan, exact=output.is_wide))
-    header = _state(plan)
-    if _sets_only_limits(plan) and plan.node.cgroup_version == 2:
-        header += paragraph(f"To preview Memory QoS, pass {_WHAT_IF_OPTIONS}.")
-    return evolve(screen, assumed="", header=header, body=body)
+    closing = sections(screen.closing, _preview_hint(plan, output))
+    return evolve(screen, assumed="", header=_state(plan), body=body, closing=closing)
+
+
+def _preview_hint(plan: Plan, output: Output) -> str:
+    """Say how to preview Memory QoS, unless that would distract from a problem."""
+    status = (plan.report + output.added).status([Severity.WARNING, *output.fail_on])
+    if status is Status.OK and _sets_only_limits(plan) and plan.node.cgroup_version == 2:
+        return paragraph(f"To preview Memory QoS, pass {_WHAT_IF_OPTIONS}.")
+    return ""
 
 
 def _describe(finding: Finding, *, omits_version: bool) -> tuple[str, str]:
@@ -231,15 +244,13 @@ def _sets_only_limits(plan: Plan) -> bool:
 def _defaults_screen(screen: Screen, plan: Plan, output: Output) -> Screen:
     """Lay out a plan for kubelet's defaults, which leave every Memory QoS value unset."""
     report = plan.report
+    passes = (report + output.added).status(output.fail_on) is Status.OK
     version = version_sentence(plan.config, assumed=plan.version_assumed)
     return evolve(
         screen,
         assumed="",
-        header=paragraph(
-            f"{version} Memory QoS is inactive by default. To preview its values, pass "
-            f"{_WHAT_IF_OPTIONS}. In a pod spec, memqos checks requests and limits, but not "
-            "other sizes, such as the sizeLimit of an emptyDir."
-        ),
+        header=paragraph(f"{version} Memory QoS is inactive by default."),
+        closing=(paragraph(_CHECKED_SIZES) if passes else "") + _preview_hint(plan, output),
         body=_workload_table(plan, ["memory.max"], verbose=output.verbose),
         scope=_footer_scope(plan),
         shown_notes=[item for item in report.notes if item.needs is MissingInput.KUBELET_CONFIG],
@@ -280,7 +291,11 @@ def _subject(plan: Plan, *, has_config: bool) -> str:
     """Name what was checked. A plan without pods must not pass for a check of workloads."""
     if scope := _scope(plan):
         return scope
-    return "the kubelet configuration" if has_config else "the manifests, but also no pods"
+    if not has_config:
+        return "the manifests, which define no pods"
+    if source_of(plan.config.kubelet).is_partial:
+        return "this part of the kubelet configuration"
+    return "the kubelet configuration"
 
 
 def _pod_count(plan: Plan) -> int:
@@ -333,7 +348,7 @@ def _workload_table(plan: Plan, files: Sequence[str], *, verbose: bool) -> str:
     rows = [
         (
             names[item.pod or ""],
-            item.container or "(pod)",
+            item.container or "(whole pod)",
             str(item.qos),
             *_cells(item.all_files, files),
         )
@@ -470,7 +485,7 @@ def _changes(plan: Plan, *, exact: bool) -> str:
         return "No values change." if plan.pods else "Pass the pods with -f to see their values."
     workloads = _workload_names(plan)
     names = {
-        cgroup.role: f"{workloads[cgroup.pod]} {cgroup.container or '(pod)'}"
+        cgroup.role: f"{workloads[cgroup.pod]} {cgroup.container or '(whole pod)'}"
         for cgroup in plan.cgroups
         if cgroup.pod
     }
@@ -479,7 +494,9 @@ def _changes(plan: Plan, *, exact: bool) -> str:
     def name_of(change: PlanChange) -> str:
         if change.role in names:
             return change.role if exact else names[change.role]
-        return f"{change.role}@{change.target or '(plain)'}" if has_targets else change.role
+        return (
+            f"{change.role}@{change.target or '(plain manifests)'}" if has_targets else change.role
+        )
 
     header = ("CGROUP", "FILE", "CURRENT", "PROPOSED")
     tables = []

@@ -62,7 +62,7 @@ def upgrade_text(minor_version: int) -> str:
 
 def container_name(item: ContainerUsage) -> tuple[str, str]:
     """Return ``namespace/pod`` and the name of the container."""
-    return item.pod.partition("/")[2], item.container or "(pod)"
+    return item.pod.partition("/")[2], item.container or "(whole pod)"
 
 
 def usage_table(usage: UsagePreview, *, wide: bool) -> str:

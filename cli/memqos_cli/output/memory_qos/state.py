@@ -39,11 +39,13 @@ def state_text(
         state = f"Memory QoS is inactive because the MemoryQoS feature gate is off{default}."
     elif config.is_on:
         state = " ".join(_settings(config, overridden))
-    else:
+    elif config.kubelet.memory_reservation_policy:
         state = (
-            f"Memory QoS is inactive. Its feature gate is on, but {_FACTOR} is not set and "
-            f"{_POLICY} is {_unused_policy(config)}."
+            f"Memory QoS is inactive because {_FACTOR} is not set and {_POLICY} is "
+            f"{config.policy}."
         )
+    else:
+        state = f"Memory QoS is inactive because neither {_FACTOR} nor {_POLICY} is set."
     return paragraph(f"{version_sentence(config, assumed=version_assumed)} {state}".rstrip())
 
 
@@ -65,10 +67,7 @@ def _settings(config: MemoryQOSConfig, overridden: Collection[str]) -> Iterator[
     elif values[_FACTOR] is None:
         yield f"Throttling is on because {_FACTOR} defaults to {config.factor}."
     if not config.has_policy:
-        yield "This version protects every memory request with memory.min."
+        yield "This kubelet version protects every memory request with memory.min."
     elif not config.protects:
-        yield f"Memory protection is off because {_POLICY} is {_unused_policy(config)}."
-
-
-def _unused_policy(config: MemoryQOSConfig) -> str:
-    return config.policy if config.kubelet.memory_reservation_policy else "not set"
+        policy = config.policy if config.kubelet.memory_reservation_policy else "not set"
+        yield f"Memory protection is off because {_POLICY} is {policy}."

@@ -56,7 +56,10 @@ def _table(pods: Sequence[KillablePod], *, is_wide: bool) -> str:
     if any(pod.node for pod in pods):
         columns["NODE"] = [pod.node or "-" for pod in pods]
     columns["CLASS"] = [class_label(pod.oom_class) for pod in pods]
-    columns["LIMIT"] = [format_size(pod.memory_max, exact=is_wide) for pod in pods]
+    columns["LIMIT"] = [
+        "none" if pod.memory_max is None else format_size(pod.memory_max, exact=is_wide)
+        for pod in pods
+    ]
     columns["KILL ORDER"] = [_order_label(pod) for pod in pods]
     if is_wide:
         columns["REASON"] = [pod.reason for pod in pods]

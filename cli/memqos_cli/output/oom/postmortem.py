@@ -61,11 +61,11 @@ _KIND_NAMES = {
     MemoryKind.DIRTY: "dirty pages",
     MemoryKind.SHMEM: "tmpfs and shared memory",
     MemoryKind.OTHER_KERNEL: "other kernel memory",
-    MemoryKind.UNEXPLAINED: "unaccounted for",
+    MemoryKind.UNEXPLAINED: "unidentified memory",
 }
 _SERVICE_NAMES = {
-    OOMClass.PODRUNTIME: "Podruntime services",
-    OOMClass.SYSTEM: "System services",
+    OOMClass.PODRUNTIME: "Podruntime services (such as kubelet)",
+    OOMClass.SYSTEM: "Talos system services",
 }
 _MEMORY_CAUSES = {
     rules.KERNEL_MEMORY: "kernel memory",
@@ -80,7 +80,7 @@ _CAUSES = _MEMORY_CAUSES | {
     rules.LIMIT_BELOW_RUNTIME: "limit too low",
     rules.BYSTANDER: "another process",
     rules.OVERCOMMITTED: "overcommitted node",
-    rules.UNACCOUNTED: "unaccounted memory",
+    rules.UNACCOUNTED: "unidentified memory",
     rules.NUMA_EXHAUSTED: "full NUMA node",
     rules.TALOS_SERVICE: "built-in limit",
     rules.TALOS_PRESSURE: "Talos OOM handler",
@@ -257,8 +257,8 @@ def _exit_table(exits: Sequence[Finding]) -> str:
     rows = [
         (
             item.subject.removeprefix("Pod/"),
-            item.evidence["node"] or "-",
-            item.evidence["time"] or "-",
+            item.evidence["node"] or "unknown",
+            item.evidence["time"] or "unknown",
         )
         for item in exits
     ]
@@ -274,7 +274,7 @@ def _cause_cell(item: KillExplanation) -> str:
 def _short_time(when: str) -> str:
     match = _DAY_AND_TIME.search(when)
     if match is None:
-        return when or "-"
+        return when or "unknown"
     day, time = match.groups()
     if date := _NUMERIC_DAY.fullmatch(day):
         day = f"{MONTHS[parse_int(date[1]) - 1]} {date[2]}"
@@ -443,7 +443,9 @@ def _consumer_text(consumer: Consumer) -> str:
     text = f"{consumer.name} {format_bytes(consumer.rss_bytes)}"
     if consumer.swap_bytes:
         text += f" plus {format_bytes(consumer.swap_bytes)} in swap"
-    return f"{text} (the largest of {consumer.count})" if consumer.count > 1 else text
+    return (
+        f"{text} (the largest of {consumer.count} with this name)" if consumer.count > 1 else text
+    )
 
 
 def _paragraph(text: str, indent: int = 2) -> str:

@@ -72,9 +72,9 @@ def replay_screen(
         for title, replay in zip(titles, replays)
     )
     cut = [note for note in result.report.notes if note == result.truncation]
-    scope = paragraph(f"Cgroups in the System class (node services): {system}", hanging=2)
+    scope = paragraph(f"Cgroups counted as node services (System class): {system}", hanging=2)
     scope += paragraph(
-        f"Cgroups in the Podruntime class (kubelet and runtime): {runtime}", hanging=2
+        f"Cgroups counted as kubelet and runtime (Podruntime class): {runtime}", hanging=2
     )
     if any(replay.summary.fires for replay in replays):
         scope = paragraph(SCORE_LEGEND) + scope

@@ -28,7 +28,7 @@ _STATUS = {
     Eligibility.CLASS_IGNORED: "class is ignored",
     Eligibility.ERROR: "ranking failed",
     Eligibility.NEVER: "protected",
-    Eligibility.OTHER_CLASS: "eligible later",
+    Eligibility.OTHER_CLASS: "eligible after lower classes",
 }
 
 

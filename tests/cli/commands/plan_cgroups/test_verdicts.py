@@ -141,7 +141,7 @@ def test_pod_and_its_indirect_owner_count_once(
 @pytest.mark.parametrize(
     ("config", "version", "state_line"),
     [
-        ({}, "1.37", "inactive. Its feature gate is on"),
+        ({}, "1.37", "inactive because neither"),
         ({}, "1.36", "inactive because the MemoryQoS feature gate is off by default"),
         (FACTOR, "1.37", "sets memoryThrottlingFactor to 0.9. Memory protection is off"),
         ({"featureGates": {"MemoryQoS": True}}, "1.36", "memoryThrottlingFactor defaults to 0.9"),
@@ -268,7 +268,7 @@ def test_pending_resize_is_reported_beside_one_in_progress(reason: str, code: st
     warnings = plan({}, [pod]).json["findings"]
 
     assert [finding["code"] for finding in warnings] == [code, "resize-in-progress"]
-    assert "app limit from 3Gi to 4Gi" in warnings[0]["message"]
+    assert "limit of container app from 3Gi to 4Gi" in warnings[0]["message"]
 
 
 def test_finding_that_needs_no_action_cannot_be_a_warning() -> None:
@@ -332,7 +332,7 @@ def test_container_restart_is_not_said_to_update_the_pod_cgroup() -> None:
         {}, [workload()], "--kubelet-version=1.38", "--diff=next.json", "-v", output="text"
     )
 
-    (section,) = [text for text in result.out.split("\n\n") if "(pod)" in text]
+    (section,) = [text for text in result.out.split("\n\n") if "(whole pod)" in text]
     assert "when the pod is recreated or its memory is resized:" in section.splitlines()[0]
 
 

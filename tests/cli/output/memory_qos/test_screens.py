@@ -86,7 +86,7 @@ def test_pod_level_limit_gets_its_own_row() -> None:
     manifest = pod(**memory("1Gi", "1Gi"))
     manifest["spec"]["resources"] = memory("2Gi", "3Gi")
 
-    assert "default/p (pod) Burstable 3Gi" in rows(plan(stream(manifest), output="text"))
+    assert "default/p (whole pod) Burstable 3Gi" in rows(plan(stream(manifest), output="text"))
 
 
 def test_workloads_with_the_same_name_keep_their_kind() -> None:
@@ -138,6 +138,21 @@ def test_rollback_without_kubepods_is_unknown(tmp_path: Path) -> None:
     result = memqos("audit-cgroups", "--cgroup-root", tmp_path, "--rollback")
 
     assert (result.code, result.out.partition(":")[0]) == (3, "UNKNOWN")
+
+
+@pytest.mark.parametrize(("limit", "is_offered"), [("1Gi", True), ("2Mi", False), ("8Ki", False)])
+def test_preview_is_offered_only_if_there_is_no_problem(limit: str, is_offered: bool) -> None:
+    container = {"name": "app", "resources": {"limits": {"memory": limit}}}
+    manifest = {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": "p"},
+        "spec": {"containers": [container]},
+    }
+
+    result = memqos("plan-cgroups", "-", stdin=stream(manifest))
+
+    assert ("--memory-throttling-factor" in result.out) is is_offered
 
 
 def test_plan_without_a_configuration_has_no_empty_columns_and_one_hint() -> None:
