@@ -188,9 +188,8 @@ class ConfigFragment(SourceFacts):
         """Say where Talos gets the memory in ``systemReserved``."""
         if self.has_workload_memory:
             yield (
-                "the WorkloadResourceConfig sets memory, so only kubelet's /configz endpoint "
-                "shows the reservation. Do not add systemReserved.memory, because Talos can "
-                "then reject it"
+                "the WorkloadResourceConfig sets memory, so only the running kubelet knows the "
+                "reservation. Do not add systemReserved.memory, because Talos can then reject it"
             )
         elif default := lookup(self.defaults, "systemReserved", "memory"):
             yield f"if systemReserved is not set, memqos assumes the Talos default of {default}"

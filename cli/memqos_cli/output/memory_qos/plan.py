@@ -136,6 +136,9 @@ def _change_screen(screen: Screen, plan: Plan, summary: ChangeSummary, output: O
     if not summary.containers:
         return screen
     affected = sentence(affected_text(summary))
+    is_unknown = any("memory.high" in cgroup.unknown_files for cgroup in plan.cgroups)
+    if is_unknown and summary.affected_containers < summary.containers:
+        affected = sentence(f"{affected_text(summary)}, and possibly more")
     if (plan.report + output.added).status(output.fail_on) is Status.OK:
         return evolve(screen, headline=affected)
     return evolve(screen, header=screen.header + paragraph(affected))
