@@ -109,6 +109,7 @@ def test_foreign_syntax_suggests_the_cel_equivalent(
             "{System: 0, Burstable: 1.0}[class]",
             "with a decimal point",
         ),
+        ("cgroupRankingExpression", "memory_peak", "double(NAME.orValue(0u))"),
         ("cgroupRankingExpression", "double(memory_peak)", "Write NAME.orValue(0u)"),
         ("cgroupRankingExpression", "double(memory_peak.orValue(0))", "NAME.orValue(0u)"),
     ],
