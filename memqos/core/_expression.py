@@ -172,7 +172,8 @@ class CompiledExpression:
         clauses: The operands of the outermost ``&&`` or ``||``, or the expression itself.
         joined: The operator between the clauses, or an empty string if there is only one clause.
         constant: The result if it depends on no variable, otherwise None.
-        evaluate: Takes variable values by name and returns the result; raises EvaluationError.
+        evaluate: Takes variable values by name and returns the result. Prefer `evaluate_trigger`
+            and `select_victim`, which report a failed evaluation instead of raising an exception.
     """
 
     text: str

@@ -74,7 +74,17 @@ class Candidate:
 
 
 class Eligibility(StrEnum):
-    """The reason why a candidate can or cannot be the victim."""
+    """The reason why a candidate can or cannot be the victim.
+
+    Attributes:
+        ELIGIBLE: The candidate can be killed.
+        LIMITED: The ranking spares the candidate because it has a memory limit.
+        NOT_POSITIVE: The candidate's score is not above 0 for another reason.
+        CLASS_IGNORED: This Talos release does not rank the candidate's class.
+        ERROR: The ranking could not be evaluated for the candidate.
+        NEVER: `Candidate.is_protected` is set.
+        OTHER_CLASS: The candidate can be killed, but a lower QoS class is killed first.
+    """
 
     ELIGIBLE = "eligible"
     LIMITED = "limited"
