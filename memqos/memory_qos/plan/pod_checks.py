@@ -43,6 +43,10 @@ _RESET_LEFTOVERS = Step(
     "to list the commands that clear those values:",
     list_resets(is_rollback=False),
 )
+_FILLS_NODE = (
+    "At the upper bound, the pod will request all of the node's allocatable memory, so it will "
+    "not fit beside other pods that request memory, including DaemonSet pods."
+)
 # A ratio of request to limit that leaves almost no range for throttling.
 _NEAR_LIMIT = 0.95
 # The largest ratio of limit to request in 816 pairs from public repositories is 102.
@@ -137,7 +141,11 @@ def _check_schedulable(plan: Plan, pod: Pod) -> Iterator[Finding]:
     advice = fix("Use a larger node.")
     if overhead < schedulable:
         factor = (schedulable - overhead) / (request - overhead)
-        advice = scale_requests(pod, "Lower the request, or use a larger node.", factor)
+        explanation = (
+            "Lower the request to what the pod needs, or use a larger node. This edit shows the "
+            "upper bound for an empty node, not a recommended size."
+        )
+        advice = evolve(scale_requests(pod, explanation, factor), side_effects=(_FILLS_NODE,))
     yield Finding(
         rule=rules.REQUEST_ABOVE_ALLOCATABLE,
         cause=(pod.path, "requests.memory"),
@@ -330,10 +338,14 @@ def _check_throttling(
     # An empty pod-level resources field can make a pod BestEffort despite requests and limits.
     has_resources = request or container.limits.memory
     if high and not has_resources and (is_ephemeral or cgroup.qos is QOSClass.BEST_EFFORT):
+        # Unlike the scheduler, kubelet does not subtract the eviction threshold or hugepages.
+        ceiling = "the node's memory after kubeReserved and systemReserved are subtracted"
+        if plan.allocatable.is_estimate:
+            ceiling = "the allocatable memory that the Node reports"
         yield info(
             rule=rules.EPHEMERAL_THROTTLED if is_ephemeral else rules.BESTEFFORT_THROTTLED,
             message=f"The container has no limit, so it is throttled at {format_bytes(high)}, "
-            f"which is {plan.config.factor:.0%} of the node's allocatable memory.",
+            f"which is {plan.config.factor:.0%} of {ceiling}.",
             advice=no_action("Throttling starts only if the container uses that much memory."),
         )
     if _NEAR_LIMIT * limit <= request < limit:
