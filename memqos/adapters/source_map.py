@@ -23,6 +23,7 @@ from memqos.manifests.amounts import StatedResources
 from memqos.manifests.kustomization import iterate_containers
 from memqos.manifests.pod import Pod
 from memqos.manifests.workload import Workload
+from memqos.memory_qos.plan.pod_edits import edited_container
 
 
 _MEMORY_PATH = re.compile(r"/resources(/(limits|requests)(/memory)?)?$")
@@ -76,8 +77,7 @@ class SourceMap:
         if finding.pod is None and config:
             return _locate_in_config(config, [*filter(None, [finding.setting]), *fields])
         # A pod-level finding points at the container that its fix changes.
-        edited = re.match(r"(?:containers|initContainers)\[(.+?)\]", next(iter(fields), ""))
-        return self.locate_pod(finding.pod, finding.container or (edited[1] if edited else None))
+        return self.locate_pod(finding.pod, finding.container or edited_container(finding.advice))
 
     def locate_pod(self, pod: str | None, container: str | None = None) -> Location | None:
         """Return the file and line that define a pod or container.

@@ -11,7 +11,7 @@ from typing import TypeVar
 from attrs import evolve, frozen
 
 from memqos._util import counted, format_names
-from memqos.advice import MissingInput, SkippedCheck
+from memqos.advice import MissingInput, SkippedCheck, fix
 from memqos.errors import FileKind, InputError
 from memqos.findings import Finding, Location, Note, Report, Rule, Severity
 from memqos.manifests.admission import LimitRangeItem, admit_pod, default_requests
@@ -29,6 +29,15 @@ from memqos.versions import DEFAULT_KUBELET
 ANY_NODE = NodeFacts()
 #: The note about manifests that define no workload at all.
 NO_WORKLOADS = Note("there are no pods or workloads in the manifests")
+#: The fix for a CPU or memory request that is above its limit.
+REQUEST_WITHIN_LIMIT = fix(
+    "Lower the request or raise the limit, so that the request does not exceed the limit."
+)
+# The parser reports a limit in the manifest, and admission reports one that was defaulted.
+_ABOVE_LIMIT = re.compile(
+    r"^the request of \S+ is more than the (cpu|memory) limit of \S+$"
+    r"|: for (cpu|memory), the request of (the pod|container \S+) \S+ is more than its limit"
+)
 _T = TypeVar("_T")
 # A terminal truncates long messages, so a long list is split into several notes.
 _KINDS_PER_NOTE = 20
@@ -254,6 +263,8 @@ def _finding(rule: Rule, workload: Workload, error: InputError) -> Finding:
         evidence={"field": field} if field else {},
     )
     if rule is INVALID_WORKLOAD:  # Accepting the finding does not make the workload run.
+        if _ABOVE_LIMIT.search(error.message):
+            return evolve(finding, advice=REQUEST_WITHIN_LIMIT)
         return finding
     return evolve(
         finding, advice=evolve(finding.advice, annotation=accepting_annotation(rule.code))

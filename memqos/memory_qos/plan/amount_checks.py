@@ -20,6 +20,7 @@ from memqos.manifests.amounts import SIDES, StatedResources, intended_side
 from memqos.manifests.chart import Template
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.pod import to_bytes
+from memqos.manifests.resolve import REQUEST_WITHIN_LIMIT
 from memqos.manifests.workload import accepting_annotation
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.pod_checks import (
@@ -30,14 +31,29 @@ from memqos.memory_qos.plan.pod_checks import (
     intended_bytes,
     node_wide_fix,
 )
+from memqos.memory_qos.plan.pod_edits import edited_container
 from memqos.qos import QOSClass
 from memqos.quantity import bytes_quantity, parse_quantity
 from memqos.rules.manifests import INVALID_EMBEDDED_YAML, INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD
-from memqos.rules.memory_qos import LIMIT_TOO_SMALL, MIN_EQUALS_MAX
+from memqos.rules.memory_qos import (
+    INIT_PEAK,
+    LIMIT_TOO_SMALL,
+    MIN_EQUALS_MAX,
+    PROTECTION_EXCEEDS_ALLOCATABLE,
+    REQUEST_ABOVE_ALLOCATABLE,
+    REQUEST_NEAR_LIMIT,
+)
 from memqos.versions import NEWEST_KUBELET
 
 
 _REQUEST, _LIMIT = ((side, "memory") for side in SIDES)
+# These rules depend on the whole pod or the node, so a values file alone never breaks them.
+_LOWER_REQUEST_RULES = (
+    PROTECTION_EXCEEDS_ALLOCATABLE,
+    REQUEST_ABOVE_ALLOCATABLE,
+    REQUEST_NEAR_LIMIT,
+    INIT_PEAK,
+)
 
 
 class _Problem(NamedTuple):
@@ -74,12 +90,16 @@ def check_amounts(plan: Plan, targets: Collection[ManifestSet]) -> Plan:
             yield from (_Problem(item, finding) for finding in findings)
 
     merger = _Merger(plan, problems(item for item in amounts if not item.is_rendered))
+    values = [item for item in amounts if item.owner is None]
     for target in targets:
+        own_values = [item for item in values if item.source in target.source_files]
         for workload in target.definitions.values():
             for item in workload.amounts:
                 in_pod = evolve(item, owner=workload.pod, origin=workload.origin, is_workload=True)
                 for problem in problems([in_pod]):
                     merger.add(problem, target)
+                if template := target.templates.get(workload.origin or ""):
+                    merger.trace_request(in_pod, own_values, template)
         if target.source_files:
             for problem in problems(_label_owners(target.amounts)):
                 merger.add(problem, target)
@@ -128,8 +148,7 @@ class _Merger:
             return
         if template := target.templates.get(rendered.origin or ""):
             source, possible = _chart_source(problem, candidates, template)
-            places = filter(None, (item.finding.location for item in possible))
-            self._possible_lines[index].update(f"{item.file}:{item.line}" for item in places)
+            self._add_possible_lines(index, possible)
         else:
             source = _likeliest(rendered, _own_sources(problem, candidates))
         if source:
@@ -138,12 +157,39 @@ class _Merger:
         elif not problem.needs_plan:
             self._move(index, problem.finding)
 
+    def trace_request(
+        self, rendered: StatedResources, values: Sequence[StatedResources], template: Template
+    ) -> None:
+        """Point the findings that ask to lower a container's request at the chart's values."""
+        key = _REQUEST if _REQUEST in rendered.amounts else _LIMIT  # The limit is the default.
+        for rule in _LOWER_REQUEST_RULES:
+            container = rendered.container if rule is REQUEST_NEAR_LIMIT else None
+            index = self._indexes.get((rendered.subject, rule.code, container))
+            if index is None or key not in rendered.amounts:
+                continue
+            planned = self._planned[index]
+            if not planned.advice.edits or edited_container(planned.advice) != rendered.container:
+                continue
+            equal = [item for item in values if _texts(item).get(key) == _texts(rendered)[key]]
+            problem, *candidates = (
+                _Problem(item, _about_amount(item, key, rule, planned.message))
+                for item in (rendered, *equal)
+            )
+            source, possible = _chart_source(problem, candidates, template)
+            self._add_possible_lines(index, possible)
+            if source:
+                self._planned[index] = evolve(planned, location=source.finding.location)
+
     def findings(self) -> Iterator[Finding]:
         """Yield all findings. Of those with the same cause, the first describes the problem."""
         for index, finding in enumerate(self._planned):
             lines = self._possible_lines.get(index)
             yield _with_possible_lines(finding, lines) if lines else finding
         yield from self._stated.values()
+
+    def _add_possible_lines(self, index: int, sources: Iterable[_Problem]) -> None:
+        places = filter(None, (item.finding.location for item in sources))
+        self._possible_lines[index].update(f"{item.file}:{item.line}" for item in places)
 
     def _claim(self, source: _Problem, rendered: StatedResources) -> Finding:
         """Return the finding of a source, with a separate cause for each workload that uses it."""
@@ -191,7 +237,7 @@ def _with_possible_lines(finding: Finding, lines: Collection[str]) -> Finding:
     advice = finding.advice
     if advice.edits and advice.edits[0].target == KUBELET_CONFIGURATION:
         return finding
-    explanation = f"{advice.explanation} The value may come from {format_names(lines)}."
+    explanation = f"{advice.explanation} The current value may come from {format_names(lines)}."
     return evolve(finding, advice=evolve(advice, explanation=explanation))
 
 
@@ -286,7 +332,9 @@ def _check(stated: StatedResources, plan: Plan) -> list[Finding]:
             message = (
                 f"The request of {texts[request]} is more than the {name} limit of {texts[limit]}."
             )
-            finding = _about_amount(stated, request, INVALID_WORKLOAD, message)
+            finding = _about_amount(
+                stated, request, INVALID_WORKLOAD, message, advice=REQUEST_WITHIN_LIMIT
+            )
             if limit in tiny:  # The limit, which was reported last, is the mistake.
                 finding = evolve(finding, cause=findings[-1].cause)
             findings.append(finding)

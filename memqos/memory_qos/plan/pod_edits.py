@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 
 from attrs import evolve
@@ -27,6 +28,13 @@ def memory_field(container: Container | None, section: str = "requests") -> str:
     """
     prefix = "" if container is None else f"{_LISTS[container.role]}[{container.name}]."
     return f"{prefix}resources.{section}.memory"
+
+
+def edited_container(advice: Advice) -> str | None:
+    """Return the name of the container in the first field that a fix changes, if there is one."""
+    fields = (name for edit in advice.edits for name in edit.fields)
+    match = re.match(r"(?:containers|initContainers)\[(.+?)\]", next(fields, ""))
+    return match[1] if match else None
 
 
 def edit_memory(pod: Pod, explanation: str, sizes: Mapping[str, int]) -> Advice:
