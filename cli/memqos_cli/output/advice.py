@@ -95,7 +95,8 @@ HINTS: Final = {
     MissingInput.PRESSURE: "Boot the kernel with psi=1, so that it provides memory.pressure.",
     MissingInput.REMOTE_IOMEM: "Pass a copy of /proc/iomem with --iomem.",
     MissingInput.QUERIES: "Pass --prometheus and --query.",
-    MissingInput.POD_PLACEMENT: "Pass --replicas.",
+    MissingInput.POD_PLACEMENT: "Pass --replicas to assume that all replicas of all workloads "
+    "run on one node.",
     MissingInput.POD_CGROUPS: "Needs the node's kubepods cgroup, which is not in this tree.",
     MissingInput.FINISHED_RESIZE: "Run again after the resize has finished.",
     MissingInput.KERNEL_VERSION: "Pass --kernel or --node-file.",
