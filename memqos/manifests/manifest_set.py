@@ -43,6 +43,7 @@ class ManifestSet:
         validate: How unknown fields were handled.
         source_files: If memqos rendered the documents, the files that they were rendered from.
         templates: The templates of the workloads of a chart, by file.
+        description: If memqos rendered the documents, a phrase that names their source.
         omitted: What the search for the documents left out.
     """
 
@@ -63,6 +64,7 @@ class ManifestSet:
     validate: FieldValidation
     source_files: frozenset[str]
     templates: Mapping[str, Template] = Factory(dict)
+    description: str = ""
     omitted: Report = Factory(Report)
 
     @property

@@ -167,6 +167,7 @@ def command(
         lines=has_locations,
         has_sources=source_dir is not None,
         verbose=output.verbose,
+        baseline=baseline,
     )
     start_stage("Planning")
     inputs = read_plan_input(

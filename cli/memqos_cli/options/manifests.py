@@ -14,7 +14,7 @@ from memqos.adapters.repository.scan import Scan
 from memqos.formats.api_fields import FieldValidation
 from memqos.manifests.reader import ReadOptions
 from memqos_cli.options.common import filenames_option, option_group
-from memqos_cli.options.defaults import SETTINGS_FILE, read_settings
+from memqos_cli.options.defaults import SETTINGS_FILE, CLIDefaults, read_settings
 from memqos_cli.options.named_files import config_files
 from memqos_cli.output.progress import progress
 
@@ -35,14 +35,25 @@ class ManifestOptions:
         return (*self.paths, *self.filenames)
 
     def read(
-        self, *, validate: FieldValidation, lines: bool, has_sources: bool, verbose: bool
+        self,
+        *,
+        validate: FieldValidation,
+        lines: bool,
+        has_sources: bool,
+        verbose: bool,
+        baseline: str | None,
     ) -> Scan:
         """Read and render the manifests, with a progress bar. See `ReadOptions` and `Scan`."""
         options = ReadOptions(
             strict=self.strict, validate=validate, lines=lines, has_sources=has_sources
         )
         settings = read_settings()
-        scan = Scan(options, (*settings.exclude, *self.exclude), settings.charts, verbose)
+        settings_files = [baseline] if baseline else []
+        if settings != CLIDefaults():
+            settings_files.append(SETTINGS_FILE)
+        scan = Scan(
+            options, (*settings.exclude, *self.exclude), settings.charts, verbose, settings_files
+        )
         track = partial(progress, label="Reading manifests", waits=False)
         scan.read(self.names, allow_empty=self.allow_empty, track=track)
         require_used(self.names, scan.plain, config_files())

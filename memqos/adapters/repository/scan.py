@@ -74,6 +74,8 @@ class Scan:
             from the working directory. Any other pattern matches a name at any depth.
         chart_values: For a chart's directory, the values files of each way to render it.
         verbose: Whether `report` names all files that were not checked, instead of the first few.
+        settings_files: The files that the caller reads itself, such as a baseline. They are not
+            reported as skipped.
         targets: The manifests of each target, by name. The name of the plain manifests is empty.
         patches: The patches of each rendered target.
         documents: The content of each input of a target that may state memory, by file.
@@ -83,6 +85,7 @@ class Scan:
     exclude: Sequence[str] = ()
     chart_values: Mapping[str, Sequence[tuple[str, ...]]] = Factory(dict)
     verbose: bool = False
+    settings_files: Sequence[str] = ()
     targets: dict[str, ManifestSet] = Factory(dict)
     patches: dict[str, tuple[Patch, ...]] = Factory(dict)
     documents: dict[str, list[Document]] = Factory(dict)
@@ -139,6 +142,9 @@ class Scan:
         self._paths = names
         entries = track(self._plain_entries(names, allow_empty=allow_empty))
         plain = read_manifests(entries, self.options, on_error=on_error)
+        self._count_as_used(item.source for item in plain.amounts if item.owner is None)
+        self._count_as_used(file for chart in self._charts for file in chart.values)
+        self._count_as_used(self.settings_files)
         self.targets[""] = evolve(plain, omitted=self._omissions.report(verbose=self.verbose))
 
     def render(self) -> Generator[None, None, None]:
@@ -205,6 +211,7 @@ class Scan:
             )
             for noun, paths in self._skipped.items()
         ]
+        templates = set(filter(self._is_chart_template, self._unread))
         for label, paths in (
             (
                 "no separate cgroup values were calculated for these Kustomize or Helm inputs",
@@ -212,7 +219,14 @@ class Scan:
             ),
             (
                 "these files cannot be parsed, so their requests and limits were not checked",
-                self._unread,
+                self._unread - templates,
+            ),
+            (
+                (
+                    "these Helm templates are probably disabled by the chart's values, so their "
+                    "requests and limits were not checked"
+                ),
+                templates,
             ),
         ):
             listed = list_paths(label, None, paths, complete=self.verbose)
@@ -220,6 +234,18 @@ class Scan:
         notes += filter(None, [self.shortfall])
         findings = (self._warnings[name] for name in sorted(self._warnings))
         return Report(findings=findings, notes=notes, unchecked=self._unchecked)
+
+    def _count_as_used(self, files: Iterable[str]) -> None:
+        """Do not report the documents of these files as skipped."""
+        used = {os.path.realpath(file) for file in set(files) if "\0" not in file}
+        skipped = self._omissions.documents
+        skipped[:] = [file for file in skipped if os.path.realpath(file) not in used]
+
+    def _is_chart_template(self, file: str) -> bool:
+        return any(
+            os.path.relpath(file, chart.directory).startswith("templates/")
+            for chart in (*self._charts, *self._subcharts)
+        )
 
     def _plain_entries(self, names: Iterable[str], *, allow_empty: bool) -> Iterator[Entry]:
         for name in names:
@@ -516,7 +542,9 @@ class Scan:
         unknown_kinds = Counter(self.plain.unknown_kinds) + Counter(rendered.unknown_kinds)
         self.targets[""] = evolve(self.plain, unknown_kinds=unknown_kinds)
         amounts = (item for item in rendered.amounts if not self._is_left_out(item.origin or name))
-        self.targets[name] = evolve(rendered, amounts=tuple(amounts), unknown_kinds={})
+        self.targets[name] = evolve(
+            rendered, amounts=tuple(amounts), unknown_kinds={}, description=_describe(target)
+        )
         self.patches[name] = () if isinstance(target, Chart) else tuple(target.patches.values())
         return True
 
@@ -569,6 +597,15 @@ class Scan:
 
     def _skip(self, noun: str, path: str) -> None:
         self._skipped.setdefault(noun, []).append(path)
+
+
+def _describe(target: _Renderable) -> str:
+    """Name a chart with its values files, or a kustomization, for use in a sentence."""
+    directory = "the current directory" if target.directory == "." else target.directory
+    description = f"the {target_kind(target.file)} in {directory}"
+    if isinstance(target, Chart) and target.values:
+        description += f", rendered with {join_words(target.values)}"
+    return description
 
 
 def _take_top_level(pending: dict[str, Kustomization]) -> list[Kustomization]:

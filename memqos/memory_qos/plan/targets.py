@@ -130,7 +130,7 @@ def plan_targets(
     if plans.keys() <= {""}:
         plan = plans.get("") or plan_target(())
     else:
-        plan = _combined(plans, plan_target(()))
+        plan = _combined(plans, plan_target(()), targets)
     report = _input_report([item.report for item in admitted.values()], allow_empty=allow_empty)
     report = plan.report + (Report(notes=notes) + report)
     plan = check_amounts(evolve(plan, report=report), targets.values())
@@ -187,7 +187,9 @@ def suppress_plan(
     return evolve(plan, report=report)
 
 
-def _combined(plans: Mapping[str, Plan], without_pods: Plan) -> Plan:
+def _combined(
+    plans: Mapping[str, Plan], without_pods: Plan, targets: Mapping[str, ManifestSet]
+) -> Plan:
     first, *_ = parts = list(plans.values())
     reports = [part.report for part in parts]
     changes = (
@@ -207,7 +209,7 @@ def _combined(plans: Mapping[str, Plan], without_pods: Plan) -> Plan:
         pods=tuple(pod for part in parts for pod in part.pods),
         changes=None if first.changes is None else tuple(changes),
     )
-    node_findings = _node_findings(plans, without_pods, _totals(combined))
+    node_findings = _node_findings(plans, without_pods, _totals(combined), targets)
     return evolve(
         combined,
         report=Report(
@@ -236,7 +238,10 @@ def _pod_findings(reports: Iterable[Report]) -> Iterator[Finding]:
 
 
 def _node_findings(
-    plans: Mapping[str, Plan], without_pods: Plan, totals: Mapping[str, Finding]
+    plans: Mapping[str, Plan],
+    without_pods: Plan,
+    totals: Mapping[str, Finding],
+    targets: Mapping[str, ManifestSet],
 ) -> Iterator[Finding]:
     """Yield each problem of the node once. If it depends on the target, say which one it is."""
     groups: dict[object, list[tuple[str, Finding]]] = {}
@@ -269,7 +274,8 @@ def _node_findings(
                 evidence={**total.evidence, "targets": names},
             )
             continue
-        message = f"{finding.message} This occurs in {name or 'the plain manifests'}."
+        where = targets[name].description or name or "the plain manifests"
+        message = f"{finding.message} This occurs in {where}."
         if others:
             message += f" It also occurs in {counted(len(others), 'other set')} of manifests."
         evidence = {**finding.evidence, "targets": names}
