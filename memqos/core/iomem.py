@@ -15,7 +15,8 @@ from memqos.errors import InputError, require_items, require_optional, require_t
 _IMPLAUSIBLE_BYTES = 1024 * 1024 * 1024
 
 _NAMES = ("Kernel code", "Kernel data", "Kernel bss")
-_HOW_TO_COPY = "save it on the node with 'cat /proc/iomem > FILE' or 'memqos snapshot'"
+_HOW_TO_REVEAL = "Run memqos as root on the node, or in a privileged container"
+_HOW_TO_COPY = "Save the file on the node with 'cat /proc/iomem > FILE' or 'memqos snapshot'"
 _CRASH_KERNEL = ("Crash kernel", "Crash kernel (low)")
 _RANGE = r"(?m)^[ \t]*[0-9a-fA-F]+-[0-9a-fA-F]+ : "
 _BEFORE_RANGE = r"(?m)^.*?\b(?=[0-9a-f]{8,16}-[0-9a-f]{8,16} : )"
@@ -107,32 +108,37 @@ class KernelImage:
     @property
     def warning(self) -> str | None:
         """A warning that explains an unknown or implausible kernel image size, if any."""
-        if self.is_incomplete and self.segments:
-            return (
-                "this copy of /proc/iomem lacks some of the kernel's entries, so it is probably "
-                f"truncated within the kernel image; {_HOW_TO_COPY}"
-            )
-        if self.is_incomplete:
-            return (
-                "the file is empty or not a copy of /proc/iomem (tar and kubectl cp create empty "
-                f"copies); {_HOW_TO_COPY}"
-            )
-        if self.status is ImageStatus.ABSENT:
-            return (
-                "this copy of /proc/iomem has no entry for the kernel image, so it is probably "
-                f"truncated (IBM POWER machines never have the entry); {_HOW_TO_COPY}"
-            )
-        if self.status is ImageStatus.HIDDEN:
-            return (
-                "the kernel's addresses are hidden without CAP_SYS_ADMIN; run memqos as root on "
-                "the node, or in a privileged container"
-            )
+        if problem := why_size_is_unknown(self):
+            is_hidden = self.status is ImageStatus.HIDDEN and not self.is_incomplete
+            return f"{problem}. {_HOW_TO_REVEAL if is_hidden else _HOW_TO_COPY}"
         if self.size_bytes is not None and self.size_bytes > _IMPLAUSIBLE_BYTES:
             return (
                 f"a span of {self.size_bytes} bytes is not a plausible kernel image, but "
                 "kubelet would still calculate the drift tolerance from that size"
             )
         return None
+
+
+def why_size_is_unknown(image: KernelImage) -> str | None:
+    """Return a clause that says why ``/proc/iomem`` gives no size, or None if it gives one."""
+    if image.is_incomplete and image.segments:
+        return (
+            "this copy of /proc/iomem lacks some of the kernel's entries, so it is probably "
+            "truncated within the kernel image"
+        )
+    if image.is_incomplete:
+        return (
+            "the file is empty or not a copy of /proc/iomem (tar and kubectl cp create empty "
+            "copies)"
+        )
+    if image.status is ImageStatus.ABSENT:
+        return (
+            "this copy of /proc/iomem has no entry for the kernel image, so it is probably "
+            "truncated (IBM POWER machines never have the entry)"
+        )
+    if image.status is ImageStatus.HIDDEN:
+        return "the kernel's addresses are hidden without CAP_SYS_ADMIN"
+    return None
 
 
 def strip_line_prefixes(text: str) -> str:

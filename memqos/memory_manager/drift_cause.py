@@ -72,6 +72,7 @@ def explain_drift(drifts: Sequence[NodeDrift], image: KernelImage | None) -> str
     if image_bytes and moved_bytes <= image_bytes + BOOT_NOISE_BYTES:
         return (
             "the kernel loads at a random address on each boot (KASLR), which moved "
-            f"{format_bytes(moved_bytes)} between NUMA nodes. Total memory is unchanged"
+            f"{format_bytes(moved_bytes)} between NUMA nodes. Total memory is "
+            f"{'almost unchanged' if net_bytes else 'unchanged'}"
         )
     return f"{format_bytes(moved_bytes)} moved between NUMA nodes, and the cause is unknown"

@@ -264,7 +264,7 @@ def explain_log(text: str, image: KernelImage | None = None) -> LogDiagnosis:
     if cause is None:
         problem = f"the kubelet log {_describe_unrelated_log(text, messages)}"
         if earlier_cause is not None:
-            problem += f" (only an earlier start failed with {earlier_cause.reason})"
+            problem += f". In this log, only an earlier start failed [{earlier_cause.reason}]"
         raise InputError(problem)
     is_config_error = isinstance(cause, ConfigRejection) and cause.reason not in _ASSIGNMENT_ERRORS
     decision = ValidationResult(
@@ -439,8 +439,11 @@ def _describe_unrelated_log(text: str, messages: Sequence[str]) -> str:
     migration = "kubelet logs it when it migrates a checkpoint from an older format"
     fallback = _FALLBACK.search(text)
     if any(_STARTED in line for _, line in startup_lines(text)):
-        harmless = f'; "{fallback[0]}" is harmless, because {migration}' if fallback else ""
-        return f"shows that the last start succeeded{harmless}"
+        harmless = f'. "{fallback[0]}" is harmless, because {migration}' if fallback else ""
+        return (
+            f"shows that the last start succeeded, so there is no failure to explain{harmless}. "
+            "To check the next start, run memqos validate-checkpoint on the node"
+        )
     if fallback:
         return (
             f'shows no failed start. "{fallback[0]}" is harmless unless kubelet then exits with '

@@ -259,7 +259,7 @@ def _require_kernel_image(inputs: ValidationInput, result: ValidationResult) -> 
         return
     message = (
         "memory-drift-tolerance is auto and a NUMA node has drifted, so the result depends on "
-        "the kernel image size, which is unknown"
+        "the kernel image size. That size is unknown"
     )
-    message += f": {image.warning}" if image else " without /proc/iomem"
+    message += f" because {image.warning}" if image else " without /proc/iomem"
     raise UnknownVerdictError(UnknownReason.KERNEL_IMAGE, MissingInput.IOMEM, message)

@@ -7,7 +7,7 @@ from typing import Any
 
 from attrs import frozen
 
-from memqos.core.iomem import ImageStatus, KernelImage
+from memqos.core.iomem import ImageStatus, KernelImage, why_size_is_unknown
 from memqos.findings import Finding, Note, Report
 from memqos.rules import memory_manager as rules
 from memqos.serialize import document, pick
@@ -29,7 +29,8 @@ class ToleranceReport:
     def report(self) -> Report:
         """An error if the size of the kernel image is unknown."""
         image = self.image
-        notes = [Note(f"{self.source}: {image.warning}")] if image.warning else []
+        problem = why_size_is_unknown(image) or image.warning  # The finding gives the advice.
+        notes = [Note(f"{self.source}: {problem}")] if problem else []
         if image.size_bytes is not None:
             return Report(notes=notes)
         if image.is_incomplete:

@@ -340,7 +340,8 @@ TOLERANCE_UNAVAILABLE = SIZING.add(
     summary="`/proc/iomem` does not show the size of the kernel image.",
     cause="The addresses are hidden from readers without CAP_SYS_ADMIN, or the copy is "
     "incomplete. IBM POWER machines do not list the kernel image.",
-    fix="Read `/proc/iomem` as root on the node, or copy it with `sudo cat /proc/iomem`.",
+    fix="Run memqos as root on the node or in a privileged container, or save a copy on the node "
+    "with `sudo cat /proc/iomem > FILE`.",
     example="`memqos derive-tolerance` as an unprivileged user",
     correction="`sudo memqos derive-tolerance`",
     source="https://github.com/kubernetes/enhancements/issues/6232",

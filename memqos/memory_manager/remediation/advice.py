@@ -508,6 +508,8 @@ def _configure(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
         explanation = explain_reservation(inputs.config, inputs.machine)
         if "systemReserved" in fields and "reservedMemory" not in fields:
             explanation += ". To keep reservedMemory as it is, change systemReserved"
+        elif inputs.config.has_relative_threshold and fields.keys() == {"evictionHard"}:
+            explanation += ". The size in the fix makes the sum match the current reservedMemory"
         if any(item.has_fraction for item in inputs.config.reserved_memory):
             explanation = (
                 "kubelet rejects quantities with a decimal point, such as 1.5Gi, in "

@@ -226,8 +226,8 @@ def explain_reservation(config: KubeletConfig, machine: Machine) -> str:
     text = f"reservedMemory must add up to {total}: {' + '.join(parts) or 'nothing is reserved'}"
     if config.has_relative_threshold:
         text += (
-            f". A threshold of {threshold} depends on MemTotal, which changes at each boot, and "
-            "no drift tolerance covers that. Use a fixed size instead"
+            f". A threshold of {threshold} depends on MemTotal, which can change slightly at "
+            "each boot, but the sum must match exactly. Use a fixed size instead"
         )
     reservation = node_reservation(config, machine)
     listed = {resource for item in config.reserved_memory for resource in item.limits}

@@ -37,7 +37,8 @@ def test_hidden_addresses_exit_1_and_suggest_root() -> None:
     result = memqos(COMMAND, "--iomem", iomem, "-o", "json")
 
     assert (result.code, result.json["imageStatus"]) == (1, "hidden")
-    assert "as root" in result.err
+    assert "as root" in result.json["findings"][0]["advice"]["explanation"]
+    assert "as root" not in result.err
     text = memqos(COMMAND, "--iomem", iomem).out
     assert "addresses of the kernel image are hidden" in text
     assert "exactly" not in text

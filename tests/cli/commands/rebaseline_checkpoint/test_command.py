@@ -129,7 +129,7 @@ def test_auto_tolerance_without_kernel_addresses_exits_3(command: str, root: Pat
     (root / "proc/iomem").write_text("00000000-00000000 : Kernel code\n")
     result = memqos(command, "--root", root, "--drift-tolerance", "auto")
     assert (result.code, result.out, result.err.count("\n")) == (3, "", 2)
-    assert "which is unknown: " in result.err
+    assert "CAP_SYS_ADMIN" in result.err
 
 
 def test_archive_cannot_be_written(root: Path, tmp_path: Path) -> None:

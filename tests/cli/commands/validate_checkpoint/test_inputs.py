@@ -32,7 +32,8 @@ def test_percentage_threshold_is_replaced_by_an_absolute_value() -> None:
     )
 
     assert code == 1
-    assert "5% depends on MemTotal, which changes at each boot, and no drift" in message
+    assert "5% depends on MemTotal" in message
+    assert "match the current reservedMemory" in message
     # 6296096408 of reservedMemory less 2829Mi of kubeReserved
     assert 'evictionHard: {"memory.available": "3329674904"' in message
 
