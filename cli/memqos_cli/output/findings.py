@@ -115,9 +115,9 @@ class FindingFormatter:
         actions = _actions(finding.advice)
         for symptom in finding.symptoms:
             subject, _ = self._screen.describe(symptom)
-            name = _symptom_name(symptom, finding)
+            problem = _symptom_clause(symptom, finding)
             line = paragraph(
-                f"The same cause also leads to {name} in {subject}.", indent=2, hanging=2
+                f"The same cause also affects {subject}, where {problem}.", indent=2, hanging=2
             )
             if _actions(symptom.advice) <= actions:
                 text += line
@@ -211,9 +211,11 @@ def _actions(advice: Advice) -> set[Step]:
     return {step for step in advice.steps if step.edit is None}
 
 
-def _symptom_name(symptom: Finding, main: Finding) -> str:
+def _symptom_clause(symptom: Finding, main: Finding) -> str:
     is_other_file = symptom.file not in (None, main.file)
-    return f"[{symptom.code}] for {symptom.file}" if is_other_file else f"[{symptom.code}]"
+    names_file = is_other_file and str(symptom.file) not in symptom.summary
+    file = f" ({symptom.file})" if names_file else ""
+    return f"{symptom.summary}{file} [{symptom.code}]"
 
 
 def by_severity(findings: Iterable[Finding]) -> list[Finding]:

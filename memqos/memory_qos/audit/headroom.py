@@ -309,7 +309,8 @@ def _check_eviction(
     summary = f"{holder} only {available} of memory available"
     if signal.threshold:
         state = "of memory is available" if signal.name == MEMORY_AVAILABLE else "is left for pods"
-        summary = f"kubelet may evict pods because only {available} {state}"
+        verb = "will" if signal.is_below_hard else "may"
+        summary = f"kubelet {verb} evict pods because only {available} {state}"
     advice = _free_memory(memory, node) if signal.name == MEMORY_AVAILABLE else _MOVE_PODS
     pods = list(_pod_usages(node, names))
     if cache := _active_cache(signal, memory, node):
@@ -322,7 +323,7 @@ def _check_eviction(
     first = sorted((pod for pod in pods if pod.is_evictable), key=_eviction_rank)[:_LISTED]
     named = first if signal.threshold != 0 else []
     if named:
-        message += f" kubelet would first evict {_list_pods(named)}."
+        message += f" kubelet's eviction order starts with {_list_pods(named)}."
         if not all(pod.is_listed for pod in named):
             message += " This order is an estimate, because it also depends on the pod specs."
     # A pod can cause the shortage, and yet be too important to be evicted first.
@@ -361,7 +362,10 @@ def _describe_signal(signal: _Signal) -> str:
             f"{text}. No eviction threshold is set, so the OOM killer will act instead of "
             "kubelet if memory runs out."
         )
-    return f"{text}, and kubelet evicts pods when it falls below {format_bytes(signal.threshold)}."
+    threshold = format_bytes(signal.threshold)
+    if signal.headroom < 0:
+        return f"{text}, which is already below kubelet's eviction threshold of {threshold}."
+    return f"{text}, and kubelet evicts pods when it falls below {threshold}."
 
 
 def _active_cache(signal: _Signal, memory: NodeMemory, node: AuditedNode) -> int | None:

@@ -87,8 +87,8 @@ def oom_group_findings(node: AuditedNode) -> Iterator[Finding]:
         yield Finding(
             rule=rules.VALUE_MISSING,
             severity=Severity.WARNING,
-            message=f"memory.oom.group is 0 in {counted(len(paths), 'container')}, but the "
-            "kubelet configuration calls for 1. The probable cause is 'systemctl "
+            message=f"memory.oom.group is off (0) in {counted(len(paths), 'container')}, but the "
+            "kubelet configuration turns it on. The probable cause is 'systemctl "
             "daemon-reload', or 'systemctl set-property' on a container's scope. Both reset it "
             "with some versions of runc. An OOM kill now ends only one process instead of the "
             "whole container.",
@@ -312,8 +312,13 @@ def reset_advice(stale: Finding, node: AuditedNode) -> Advice:
     alternative = f"Otherwise, it will be cleared {describe_event(event, node.runtime(cgroup))}."
     if event is When.NEVER:
         alternative = "kubelet will not clear it."
-    advice = fix(f"Clear the value now. {alternative}", side_effects=[INPUT_MAY_BE_WRONG])
-    return with_reset(advice, cgroup.path, stale.evidence["file"])
+    file = stale.evidence["file"]
+    action = "You can clear" if stale.rule is rules.STALE_PROTECTION_NEUTRAL else "Clear"
+    owner = cgroup.kind if cgroup.kind in ("pod", "container") else "cgroup"
+    advice = fix(
+        f"{action} the {owner}'s {file} now. {alternative}", side_effects=[INPUT_MAY_BE_WRONG]
+    )
+    return with_reset(advice, cgroup.path, file)
 
 
 def _stale_protection(
@@ -334,7 +339,7 @@ def _stale_protection(
     effect = (
         "applies only when the pod reaches its memory limit"
         if cgroup.kind == "container"
-        else "has no effect"
+        else "currently has no effect"
     )
     return rules.STALE_PROTECTION_NEUTRAL, Severity.INFO, effect
 

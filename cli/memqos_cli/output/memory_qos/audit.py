@@ -232,8 +232,8 @@ def _stale_table(stale: Sequence[Finding], names: Mapping[str, DisplayName], *, 
         if finding.rule in rules.ACTIVE_STALE:
             active = "yes"
         elif is_container and finding.file == "memory.min":
-            active = "no*"
-            footnote = "* This memory.min still applies when the pod reaches its own memory limit."
+            active = "partly"
+            footnote = "A partly active value applies only when the pod reaches its memory limit."
         rows.append(
             (
                 path if wide else row_name(path, names),

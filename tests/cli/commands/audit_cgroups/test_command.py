@@ -440,7 +440,7 @@ def test_text_lists_errors_first_and_each_cause_once(tmp_path: Path) -> None:
     assert result.code == 1
     assert severities == sorted(severities, key=["error", "warning", "info"].index)
     assert "ineffective-ancestor" not in result.out
-    assert verbose.out.count("also leads to [ineffective-ancestor]") == 6
+    assert verbose.out.count(" [ineffective-ancestor].") == 6
     assert "error[value-differs] default/b1, container b1\n" in result.out
     assert re.search(r"memory.high is 230.4Mi, but [a-z\s]+ 243.2Mi", result.out)
     assert " in 25 cgroups." in result.out

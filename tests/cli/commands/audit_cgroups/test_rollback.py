@@ -50,8 +50,8 @@ def test_table_marks_the_inactive_leftovers_that_apply_at_the_limit() -> None:
     assert {" ".join(line.split()) for line in text.splitlines()} >= {
         "default/gua-node gua memory.min 64Mi yes container restart/resize",
         "default/gua-node memory.min 64Mi no recreating the pod",
-        "default/bur-node eq memory.min 40Mi no* container restart/resize",
-        "* This memory.min still applies when the pod reaches its own memory limit.",
+        "default/bur-node eq memory.min 40Mi partly container restart/resize",
+        "A partly active value applies only when the pod reaches its memory limit.",
     }
 
 
