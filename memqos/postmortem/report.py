@@ -375,9 +375,13 @@ def _group_findings(group: KillGroup, source: str) -> Iterator[Finding]:
     for finding in example.diagnoses:
         label = uncertainty_label(finding, example.event)
         cause = f"{label}: {finding.message}" if label else finding.message
+        if finding is example.diagnoses[0]:
+            message = f"{example.message} {cause}"
+        else:  # The first finding describes the event.
+            message = f"{label or 'Another finding'} for the same OOM event: {finding.message}"
         yield evolve(
             finding,
-            message=f"{example.message} {cause}",
+            message=message,
             summary=summary,
             predicate=predicate,
             pod=f"Pod/{example.pod}" if has_name else None,

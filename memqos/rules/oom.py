@@ -290,8 +290,8 @@ KILLABLE = RuleGroup(
 #: What list-killable and explain-oom both say about a memory limit. It holds for every version:
 #: older ones still kill a pod with a limit if no cgroup scores above 0.
 LIMIT_MOVES_KILL = (
-    "If you protect a pod with a memory limit, Talos might kill another pod instead, so protect "
-    "important pods first."
+    "If you set a memory limit so that Talos spares a pod, Talos might kill another pod instead, "
+    "so protect important pods first."
 )
 KILLABLE_POD = KILLABLE.add(
     "killable-pod",
