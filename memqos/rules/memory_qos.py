@@ -147,7 +147,7 @@ THROTTLED_WITHOUT_SWAP = PLAN.add(
     "a change starts or tightens throttling or takes away swap, or if `--fail-on` names this "
     "code. Otherwise, the finding is informational.",
     fix="To see which containers would stall at their real usage, run `memqos plan-cgroups` with "
-    "a node's running pods and `--root`. If no stall is acceptable, raise "
+    "a node's snapshot as `--root` and its running pods as `-f`. If no stall is acceptable, raise "
     "`memoryThrottlingFactor`.",
     example="a container with a leak that hangs instead of being OOM-killed",
     correction="`memoryThrottlingFactor: 1.0`, which keeps protection; to keep throttling, enable "

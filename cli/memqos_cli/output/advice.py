@@ -113,7 +113,7 @@ HINTS: Final = {
     "that, or pass the output of 'kubectl get --raw /api/v1/nodes/NODE/proxy/configz' with "
     "--kubelet-config.",
     MissingInput.RESERVED_CPUS: "Needs reservedSystemCPUs in the kubelet configuration.",
-    MissingInput.USAGE: "Pass the node with --root and its running pods with -f.",
+    MissingInput.USAGE: "Pass the node's snapshot with --root and its running pods with -f.",
     MissingInput.VALID_KUBELET_CONFIG: "Correct the kubelet configuration, and run memqos again.",
     MissingInput.VALID_WORKLOADS: "Needs manifests with at least one valid pod.",
 }

@@ -48,7 +48,8 @@ def gate_errors(
     repaired = config.with_fields(fields)
     for error in decide(repaired, gated_field_errors(repaired, minor_version)).findings:
         fields.update(edited_fields(error.advice))
-    explanation = f"{describe_gate_repair(config.feature_gates, minor_version)}."
+    repair = describe_gate_repair(config.feature_gates, minor_version)
+    explanation = f"{repair} by making the following edit."
     for text in resolved.errors:
         settings = (
             f"featureGates.{name}"

@@ -189,7 +189,7 @@ def memory_manager_errors(
         fields["reservedMemory"] = _matching_entries(config.reserved_memory, reservation)
     yield reject(
         rules.RESERVED_MEMORY_INVALID,
-        f"reservedMemory is invalid. {REPORTS}{error.message}"
+        f"{REPORTS}{error.message}"
         + (f". {sentence(POOL_ASSUMPTION)}" if source_of(config).is_pool else ""),
         fields,
         "Make reservedMemory add up to the sum of systemReserved, kubeReserved and evictionHard.",

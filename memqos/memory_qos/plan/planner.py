@@ -476,7 +476,12 @@ def compare_plans(current: Plan, proposed: Plan) -> Plan:
         )
         return evolve(proposed, report=evolve(report, findings=(*errors, *report.findings)))
     if not proposed.has_values:
-        return evolve(proposed, report=report)
+        summary = "kubelet would not start after the proposed change"
+        rejections = tuple(
+            evolve(item, summary=summary, predicate=None) if item.prevents_startup else item
+            for item in report.findings
+        )
+        return evolve(proposed, report=evolve(report, findings=rejections))
     if not current.config.kubelet.fail_swap_on:
         # The current configuration explains why kubelet runs with swap, so no flag is implied.
         others = report.select(lambda finding: finding.rule != kubelet_rules.SWAP_REFUSED)

@@ -57,7 +57,7 @@ def new_findings_caution(rules: Iterable[Rule]) -> str:
     """Describe the findings that a fix will cause, with their codes."""
     ordered = sorted(rules, key=lambda rule: rule.code)
     problems = join_words([f"that {rule.clause} [{rule.code}]" for rule in ordered])
-    return f"After this change, memqos will report {problems}."
+    return f"This change will mean {problems}."
 
 
 def _anonymous(pod: Pod) -> Pod:

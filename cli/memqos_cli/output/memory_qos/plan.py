@@ -136,12 +136,14 @@ def _change_screen(screen: Screen, plan: Plan, summary: ChangeSummary, output: O
     if not summary.containers:
         return screen
     affected = sentence(affected_text(summary))
+    reason = ""
     is_unknown = any("memory.high" in cgroup.unknown_files for cgroup in plan.cgroups)
     if is_unknown and summary.affected_containers < summary.containers:
         affected = sentence(f"{affected_text(summary)}, and possibly more")
+        reason = "This count leaves out the memory.high values that memqos could not calculate."
     if (plan.report + output.added).status(output.fail_on) is Status.OK:
-        return evolve(screen, headline=affected)
-    return evolve(screen, header=screen.header + paragraph(affected))
+        return evolve(screen, headline=affected, caveat=f"{reason} {screen.caveat}".strip())
+    return evolve(screen, header=screen.header + paragraph(f"{affected} {reason}".strip()))
 
 
 def _lists_values(plan: Plan, output: Output) -> bool:
@@ -314,10 +316,13 @@ def _scope(plan: Plan) -> str:
 
 
 def _footer_scope(plan: Plan) -> str:
-    """Name what was checked, without blaming the pods for a problem of the node."""
+    """Name what was checked, without blaming the pods for a problem that is elsewhere."""
     scope = _scope(plan)
-    has_node_problem = any(item.pod is None for item in plan.report.failures([Severity.WARNING]))
-    return f"the plan for {scope}" if scope and has_node_problem else scope
+    is_misleading = any(
+        plan.mapping_count or item.pod is None or item.rule is NOT_RENDERED
+        for item in plan.report.failures([Severity.WARNING])
+    )
+    return f"a check of {scope}" if scope and is_misleading else scope
 
 
 def _workload_names(plan: Plan) -> dict[str, str]:

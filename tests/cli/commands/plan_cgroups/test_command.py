@@ -361,7 +361,7 @@ def test_text_output_has_verdict_findings_and_summary(write: Any) -> None:
     assert result.code == 0
     assert result.out.startswith("WARNING:")
     assert re.findall(r"k.json:1:\s+warning\[(.+)\]", result.out) == ["kernel-livelock"]
-    assert "Found 1 warning in the plan for 1 pod." in result.out
+    assert "Found 1 warning in a check of 1 pod." in result.out
 
 
 def test_repeated_findings_are_grouped_and_limited(write: Any) -> None:

@@ -71,11 +71,11 @@ def test_first_fix_completes_a_rollback_or_a_downgrade(
 @pytest.mark.parametrize(
     ("names", "explanation"),
     [
-        (["MemoryQos"], "Rename MemoryQos to MemoryQoS in featureGates."),
-        (["MemoryQos", "MemoryQoS"], 'Remove "MemoryQos: true" from featureGates.'),
+        (["MemoryQos"], "Rename MemoryQos to MemoryQoS in featureGates"),
+        (["MemoryQos", "MemoryQoS"], 'Remove "MemoryQos: true" from featureGates'),
         (
             ["MemoryQos", "Old"],
-            'Rename MemoryQos to MemoryQoS in featureGates. Remove "Old: true" from featureGates.',
+            'Rename MemoryQos to MemoryQoS in featureGates. Remove "Old: true" from featureGates',
         ),
     ],
 )
@@ -84,5 +84,5 @@ def test_explanation_matches_the_edit_of_the_gates(names: list[str], explanation
 
     advice = plan_cgroups(config, kubelet_version=37).report.findings[0].advice
 
-    assert advice.explanation == explanation
+    assert advice.explanation == f"{explanation} by making the following edit."
     assert [edit.fields for edit in advice.edits] == [QOS_GATE]
