@@ -214,7 +214,7 @@ class Scan:
         templates = set(filter(self._is_chart_template, self._unread))
         for label, paths in (
             (
-                "no separate cgroup values were calculated for these Kustomize or Helm inputs",
+                "these bases, components or subcharts were rendered only as part of their parents",
                 self._unplanned,
             ),
             (
