@@ -30,10 +30,10 @@ _DRAIN_EFFECTS = (
         "it starts again."
     ),
     (
-        "The drain will skip DaemonSet and static pods. If any of those are Guaranteed, remove "
-        "them yourself during the drain step, or kubelet may kill them or run them unpinned. "
-        "Restore them only after kubelet has started again and 'crictl pods' no longer lists "
-        "the old pods."
+        "The drain will skip DaemonSet and static pods. If Guaranteed ones remain, kubelet may "
+        "kill them or run them unpinned. To remove a static pod, move its manifest out of "
+        "staticPodPath. Restore these pods only after kubelet has started again and "
+        "'crictl pods' no longer lists the old ones."
     ),
 )
 
@@ -217,7 +217,8 @@ def _state_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
     if is_rebaseline:
         yield from _save_piped_input(node)
     if remedy.needs_drain:
-        yield Step("Drain the node.", Command(("kubectl", "drain", name, *_DRAIN_OPTIONS)))
+        drain = Command(("kubectl", "drain", name, *_DRAIN_OPTIONS))
+        yield Step("Drain the node, and remove any Guaranteed DaemonSet or static pods.", drain)
     yield from _talos_steps(remedy, node) if node.is_talos else _stopped_steps(remedy, node)
     if remedy.needs_drain:
         # kubelet assigns memory to evicted pods that still run, and can then reject their

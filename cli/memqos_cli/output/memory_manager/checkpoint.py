@@ -217,6 +217,11 @@ def _summary(inputs: NodeInputs, result: ValidationResult, *, is_detailed: bool)
     elif validation._loaded is None:  # The checkpoint is listed as a skipped check.
         if result.starts and inputs.machine_source:
             lines.append(first_start_text(inputs))
+    elif result.is_undecodable:
+        lines.append(
+            "After you correct the file, run this command again to check the other settings and "
+            "the checkpoint."
+        )
     elif is_detailed or result.memory_checks_pass:  # Otherwise, a finding says it.
         lines.append(_checkpoint_summary(validation._loaded.assignments, result))
     if is_detailed:
