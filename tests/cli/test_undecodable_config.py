@@ -311,3 +311,9 @@ def test_doctor_names_the_file_once_and_leaves_the_cgroups_unknown(root: Path) -
 
     assert result.out.count("config.yaml") == 1
     assert re.search("cgroups +UNKNOWN", result.out)
+
+
+def test_screen_asks_for_another_run_because_the_other_checks_are_missing() -> None:
+    node = CASES / "validate-checkpoint/config-field-has-wrong-type/node"
+
+    assert "run this command again" in memqos("validate-checkpoint", "--root", node).out
