@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 from random import Random
 from typing import Any
 
-from memqos.advice import KUBELET_CONFIGURATION
+from memqos.advice import KUBELET_CONFIGURATION, NODE
 from memqos.core import parse_iomem
 from memqos.kubelet.config import parse_kubelet_config
 from memqos.memory_manager import ValidationInput
@@ -113,7 +113,12 @@ def memory_manager_advice(rng: Random, minor: int) -> Iterator[Query]:
 
 def _suggestions(plan: Plan) -> Iterator[Config]:
     for finding in plan.report.findings:
-        for step in finding.advice.steps:
+        advice = finding.advice
+        steps = advice.steps
+        # An oracle has one version, so it can check only the alternative to an upgrade.
+        if advice.alternative and any(edit.target == NODE for edit in advice.edits):
+            steps = (advice.alternative,)
+        for step in steps:
             if step.edit and step.edit.target == KUBELET_CONFIGURATION:
                 yield step.edit.fields
 
