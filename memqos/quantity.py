@@ -121,13 +121,17 @@ def _hint(text: str) -> str:
     return f"; did you mean {suggestion}?"
 
 
-def nearest_quantity(text: str) -> str | None:
-    """Suggest a correction for a typo such as ``1GB``, ``2 gi`` or ``-1Gi``, or return None."""
-    match = re.fullmatch(r"-?([0-9.]+)([kmgtpe]?)(i?)b?", text.lower().replace(" ", ""))
+def nearest_quantity(text: str, *, prefer_binary: bool = False) -> str | None:
+    """Suggest a correction for a typo such as ``1GB``, ``2 gi`` or ``-1Gi``, or return None.
+
+    ``1GB`` becomes ``1G``, or ``1Gi`` if `prefer_binary` is set.
+    """
+    match = re.fullmatch(r"-?([0-9.]+)([kmgtpe]?)(i?)(b?)", text.lower().replace(" ", ""))
     if match is None:
         return None
     prefix = match[2].upper()
-    suggestion = match[1] + ("k" if prefix == "K" and not match[3] else prefix) + match[3]
+    is_binary = match[3] or (prefer_binary and prefix and match[4])
+    suggestion = match[1] + (f"{prefix}i" if is_binary else prefix.replace("K", "k"))
     if suggestion == text:
         return None
     try:

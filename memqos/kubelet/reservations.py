@@ -73,22 +73,37 @@ def reservation_error(resource: str, amount: str, minor_version: int) -> str | N
     return None
 
 
-def _intended_amount(resource: str | None, text: str, minor_version: int) -> str | None:
+def needs_binary_units(config: KubeletConfig) -> bool:
+    """Return whether ``reservedMemory`` adds up to a whole number of Mi.
+
+    The reservations must match that total, so a typo such as ``100MB`` then means ``100Mi``.
+    Reading it as ``100M`` would change ``reservedMemory``, which requires a drain.
+    """
+    limits = (item.limits for item in config.reserved_memory)
+    total = sum(sizes["memory"].value for sizes in limits if "memory" in sizes)
+    return total > 0 and total % _MIB == 0
+
+
+def _intended_amount(
+    resource: str | None, text: str, minor_version: int, *, prefer_binary: bool
+) -> str | None:
     """Return a quantity as it was probably meant, or None if that is unknown."""
     if reservation_error("memory", text, minor_version) is None:
         return text
     if resource != "cpu":
-        return nearest_quantity(text)
+        return nearest_quantity(text, prefer_binary=prefer_binary)
     # For CPU, "m" means millicores. It is not a misspelled "M", as it would be for memory.
     match = re.fullmatch(r"-?([0-9.]+m?)", text.replace(" ", ""))
     return match[1] if match else None
 
 
-def repair_reservation(amounts: Mapping[str, str], minor_version: int) -> dict[str, str]:
+def repair_reservation(
+    amounts: Mapping[str, str], minor_version: int, *, prefer_binary: bool = False
+) -> dict[str, str]:
     """Return a corrected ``systemReserved`` or ``kubeReserved``.
 
     Misspellings are corrected, hugepage quantities are rounded down to whole pages, and invalid
-    entries are dropped.
+    entries are dropped. See `nearest_quantity` for `prefer_binary`.
     """
     repaired = {}
     for name, text in amounts.items():
@@ -96,7 +111,7 @@ def repair_reservation(amounts: Mapping[str, str], minor_version: int) -> dict[s
             repaired[name] = text
             continue
         resource = name if is_hugepages(name) else nearest(name, RESERVABLE)
-        amount = _intended_amount(resource, text, minor_version)
+        amount = _intended_amount(resource, text, minor_version, prefer_binary=prefer_binary)
         if not resource or not amount:
             continue
         if page_size := _page_size(resource):

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from memqos._util import nearest, sentence
 from memqos.findings import Finding, Rule
 from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.reservations import repair_reservation, reservation_error
+from memqos.kubelet.reservations import needs_binary_units, repair_reservation, reservation_error
 from memqos.kubelet.validation.rejections import decide, reject
 from memqos.rules import kubelet as rules
 from memqos.versions import Feature, kubelet_has
@@ -131,7 +131,8 @@ def reservation_errors(config: KubeletConfig, minor_version: int) -> Iterator[Fi
             reservation_error(resource, text, minor_version) for resource, text in amounts.items()
         )
         if message := " ".join(sentence(error) for error in errors if error):
-            fields = {name: repair_reservation(amounts, minor_version)}
+            is_binary = needs_binary_units(config)
+            fields = {name: repair_reservation(amounts, minor_version, prefer_binary=is_binary)}
             yield reject(rules.RESERVATION_INVALID, f"{name} is invalid. {message}", fields)
 
 

@@ -15,6 +15,7 @@ from memqos.kubelet.config import (
     eviction_threshold_bytes,
     parse_percentage,
 )
+from memqos.kubelet.reservations import needs_binary_units
 from memqos.kubelet.validation.rejections import REPORTS, reject
 from memqos.quantity import nearest_quantity
 from memqos.rules import kubelet as rules
@@ -34,7 +35,11 @@ def eviction_errors(config: KubeletConfig) -> Iterator[Finding]:
     periods = config.eviction_soft_grace_period
     errors = [
         *_field_errors(
-            "evictionHard", config.eviction_hard or {}, _check_threshold, _DEFAULT_THRESHOLD
+            "evictionHard",
+            config.eviction_hard or {},
+            _check_threshold,
+            _DEFAULT_THRESHOLD,
+            prefer_binary=needs_binary_units(config),
         ),
         *_field_errors("evictionSoft", config.eviction_soft, _check_threshold, _DEFAULT_THRESHOLD),
         *_field_errors("evictionSoftGracePeriod", periods, _check_period, _ADVISED_GRACE_PERIOD),
@@ -64,7 +69,12 @@ def eviction_errors(config: KubeletConfig) -> Iterator[Finding]:
 
 
 def _field_errors(
-    field: str, values: Mapping[str, str], check: Callable[[str], None], fallback: str
+    field: str,
+    values: Mapping[str, str],
+    check: Callable[[str], None],
+    fallback: str,
+    *,
+    prefer_binary: bool = False,
 ) -> Iterator[Finding]:
     """Validate one eviction field, such as ``evictionHard``.
 
@@ -81,7 +91,7 @@ def _field_errors(
             problems.append(problem)
         valid = [
             value
-            for value in (text, nearest_quantity(text))
+            for value in (text, nearest_quantity(text, prefer_binary=prefer_binary))
             if value and not _problem(check, value)
         ]
         if signal and valid and (signal == name or signal not in values):

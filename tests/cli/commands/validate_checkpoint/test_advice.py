@@ -12,6 +12,7 @@ import pytest
 
 from memqos.memory_manager.reasons import Reason
 from tests.support.checkpoint_command import SEEN, inputs
+from tests.support.examples import EXAMPLES
 from tests.support.fixes import first_fix
 from tests.support.nodes import HEAD
 from tests.support.program import memqos
@@ -228,6 +229,25 @@ def test_fix_for_kubelet_arg_is_printed_as_a_flag(tmp_path: Path) -> None:
 
     flag = "reserved-memory=0:memory=2Gi"
     assert f"Set in kubelet-arg of {config}: {flag} " in " ".join(result.out.split())
+
+
+@pytest.mark.parametrize(
+    ("field", "key"), [("evictionHard", "memory.available"), ("systemReserved", "memory")]
+)
+def test_fix_for_an_ambiguous_unit_keeps_the_checkpoint(
+    field: str, key: str, tmp_path: Path
+) -> None:
+    node = EXAMPLES / "worker-1/rebooted"
+    settings = json.loads((node / "var/lib/kubelet/config.yaml").read_text())
+    config = tmp_path / "config.yaml"
+    config.write_text(json.dumps({**settings, field: {key: "100MB"}}))
+
+    advice = first_fix(
+        memqos("validate-checkpoint", node, "--kubelet-config", config, "-ojson").json
+    )
+
+    assert advice["fields"] == {field: {key: "100Mi"}}
+    assert [step for step in advice["steps"] if "drain" in (step["argv"] or ())] == []
 
 
 def test_fix_for_a_misspelled_unit_keeps_the_amount(tmp_path: Path) -> None:
