@@ -276,7 +276,11 @@ def later_failures(
         )
         if result.memory_checks_pass or is_side_effect:
             return
-        yield result, evolve(remedy, explanation=_choose_remedy(inputs, result).explanation)
+        explanation = _choose_remedy(inputs, result).explanation
+        quoted = _RESERVATIONS if result.reason in RESERVATION_ERRORS else {"reservedMemory"}
+        if not quoted.isdisjoint(applied):  # The explanation has values that are not in the file.
+            explanation = f"{sentence(explanation)} This assumes the corrected settings above."
+        yield result, evolve(remedy, explanation=explanation)
         if hidden := hidden_excess(inputs, result):
             yield hidden, remedy
 
