@@ -93,6 +93,10 @@ class QuantityError(InputError):
     """The text is not a valid Kubernetes quantity."""
 
 
+class RequestAboveLimitError(InputError):
+    """A CPU or memory request is more than its limit."""
+
+
 class UnrenderedError(InputError):
     """The input is a template or a patch, so it cannot be checked before it is rendered."""
 

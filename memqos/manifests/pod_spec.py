@@ -10,7 +10,7 @@ from typing import Any
 from attrs import evolve
 
 from memqos._util import nearest
-from memqos.errors import InputError, UnrenderedError
+from memqos.errors import InputError, RequestAboveLimitError, UnrenderedError
 from memqos.formats import fields
 from memqos.manifests.affinity import parse_node_affinity
 from memqos.manifests.names import parse_name
@@ -395,7 +395,9 @@ def _parse_requirements(value: object, path: str, limits_only: tuple[str, ...]) 
     for name, amount in requested.items():
         if amount > limited.get(name, amount):
             limit = f"0. {NULL_AMOUNT_HINT}" if limits[name] is None else limits[name]
-            raise InputError(
+            is_adjustable = name in ("cpu", "memory") and limits[name] is not None
+            error_type = RequestAboveLimitError if is_adjustable else InputError
+            raise error_type(
                 f"the request of {requests[name]} is more than the {name} limit of {limit}",
                 path=fields.member(f"{path}.requests", name),
             )

@@ -12,7 +12,7 @@ from attrs import evolve, frozen
 
 from memqos._util import counted, format_names
 from memqos.advice import MissingInput, SkippedCheck, fix
-from memqos.errors import FileKind, InputError
+from memqos.errors import FileKind, InputError, RequestAboveLimitError
 from memqos.findings import Finding, Location, Note, Report, Rule, Severity
 from memqos.manifests.admission import LimitRangeItem, admit_pod, default_requests
 from memqos.manifests.amounts import resembles_resources
@@ -32,11 +32,6 @@ NO_WORKLOADS = Note("there are no pods or workloads in the manifests")
 #: The fix for a CPU or memory request that is above its limit.
 REQUEST_WITHIN_LIMIT = fix(
     "Lower the request or raise the limit, so that the request does not exceed the limit."
-)
-# The parser reports a limit in the manifest, and admission reports one that was defaulted.
-_ABOVE_LIMIT = re.compile(
-    r"^the request of \S+ is more than the (cpu|memory) limit of \S+$"
-    r"|: for (cpu|memory), the request of (the pod|container \S+) \S+ is more than its limit"
 )
 _T = TypeVar("_T")
 # A terminal truncates long messages, so a long list is split into several notes.
@@ -263,7 +258,7 @@ def _finding(rule: Rule, workload: Workload, error: InputError) -> Finding:
         evidence={"field": field} if field else {},
     )
     if rule is INVALID_WORKLOAD:  # Accepting the finding does not make the workload run.
-        if _ABOVE_LIMIT.search(error.message):
+        if isinstance(error, RequestAboveLimitError):
             return evolve(finding, advice=REQUEST_WITHIN_LIMIT)
         return finding
     return evolve(
