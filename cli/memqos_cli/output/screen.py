@@ -71,14 +71,5 @@ def finding_block(
     return _color_tag(heading, tag, severity) + paragraph(message, indent=2)
 
 
-def finding_line(
-    severity: str, code: str, message: str, indent: int = 0, *, location: str | None = None
-) -> str:
-    """Format ``location: severity[code] message`` as one paragraph."""
-    tag = f"{severity}[{code}]"
-    prefix = f"{location}: " if location else ""
-    return _color_tag(paragraph(f"{prefix}{tag} {message}", indent, hanging=2), tag, severity)
-
-
 def _color_tag(text: str, tag: str, severity: str) -> str:
     return text.replace(tag, color(tag, _COLORS[severity], bold=True), 1)
