@@ -90,9 +90,12 @@ def check_amounts(plan: Plan, targets: Collection[ManifestSet]) -> Plan:
             yield from (_Problem(item, finding) for finding in findings)
 
     merger = _Merger(plan, problems(item for item in amounts if not item.is_rendered))
-    values = [item for item in amounts if item.owner is None]
+    values = defaultdict(list)  # by file
+    for item in amounts:
+        if item.owner is None:
+            values[item.source].append(item)
     for target in targets:
-        own_values = [item for item in values if item.source in target.source_files]
+        own_values = [item for file in sorted(target.source_files) for item in values[file]]
         for workload in target.definitions.values():
             for item in workload.amounts:
                 in_pod = evolve(item, owner=workload.pod, origin=workload.origin, is_workload=True)
