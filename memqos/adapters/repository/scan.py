@@ -104,7 +104,8 @@ class Scan:
     # The files that rendered objects came from, and those of excluded kustomizations.
     _accounted: set[str] = Factory(set)
     # What a target uses or refers to, and is therefore not planned by itself.
-    _unplanned: set[str] = Factory(set)
+    _included: set[str] = Factory(set)
+    _unplanned: set[str] = Factory(set)  # other inputs that may define pods
     _unread: set[str] = Factory(set)  # other files whose amounts were not checked
     _excluded: set[str] = Factory(set)  # absolute paths, with the directories of excluded charts
     _kinds: dict[str, str] = Factory(dict)  # the noun for each target and template, by name
@@ -211,12 +212,13 @@ class Scan:
             )
             for noun, paths in self._skipped.items()
         ]
-        templates = set(filter(self._is_chart_template, self._unread))
+        templates = self._chart_templates(self._unread)
         for label, paths in (
             (
                 "these bases, components or subcharts were rendered only as part of their parents",
-                self._unplanned,
+                self._included,
             ),
+            ("these Helm or Kustomize inputs were not planned by themselves", self._unplanned),
             (
                 "these files cannot be parsed, so their requests and limits were not checked",
                 self._unread - templates,
@@ -241,11 +243,13 @@ class Scan:
         skipped = self._omissions.documents
         skipped[:] = [file for file in skipped if os.path.realpath(file) not in used]
 
-    def _is_chart_template(self, file: str) -> bool:
-        return any(
-            os.path.relpath(file, chart.directory).startswith("templates/")
+    def _chart_templates(self, files: Iterable[str]) -> set[str]:
+        """Return the files that are in the templates directory of a chart."""
+        directories = {
+            os.path.abspath(os.path.join(chart.directory, "templates"))
             for chart in (*self._charts, *self._subcharts)
-        )
+        }
+        return {file for file in files if directories & set(_parents(os.path.abspath(file)))}
 
     def _plain_entries(self, names: Iterable[str], *, allow_empty: bool) -> Iterator[Entry]:
         for name in names:
@@ -255,8 +259,10 @@ class Scan:
                 yield from named_entries(name, self.options, allow_empty=allow_empty)
         used = set().union(*(item.paths for item in self._kustomizations.values()))
         for component in self._components:
-            self._unplanned.add(component.directory)  # Kustomize can also build it by itself.
-            if os.path.realpath(component.directory) not in used:
+            if os.path.realpath(component.directory) in used:
+                self._included.add(component.directory)
+            else:
+                self._unplanned.add(component.directory)  # Kustomize can build it by itself.
                 self._skip("unused component", component.directory)
         for file in sorted([*self._files, *self._chart_parts], key=os.path.islink):
             self._name_of(file)  # A file's own name comes before those of links to it.
@@ -480,10 +486,10 @@ class Scan:
                         target, Kustomization
                     ):
                         bases = pending.keys() & target.paths
-                        self._unplanned.update(pending.pop(key).directory for key in bases)
+                        self._included.update(pending.pop(key).directory for key in bases)
                     yield
                 rendered = [chart for chart in subcharts if chart.file in self._accounted]
-                self._unplanned.update(chart.directory for chart in rendered)
+                self._included.update(chart.directory for chart in rendered)
                 subcharts = [chart for chart in subcharts if chart not in rendered]
                 charts = _take_outermost(subcharts)
         finally:

@@ -125,6 +125,18 @@ def test_throttling_without_a_limit_is_not_called_a_share_of_allocatable() -> No
     assert "allocatable" not in message
 
 
+def test_unused_component_is_not_described_as_rendered() -> None:
+    write_files(
+        {
+            "web.yaml": deployment(),
+            "extra/kustomization.yaml": "{kind: Component, resources: [db.yaml]}",
+            "extra/db.yaml": deployment(name="db"),
+        }
+    )
+
+    assert note_about(plan(), "not planned").endswith(": extra, extra/db.yaml")
+
+
 def test_files_that_were_used_are_not_reported_as_skipped() -> None:
     write_files({"web.yaml": deployment(), "tool.yaml": "key: value"})
     write_files(
