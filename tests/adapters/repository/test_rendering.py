@@ -453,7 +453,8 @@ def test_one_line_names_what_was_not_planned_by_itself(
 
     result = plan("--allow-empty", "--quiet")
 
-    lines = [line for line in result.err.splitlines() if "rendered only as part" in line]
+    label = "rendered only as part" if names in ("base", "charts/db") else "not planned"
+    lines = [line for line in result.err.splitlines() if label in line]
     assert [line.rpartition(": ")[2] for line in lines] == ([names] if names else [])
     assert result.code == 0
 

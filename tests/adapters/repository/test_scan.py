@@ -290,7 +290,7 @@ def test_component_that_no_kustomization_uses_is_listed() -> None:
         }
     )
 
-    notes = [note["message"] for note in plan().json["notes"] if "component" in note["message"]]
+    notes = [note["message"] for note in plan().json["notes"] if "unused" in note["message"]]
 
     assert [note.rpartition(": ")[2] for note in notes] == ["extra"]
 
