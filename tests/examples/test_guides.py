@@ -51,7 +51,7 @@ def test_documented_repair_updates_the_checkpoint_while_kubelet_is_stopped(tmp_p
     "diagnose",
     [
         snippet("docs/doctor.md", "sudo memqos doctor"),
-        snippet("docs/doctor.md", "memqos snapshot"),
+        snippet("docs/doctor.md", "sudo memqos snapshot"),
     ],
     ids=["node", "snapshot"],
 )

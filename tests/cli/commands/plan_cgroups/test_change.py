@@ -107,7 +107,7 @@ def test_values_count_as_previewed_only_if_the_chart_puts_them_into_a_pod() -> N
     )
 
     assert preview("-o", "json").json["summary"]["amountsNotPreviewed"] == 2
-    assert set(re.findall(r"^(kubepods\S*) +memory", preview("-v").out, re.MULTILINE)) == {
-        "kubepods@(plain)",
+    assert set(re.findall(r"^(kubepods.*?)  +memory", preview("-v").out, re.MULTILINE)) == {
+        "kubepods@(plain manifests)",
         "kubepods@deploy/shop",
     }

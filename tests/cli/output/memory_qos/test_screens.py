@@ -51,7 +51,8 @@ def test_info_is_shown_only_if_verbose_or_failing(
 
     assert result.out.count("info[") == shown
     assert result.out.startswith(verdict)
-    assert (f"{3 - shown} informational" in rows(result)[-1]) is (shown < 3)
+    hidden = f"{3 - shown} more" if shown else "3"
+    assert (f"{hidden} informational" in rows(result)[-1]) is (shown < 3)
 
 
 def test_every_reason_for_no_swap_is_shown(tmp_path: Path) -> None:
