@@ -25,7 +25,7 @@ class Verdict(StrEnum):
 
 
 class Reason(StrEnum):
-    """The stable code that explains a verdict."""
+    """The stable code that explains the result of the Memory Manager's startup checks."""
 
     EQUAL = "equal"
     INITIALIZED = "initialized"

@@ -69,7 +69,7 @@ class ValidationResult:
     """The result of kubelet's startup checks. Use `starts` for the overall outcome.
 
     Attributes:
-        verdict: The Memory Manager's verdict.
+        verdict: The result of the Memory Manager's checks.
         reason: The reason code.
         _cause: The details of a failure.
         tolerance: The effective tolerance, or None if kubelet fails before resolving it.
@@ -78,14 +78,14 @@ class ValidationResult:
         _state_after: The machine state after startup, or None if validation fails.
         _expected: The state calculated for this machine, or None if kubelet does not calculate it.
             It has no assignments if they cannot be applied.
-        order_dependent: Whether the verdict may depend on kubelet's random pod order.
-        other_order: A different verdict, with its reason, that kubelet reaches if it processes the
+        order_dependent: Whether the result may depend on kubelet's random pod order.
+        other_order: A different result, with its reason, that kubelet reaches if it processes the
             pods in another order. None if no such order was found.
         excess: An error message if the reservations exceed the node's capacity.
         other_failures: The errors outside the Memory Manager. They do not affect `verdict`.
         skipped: The checks that lacked an input.
         unchecked: The rejected settings that a file which memqos has not seen may correct.
-        assumption: Why the verdict follows KEP-6232, or None for a released kubelet.
+        assumption: Why the result follows KEP-6232, or None for a released kubelet.
         log_line: The line that reports the cause, if the result comes from a kubelet log.
     """
 
@@ -148,7 +148,7 @@ class ValidationResult:
 
     @property
     def detail(self) -> str:
-        """What the Memory Manager's checks found, without the verdict."""
+        """What the Memory Manager's checks found, without saying whether they passed."""
         return _describe(self)
 
     @property
@@ -166,7 +166,7 @@ class ValidationResult:
 
     @property
     def message(self) -> str:
-        """A short explanation of the verdict."""
+        """A short explanation of the result."""
         message = _message(self)
         others = " ".join(sentence(failure.message) for failure in self.other_failures)
         if others and self.memory_checks_pass:

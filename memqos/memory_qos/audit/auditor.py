@@ -277,12 +277,12 @@ def audit_cgroups(
     names: CgroupNames | None = None,
     assignments: NUMAAssignments | None = None,
 ) -> Audit:
-    """Find wrong, stale and ineffective memory values in a node's cgroup tree.
+    """Find wrong, outdated and ineffective memory values in a node's cgroup tree.
 
     The tree alone shows ineffective protection, contradictory values, throttling and OOM kills. A
-    configuration also reveals imminent evictions, reservations that are too small, and stale
-    values, which are values that the current configuration does not set. With a configuration and
-    pods, every value is compared with the result of `plan_cgroups`.
+    configuration also reveals imminent evictions, reservations that are too small, and values that
+    the current configuration does not set. With a configuration and pods, every value is compared
+    with the result of `plan_cgroups`.
 
     Source: KEP-2570, and the memory controller in the kernel's ``admin-guide/cgroup-v2.rst``.
 
@@ -296,7 +296,7 @@ def audit_cgroups(
         kubelet_version: Such as ``"1.38"``. Defaults to the version of `node`, then to 1.37. If
             the version is unknown and the values show errors under 1.37, the audit tries the other
             supported versions. If one matches better, the audit assumes that version and adds a
-            note and a skipped check. Values that would be stale in 1.37 still get a warning. A
+            note and a skipped check. Values that 1.37 would not set still get a warning. A
             `rollback` audit never assumes another version, and skips the values that one would
             set.
         reclaim_root: The cgroup whose limit `Audit.effective` simulates. The findings always
