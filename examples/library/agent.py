@@ -26,6 +26,6 @@ try:
         else audit_node(arguments.root)
     )
 except MemqosError as error:
-    sys.exit(f"no verdict: {error}")
+    sys.exit(f"cannot check the node: {error}")
 print(json.dumps(result.to_dict()))
 sys.exit(0 if result.report.status() is Status.OK else 1)

@@ -160,7 +160,8 @@ def replay_actions(
     unchecked = [
         Note(
             f"memqos cannot evaluate the trigger on the values that the log holds for "
-            f"{counted(count, 'action')} ({error})"
+            f"{counted(count, 'action')} ({error}). The log holds only the variables that the "
+            "node's own trigger reads, so use only those variables to test a trigger on this log"
         )
         for error, count in errors.items()
         if error is not None

@@ -89,8 +89,8 @@ def locate_memory(incident: Incident) -> tuple[str, Advice] | None:
     sizes = _victim_sizes(action, own_class) if event.outcome is KillOutcome.KILLED else []
     if sizes and min(sizes) > total / 2:
         evidence += (
-            " If the node uses Talos' default ranking of victims, this victim used most of that "
-            "memory."
+            " If the node uses Talos' default ranking of victims, this victim used most of the "
+            "memory in use."
         )
         return evidence, _fit_victim(incident, action, peaks)
     if own_class is not None and action.usage_bytes[own_class] < held * _SMALL_SHARE:

@@ -332,7 +332,7 @@ def test_oversized_pod_points_to_its_largest_container(tmp_path: Path) -> None:
         ),
         (
             f"explain-oom {MANY_KILLS}/log.txt -f {MANY_KILLS}/pods.json",
-            ["apps/model-server and 2 others"],
+            ["include apps/model-server"],
         ),
         (
             f"replay-oom {QUOTED_DATA}/reports/replay-oom/talos-empty-victim/actions.yaml",

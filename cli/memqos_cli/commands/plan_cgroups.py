@@ -31,9 +31,9 @@ from memqos_cli.options.suppressions import (
 )
 from memqos_cli.options.what_if import what_if_options
 from memqos_cli.output.memory_qos.plan import (
+    PLAN_HINTS,
     change_notice,
     note_plan_state,
-    plan_hints,
     plan_screen,
 )
 from memqos_cli.output.memory_qos.usage_plot import draw_usage
@@ -207,7 +207,7 @@ def command(
         plan,
         output,
         lambda: plan_screen(plan, scan, output, has_config=inputs.kubelet.config is not None),
-        hints=plan_hints(plan),
+        hints=PLAN_HINTS,
         subjects=lambda: sources.locate_subjects(cgroup.pod for cgroup in plan.cgroups),
     )
 

@@ -109,9 +109,8 @@ HINTS: Final = {
     MissingInput.RUNTIME_CGROUP: "Pass --runtime-cgroup.",
     MissingInput.SIMULATED_KILLS: "Pass --follow-kills to see the next victim.",
     MissingInput.TRIGGER_VALUES: "Show the values with --metrics -o json.",
-    MissingInput.RESERVATIONS: "Set the reservation in the configuration if its tool allows "
-    "that, or pass the output of 'kubectl get --raw /api/v1/nodes/NODE/proxy/configz' with "
-    "--kubelet-config.",
+    MissingInput.RESERVATIONS: "To supply kubeReserved and systemReserved, pass the output of "
+    "'kubectl get --raw /api/v1/nodes/NODE/proxy/configz' with --kubelet-config.",
     MissingInput.RESERVED_CPUS: "Needs reservedSystemCPUs in the kubelet configuration.",
     MissingInput.USAGE: "Pass the node's snapshot with --root and its running pods with -f.",
     MissingInput.VALID_KUBELET_CONFIG: "Correct the kubelet configuration, and run memqos again.",

@@ -74,8 +74,8 @@ DEFAULTS_ASSUMED = Note(
 )
 HIGH_ESTIMATED = Note(
     "memory.high of containers without a limit is an estimate from the Node's allocatable "
-    "memory. The real value is higher, because kubelet does not subtract the eviction threshold "
-    "and hugepages for it",
+    "memory. The real value is higher, because kubelet calculates memory.high without "
+    "subtracting the eviction threshold and hugepages",
     MissingInput.KUBELET_CONFIG,
     is_essential=True,
 )

@@ -138,7 +138,7 @@ def test_ambiguous_code_prints_every_meaning() -> None:
     lines = memqos("explain", "error").out.splitlines()
 
     assert [line for line in lines if line.startswith("error ")] == [
-        "error (Memory Manager: verdicts and reasons)",
+        "error (Memory Manager: results and reasons)",
         "error (OOM handling: outcomes)",
     ]
 

@@ -81,7 +81,7 @@ def _other_text(changes: Iterable[OtherChange]) -> str:
         event = _APPLIES[When.POD_RECREATE if kind == "pod" else change.when]
         by_event.setdefault(event, []).append(f"{change.file} of {subject}")
     return "".join(
-        paragraph(f"These values will change {event}: {', '.join(files)}.", hanging=2)
+        paragraph(f"These other values will change {event}: {', '.join(files)}.", hanging=2)
         for event, files in by_event.items()
     )
 
@@ -95,7 +95,7 @@ def least_room_text(containers: Sequence[ContainerRoom]) -> str:
         for names, item in zip(_name_cells(containers), containers)
     )
     header = ("WORKLOAD", "CONTAINER", "REQUEST", "HIGH", "LIMIT")
-    title = "These containers have the least room between their request and memory.high:\n"
+    title = "These containers have the least room between their request and new memory.high:\n"
     return title + table(header, rows, align_right=(2, 3, 4))
 
 

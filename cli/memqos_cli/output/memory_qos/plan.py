@@ -15,7 +15,6 @@ from memqos.adapters.repository.scan import Scan
 from memqos.advice import MissingInput
 from memqos.findings import Finding, Note, Severity, Status
 from memqos.kubelet.config import source_of
-from memqos.kubelet.fragment import CONFIGZ_COMMAND
 from memqos.manifests.rendering import target_kind
 from memqos.memory_qos import Plan, PlannedCgroup
 from memqos.memory_qos.model import UNKNOWN, ChangeSummary, PlanChange
@@ -53,7 +52,7 @@ from memqos_cli.output.terminal import note, printable, table
 from memqos_cli.output.unrendered import group_unrendered
 
 
-_HINTS = HINTS | {
+PLAN_HINTS = HINTS | {
     MissingInput.PODS: "Pass manifests with -f.",
     MissingInput.NUMA_TOPOLOGY: "Run 'memqos validate-checkpoint' on a node.",
     MissingInput.KUBELET_CONFIG: "Pass the node's complete configuration, such as the output of "
@@ -71,14 +70,6 @@ _CHECKED_SIZES = (
 )
 _SWAP_FILE = "memory.swap.max"
 _ALL_FILES = (*_MAIN_FILES, _SWAP_FILE, "memory.oom.group")
-
-
-def plan_hints(plan: Plan) -> dict[MissingInput, str]:
-    """Return how to supply each missing input, without advising a setting that Talos rejects."""
-    if not source_of(plan.config.kubelet).has_workload_memory:
-        return _HINTS
-    hint = f"Pass the output of {CONFIGZ_COMMAND} with --kubelet-config."
-    return _HINTS | {MissingInput.RESERVATIONS: hint}
 
 
 def plan_screen(plan: Plan, scan: Scan, output: Output, *, has_config: bool) -> Screen | str:

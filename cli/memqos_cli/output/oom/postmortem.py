@@ -155,7 +155,7 @@ def _headlines(analysis: OOMAnalysis) -> Iterator[str]:
     if names := [name for name, _ in victims.most_common()]:
         yield f"{found}, affecting {join_words(names)}."
         if len(names) > 1:
-            yield f"{found}, affecting {names[0]} and {counted(len(names) - 1, 'other')}."
+            yield f"{found}, and the victims include {names[0]}."
     yield f"{found}."
     yield "memqos found OOM events or evictions."
 
