@@ -188,9 +188,9 @@ def _install_unit(node: NodeAccess) -> Step:
     command = Command((*node.program, _REBASELINE, "--print-unit"))
     # The step has no command of its own, because printing the unit does not install it.
     return Step(
-        "To update the checkpoint at every boot, install memqos-rebaseline.service. As root on "
-        f"the node, save the output of '{command}' under that name in /etc/systemd/system, "
-        "and enable it with systemctl."
+        "To update the checkpoint at every boot, install a systemd service. As root on the node, "
+        f"save the output of '{command}' as /etc/systemd/system/memqos-rebaseline.service, and "
+        "run 'systemctl enable memqos-rebaseline'."
     )
 
 
