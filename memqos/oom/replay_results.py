@@ -132,6 +132,19 @@ class ActionsResult:
         return document("OOMActions", self.report.to_dict(fail_on), fields)
 
 
+def _unevaluated(error: str, count: int) -> Note:
+    message = (
+        "memqos cannot evaluate the trigger on the values that the log holds for "
+        f"{counted(count, 'action')} ({error})"
+    )
+    if "no such attribute" in error:  # This is cel-go's error for a missing variable.
+        message += (
+            ". The log holds only the variables that the node's own trigger reads, so use only "
+            "those variables to test a trigger on this log"
+        )
+    return Note(message)
+
+
 def replay_actions(
     configs: Sequence[OOMConfig], actions: Sequence[ActionRecord], *, is_assumed: bool = False
 ) -> ActionsResult:
@@ -158,13 +171,7 @@ def replay_actions(
         error for cycles in results for error in dict.fromkeys(cycle.error for cycle in cycles)
     )
     unchecked = [
-        Note(
-            f"memqos cannot evaluate the trigger on the values that the log holds for "
-            f"{counted(count, 'action')} ({error}). The log holds only the variables that the "
-            "node's own trigger reads, so use only those variables to test a trigger on this log"
-        )
-        for error, count in errors.items()
-        if error is not None
+        _unevaluated(error, count) for error, count in errors.items() if error is not None
     ]
     notes = [_ONLY_TRIGGER]
     as_logged = (explain_trigger(current.trigger, logged_values(action)) for action in actions)
