@@ -124,7 +124,7 @@ def _hint(text: str) -> str:
 def nearest_quantity(text: str, *, prefer_binary: bool = False) -> str | None:
     """Suggest a correction for a typo such as ``1GB``, ``2 gi`` or ``-1Gi``, or return None.
 
-    ``1GB`` becomes ``1G``, or ``1Gi`` if `prefer_binary` is set.
+    ``1GB`` becomes ``1G``, or ``1Gi`` if `prefer_binary` is set and that gives whole bytes.
     """
     match = re.fullmatch(r"-?([0-9.]+)([kmgtpe]?)(i?)(b?)", text.lower().replace(" ", ""))
     if match is None:
@@ -135,9 +135,12 @@ def nearest_quantity(text: str, *, prefer_binary: bool = False) -> str | None:
     if suggestion == text:
         return None
     try:
-        return suggestion if parse_quantity(suggestion).nanos else None
+        nanos = parse_quantity(suggestion).nanos
     except QuantityError:
         return None
+    if prefer_binary and nanos % NANO:
+        return nearest_quantity(text)
+    return suggestion if nanos else None
 
 
 def format_bytes(size: int) -> str:

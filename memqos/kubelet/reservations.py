@@ -74,14 +74,13 @@ def reservation_error(resource: str, amount: str, minor_version: int) -> str | N
 
 
 def needs_binary_units(config: KubeletConfig) -> bool:
-    """Return whether ``reservedMemory`` adds up to a whole number of Mi.
+    """Return whether ``reservedMemory`` is written in binary units, such as Mi.
 
-    The reservations must match that total, so a typo such as ``100MB`` then means ``100Mi``.
+    The reservations must match its total, so a typo such as ``100MB`` then means ``100Mi``.
     Reading it as ``100M`` would change ``reservedMemory``, which requires a drain.
     """
-    limits = (item.limits for item in config.reserved_memory)
-    total = sum(sizes["memory"].value for sizes in limits if "memory" in sizes)
-    return total > 0 and total % _MIB == 0
+    sizes = [item.limits["memory"] for item in config.reserved_memory if "memory" in item.limits]
+    return {size.format for size in sizes} == {QuantityFormat.BINARY}
 
 
 def _intended_amount(

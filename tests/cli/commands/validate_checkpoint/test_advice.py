@@ -250,6 +250,25 @@ def test_fix_for_an_ambiguous_unit_keeps_the_checkpoint(
     assert [step for step in advice["steps"] if "drain" in (step["argv"] or ())] == []
 
 
+@pytest.mark.parametrize(
+    ("reserved", "typo", "fixed"),
+    [("16384M", "16284MB", "16284M"), ("1Gi", "1.1GB", "1.1G")],  # 16384M is exactly 15625Mi.
+)
+def test_ambiguous_unit_stays_decimal_unless_binary_units_fit(
+    reserved: str, typo: str, fixed: str, tmp_path: Path
+) -> None:
+    config = tmp_path / "config.yaml"
+    config.write_text(
+        "kind: KubeletConfiguration\nmemoryManagerPolicy: Static\n"
+        f"systemReserved: {{memory: {typo}}}\nevictionHard: {{memory.available: 100M}}\n"
+        f"reservedMemory: [{{numaNode: 0, limits: {{memory: {reserved}}}}}]\n"
+    )
+
+    report = memqos("plan-cgroups", "--kubelet-config", config, "-ojson").json
+
+    assert first_fix(report)["fields"] == {"systemReserved": {"memory": fixed}}
+
+
 def test_fix_for_a_misspelled_unit_keeps_the_amount(tmp_path: Path) -> None:
     config = tmp_path / "config.yaml"
     config.write_text(
