@@ -29,7 +29,8 @@ if TYPE_CHECKING:  # A healthy node without the Static policy needs few of these
     from memqos.memory_qos.audit.headroom import NodeMemory
     from memqos.memory_qos.hierarchy import CgroupNames
     from memqos.postmortem.changes import CurrentNode
-    from memqos.postmortem.report import KillExplanation, KillGroup, OOMAnalysis
+    from memqos.postmortem.explanations import KillExplanation, KillGroup
+    from memqos.postmortem.report import OOMAnalysis
 
 
 #: An OOM kill counts as a current problem for this long.

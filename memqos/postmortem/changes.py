@@ -16,10 +16,9 @@ from memqos.cgroup.values import MAX, parse_size
 from memqos.findings import Finding, Severity
 from memqos.postmortem import remedies
 from memqos.postmortem.events import KillCause
+from memqos.postmortem.explanations import KillExplanation, KillGroup
 from memqos.postmortem.recurrence import Series, find_series, series_key
 from memqos.postmortem.report import (
-    KillExplanation,
-    KillGroup,
     OOMAnalysis,
     container_name,
     group_events,

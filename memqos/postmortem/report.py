@@ -26,6 +26,7 @@ from memqos.postmortem.events import (
     classify_trigger,
 )
 from memqos.postmortem.exits import describe_exit, unchecked_exits
+from memqos.postmortem.explanations import KillExplanation, KillGroup
 from memqos.postmortem.incident import (
     UNKNOWN_NODE,
     Incident,
@@ -72,75 +73,6 @@ _SHORT_ID_LENGTH = 12
 _SHORT_UID_LENGTH = 8
 _NEXT_KILL_SECONDS = 60
 _MAX_NEXT_KILLS = 100  # Keeps the analysis linear in an OOM storm.
-
-
-@frozen(kw_only=True)
-class KillExplanation(Incident):
-    """An OOM event with its context and its diagnosis.
-
-    Attributes:
-        workload: The ``namespace/name`` of the pod's workload. If that is unknown, the victim's
-            process name, the start of the pod's UID, or the cgroup.
-        message: What happened, in complete sentences.
-        diagnoses: Why it happened and what to do, starting with the main cause; never empty.
-            ``evidence["certain"]`` is False if the log only suggests a cause.
-    """
-
-    workload: str
-    message: str
-    diagnoses: tuple[Finding, ...]
-
-    @property
-    def may_leak(self) -> bool:
-        """Whether the workload was already killed at a lower limit."""
-        return "earlier_limit_bytes" in self.diagnoses[0].evidence
-
-    def general_advice(self) -> tuple[Advice, ...]:
-        """Return the advice of each diagnosis, worded so that it applies to several containers."""
-        report = _diagnose(evolve(self, names_container=False))
-        return tuple(finding.advice for finding in report.findings)
-
-
-@frozen
-class KillGroup:
-    """OOM events that have the same workload and cause.
-
-    Attributes:
-        events: The events, oldest first.
-        findings: The causes, from the most complete event. The main cause is first.
-    """
-
-    events: tuple[KillExplanation, ...]
-    findings: tuple[Finding, ...] = ()
-
-    @property
-    def count(self) -> int:
-        """How often the events occurred."""
-        return sum(item.event.count for item in self.events)
-
-    @property
-    def first_time(self) -> str:
-        """The timestamp of the first occurrence, in the log's own format."""
-        times = (item.event.first_time for item in self.events)
-        return min(filter(None, times), default=self.events[0].event.when)
-
-    @property
-    def pods(self) -> tuple[str, ...]:
-        """The distinct pods that were affected."""
-        return tuple(dict.fromkeys(item.pod for item in self.events if item.pod))
-
-    @property
-    def nodes(self) -> tuple[str, ...]:
-        """The distinct nodes that the log names."""
-        return tuple(dict.fromkeys(item.event.node for item in self.events if item.event.node))
-
-    @property
-    def example(self) -> KillExplanation:
-        """The event with the most complete diagnosis. The latest event wins a tie."""
-        return max(
-            reversed(self.events),
-            key=lambda item: (item.may_leak, is_certain(item.diagnoses[0]), len(item.diagnoses)),
-        )
 
 
 @frozen(kw_only=True)
@@ -196,6 +128,12 @@ class OOMAnalysis:
             "withoutVictim": [item for item in events if item["outcome"] == KillOutcome.NO_VICTIM],
         }
         return document("OOMKills", self.report.to_dict(fail_on), fields)
+
+
+def general_advice(kill: KillExplanation) -> tuple[Advice, ...]:
+    """Return the advice of each diagnosis, worded so that it applies to several containers."""
+    report = _diagnose(evolve(kill, names_container=False))
+    return tuple(finding.advice for finding in report.findings)
 
 
 def find_bursts(events: Iterable[KillExplanation]) -> list[list[KillExplanation]]:

@@ -2,18 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from attrs import evolve
 
 from memqos._util import counted
 from memqos.postmortem.events import KillCause, Killer, KillOutcome
+from memqos.postmortem.explanations import KillExplanation, KillGroup
 from memqos.postmortem.incident import is_certain
 from memqos.rules.postmortem import PROTECTED_PAGE_CACHE
-
-
-if TYPE_CHECKING:
-    from memqos.postmortem.report import KillExplanation, KillGroup
 
 
 # A summary of this length fits in a headline, together with the status.

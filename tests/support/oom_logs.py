@@ -6,7 +6,8 @@ from pathlib import Path
 from typing import Any
 
 from memqos.errors import InputError
-from memqos.postmortem.report import KillExplanation, explain_oom
+from memqos.postmortem.explanations import KillExplanation
+from memqos.postmortem.report import explain_oom
 
 
 MIB = 1 << 20

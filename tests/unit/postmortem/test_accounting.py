@@ -9,7 +9,8 @@ from hypothesis import strategies as st
 
 from memqos.errors import InputError
 from memqos.postmortem.accounting import MemoryKind
-from memqos.postmortem.report import KillExplanation, explain_oom
+from memqos.postmortem.explanations import KillExplanation
+from memqos.postmortem.report import explain_oom
 from memqos.quantity import format_bytes
 from tests.support.examples import EXAMPLES
 from tests.support.oom_logs import (

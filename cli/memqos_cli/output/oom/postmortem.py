@@ -13,14 +13,14 @@ from memqos.findings import Finding
 from memqos.postmortem.accounting import Consumer, MemoryKind
 from memqos.postmortem.events import KillCause, KillOutcome, TalosAction
 from memqos.postmortem.exits import MONTHS
+from memqos.postmortem.explanations import KillExplanation, KillGroup
 from memqos.postmortem.incident import is_certain, uncertainty_label
 from memqos.postmortem.report import (
     LISTED_CONSUMERS,
     PRESSURE_WITHOUT_EVICTION,
-    KillExplanation,
-    KillGroup,
     OOMAnalysis,
     find_bursts,
+    general_advice,
 )
 from memqos.postmortem.summaries import describe_outcome, victim_name
 from memqos.quantity import format_bytes
@@ -291,7 +291,7 @@ def _storm_texts(groups: Sequence[KillGroup], log: str) -> Iterator[str]:
         example = group.example
         # Each limit needs its own size, so only the largest groups can get one.
         has_size = rank < _LISTED_NAMES and example.is_own_limit
-        for diagnosis, general in zip(example.diagnoses, example.general_advice()):
+        for diagnosis, general in zip(example.diagnoses, general_advice(example)):
             advice = diagnosis.advice if has_size else general
             evidence = causes.setdefault((diagnosis.code, advice), {})
             label = uncertainty_label(diagnosis, example.event)
