@@ -30,12 +30,12 @@ RUNNING = listed(
 
 
 def value_findings(
-    path: str, files: dict[str, Any], config: Any, *pods: Pod, swap_gib: int = 0
+    path: str, files: dict[str, Any], config: Any, *pods: Pod, swap_gib: int = 0, version: int = 37
 ) -> list[Finding]:
     """Audit a node with 16Gi of memory, and return the wrong or missing values at `path`."""
     cgroups = tree({"/kubepods": {}, BURSTABLE: {}, POD: {}, path: files})
     node = NodeFacts(capacity_bytes=16 << 30, swap_bytes=swap_gib << 30)
-    report = audit_cgroups(cgroups, config, node, pods, kubelet_version=37).report
+    report = audit_cgroups(cgroups, config, node, pods, kubelet_version=version).report
     return [
         item
         for item in expand_findings(report.findings)
@@ -65,6 +65,25 @@ def test_advice_changes_if_the_container_would_stall_after_a_restart(
     (finding,) = value_findings(CONTAINER, busy, config, RUNNING, swap_gib=swap_gib)
 
     assert finding.evidence["expected"] == str(200 * MIB)
+    assert (finding.advice != usual.advice) is stalls
+
+
+@pytest.mark.parametrize(("swap_behavior", "stalls"), [("LimitedSwap", False), ("NoSwap", True)])
+def test_container_without_a_swap_limit_of_its_own_does_not_stall(
+    swap_behavior: str, stalls: bool
+) -> None:
+    """If only the pod has a request, kubelet 1.38 sets the container's memory.swap.max to max."""
+    spec = {"resources": {"requests": {"memory": "12Gi"}}, "containers": [{"name": "c0"}]}
+    status = {"containerStatuses": [{"name": "c0", "containerID": f"containerd://{ID}"}]}
+    running = parse_pod("Pod", {"name": "a", "uid": "a"}, spec, status)
+    config = SWAP | {"memoryThrottlingFactor": 0.5, "memorySwap": {"swapBehavior": swap_behavior}}
+    idle = {"high": "max", "current": 9 << 30, "stat": "anon 0"}
+    busy = idle | {"stat": f"anon {9 << 30}"}
+
+    (usual,) = value_findings(CONTAINER, idle, config, running, swap_gib=8, version=38)
+    (finding,) = value_findings(CONTAINER, busy, config, running, swap_gib=8, version=38)
+
+    assert finding.evidence["expected"] == str(8 << 30)
     assert (finding.advice != usual.advice) is stalls
 
 
