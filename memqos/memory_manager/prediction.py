@@ -104,11 +104,10 @@ def choose_version(inputs: ValidationInput) -> ValidationInput:
 
 def _objections(inputs: ValidationInput) -> tuple[bool, bool, bool, int]:
     result = evaluate(inputs)
+    loaded = resolve(inputs).loaded
     return (
         not result.starts,
-        isinstance(
-            resolve(inputs).loaded, LoadFailure
-        ),  # such a version did not write the checkpoint
+        isinstance(loaded, LoadFailure),  # such a version did not write the checkpoint
         result.reason is Reason.CONFIG_INVALID,
         len(result.memory_failures) + len(result.other_failures),
     )
@@ -137,9 +136,8 @@ def upgrade_doubt(inputs: ValidationInput) -> Note | None:
     current = coverage_of(inputs).installed_version or stated
     if current is None and not coverage_of(inputs).is_node and inputs.checkpoint is None:
         current = DEFAULT_KUBELET
-    return next(
-        iter(unchecked_upgrade(resolve(inputs).config, current, inputs.minor_version)), None
-    )
+    doubts = unchecked_upgrade(resolve(inputs).config, current, inputs.minor_version)
+    return next(iter(doubts), None)
 
 
 def depends_on_version(inputs: ValidationInput, result: ValidationResult) -> bool:

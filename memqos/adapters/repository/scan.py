@@ -164,9 +164,8 @@ class Scan:
     @property
     def render_count(self) -> int:
         """The number of targets that `render` renders if none of them fails."""
-        return len(self.inventory.charts) + len(
-            _take_top_level(dict(self.inventory.kustomizations))
-        )
+        top_level = _take_top_level(dict(self.inventory.kustomizations))
+        return len(self.inventory.charts) + len(top_level)
 
     @property
     def report(self) -> Report:
@@ -194,9 +193,8 @@ class Scan:
             else:  # Kustomize can build it by itself.
                 self.ledger.record(component.directory, Fate.UNPLANNED)
                 self.ledger.record(component.directory, Fate.UNUSED_COMPONENT)
-        for file in sorted(
-            [*self.inventory.files, *self.inventory.chart_parts], key=os.path.islink
-        ):
+        found = [*self.inventory.files, *self.inventory.chart_parts]
+        for file in sorted(found, key=os.path.islink):
             self.inventory.name_of(file)  # A file's own name comes before those of links to it.
         for file, root in self.inventory.files.items():
             try:

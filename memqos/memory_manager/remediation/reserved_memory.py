@@ -103,10 +103,9 @@ class Reservation:
         if self.refusal or not self.fields:
             return None
         proposed = configured_reservations(self.config)
-        if isinstance(resolve(inputs).loaded, LoadedCheckpoint):
-            is_changed = _amounts(recorded_reservations(resolve(inputs).loaded)) != _amounts(
-                proposed
-            )
+        loaded = resolve(inputs).loaded
+        if isinstance(loaded, LoadedCheckpoint):
+            is_changed = _amounts(recorded_reservations(loaded)) != _amounts(proposed)
         else:  # kubelet may have run with the current configuration
             is_changed = configured_reservations(current) not in ({}, proposed)
         if not is_changed:

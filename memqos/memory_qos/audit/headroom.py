@@ -243,10 +243,8 @@ def _largest_pods(
     text = f" {label} {_list_pods(shown)}." if shown else ""
     # A pod within its request can still hold more than all of those together.
     if by_size and by_size[0].working_set > sum(pod.working_set for pod in {*shown, *named}):
-        return f"{text} The most memory is held by {_list_pods(by_size[:1])}.", [
-            *shown,
-            by_size[0],
-        ]
+        text += f" The most memory is held by {_list_pods(by_size[:1])}."
+        shown = [*shown, by_size[0]]
     return text, shown
 
 

@@ -312,9 +312,7 @@ def _likeliest(rendered: StatedResources, sources: Sequence[_Problem]) -> _Probl
             source.field == rendered.field,
             _texts(source) == _texts(rendered),
             rendered.container in (source.container, *re.findall(r"[\w-]+", source.field)),
-            0
-            if source.owner
-            else sum(is_named_after(name, key) for key in source.field.split(".")),
+            sum(is_named_after(name, key) for key in source.field.split(".") if not source.owner),
         )
 
     scores = [likeness(item.stated) for item in sources]
