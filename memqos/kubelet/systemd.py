@@ -112,6 +112,9 @@ def parse_unit(text: str, environment: str | None = None) -> Unit | None:
             variables[name] = ""
     files = tuple(path.removeprefix("-") for path in settings["EnvironmentFile"])
     command = settings["ExecStart"][-1] if settings["ExecStart"] else ""
+    if "docker logs " in command:  # Typhoon starts kubelet's container in ExecStartPre.
+        runs = [line for line in pre_start_commands([text]) if "docker run " in line]
+        command = runs[0] if len(runs) == 1 else command
     words = list(_split_escaped(command.lstrip("-+!"), keeps_unknown=True))
     is_direct = len(words) > 1 and words[0].rpartition("/")[2] == "kubelet"
     if words[1:-1] == ["-c"] and words[0].rpartition("/")[2] in ("sh", "bash"):

@@ -279,3 +279,24 @@ def test_reservation_in_the_file_of_k3s_is_no_default_of_talos(root: Path) -> No
     result = memqos("validate-checkpoint", "--root", root)
 
     assert (result.code, "Talos" in result.out + result.err) == (0, False)
+
+
+@pytest.mark.parametrize(
+    ("flags", "expected"),
+    [
+        ("--max-pods=9", []),
+        ("--container-runtime=remote", [CODE]),
+        ("--reserved-memory=0:memory=1Gi", ["reserved-memory-invalid"]),
+    ],
+)
+def test_unit_that_only_follows_the_log_of_a_container(
+    flags: str, expected: list[str], root: Path
+) -> None:
+    node_with_flags(root, flags, command="docker logs -f kubelet")
+    with (root / UNIT).open("a") as unit:
+        unit.write(
+            f"ExecStartPre=docker run -d -v /run:/run image --config=/{MAIN} $KUBELET_EXTRA_ARGS\n"
+            "ExecStartPre=/bin/true\n"
+        )
+
+    assert codes(validate(root)) == codes(validate(snapshot(root))) == expected
