@@ -22,6 +22,7 @@ from memqos.kubelet.flags import (
     group_flags,
     has_flag,
     has_joined_flags,
+    may_be_vendor_flag,
     parse_flag,
 )
 from memqos.kubelet.systemd import Unit
@@ -68,7 +69,7 @@ class CommandLine(NamedTuple):
 
 
 def check_flags(command: CommandLine) -> tuple[dict[str, list[str]], tuple[FlagFault, ...]]:
-    """Return the flags without what kubelet rejects, and the reasons why it does.
+    """Return the flags without a vendor's and what kubelet rejects, and the reasons why it does.
 
     A removed flag is a fault whatever the version is; see `for_version`.
     """
@@ -85,6 +86,8 @@ def check_flags(command: CommandLine) -> tuple[dict[str, list[str]], tuple[FlagF
             del usable[name]
             text = next(filter(has_joined_flags, values))
             faults.append(_fault(FlagProblem.JOINED, name, text, command))
+        elif may_be_vendor_flag(name):
+            del usable[name]
         elif _is_read(name, command.unit) and not all(_is_valid(name, text) for text in values):
             # The valid items still show the settings that a repair of the checkpoint needs.
             items = values if name == "reserved-memory" else ",".join(values).split(",")

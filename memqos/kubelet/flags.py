@@ -331,6 +331,16 @@ def has_flag(flags: Mapping[str, object]) -> bool:
     return not flags.keys().isdisjoint(FLAGS) or has_known_field("kubelet's other flags", flags)
 
 
+def may_be_vendor_flag(name: str) -> bool:
+    """Return whether a name is written like a flag, but is neither known nor a misspelling."""
+    is_well_formed = is_field_name(name) and name.islower() and not is_template(name)
+    return is_well_formed and not has_flag({name: ""}) and not _similar_flag(name)
+
+
+def _similar_flag(name: str) -> str | None:
+    return nearest(name, FLAGS, 0.85)  # no other real flag is this similar
+
+
 def parse_flags(flags: Mapping[str, Iterable[str]]) -> dict[str, Any]:
     """Convert memory-related flags to KubeletConfiguration fields, and skip the other flags.
 
@@ -350,7 +360,7 @@ def parse_flags(flags: Mapping[str, Iterable[str]]) -> dict[str, Any]:
                 "in its configuration file"
             )
         if name not in FLAGS:
-            similar = nearest(name, FLAGS, 0.85)  # no other real flag is this similar
+            similar = _similar_flag(name)
             if similar or not has_flag(flags):
                 hint = f". Did you mean --{similar}?" if similar else ""
                 raise FlagError(f"kubelet has no flag --{name}{hint}")

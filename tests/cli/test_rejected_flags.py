@@ -300,3 +300,18 @@ def test_unit_that_only_follows_the_log_of_a_container(
         )
 
     assert codes(validate(root)) == codes(validate(snapshot(root))) == expected
+
+
+def drifted_k3s_node(root: Path, argument: str) -> Path:
+    (node_with_flags(root, "", has_drift=True) / UNIT).unlink()
+    (root / MAIN).rename(root / "kubelet.yaml")
+    text = f"kubelet-arg:\n- config=/kubelet.yaml\n- {argument}"
+    write_files(root, {"etc/rancher/k3s/config.yaml": text})
+    return root
+
+
+@pytest.mark.parametrize("argument", ["containerd-namespace=k8s.io", "vendor=1"])
+def test_unknown_flag_alone_in_kubelet_arg_passes(argument: str, root: Path) -> None:
+    for node in (drifted_k3s_node(root, argument), snapshot(root)):
+        assert memqos("rebaseline-checkpoint", "--root", node, "--write").code == 0
+        assert validate(node).code == 0
