@@ -82,6 +82,9 @@ def check_flags(command: CommandLine) -> tuple[dict[str, list[str]], tuple[FlagF
         if name in CONFIG_ONLY_FIELDS:
             del usable[name]
             faults.append(_fault(FlagProblem.CONFIG_ONLY, name, "", command))
+        elif command.unit is None and (flag := _unrelated_flag_before_space(name)):
+            del usable[name]
+            faults.append(_fault(FlagProblem.STRAY_WORD, flag, name, command))
         elif name in FLAGS and any(map(has_joined_flags, values)):
             del usable[name]
             text = next(filter(has_joined_flags, values))
@@ -107,6 +110,13 @@ def _kubelet_flags(command: CommandLine) -> Mapping[str, list[str]]:
         if word.endswith("bin/kubelet"):
             return group_flags(words[index:])[0]
     return command.flags
+
+
+def _unrelated_flag_before_space(name: str) -> str | None:
+    """Return the flag in a list item such as ``max-pods 250``, unless a checkpoint needs it."""
+    flag, *rest = name.split(" ")
+    is_unrelated = has_flag({flag: ""}) and flag not in _CHECKPOINT_ITEMS
+    return flag if is_unrelated and len(rest) == 1 else None
 
 
 def _is_read(name: str, unit: Unit | None) -> bool:

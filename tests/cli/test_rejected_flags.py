@@ -315,3 +315,20 @@ def test_unknown_flag_alone_in_kubelet_arg_passes(argument: str, root: Path) -> 
     for node in (drifted_k3s_node(root, argument), snapshot(root)):
         assert memqos("rebaseline-checkpoint", "--root", node, "--write").code == 0
         assert validate(node).code == 0
+
+
+@pytest.mark.parametrize("argument", ["fail-swap-on false", "node-labels hunter2=1"])
+def test_space_in_an_unrelated_kubelet_arg_allows_the_repair(argument: str, root: Path) -> None:
+    copy = snapshot(drifted_k3s_node(root, argument))
+
+    for node in (root, copy):
+        assert memqos("rebaseline-checkpoint", "--root", node, "--write").code == 0
+        assert (node / CHECKPOINT).read_bytes() == repaired_checkpoint()
+        assert codes(validate(node)) == [CODE]
+    assert not any(b"hunter2" in file.read_bytes() for file in copy.rglob("*") if file.is_file())
+
+
+def test_space_in_a_reservation_in_kubelet_arg_blocks_the_repair(root: Path) -> None:
+    drifted_k3s_node(root, "system-reserved cpu=1")
+
+    assert memqos("rebaseline-checkpoint", "--root", root, "--write").code == 3
