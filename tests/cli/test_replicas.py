@@ -100,6 +100,24 @@ def test_replicas_on_a_node_share_a_finding(command: str, tmp_path: Path) -> Non
     ]
 
 
+@pytest.mark.parametrize("kernel", ["6.12.1", "6.12.1-talos"])
+def test_each_throttled_replica_keeps_its_own_step(kernel: str, tmp_path: Path) -> None:
+    root = make_node_root(tmp_path, 2)
+    pods = json.loads((root / "sys/fs/pods.json").read_text())["items"]
+    for item in pods:
+        item["metadata"]["ownerReferences"] = [{"kind": "Job", "name": "web", "controller": True}]
+    throttled = sorted(root.rglob("cri-containerd-*"))[::3]  # the first container of each pod
+    stall = "avg10=99.00 avg60=99.00 avg300=99.00 total=900000000"
+    for cgroup in throttled:
+        (cgroup / "memory.current").write_text(f"{250 * 2**20}\n")
+        (cgroup / "memory.pressure").write_text(f"some {stall}\nfull {stall}\n")
+    options = ("--kernel", kernel, "--fail-on", "warning")
+
+    text = memqos("audit-cgroups", root, "-f", "-", *options, stdin=stream(*pods)).out
+
+    assert [cgroup.name in text for cgroup in throttled] == [True, True]
+
+
 def test_killable_table_is_bounded_and_keeps_a_protected_pod() -> None:
     pods = [item for number in range(10, 30) for item in replicas(f"app{number}", 2)]
 

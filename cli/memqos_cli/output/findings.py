@@ -78,8 +78,8 @@ class FindingFormatter:
         if workload is None or workload == finding.pod:
             return id(finding)
         advice = finding.advice
-        # A command that names one pod or cgroup does not fix the others.
-        steps = repr([(step.command, step.edit and step.edit.fields) for step in advice.steps])
+        # A command or manual step that names one pod or cgroup does not fix the others.
+        steps = repr([step.edit.fields if step.edit else step for step in advice.steps])
         in_pod = find_pod(finding.path or "")
         cgroup = finding.container or (in_pod and in_pod.child)  # A sandbox has no name.
         problem = cgroup, finding.severity, finding.message, finding.evidence.get("diagnosis")
