@@ -14,8 +14,10 @@ from memqos.formats.long_logs import JOURNAL_TIME, RUN_LENGTH, blank_runs, spans
 
 #: The number of distinct times, from the start of a log, that decide whether it is reversed.
 ORDER_SAMPLE_SIZE = 1000
-# Less text between two related lines is usually part of an OOM report, and not worth a search.
-_MIN_SPAN_LENGTH = 8192
+# A shorter log is not worth the time that the patterns take to compile.
+_MIN_LOG_LENGTH = 1 << 16
+# The text this close to the start of an OOM report is usually part of it, and not worth a search.
+_REPORT_LENGTH = 8192
 
 # A related message has one of these words anywhere. Each word costs one pass over the log.
 _WORDS = (
@@ -51,20 +53,20 @@ _RUN_WITH_ONE_TIME = f"(?m)^(?={_FIRST_PREFIX})(?:(?=(?P=time)){_PREFIX}{_MESSAG
 
 def skip_unrelated(text: str) -> str:
     """Empty most unrelated kernel lines that have a usual prefix of journalctl or dmesg."""
-    return blank_runs(text, _find_runs(text))
+    return text if len(text) < _MIN_LOG_LENGTH else blank_runs(text, _find_runs(text))
 
 
 def _find_runs(text: str) -> Iterator[re.Match[str]]:
-    pattern = _RUN_WITH_ONE_TIME
+    pattern = re.compile(_RUN_WITH_ONE_TIME)
     times: set[str] = set()
     for start, end in spans_without(text, _WORDS):
-        if end - start < _MIN_SPAN_LENGTH:
+        if "invoked oom-killer" in text[max(end - _REPORT_LENGTH, 0) : start]:
             continue
         offset = start
-        while run := re.compile(pattern).search(text, offset, end):
+        while run := pattern.search(text, offset, end):
             yield run
             offset = run.end()
             if len(times) < ORDER_SAMPLE_SIZE:
                 times.add(run["time"])
             else:
-                pattern = _RUN
+                pattern = re.compile(_RUN)

@@ -33,8 +33,9 @@ STARTED = '"Starting Kubelet Plugin Manager"'
 
 
 @pytest.fixture(autouse=True)
-def _search_short_spans(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(unrelated_lines, "_MIN_SPAN_LENGTH", 0)
+def _search_everywhere(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(unrelated_lines, "_MIN_LOG_LENGTH", 0)
+    monkeypatch.setattr(unrelated_lines, "_REPORT_LENGTH", 0)
 
 
 def noise(prefix: str, seconds: Iterable[int] = (0,) * 5) -> str:
@@ -75,6 +76,14 @@ def test_only_the_ends_of_a_run_remain(prefix: str) -> None:
     text, _ = log_lines.skip_unrelated(unrelated_lines.skip_unrelated(noise(prefix)), ())
 
     assert [bool(line) for line in text.splitlines()] == [True, False, False, False, True]
+
+
+def test_frequent_related_words_do_not_prevent_skipping(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.undo()
+    denial = 'audit: apparmor="DENIED" name="/proc/1/oom_score_adj"'
+    text = f"{noise(KERNEL, [0] * 40)}{KERNEL.format(0)}{denial}\n" * 100
+
+    assert unrelated_lines.skip_unrelated(text).count("Link is up") == 2 * 100
 
 
 @pytest.mark.sweep(keep=5)
