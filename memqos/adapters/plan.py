@@ -53,7 +53,7 @@ class PlanInput:
         node: Facts about the node.
         usage: What the running containers use, if a node was read.
         report: What could not be read, and what was assumed.
-        proposed_file: The file of the proposed configuration, if any.
+        proposed_files: The proposed file, if any, after the files that it patches.
         installed_version: The minor version that the node or its Node object reports, if any.
     """
 
@@ -63,14 +63,8 @@ class PlanInput:
     node: NodeFacts
     usage: NodeUsage | None
     report: Report
-    proposed_file: str | None
+    proposed_files: tuple[str, ...]
     installed_version: int | None
-
-    @property
-    def may_be_patched(self) -> bool:
-        """Whether the current configuration is a complete Talos machine configuration."""
-        source = source_of(self.kubelet.config) if self.kubelet.config else None
-        return source is not None and source.is_pool and source.talos_settings is not None
 
     def plan(
         self,
@@ -124,7 +118,7 @@ class PlanInput:
         return SourceMap(
             workloads={path: item for each in targets for path, item in each.definitions.items()},
             amounts={item.subject: item for item in amounts_of(plan)},
-            config=read_config_texts([self.proposed_file]) if self.proposed_file else current,
+            config=read_config_texts(self.proposed_files) if self.proposed_files else current,
             current_config=current,
             patches=self.scan.patches,
             root=directory,
@@ -160,7 +154,7 @@ def read_plan_input(
         scan: The manifests, after they have been read and rendered.
         node: Selects a Node object, and overrides its facts.
         config_files: The current configuration file. Defaults to the one in `root`.
-        proposed_file: A configuration to preview; see `KubeletReader.read_proposed`.
+        proposed_file: A configuration to preview; see `KubeletReader.with_proposed`.
         proposed_version: A minor version of kubelet to preview.
         root: A node's root directory or snapshot, to read the usage and capacity from.
         validate: How to treat unknown fields of a configuration.
@@ -180,12 +174,11 @@ def read_plan_input(
         raise MissingInputError(
             MissingInput.KUBELET_CONFIG, "the node has no kubelet configuration"
         )
-    change = None
-    if proposed_file is not None or proposed_version is not None:
-        proposed = None
-        if proposed_file is not None:
-            proposed = kubelet.read_proposed(proposed_file, facts.minor_version)
-        change = ProposedChange(proposed, proposed_version)
+    change = proposed = None
+    if proposed_file is not None:
+        proposed = kubelet.with_proposed(proposed_file, facts.minor_version)
+    if proposed is not None or proposed_version is not None:
+        change = ProposedChange(proposed.config if proposed else None, proposed_version)
     unchecked = () if host is None else unread_usage(scan.plain.running_pod_files)
     as_reported = node._replace(overrides=evolve(node.overrides, kubelet_version=None))
     reported, _ = as_reported.resolve(
@@ -198,6 +191,6 @@ def read_plan_input(
         node=facts,
         usage=usage,
         report=scan.report + Report(notes=notes, unchecked=unchecked),
-        proposed_file=proposed_file,
+        proposed_files=proposed.files if proposed else (),
         installed_version=kubelet.version or reported.minor_version,
     )

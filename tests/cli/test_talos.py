@@ -129,9 +129,21 @@ def test_diff_appends_a_patch_to_the_machine_configuration(tmp_path: Path) -> No
     result = report("plan-cgroups", "--kubelet-config", base, "--diff", patch)
 
     assert [item["code"] for item in result["findings"]] == ["reserved-memory-invalid"]
-    configz = yaml.safe_dump({"kubeletconfig": fields})
-    (tmp_path / "configz").write_text(configz)
-    refused = memqos("plan-cgroups", "--kubelet-config", tmp_path / "configz", "--diff", patch)
-    assert "machineconfig patch" in refused.err
+    assert result["findings"][0]["location"]["file"] == str(patch)
     for file in (base, patch):
-        assert memqos("plan-cgroups", "--kubelet-config", file, "--diff", file).code == 0
+        replaced = report("plan-cgroups", "--kubelet-config", file, "--diff", file)
+        assert replaced["status"] == "OK"
+        assert "--diff replaces" in str(replaced)
+    assert "--diff replaces" not in str(result)
+
+
+@pytest.mark.parametrize(
+    "current", [f"--root={NODE}", f"--kubelet-config={NODE}/var/lib/kubelet/config.yaml"]
+)
+def test_diff_refuses_a_patch_of_generated_files(current: str) -> None:
+    patch = b"machine: {kubelet: {extraConfig: {maxPods: 200}}}"
+
+    result = memqos("plan-cgroups", current, "--diff", "-", stdin=patch)
+
+    assert result.code == 3
+    assert "without its machine configuration" in result.err

@@ -69,9 +69,9 @@ def report(command: str, *files: Path) -> Any:
     return memqos(*command.split(), *options, "-o", "json").json
 
 
-def result_of(*files: Path) -> tuple[str, list[str]]:
-    """Return the status and the codes of validate-checkpoint."""
-    result = report("validate-checkpoint", *files)
+def result_of(*files: Path, command: str = "validate-checkpoint") -> tuple[str, list[str]]:
+    """Return the status and the codes of a command."""
+    result = report(command, *files)
     return result["status"], [finding["code"] for finding in result["findings"]]
 
 
@@ -128,6 +128,11 @@ def test_patches_give_the_same_result_as_the_merged_file(worker: Path, name: str
     assert read_kubelet_config(files) == read_kubelet_config(merged)
     assert result_of(*files) == result_of(merged)
     assert result_of(merged)[0] != "UNKNOWN"
+    patched, replaced = (
+        result_of(*files[:-1], command=f"plan-cgroups --diff={file}")
+        for file in (files[-1], merged)
+    )
+    assert patched == replaced
 
 
 @pytest.mark.parametrize(

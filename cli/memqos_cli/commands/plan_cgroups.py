@@ -195,7 +195,7 @@ def command(
         option = "--diff-version" if diff_version else "--kubelet-version"
         raise click.UsageError(f"{error}; select a version with {option}") from None
     sources = inputs.sources(plan, source_dir or ".")
-    notes = [_DIFF_NOTE] if diff and not inputs.may_be_patched else []
+    notes = [_DIFF_NOTE] if inputs.proposed_files == (diff,) else []
     notes += sources.notes() if output.format in CI_FORMATS else ()
     report = sources.add_locations(plan.report) if has_locations else plan.report
     plan = evolve(plan, report=report + Report(notes=notes))

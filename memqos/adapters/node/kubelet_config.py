@@ -134,27 +134,26 @@ class KubeletReader:
         reader.requested_version = version
         return reader
 
-    def read_proposed(self, file: str, version: int | None) -> KubeletConfig | None:
-        """Return `config` after `file` replaces it, or patches its Talos machine configuration.
+    def with_proposed(self, file: str, version: int | None) -> KubeletReader:
+        """Return a reader in which `file` replaces `files`, or follows them as a Talos patch.
 
         Raises:
             InputError: The file is malformed, or is a Talos patch that memqos cannot merge.
         """
         reader = KubeletReader(self.host, [file], version=version, validate=self.validate)
-        name, patch = reader._given or ("", ConfigFragment())
-        if patch.talos_settings is None or patch.is_pool:
-            return reader.config
-        source, base = self._given or ("", ConfigFragment())
-        if base.talos_settings is None:
-            if patch.talos_settings.get("reservedMemory") and (
-                self.config and self.config.reserved_memory
-            ):
-                raise TalosPatchError("adds to reservedMemory without its machine configuration")
-        elif base.is_pool:  # Otherwise, the files are two revisions of one patch.
-            merged = apply_overlay(base, patch)
-            merged = evolve(merged, unread=find_unread(merged.unread, base, patch))
-            reader._given = f"{source} and {name}", merged
-        return reader.config
+        _, base = self._given or ("", ConfigFragment(is_partial=self.host is None))
+        reader._given = _read_files([file], self.host, follows_talos=base.is_talos)
+        _, patch = reader._given or ("", ConfigFragment())
+        # If both are partial, they are two revisions of one patch.
+        if patch.talos_settings is None or patch.is_pool or base.is_partial:
+            return reader
+        if base.talos_settings is None:  # Generated files do not show which values are defaults.
+            raise TalosPatchError("comes without its machine configuration")
+        merged = apply_overlay(base, patch)
+        merged = evolve(merged, unread=find_unread(merged.unread, base, patch))
+        reader.files = (*self.files, file)
+        reader._given = " and ".join(reader.files), merged
+        return reader
 
     @property
     def given_config(self) -> KubeletConfig | None:
@@ -241,7 +240,9 @@ def read_kubelet_config(
     return config
 
 
-def _read_files(paths: Sequence[str], host: Host | None) -> tuple[str, ConfigFragment] | None:
+def _read_files(
+    paths: Sequence[str], host: Host | None, *, follows_talos: bool = False
+) -> tuple[str, ConfigFragment] | None:
     """Merge the named files and drop-in directories; see `read_kubelet_config`.
 
     Returns:
@@ -257,7 +258,7 @@ def _read_files(paths: Sequence[str], host: Host | None) -> tuple[str, ConfigFra
     for file in files:
         is_patch = is_drop_in(file, referenced) or any(part.fields for part in parts)
         own = own_files.get(os.path.realpath(file))
-        is_talos = any(part.is_talos for part in parts)
+        is_talos = follows_talos or any(part.is_talos for part in parts)
         parts.append(
             own or parse_file(read_input(file), file, is_drop_in=is_patch, follows_talos=is_talos)
         )
