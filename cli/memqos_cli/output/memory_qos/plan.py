@@ -97,7 +97,8 @@ def plan_screen(
     if plan.report.status(output.fail_on) is Status.UNKNOWN:
         screen = evolve(screen, headline=_unknown_headline(plan, ledger), subject="")
         unchecked = plan.report.unchecked
-        if {item.needs for item in unchecked} == {MissingInput.COMPLETE_KUBELET_CONFIG}:
+        settings = (MissingInput.COMPLETE_KUBELET_CONFIG, MissingInput.RESERVATIONS)
+        if unchecked and all(item.needs in settings for item in unchecked):
             screen = evolve(screen, reason=unchecked[0])
     return screen if plan.summary is None else _change_screen(screen, plan, plan.summary, output)
 
