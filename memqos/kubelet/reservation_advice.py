@@ -13,8 +13,8 @@ from memqos.kubelet.flags import flag_name, format_flag
 
 
 _TALOS_CAUTION = (
-    "Talos reserves cpu: 50m, ephemeral-storage: 256Mi and pid: 100 only while systemReserved is "
-    "empty. Adding the first entry will remove these defaults, so add them too."
+    'Talos reserves cpu: 50m, ephemeral-storage: 256Mi and pid: "100" only while systemReserved '
+    "is empty. Adding the first entry will remove these defaults, so add them too."
 )
 _STATIC_CAUTION = (
     "With the Memory Manager's Static policy, kubelet will not start unless reservedMemory and "
@@ -75,12 +75,14 @@ def change_reservation(
             f"'memqos reserve-memory --{flag_name(setting)} memory=SIZE' prints for this node."
         )
     elif setup.may_be_static:  # An edit of this setting alone would stop kubelet.
-        command = Command(
-            ("memqos", "reserve-memory", f"--{format_flag(setting, value)}"), needs_root=True
+        is_talos = distribution == TALOS
+        where = (
+            "with the machine configuration" if is_talos else "on the node or with its snapshot"
         )
-        steps.append(
-            Step("Run this on the node or with its snapshot, and follow its steps:", command)
-        )
+        argv = ("memqos", "reserve-memory", f"--{format_flag(setting, value)}")
+        files = ("--kubelet-config", "FILE") if is_talos else ()
+        command = Command((*argv, *files), needs_root=not is_talos)
+        steps.append(Step(f"Run this {where}, and follow its steps:", command))
         effects.append(_STATIC_CAUTION)
     elif value is not None:
         place = ""  # The edit names it.

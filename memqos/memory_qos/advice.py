@@ -38,6 +38,12 @@ _TALOS_FILES = (
     "Talos has no shell, and talosctl cannot write files. You will need a privileged container "
     f"that mounts the node's {MOUNT}."
 )
+_UNIFIED_HIERARCHY = Edit(KERNEL_COMMAND_LINE, {"systemd.unified_cgroup_hierarchy": 1})
+# Source: the release notes of Talos 1.10.
+_TALOS_CGROUP_V2 = Step(
+    "Upgrade to Talos 1.10 or later, which boots only with cgroup v2. If Talos runs in a "
+    "container, switch the container's host to cgroup v2 instead."
+)
 _UNIT = re.compile(r"/(?:[^/]+\.slice/)*(\w[\w:@.\\-]*\.(?:slice|scope|service))")
 _CONTAINER_SCOPE = re.compile(r"[a-z-]+-[0-9a-f]{12,64}\.scope")
 _UNIT_PROPERTIES = {
@@ -55,8 +61,7 @@ def configure(explanation: str, /, *side_effects: str, **fields: object) -> Advi
 
 def enable_cgroup_v2(node: str | None) -> Advice:
     """Build the fix for a node that uses cgroup v1."""
-    edit = Edit(KERNEL_COMMAND_LINE, {"systemd.unified_cgroup_hierarchy": 1})
-    reboot = Step("Reboot with this kernel parameter:", edit=edit)
+    reboot = Step("Reboot with this kernel parameter:", edit=_UNIFIED_HIERARCHY)
     advice = while_drained("Switch the node to cgroup v2.", node, reboot)
     effect = (
         "Memory QoS will then apply to pods and to the cgroups of enforced reservations "
@@ -128,14 +133,15 @@ def with_reset(advice: Advice, cgroup: str, file: str) -> Advice:
 
 
 def for_talos(report: Report) -> Report:
-    """Replace the commands that need a shell on the node, because Talos has none."""
+    """Apply `talos_advice` to each finding."""
     findings = expand_findings(report.findings)
     return evolve(
-        report, findings=(evolve(item, advice=_talos_advice(item.advice)) for item in findings)
+        report, findings=(evolve(item, advice=talos_advice(item.advice)) for item in findings)
     )
 
 
-def _talos_advice(advice: Advice) -> Advice:
+def talos_advice(advice: Advice) -> Advice:
+    """Replace the steps that need a shell or systemd on the node."""
     steps = tuple(map(_talos_step, advice.steps))
     needs_root = any(command.needs_root for command in advice.commands)
     effects = (*advice.side_effects, _TALOS_FILES) if needs_root else advice.side_effects
@@ -143,6 +149,8 @@ def _talos_advice(advice: Advice) -> Advice:
 
 
 def _talos_step(step: Step) -> Step:
+    if step.edit == _UNIFIED_HIERARCHY:
+        return _TALOS_CGROUP_V2
     command = step.command
     if command is None:
         return step

@@ -62,9 +62,10 @@ def talosctl(node: str, *arguments: str) -> tuple[str, ...]:
 
 
 def for_node(advice: Advice, event: OOMEvent) -> Advice:
-    """Replace the commands that the event's node cannot run."""
+    """Replace the steps that the event's node cannot run."""
 
     def adapt(step: Step) -> Step:
+        step = evolve(step, description=_TALOS_DESCRIPTIONS.get(step, step.description))
         arguments = _TALOS_COMMANDS.get(step.command.argv[0]) if step.command else None
         if arguments is None:
             return step
@@ -95,14 +96,15 @@ SOCKETS = fix(
         needs_root=True,
     ),
 )
+_MOVE_CHECKPOINT = Step(
+    "If the Memory Manager policy is Static, stop kubelet and rename the "
+    "memory_manager_state file in kubelet's root directory."
+)
 HUGEPAGES = fix(
     "Shrink the hugepage pool to what the pods request.",
     Step("Drain the node."),
     Step("Lower vm.nr_hugepages, or hugepages= on the kernel command line."),
-    Step(
-        "If the Memory Manager policy is Static, stop kubelet and rename the "
-        "memory_manager_state file in kubelet's root directory."
-    ),
+    _MOVE_CHECKPOINT,
     Step("Reboot the node or restart kubelet to update the node's reported capacity."),
     Step("Uncordon the node."),
     side_effects=[
@@ -133,6 +135,18 @@ COLLECT_STATISTICS = fix(
 COLLECT_LOG = run(
     "Print the node's kernel log:", "journalctl", "-k", "--no-pager", needs_root=True
 )
+CONFIRM_WITH_LOG = evolve(
+    COLLECT_LOG,
+    description="To confirm the cause, pass the node's kernel log to memqos. Print it with "
+    "talosctl dmesg on Talos, or with this command on other nodes:",
+)
+_TALOS_DESCRIPTIONS = {
+    # talosctl cannot stop kubelet.
+    _MOVE_CHECKPOINT: "If the Memory Manager policy is Static, remove any Guaranteed DaemonSet or "
+    "static pods. Then rename the node's /var/lib/kubelet/memory_manager_state from a privileged "
+    "pod while kubelet still runs.",
+    CONFIRM_WITH_LOG: "To confirm the cause, pass the node's kernel log to memqos:",
+}
 
 
 def _setup(incident: Incident) -> KubeletSetup:

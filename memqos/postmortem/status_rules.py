@@ -18,11 +18,6 @@ from memqos.rules import postmortem as rules
 
 # A runtime needs several MiB to start a container, so a limit above this leaves it ample room.
 _AMPLE_RUNTIME_BYTES = 32 << 20
-_KERNEL_LOG = evolve(
-    remedies.COLLECT_LOG,
-    description="To confirm the cause, pass the node's kernel log to memqos. Print it with "
-    "talosctl dmesg on Talos, or with this command on other nodes:",
-)
 
 
 def diagnose_termination(incident: Incident) -> Finding | None:
@@ -51,7 +46,8 @@ def diagnose_termination(incident: Incident) -> Finding | None:
         evidence += f" The current limit is {size}."
     finding = diagnosis(rule, evidence, advice, certain=False)
     return evolve(
-        finding, advice=evolve(finding.advice, steps=(*finding.advice.steps, _KERNEL_LOG))
+        finding,
+        advice=evolve(finding.advice, steps=(*finding.advice.steps, remedies.CONFIRM_WITH_LOG)),
     )
 
 

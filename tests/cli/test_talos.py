@@ -138,7 +138,11 @@ def test_diff_appends_a_patch_to_the_machine_configuration(tmp_path: Path) -> No
 
 
 @pytest.mark.parametrize(
-    "current", [f"--root={NODE}", f"--kubelet-config={NODE}/var/lib/kubelet/config.yaml"]
+    "current",
+    [
+        f"--root={NODE.parent}/before.tar.gz",
+        f"--kubelet-config={NODE}/var/lib/kubelet/config.yaml",
+    ],
 )
 def test_diff_refuses_a_patch_of_generated_files(current: str) -> None:
     patch = b"machine: {kubelet: {extraConfig: {maxPods: 200}}}"
@@ -147,3 +151,22 @@ def test_diff_refuses_a_patch_of_generated_files(current: str) -> None:
 
     assert result.code == 3
     assert "without its machine configuration" in result.err
+
+
+@pytest.mark.parametrize("minor", [34, 35])
+def test_cgroup_v1_is_fixed_without_systemd(tmp_path: Path, minor: int) -> None:
+    file = machine(tmp_path, "v1.9.0", minor, extraConfig={"featureGates": {"MemoryQoS": True}})
+
+    result = report("plan-cgroups", "--kubelet-config", file, "--cgroup-version=1")
+
+    assert verbs(result["findings"][0]["advice"]) == "Drain Upgrade Uncordon"
+    assert "systemd" not in str(result["findings"])
+
+
+def test_unknown_reservation_of_a_patch_is_explained_below_the_headline() -> None:
+    patch = yaml.safe_dump({"machine": {"kubelet": {"extraConfig": STATIC}}})
+
+    result = memqos("plan-cgroups", "--kubelet-config", "-", stdin=patch.encode())
+
+    assert result.code == 3
+    assert "reservedMemory" in result.out.splitlines()[1]

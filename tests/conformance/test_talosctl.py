@@ -1,5 +1,6 @@
 """Compare memqos with the real talosctl, which merges and validates files without a node."""
 
+import re
 import subprocess
 from pathlib import Path
 from typing import Any
@@ -8,7 +9,11 @@ import pytest
 import yaml
 
 from memqos.adapters.node.kubelet_config import read_kubelet_config
+from memqos.advice import fix
+from memqos.kubelet.distribution_table import TALOS
+from memqos.kubelet.reservation_advice import KubeletSetup, change_reservation
 from memqos.kubelet.validation.talos import PROTECTED_FIELDS
+from tests.support.cases import CASES
 from tests.support.program import memqos
 from tests.support.snippets import snippet
 from tests.support.tools import conda_program
@@ -73,6 +78,19 @@ def result_of(*files: Path, command: str = "validate-checkpoint") -> tuple[str, 
     """Return the status and the codes of a command."""
     result = report(command, *files)
     return result["status"], [finding["code"] for finding in result["findings"]]
+
+
+def apply_edits(advice: Any, default: Path) -> None:
+    """Make the advised edits of extraConfig, in `default` unless they name a file."""
+    edits = [step for step in advice["steps"] if step["fields"]]
+    assert edits
+    for edit in edits:
+        file = Path(edit["place"].partition(".extraConfig of ")[2] or default)
+        documents = list(yaml.safe_load_all(file.read_text()))
+        section = documents[0]["machine"]["kubelet"]
+        fields = section.get("extraConfig", {}) | edit["fields"]
+        section["extraConfig"] = {key: value for key, value in fields.items() if value is not None}
+        file.write_text(yaml.safe_dump_all(documents))
 
 
 def kubelet(**section: object) -> str:
@@ -196,22 +214,76 @@ def test_advised_edits_are_valid_and_pass(worker: Path, command: str, patches: l
     files = with_patches(worker, STATIC, *patches)
     result = report(command, *files)
     advice = result["advice"] if command.startswith("reserve") else result["findings"][0]["advice"]
-    edits = [step for step in advice["steps"] if step["fields"]]
 
     if command == "plan-cgroups":  # It advises an edit of the whole machine configuration.
         files = [merge(*files)]
-    for edit in edits:
-        file = Path(edit["place"].partition(".extraConfig of ")[2] or files[0])
-        documents = list(yaml.safe_load_all(file.read_text()))
-        section = documents[0]["machine"]["kubelet"]
-        fields = section.get("extraConfig", {}) | edit["fields"]
-        section["extraConfig"] = {key: value for key, value in fields.items() if value is not None}
-        file.write_text(yaml.safe_dump_all(documents))
+    apply_edits(advice, files[0])
     merged = merge(*files)
 
-    assert edits
     assert is_valid(merged)
     assert result_of(merged) == ("OK", [])
+    assert report("plan-cgroups", merged)["status"] == "OK"
+
+
+@pytest.mark.parametrize("command", ["doctor", "audit-cgroups"])
+@pytest.mark.parametrize("policy", ["None", "Static"])
+def test_advised_eviction_threshold_is_valid_and_passes(
+    worker: Path, command: str, policy: str
+) -> None:
+    node = CASES / "doctor/small-gap-is-not-kernel-memory/node.tar.gz"
+    patch = settings(
+        memoryManagerPolicy=policy,
+        reservedMemory=[*reserved("650Mi"), *reserved("650Mi", 1)],
+        systemReserved={"memory": "1300Mi"},
+        evictionHard={"nodefs.available": "5%"},
+    )
+    file = merge(*with_patches(worker, patch))
+
+    def fixes() -> dict[str, Any]:
+        result = memqos(command, node, "--kubelet-config", file, "-o", "json").json
+        return {item["code"]: item["advice"] for item in result["findings"]}
+
+    advice = fixes()["no-eviction-threshold"]
+    if policy == "Static":
+        _, *arguments = (file if word == "FILE" else word for word in advice["steps"][0]["argv"])
+        advice = memqos(*arguments, "-o", "json").json["advice"]
+    apply_edits(advice, file)
+
+    assert is_valid(file)
+    assert result_of(file)[0] == "OK"
+    assert "no-eviction-threshold" not in fixes()
+
+
+def test_defaults_in_the_caution_about_system_reserved_can_be_copied(worker: Path) -> None:
+    advice = change_reservation(fix("Raise it."), "systemReserved", KubeletSetup(TALOS))
+    entries = re.findall(r"\S+: [^\s,]+", " ".join(advice.side_effects))
+    value = yaml.safe_load("\n".join([*entries, "memory: 1Gi"]))
+
+    merged = merge(*with_patches(worker, settings(systemReserved=value)))
+
+    assert value.keys() == {"cpu", "ephemeral-storage", "pid", "memory"}
+    assert is_valid(merged)
+    assert report("plan-cgroups", merged)["status"] == "OK"
+
+
+# The changes that findings and guides describe in words.
+DESCRIBED = {
+    "group-kill": [settings(singleProcessOOMKill=True)],
+    "throttled": [settings(featureGates={"MemoryQoS": True}, memoryThrottlingFactor=0.95)],
+    "gate-invalid": [
+        settings(featureGates={"MemoryQOS": False}),
+        settings(featureGates={"MemoryQOS": DELETE, "MemoryQoS": False}),
+    ],
+    "hugepages": ["machine: {sysctls: {vm.nr_hugepages: 16}}"],
+    "dirty-pages": ["machine: {sysctls: {vm.dirty_bytes: 67108864}}"],
+}
+
+
+@pytest.mark.parametrize("code", DESCRIBED)
+def test_described_change_is_valid_and_passes(worker: Path, code: str) -> None:
+    merged = merge(*with_patches(worker, *DESCRIBED[code]))
+
+    assert is_valid(merged)
     assert report("plan-cgroups", merged)["status"] == "OK"
 
 
@@ -222,6 +294,8 @@ def test_policy_of_the_guide_is_valid_and_can_be_rolled_back(worker: Path) -> No
     for file in (tuned, restored):
         assert is_valid(file)
         assert memqos("check-oom-config", file).code == 0
+    # It follows the advice for no-cool-down, root-pressure and talos-kill-storm.
+    assert not memqos("check-oom-config", tuned, "-o", "json").json["findings"]
     assert "OOMConfig" in tuned.read_text()
     assert "OOMConfig" not in restored.read_text()
 

@@ -28,7 +28,7 @@ from memqos.manifests import NodeFacts
 from memqos.manifests.clients import NodeInput
 from memqos.manifests.pod import Pod
 from memqos.manifests.workload import accepting_annotation
-from memqos.memory_qos.advice import for_talos
+from memqos.memory_qos.advice import for_talos, talos_advice
 from memqos.memory_qos.config import (
     MemoryQOSConfig,
     known_minor_version,
@@ -157,9 +157,8 @@ def plan_cgroups(
     if driver:  # no other file can change it
         kubelet = with_source(kubelet, stated=source_of(kubelet).stated | {"cgroupDriver"})
     settings = _resolve_settings(kubelet, minor_version)
-    default_driver = (
-        Driver.CGROUPFS if source_of(kubelet).is_talos or node.is_talos else Driver.SYSTEMD
-    )
+    is_talos = source_of(kubelet).is_talos or node.is_talos
+    default_driver = Driver.CGROUPFS if is_talos else Driver.SYSTEMD
     driver = Driver(driver or kubelet.cgroup_driver or default_driver)
     plan = _checked_plan(settings, node, active, driver, colocated=colocated)
     has_manifests = bool(active) or allow_empty or input_report != Report()
@@ -176,6 +175,8 @@ def plan_cgroups(
         )
         for item in (*plan.report.findings, *misspellings(kubelet, minor_version))
     )
+    if is_talos:
+        findings = tuple(evolve(item, advice=talos_advice(item.advice)) for item in findings)
     if flag_fields := fields_to_set_as_flags(kubelet):
         findings = tuple(
             evolve(item, advice=redirect_to_flags(item.advice, flag_fields)) for item in findings

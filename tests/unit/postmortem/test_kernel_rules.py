@@ -606,12 +606,16 @@ def test_numa_kill_names_no_owner_if_the_cpuset_identifies_none(cpuset: str) -> 
     assert (kill.diagnoses[0].code, kill.event.cpuset) == ("numa-exhausted", None)
 
 
-def test_smaller_hugepage_pool_comes_with_the_step_for_the_checkpoint() -> None:
-    findings = explain_oom((REAL_LOGS / "hugepages.log").read_text()).report.findings
+@pytest.mark.parametrize("is_talos", [False, True])
+def test_smaller_hugepage_pool_comes_with_the_step_for_the_checkpoint(*, is_talos: bool) -> None:
+    log = (REAL_LOGS / "hugepages.log").read_text()
+
+    findings = explain_oom(log, is_talos=is_talos).report.findings
 
     advice = next(item.advice for item in findings if item.code == "hugepages")
     steps = " ".join(step.description for step in advice.steps)
     assert steps.index("Drain") < steps.index("memory_manager_state") < steps.index("Reboot")
+    assert ("stop kubelet" in steps) is not is_talos
 
 
 @pytest.mark.parametrize(
