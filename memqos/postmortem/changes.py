@@ -138,7 +138,8 @@ class CurrentNode:
             changes = [self._change_since(kill, last_limits) for kill in group.events]
             parts: dict[tuple[Change | None, str], list[KillExplanation]] = {}
             for kill, change in zip(group.events, _with_recurrence(group, changes, series)):
-                name = workload_name(kill.pod_name or "") if change is _POD_GONE else ""
+                is_named_by_logs = change is _POD_GONE or (kill.is_shared and kill.is_unlisted)
+                name = workload_name(kill.pod_name or "") if is_named_by_logs else ""
                 named = evolve(kill, workload=name) if name else kill
                 parts.setdefault((change, name), []).append(named)
             for (change, _), kills in parts.items():

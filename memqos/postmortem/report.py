@@ -343,7 +343,7 @@ def group_events(events: Iterable[KillExplanation], source: str) -> KillGroup:
 def _group_findings(group: KillGroup, source: str) -> Iterator[Finding]:
     """Report the causes of a group once, from its most complete event."""
     example = group.example
-    pod = example.pod_name if example.is_unlisted else example.pod
+    pod = example.pod_name
     summary, predicate = summarize(group)
     for finding in example.diagnoses:
         label = uncertainty_label(finding, example.event)

@@ -330,3 +330,26 @@ def test_listed_pod_that_claims_to_be_a_mirror_is_not_gone() -> None:
     PODS.write_text(json.dumps(pods))
 
     assert findings(*DOCTOR)["process-memory"]["severity"] == "error"
+
+
+def test_deleted_pod_is_named_without_a_pod_list() -> None:
+    copy_case("replaced-pod-is-not-a-new-failure")
+
+    kill = findings("doctor", "node", "--kernel-log", LOG)["process-memory"]
+
+    assert (kill["severity"], kill["pod"]) == ("error", "Pod/default/api-66c754689-zbqch")
+
+
+def test_deleted_victims_of_a_full_kubepods_are_each_named_and_still_fail() -> None:
+    copy_case("pods-limit-kill-moves-to-next-pod")
+    pods = json.loads(PODS.read_text())
+    victims = [pod for pod in pods["items"] if pod["metadata"]["name"] in ("etl-a", "etl-b")]
+    for pod in victims:
+        pods["items"].remove(pod)
+        shutil.rmtree(f"node/sys/fs/cgroup/kubepods/burstable/pod{pod['metadata']['uid']}")
+    PODS.write_text(json.dumps(pods))
+
+    found = memqos(*DOCTOR, "-o", "json").json["findings"]
+
+    errors = [item["pod"] for item in found if item["severity"] == "error"]
+    assert errors == ["Pod/default/etl-a", "Pod/default/etl-b"]
