@@ -524,7 +524,8 @@ def _check_kernel(memory: NodeMemory, node: AuditedNode, names: CgroupNames) -> 
         message += f" The kernel's watermarks hold back at least {format_bytes(watermarks)}."
         remedies.append("Check vm.min_free_kbytes and vm.watermark_scale_factor.")
     advice = fix(" ".join(remedies) or "Look for kernel memory, such as slab, in /proc/meminfo.")
-    if available - real < _spare(memory):  # The two figures differ a little on every node.
+    # The two figures differ a little on every node.
+    if not remedies and available - real < _spare(memory):
         advice = _free_memory(memory, node, _pod_usages(node, names))
     yield Finding(
         rule=rules.EVICTION_HEADROOM,

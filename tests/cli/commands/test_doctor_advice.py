@@ -1,6 +1,7 @@
 """Vary the regression cases of doctor's advice, to test the rule behind each of them."""
 
 import json
+import re
 import shlex
 import shutil
 from pathlib import Path
@@ -353,3 +354,14 @@ def test_deleted_victims_of_a_full_kubepods_are_each_named_and_still_fail() -> N
 
     errors = [item["pod"] for item in found if item["severity"] == "error"]
     assert errors == ["Pod/default/etl-a", "Pod/default/etl-b"]
+
+
+def test_hugepages_that_explain_a_small_gap_keep_their_fix() -> None:
+    copy_case("small-gap-is-not-kernel-memory")
+    meminfo = Path("node/proc/meminfo")
+    meminfo.write_text(re.sub(r"Hugetlb:.*", "Hugetlb: 102400 kB", meminfo.read_text()))
+
+    finding = findings("doctor", "node")["eviction-headroom"]
+
+    assert "100Mi of hugepages" in finding["message"]
+    assert "hugepage" in finding["advice"]["explanation"].lower()
