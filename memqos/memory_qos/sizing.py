@@ -18,6 +18,7 @@ from memqos.qos import QOSClass
 from memqos.quantity import MAX_INT64, NANO, bytes_quantity, format_bytes
 
 
+FEWER_PODS_FIT = "After this change, fewer pods will fit on the node."
 _MIB = 1 << 20
 
 
@@ -108,10 +109,11 @@ def double_limit(limit: ReachedLimit) -> Advice:
     has an edit if the names of the pod and the container are known.
     """
     if limit.spec and limit.spec.role is ContainerRole.EPHEMERAL and not limit.edits_pod_level:
-        return fix(
+        return edit_memory(
+            limit.target,
             f"Reduce the usage of ephemeral container {limit.container}, or raise the limit of "
             "another container. An ephemeral container cannot have its own limit, and shares "
-            "the memory of its pod."
+            "the memory of its pod.",
         )
     size = _doubled_bytes(limit)
     if size is None:
@@ -147,7 +149,7 @@ def double_limit(limit: ReachedLimit) -> Advice:
 
 def raise_request(limit: ReachedLimit, explanation: str, usage_bytes: int | None) -> Advice:
     """Advise a higher request. It has a size if the container's usage was above its request."""
-    effects = ["After this change, fewer pods will fit on the node."]
+    effects = [FEWER_PODS_FIT]
     if limit.qos is QOSClass.BEST_EFFORT:
         effects.append("The pod will no longer be BestEffort.")
     elif limit.qos is None:

@@ -13,6 +13,7 @@ from memqos.kubelet.reservation_advice import KubeletSetup, change_reservation
 from memqos.manifests.pod import pod_request, qos_class, to_bytes
 from memqos.memory_qos.plan.pod_edits import edit_memory, scale_requests
 from memqos.memory_qos.sizing import (
+    FEWER_PODS_FIT,
     ReachedLimit,
     double_limit,
     limit_daemon,
@@ -235,21 +236,22 @@ def lower_request(incident: Incident) -> Advice:
 def reduce_overcommitment(incident: Incident) -> Advice:
     """Return advice for memory that many processes used up together."""
     if incident.cause is not KillCause.PODS_LIMIT:
-        return _reserve(
-            incident,
-            "systemReserved",
-            "Set the memory requests of the node's pods to their real usage, and reserve memory "
-            "for the host with systemReserved. If the processes are not in pods, run fewer or "
-            "smaller ones, or add memory to the node.",
+        advice = edit_memory(
+            None,
+            "Set resources.requests.memory of the node's pods to their real usage, and reserve "
+            "memory for the host with systemReserved. If the processes are not in pods, run fewer "
+            "or smaller ones, or add memory to the node.",
+            for_any_pod=True,
         )
+        return change_reservation(advice, "systemReserved", _setup(incident))
     # A larger reservation would lower the limit that was reached.
-    usage = usage_above_request(incident)
-    return raise_request(
-        reached_limit(incident) if usage else ReachedLimit(size_bytes=None),
+    explanation = (
         "Raise resources.requests.memory of the pods that use more than they request, so that "
-        "the scheduler places some pods on other nodes.",
-        usage,
+        "the scheduler places some pods on other nodes."
     )
+    if usage := usage_above_request(incident):
+        return raise_request(reached_limit(incident), explanation, usage)
+    return edit_memory(None, explanation, for_any_pod=True, side_effects=[FEWER_PODS_FIT])
 
 
 def usage_above_request(incident: Incident) -> int | None:
@@ -270,9 +272,12 @@ def limit_other_process(incident: Incident, name: str, oom_score_adj: int | None
         return _reserve_for(incident, name)
     start = f"Reduce or limit the memory of process {name}. To set a limit, use"
     in_pod = "resources.limits.memory for a pod"
-    if incident.event.is_talos or incident.cause in (KillCause.POD_LIMIT, KillCause.PODS_LIMIT):
-        return fix(f"{start} {in_pod}.")
-    return limit_daemon(fix(f"{start} MemoryMax= for a systemd unit, or {in_pod}."))
+    if incident.cause is KillCause.POD_LIMIT:  # The process is in the victim's pod.
+        return edit_memory(reached_limit(incident).target, f"{start} {in_pod}.")
+    if incident.event.is_talos or incident.cause is KillCause.PODS_LIMIT:
+        return edit_memory(None, f"{start} {in_pod}.", for_any_pod=True)
+    explanation = f"{start} MemoryMax= for a systemd unit, or {in_pod}."
+    return limit_daemon(edit_memory(None, explanation, for_any_pod=True))
 
 
 def shrink_shared_memory(incident: Incident, name: str) -> Advice:

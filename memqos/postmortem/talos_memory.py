@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from attrs import evolve
 
 from memqos.advice import Advice, Step, fix
@@ -73,7 +75,7 @@ def locate_memory(incident: Incident) -> tuple[str, Advice] | None:
             "trigger can fire even if the node has free RAM."
         )
         upgrade = "Upgrade to Talos 1.12.10."
-        return evidence, fix(
+        return evidence, _resize_pods(
             f"{upgrade} {_RAISE_LIMIT} If the node's memory is full, reduce its load.",
             stalls,
             peaks,
@@ -98,12 +100,19 @@ def locate_memory(incident: Incident) -> tuple[str, Advice] | None:
     if size := describe_small_victim(incident):
         evidence += f" {size}"
     if _only_pods_stalled(action):
-        return (f"{evidence} Talos' own services hardly waited for memory."), fix(
+        return (f"{evidence} Talos' own services hardly waited for memory."), _resize_pods(
             f"{_RAISE_LIMIT} {_caveat(action)} Otherwise, {remedy}.", stalls, peaks
         )
-    return evidence, fix(
-        f"{_caveat(action)} Otherwise, {remedy}. You can also add RAM to the node.", peaks
-    )
+    explanation = f"{_caveat(action)} Otherwise, {remedy}. You can also add RAM to the node."
+    if action.largest_class in (OOMClass.PODRUNTIME, OOMClass.SYSTEM):
+        return evidence, fix(explanation, peaks)
+    return evidence, _resize_pods(explanation, peaks)
+
+
+def _resize_pods(explanation: str, *steps: Step, side_effects: Sequence[str] = ()) -> Advice:
+    """Advise new requests or limits for the pods that the steps will identify."""
+    advice = edit_memory(None, explanation, for_any_pod=True, side_effects=side_effects)
+    return evolve(advice, steps=steps)
 
 
 def describe_small_victim(incident: Incident) -> str:
@@ -157,7 +166,7 @@ def _node_pressure(action: TalosAction, find_stalls: Step) -> tuple[str, Advice]
         f"fires when this node-wide pressure is above {_NODE_CLAUSE_PERCENT:g}%. One pod at its "
         "own limit can cause that, so the killed pod might not be at fault."
     )
-    return evidence, fix(
+    return evidence, _resize_pods(
         f"{_RAISE_LIMIT} To keep Talos from killing other pods in this situation, upgrade to "
         "Talos 1.14, or set a triggerExpression without the clause 'memory_full_avg10 > "
         f"{_NODE_CLAUSE_PERCENT}' in the OOMConfig. If you set the trigger, also set "

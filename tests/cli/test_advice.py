@@ -51,6 +51,7 @@ RESERVE = re.compile(
     r"\b(raise|lower|reserve|add)\b(?:[^.]|\.\w)*(systemReserved|kubeReserved|evictionHard)",
     re.IGNORECASE,
 )
+RESIZE = re.compile(r"resources\.(requests|limits)\.memory|requests and limits")
 #: The commands that give advice for a node that is running.
 INCIDENT_COMMANDS = ("doctor", "audit-cgroups", "explain-oom", "measure-events")
 
@@ -80,7 +81,7 @@ def node_commands(directory: Path) -> Iterator[tuple[tuple[str, ...], bytes]]:
             yield (command, node.name, *(pods if command == "audit-cgroups" else ())), b""
         yield ("audit-cgroups", node.name, "--rollback"), b""
     if (directory / "before.tar.gz").exists():
-        yield ("measure-events", "before.tar.gz", "after.tar.gz"), b""
+        yield ("measure-events", "before.tar.gz", "after.tar.gz", *pods), b""
 
 
 def audits_in(directory: Path) -> Iterator[tuple[tuple[str, ...], bytes]]:
@@ -159,6 +160,10 @@ def check_changes(arguments: tuple[str, ...], findings: list[Any]) -> set[str]:
         elif path.name.endswith("pods.json"):
             with suppress(MemqosError, OSError, UnicodeError):
                 controlled |= {pod.path for pod in pods_to_audit(path.read_text()) if pod.owner}
+    for item in findings:
+        advice = json.dumps(item["advice"])
+        if item.get("pod") in controlled and RESIZE.search(advice):
+            assert "pod template" in advice, advice
     return {
         kind
         for item in findings

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from attrs import frozen
 
@@ -46,6 +46,7 @@ class _Cgroup:
         parent: Its parent, if that was measured.
         role: Its role in kubelet's hierarchy, such as ``kubepods``; empty if it has none.
         in_pod: Whether it belongs to a pod.
+        manifest: That pod, if it is in the pod list.
     """
 
     path: str
@@ -55,6 +56,7 @@ class _Cgroup:
     parent: _Cgroup | None
     role: str
     in_pod: bool
+    manifest: Pod | None
 
     def count(self, event: str) -> int:
         """Return how often an event occurred in this cgroup itself."""
@@ -108,7 +110,10 @@ class _Cgroup:
 
 
 def event_findings(
-    deltas: Mapping[str, EventDelta], *, subtrees: Collection[str] = ("/",)
+    deltas: Mapping[str, EventDelta],
+    *,
+    subtrees: Collection[str] = ("/",),
+    pods: Iterable[Pod] = (),
 ) -> Iterator[Finding]:
     """Report throttling, limit hits, OOM kills and stalls at the cgroup responsible for each.
 
@@ -125,14 +130,18 @@ def event_findings(
         deltas: The change in each cgroup, by path.
         subtrees: Report only these cgroups and their descendants. A finding can still name an
             ancestor outside these subtrees as its cause.
+        pods: The node's pods, so that the advice can say where to change a limit.
 
     Yields:
         The findings, each with its cgroup path and advice.
     """
-    yield from merge_findings(_check_tree(deltas, subtrees))
+    yield from merge_findings(_check_tree(deltas, subtrees, pods))
 
 
-def _check_tree(deltas: Mapping[str, EventDelta], subtrees: Collection[str]) -> Iterator[Finding]:
+def _check_tree(
+    deltas: Mapping[str, EventDelta], subtrees: Collection[str], pods: Iterable[Pod]
+) -> Iterator[Finding]:
+    manifests = {pod.uid: pod for pod in pods if pod.uid}
     children: dict[str, list[str]] = defaultdict(list)
     for path in deltas:
         children[_measured_parent(path, deltas)].append(path)
@@ -155,6 +164,7 @@ def _check_tree(deltas: Mapping[str, EventDelta], subtrees: Collection[str]) -> 
             parent=cgroups.get(_measured_parent(path, deltas)),
             role=identities[path].role,
             in_pod=identities[path].uid is not None,
+            manifest=manifests.get(identities[path].uid or ""),
         )
         removed = [child for child in children[path] if deltas[child].state in _REMOVED]
         if any(is_below(item, subtrees) for item in (path, *removed)):
@@ -389,7 +399,7 @@ def _check_pressure(cgroup: _Cgroup) -> Iterator[Finding]:
 
 
 def _stop_throttling(cgroup: _Cgroup) -> Advice:
-    return stop_throttling(cgroup.path, in_kubepods=cgroup.in_pod)
+    return stop_throttling(cgroup.path, in_kubepods=cgroup.in_pod, manifest=cgroup.manifest)
 
 
 def stop_throttling(
@@ -440,9 +450,18 @@ def _raise_limit(cgroup: _Cgroup) -> Advice:
     """Name the setting that decides a cgroup's memory.max."""
     if cgroup.role in (KUBEPODS, BURSTABLE, BESTEFFORT):
         # kubelet derives these limits from the node's reservations.
-        return fix("Move pods to other nodes, or raise their requests to match their usage.")
-    if cgroup.in_pod:
-        return fix("Reduce memory usage, or raise resources.limits.memory in the pod's manifest.")
+        return edit_memory(
+            None,
+            "Move pods to other nodes, or raise their requests (resources.requests.memory) to "
+            "match their usage.",
+            for_any_pod=True,
+        )
+    if cgroup.in_pod or find_pod(cgroup.path):
+        return edit_memory(
+            cgroup.manifest,
+            "Reduce memory usage, or raise resources.limits.memory.",
+            for_any_pod=cgroup.manifest is None,
+        )
     if not is_systemd_cgroup(cgroup.path):
         return fix("Reduce memory usage, or raise the limit where it is configured.")
     return limit_daemon(

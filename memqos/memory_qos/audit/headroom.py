@@ -27,6 +27,7 @@ from memqos.manifests.pod import pod_request, to_bytes
 from memqos.memory_qos.audit.expected import PROTECTION, AuditedNode
 from memqos.memory_qos.hierarchy import CgroupNames, identities_of
 from memqos.memory_qos.model import KUBEPODS
+from memqos.memory_qos.plan.pod_edits import edit_memory
 from memqos.qos import QOSClass
 from memqos.quantity import bytes_quantity, format_bytes
 from memqos.rules import memory_qos as rules
@@ -41,9 +42,11 @@ _MIB = 1 << 20
 _MIN_THRESHOLD_MIB, _MAX_THRESHOLD_MIB = 100, 500
 # A part of the memory explains a difference from this share on.
 _EXPLAINS_PERCENT = 10
-_MOVE_PODS = fix(
-    "Move pods to other nodes, or give the largest pods requests and limits that match their "
-    "usage."
+_MOVE_PODS = edit_memory(
+    None,
+    "Move pods to other nodes, or set resources.requests.memory and resources.limits.memory of "
+    "the largest pods to match their usage.",
+    for_any_pod=True,
 )
 FREE_SHMEM = "A restart does not free files in tmpfs, so delete them or move them to disk."
 _DROP_CACHE = Command(("sysctl", "vm.drop_caches=1"), needs_root=True)
@@ -491,15 +494,16 @@ def _free_cache(cache: int, pods: Sequence[_PodUsage]) -> Advice:
             if held[name] >= significant
         ]
     )
-    return fix(
-        f"Give {listed} a memory limit below the current usage, but above what is needed without "
-        "the cache. The kernel will then reclaim the cache at that limit.",
-        Step(
-            "A recreated pod leaves its old cache behind, so drop the cache once afterward:",
-            _DROP_CACHE,
-        ),
+    advice = edit_memory(
+        None,
+        f"Give {listed} a memory limit (resources.limits.memory) below the current usage, but "
+        "above what is needed without the cache. The kernel will then reclaim the cache at that "
+        "limit.",
+        for_any_pod=True,
         side_effects=[_CACHE_IS_REREAD],
     )
+    drop = "A recreated pod leaves its old cache behind, so drop the cache once afterward:"
+    return evolve(advice, steps=(Step(drop, _DROP_CACHE),))
 
 
 def _check_kernel(memory: NodeMemory, node: AuditedNode, names: CgroupNames) -> Iterator[Finding]:

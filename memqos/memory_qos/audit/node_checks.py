@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from memqos._util import counted
-from memqos.advice import Command, Step, fix, no_action, workaround
+from memqos.advice import Command, Step, no_action, workaround
 from memqos.cgroup import CgroupTree
 from memqos.cgroup.paths import MOUNT
 from memqos.cgroup.values import MAX
@@ -16,6 +16,7 @@ from memqos.memory_qos.audit.expected import PROTECTION, AuditedCgroup, AuditedN
 from memqos.memory_qos.audit.headroom import kubelet_setup
 from memqos.memory_qos.hierarchy import stray_containers
 from memqos.memory_qos.plan.node_checks import kernel_livelock
+from memqos.memory_qos.plan.pod_edits import edit_memory
 from memqos.quantity import format_bytes
 from memqos.rules import memory_qos as rules
 
@@ -118,9 +119,11 @@ def _check_total(node: AuditedNode) -> Iterator[Finding]:
             message=f"memory.min of the top-level cgroups totals {format_bytes(total)}, but the "
             f"node has only {format_bytes(capacity)}.",
             advice=change_reservation(
-                fix(
+                edit_memory(
+                    None,
                     "Lower kubeReserved, systemReserved or the pods' resources.requests.memory. "
-                    "Also check what sets memory.min of the other top-level cgroups."
+                    "Also check what sets memory.min of the other top-level cgroups.",
+                    for_any_pod=True,
                 ),
                 "systemReserved",
                 kubelet_setup(node),

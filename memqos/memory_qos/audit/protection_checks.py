@@ -15,10 +15,16 @@ from memqos.memory_qos.audit.headroom import kubelet_setup
 from memqos.memory_qos.audit.value_checks import LEFTOVERS, allow_for_startup, check_leftovers
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS
 from memqos.memory_qos.plan.pod_checks import lower_min, node_wide_fix, use_soft_policy
+from memqos.memory_qos.plan.pod_edits import edit_memory
 from memqos.memory_qos.plan.side_effects import guaranteed_losses, with_side_effects
 from memqos.qos import ADVISED_RATIO
 from memqos.quantity import format_bytes
 from memqos.rules import memory_qos as rules
+
+
+_LOWER_REQUESTS = edit_memory(
+    None, "Move pods to other nodes, or lower their resources.requests.memory.", for_any_pod=True
+)
 
 
 def protection_findings(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
@@ -219,8 +225,11 @@ def _lower_min(cgroup: AuditedCgroup, node: AuditedNode) -> Advice:
         pod = node.pods[cgroup.pod]
         return with_side_effects(lower_min(node.plan, pod), node.plan, pod)
     if cgroup.kind in ("pod", "container"):
-        advice = fix(
-            f"Set the pod's memory request below its limit, to {ADVISED_RATIO:.0%} of the limit.",
+        advice = edit_memory(
+            None,
+            "Set the pod's memory request below its limit, with resources.requests.memory at "
+            f"{ADVISED_RATIO:.0%} of the limit.",
+            for_any_pod=True,
             side_effects=_burstable_effects(node),
         )
         if not node.has_config:
@@ -228,7 +237,7 @@ def _lower_min(cgroup: AuditedCgroup, node: AuditedNode) -> Advice:
         alternative = node_wide_fix(node.plan.config)
         return use_soft_policy(node.plan) or evolve(advice, alternative=alternative)
     if cgroup.role == KUBEPODS:
-        return fix("Move pods to other nodes, or lower their resources.requests.memory.")
+        return _LOWER_REQUESTS
     place = kubelet_setup(node).distribution.where_to_set("enforceNodeAllocatable")
     setting = "MemoryMin= in its systemd unit" if is_systemd_cgroup(cgroup.path) else "memory.min"
     return fix(
@@ -285,7 +294,7 @@ def _check_allocatable(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Fin
             evidence={"file": "memory.min", "expected": str(limit), "actual": str(setting)},
             message=f"memory.min ({format_bytes(setting)}) exceeds node allocatable memory "
             f"({format_bytes(limit)}).",
-            advice=fix("Move pods to other nodes, or lower their requests."),
+            advice=_LOWER_REQUESTS,
         )
 
 

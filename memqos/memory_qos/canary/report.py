@@ -136,7 +136,7 @@ def measure_events(
         names = name_cgroups((item.path for item in (*before.cgroups, *after.cgroups)), pods)
     deltas = event_deltas(before, after)
     measurement = measure_workloads(before, after, names, pods or (), subtrees)
-    findings = map(names.add_subject, event_findings(deltas, subtrees=subtrees))
+    findings = map(names.add_subject, event_findings(deltas, subtrees=subtrees, pods=pods or ()))
     report = Report(findings=findings, skipped=measurement.skipped)
     if interval_seconds is None and measurement.window:
         interval_seconds = round(measurement.window.seconds, 6)

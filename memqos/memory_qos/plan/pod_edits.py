@@ -43,6 +43,7 @@ def edit_memory(
     sizes: Mapping[str, int] | None = None,
     *,
     place: str = "",
+    for_any_pod: bool = False,
     side_effects: Iterable[str] = (),
 ) -> Advice:
     """Build a fix that changes memory requests or limits.
@@ -56,11 +57,14 @@ def edit_memory(
         sizes: The new sizes in bytes, if known, by their paths from `memory_field`. They are
             rounded down to whole MiB.
         place: Where to set the sizes if the pod has no controller. Defaults to the pod itself.
+        for_any_pod: Whether the change is for several pods, or for one whose owner is unknown.
         side_effects: What else the change will cause.
     """
     template = f"the pod template of {pod.namespace}/{pod.owner}" if pod and pod.owner else ""
     if pod is None or not sizes:
         where = template and f" Change the pod's resources in {template}."
+        if for_any_pod:
+            where = " If a pod has a controller, change its resources in the pod template."
         return fix(explanation + where, side_effects=side_effects)
     fields = {
         path: str(bytes_quantity(size // _MIB * _MIB or size)) for path, size in sizes.items()

@@ -13,6 +13,7 @@ import yaml
 from memqos.adapters.fs.host import Host
 from memqos.cgroup import CgroupFiles, CgroupTree
 from memqos.memory_qos.canary.report import measure_events
+from memqos.memory_qos.inputs import pods_to_audit
 from tests.support.archives import extract_archive
 from tests.support.cases import CASES
 from tests.support.program import memqos
@@ -365,3 +366,36 @@ def test_hugepages_that_explain_a_small_gap_keep_their_fix() -> None:
 
     assert "100Mi of hugepages" in finding["message"]
     assert "hugepage" in finding["advice"]["explanation"].lower()
+
+
+@pytest.mark.parametrize("event", ["high", "max"])
+def test_measured_event_names_the_template_of_a_listed_pod(event: str) -> None:
+    copy_case("request-fix-targets-the-template")
+    pods = pods_to_audit(PODS.read_text())
+    path = next(f"/kubepods/burstable/pod{pod.uid}" for pod in pods if pod.owner == "scan")
+    parents = [
+        CgroupFiles(name, 2, {"memory.current": "0"})
+        for name in ("/kubepods", "/kubepods/burstable")
+    ]
+    before, after = (
+        CgroupTree(
+            cgroups=(
+                *parents,
+                CgroupFiles(path, 1, {"memory.events": f"{event} {count}"}),
+            )
+        )
+        for count in (0, 9)
+    )
+
+    (finding,) = measure_events(before, after, pods=pods).report.findings
+
+    assert "pod template of default/scan" in finding.advice.explanation
+
+
+def test_fix_for_several_pods_names_the_field_and_the_template() -> None:
+    copy_case("most-memory-omits-the-largest")
+
+    advice = findings("doctor", "node", "-f", "node-pods.json")["eviction-headroom"]["advice"]
+
+    assert "resources.requests.memory" in advice["explanation"]
+    assert "pod template" in advice["explanation"]
