@@ -9,6 +9,7 @@ from attrs import evolve
 from memqos.advice import (
     KERNEL_COMMAND_LINE,
     KUBELET_CONFIGURATION,
+    RELOAD_CLEARS_OOM_GROUP,
     Advice,
     Command,
     Edit,
@@ -114,6 +115,20 @@ def reset_file(cgroup: str, file: str) -> Step:
 def is_systemd_cgroup(cgroup: str) -> bool:
     """Return whether a cgroup is, or is in, a systemd unit. None is on a node such as Talos."""
     return any(name.endswith((".slice", ".scope", ".service")) for name in cgroup.split("/"))
+
+
+def change_unit(advice: Advice, setting: str, cgroup: str | None = None) -> Advice:
+    """Say how to give a unit a setting, such as ``MemoryMax=SIZE``, without reloading systemd.
+
+    Add nothing if `cgroup` belongs to a pod, or is not a unit of the host's systemd.
+    """
+    if cgroup is not None and (find_pod(cgroup) or not _unit_of(cgroup)):
+        return advice
+    caution = (
+        f"{RELOAD_CLEARS_OOM_GROUP} To avoid a reload, run 'systemctl set-property UNIT "
+        f"{setting}' instead of editing the unit."
+    )
+    return evolve(advice, side_effects=(*advice.side_effects, caution))
 
 
 def _unit_of(cgroup: str) -> str | None:

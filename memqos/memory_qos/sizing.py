@@ -13,6 +13,7 @@ from attrs import evolve, frozen
 from memqos.advice import Advice, fix
 from memqos.manifests.names import is_object_name, is_pod_reference
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources, pod_limit, to_bytes
+from memqos.memory_qos.advice import change_unit
 from memqos.memory_qos.plan.pod_edits import edit_memory, memory_field
 from memqos.qos import QOSClass
 from memqos.quantity import MAX_INT64, NANO, bytes_quantity, format_bytes
@@ -165,12 +166,14 @@ def raise_request(limit: ReachedLimit, explanation: str, usage_bytes: int | None
 
 
 def limit_daemon(advice: Advice) -> Advice:
-    """Add the caution to advice that sets or changes MemoryMax= of a systemd unit."""
+    """Add the cautions to advice that sets or changes MemoryMax= of a systemd unit."""
     caution = (
         "If MemoryMax= is below the daemon's current usage, the kernel will probably kill the "
         "daemon at once. Check the usage first with 'systemctl status UNIT'."
     )
-    return evolve(advice, side_effects=(*advice.side_effects, caution))
+    return change_unit(
+        evolve(advice, side_effects=(*advice.side_effects, caution)), "MemoryMax=SIZE"
+    )
 
 
 def only_if(condition: str, advice: Advice) -> Advice:

@@ -11,6 +11,7 @@ from memqos.kubelet.distribution_table import TALOS
 from memqos.kubelet.edits import with_rollout_caution
 from memqos.kubelet.reservation_advice import KubeletSetup, change_reservation
 from memqos.manifests.pod import pod_request, qos_class, to_bytes
+from memqos.memory_qos.advice import change_unit
 from memqos.memory_qos.plan.pod_edits import edit_memory, scale_requests
 from memqos.memory_qos.sizing import (
     FEWER_PODS_FIT,
@@ -468,12 +469,13 @@ def _raise_other_limit(incident: Incident) -> Advice:
         )
     name = cgroup.rpartition("/")[2]
     if _NODE_SERVICE.fullmatch(name):
-        return _reserve(
+        advice = _reserve(
             incident,
             "kubeReserved",
             f"Remove the limit of {name}, because every pod on the node depends on this service. "
             "Reserve its memory with kubeReserved instead.",
         )
+        return change_unit(advice, "MemoryMax=infinity", cgroup)
     if incident.is_blamed:
         return fix(
             f"Look for a memory leak in {incident.subject}. Keep the limit, because the same "

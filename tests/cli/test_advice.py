@@ -142,7 +142,10 @@ def check_cautions(advice: Any, *, may_be_static: bool, controlled: set[str]) ->
             kinds.add("resources")
     if "MemoryMax=" in text:
         assert "current usage" in cautions, text
+        assert "set-property UNIT MemoryMax=" in cautions, text
         kinds.add("daemon")
+    if "daemon-reload" in text:
+        assert "memory.oom.group" in cautions, text
     if re.search(r"systemctl (enable|add-wants)", text):
         assert re.search(r"--no-reload.*next boot.*manual repair", text), text
         kinds.add("boot-service")

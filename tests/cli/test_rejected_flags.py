@@ -137,6 +137,7 @@ def test_flag_in_two_files_is_located_by_its_rejected_value(root: Path) -> None:
 
     assert finding["location"] == {"file": str(root / UNIT), "line": 3}
     assert "daemon-reload" in finding["advice"]["explanation"]
+    assert "memory.oom.group" in finding["advice"]["sideEffects"][0]
 
 
 @pytest.mark.parametrize("flags", [PAUSE_FLAG, "--container-runtime=remote"])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from memqos.advice import MissingInput, SkippedCheck, fix
+from memqos.advice import RELOAD_CLEARS_OOM_GROUP, MissingInput, SkippedCheck, fix
 from memqos.findings import Finding, Location, Note, Report
 from memqos.kubelet.config import KubeletConfig, source_of
 from memqos.kubelet.faults import OLDEST_DECODER, DecodeFault, FlagFault, FlagProblem
@@ -64,12 +64,14 @@ def _flag_errors(config: KubeletConfig, minor_version: int) -> Report:
 
 def _flag_error(fault: FlagFault) -> Finding:
     problem, correction = _describe(fault)
+    effects = []
     if "/systemd/system/" in fault.file:
         correction += " Then run 'systemctl daemon-reload'."
+        effects.append(f"{RELOAD_CLEARS_OOM_GROUP} Restart them to turn it back on.")
     return Finding(
         rule=FLAG_INVALID,
         message=f"kubelet exits at startup because {problem}.",
-        advice=fix(correction),
+        advice=fix(correction, side_effects=effects),
         setting=fault.setting or None,
         location=Location(fault.file, fault.line) if fault.file else None,
     )

@@ -14,7 +14,7 @@ from memqos.cgroup.values import MAX
 from memqos.findings import Finding, Rule, Severity, merge_findings
 from memqos.kubelet.distribution_table import UPSTREAM, Distribution
 from memqos.manifests.pod import Pod
-from memqos.memory_qos.advice import is_systemd_cgroup, with_reset
+from memqos.memory_qos.advice import change_unit, is_systemd_cgroup, with_reset
 from memqos.memory_qos.audit.events import CgroupState, EventDelta
 from memqos.memory_qos.hierarchy import identify
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS
@@ -374,6 +374,8 @@ def _check_low(cgroup: _Cgroup) -> Iterator[Finding]:
             "Memory below memory.min will never be reclaimed, making OOM kills more likely."
         ],
     )
+    if not cgroup.role:
+        advice = change_unit(advice, "MemoryMin=SIZE", cgroup.path)
     message = f"Memory protected by memory.low was reclaimed {counted(count, 'time')}."
     yield cgroup.finding(rules.LOW_BREACHED, message, count, advice)
 
@@ -420,7 +422,8 @@ def stop_throttling(
     is_nested = pod is not None and pod.child.partition("/")[2] not in ("", "container")
     if is_nested or not (pod or in_kubepods):
         unit = " (MemoryHigh= for a systemd unit)" if is_systemd_cgroup(path) else ""
-        return fix(f"Reduce memory usage, or raise memory.high{unit}.")
+        advice = fix(f"Reduce memory usage, or raise memory.high{unit}.")
+        return change_unit(advice, "MemoryHigh=SIZE", path)
     lasting = raise_memory_high(manifest, distribution, limit)
     if not in_kubepods:
         return lasting

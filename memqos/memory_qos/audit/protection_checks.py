@@ -9,7 +9,7 @@ from attrs import evolve
 from memqos.advice import Advice, fix, no_action
 from memqos.cgroup.values import MAX
 from memqos.findings import Finding, Severity
-from memqos.memory_qos.advice import is_systemd_cgroup
+from memqos.memory_qos.advice import change_unit, is_systemd_cgroup
 from memqos.memory_qos.audit.expected import PROTECTION, AuditedCgroup, AuditedNode
 from memqos.memory_qos.audit.headroom import kubelet_setup
 from memqos.memory_qos.audit.value_checks import LEFTOVERS, allow_for_startup, check_leftovers
@@ -100,9 +100,12 @@ def _protect_parent(path: str, file: str, node: AuditedNode) -> Advice:
         return fix("Recreate the pod, so that kubelet updates the pod's cgroup.")
     place = kubelet_setup(node).distribution.where_to_set("cgroupRoot")
     unit = ", such as in a systemd unit" if is_systemd_cgroup(path) else ""
-    return fix(
+    advice = fix(
         f"kubelet does not manage {path}. Raise its {file} where it is configured{unit}. "
         f"If it contains kubepods, you can also remove cgroupRoot. {place}".rstrip()
+    )
+    return change_unit(
+        advice, "MemoryMin=SIZE" if file == "memory.min" else "MemoryLow=SIZE", path
     )
 
 
@@ -240,10 +243,11 @@ def _lower_min(cgroup: AuditedCgroup, node: AuditedNode) -> Advice:
         return _LOWER_REQUESTS
     place = kubelet_setup(node).distribution.where_to_set("enforceNodeAllocatable")
     setting = "MemoryMin= in its systemd unit" if is_systemd_cgroup(cgroup.path) else "memory.min"
-    return fix(
+    advice = fix(
         "Keep memory.min below the limit. If kubelet enforces a reservation on this cgroup, "
         f"remove it from enforceNodeAllocatable. Otherwise, lower {setting}. {place}".rstrip()
     )
+    return change_unit(advice, "MemoryMin=SIZE", cgroup.path)
 
 
 def _burstable_effects(node: AuditedNode) -> Iterator[str]:

@@ -241,6 +241,7 @@ def test_systemd_is_named_only_for_its_own_cgroups(event: str, path: str, is_uni
     (finding,) = measure_events(before, after).report.findings
 
     assert ("systemd" in str(finding.advice)) is is_unit
+    assert ("set-property UNIT" in str(finding.advice)) is is_unit
 
 
 def mark_as_eks() -> None:
