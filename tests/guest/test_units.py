@@ -29,7 +29,7 @@ def results(guest: Guest) -> dict[str, Any]:
     # Emulation needs longer timeouts.
     texts = {
         f"examples/systemd/{path.relative_to(UNITS)}": path.read_text().replace(
-            "TimeoutStartSec=30\n", "TimeoutStartSec=600\n"
+            "TimeoutStartSec=90\n", "TimeoutStartSec=600\n"
         )
         for path in UNITS.rglob("*")
         if path.is_file()
