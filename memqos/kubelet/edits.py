@@ -19,6 +19,7 @@ from memqos.kubelet.fragment import ConfigFragment
 
 
 _FLAGS = "kubelet's flags"
+_RESERVATIONS = ("reservedMemory", "systemReserved", "kubeReserved", "evictionHard")
 _UNDO_EDIT = "If a person or a script changed this on the node, undo that change."
 #: Matches log lines of k3s and RKE2, which configure kubelet with flags.
 _RANCHER_LOG_LINE = r"(?<!\S)(k3s|rke2)\[[0-9]+\]: |\"kubelet exited: "
@@ -41,7 +42,7 @@ def locate_edits(
     Args:
         fields: The KubeletConfiguration fields to set.
         config: The current configuration, or None if it is unknown.
-        source: The name of the file to edit when no file or flag sets a field yet.
+        source: The name of the main file, which is the default place for a new field.
     """
     if config and (config.fields is None or (config.flags_setting and not config.fields)):
         flag_fields = [name for name in fields if flag_name(name)]
@@ -84,11 +85,25 @@ def _files_to_edit(name: str, value: object, config: ConfigFragment, default: st
         # A flag replaces its field, except that feature gates are merged.
         return files if name == "featureGates" else []
     if not files:
-        return [default]
+        return [_file_for_new_field(name, config) or default]
     if config.is_talos and (value is None or isinstance(value, list)):
         return files  # A patch replaces no list, and cannot reset a field with null.
     # Maps are merged by key, so the last file alone cannot drop a key of an earlier one.
     return files if isinstance(value, Mapping) else files[-1:]
+
+
+def _file_for_new_field(name: str, config: ConfigFragment) -> str | None:
+    """Return the patch or drop-in that suits a field better than the main file, if any.
+
+    Tools regenerate the main file, and kubelet does not start with only part of a reservation.
+    """
+    files = [file for file, names in reversed(list(config.fields_by_file.items())) if names]
+    if name in _RESERVATIONS:
+        for related in ("reservedMemory", "memoryManagerPolicy"):
+            for file in files:
+                if related in config.fields_by_file[file]:
+                    return file
+    return files[0] if files and config.is_talos else None
 
 
 def redirect_to_flags(advice: Advice, flag_fields: Collection[str]) -> Advice:

@@ -225,6 +225,20 @@ def test_advised_edits_are_valid_and_pass(worker: Path, command: str, patches: l
     assert report("plan-cgroups", merged)["status"] == "OK"
 
 
+@pytest.mark.parametrize("patch", [STATIC, settings(memoryManagerPolicy="Static")])
+def test_new_reservation_changes_only_the_patch_with_the_policy(worker: Path, patch: str) -> None:
+    files = with_patches(worker, patch, settings(maxPods=200))
+    before = {file: file.read_text() for file in files}
+    result = report("reserve-memory --numa-node=0 --system-reserved=memory=3Gi", *files)
+
+    apply_edits(result["advice"], worker)
+    merged = merge(*files)
+
+    assert [file for file in files if file.read_text() != before[file]] == [files[1]]
+    assert is_valid(merged)
+    assert result_of(merged) == ("OK", [])
+
+
 @pytest.mark.parametrize("command", ["doctor", "audit-cgroups"])
 @pytest.mark.parametrize("policy", ["None", "Static"])
 def test_advised_eviction_threshold_is_valid_and_passes(
