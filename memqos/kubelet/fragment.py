@@ -192,12 +192,14 @@ class ConfigFragment(SourceFacts):
 
     def _talos_notes(self) -> Iterator[str]:
         """Say where Talos gets the memory in ``systemReserved``."""
+        default = lookup(self.defaults, "systemReserved", "memory")
+        is_set = lookup(self.fields, "systemReserved") or "systemReserved" in self.flags
         if self.has_workload_memory:
             yield (
                 "the WorkloadResourceConfig sets memory, so only the running kubelet knows the "
                 "reservation. Do not add systemReserved.memory, because Talos can then reject it"
             )
-        elif self.is_talos and (default := lookup(self.defaults, "systemReserved", "memory")):
+        elif self.is_talos and default and not is_set:
             yield f"if systemReserved is not set, memqos assumes the Talos default of {default}"
 
     def _facts(self) -> dict[str, Any]:
