@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from functools import cached_property
+from operator import attrgetter
 from typing import Any
 
 from attrs import evolve, field, frozen
@@ -68,6 +69,10 @@ from memqos.versions import (
 
 #: The name of the check that compares the reservations with the node's memory.
 RESERVATION_FITS = "reservation-fits-machine"
+#: Returns the settings that kubelet's checkpoints depend on.
+_RECORDED = attrgetter(
+    "memory_manager_policy", "reserved_memory", "cpu_manager_policy", "reserved_system_cpus"
+)
 
 
 def _parse_config(config: KubeletConfig | Mapping[str, Any] | str | None) -> KubeletConfig | None:
@@ -91,6 +96,8 @@ class Coverage:
             report is never OK without a configuration.
         machine_known: False if the machine is a placeholder for checking a configuration alone.
         config_gap: Why the node's own configuration could not be used.
+        own_config: The configuration that the node has now, if it is known. The one to check can
+            be a draft that the node has not received.
         missing_inputs: The inputs that were assumed because the snapshot or copied directory
             lacks them. If there are any, `advise` never recommends removing the checkpoint.
         may_run_guaranteed_pods: False only if it is known that no Guaranteed pod is running.
@@ -106,6 +113,7 @@ class Coverage:
     is_node: bool = False
     machine_known: bool = True
     config_gap: Note | None = None
+    own_config: KubeletConfig | None = None
     missing_inputs: tuple[MissingInput, ...] = ()
     may_run_guaranteed_pods: bool = True
     is_rebaselined: bool = False
@@ -303,6 +311,12 @@ def coverage_of(inputs: ValidationInput) -> Coverage:
 def with_coverage(inputs: ValidationInput, **changes: Any) -> ValidationInput:
     """Return a copy with new values for attributes of its `Coverage`."""
     return evolve(inputs, _coverage=evolve(coverage_of(inputs), **changes))
+
+
+def is_draft(inputs: ValidationInput) -> bool:
+    """Return whether the node's own configuration has other policies or reservations."""
+    own, config = coverage_of(inputs).own_config, inputs.config
+    return own is not None and config is not None and _RECORDED(own) != _RECORDED(config)
 
 
 def seen_state_files(inputs: ValidationInput) -> tuple[str, ...]:

@@ -99,6 +99,40 @@ def test_reservation_names_the_lasting_place_also_in_a_snapshot(key: str, tmp_pa
     assert ("kubectl drain" in text) is keeps_checkpoint
 
 
+@pytest.mark.parametrize("key", SIGNS)
+def test_steps_that_enable_static_bring_the_draft_to_the_node(key: str, tmp_path: Path) -> None:
+    root, draft = make_node(tmp_path, key), tmp_path / "draft.yaml"
+    shutil.copy(root / CONFIG, draft)
+    (root / CONFIG).write_text(draft.read_text().replace("Static", "None"))
+    (root / "var/lib/kubelet/memory_manager_state").write_text(
+        '{"policyName":"None","machineState":{},"checksum":4236770233}'
+    )
+    update = "Update the node's kubelet configuration"
+    resets = {"talos": "Apply the machine", "bottlerocket": update, "upstream": update}
+
+    assert ("drain" in str(report("reserve-memory", root)["notes"])) is (key in resets)
+    for command in ("reserve-memory", "validate-checkpoint"):
+        text = screen(command, "--root", root, "--kubelet-config", draft)
+        assert resets.get(key, "Make the change in") in text
+        assert ("kubectl drain" in text) is (key in resets)
+
+
+def test_reservation_without_a_configuration_warns_of_the_reset(tmp_path: Path) -> None:
+    root = shutil.copytree(EXAMPLES / "before-reboot", tmp_path / "node")
+    (root / CONFIG).unlink()
+    result = report("reserve-memory", root, "--system-reserved=memory=1Gi")
+    assert "reset memory_manager_state" in str(result["notes"])
+
+
+def test_new_reservation_joins_the_drop_in_with_the_policy(tmp_path: Path) -> None:
+    main, drop_in = tmp_path / "config.yaml", tmp_path / "static.conf"
+    main.write_text(f"{HEAD}maxPods: 50")
+    drop_in.write_text(f"{HEAD}memoryManagerPolicy: Static")
+    files = (f"--kubelet-config={file}" for file in (main, drop_in))
+    result = report("reserve-memory", *files, "--numa-node=0", "--kube-reserved=memory=1Gi")
+    assert [step["place"] for step in result["advice"]["steps"]] == [str(drop_in)]
+
+
 def test_supplied_kubelet_config_of_openshift_is_the_file_to_edit(tmp_path: Path) -> None:
     file = tmp_path / "pool.yaml"
     file.write_text("kind: KubeletConfig\nspec: {kubeletConfig: {systemReserved: {memory: 1Gi}}}")

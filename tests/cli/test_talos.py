@@ -12,6 +12,8 @@ from tests.support.program import memqos
 
 
 NODE = Path(__file__).parents[2] / "examples" / "worker-1" / "rebooted"
+HEALTHY = NODE.parents[1] / "before-reboot"
+POD_STEPS = "Drain Open Move Leave Apply Uncordon"
 STATIC = {
     "memoryManagerPolicy": "Static",
     "reservedMemory": [{"numaNode": 0, "limits": {"memory": "484Mi"}}],
@@ -29,6 +31,18 @@ def machine(directory: Path, release: str, minor: int = 35, **kubelet: object) -
     file = directory / "machine.yaml"
     file.write_text(yaml.safe_dump({"version": "v1alpha1", "machine": body}))
     return file
+
+
+def talos_node(directory: Path, release: str, policy: str, base: Path) -> Path:
+    """Copy an example node, whose checkpoint has the Static policy."""
+    node = shutil.copytree(base, directory / "node")
+    config = node / "etc/kubernetes/kubelet.yaml"
+    os.renames(node / "var/lib/kubelet/config.yaml", config)
+    config.write_text(config.read_text().replace("Static", policy))
+    (node / "proc/sys/kernel").mkdir(parents=True, exist_ok=True)
+    (node / "proc/sys/kernel/osrelease").write_text("6.18.1-talos\n")
+    (node / "etc/os-release").write_text(f'ID=talos\nPRETTY_NAME="Talos ({release})"\n')
+    return node
 
 
 def report(*arguments: str | Path) -> Any:
@@ -106,18 +120,45 @@ def test_steps_for_a_new_reservation_depend_on_the_release(
 def test_drifted_node_whose_kubelet_is_down_gets_no_pod(
     tmp_path: Path, release: str, policy: str, steps: str
 ) -> None:
-    node = shutil.copytree(NODE, tmp_path / "node")
-    config = node / "etc/kubernetes/kubelet.yaml"
-    os.renames(node / "var/lib/kubelet/config.yaml", config)
-    config.write_text(config.read_text().replace("Static", policy))
-    (node / "proc/sys/kernel/osrelease").write_text("6.18.1-talos\n")
-    (node / "etc/os-release").write_text(f'ID=talos\nPRETTY_NAME="Talos ({release})"\n')
+    node = talos_node(tmp_path, release, policy, NODE)
 
     (finding,) = report("validate-checkpoint", "--root", node)["findings"]
 
     assert verbs(finding["advice"]).removeprefix("Check ") == steps
     for word in ("privileged", "systemd", "crictl"):
         assert word not in str(finding["advice"])
+
+
+@pytest.mark.parametrize("command", ["reserve-memory", "validate-checkpoint"])
+@pytest.mark.parametrize(
+    ("base", "policy", "steps"),
+    [
+        (HEALTHY, "Static", POD_STEPS),
+        (HEALTHY, "[unreadable", POD_STEPS),
+        (HEALTHY, "None", ""),
+        (NODE, "Static", "Drain If Apply Open Move Restart Uncordon"),
+    ],
+)
+def test_only_the_nodes_own_settings_show_that_kubelet_is_down(
+    tmp_path: Path, command: str, base: Path, policy: str, steps: str
+) -> None:
+    node = talos_node(tmp_path, "v1.12.6", policy, base)
+    draft = machine(tmp_path, "v1.12.6", 37, extraConfig=STATIC)
+    arguments = (command, f"--root={node}", f"--kubelet-config={draft}")
+
+    result = report(*arguments)
+
+    assert verbs(result.get("advice") or result["findings"][0]["advice"]) == steps
+    assert ("Restore the policies" in memqos(*arguments).out) == (not steps)
+
+
+@pytest.mark.parametrize("reserved", [{}, {"memory": "1Gi"}])
+def test_default_reservation_is_mentioned_only_if_used(tmp_path: Path, reserved: object) -> None:
+    file = machine(tmp_path, "v1.12.6", extraConfig={"systemReserved": reserved})
+
+    result = report("validate-checkpoint", "--kubelet-config", file)
+
+    assert ("384Mi" in str(result["notes"])) == (not reserved)
 
 
 def test_diff_appends_a_patch_to_the_machine_configuration(tmp_path: Path) -> None:

@@ -333,7 +333,7 @@ def _read_node(
         _coverage=Coverage(machine_known=machine is not None, config_gap=config_gap),
     )
     if origin.describes_node and origin.has_kubelet:
-        validation = _add_node_state(validation, host)
+        validation = _add_node_state(validation, host, kubelet)
     return NodeReading(
         inputs=validation,
         name=options.checkpoint,
@@ -420,7 +420,9 @@ def _read_cpu_checkpoint(host: Host, root_dir: str, checkpoint: str | None) -> b
     return None
 
 
-def _add_node_state(validation: ValidationInput, host: Host) -> ValidationInput:
+def _add_node_state(
+    validation: ValidationInput, host: Host, kubelet: KubeletReader
+) -> ValidationInput:
     """Add the node's online CPUs, swap state and cgroup facts to `validation`.
 
     kubelet's startup checks outside the Memory Manager need these values.
@@ -433,6 +435,7 @@ def _add_node_state(validation: ValidationInput, host: Host) -> ValidationInput:
         with_coverage(
             validation,
             is_node=True,
+            own_config=config and kubelet.own_config,
             may_run_guaranteed_pods=has_pods,
             is_rebaselined=is_rebaselined(host),
             installed_version=installed[0] if installed else None,
@@ -536,7 +539,7 @@ def read_reservation_input(
         _coverage=Coverage(machine_known=machine is not None),
     )
     if is_node:
-        inputs = _add_node_state(inputs, host)
+        inputs = _add_node_state(inputs, host, kubelet)
         with suppress(HostIOError):  # only root can read it
             cpu_checkpoint = _read_cpu_checkpoint(host, root_dir, checkpoint)
             inputs = evolve(inputs, cpu_checkpoint=cpu_checkpoint)

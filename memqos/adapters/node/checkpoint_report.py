@@ -26,6 +26,7 @@ from memqos.memory_manager.report import (
     report_log,
     report_validation,
 )
+from memqos.memory_manager.validate import is_draft
 from memqos.versions import parse_version_argument
 
 
@@ -42,6 +43,7 @@ def node_access(inputs: NodeInputs, program: Sequence[str] = ()) -> NodeAccess:
         unit=inputs.unit,
         distribution=inputs.distribution,
         shows_flags=inputs.shows_flags,
+        is_draft=inputs.validation is not None and is_draft(inputs.validation),
         flag_fields=fields_to_set_as_flags(config),
         talos=TalosNode(read_talos_version(inputs.host, config), inputs.validation),
     )

@@ -161,6 +161,19 @@ class KubeletReader:
         return self._parse(*self._given or ("", None))
 
     @property
+    def own_config(self) -> KubeletConfig | None:
+        """The node's configuration without `files` and `flags`, or None unless all of it shows."""
+        try:
+            config = (KubeletReader(self.host) if self.files or self.flags else self).config
+            require_settings(config, None)
+        except MemqosError:  # This can be the reason that the user passed files.
+            return None
+        if config is None or source_of(config).is_partial:
+            return None
+        has_flags = self.flags or (self._given and self._given[1].flags)
+        return None if has_flags and not source_of(config).shows_flags else config
+
+    @property
     def given_root_dir(self) -> str | None:
         """The ``--root-dir`` that `files` specify, if any."""
         return None if self._given is None else self._given[1].root_dir

@@ -17,7 +17,7 @@ from memqos.kubelet.edits import fields_to_set_as_flags
 from memqos.memory_manager.remediation.reservation_plan import ReservationPlan, plan_reservation
 from memqos.memory_manager.remediation.steps import plan_steps
 from memqos.memory_manager.remediation.talos import TalosNode
-from memqos.memory_manager.validate import ValidationInput
+from memqos.memory_manager.validate import ValidationInput, is_draft
 
 
 def plan_node_reservation(
@@ -65,6 +65,7 @@ def _place_advice(
         root_dir = config.root_dir if config and names else None
         access = evolve(
             read_node_access(host, root_dir),
+            is_draft=is_draft(inputs),
             distribution=distribution,
             talos=TalosNode(read_talos_version(host, config), inputs),
             shows_flags=config is not None and source_of(config).shows_flags,

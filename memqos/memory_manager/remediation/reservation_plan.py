@@ -20,7 +20,7 @@ from memqos.advice import (
 )
 from memqos.errors import InputError, require_type
 from memqos.findings import Finding, Note, Report
-from memqos.kubelet.config import KubeletConfig, config_notes, require_settings
+from memqos.kubelet.config import KubeletConfig, config_notes, require_settings, source_of
 from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.feature_gates import unverified_gates
 from memqos.kubelet.reservations import unknown_total
@@ -60,6 +60,10 @@ _NO_CONFIG = Note(
     MissingInput.KUBELET_CONFIG,
 )
 _NOT_STATIC = "memoryManagerPolicy is {}, but kubelet uses reservedMemory only with Static"
+_ENABLE_STATIC = (
+    "Changing the policy will stop kubelet unless you drain the node and replace its checkpoint. "
+    "For the steps, repeat this command with a copy of the configuration that sets Static"
+)
 _NO_HUGEPAGES = Note(
     "the machine's hugepages are unknown. If it has any, less memory is left for pods"
 )
@@ -281,13 +285,7 @@ def _notes(
             yield _STALE
         return
     yield from _unrelated_errors(inputs, reservation)
-    if config is None:
-        yield _NO_CONFIG
-    elif config.memory_manager_policy != "Static":
-        yield Note(_NOT_STATIC.format(config.memory_manager_policy))
-    handled = (*seen_state_files(inputs), *(rollout.state_files if rollout else ()))
-    static = evolve(reservation.config, memory_manager_policy="Static")
-    yield from map(Note, state_caution(static, handled))
+    yield from _policy_notes(inputs, reservation, rollout)
     if not coverage_of(inputs).machine_known and not resolve(inputs).stored_state:
         return
     if inputs.kernel_image is None or inputs.kernel_image.size_bytes is None:
@@ -298,6 +296,25 @@ def _notes(
         )
     if any(node.hugepages is None for node in inputs.machine.nodes):
         yield _NO_HUGEPAGES
+
+
+def _policy_notes(
+    inputs: ValidationInput, reservation: Reservation, rollout: Remedy | None
+) -> Iterator[Note]:
+    """Yield what the Static policy needs apart from the advice."""
+    config = inputs.config
+    handled = (*seen_state_files(inputs), *(rollout.state_files if rollout else ()))
+    if config is None:
+        yield _NO_CONFIG
+        handled = ()  # `Reservation.rollout` compares no checkpoint without a configuration.
+    elif config.memory_manager_policy != "Static":
+        message = _NOT_STATIC.format(config.memory_manager_policy)
+        if inputs.checkpoint is None or source_of(config).distribution.rollout_resets_checkpoints:
+            yield Note(message)
+        else:
+            yield Note(f"{message}. {_ENABLE_STATIC}", MissingInput.KUBELET_CONFIG)
+    static = evolve(reservation.config, memory_manager_policy="Static")
+    yield from map(Note, state_caution(static, handled))
 
 
 def _unrelated_errors(inputs: ValidationInput, reservation: Reservation) -> Iterator[Note]:

@@ -17,7 +17,7 @@ from memqos.kubelet.validation.rejections import MEMORY_CHECKPOINT
 from memqos.manifests.names import node_argument
 from memqos.memory_manager.remediation.advice import Action, Remedy
 from memqos.memory_manager.remediation.talos import Method, TalosNode
-from memqos.memory_manager.validate import ValidationInput, resolve
+from memqos.memory_manager.validate import ValidationInput, is_draft, resolve
 
 
 # While kubelet is down, nothing confirms that a pod is deleted, and a plain drain waits forever.
@@ -32,7 +32,7 @@ _TALOS_UPGRADE = (
     "Older releases cannot change the checkpoint while kubelet is down."
 )
 _TALOS_RESTORE = (
-    "Restore the memoryManagerPolicy and the reservations with which kubelet last ran, because "
+    "Restore the policies and the reservations with which kubelet last ran, because "
     "Talos before 1.13 cannot change the checkpoint while kubelet is down. Once kubelet runs, "
     f"make the change in the order that {_TALOS_GUIDE} describes."
 )
@@ -99,6 +99,7 @@ class NodeAccess:
         recheck_helps: Whether running again as root on the node could provide more data.
         flag_fields: The KubeletConfiguration fields that must be changed with flags.
         shows_flags: Whether memqos saw kubelet's flags, which override its configuration file.
+        is_draft: Whether the node has other policies or reservations than those that were checked.
         distribution: The node's distribution.
         talos: What decides the steps if that is Talos.
         program: The command that starts memqos.
@@ -114,6 +115,7 @@ class NodeAccess:
     recheck_helps: bool = True
     flag_fields: frozenset[str] = frozenset()
     shows_flags: bool = True
+    is_draft: bool = False
     distribution: Distribution = UPSTREAM
     talos: TalosNode = Factory(TalosNode)
     program: tuple[str, ...] = ("memqos",)
@@ -129,7 +131,9 @@ def default_access(inputs: ValidationInput) -> NodeAccess:
     """Return the usual paths, with the distribution that the configuration shows."""
     source = source_of(resolve(inputs).config)
     return NodeAccess(
-        distribution=source.distribution, talos=TalosNode(source.talos_version, inputs)
+        is_draft=is_draft(inputs),
+        distribution=source.distribution,
+        talos=TalosNode(source.talos_version, inputs),
     )
 
 
@@ -157,7 +161,7 @@ def plan_steps(remedy: Remedy, node: NodeAccess) -> Advice:
         if remedy.fields:
             steps.append(_edit(remedy))
     elif remedy.action is Action.CONFIGURE or (
-        remedy.fields and node.distribution.rollout_resets_checkpoints
+        (remedy.fields or node.is_draft) and node.distribution.rollout_resets_checkpoints
     ):
         return _configure(remedy, node)
     elif node.is_talos and node.talos.method(remedy) is Method.RESTORE:
@@ -250,8 +254,8 @@ def _talos_cautions(remedy: Remedy, talos: TalosNode) -> Iterator[str]:
     elif method is Method.POD:
         yield (
             "kubelet will write the checkpoint again if it restarts, or if a Guaranteed pod "
-            "starts or stops, before you apply the change. If kubelet then fails to start, "
-            "restore the earlier settings and repeat these steps."
+            "starts or stops, before you apply the change. If the change stops kubelet, or "
+            "already has, restore the earlier settings and start these steps again."
         )
     elif talos.version is None:
         yield (
@@ -280,11 +284,11 @@ def _talos_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
         yield Step("Open a shell in a privileged pod while kubelet still runs.", debug)
         yield from _talos_moves(remedy, node)
         yield Step("Leave the shell, and delete the pod.")
-        yield from (*edits, apply if edits else restart)
+        yield from (*edits, apply if edits or node.talos.may_be_draft else restart)
     else:
         if method is Method.UPGRADE:
             yield Step(_TALOS_UPGRADE)
-        if edits or node.talos.changes_settings(remedy):
+        if edits or node.is_draft or node.talos.changes_settings(remedy):
             # Otherwise, the next start writes a new state file with the old settings.
             yield from (*edits, apply)
         yield from (*_talos_shell_steps(remedy, node), restart)
@@ -401,6 +405,8 @@ def _stopped_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
     yield _control("stop", node)
     if remedy.fields:
         yield _edit(remedy)
+    if node.is_draft:  # Otherwise, the next start writes a new state file with the old settings.
+        yield Step("Update the node's kubelet configuration with the settings that you passed.")
     for state_file in remedy.state_files:
         yield _move_state_file(state_file, node)
     if is_rebaseline:

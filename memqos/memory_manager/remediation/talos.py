@@ -6,16 +6,17 @@ controllers/k8s/internal/kubeletstate/memory_manager.go.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from enum import Enum, auto
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from memqos.kubelet.config import source_of
 from memqos.kubelet.validation.rejections import CPU_CHECKPOINT, MEMORY_CHECKPOINT
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint
 from memqos.memory_manager.config import recorded_reservations
 from memqos.memory_manager.remediation.advice import Action, Remedy
-from memqos.memory_manager.validate import ValidationInput, evaluate, resolve
+from memqos.memory_manager.validate import ValidationInput, coverage_of, evaluate, resolve
 from memqos.versions import TalosFeature, TalosVersion, talos_has
 
 
@@ -58,38 +59,50 @@ class TalosNode:
             return Method.AUTOMATIC
         if self._has(TalosFeature.DEBUG_SHELL):
             return Method.SHELL
-        if remedy.action is Action.RESET and self._may_run_kubelet():
+        if remedy.action is Action.RESET and self._may_run_kubelet(remedy):
             return Method.POD  # This works on every release.
         if self.version is None:
             return Method.SHELL
-        return Method.RESTORE if self.changes_settings(remedy) else Method.UPGRADE
+        can_restore = remedy.action is Action.RESET and self._is_stopped_by_settings()
+        return Method.RESTORE if can_restore else Method.UPGRADE
 
     def changes_settings(self, remedy: Remedy) -> bool:
         """Return whether the policy or ``reservedMemory`` will differ from the checkpoint's."""
+        return self.inputs is not None and _differs_from_checkpoint(self.inputs, remedy.fields)
+
+    @property
+    def current(self) -> ValidationInput | None:
+        """The node with the configuration that it has now, or None if that is unknown."""
+        if self.inputs is None or (config := coverage_of(self.inputs).own_config) is None:
+            return None
+        return evolve(self.inputs, config=config)
+
+    @property
+    def may_be_draft(self) -> bool:
+        """Whether the node may not have received the configuration that was checked."""
         if self.inputs is None or self.inputs.config is None:
             return False
-        loaded = resolve(self.inputs).loaded
-        if not isinstance(loaded, LoadedCheckpoint):
-            return not _RECORDED_FIELDS.isdisjoint(remedy.fields)
-        config = self.inputs.config.with_fields(remedy.fields)
-        reserved = {
-            (entry.numa_node, resource): quantity.value
-            for entry in config.reserved_memory
-            for resource, quantity in entry.limits.items()
-        }
-        return loaded.policy_name != config.memory_manager_policy or any(
-            reserved.get((node, resource), 0) != size
-            for node, sizes in recorded_reservations(loaded).items()
-            for resource, size in sizes.items()
-        )
+        return self.inputs.config != coverage_of(self.inputs).own_config
 
     def _has(self, feature: TalosFeature) -> bool:
         return self.version is not None and talos_has(self.version, feature)
 
-    def _may_run_kubelet(self) -> bool:
-        # Without a checkpoint, the configuration can be a draft that no node has received.
-        inputs = self.inputs
-        return inputs is not None and (inputs.checkpoint is None or evaluate(inputs).starts)
+    def _may_run_kubelet(self, remedy: Remedy) -> bool:
+        if current := self.current:
+            return evaluate(current).starts
+        # Settings that the node may not have received do not show that kubelet is down.
+        return self.inputs is not None and (
+            self.inputs.checkpoint is None
+            or self.changes_settings(remedy)
+            or evaluate(self.inputs).memory_checks_pass
+        )
+
+    def _is_stopped_by_settings(self) -> bool:
+        current = self.current
+        return current is not None and (
+            _differs_from_checkpoint(current, {})
+            or not evaluate(evolve(current, checkpoint=None)).starts
+        )
 
     def _notices(self, remedy: Remedy) -> bool:
         """Return whether Talos sees the mismatch. It compares neither sizes nor ``extraArgs``."""
@@ -101,3 +114,22 @@ class TalosNode:
             return False
         recorded, present = set(node.stored_state), {item.id for item in self.inputs.machine.nodes}
         return self.changes_settings(remedy) or (bool(recorded) and recorded != present)
+
+
+def _differs_from_checkpoint(inputs: ValidationInput, fields: Mapping[str, object]) -> bool:
+    if inputs.config is None:
+        return False
+    loaded = resolve(inputs).loaded
+    if not isinstance(loaded, LoadedCheckpoint):
+        return not _RECORDED_FIELDS.isdisjoint(fields)
+    config = inputs.config.with_fields(fields)
+    reserved = {
+        (entry.numa_node, resource): quantity.value
+        for entry in config.reserved_memory
+        for resource, quantity in entry.limits.items()
+    }
+    return loaded.policy_name != config.memory_manager_policy or any(
+        reserved.get((node, resource), 0) != size
+        for node, sizes in recorded_reservations(loaded).items()
+        for resource, size in sizes.items()
+    )

@@ -78,7 +78,7 @@ def _steps_text(plan: ReservationPlan) -> str:
     if plan.rollout and plan.rollout.action is Action.INVESTIGATE:
         return paragraph(sentence(plan.rollout.explanation)) + advice_text(plan.advice)
     distribution = source_of(plan.reservation.config).distribution
-    if plan.rollout and not distribution.rollout_resets_checkpoints:
+    if plan.rollout and plan.advice.steps and not distribution.rollout_resets_checkpoints:
         return _rollout_text(plan.rollout, plan.advice)
     if plan.advice.side_effects or not plan.advice.edits:
         return _procedure_text(plan.advice.explanation, plan.advice)
