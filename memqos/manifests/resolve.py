@@ -340,7 +340,7 @@ def _left_out_notes(reasons: Mapping[str, str], superseded: Sequence[str]) -> It
 def _total_notes(nodes: Collection[str]) -> Iterator[Note]:
     if len(nodes) > 1:
         yield Note(
-            f"the pods run on {len(nodes)} nodes, but the plan treats them as "
+            f"the pods run on {len(nodes)} nodes, but the values of kubepods are calculated as "
             "if they were all on the same node; select one node"
         )
 

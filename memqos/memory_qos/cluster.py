@@ -21,7 +21,7 @@ from memqos.kubelet.edits import edited_fields, for_distribution
 from memqos.kubelet.fragment import ConfigFragment, apply_overlay
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.objects import APIObject
-from memqos.manifests.pod import Pod
+from memqos.manifests.pod import Pod, pod_limit
 from memqos.manifests.workload import Workload, parse_workload
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.model import BehaviorChange, Plan, UsagePreview
@@ -166,7 +166,8 @@ class FindingGroup:
 
     Attributes:
         workload: ``Kind/namespace/name`` of the controller or bare pod; None for node findings.
-        example: The finding with the highest usage, or else one from the first of `nodes`.
+        example: The finding with the highest usage, or else that of the pod with the lowest
+            limit. A finding about nodes comes from the first of `nodes`.
         nodes: The names of the affected nodes, sorted.
         pods: The number of affected pods.
     """
@@ -483,6 +484,14 @@ def _protection(plan: Plan) -> NodeProtection:
 def _group_findings(
     results: Iterable[NodeStatus], workloads: Mapping[str, Sequence[Workload]]
 ) -> tuple[FindingGroup, ...]:
+    pods = {item.pod.path: item.pod for on_node in workloads.values() for item in on_node}
+
+    def relevance(member: tuple[str, Finding]) -> tuple[int, int]:
+        # During a rollout, a request that fits the lowest limit is valid for each revision.
+        _, finding = member
+        pod = pods.get(finding.pod or "")
+        return int(finding.evidence.get("anon_bytes", 0)), -pod_limit(pod) if pod else 0
+
     occurrences = defaultdict(list)
     for result in results:
         node = result.node.name or ""
@@ -499,7 +508,7 @@ def _group_findings(
     groups = [
         FindingGroup(
             workload=owner,
-            example=_retarget(_on_node(*max(members, key=_anon_bytes)), owner),
+            example=_retarget(_on_node(*max(members, key=relevance)), owner),
             nodes=tuple(dict.fromkeys(node for node, _ in members)),
             pods=len({finding.pod for _, finding in members} - {None}),
         )
@@ -508,10 +517,6 @@ def _group_findings(
     rank = list(reversed(Severity)).index
     groups.sort(key=lambda group: (rank(group.example.severity), group.workload or ""))
     return tuple(groups)
-
-
-def _anon_bytes(member: tuple[str, Finding]) -> int:
-    return int(member[1].evidence.get("anon_bytes", 0))
 
 
 def _share_factor(

@@ -264,3 +264,28 @@ def test_factor_that_a_proposal_sets_is_not_marked_as_an_old_default() -> None:
     assert "0.9*" not in text
     assert "Memory QoS is inactive" in text
     assert "merged into each node's configuration" in status.report.notes[-1].message
+
+
+def test_large_cluster_starts_with_its_workloads_and_shows_its_worst_nodes() -> None:
+    names = [f"n{number:02}" for number in range(40)]
+    pods = [pod_object(f"shop/web-{name}", name, "1Gi", "1Gi", "web") for name in names[-3:]]
+    pods.append(pod_object("ads/toy", "n39", "1Gi", "1Gi"))
+    nodes = [evolve(NODE, name=name) for name in names]
+
+    status = cluster_status(nodes, dict.fromkeys(names, CONFIGZ), pods)
+
+    start, _, rest = status_text(status).partition("FINDINGS ")
+    assert "shop/web (3 pods), ads/toy" in start
+    assert (rest.split()[0], rest.count("v1.37.0")) == ("n39", 15)
+    wide = status_screen(status, Output(format="wide", command="status"))
+    assert wide.body.count("v1.37.0") == 40
+
+
+@pytest.mark.parametrize("sizes", [("1Gi", "2Gi"), ("2Gi", "1Gi")])
+def test_request_that_is_advised_during_a_rollout_fits_both_limits(sizes: tuple[str, str]) -> None:
+    pods = [pod_object(f"shop/web-{n}", "a", size, size, "web") for n, size in enumerate(sizes)]
+
+    status = cluster_status([NODE], {"a": CONFIGZ}, pods)
+
+    (finding,) = (item for item in status.report.findings if item.code == "min-equals-max")
+    assert list(finding.advice.edits[0].fields.values()) == ["921Mi"]

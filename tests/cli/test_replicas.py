@@ -139,3 +139,33 @@ def test_ranking_that_reads_the_path_scores_each_replica(tmp_path: Path) -> None
     text = screen("list-killable", replicas("web", 3), "--config", config)
 
     assert row_names(text) == ["default/web-s1", "default/web (2 pods)"]
+
+
+def test_plan_for_many_nodes_starts_with_the_workloads_that_have_the_most_pods() -> None:
+    limits = {"memory": "1Gi", "cpu": 1}
+    pods = [item for n in range(1, 11) for item in replicas(f"db{n}", n, limits=limits)]
+    for number, item in enumerate(pods):
+        item["spec"]["nodeName"] = f"node-{number}"
+    policy = "--memory-reservation-policy=TieredReservation"
+
+    start = screen("plan-cgroups", pods, policy, "--capacity=8Gi").partition("WORKLOAD")[0]
+
+    assert list(map(int, re.findall(r"\((\d+)\spods\)", start))) == [10, 9, 8, 7, 6, 5, 4, 3]
+    assert re.search(r"55\snodes\shas\s8Gi(?s:.*)10\sworkloads(?s:.*)2\smore", start)
+
+
+def test_plan_for_one_of_several_nodes_names_it_below_the_headline() -> None:
+    nodes = [
+        {
+            "apiVersion": "v1",
+            "kind": "Node",
+            "metadata": {"name": f"node-{number}"},
+            "status": {"capacity": {"memory": size}},
+        }
+        for number, size in enumerate(("8Gi", "16Gi"))
+    ]
+
+    text = screen("plan-cgroups", [*nodes, *replicas("web", 4, **memory("1Gi"))])
+
+    assert "node-1" in text.splitlines()[1]
+    assert row_names(text) == ["default/web (2 pods)"]

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import TypeVar
 
 from memqos._util import counted
+from memqos.findings import Finding, Severity
+from memqos_cli.output.screen import paragraph, sections, sentence
 
 
-#: The most rows that a table of pods has without -v.
+#: The most rows that a table of pods or nodes has without -v.
 MAX_ROWS = 15
+_WORKLOADS_PER_RISK = 8
 _T = TypeVar("_T")
 
 
@@ -30,3 +34,31 @@ def omitted_rows_text(total: int, shown: Sequence[Sequence[object]]) -> str:
     """Say how to see the rows that are in none of the `shown` groups."""
     omitted = total - sum(map(len, shown))
     return f"Pass -v to see {counted(omitted, 'more row')}.\n" if omitted else ""
+
+
+def risks_text(findings: Iterable[tuple[Finding, str, int]]) -> str:
+    """Name the workloads that each problem affects, starting with those that have the most pods.
+
+    In a large cluster, the findings fill several screens, and show only a few of the workloads.
+
+    Args:
+        findings: Each finding, with the path of its workload and the number of pods it stands for.
+    """
+    problems = [item for item in findings if item[0].severity > Severity.INFO]
+    problems.sort(key=lambda item: item[0].severity, reverse=True)
+    blocks = []
+    for group in group_by(problems, lambda item: item[0].code):
+        by_container: Counter[tuple[str, str | None]] = Counter()
+        for finding, workload, count in group:
+            by_container[workload, finding.container] += count
+        names: dict[str, str] = {}
+        for (workload, _), count in by_container.most_common():
+            names.setdefault(workload, group_name(workload.partition("/")[2], workload, count))
+        text = ", ".join(list(names.values())[:_WORKLOADS_PER_RISK])
+        if len(names) > _WORKLOADS_PER_RISK:
+            text += f" and {len(names) - _WORKLOADS_PER_RISK:,} more"
+        rule = group[0][0].rule
+        title = sentence(f"{rule.clause} [{rule.code}]")
+        title += f" This affects {counted(len(names), 'workload')}:"
+        blocks.append(paragraph(title) + paragraph(text, indent=2))
+    return sections(*blocks)

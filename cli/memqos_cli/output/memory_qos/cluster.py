@@ -24,6 +24,7 @@ from memqos.memory_qos.updates import When
 from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN
 from memqos_cli.output.memory_qos.preview import behavior_text, upgrade_text, usage_text
 from memqos_cli.output.model import Output, Screen, describe, workload_name
+from memqos_cli.output.replicas import MAX_ROWS, risks_text
 from memqos_cli.output.screen import paragraph, sections
 from memqos_cli.output.terminal import table
 
@@ -46,9 +47,11 @@ def status_screen(status: ClusterStatus, output: Output) -> Screen:
     verdicts = [node.report.status(output.fail_on) for node in status.nodes]
     changes = [node.proposed for node in status.nodes if node.proposed]
     groups = {id(group.example): group for group in status.findings}
+    risks = ((item.example, item.workload, item.pods) for item in status.findings if item.workload)
     body = sections(
+        risks_text(risks) if len(status.nodes) > MAX_ROWS else "",
         _behaviors(status),
-        _node_tables(status, verdicts, wide=wide),
+        _node_tables(status, output),
         "".join(paragraph(text, hanging=2) for text in _legend(status)),
         usage_text([change.usage for change in changes if change.usage], status.suggested_factor),
         _differences(status, wide=wide),
@@ -98,22 +101,40 @@ def _scope(status: ClusterStatus) -> str:
     return f"{counted(sum(pods), 'pod')} on {counted(len(pods), 'node')}" if pods else ""
 
 
-def _node_tables(status: ClusterStatus, verdicts: Sequence[Status], *, wide: bool) -> str:
+def _node_tables(status: ClusterStatus, output: Output) -> str:
     """Format the settings of each node, with its result next to those that were checked."""
+    wide, nodes = output.is_wide, _shown_nodes(status.nodes, output)
     header = [*_COLUMNS, *(_WIDE_COLUMNS if wide else ())]
-    rows = [_row(node, wide=wide) for node in status.nodes]
+    rows = [_row(node, wide=wide) for node in nodes]
     text = ""
     if status.proposal:
         text = f"Current settings:\n{table(header, rows)}\n"
         text += "With the proposed change, which all findings assume:\n"
         header = [*(column for column in _COLUMNS if column != "KERNEL"), "CHANGED VALUES"]
-        rows = [_proposal_row(node, wide=wide) for node in status.nodes]
+        rows = [_proposal_row(node, wide=wide) for node in nodes]
     header += ["STATUS", "FINDINGS"] if wide else ["FINDINGS"]
-    for row, node, verdict in zip(rows, status.nodes, verdicts):
+    for row, node in zip(rows, nodes):
+        verdict = node.report.status(output.fail_on)
         if wide:
             row.append(verdict)
         row.append(_findings_cell(node, verdict))
-    return text + table(header, rows)
+    text += table(header, rows)
+    if omitted := len(status.nodes) - len(nodes):
+        text += f"Pass -v to see {counted(omitted, 'more node')}.\n"
+    return text
+
+
+def _shown_nodes(nodes: Sequence[NodeStatus], output: Output) -> Sequence[NodeStatus]:
+    """Return all nodes, or only those with the worst results if the table would be too long."""
+    if output.verbose or output.is_wide or len(nodes) <= MAX_ROWS:
+        return nodes
+
+    def rank(node: NodeStatus) -> tuple[int, int]:
+        verdict = node.report.status(output.fail_on)
+        problems = node.report.failures([Severity.WARNING])
+        return (Status.FAIL, Status.UNKNOWN, Status.OK).index(verdict), -len(problems)
+
+    return sorted(nodes, key=rank)[:MAX_ROWS]
 
 
 def _row(status: NodeStatus, *, wide: bool) -> list[str]:

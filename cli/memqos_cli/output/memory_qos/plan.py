@@ -28,6 +28,7 @@ from memqos.memory_qos.plan.planner import (
 from memqos.memory_qos.plan.what_if import what_if_note
 from memqos.memory_qos.updates import When, describe_event
 from memqos.qos import QOSClass
+from memqos.quantity import format_bytes
 from memqos.rules.manifests import NOT_RENDERED
 from memqos.rules.memory_qos import NOTHING_PREVIEWED, THROTTLED_WITHOUT_SWAP
 from memqos_cli.output.advice import HINTS
@@ -48,7 +49,13 @@ from memqos_cli.output.memory_qos.preview import (
 )
 from memqos_cli.output.memory_qos.state import state_text, version_sentence, version_text
 from memqos_cli.output.model import CI_FORMATS, Output, Screen, workload_name
-from memqos_cli.output.replicas import MAX_ROWS, group_by, group_name, omitted_rows_text
+from memqos_cli.output.replicas import (
+    MAX_ROWS,
+    group_by,
+    group_name,
+    omitted_rows_text,
+    risks_text,
+)
 from memqos_cli.output.screen import paragraph, sections
 from memqos_cli.output.terminal import note, printable, table
 from memqos_cli.output.unrendered import group_unrendered
@@ -94,6 +101,7 @@ def plan_screen(
         screen = _what_if_screen(screen, plan, has_config=has_config)
     if shortfall := ledger.shortfall:
         screen = _with_shortfall(screen, plan, output, shortfall)
+    screen = _cluster_screen(screen, plan)
     if plan.report.status(output.fail_on) is Status.UNKNOWN:
         screen = evolve(screen, headline=_unknown_headline(plan, ledger), subject="")
         unchecked = plan.report.unchecked
@@ -101,6 +109,30 @@ def plan_screen(
         if unchecked and all(item.needs in settings for item in unchecked):
             screen = evolve(screen, reason=unchecked[0])
     return screen if plan.summary is None else _change_screen(screen, plan, plan.summary, output)
+
+
+def _cluster_screen(screen: Screen, plan: Plan) -> Screen:
+    """For the pods of several nodes, say which node the plan is for, and lead with the risks."""
+    nodes = {pod.node for pod in plan.pods if pod.node}
+    if nodes and plan.node.is_assumed:
+        caveat = f"memqos checked only the pods on the largest node, {plan.node.name}."
+        selection = [note for note in plan.report.notes if note.needs is MissingInput.NODE_NAME]
+        screen = evolve(screen, shown_notes=(*screen.shown_notes, *selection))
+    elif len(nodes) > 1 and plan.node.capacity_bytes:
+        size = format_bytes(plan.node.capacity_bytes)
+        caveat = (
+            f"memqos assumed that each of the {len(nodes):,} nodes has {size} of memory. If their "
+            "sizes differ, omit --capacity or run 'kubectl memqos status'."
+        )
+    else:
+        caveat = ""
+    risks = (
+        (item, screen.workloads[item.pod], 1)
+        for item in plan.report.findings
+        if item.pod and item.pod in screen.workloads
+    )
+    body = sections(risks_text(risks), screen.body) if len(nodes) > MAX_ROWS else screen.body
+    return evolve(screen, caveat=f"{caveat} {screen.caveat}".strip(), body=body)
 
 
 def _unknown_headline(plan: Plan, ledger: Ledger) -> str:
