@@ -284,6 +284,54 @@ def test_gates_do_not_belong_in_a_kubelet_config_of_openshift(tmp_path: Path) ->
     assert "FeatureGate object" in str(result["notes"])
 
 
+def running_node(directory: Path, key: str, settings: str, age: int | None = 3600) -> Path:
+    """Return a node of unknown version whose daemons use 1Gi. Without an age, kubelet is down."""
+    root = make_node(directory, key)
+    (root / "memqos/kubelet-release").unlink()
+    (root / "var/lib/kubelet/memory_manager_state").unlink()
+    (root / CONFIG).write_text(HEAD + settings)
+    (root / "memqos/kubelet-running").write_text(json.dumps(age is not None))
+    (root / "memqos/kubelet-age").write_text(str(age))
+    for name, size in (("", 1 << 30), ("kubepods", 0), ("system.slice", 1 << 30)):
+        cgroup = root / "sys/fs/cgroup" / name
+        cgroup.mkdir(parents=True, exist_ok=True)
+        (cgroup / "cgroup.controllers").write_text("memory\n")
+        (cgroup / "memory.min").write_text("0\n")
+        (cgroup / "memory.current").write_text(f"{size}\n")
+        (cgroup / "memory.stat").write_text(f"anon {size}\nfile 0\ninactive_file 0\n")
+    (root / "sys/fs/cgroup/memory.current").unlink()  # The root cgroup has neither.
+    (root / "sys/fs/cgroup/memory.min").unlink()
+    return root
+
+
+@pytest.mark.parametrize("command", ["validate-checkpoint", "audit-cgroups"])
+@pytest.mark.parametrize(
+    ("key", "gate", "age", "status"),
+    [
+        ("openshift", "DynamicResourceAllocation", 3600, "OK"),  # locked since 1.35
+        ("openshift", "NodeSwap", 3600, "OK"),  # locked since 1.34
+        ("openshift", "DynamicResourceAllocation", 1, "UNKNOWN"),
+        ("openshift", "DynamicResourceAllocation", None, "UNKNOWN"),
+        ("upstream", "DynamicResourceAllocation", 3600, "UNKNOWN"),
+    ],
+)
+def test_running_kubelet_has_accepted_the_gates_of_its_platform(
+    command: str, key: str, gate: str, age: int | None, status: str, tmp_path: Path
+) -> None:
+    root = running_node(tmp_path, key, f"featureGates: {{{gate}: false}}\n", age)
+    assert report(command, "--root", root)["status"] == status
+    assert report(command, "--root", root, "--kubelet-version", "1.35")["status"] == "FAIL"
+
+
+def test_running_kubelet_says_nothing_about_supplied_gates(tmp_path: Path) -> None:
+    root, file = running_node(tmp_path, "openshift", ""), tmp_path / "new.yaml"
+    file.write_text(f"{HEAD}featureGates: {{DynamicResourceAllocation: false}}\n")
+    text = screen("doctor", root, "--kubelet-config", file)
+    assert text.startswith("UNKNOWN")
+    assert "--kubelet-version" in text
+    assert "pass --kubelet-config" not in text
+
+
 def test_percentage_still_warns_on_openshift(tmp_path: Path) -> None:
     root = make_node(tmp_path, "openshift")
     (root / "var/lib/kubelet/memory_manager_state").unlink()

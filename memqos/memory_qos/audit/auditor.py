@@ -579,6 +579,12 @@ def _report(
 ) -> Report:
     """Combine the results of the checks with what the survey and the plan have to report."""
     skipped = [*plan.report.skipped, *skipped]
+    if survey.has_config:
+        needs = _config_need(plan)
+        skipped = [
+            evolve(item, needs=needs) if item.needs is MissingInput.KUBELET_CONFIG else item
+            for item in skipped
+        ]
     notes = [*survey.notes, *notes]
     if not survey.kubepods:
         notes.append(Note("there is no kubepods cgroup, so this tree contains no Kubernetes pods"))
@@ -589,6 +595,12 @@ def _report(
         notes=(*notes, *tree_notes(survey.tree)),
         unchecked=plan.report.unchecked,
     )
+
+
+def _config_need(plan: Plan) -> MissingInput:
+    """Return what a check lacks if it could not use the configuration that was read."""
+    reasons = (item.needs for item in plan.report.skipped if item.check == "cgroup-values")
+    return next(reasons, MissingInput.COMPLETE_KUBELET_CONFIG)
 
 
 def _containers(node: AuditedNode) -> Iterator[AuditedContainer]:
