@@ -63,6 +63,9 @@ class Distribution:
         flags_file: The default file of `place`, if that is a list of kubelet's flags.
         accepts_flags: Whether the flags of a generated configuration are the user's, so that a
             field that they set must be changed as a flag.
+        fields_key: The key in `place` that holds the fields, if it is not obvious.
+        flags_key: The same for the flags.
+        sized_reservation: The reservation that the platform sizes for each node unless it is set.
         other_places: The place of each KubeletConfiguration field that is not set in `place`.
         unavailable: The KubeletConfiguration fields that the platform does not offer.
         hints: Sentences for each field that the platform spells or treats differently.
@@ -82,6 +85,9 @@ class Distribution:
     place: str = ""
     flags_file: str = ""
     accepts_flags: bool = False
+    fields_key: str = ""
+    flags_key: str = ""
+    sized_reservation: str = ""
     other_places: Mapping[str, str] = field(factory=dict, hash=False)
     unavailable: tuple[str, ...] = ()
     hints: Mapping[str, str] = field(factory=dict, hash=False)
@@ -112,9 +118,12 @@ class Distribution:
         is_supported = self.boot_service is not BootService.UNSUPPORTED
         return is_supported and not self.deletes_checkpoints_at_boot
 
-    def place_of(self, setting: str) -> str | None:
+    def place_of(self, setting: str, *, as_flag: bool = False) -> str | None:
         """Return where to change a KubeletConfiguration field, or None if it is not offered."""
-        return None if setting in self.unavailable else self.other_places.get(setting, self.place)
+        if setting in self.unavailable:
+            return None
+        key = self.flags_key if as_flag else self.fields_key
+        return self.other_places.get(setting, f"{key} of {self.place}" if key else self.place)
 
     def can_change(self, setting: str) -> bool:
         """Return whether the platform offers a field, or a replacement that its hint names."""
@@ -155,11 +164,16 @@ OPENSHIFT: Final = Distribution(
     key="openshift",
     name="OpenShift",
     client_ca="/etc/kubernetes/kubelet-ca.crt",
-    place="the pool's KubeletConfig, or the PerformanceProfile that generated it",
+    place="the pool's KubeletConfig, or the kubeletconfig.experimental annotation of the "
+    "PerformanceProfile that generated it",
+    sized_reservation="systemReserved",
     other_places={"featureGates": "the cluster's FeatureGate object"},
     hints={
         "featureGates": "Leave out the gates that OpenShift sets by default, even if they are "
         "shown. A custom feature set cannot be undone, and will block upgrades.",
+        "reservedSystemCPUs": "In a PerformanceProfile, use spec.cpu.reserved for the CPUs.",
+        "topologyManagerPolicy": "In a PerformanceProfile, use spec.numa.topologyPolicy for "
+        "topologyManagerPolicy.",
         # The operator refuses both together, and can size systemReserved for each node by default.
         **dict.fromkeys(
             ("systemReserved", "reservedMemory"),
@@ -188,6 +202,7 @@ BOTTLEROCKET: Final = Distribution(
     name="Bottlerocket",
     os_id="bottlerocket",
     place="the node's settings.kubernetes",
+    sized_reservation="kubeReserved",
     unavailable=_PLATFORM_FIELDS,
     hints={
         # The API merges the new entries with the old ones.
@@ -205,6 +220,9 @@ EKS: Final = Distribution(
     marker="etc/eks/kubelet/environment",
     place="the NodeConfig in the node's user data",
     accepts_flags=True,
+    fields_key="spec.kubelet.config",
+    flags_key="spec.kubelet.flags",
+    sized_reservation="kubeReserved",
     hints={"reservedMemory": _FIXED_KUBE_RESERVED},
     rollout=Rollout.NEW_NODES,
     rollout_caution="Only the nodes that start with the new user data will get this change.",

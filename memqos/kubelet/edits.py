@@ -153,6 +153,27 @@ def redirect_to_platform(advice: Advice, distribution: Distribution) -> Advice:
     return with_rollout_caution(advice, distribution) if is_possible else advice
 
 
+def current_reservation(config: KubeletConfig | None, setting: str) -> Mapping[str, str]:
+    """Return the entries of ``systemReserved`` or ``kubeReserved``. Other settings have none."""
+    config = config or KubeletConfig()
+    values = {"systemReserved": config.system_reserved, "kubeReserved": config.kube_reserved}
+    return values.get(setting, {})
+
+
+def pin_reservation(advice: Advice, config: KubeletConfig | None, setting: str) -> Advice:
+    """Add a reservation's current value to an edit of ``reservedMemory``, which must match it."""
+    value = current_reservation(config, setting)
+    if not value or any(setting in edit.fields for edit in advice.edits):
+        return advice
+    steps = (
+        evolve(step, edit=evolve(step.edit, fields={setting: dict(value), **step.edit.fields}))
+        if step.edit and step.edit.fields.get("reservedMemory")
+        else step
+        for step in advice.steps
+    )
+    return evolve(advice, steps=tuple(steps))
+
+
 def with_rollout_caution(advice: Advice, distribution: Distribution) -> Advice:
     """Add what the platform will do when a setting changes."""
     patch_cautions = _talos_patch_cautions(advice) if distribution == TALOS else ()
@@ -183,10 +204,10 @@ def _kubelet_edit(step: Step) -> Edit | None:
 def _platform_steps(edit: Edit, distribution: Distribution) -> Iterator[Step]:
     by_place: dict[str, dict[str, object]] = {}
     for name, value in edit.fields.items():
-        if place := distribution.place_of(name):
+        if place := distribution.place_of(name, as_flag=edit.as_flags):
             by_place.setdefault(place, {})[name] = value
     for place, fields in by_place.items():
-        target = f"{_FLAGS} in {place}" if edit.as_flags else place
+        target = f"{_FLAGS} in {place}" if edit.as_flags and not distribution.flags_key else place
         hints = " ".join(_hints(fields, distribution))
         description = f"Set these values in {target}. {hints}" if hints else f"Set in {target}:"
         yield Step(description, edit=evolve(edit, target=target, fields=fields))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping
 
 from attrs import evolve, frozen
@@ -9,6 +10,7 @@ from attrs import evolve, frozen
 from memqos.advice import KUBELET_CONFIGURATION, Advice, Command, Edit, Step
 from memqos.kubelet.config import KubeletConfig, source_of
 from memqos.kubelet.distribution_table import TALOS, UPSTREAM, Distribution, first_recognized
+from memqos.kubelet.edits import current_reservation, fields_to_set_as_flags
 from memqos.kubelet.flags import flag_name, format_flag
 
 
@@ -29,10 +31,20 @@ class KubeletSetup:
     Attributes:
         distribution: The node's distribution.
         may_be_static: False only if the Memory Manager's policy is known not to be Static.
+        config: The current configuration, or None if it is unknown.
     """
 
     distribution: Distribution = UPSTREAM
     may_be_static: bool = True
+    config: KubeletConfig | None = None
+
+    def where_to_set(self, setting: str) -> str:
+        """Like `Distribution.where_to_set`, but name the flag if that overrides the field."""
+        distribution = self.distribution
+        if distribution.generates_config and setting in fields_to_set_as_flags(self.config):
+            place = distribution.place_of(setting, as_flag=True)
+            return f"On {distribution.name}, change the --{flag_name(setting)} flag in {place}."
+        return distribution.where_to_set(setting)
 
 
 def setup_of(config: KubeletConfig | None, distribution: Distribution = UPSTREAM) -> KubeletSetup:
@@ -43,6 +55,7 @@ def setup_of(config: KubeletConfig | None, distribution: Distribution = UPSTREAM
     return KubeletSetup(
         first_recognized(source.distribution, distribution),
         may_be_static=source.is_partial or config.memory_manager_policy == "Static",
+        config=config,
     )
 
 
@@ -67,7 +80,7 @@ def change_reservation(
         is_lower: Whether the change gives memory back to the pods.
     """
     distribution = setup.distribution
-    place, steps = distribution.where_to_set(setting), list(advice.steps)
+    place, steps = setup.where_to_set(setting), list(advice.steps)
     effects = [*advice.side_effects, _effect(setting, is_lower=is_lower)]
     if setup.may_be_static and value is None:
         effects.append(
@@ -89,6 +102,11 @@ def change_reservation(
         steps.append(Step(edit=Edit(KUBELET_CONFIGURATION, {setting: value})))
         if not distribution.generates_config:
             steps.append(Step("Restart the service that runs kubelet."))
+    elif setting == distribution.sized_reservation:
+        # On OpenShift, an entry that is left out gets a fixed default instead of its sized value.
+        entries = {**current_reservation(setup.config, setting), "memory": "SIZE"}
+        example = f", as in '{setting}: {json.dumps(entries)}'" if len(entries) > 1 else ""
+        place += f" Include the node's current values for the other resources{example}."
     if distribution == TALOS and setting == "systemReserved":
         effects.append(_TALOS_CAUTION)
     if distribution.rollout_caution:

@@ -233,6 +233,7 @@ def test_boot_service_follows_the_platform(
     assert ("stays-down" in healthy) is is_advised
     for text in (healthy, screen("validate-checkpoint", "--root", drifted)):
         assert ("--print-unit" in text, "provisioning" in text) == (is_advised, is_provisioned)
+        assert ("set up new nodes" in text) is (key in ("eks", "gke"))
 
 
 def test_bottlerocket_does_not_restart_kubelet_with_the_old_checkpoint(tmp_path: Path) -> None:
@@ -330,6 +331,41 @@ def test_running_kubelet_says_nothing_about_supplied_gates(tmp_path: Path) -> No
     assert text.startswith("UNKNOWN")
     assert "--kubelet-version" in text
     assert "pass --kubelet-config" not in text
+
+
+@pytest.mark.parametrize("command", ["reserve-memory", "validate-checkpoint"])
+@pytest.mark.parametrize(
+    ("key", "setting", "place"),
+    [
+        ("openshift", "systemReserved", "kubeletconfig.experimental"),
+        ("eks", "kubeReserved", "spec.kubelet.config"),
+        ("bottlerocket", "kubeReserved", "settings.kubernetes"),
+    ],
+)
+def test_reserved_memory_comes_with_the_reservation_that_the_platform_sizes(
+    command: str, key: str, setting: str, place: str, tmp_path: Path
+) -> None:
+    value = f'{setting}: {{"cpu": "90m", "memory": "700Mi"}}'
+    root = running_node(tmp_path, key, f"memoryManagerPolicy: Static\n{value}\n")
+    text = screen(command, "--root", root)
+    assert f"{value} reservedMemory: [" in text
+    assert place in text
+
+
+def test_larger_reservation_keeps_the_cpu_that_openshift_sized(tmp_path: Path) -> None:
+    root = running_node(tmp_path, "openshift", "systemReserved: {cpu: 820m, memory: 9Mi}\n")
+    assert '{"cpu": "820m", "memory": "SIZE"}' in screen("doctor", root)
+
+
+def test_larger_reservation_names_the_flag_that_overrides_the_field(tmp_path: Path) -> None:
+    root = running_node(tmp_path, "eks", "")
+    assert "systemReserved in spec.kubelet.config" in screen("doctor", root)
+    unit = root / "etc/systemd/system/kubelet.service"
+    unit.parent.mkdir(parents=True, exist_ok=True)
+    unit.write_text(
+        f"[Service]\nExecStart=/bin/kubelet --config=/{CONFIG} --system-reserved=memory=9Mi\n"
+    )
+    assert "--system-reserved flag in spec.kubelet.flags" in screen("doctor", root)
 
 
 def test_percentage_still_warns_on_openshift(tmp_path: Path) -> None:

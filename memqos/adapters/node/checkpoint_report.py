@@ -15,7 +15,6 @@ from memqos.adapters.node.kubelet_config import KubeletReader
 from memqos.adapters.program import find_program
 from memqos.errors import InputError, require_optional
 from memqos.findings import Report
-from memqos.kubelet.edits import fields_to_set_as_flags
 from memqos.memory_manager import ValidationResult
 from memqos.memory_manager.prediction import predict_startup
 from memqos.memory_manager.remediation.steps import NodeAccess
@@ -44,7 +43,6 @@ def node_access(inputs: NodeInputs, program: Sequence[str] = ()) -> NodeAccess:
         distribution=inputs.distribution,
         shows_flags=inputs.shows_flags,
         is_draft=inputs.validation is not None and is_draft(inputs.validation),
-        flag_fields=fields_to_set_as_flags(config),
         talos=TalosNode(read_talos_version(inputs.host, config), inputs.validation),
     )
     if inputs.log is not None or path is None:  # the commands are for another machine
@@ -102,7 +100,7 @@ def report_node(
     files = ConfigFiles(
         inputs.host,
         inputs.names.config_files,
-        node.access.flag_fields,
+        inputs.validation.config if inputs.validation else None,
         inputs.distribution,
         inputs.log or "",
     )

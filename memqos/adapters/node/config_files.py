@@ -19,12 +19,15 @@ from memqos.adapters.node.memory import KUBELET_CONFIG
 from memqos.advice import KUBELET_CONFIGURATION, Advice, Step
 from memqos.errors import MemqosError
 from memqos.findings import Finding, Location, Report
+from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.distribution_table import UPSTREAM, Distribution
 from memqos.kubelet.distributions import parse_rancher_arguments
 from memqos.kubelet.edits import (
     config_source_in_log,
     edited_fields,
+    fields_to_set_as_flags,
     locate_edits,
+    pin_reservation,
     redirect_to_flags,
     redirect_to_platform,
     with_rollout_caution,
@@ -48,14 +51,14 @@ class ConfigFiles:
     Attributes:
         host: The node to discover the configuration on if `names` is empty.
         names: The files that the user supplied, as for `read_kubelet_config`.
-        flag_fields: The fields that must be changed with kubelet's flags.
+        config: The effective configuration, or None if it is unknown.
         distribution: The node's distribution.
         log: kubelet's log, if that was the input.
     """
 
     host: Host
     names: Sequence[str] = ()
-    flag_fields: Collection[str] = ()
+    config: KubeletConfig | None = None
     distribution: Distribution = UPSTREAM
     log: str = ""
 
@@ -77,7 +80,8 @@ class ConfigFiles:
         if not fields:
             return advice
         if self._is_generated or not fields.keys().isdisjoint(self.distribution.other_places):
-            advice = redirect_to_flags(advice, self.flag_fields)
+            advice = pin_reservation(advice, self.config, self.distribution.sized_reservation)
+            advice = redirect_to_flags(advice, fields_to_set_as_flags(self.config))
             return redirect_to_platform(advice, self.distribution)
         placed = evolve(advice, steps=tuple(self._placed_steps(advice)))
         return with_rollout_caution(placed, self.distribution)
@@ -152,4 +156,4 @@ class ConfigFiles:
             source, config = "kubelet's configuration file", ConfigFragment(fields={})
         if config.shows_defaults:  # kubelet does not read configz
             source, config = _NODE_CONFIG, evolve(config, fields_by_file={})
-        return source, evolve(config, flags=dict.fromkeys(self.flag_fields))
+        return source, evolve(config, flags=dict.fromkeys(fields_to_set_as_flags(self.config)))

@@ -13,7 +13,6 @@ from memqos.adapters.node.checkpoint_reader import read_reservation_input
 from memqos.adapters.node.config_files import ConfigFiles
 from memqos.adapters.node.distribution import read_distribution, read_talos_version
 from memqos.kubelet.config import source_of
-from memqos.kubelet.edits import fields_to_set_as_flags
 from memqos.memory_manager.remediation.reservation_plan import ReservationPlan, plan_reservation
 from memqos.memory_manager.remediation.steps import plan_steps
 from memqos.memory_manager.remediation.talos import TalosNode
@@ -71,5 +70,5 @@ def _place_advice(
             shows_flags=config is not None and source_of(config).shows_flags,
         )
         advice = plan_steps(plan.rollout, access)
-    files = ConfigFiles(host, names, fields_to_set_as_flags(config), distribution)
+    files = ConfigFiles(host, names, config, distribution)
     return evolve(plan, advice=files.place_edits(advice))

@@ -13,7 +13,7 @@ from memqos.adapters.node.kubelet_config import KubeletReader
 from memqos.advice import Advice
 from memqos.errors import MemqosError
 from memqos.findings import Finding
-from memqos.kubelet.edits import edited_fields, fields_to_set_as_flags
+from memqos.kubelet.edits import edited_fields
 
 
 def complete_fixes(
@@ -25,7 +25,7 @@ def complete_fixes(
     state files.
     """
     distribution = read_distribution(host, kubelet.config)
-    files = ConfigFiles(host, kubelet.files, fields_to_set_as_flags(kubelet.config), distribution)
+    files = ConfigFiles(host, kubelet.files, kubelet.config, distribution)
     fixes = None
     for finding in findings:
         advice = None

@@ -97,7 +97,6 @@ class NodeAccess:
         is_local: Whether memqos is running on the node itself.
         needs_root: Whether changing the checkpoint requires root.
         recheck_helps: Whether running again as root on the node could provide more data.
-        flag_fields: The KubeletConfiguration fields that must be changed with flags.
         shows_flags: Whether memqos saw kubelet's flags, which override its configuration file.
         is_draft: Whether the node has other policies or reservations than those that were checked.
         distribution: The node's distribution.
@@ -113,7 +112,6 @@ class NodeAccess:
     is_local: bool = False
     needs_root: bool = True
     recheck_helps: bool = True
-    flag_fields: frozenset[str] = frozenset()
     shows_flags: bool = True
     is_draft: bool = False
     distribution: Distribution = UPSTREAM
@@ -356,12 +354,18 @@ def _install_unit(node: NodeAccess) -> Step:
         )
     # The step has no command of its own, because printing the unit does not install it.
     # With runc 1.1.5, a reload of systemd resets memory.oom.group in every running container.
-    return Step(
+    text = (
         "To update the checkpoint at every boot, install a systemd service. As root on the node, "
         f"save the output of '{command}' as /etc/systemd/system/memqos-rebaseline.service, and "
         "run 'systemctl enable --no-reload memqos-rebaseline'. The service will take effect at "
         "the next boot, so a kubelet that is already down needs the manual repair."
     )
+    if node.distribution.rollout_resets_checkpoints:
+        text += (
+            " A node that replaces this one will not have the service, so also install memqos "
+            "and the service wherever you set up new nodes, such as in their user data."
+        )
+    return Step(text)
 
 
 def _state_path(name: str, node: NodeAccess) -> str:

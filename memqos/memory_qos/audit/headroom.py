@@ -542,7 +542,7 @@ def _check_kernel(memory: NodeMemory, node: AuditedNode, names: CgroupNames) -> 
 
 def _hugepage_remedy(node: AuditedNode) -> str:
     setup = kubelet_setup(node)
-    place = setup.distribution.where_to_set("featureGates")
+    place = setup.where_to_set("featureGates")
     upgrade = (
         f"use kubelet 1.37 or later with the HugepageAwareEviction feature gate. {place}".rstrip()
     )

@@ -98,7 +98,7 @@ def _protect_parent(path: str, file: str, node: AuditedNode) -> Advice:
         return _protect_total(node.by_path[path], file, node)
     if role.startswith("pod:"):
         return fix("Recreate the pod, so that kubelet updates the pod's cgroup.")
-    place = kubelet_setup(node).distribution.where_to_set("cgroupRoot")
+    place = kubelet_setup(node).where_to_set("cgroupRoot")
     unit = ", such as in a systemd unit" if is_systemd_cgroup(path) else ""
     advice = fix(
         f"kubelet does not manage {path}. Raise its {file} where it is configured{unit}. "
@@ -241,7 +241,7 @@ def _lower_min(cgroup: AuditedCgroup, node: AuditedNode) -> Advice:
         return use_soft_policy(node.plan) or evolve(advice, alternative=alternative)
     if cgroup.role == KUBEPODS:
         return _LOWER_REQUESTS
-    place = kubelet_setup(node).distribution.where_to_set("enforceNodeAllocatable")
+    place = kubelet_setup(node).where_to_set("enforceNodeAllocatable")
     setting = "MemoryMin= in its systemd unit" if is_systemd_cgroup(cgroup.path) else "memory.min"
     advice = fix(
         "Keep memory.min below the limit. If kubelet enforces a reservation on this cgroup, "
