@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import os
 import re
 from collections.abc import Iterable
 from typing import NamedTuple
@@ -10,7 +11,12 @@ from typing import NamedTuple
 from memqos._util import parse_int
 from memqos.adapters.fs.host import Host, list_or_empty
 from memqos.adapters.node.capture_time import read_uptime
-from memqos.adapters.node.kubelet_flags import DISTRIBUTION_UNITS, UNIT_DIRECTORIES, find_root_dir
+from memqos.adapters.node.kubelet_flags import (
+    DISTRIBUTION_UNITS,
+    UNIT_DIRECTORIES,
+    find_root_dir,
+    read_unit_programs,
+)
 from memqos.adapters.node.processes import find_kubelet
 from memqos.errors import HostIOError, MemqosError
 from memqos.kubelet.process import Process, start_time
@@ -69,7 +75,8 @@ def is_rebaselined(host: Host) -> bool:
     """Return whether the sizes in the checkpoint are updated before each start of kubelet.
 
     This is true if kubelet's systemd unit depends on memqos-rebaseline.service. It is also true if
-    a drop-in for kubelet's unit runs ``rebaseline-checkpoint --write``.
+    a drop-in for kubelet's unit runs ``rebaseline-checkpoint --write``. On a live node, the
+    program must also exist.
     """
     installed_units = [
         unit
@@ -82,13 +89,34 @@ def is_rebaselined(host: Host) -> bool:
 def _wants_rebaseline(host: Host, unit: str) -> bool:
     unit_path = f"etc/systemd/system/{unit}.service"
     for kind in ("wants", "requires"):
-        if _starts_unit(host, f"{unit}.service.{kind}/{_UNIT}"):
+        if _starts_unit(host, f"{unit}.service.{kind}/{_UNIT}") and not _unit_lacks_program(host):
             return True
     names = list_or_empty(host, f"{unit_path}.d")
     drop_ins = (
         host.find_text(f"{unit_path}.d/{name}") for name in names if name.endswith(".conf")
     )
-    return any(map(_REBASELINE_COMMAND.search, pre_start_commands(drop_ins)))
+    commands = filter(_REBASELINE_COMMAND.search, pre_start_commands(drop_ins))
+    return any(not _is_missing(host, command.split()[0]) for command in commands)
+
+
+def _unit_lacks_program(host: Host) -> bool:
+    try:
+        programs = read_unit_programs(host, [_UNIT.removesuffix(".service")])
+        return any(_is_missing(host, program) for program in programs)
+    except MemqosError:  # systemd can read what this user cannot.
+        return False
+
+
+def _is_missing(host: Host, program: str) -> bool:
+    """Return whether a unit's program is known not to exist. Copies of a node omit programs."""
+    path = program.lstrip("-@:+!")
+    if host.root != "/" or not re.fullmatch(r"/[\w./-]+", path):
+        return False
+    try:
+        os.stat(path)
+    except OSError as error:
+        return error.errno == errno.ENOENT
+    return False
 
 
 def _starts_unit(host: Host, entry: str) -> bool:

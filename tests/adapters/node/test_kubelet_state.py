@@ -45,10 +45,10 @@ def install(root: Path, files: dict[str, Path | str]) -> None:
     for name, content in {**units, **files}.items():
         path = root / name
         path.parent.mkdir(parents=True, exist_ok=True)
-        if isinstance(content, Path):
-            path.symlink_to(content)
-        else:
+        if isinstance(content, str):
             path.write_text(content)
+        else:
+            path.symlink_to(str(content))
 
 
 @pytest.mark.parametrize(("files", "is_enabled"), LAYOUTS)
@@ -82,6 +82,21 @@ def test_systemd_wants_the_unit_in_the_same_layouts(
     assert any(sign in dump for sign in signs) is is_enabled
 
 
+@pytest.mark.parametrize(
+    ("files", "program"),
+    [({LOCAL: LINK}, "/bin/true"), (DROP_IN, "/bin/memqos")],
+    ids=["unit", "drop-in"],
+)
+def test_rebaseline_on_a_live_node_needs_its_program(
+    fs: FakeFilesystem, files: dict[str, Path | str], program: str
+) -> None:
+    install(Path("/"), files)
+    assert not is_rebaselined(Host())
+
+    fs.create_file(program)
+    assert is_rebaselined(Host())
+
+
 def test_marker_of_a_snapshot_does_not_count_on_a_live_node(fs: FakeFilesystem) -> None:
     fs.create_file(f"/{LOCAL}")
 
@@ -92,6 +107,7 @@ def test_marker_of_a_snapshot_does_not_count_on_a_live_node(fs: FakeFilesystem) 
 def test_rebaseline_counts_only_if_the_unit_that_runs_kubelet_wants_it(
     directory: str, unit: str, fs: FakeFilesystem
 ) -> None:
+    fs.create_file("/bin/true")
     fs.create_file(f"/{directory}/systemd/system/{unit}.service")
     fs.create_file(f"/etc/systemd/system/{UNIT}", contents=SERVICE)
     fs.create_symlink(f"/etc/systemd/system/kubelet.service.wants/{UNIT}", f"../{UNIT}")
