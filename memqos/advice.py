@@ -37,11 +37,6 @@ __all__ = [
 KUBELET_CONFIGURATION: Final = "the KubeletConfiguration"
 KERNEL_COMMAND_LINE: Final = "the kernel's command line"
 NODE: Final = "the node"
-#: The caution for a change to a systemd unit. Observed with runc 1.1.5 and systemd 252.
-RELOAD_CLEARS_OOM_GROUP: Final = (
-    "With runc 1.1 and the systemd cgroup driver, a reload of systemd will turn off "
-    "memory.oom.group in running containers, so an OOM kill will end only one of their processes."
-)
 _POD_FIELD: Final = r"(?:(\w*[cC]ontainers)\[(.+)\]\.)?(resources(?:\.[\w-]+)*)"
 
 

@@ -9,7 +9,6 @@ from attrs import evolve
 from memqos.advice import (
     KERNEL_COMMAND_LINE,
     KUBELET_CONFIGURATION,
-    RELOAD_CLEARS_OOM_GROUP,
     Advice,
     Command,
     Edit,
@@ -125,8 +124,8 @@ def change_unit(advice: Advice, setting: str, cgroup: str | None = None) -> Advi
     if cgroup is not None and (find_pod(cgroup) or not _unit_of(cgroup)):
         return advice
     caution = (
-        f"{RELOAD_CLEARS_OOM_GROUP} To avoid a reload, run 'systemctl set-property UNIT "
-        f"{setting}' instead of editing the unit."
+        "A reload of systemd can turn off memory.oom.group in running pods, so run "
+        f"'systemctl set-property UNIT {setting}' instead of editing the unit."
     )
     return evolve(advice, side_effects=(*advice.side_effects, caution))
 

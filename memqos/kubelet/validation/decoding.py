@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from memqos.advice import RELOAD_CLEARS_OOM_GROUP, MissingInput, SkippedCheck, fix
+from memqos.advice import MissingInput, SkippedCheck, fix
 from memqos.findings import Finding, Location, Note, Report
 from memqos.kubelet.config import KubeletConfig, source_of
 from memqos.kubelet.faults import OLDEST_DECODER, DecodeFault, FlagFault, FlagProblem
@@ -12,6 +12,12 @@ from memqos.rules.kubelet import CONFIG_UNDECODABLE, FLAG_INVALID
 from memqos.versions import REMOVED_FLAGS
 
 
+# Observed with runc 1.1.5 and systemd 252.
+_RELOAD_CAUTION = (
+    "With runc 1.1 and the systemd cgroup driver, a reload of systemd will turn off "
+    "memory.oom.group in running containers, so an OOM kill will end only one of their processes. "
+    "Restart them to turn it back on."
+)
 _BRACES = "If a unit takes flags from ${NAME}, write $NAME, which systemd splits into words."
 
 
@@ -67,7 +73,7 @@ def _flag_error(fault: FlagFault) -> Finding:
     effects = []
     if "/systemd/system/" in fault.file:
         correction += " Then run 'systemctl daemon-reload'."
-        effects.append(f"{RELOAD_CLEARS_OOM_GROUP} Restart them to turn it back on.")
+        effects.append(_RELOAD_CAUTION)
     return Finding(
         rule=FLAG_INVALID,
         message=f"kubelet exits at startup because {problem}.",
