@@ -16,7 +16,6 @@ from memqos.core.calculator import request_protection
 from memqos.findings import Finding, Note, Report, Rule, Severity, Status, expand_findings
 from memqos.formats.timestamps import parse_log_time
 from memqos.kubelet.distribution_table import Distribution
-from memqos.kubelet.process import STARTUP_SECONDS
 from memqos.memory_manager.validate import resolve
 from memqos.memory_qos.audit.headroom import missing_threshold
 from memqos.qos import QOSClass
@@ -40,6 +39,8 @@ if TYPE_CHECKING:  # A healthy node without the Static policy needs few of these
 
 #: An OOM kill counts as a current problem for this long.
 RECENT_SECONDS = 3600
+#: A kubelet in a crash loop runs for a moment at each attempt. An older process has started.
+_STARTUP_SECONDS = 60
 _FIRST_EPOCH_SECONDS = 1e9  # No uptime is this long.
 _LISTED_LIMITS = 3
 _INCOMPLETE = "memqos could not finish this check."
@@ -194,7 +195,7 @@ def startup_area(validation: CheckpointValidation, *, is_running: bool | None) -
 
 def with_process_age(startup: Area, seconds: int | None) -> Area:
     """Say in the summary if kubelet's process is too young to show that kubelet has started."""
-    if seconds is None or seconds >= STARTUP_SECONDS:
+    if seconds is None or seconds >= _STARTUP_SECONDS:
         return startup
     doubt = f"kubelet started only {counted(seconds, 'second')} ago, and may be in a crash loop."
     return evolve(startup, summary=f"{startup.summary} {doubt}")

@@ -21,7 +21,7 @@ from memqos.formats.api_fields import (
 from memqos.kubelet.distribution_table import TALOS, UPSTREAM, Distribution
 from memqos.kubelet.faults import DecodeFault, FlagFault
 from memqos.quantity import Quantity, bytes_quantity, parse_quantity
-from memqos.versions import DEFAULT_KUBELET, NEWEST_KUBELET, TalosVersion
+from memqos.versions import NEWEST_KUBELET, TalosVersion
 
 
 QOS_GATE = "MemoryQoS"
@@ -135,7 +135,6 @@ class ConfigSource(SourceFacts):
             configuration, but that were not supplied.
         lacks_main_file: Whether the input has only flags for a file that was not supplied.
         existing_fields: The Memory QoS fields that the node has already, with the same value.
-        default_version: The minor version to assume first if the real one is unknown.
     """
 
     flag_fields: frozenset[str] = frozenset()
@@ -146,7 +145,6 @@ class ConfigSource(SourceFacts):
     missing_files: tuple[str, ...] = ()
     lacks_main_file: bool = False
     existing_fields: frozenset[str] = frozenset()
-    default_version: int = DEFAULT_KUBELET
 
     @property
     def is_piece(self) -> bool:

@@ -108,11 +108,6 @@ class Distribution:
         return self.rollout in (Rollout.NEW_NODES, Rollout.AUTOMATIC)
 
     @property
-    def owns_gates(self) -> bool:
-        """Whether the platform chooses kubelet's feature gates to suit its own version."""
-        return "featureGates" in (*self.other_places, *self.unavailable)
-
-    @property
     def advises_boot_service(self) -> bool:
         """Whether memqos-rebaseline.service can run, and has a checkpoint to update."""
         is_supported = self.boot_service is not BootService.UNSUPPORTED

@@ -14,7 +14,7 @@ from memqos._util import format_names, nearest
 from memqos.findings import Note
 from memqos.kubelet._gate_table import KNOWN_GATES
 from memqos.kubelet.config import KubeletConfig, source_of
-from memqos.versions import DEFAULT_KUBELET, OLDER_KUBELETS, may_have_kep_6232
+from memqos.versions import may_have_kep_6232
 
 
 _OLDEST = min(KNOWN_GATES)
@@ -86,14 +86,6 @@ def effective_gates(config: KubeletConfig, minor_version: int) -> Mapping[str, b
     if may_have_kep_6232(minor_version):
         known.add(DRIFT_TOLERANCE_GATE)
     return {name: value for name, value in gates.items() if name in known}
-
-
-def version_for_gates(config: KubeletConfig) -> int:
-    """Return the default minor version, or the newest earlier one if only it accepts the gates."""
-    for minor in range(DEFAULT_KUBELET, max(OLDER_KUBELETS) - 1, -1):
-        if not resolve_gates(effective_gates(config, minor), minor).errors:
-            return minor
-    return DEFAULT_KUBELET
 
 
 def unverified_gates(config: KubeletConfig, minor_version: int) -> tuple[Note, ...]:

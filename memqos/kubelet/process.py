@@ -17,8 +17,6 @@ from typing import NamedTuple
 from memqos._util import parse_int
 
 
-#: A kubelet in a crash loop runs for a moment at each attempt. An older process has started.
-STARTUP_SECONDS = 60
 _TICKS_PER_SECOND = 100  # USER_HZ on every architecture that Kubernetes supports
 #: Programs that embed kubelet, and the subcommands that start it.
 _SUBCOMMANDS = {"k3s": ("server", "agent"), "hyperkube": ("kubelet",), "microshift": ("run", "")}

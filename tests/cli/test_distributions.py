@@ -285,14 +285,14 @@ def test_gates_do_not_belong_in_a_kubelet_config_of_openshift(tmp_path: Path) ->
     assert "FeatureGate object" in str(result["notes"])
 
 
-def running_node(directory: Path, key: str, settings: str, age: int | None = 3600) -> Path:
-    """Return a node of unknown version whose daemons use 1Gi. Without an age, kubelet is down."""
+def running_node(directory: Path, key: str, settings: str) -> Path:
+    """Return a node of unknown version whose daemons use 1Gi."""
     root = make_node(directory, key)
     (root / "memqos/kubelet-release").unlink()
     (root / "var/lib/kubelet/memory_manager_state").unlink()
     (root / CONFIG).write_text(HEAD + settings)
-    (root / "memqos/kubelet-running").write_text(json.dumps(age is not None))
-    (root / "memqos/kubelet-age").write_text(str(age))
+    (root / "memqos/kubelet-running").write_text("true")
+    (root / "memqos/kubelet-age").write_text("3600")
     for name, size in (("", 1 << 30), ("kubepods", 0), ("system.slice", 1 << 30)):
         cgroup = root / "sys/fs/cgroup" / name
         cgroup.mkdir(parents=True, exist_ok=True)
@@ -307,24 +307,23 @@ def running_node(directory: Path, key: str, settings: str, age: int | None = 360
 
 @pytest.mark.parametrize("command", ["validate-checkpoint", "audit-cgroups"])
 @pytest.mark.parametrize(
-    ("key", "gate", "age", "status"),
+    ("key", "gates", "status"),
     [
-        ("openshift", "DynamicResourceAllocation", 3600, "OK"),  # locked since 1.35
-        ("openshift", "NodeSwap", 3600, "OK"),  # locked since 1.34
-        ("openshift", "DynamicResourceAllocation", 1, "UNKNOWN"),
-        ("openshift", "DynamicResourceAllocation", None, "UNKNOWN"),
-        ("upstream", "DynamicResourceAllocation", 3600, "UNKNOWN"),
+        ("openshift", "DynamicResourceAllocation: false", "UNKNOWN"),  # locked since 1.35
+        ("openshift", "NodeSwap: false", "UNKNOWN"),  # locked since 1.34
+        ("openshift", "UserNamespacesSupport: false", "UNKNOWN"),  # a dependency since 1.35
+        ("gke", "MemoryQoSS: true", "FAIL"),
     ],
 )
-def test_running_kubelet_has_accepted_the_gates_of_its_platform(
-    command: str, key: str, gate: str, age: int | None, status: str, tmp_path: Path
+def test_running_kubelet_does_not_excuse_gates_that_may_be_newer_than_it(
+    command: str, key: str, gates: str, status: str, tmp_path: Path
 ) -> None:
-    root = running_node(tmp_path, key, f"featureGates: {{{gate}: false}}\n", age)
+    root = running_node(tmp_path, key, f"featureGates: {{{gates}}}\n")
     assert report(command, "--root", root)["status"] == status
     assert report(command, "--root", root, "--kubelet-version", "1.35")["status"] == "FAIL"
 
 
-def test_running_kubelet_says_nothing_about_supplied_gates(tmp_path: Path) -> None:
+def test_doctor_does_not_ask_for_the_configuration_that_was_supplied(tmp_path: Path) -> None:
     root, file = running_node(tmp_path, "openshift", ""), tmp_path / "new.yaml"
     file.write_text(f"{HEAD}featureGates: {{DynamicResourceAllocation: false}}\n")
     text = screen("doctor", root, "--kubelet-config", file)

@@ -20,7 +20,6 @@ from memqos.adapters.node.kubelet_sources import (
     parse_file,
     read_node_files,
 )
-from memqos.adapters.node.kubelet_state import read_kubelet_state
 from memqos.adapters.node.kubelet_version import read_kubelet_version
 from memqos.advice import MissingInput, MissingInputError
 from memqos.errors import HostIOError, MemqosError, UnreadSettingError
@@ -28,13 +27,11 @@ from memqos.findings import Location, Note
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.command_line import for_version
 from memqos.kubelet.config import KubeletConfig, require_settings, source_of, with_source
-from memqos.kubelet.feature_gates import version_for_gates
 from memqos.kubelet.flags import flag_name
 from memqos.kubelet.fragment import ConfigFragment, apply_overlay, find_unread
 from memqos.kubelet.overrides import DROP_IN_SUFFIX, is_drop_in
-from memqos.kubelet.process import STARTUP_SECONDS
 from memqos.kubelet.talos_patch import TalosPatchError
-from memqos.versions import DEFAULT_KUBELET, unsupported_config
+from memqos.versions import unsupported_config
 
 
 StrPath = Union[str, "os.PathLike[str]"]
@@ -97,14 +94,9 @@ class KubeletReader:
                 "If it does not exist on the node either, kubelet will not start",
             )
         parsed = self._parse(source, config)
-        if parsed is None:
-            return None
-        distribution = read_distribution(self.host, parsed)
-        if distribution.owns_gates and self.version is None:
-            parsed = with_source(parsed, default_version=_running_version(self.host))
-        return with_source(
+        return parsed and with_source(
             parsed,
-            distribution=distribution,
+            distribution=read_distribution(self.host, parsed),
             may_hide_reserved_cpu=not source_of(parsed).shows_flags,
         )
 
@@ -212,22 +204,6 @@ class KubeletReader:
         is_pool = "memoryManagerPolicy" in self.flags
         base = config or ConfigFragment(notes=(_NO_CONFIG,), is_partial=True, is_pool=is_pool)
         return apply_overlay(base, ConfigFragment(flags=self.flags)).parse(source, self.validate)
-
-
-def _running_version(host: Host) -> int:
-    """Return the minor version to assume on a node whose platform chooses the feature gates.
-
-    A kubelet that has started has accepted the node's own gates. On other nodes, that shows
-    nothing, because the user may have edited them since.
-    """
-    is_running, age = read_kubelet_state(host)
-    if not is_running or (age is not None and age < STARTUP_SECONDS):
-        return DEFAULT_KUBELET
-    try:
-        config = KubeletReader(host, version=DEFAULT_KUBELET).config
-    except MemqosError:  # The user supplied a replacement for an unreadable file.
-        return DEFAULT_KUBELET
-    return version_for_gates(config) if config else DEFAULT_KUBELET
 
 
 def _replace_file(host: Host, given: ConfigFragment) -> ConfigFragment:

@@ -30,7 +30,7 @@ from memqos.kubelet.validation.rejections import decide, with_corrections
 from memqos.kubelet.validation.talos import talos_warnings
 from memqos.kubelet.validation.topology import numa_limit_error, topology_errors
 from memqos.rules.kubelet import CONFIG_DIR_MISSING, UNKNOWN_KUBELET_FIELD
-from memqos.versions import NEWEST_KUBELET
+from memqos.versions import DEFAULT_KUBELET, NEWEST_KUBELET
 
 
 __all__ = [
@@ -88,7 +88,7 @@ def assume_version(config: KubeletConfig) -> int:
     of a check is then never OK; see `doubtful_refusal`.
     """
     return min(
-        range(source_of(config).default_version, NEWEST_KUBELET + 1),
+        range(DEFAULT_KUBELET, NEWEST_KUBELET + 1),
         key=lambda minor: len(validate_config(config, minor, kep_6232=True).findings),
     )
 

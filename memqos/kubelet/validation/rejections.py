@@ -12,6 +12,7 @@ from memqos.advice import KUBELET_CONFIGURATION, Edit, MissingInput, SkippedChec
 from memqos.findings import Finding, Note, Report, Rule
 from memqos.kubelet.config import ConfigSource, KubeletConfig, source_of
 from memqos.kubelet.edits import edited_fields
+from memqos.versions import DEFAULT_KUBELET
 
 
 CPU_CHECKPOINT = "cpu_manager_state"
@@ -128,10 +129,7 @@ def _is_expected_elsewhere(path: str, source: ConfigSource) -> bool:
 
 
 def doubtful_refusal(
-    config: KubeletConfig,
-    failures: Iterable[Finding],
-    other_version: int,
-    other_failures: Iterable[Finding] = (),
+    failures: Iterable[Finding], other_version: int, other_failures: Iterable[Finding] = ()
 ) -> Note:
     """Describe errors of the default version that the minor version `other_version` lacks.
 
@@ -143,7 +141,7 @@ def doubtful_refusal(
     messages = " ".join(sentence(failure.message) for failure in own or failures)
     return Note(
         f"the kubelet version is unknown. The following problem stops kubelet "
-        f"1.{source_of(config).default_version}, "
+        f"1.{DEFAULT_KUBELET}, "
         f"but not 1.{other_version}. {messages.removesuffix('.')}",
         MissingInput.KUBELET_VERSION,
     )

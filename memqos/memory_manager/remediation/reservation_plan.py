@@ -208,7 +208,7 @@ def _version_doubts(inputs: ValidationInput, config: KubeletConfig) -> tuple[Not
     errors = list(reservation_errors(config, assumed)) if inputs.version_assumed else []
     if not errors or any(reservation_errors(config, NEWEST_KUBELET)):
         return ()
-    return (doubtful_refusal(config, errors, NEWEST_KUBELET),)
+    return (doubtful_refusal(errors, NEWEST_KUBELET),)
 
 
 def _without_sizes(

@@ -218,7 +218,7 @@ def _resolve_settings(kubelet: KubeletConfig, minor_version: int | None) -> Memo
     newer = resolve_config(kubelet, minor_version=None, assumed_version=assume_version(kubelet))
     if newer.minor_version == settings.minor_version:
         return settings
-    doubt = doubtful_refusal(kubelet, settings.errors, newer.minor_version, newer.errors)
+    doubt = doubtful_refusal(settings.errors, newer.minor_version, newer.errors)
     return evolve(newer, validation=newer.validation + Report(unchecked=[doubt]))
 
 
@@ -334,7 +334,7 @@ def doubt_refusal(plan: Plan, *, is_running: bool = False) -> Plan:
         plan.report.select(lambda finding: not finding.prevents_startup),
         skipped=[SkippedCheck("cgroup-values", MissingInput.KUBELET_VERSION)],
     )
-    doubt = doubtful_refusal(plan.config.kubelet, refusals, other.config.minor_version)
+    doubt = doubtful_refusal(refusals, other.config.minor_version)
     return evolve(plan, report=report + Report(unchecked=[doubt]))
 
 
