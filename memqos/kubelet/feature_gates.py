@@ -14,7 +14,7 @@ from memqos._util import format_names, nearest
 from memqos.findings import Note
 from memqos.kubelet._gate_table import KNOWN_GATES
 from memqos.kubelet.config import KubeletConfig, source_of
-from memqos.versions import may_have_kep_6232
+from memqos.versions import OTHER_KUBELETS, may_have_kep_6232
 
 
 _OLDEST = min(KNOWN_GATES)
@@ -86,6 +86,17 @@ def effective_gates(config: KubeletConfig, minor_version: int) -> Mapping[str, b
     if may_have_kep_6232(minor_version):
         known.add(DRIFT_TOLERANCE_GATE)
     return {name: value for name, value in gates.items() if name in known}
+
+
+def versions_to_try(config: KubeletConfig) -> tuple[int, ...]:
+    """Return the minor versions that may accept what the default version refuses.
+
+    OpenShift 4.18 to 4.20 set gates that no version in `KNOWN_GATES` accepts together.
+    """
+    earlier = _OLDEST - 1
+    if source_of(config).distribution.ignores_unknown_gates and unverified_gates(config, earlier):
+        return (*OTHER_KUBELETS, earlier)
+    return tuple(OTHER_KUBELETS)
 
 
 def unverified_gates(config: KubeletConfig, minor_version: int) -> tuple[Note, ...]:

@@ -12,7 +12,7 @@ from memqos.advice import MissingInput, MissingInputError
 from memqos.errors import require_booleans, require_type
 from memqos.findings import Note
 from memqos.kubelet.config import KubeletConfig, require_settings, source_of, unknown_reservations
-from memqos.kubelet.feature_gates import unchecked_upgrade
+from memqos.kubelet.feature_gates import unchecked_upgrade, versions_to_try
 from memqos.kubelet.validation.decoding import decode_errors
 from memqos.kubelet.validation.rejections import doubtful_refusal
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure, load
@@ -95,10 +95,8 @@ def choose_version(inputs: ValidationInput) -> ValidationInput:
     """
     if not (coverage_of(inputs).is_node and inputs.version_assumed) or evaluate(inputs).starts:
         return inputs
-    candidates = [
-        inputs,
-        *(with_coverage(inputs, assumed_version=minor) for minor in OTHER_KUBELETS),
-    ]
+    versions = versions_to_try(resolve(inputs).config)
+    candidates = [inputs, *(with_coverage(inputs, assumed_version=minor) for minor in versions)]
     return min(candidates, key=_objections)
 
 

@@ -312,6 +312,8 @@ def running_node(directory: Path, key: str, settings: str) -> Path:
         ("openshift", "DynamicResourceAllocation: false", "UNKNOWN"),  # locked since 1.35
         ("openshift", "NodeSwap: false", "UNKNOWN"),  # locked since 1.34
         ("openshift", "UserNamespacesSupport: false", "UNKNOWN"),  # a dependency since 1.35
+        # OpenShift 4.20 sets both, and 1.38 locks the second.
+        ("openshift", "NodeSwap: false, TranslateStreamCloseWebsocketRequests: false", "UNKNOWN"),
         ("gke", "MemoryQoSS: true", "FAIL"),
     ],
 )

@@ -20,7 +20,7 @@ from memqos.errors import InputError, require_booleans
 from memqos.findings import Finding, Note, Report, Severity
 from memqos.kubelet.config import QOS_GATE, KubeletConfig, source_of, with_source
 from memqos.kubelet.edits import fields_to_set_as_flags, redirect_to_flags
-from memqos.kubelet.feature_gates import unchecked_upgrade
+from memqos.kubelet.feature_gates import unchecked_upgrade, versions_to_try
 from memqos.kubelet.validation import assume_version, misspellings, validate_config
 from memqos.kubelet.validation.memory_manager import static_policy_doubt
 from memqos.kubelet.validation.rejections import doubtful_refusal
@@ -61,7 +61,6 @@ from memqos.rules.kubelet import SWAP_REFUSED
 from memqos.suppressions import suppress_for_pods
 from memqos.versions import (
     OLDER_KUBELETS,
-    OTHER_KUBELETS,
     Feature,
     first_kubelet,
     unsupported_config,
@@ -363,7 +362,7 @@ def depends_on_version(plan: Plan) -> bool:
 
 def _other_versions(plan: Plan, *, is_running: bool = False) -> Iterator[Plan]:
     """Plan the node without pods, for each of the other supported kubelet versions."""
-    for minor_version in OTHER_KUBELETS:
+    for minor_version in versions_to_try(plan.config.kubelet):
         config = resolve_config(plan.config.kubelet, minor_version=minor_version)
         yield validate_and_calculate(config, plan.node, (), plan.driver, is_running=is_running)
 
