@@ -159,8 +159,8 @@ OPENSHIFT: Final = Distribution(
     key="openshift",
     name="OpenShift",
     client_ca="/etc/kubernetes/kubelet-ca.crt",
-    place="the pool's KubeletConfig, or the kubeletconfig.experimental annotation of the "
-    "PerformanceProfile that generated it",
+    place="the pool's KubeletConfig, or as JSON in the kubeletconfig.experimental annotation of "
+    "the PerformanceProfile that generated it",
     sized_reservation="systemReserved",
     other_places={"featureGates": "the cluster's FeatureGate object"},
     hints={

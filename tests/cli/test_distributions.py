@@ -338,7 +338,7 @@ def test_doctor_does_not_ask_for_the_configuration_that_was_supplied(tmp_path: P
 @pytest.mark.parametrize(
     ("key", "setting", "place"),
     [
-        ("openshift", "systemReserved", "kubeletconfig.experimental"),
+        ("openshift", "systemReserved", "JSON in the kubeletconfig.experimental"),
         ("eks", "kubeReserved", "spec.kubelet.config"),
         ("bottlerocket", "kubeReserved", "settings.kubernetes"),
     ],
