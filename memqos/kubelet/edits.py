@@ -32,6 +32,12 @@ class PlacedEdit(NamedTuple):
     file: str | None
 
 
+def introduce_edit(place: str, *, file: str | None) -> str:
+    """Return the line above an edit. Edits are YAML, which kubelet rejects in a JSON file."""
+    syntax = ", converted to JSON" if file and file.endswith(".json") else ""
+    return f"Set in {place}{syntax}:"
+
+
 def locate_edits(
     fields: Mapping[str, object], config: ConfigFragment | None, source: str
 ) -> list[PlacedEdit]:

@@ -26,6 +26,7 @@ from memqos.kubelet.edits import (
     config_source_in_log,
     edited_fields,
     fields_to_set_as_flags,
+    introduce_edit,
     locate_edits,
     pin_reservation,
     redirect_to_flags,
@@ -116,9 +117,9 @@ class ConfigFiles:
     def _describe(self, target: str, file: str | None) -> str:
         """Name the node's own file as well, because kubelet does not read a copy."""
         root = self.host.display("")
-        if root == "/" or file is None or not file.startswith(root):
-            return f"Set in {target}:"
-        return f"Set in {target} (on the node, /{file.removeprefix(root)}):"
+        if root != "/" and file and file.startswith(root):
+            target += f" (on the node, /{file.removeprefix(root)})"
+        return introduce_edit(target, file=file)
 
     def _locate(self, finding: Finding) -> Location | None:
         path = finding.setting.split(".") if finding.setting else []

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from memqos._util import counted
 from memqos.advice import Advice, Edit, MissingInput
 from memqos.kubelet.config import source_of
+from memqos.kubelet.edits import introduce_edit
 from memqos.memory_manager.remediation.advice import Action, Remedy
 from memqos.memory_manager.remediation.reservation_plan import ReservationPlan
 from memqos.memory_manager.remediation.reserved_memory import Reservation
@@ -104,7 +105,8 @@ def _procedure_text(introduction: str, advice: Advice) -> str:
 def _edit_text(edit: Edit) -> str:
     """Format configuration fields for the user to copy, under the name of the file to edit."""
     lines = edit_lines(edit) if edit.as_flags else _yaml_lines(edit.fields)
-    return paragraph(f"Set in {edit.target}:") + "".join(f"  {escape(line)}\n" for line in lines)
+    title = introduce_edit(edit.target, file=edit.target)
+    return paragraph(title) + "".join(f"  {escape(line)}\n" for line in lines)
 
 
 def _yaml_lines(fields: Mapping[str, object]) -> list[str]:

@@ -153,3 +153,15 @@ def test_reset_for_a_reservation_that_the_file_has_needs_no_edit(tmp_path: Path)
 
     assert not any(step["fields"] for step in steps)
     assert any((step["command"] or "").startswith("mv ") for step in steps)
+
+
+@pytest.mark.parametrize("name", ["kubelet.json", "kubelet.yaml"])
+def test_edit_of_a_json_file_must_be_converted(name: str, misconfigured: Path) -> None:
+    config = misconfigured / name
+    config.write_bytes((misconfigured / "var/lib/kubelet/config.yaml").read_bytes())
+
+    for node in (("--root", str(misconfigured)), ("--numa-node", "0")):
+        text = memqos("reserve-memory", *node, "--kubelet-config", config).out
+
+        assert "Set in" in text
+        assert ("JSON" in text) is name.endswith(".json")
