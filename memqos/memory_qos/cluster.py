@@ -19,6 +19,7 @@ from memqos.kubelet.configz import parse_configz
 from memqos.kubelet.distribution_table import recognize_config
 from memqos.kubelet.edits import edited_fields, for_distribution
 from memqos.kubelet.fragment import ConfigFragment, apply_overlay
+from memqos.manifests.names import is_pod_reference
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.objects import APIObject
 from memqos.manifests.pod import Pod, pod_limit
@@ -563,9 +564,12 @@ def _group_unchecked(results: Iterable[NodeStatus]) -> Iterator[Note]:
 
 
 def _controller(workload: Workload) -> str:
-    if workload.owner is None or workload.owner.startswith("Node/"):  # a bare or static pod
-        return workload.pod.path
-    return workload.indirect_owner or workload.owner
+    """Return the path of a pod's controller, or that of the pod if it is bare or static."""
+    owner = workload.indirect_owner or workload.owner or ""
+    kind, _, name = owner.partition("/")
+    # The API server does not check the names in an owner reference.
+    is_valid = kind.isalnum() and is_pod_reference(name)
+    return owner if is_valid and kind != "Node" else workload.pod.path
 
 
 def _retarget(finding: Finding, workload: str | None) -> Finding:

@@ -289,3 +289,15 @@ def test_request_that_is_advised_during_a_rollout_fits_both_limits(sizes: tuple[
 
     (finding,) = (item for item in status.report.findings if item.code == "min-equals-max")
     assert list(finding.advice.edits[0].fields.values()) == ["921Mi"]
+
+
+@pytest.mark.parametrize(
+    "owner", [{"kind": "Job/kube-system"}, {"name": "a, kube-system/etcd"}, {"name": "a" * 999}]
+)
+def test_pod_with_an_invalid_owner_is_its_own_workload(owner: dict[str, str]) -> None:
+    pod = pod_object("shop/web-1", "a", "1Gi", "1Gi", "web")
+    pod["metadata"]["ownerReferences"][0].update(owner)
+
+    status = cluster_status([NODE], {"a": CONFIGZ}, [pod])
+
+    assert {item.workload for item in status.findings} - {None} == {"Pod/shop/web-1"}
