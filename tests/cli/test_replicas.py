@@ -151,7 +151,8 @@ def test_plan_for_many_nodes_starts_with_the_workloads_that_have_the_most_pods()
     start = screen("plan-cgroups", pods, policy, "--capacity=8Gi").partition("WORKLOAD")[0]
 
     assert list(map(int, re.findall(r"\((\d+)\spods\)", start))) == [10, 9, 8, 7, 6, 5, 4, 3]
-    assert re.search(r"55\snodes\shas\s8Gi(?s:.*)10\sworkloads(?s:.*)2\smore", start)
+    assert re.search(r"(?s)has\s8Gi.*status\s--diff.*10\sworkloads.*2\smore", start)
+    assert start.count("OOM-killed") == 1
 
 
 def test_plan_for_one_of_several_nodes_names_it_below_the_headline() -> None:

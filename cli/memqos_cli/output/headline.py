@@ -35,7 +35,9 @@ def headline(report: Report, fail_on: Collection[str], screen: Screen) -> str:
     else:
         problems = report.failures([Severity.WARNING] if label == WARNING else fail_on)
         problem = max(by_severity(problems), key=lambda finding: finding.prevents_startup)
-        choices = list(problem_headlines(problem, screen.name_subject(problem)))
+        is_listed = any(finding is problem for finding, _, _ in screen.risks)
+        name = None if is_listed else screen.name_subject(problem)
+        choices = list(problem_headlines(problem, name))
     fitting = (text for text in choices if len(f"{label}: {printable(text)}") <= WIDTH)
     return next(fitting, choices[-1])
 

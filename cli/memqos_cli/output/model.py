@@ -115,6 +115,7 @@ class Screen:
         has_details: Whether -v adds to these parts, so that the footer says so.
         scope: What was checked, such as ``3 pods``. It follows "Found 1 error in" or "Checked".
         has_summary: Whether to print the summary line. The answer to a question has none.
+        risks: The findings whose workloads are listed above the body; see `risks_text`.
         shown_notes: The notes that these parts already show.
     """
 
@@ -138,6 +139,7 @@ class Screen:
     has_details: bool = False
     scope: str = ""
     has_summary: bool = True
+    risks: Sequence[tuple[Finding, str, int]] = ()
     shown_notes: Collection[Note] = ()
 
     @property

@@ -36,17 +36,18 @@ def omitted_rows_text(total: int, shown: Sequence[Sequence[object]]) -> str:
     return f"Pass -v to see {counted(omitted, 'more row')}.\n" if omitted else ""
 
 
-def risks_text(findings: Iterable[tuple[Finding, str, int]]) -> str:
+def risks_text(findings: Iterable[tuple[Finding, str, int]], headline: str) -> str:
     """Name the workloads that each problem affects, starting with those that have the most pods.
 
     In a large cluster, the findings fill several screens, and show only a few of the workloads.
 
     Args:
         findings: Each finding, with the path of its workload and the number of pods it stands for.
+        headline: The first sentence of the screen, which is not repeated.
     """
     problems = [item for item in findings if item[0].severity > Severity.INFO]
     problems.sort(key=lambda item: item[0].severity, reverse=True)
-    blocks = []
+    blocks: list[str] = []
     for group in group_by(problems, lambda item: item[0].code):
         by_container: Counter[tuple[str, str | None]] = Counter()
         for finding, workload, count in group:
@@ -58,7 +59,8 @@ def risks_text(findings: Iterable[tuple[Finding, str, int]]) -> str:
         if len(names) > _WORKLOADS_PER_RISK:
             text += f" and {len(names) - _WORKLOADS_PER_RISK:,} more"
         rule = group[0][0].rule
-        title = sentence(f"{rule.clause} [{rule.code}]")
-        title += f" This affects {counted(len(names), 'workload')}:"
+        title = f"This problem [{rule.code}] affects {counted(len(names), 'workload')}:"
+        if blocks or sentence(rule.clause) != headline:
+            title = f"{sentence(rule.clause)} {title}"
         blocks.append(paragraph(title) + paragraph(text, indent=2))
     return sections(*blocks)

@@ -33,6 +33,7 @@ from memqos_cli.output.model import (
     Screen,
 )
 from memqos_cli.output.notes import print_notes
+from memqos_cli.output.replicas import risks_text
 from memqos_cli.output.screen import paragraph, sections, sentence, status_line
 from memqos_cli.output.terminal import note, write
 
@@ -162,6 +163,7 @@ def report_text(
     skipped = [item for item in report.skipped if item.needs not in explained]
     return sections(
         _heading(report, output.fail_on, screen, hints),
+        risks_text(screen.risks, headline(report, output.fail_on, screen)),
         screen.body,
         formatter.blocks(visible),
         _unchecked_text(evolve(report, unchecked=unchecked), hints),

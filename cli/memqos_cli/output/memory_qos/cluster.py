@@ -24,7 +24,7 @@ from memqos.memory_qos.updates import When
 from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN
 from memqos_cli.output.memory_qos.preview import behavior_text, upgrade_text, usage_text
 from memqos_cli.output.model import Output, Screen, describe, workload_name
-from memqos_cli.output.replicas import MAX_ROWS, risks_text
+from memqos_cli.output.replicas import MAX_ROWS
 from memqos_cli.output.screen import paragraph, sections
 from memqos_cli.output.terminal import table
 
@@ -49,7 +49,6 @@ def status_screen(status: ClusterStatus, output: Output) -> Screen:
     groups = {id(group.example): group for group in status.findings}
     risks = ((item.example, item.workload, item.pods) for item in status.findings if item.workload)
     body = sections(
-        risks_text(risks) if len(status.nodes) > MAX_ROWS else "",
         _behaviors(status),
         _node_tables(status, output),
         "".join(paragraph(text, hanging=2) for text in _legend(status)),
@@ -59,6 +58,7 @@ def status_screen(status: ClusterStatus, output: Output) -> Screen:
     return Screen(
         headline=_headline(status, verdicts),
         name_subject=partial(_workload_name, groups),
+        risks=list(risks) if len(status.nodes) > MAX_ROWS else (),
         body=body if status.nodes else "",
         findings=[group.example for group in status.findings],
         always_shown=ALWAYS_SHOWN,

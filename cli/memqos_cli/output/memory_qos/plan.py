@@ -49,13 +49,7 @@ from memqos_cli.output.memory_qos.preview import (
 )
 from memqos_cli.output.memory_qos.state import state_text, version_sentence, version_text
 from memqos_cli.output.model import CI_FORMATS, Output, Screen, workload_name
-from memqos_cli.output.replicas import (
-    MAX_ROWS,
-    group_by,
-    group_name,
-    omitted_rows_text,
-    risks_text,
-)
+from memqos_cli.output.replicas import MAX_ROWS, group_by, group_name, omitted_rows_text
 from memqos_cli.output.screen import paragraph, sections
 from memqos_cli.output.terminal import note, printable, table
 from memqos_cli.output.unrendered import group_unrendered
@@ -115,14 +109,15 @@ def _cluster_screen(screen: Screen, plan: Plan) -> Screen:
     """For the pods of several nodes, say which node the plan is for, and lead with the risks."""
     nodes = {pod.node for pod in plan.pods if pod.node}
     if nodes and plan.node.is_assumed:
-        caveat = f"memqos checked only the pods on the largest node, {plan.node.name}."
+        caveat = f"This plan is for the largest node, {plan.node.name}, and omits pods on others."
         selection = [note for note in plan.report.notes if note.needs is MissingInput.NODE_NAME]
         screen = evolve(screen, shown_notes=(*screen.shown_notes, *selection))
     elif len(nodes) > 1 and plan.node.capacity_bytes:
         size = format_bytes(plan.node.capacity_bytes)
+        option = " --diff FILE" if plan.what_if or plan.summary else ""
         caveat = (
-            f"memqos assumed that each of the {len(nodes):,} nodes has {size} of memory. If their "
-            "sizes differ, omit --capacity or run 'kubectl memqos status'."
+            f"memqos assumed that every node has {size} of memory. If your nodes differ in size, "
+            f"do not set a capacity, or run 'kubectl memqos status{option}'."
         )
     else:
         caveat = ""
@@ -131,8 +126,9 @@ def _cluster_screen(screen: Screen, plan: Plan) -> Screen:
         for item in plan.report.findings
         if item.pod and item.pod in screen.workloads
     )
-    body = sections(risks_text(risks), screen.body) if len(nodes) > MAX_ROWS else screen.body
-    return evolve(screen, caveat=f"{caveat} {screen.caveat}".strip(), body=body)
+    if len(nodes) > MAX_ROWS:
+        screen = evolve(screen, risks=list(risks))
+    return evolve(screen, caveat=f"{caveat} {screen.caveat}".strip())
 
 
 def _unknown_headline(plan: Plan, ledger: Ledger) -> str:
