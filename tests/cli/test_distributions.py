@@ -117,6 +117,31 @@ def test_steps_that_enable_static_bring_the_draft_to_the_node(key: str, tmp_path
         assert ("kubectl drain" in text) is (key in resets)
 
 
+@pytest.mark.parametrize("source", ["own file", "copy", "snapshot"])
+@pytest.mark.parametrize(
+    ("command", "settings"),
+    [
+        ("reserve-memory --system-reserved=memory=1Gi", ""),
+        ("reserve-memory", "kubeReserved: {memory: 1Gi}\n"),
+        ("validate-checkpoint", "kubeReserved: {memory: 1Gi}\n"),
+    ],
+)
+def test_steps_that_edit_a_copy_bring_the_edit_to_the_node(
+    command: str, settings: str, source: str, tmp_path: Path
+) -> None:
+    root = shutil.copytree(EXAMPLES / "before-reboot", tmp_path / "node")
+    file = root / CONFIG if source == "own file" else tmp_path / "draft.yaml"
+    file.write_text((root / CONFIG).read_text() + settings)
+    if source == "snapshot":
+        memqos("snapshot", "--root", root, "--no-cgroups", tmp_path / "saved.tar")
+        root = tmp_path / "saved.tar"
+
+    text = screen(*command.split(), "--root", root, "--kubelet-config", file)
+
+    assert "Start kubelet" in text
+    assert ("including the changes above" in text) is (source != "own file")
+
+
 def test_reservation_without_a_configuration_warns_of_the_reset(tmp_path: Path) -> None:
     root = shutil.copytree(EXAMPLES / "before-reboot", tmp_path / "node")
     (root / CONFIG).unlink()

@@ -11,7 +11,7 @@ from memqos.adapters.fs.roots import Root, open_host
 from memqos.adapters.node.checkpoint_reader import NodeInputs, ReadOptions, read_node_inputs
 from memqos.adapters.node.config_files import ConfigFiles
 from memqos.adapters.node.distribution import read_talos_version
-from memqos.adapters.node.kubelet_config import KubeletReader
+from memqos.adapters.node.kubelet_config import KubeletReader, includes_copy
 from memqos.adapters.program import find_program
 from memqos.errors import InputError, require_optional
 from memqos.findings import Report
@@ -43,6 +43,7 @@ def node_access(inputs: NodeInputs, program: Sequence[str] = ()) -> NodeAccess:
         distribution=inputs.distribution,
         shows_flags=inputs.shows_flags,
         is_draft=inputs.validation is not None and is_draft(inputs.validation),
+        edits_copy=includes_copy(inputs.names.config_files, inputs.host),
         talos=TalosNode(read_talos_version(inputs.host, config), inputs.validation),
     )
     if inputs.log is not None or path is None:  # the commands are for another machine

@@ -310,6 +310,13 @@ def _files(name: str) -> Iterator[str]:
     yield from sorted(drop_ins, key=lambda path: path.split("/"))  # as Go's filepath.WalkDir
 
 
+def includes_copy(names: Sequence[str], host: Host) -> bool:
+    """Return whether the node has configuration files, and `names` include any other file."""
+    own_files = read_node_files(host) if names else {}
+    files = (os.path.realpath(file) for name in names for file in _files(name))
+    return bool(own_files) and any(file not in own_files for file in files)
+
+
 def find_edit_target(names: Sequence[str], host: Host) -> tuple[str, ConfigFragment]:
     """Return the main configuration file among `names`, and the files that set each field.
 

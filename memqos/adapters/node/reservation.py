@@ -12,6 +12,7 @@ from memqos.adapters.node.access import read_node_access, read_pod_names
 from memqos.adapters.node.checkpoint_reader import read_reservation_input
 from memqos.adapters.node.config_files import ConfigFiles
 from memqos.adapters.node.distribution import read_distribution, read_talos_version
+from memqos.adapters.node.kubelet_config import includes_copy
 from memqos.kubelet.config import source_of
 from memqos.memory_manager.remediation.reservation_plan import ReservationPlan, plan_reservation
 from memqos.memory_manager.remediation.steps import plan_steps
@@ -65,6 +66,7 @@ def _place_advice(
         access = evolve(
             read_node_access(host, root_dir),
             is_draft=is_draft(inputs),
+            edits_copy=includes_copy(names, host),
             distribution=distribution,
             talos=TalosNode(read_talos_version(host, config), inputs),
             shows_flags=config is not None and source_of(config).shows_flags,

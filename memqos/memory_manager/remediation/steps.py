@@ -99,6 +99,7 @@ class NodeAccess:
         recheck_helps: Whether running again as root on the node could provide more data.
         shows_flags: Whether memqos saw kubelet's flags, which override its configuration file.
         is_draft: Whether the node has other policies or reservations than those that were checked.
+        edits_copy: Whether edits go to supplied files that kubelet may not read.
         distribution: The node's distribution.
         talos: What decides the steps if that is Talos.
         program: The command that starts memqos.
@@ -114,6 +115,7 @@ class NodeAccess:
     recheck_helps: bool = True
     shows_flags: bool = True
     is_draft: bool = False
+    edits_copy: bool = False
     distribution: Distribution = UPSTREAM
     talos: TalosNode = Factory(TalosNode)
     program: tuple[str, ...] = ("memqos",)
@@ -202,7 +204,7 @@ def _configure(remedy: Remedy, node: NodeAccess) -> Advice:
     if distribution.generates_config and not remedy.fields:
         steps = [Step(f"Make the change in {distribution.place}.")]
     if distribution.rollout is Rollout.MANUAL:
-        steps.append(_control("restart", node))
+        steps += [*_install_draft(node, has_edits=True), _control("restart", node)]
     elif distribution.rollout is Rollout.RESTART:
         steps.append(Step(f"Apply the change. {distribution.name} then restarts kubelet."))
     elif distribution.rollout is Rollout.NEW_NODES:
@@ -409,8 +411,7 @@ def _stopped_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
     yield _control("stop", node)
     if remedy.fields:
         yield _edit(remedy)
-    if node.is_draft:  # Otherwise, the next start writes a new state file with the old settings.
-        yield Step("Update the node's kubelet configuration with the settings that you passed.")
+    yield from _install_draft(node, has_edits=bool(remedy.fields))
     for state_file in remedy.state_files:
         yield _move_state_file(state_file, node)
     if is_rebaseline:
@@ -426,6 +427,15 @@ def _edit(remedy: Remedy) -> Step:
     if not remedy.fields:
         return Step("Change the configuration as described above.")
     return Step("Set these fields.", edit=Edit(KUBELET_CONFIGURATION, remedy.fields))
+
+
+def _install_draft(node: NodeAccess, *, has_edits: bool) -> Iterator[Step]:
+    """Yield the step without which kubelet would start with its old settings."""
+    update = "Update the node's kubelet configuration with the settings that you passed"
+    if has_edits and (node.is_draft or node.edits_copy):
+        yield Step(f"{update}, including the changes above.")
+    elif node.is_draft:
+        yield Step(f"{update}.")
 
 
 def _control(verb: str, node: NodeAccess) -> Step:
