@@ -188,6 +188,10 @@ def test_series_fails_although_its_pods_have_only_log_directories() -> None:
 
 def test_active_page_cache_is_no_problem_without_a_threshold() -> None:
     copy_case("active-cache-nears-eviction")
+    # Leave so little available that the node is also close to a threshold of zero.
+    meminfo = Path("node/proc/meminfo")
+    total = meminfo.read_text().split()[1]
+    meminfo.write_text(meminfo.read_text().replace(total, str(int(total) * 95 // 100), 1))
     arguments = "doctor", "node", "--fail-on", "warning"
     assert memqos(*arguments).code == 1
 
