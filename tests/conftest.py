@@ -52,12 +52,12 @@ def handlers() -> Iterator[Mapping[signal.Signals, Any]]:
 
 @pytest.fixture
 def workstation(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Hide this machine's kubelet directory, if it has one."""
+    """Replace this machine's files with those of a fixed machine that has no kubelet."""
+    stand_in = Host(Path(__file__).parent / "data" / "workstation")
     resolve = Host.resolve
 
     def hide(host: Host, path: str) -> str:
-        local = resolve(host, path)
-        return f"/nonexistent{local}" if local.startswith("/var/lib/kubelet") else local
+        return resolve(stand_in if host.root == "/" else host, path)
 
     monkeypatch.setattr(Host, "resolve", hide)
 

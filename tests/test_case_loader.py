@@ -7,7 +7,10 @@ from typing import Any
 import pytest
 from attrs import evolve
 
+from memqos import __version__
 from tests.support.cases import CASES, Step, check_step, load_case
+from tests.support.golden import check_golden_file, transcript
+from tests.support.program import CommandResult
 
 
 def write_case(directory: Path, **fields: Any) -> Path:
@@ -79,3 +82,37 @@ def test_step_fails_if_one_expectation_is_wrong(
 
     with pytest.raises(AssertionError):
         check_step(evolve(step, **wrong))
+
+
+@pytest.mark.parametrize(
+    ("recorded", "actual"),
+    [("OK\n", "FAIL\n"), (None, "OK\n"), ("OK\n", None), ("", None)],
+    ids=["outdated", "missing", "orphaned", "orphaned and empty"],
+)
+def test_wrong_golden_file_fails_until_it_is_updated(
+    recorded: str | None, actual: str | None, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delenv("UPDATE_SCREENS", raising=False)
+    file = tmp_path / "case.txt"
+    if recorded is not None:
+        file.write_text(recorded, encoding="utf-8")
+
+    with pytest.raises(pytest.fail.Exception, match="make screens"):
+        check_golden_file(file, actual)
+
+    monkeypatch.setenv("UPDATE_SCREENS", "1")
+    check_golden_file(file, actual)
+    monkeypatch.delenv("UPDATE_SCREENS")
+    check_golden_file(file, actual)
+
+
+def test_transcript_has_both_streams_but_no_json_and_no_version() -> None:
+    step = Step(["doctor", "my node"], 1, stdin="log", says=["FAIL"])
+    screen = CommandResult(1, f"memqos {__version__}, chart {__version__}\n", "note\n")
+
+    assert transcript([(step, screen), (step, CommandResult(1, "{}", ""))]) == (
+        "$ memqos doctor 'my node' < log\n"
+        f"memqos [VERSION], chart {__version__}\n"
+        "--- standard error\nnote\n"
+        "--- exit code 1\n"
+    )

@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from tests.support.cases import CASES, case_directories, check_step, load_case
+from tests.support.golden import SCREENS, check_golden_file, golden_file, transcript
 
 
 def cases() -> Iterator[Any]:
@@ -15,12 +16,22 @@ def cases() -> Iterator[Any]:
         yield pytest.param(str(directory.relative_to(CASES)), marks=marks)
 
 
-@pytest.mark.usefixtures("workstation")
+@pytest.mark.usefixtures("as_root", "workstation")
 @pytest.mark.parametrize("name", list(cases()))
 def test_case(name: str, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> None:
     """Each command produces the expected output when run in the case directory."""
     if request.node.get_closest_marker("tools"):
         request.getfixturevalue("renderers")
+    else:
+        monkeypatch.setenv("PATH", "/nonexistent")  # This machine might have Helm or kubectl.
     monkeypatch.chdir(CASES / name)
-    for step in load_case(CASES / name).steps:
-        check_step(step)
+    results = [(step, check_step(step)) for step in load_case(CASES / name).steps]
+
+    check_golden_file(golden_file(CASES / name), transcript(results))
+
+
+def test_every_golden_file_has_a_case() -> None:
+    files = {path for path in SCREENS.rglob("*") if path.is_file()}
+
+    for orphan in files - set(map(golden_file, case_directories())):
+        check_golden_file(orphan, None)

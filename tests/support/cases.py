@@ -12,7 +12,7 @@ from attrs import field, frozen
 from attrs.validators import instance_of, min_len
 
 from tests.support.frame import check_frame
-from tests.support.program import memqos
+from tests.support.program import CommandResult, memqos
 
 
 CASES = Path(__file__).parents[1] / "data" / "reports"
@@ -74,8 +74,8 @@ def load_case(directory: Path) -> Case:
         raise ValueError(f"{file}: {error}") from error
 
 
-def check_step(step: Step) -> None:
-    """Run a step in the current directory, and assert its result.
+def check_step(step: Step) -> CommandResult:
+    """Run a step in the current directory, assert its result, and return that result.
 
     For `findings` and `json`, a command that prints text runs again with ``-o json``.
     """
@@ -92,18 +92,18 @@ def check_step(step: Step) -> None:
         wrapped = re.sub(r"(?<=\w) (?=\w)", r"\\s+", pattern)  # A phrase can span two lines.
         assert not re.search(wrapped, text, re.IGNORECASE | re.DOTALL), f"says {pattern}{screen}"
     if not (step.findings or step.json):
-        return
+        return result
 
-    if not result.out.startswith("{"):
-        result = memqos(*step.run, "-o", "json", stdin=stdin)
-        assert result.code == step.exit, f"exit code {result.code} with -o json{screen}"
-    report = json.loads(result.out)
+    as_json = result if result.is_json else memqos(*step.run, "-o", "json", stdin=stdin)
+    assert as_json.code == step.exit, f"exit code {as_json.code} with -o json{screen}"
+    report = json.loads(as_json.out)
     for code, severity in step.findings.items():
         found = {finding["severity"] for finding in report["findings"] if finding["code"] == code}
         assert severity in found, f"lacks {severity}[{code}]{screen}"
     for path, expected in step.json.items():
         value = _value_at(report, path)
         assert value == expected, f"{path} is {value!r}, not {expected!r}{screen}"
+    return result
 
 
 def _value_at(value: Any, path: str) -> Any:

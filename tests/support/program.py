@@ -30,6 +30,11 @@ class CommandResult:
     err: str
 
     @property
+    def is_json(self) -> bool:
+        """Whether stdout has JSON instead of a screen."""
+        return self.out.startswith("{")
+
+    @property
     def json(self) -> Any:
         """The JSON document on stdout, checked against the schema of its kind."""
         _check_document(self.out)
