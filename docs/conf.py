@@ -9,7 +9,7 @@ from typing import Any
 
 import click
 
-from hack.list_interface import PUBLIC_MODULES
+from hack.public_api import CORE_FUNCTIONS, PUBLIC_MODULES, public_constructor, public_members
 from memqos import __version__
 from memqos.rules.catalog import RULE_GROUPS
 from memqos_cli.main import COMMANDS, cli
@@ -84,22 +84,47 @@ def write_root_pages(directory: Path) -> None:
 def write_api(directory: Path) -> None:
     """Write an autodoc page for each public module."""
     directory.mkdir(parents=True)
-    # A name can have only one link target. Put it in the last module that exports the name.
-    targets = {member: name for name in PUBLIC_MODULES for member in import_module(name).__all__}
     for name in PUBLIC_MODULES:
         module = import_module(name)
+        # A name can have only one link target, and `memqos` also exports those of the core.
+        options = "\n   :no-index:" if name == "memqos.core" else ""
+        core = [member for member in CORE_FUNCTIONS if member in module.__all__]
         functions = []
         classes = []
-        for member in module.__all__:
+        for member in dict.fromkeys([*core, *module.__all__]):
             value = getattr(module, member)
-            options = "" if targets[member] == name else "\n   :no-index:"
             if isinstance(value, type):
-                values = "\n   :undoc-members:" if issubclass(value, Enum) else ""
-                classes.append(f".. autoclass:: {member}\n   :members:{values}{options}")
+                classes.append(f".. autoclass:: {member}{options}{class_options(value)}")
             elif callable(value):
                 functions.append(f".. autofunction:: {member}{options}")
         header = f"{name}\n{'=' * len(name)}\n\n.. automodule:: {name}"
         (directory / f"{name}.rst").write_text("\n\n".join([header, *functions, *classes]))
+
+
+def class_options(cls: type) -> str:
+    """Return the autodoc options that add the public members which the docstring does not list."""
+    values = [item.name for item in cls] if issubclass(cls, Enum) else []
+    others = [name for name in public_members(cls) if f"  {name}: " not in (cls.__doc__ or "")]
+    members = ", ".join([*values, *others])
+    return f"\n   :members: {members}\n   :undoc-members:" if members else ""
+
+
+def hide_constructor(_app: Any, _kind: str, _name: str, value: Any, *_: Any) -> Any:
+    """Show the arguments of a class only if they are public."""
+    if not isinstance(value, type):
+        return None
+    return str(public_constructor(value) or "").replace("=NOTHING", "=..."), None
+
+
+def hide_attributes(_app: Any, _kind: str, _name: str, value: Any, *arguments: Any) -> None:
+    """Remove the attributes that are not public, after napoleon has converted a docstring."""
+    if isinstance(value, type) and not issubclass(value, Enum):
+        lines = arguments[-1]
+        lines[:] = re.sub(
+            r":ivar (\S+):.*\n(?: .*\n)*",
+            lambda match: match[0] if match[1] in public_members(value) else "",
+            "\n".join(lines),
+        ).split("\n")
 
 
 def keep_summary_intact(_app: Any, kind: str, *arguments: Any) -> None:
@@ -119,8 +144,8 @@ def link_root_pages(_app: Any, name: str, source: list[str]) -> None:
 def link_details(_app: Any, name: str, source: list[str]) -> None:
     """Link each Python name and rule to its section. Sphinx warns about a missing target."""
     if name == "api":
-        # Capture the name, and the last module in the next column.
-        row = r"\[`(\w+)`\]\(\S+\.py\)(?= \|[^|]*`([\w.]+)` \|)"
+        # Capture the name, and the module in the next column.
+        row = r"\[`(\w+)`\]\(\S+\.py\)(?= \| `([\w.]+)` \|)"
         source[0] = re.sub(row, r"[`\1`](#\2.\1)", source[0])
     elif name == "codes":
         for group in RULE_GROUPS:
@@ -143,6 +168,8 @@ def list_details(_app: Any, name: str, source: list[str]) -> None:
 def setup(app: Any) -> None:
     """Register the Sphinx event handlers."""
     app.connect("autodoc-process-docstring", keep_summary_intact, priority=0)
+    app.connect("autodoc-process-docstring", hide_attributes, priority=900)
+    app.connect("autodoc-process-signature", hide_constructor)
     app.connect("source-read", link_root_pages)
     app.connect("source-read", link_details)
     app.connect("source-read", list_details)

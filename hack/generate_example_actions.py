@@ -11,7 +11,7 @@ from pathlib import Path
 import yaml
 
 from memqos.adapters.oom.reader import read_history
-from memqos.oom import parse_config
+from memqos.oom.config import parse_oom_config
 from memqos.oom.recording import Step, replay
 
 
@@ -52,7 +52,7 @@ def example() -> str:
     """Return the content of the example file."""
     samples = read_history(str(RECORDINGS / "storm.jsonl.gz"))
     assert not isinstance(samples, tuple)
-    return HEADER + action_records(replay(parse_config(), samples))
+    return HEADER + action_records(replay(parse_oom_config(), samples))
 
 
 if __name__ == "__main__":

@@ -6,14 +6,14 @@ import re
 import sys
 from collections.abc import Iterator
 from enum import Enum
-from functools import cached_property
-from importlib import import_module
 from pathlib import Path
 from typing import Any
 
 import attrs
 import click
 
+from hack.public_api import exports, public_constructor, public_members
+from memqos import core
 from memqos.adapters.package_data import code_texts
 from memqos.rules.catalog import RULES
 from memqos_cli.main import COMMANDS, cli
@@ -22,20 +22,6 @@ from memqos_cli.plugin import status
 
 
 ROOT = Path(__file__).parents[1]
-PUBLIC_MODULES = (
-    "memqos",
-    "memqos.adapters",
-    "memqos.advice",
-    "memqos.cgroup",
-    "memqos.core",
-    "memqos.errors",
-    "memqos.findings",
-    "memqos.kubelet",
-    "memqos.manifests",
-    "memqos.memory_manager",
-    "memqos.memory_qos",
-    "memqos.oom",
-)
 
 
 def commands() -> Iterator[str]:
@@ -99,37 +85,32 @@ def _constraints(path: str, schema: dict[str, Any]) -> Iterator[str]:
 
 
 def library() -> Iterator[str]:
-    """List the exported names. If several modules export one, only the first has its details."""
-    described: dict[int, str] = {}
-    for module in map(import_module, PUBLIC_MODULES):
-        for member in module.__all__:
-            name, value = f"{module.__name__}.{member}", getattr(module, member)
-            if not inspect.isclass(value) and not inspect.isfunction(value):
-                yield f"python {name}"
-            elif described.setdefault(id(value), name) != name:
-                yield f"python {name} = {described[id(value)]}"
-            elif inspect.isclass(value):
-                yield from (f"python {name}{item}" for item in _members(value))
-            else:
-                yield f"python {name}{_signature(value)}"
+    """List the public names, with their signatures and public members."""
+    yield from (f"python memqos.core.{name} = memqos.{name}" for name in core.__all__)
+    for name, value in exports().items():
+        if inspect.isclass(value):
+            yield from (f"python {name}{item}" for item in _members(value))
+        elif inspect.isfunction(value):
+            yield f"python {name}{_signature(value)}"
+        else:
+            yield f"python {name}"
 
 
 def _members(cls: type) -> Iterator[str]:
-    yield ""
+    yield str(public_constructor(cls) or "")
     if issubclass(cls, Enum):
         yield from (f".{item.name} = {item.value!r}" for item in cls)
-    if attrs.has(cls):
-        fields = [field for field in attrs.fields(cls) if not field.name.startswith("_")]
-        yield from (f".{field.name}: {field.type}" for field in fields)
-    own_classes = [base for base in cls.__mro__ if base.__module__.startswith("memqos")]
-    for name in {name for base in own_classes for name in vars(base)}:
-        value = inspect.getattr_static(cls, name)
-        if name.startswith("_") and name != "__init__":
-            continue
-        if isinstance(value, property | cached_property):
+    fields = attrs.fields_dict(cls) if attrs.has(cls) else {}
+    for name in public_members(cls):
+        value = getattr(cls, name, None)  # Only the instances of an exception have its attributes.
+        if name in fields:
+            yield f".{name}: {fields[name].type}"
+        elif isinstance(value, property):
+            yield f".{name}: {value.fget.__annotations__['return']}"
+        elif callable(value):
+            yield f".{name}{_signature(value)}"
+        else:
             yield f".{name}"
-        elif inspect.isfunction(value) or isinstance(value, classmethod | staticmethod):
-            yield f".{name}{_signature(getattr(cls, name))}"
 
 
 def _signature(function: Any) -> str:
@@ -138,11 +119,8 @@ def _signature(function: Any) -> str:
     parameters = [  # The order of a set varies between runs.
         item.replace(default=sorted(item.default)) if isinstance(item.default, frozenset) else item
         for item in signature.parameters.values()
-        if not item.name.startswith("_")
     ]
     signature = signature.replace(parameters=parameters)
-    if function.__name__ == "__init__":  # The fields have the types.
-        signature = inspect.Signature([item.replace(annotation=item.empty) for item in parameters])
     return re.sub(r"(?:(?<=: )|(?<=-> ))'([^']*)'", r"\1", str(signature))
 
 

@@ -5,6 +5,8 @@ Start with `memqos.core`, whose five functions apply the rules to plain data: `p
 
 `validate_checkpoint`, `plan_cgroups` and `audit_cgroups` apply the rules to an entire node.
 Sizes are in bytes. Only `memqos.adapters` performs I/O. Names are imported on first use.
+
+Only the members that ``docs/api.md`` lists are public.
 """
 
 from typing import TYPE_CHECKING
@@ -13,14 +15,34 @@ from memqos._util import load_on_demand
 
 
 if TYPE_CHECKING:
+    from memqos.advice import (
+        KERNEL_COMMAND_LINE,
+        KUBELET_CONFIGURATION,
+        NODE,
+        Advice,
+        AdviceType,
+        Command,
+        Edit,
+        MissingInput,
+        SkippedCheck,
+        Step,
+    )
+    from memqos.cgroup.tree import CgroupFiles, CgroupTree
     from memqos.core import (
         Candidate,
+        ClauseValue,
+        CompiledExpression,
         ContainerMemory,
         DriftResult,
+        Eligibility,
+        ImageStatus,
         KernelImage,
+        OOMClass,
         OOMPolicy,
         ScoredCandidate,
+        Segment,
         Selection,
+        TalosRules,
         TriggerResult,
         compare_drift,
         container_memory,
@@ -28,42 +50,100 @@ if TYPE_CHECKING:
         parse_iomem,
         select_victim,
     )
-    from memqos.findings import Finding, Report, Rule, Severity, Status
-    from memqos.kubelet import parse_kubelet
-    from memqos.manifests import parse_manifests
-    from memqos.memory_manager import (
-        CheckpointValidation,
-        ValidationInput,
-        ValidationResult,
-        validate_checkpoint,
-    )
-    from memqos.memory_qos import Audit, Plan, audit_cgroups, parse_quantity, plan_cgroups
-    from memqos.oom import OOMConfig
+    from memqos.findings import Finding, Location, Note, Report, Status
+    from memqos.formats.client_objects import ClientObject
+    from memqos.kubelet.config import KubeletConfig
+    from memqos.kubelet.loader import parse_kubelet
+    from memqos.manifests.node import NodeFacts
+    from memqos.manifests.pod import Pod
+    from memqos.manifests.reader import Manifests, parse_manifests
+    from memqos.memory_manager.config import Tolerance, ToleranceSource
+    from memqos.memory_manager.machine import Hugepages, Machine, NUMANode
+    from memqos.memory_manager.reasons import Reason, Verdict
+    from memqos.memory_manager.rebaseline_report import CheckpointRebaseline, WriteResult
+    from memqos.memory_manager.remediation.rebaseline import RebaselineResult, rebaseline
+    from memqos.memory_manager.report import CheckpointValidation, validate_checkpoint
+    from memqos.memory_manager.result import NodeDrift, ValidationResult
+    from memqos.memory_manager.validate import ValidationInput
+    from memqos.memory_qos.audit.auditor import Audit, audit_cgroups
+    from memqos.memory_qos.audit.pinning import NUMAAssignments
+    from memqos.memory_qos.hierarchy import CgroupNames
+    from memqos.memory_qos.model import Plan, PlannedCgroup
+    from memqos.memory_qos.paths import Driver
+    from memqos.memory_qos.plan.planner import plan_cgroups
+    from memqos.memory_qos.protection import CgroupMemory, EffectiveProtection
+    from memqos.memory_qos.sizes import parse_quantity
+    from memqos.oom.config import OOMConfig, parse_oom_config
+    from memqos.oom.selection import VictimSelection
     from memqos.qos import QOSClass, ReservationPolicy
+    from memqos.rules import Severity
 
 
 __all__ = [
+    "KERNEL_COMMAND_LINE",
+    "KUBELET_CONFIGURATION",
+    "NODE",
+    "Advice",
+    "AdviceType",
     "Audit",
     "Candidate",
+    "CgroupFiles",
+    "CgroupMemory",
+    "CgroupNames",
+    "CgroupTree",
+    "CheckpointRebaseline",
     "CheckpointValidation",
+    "ClauseValue",
+    "ClientObject",
+    "Command",
+    "CompiledExpression",
     "ContainerMemory",
     "DriftResult",
+    "Driver",
+    "Edit",
+    "EffectiveProtection",
+    "Eligibility",
     "Finding",
+    "Hugepages",
+    "ImageStatus",
     "KernelImage",
+    "KubeletConfig",
+    "Location",
+    "Machine",
+    "Manifests",
+    "MissingInput",
+    "NUMAAssignments",
+    "NUMANode",
+    "NodeDrift",
+    "NodeFacts",
+    "Note",
+    "OOMClass",
     "OOMConfig",
     "OOMPolicy",
     "Plan",
+    "PlannedCgroup",
+    "Pod",
     "QOSClass",
+    "Reason",
+    "RebaselineResult",
     "Report",
     "ReservationPolicy",
-    "Rule",
     "ScoredCandidate",
+    "Segment",
     "Selection",
     "Severity",
+    "SkippedCheck",
     "Status",
+    "Step",
+    "TalosRules",
+    "Tolerance",
+    "ToleranceSource",
     "TriggerResult",
     "ValidationInput",
     "ValidationResult",
+    "Verdict",
+    "VictimSelection",
+    "WriteResult",
     "__version__",
     "audit_cgroups",
     "compare_drift",
@@ -72,8 +152,10 @@ __all__ = [
     "parse_iomem",
     "parse_kubelet",
     "parse_manifests",
+    "parse_oom_config",
     "parse_quantity",
     "plan_cgroups",
+    "rebaseline",
     "select_victim",
     "validate_checkpoint",
 ]
@@ -84,16 +166,39 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
     __getattr__, __dir__ = load_on_demand(
         __name__,
         {
-            "core": "Candidate ContainerMemory DriftResult KernelImage OOMPolicy ScoredCandidate "
-            "Selection TriggerResult compare_drift container_memory evaluate_trigger parse_iomem "
-            "select_victim",
-            "findings": "Finding Report Rule Severity Status",
-            "kubelet": "parse_kubelet",
-            "manifests": "parse_manifests",
-            "memory_manager": "CheckpointValidation ValidationInput ValidationResult "
-            "validate_checkpoint",
-            "memory_qos": "Audit Plan audit_cgroups parse_quantity plan_cgroups",
-            "oom": "OOMConfig",
-            "qos": "ReservationPolicy QOSClass",
+            "advice": "Advice AdviceType Command Edit KERNEL_COMMAND_LINE KUBELET_CONFIGURATION "
+            "MissingInput NODE SkippedCheck Step",
+            "cgroup.tree": "CgroupFiles CgroupTree",
+            "core": "Candidate ClauseValue CompiledExpression ContainerMemory DriftResult "
+            "Eligibility ImageStatus KernelImage OOMClass OOMPolicy ScoredCandidate Segment "
+            "Selection TalosRules TriggerResult compare_drift container_memory evaluate_trigger "
+            "parse_iomem select_victim",
+            "findings": "Finding Location Note Report Status",
+            "formats.client_objects": "ClientObject",
+            "kubelet.config": "KubeletConfig",
+            "kubelet.loader": "parse_kubelet",
+            "manifests.node": "NodeFacts",
+            "manifests.pod": "Pod",
+            "manifests.reader": "Manifests parse_manifests",
+            "memory_manager.config": "Tolerance ToleranceSource",
+            "memory_manager.machine": "Hugepages Machine NUMANode",
+            "memory_manager.reasons": "Reason Verdict",
+            "memory_manager.rebaseline_report": "CheckpointRebaseline WriteResult",
+            "memory_manager.remediation.rebaseline": "RebaselineResult rebaseline",
+            "memory_manager.report": "CheckpointValidation validate_checkpoint",
+            "memory_manager.result": "NodeDrift ValidationResult",
+            "memory_manager.validate": "ValidationInput",
+            "memory_qos.audit.auditor": "Audit audit_cgroups",
+            "memory_qos.audit.pinning": "NUMAAssignments",
+            "memory_qos.hierarchy": "CgroupNames",
+            "memory_qos.model": "Plan PlannedCgroup",
+            "memory_qos.paths": "Driver",
+            "memory_qos.plan.planner": "plan_cgroups",
+            "memory_qos.protection": "CgroupMemory EffectiveProtection",
+            "memory_qos.sizes": "parse_quantity",
+            "oom.config": "OOMConfig parse_oom_config",
+            "oom.selection": "VictimSelection",
+            "qos": "QOSClass ReservationPolicy",
+            "rules": "Severity",
         },
     )

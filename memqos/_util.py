@@ -23,8 +23,7 @@ def load_on_demand(
 
     Args:
         package: The name of the package.
-        exports: The space-separated names to export, by submodule. A leading dot selects a
-            sibling of the package, as in ``.core``.
+        exports: The space-separated names to export, by submodule.
     """
     modules = {name: module for module, names in exports.items() for name in names.split()}
 

@@ -19,20 +19,6 @@ from memqos.formats.client_objects import ManifestInput, to_documents
 from memqos.serialize import plain
 
 
-__all__ = [
-    "KERNEL_COMMAND_LINE",
-    "KUBELET_CONFIGURATION",
-    "NODE",
-    "Advice",
-    "AdviceType",
-    "Command",
-    "Edit",
-    "MissingInput",
-    "MissingInputError",
-    "SkippedCheck",
-    "Step",
-]
-
 #: Targets of an `Edit`.
 KUBELET_CONFIGURATION: Final = "the KubeletConfiguration"
 KERNEL_COMMAND_LINE: Final = "the kernel's command line"
@@ -91,7 +77,7 @@ class Edit:
 
     Attributes:
         target: One of the constants `KUBELET_CONFIGURATION`, `KERNEL_COMMAND_LINE` and `NODE` in
-            this module, kubelet's flags, a file, or an object as ``Kind/namespace/name``. The kind
+            `memqos`, kubelet's flags, a file, or an object as ``Kind/namespace/name``. The kind
             of a custom resource is ``Kind.group``, and ``*`` follows a ``generateName``. For a
             pod with a controller, make the edit in the pod template that the step names.
         fields: The new value of each field; None removes the field. In a workload, a path that

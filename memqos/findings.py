@@ -20,12 +20,11 @@ from memqos.advice import (
     fix,
 )
 from memqos.errors import InputError, MemqosError, NodeRequestError, require_type
-from memqos.rules import LEVELS, Rule, Severity
+from memqos.rules import LEVELS
+from memqos.rules import Rule as Rule  # noqa: PLC0414 - checks import it with Finding
+from memqos.rules import Severity as Severity  # noqa: PLC0414 - checks import it with Finding
 from memqos.rules.catalog import RULES
 from memqos.serialize import pick, plain
-
-
-__all__ = ["Finding", "Location", "Note", "Report", "Rule", "Severity", "Status"]
 
 
 class Status(StrEnum):

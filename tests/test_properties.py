@@ -10,17 +10,22 @@ from attrs import evolve
 from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 
-from memqos.cgroup import CgroupFiles, CgroupTree
+from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.kubelet.config import KubeletConfig, parse_kubelet_config
-from memqos.manifests import NodeFacts
+from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.manifests.pod_spec import parse_pod
-from memqos.memory_manager import ValidationInput, Verdict, rebaseline
 from memqos.memory_manager.prediction import predict_startup
-from memqos.memory_qos import Driver, Plan, audit_cgroups, plan_cgroups
+from memqos.memory_manager.reasons import Verdict
+from memqos.memory_manager.remediation.rebaseline import rebaseline
+from memqos.memory_manager.validate import ValidationInput
+from memqos.memory_qos.audit.auditor import audit_cgroups
+from memqos.memory_qos.model import Plan
+from memqos.memory_qos.paths import Driver
+from memqos.memory_qos.plan.planner import plan_cgroups
 from memqos.memory_qos.protection import effective_protection
-from memqos.oom import parse_config
 from memqos.oom.candidates import select_victim_in_tree
+from memqos.oom.config import parse_oom_config
 from tests.conformance.queries import random_cgroups, random_start
 from tests.support.vectors import machine_of
 
@@ -213,6 +218,6 @@ def test_victim_does_not_depend_on_cgroup_order(seed: int) -> None:
     }
     tree |= {path: {} for path in ("kubepods", "kubepods/burstable", "kubepods/besteffort")}
     for strict in (True, False):
-        config = parse_config(strict=strict)
+        config = parse_oom_config(strict=strict)
         original = select_victim_in_tree(config, tree)
         assert original.victim == select_victim_in_tree(config, shuffled(tree, rng)).victim

@@ -7,24 +7,21 @@ import re
 import subprocess
 import sys
 from collections.abc import Iterator
-from importlib import import_module
 from pathlib import Path
 from typing import Any, get_args, get_type_hints
 
 import pytest
 
 import memqos
-from hack.list_interface import PUBLIC_MODULES
+from hack.public_api import INPUTS, MEMBERS, exports, public_members
+from memqos import core
 from tests.support.screens import ROOT, code_blocks
 
 
 GUIDE = ROOT / "docs/library.md"
 EXAMPLES = sorted((ROOT / "examples/library").glob("*.py"))
-PUBLIC = {
-    f"{module}.{name}": getattr(import_module(module), name)
-    for module in PUBLIC_MODULES
-    for name in import_module(module).__all__
-}
+PUBLIC = exports()
+CLASSES = {value for value in PUBLIC.values() if inspect.isclass(value)}
 FUNCTIONS = {value for value in PUBLIC.values() if inspect.isfunction(value)}
 
 # Strict mode reports an unused ignore, so each line fails unless its type is rejected.
@@ -113,22 +110,38 @@ def test_every_type_in_a_public_signature_is_public() -> None:
 
 def member_hints(cls: type) -> Iterator[tuple[str, Any]]:
     """Yield the annotations of a class's public fields, properties and methods, by name."""
-    yield from (item for item in get_type_hints(cls).items() if not item[0].startswith("_"))
-    for name, member in inspect.getmembers(cls):
-        function = member.fget if isinstance(member, property) else getattr(member, "func", member)
-        if not name.startswith("_") and inspect.isroutine(function):
+    fields = get_type_hints(cls)
+    if issubclass(cls, Exception):
+        fields = get_type_hints(cls.__init__)
+    for name in public_members(cls):
+        if name in fields:
+            yield name, fields[name]
+        else:
+            member = getattr(cls, name)
+            function = member.fget if isinstance(member, property) else member
             yield from ((name, hint) for hint in get_type_hints(function).values())
 
 
-def test_every_type_of_a_public_attribute_or_method_is_public() -> None:
-    classes = {value for value in PUBLIC.values() if inspect.isclass(value)}
+def test_every_listed_class_is_exported() -> None:
+    assert {*INPUTS, *MEMBERS} - {cls.__name__ for cls in CLASSES} == set()
 
+
+def test_every_name_and_member_of_the_core_is_public() -> None:
+    for name in core.__all__:
+        value = getattr(core, name)
+        assert PUBLIC[f"memqos.{name}"] is value
+        if inspect.isclass(value):
+            members = {item for item in vars(value) if not item.startswith("_")}
+            assert members <= {*public_members(value), *getattr(value, "__members__", ())}
+
+
+def test_every_public_member_exists_and_has_a_public_type() -> None:
     unexported = {
         f"{cls.__name__}.{name}: {item.__name__}"
-        for cls in classes
+        for cls in CLASSES
         for name, hint in member_hints(cls)
         for item in types_in(hint)
-        if inspect.isclass(item) and item.__module__.startswith("memqos") and item not in classes
+        if inspect.isclass(item) and item.__module__.startswith("memqos") and item not in CLASSES
     }
 
     assert unexported == set()

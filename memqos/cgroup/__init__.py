@@ -3,8 +3,3 @@
 Unknown keys are kept. A missing key means that the value is unknown, not 0.
 Source: cgroup-v2.rst and mm/memcontrol.c in the Linux kernel.
 """
-
-from memqos.cgroup.tree import CgroupFiles, CgroupTree
-
-
-__all__ = ["CgroupFiles", "CgroupTree"]

@@ -83,7 +83,7 @@ class OOMPolicy:
 
     Pass the CEL expressions as strings. They are compiled once, when the policy is built. An
     argument that you omit gets the default of the newest Talos. To read an OOMConfig document, or
-    to follow an older Talos version, build the policy with `memqos.oom.parse_config` instead.
+    to follow an older Talos version, build the policy with `memqos.parse_oom_config` instead.
 
     >>> OOMPolicy(trigger="memory_full_avg10 > 20.0").trigger.names
     frozenset({'memory_full_avg10'})
@@ -130,6 +130,6 @@ def policy_or_default(policy: object) -> OOMPolicy:
     if not isinstance(policy, OOMPolicy):
         raise TypeError(
             f"policy is of type {type(policy).__name__}; expected OOMPolicy. "
-            "To read an OOMConfig document, call memqos.oom.parse_config first."
+            "To read an OOMConfig document, call memqos.parse_oom_config first."
         )
     return policy

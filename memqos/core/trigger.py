@@ -70,7 +70,7 @@ def evaluate_trigger(
             ``d_qos_*`` variable maps classes, named as for `Candidate`, to numbers; a class that
             is left out is 0. ``time_since_trigger`` is a ``timedelta``, and defaults to never
             triggered.
-        policy: An `OOMPolicy`, or the result of `memqos.oom.parse_config`. None selects the
+        policy: An `OOMPolicy`, or the result of `memqos.parse_oom_config`. None selects the
             defaults of the newest Talos.
 
     Returns:

@@ -181,7 +181,7 @@ def select_victim(candidates: Iterable[Candidate], policy: OOMPolicy | None = No
 
     Args:
         candidates: The cgroups to choose from.
-        policy: An `OOMPolicy`, or the result of `memqos.oom.parse_config`. None selects the
+        policy: An `OOMPolicy`, or the result of `memqos.parse_oom_config`. None selects the
             defaults of the newest Talos.
 
     Returns:

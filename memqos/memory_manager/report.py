@@ -221,7 +221,7 @@ def validate_checkpoint(
         MissingInputError: The result or the advice depends on unknown configuration fields or
             node data, or there is nothing to validate.
 
-    >>> from memqos.memory_manager import Hugepages
+    >>> from memqos import Hugepages
     >>> pools = (Hugepages(2048, pages=0), Hugepages(1048576, pages=0))
     >>> node = NUMANode(0, memory_bytes=8 << 30, hugepages=pools)
     >>> machine = Machine((node,), capacity_bytes=8 << 30)

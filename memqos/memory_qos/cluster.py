@@ -296,7 +296,7 @@ def cluster_status(
         The status of each node, the findings by workload, and the settings that differ.
 
     Example:
-        >>> from memqos.manifests import NodeFacts
+        >>> from memqos import NodeFacts
         >>> node = NodeFacts(name="node-1", kubelet_version="v1.37.0", capacity_bytes=8 << 30)
         >>> configz = {"node-1": {"kubeletconfig": {"maxPods": 9}}}
         >>> print(cluster_status([node], configz, []).report.status())

@@ -11,12 +11,11 @@ from memqos.findings import Report
 from memqos.formats.client_objects import ManifestInput, is_object
 from memqos.kubelet.config import KubeletConfig, source_of
 from memqos.kubelet.loader import parse_kubelet
-from memqos.manifests import Manifests, NodeFacts
 from memqos.manifests.clients import NodeInput, as_node
 from memqos.manifests.manifest_set import ManifestSet
-from memqos.manifests.node import resolve_node
+from memqos.manifests.node import NodeFacts, resolve_node
 from memqos.manifests.pod import Pod
-from memqos.manifests.reader import ParsedPods, read_argument
+from memqos.manifests.reader import Manifests, ParsedPods, read_argument
 from memqos.manifests.resolve import admit, select_pods
 from memqos.manifests.workload import replicate
 

@@ -12,8 +12,8 @@ from typing import Any, NamedTuple
 
 from attrs import frozen
 
-from memqos.cgroup import CgroupFiles, CgroupTree
 from memqos.cgroup.paths import parent_of
+from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import MAX, parse_size
 from memqos.errors import InputError
 from memqos.serialize import pick
@@ -117,7 +117,7 @@ def effective_protection(
         InputError: The tree is malformed, or `reclaim_root` is not in it.
 
     Example:
-        >>> from memqos.cgroup import CgroupFiles, CgroupTree
+        >>> from memqos import CgroupFiles, CgroupTree
         >>> files = {"memory.current": "8192", "memory.min": "4096"}
         >>> tree = CgroupTree(cgroups=(CgroupFiles("/a", 0, files),))
         >>> effective_protection(tree, 4096)[0].effective_min

@@ -6,7 +6,7 @@ Source: kubelet's cm/helpers.go and kuberuntime_container_linux.go.
 from __future__ import annotations
 
 from memqos.kubelet.validation.features import LIMITED_SWAP, WORKLOAD_SWAP
-from memqos.manifests import NodeFacts
+from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import (
     Container,
     ContainerRole,

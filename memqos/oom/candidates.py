@@ -12,9 +12,8 @@ from typing import Final
 from attrs import asdict, evolve, frozen
 
 from memqos._util import format_names, parse_int, sentence
-from memqos.cgroup import CgroupTree
 from memqos.cgroup.paths import MOUNT
-from memqos.cgroup.tree import TreeFiles
+from memqos.cgroup.tree import CgroupTree, TreeFiles
 from memqos.core.victim import Candidate, ScoredCandidate, select_victim
 from memqos.errors import InputError, require_type
 from memqos.findings import Finding, Note, Report

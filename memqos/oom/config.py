@@ -88,7 +88,7 @@ class UnsupportedExpressionError(InputError):
 
 @frozen(kw_only=True)
 class OOMConfig(OOMPolicy):
-    """An `OOMPolicy` that was read from an OOMConfig document. Create one with `parse_config`.
+    """An `OOMPolicy` from an OOMConfig document. Create one with `parse_oom_config`.
 
     Attributes:
         trigger: The compiled trigger expression.
@@ -119,7 +119,7 @@ class OOMConfig(OOMPolicy):
         if not all(isinstance(item, CompiledExpression) for item in (self.trigger, self.ranking)):
             raise TypeError(
                 "trigger and ranking must be compiled expressions; "
-                "call memqos.oom.parse_config(trigger=..., ranking=...)"
+                "call memqos.parse_oom_config(trigger=..., ranking=...)"
             )
         super().__attrs_post_init__()
         require_unsigned(self.interval_ns, "interval_ns")
@@ -147,7 +147,7 @@ _SINGLE_EXPRESSION_BUGS = {
 }
 
 
-def parse_config(
+def parse_oom_config(
     source: str | bytes | Iterable[object] | None = None,
     *,
     patches: Iterable[str | bytes | Iterable[object]] = (),
@@ -161,7 +161,7 @@ def parse_config(
 
     Source: the ``OOMConfig`` document of the Talos machine configuration.
 
-    >>> parse_config("{apiVersion: v1alpha1, kind: OOMConfig, sampleInterval: 1s}").interval_ns
+    >>> parse_oom_config("{apiVersion: v1alpha1, kind: OOMConfig, sampleInterval: 1s}").interval_ns
     1000000000
 
     Args:
@@ -240,10 +240,10 @@ def parse_config(
 def parse_proposed_config(
     current: OOMConfig, source: str | bytes, *, talos: str | None = None, **overrides: Any
 ) -> OOMConfig:
-    """Like `parse_config`, but use the Talos version of `current` if `source` states none."""
+    """Like `parse_oom_config`, but use the Talos version of `current` if `source` states none."""
     if not load_source(source).versions:
         talos = current.talos.version or talos
-    return parse_config(source, talos=talos, **overrides)
+    return parse_oom_config(source, talos=talos, **overrides)
 
 
 def _choose_version(

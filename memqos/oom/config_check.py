@@ -18,7 +18,7 @@ from memqos.core._expression import (
 )
 from memqos.errors import InputError
 from memqos.findings import Finding, Location, Report
-from memqos.oom.config import ConfigError, OOMConfig, UnsupportedExpressionError, parse_config
+from memqos.oom.config import ConfigError, OOMConfig, UnsupportedExpressionError, parse_oom_config
 from memqos.oom.config_loader import field_lines
 from memqos.oom.lint import lint_config
 from memqos.serialize import document
@@ -81,10 +81,10 @@ def check_config(
     ['interval-extreme']
 
     Args:
-        source: The configuration; see `parse_config`.
+        source: The configuration; see `parse_oom_config`.
         patches: OOMConfig patches, applied in order.
         names: The file names of `source` and of each patch, for the locations of findings.
-        **options: The other arguments of `parse_config`, such as ``talos``.
+        **options: The other arguments of `parse_oom_config`, such as ``talos``.
 
     Returns:
         The report, and the effective configuration. The report is FAIL if Talos rejects the
@@ -97,7 +97,7 @@ def check_config(
     locations = _field_locations(names, (source, *patches))
     config, depends_on_version = None, False
     try:
-        config = parse_config(source, patches=patches, **options)
+        config = parse_oom_config(source, patches=patches, **options)
     except (ConfigError, UnsupportedExpressionError) as error:
         report, talos = error.report, error.talos
     else:
@@ -123,7 +123,7 @@ def check_config(
 def _is_too_new(source: str | bytes, **options: Any) -> bool:
     """Return whether an older Talos release rejects a valid configuration, or ignores a part."""
     try:
-        return parse_config(source, **options).ignored_field is not None
+        return parse_oom_config(source, **options).ignored_field is not None
     except InputError:
         return True
 

@@ -50,7 +50,7 @@ def lint_config(config: OOMConfig) -> Iterator[Finding]:
     Source: each rule in `memqos.rules.oom` names its own.
 
     Args:
-        config: The result of `parse_config`.
+        config: The result of `parse_oom_config`.
 
     Yields:
         A finding for each risk, with its fix. An expression that Talos ignores is an error.

@@ -29,7 +29,7 @@ def lint_variables(config: OOMConfig) -> Iterator[Finding]:
     Source: the Talos OOM controller.
 
     Args:
-        config: The result of `parse_config`.
+        config: The result of `parse_oom_config`.
 
     Yields:
         Warnings about derivatives that are always 0, and about pod names compared with ``path``.

@@ -14,7 +14,7 @@ from memqos.errors import InputError, MissingDependencyError
 from memqos.findings import Finding, Location, Report
 from memqos.manifests.pod import ContainerRole, Pod, qos_class, to_bytes
 from memqos.memory_qos.plan.pod_edits import edit_memory
-from memqos.oom.config import OOMConfig, parse_config
+from memqos.oom.config import OOMConfig, parse_oom_config
 from memqos.oom.killable import component_limit, control_plane_limit, find_killable
 from memqos.postmortem.events import (
     ContainerUsage,
@@ -313,7 +313,7 @@ def _choice_by_class(incident: Incident) -> str:
 
 @lru_cache  # Compiling its expressions takes much longer than ranking a pod.
 def _default_config() -> OOMConfig:
-    return parse_config()
+    return parse_oom_config()
 
 
 @lru_cache  # Ranking a pod evaluates an expression.

@@ -12,7 +12,7 @@ from random import Random
 from typing import Any
 
 from memqos.errors import InputError
-from memqos.manifests import NodeFacts
+from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Container, Pod, qos_class, to_bytes
 from memqos.manifests.reader import read_argument
 from memqos.manifests.resolve import admit_valid

@@ -14,11 +14,10 @@ from typing import Any
 from memqos.advice import KUBELET_CONFIGURATION, NODE
 from memqos.core import parse_iomem
 from memqos.kubelet.config import parse_kubelet_config
-from memqos.memory_manager import ValidationInput
 from memqos.memory_manager.remediation.advice import advise
 from memqos.memory_manager.remediation.reserved_memory import reserve_memory
-from memqos.memory_manager.validate import evaluate
-from memqos.memory_qos import Plan
+from memqos.memory_manager.validate import ValidationInput, evaluate
+from memqos.memory_qos.model import Plan
 from memqos.quantity import parse_quantity
 from tests.conformance.queries import Query, random_cgroups, random_gates
 from tests.support.conformance import plan_query

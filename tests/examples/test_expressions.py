@@ -6,7 +6,7 @@ import pytest
 
 from memqos.cel.errors import CompileError, EvaluationError, UnsupportedError
 from memqos.core._expression import TRIGGER, compile_expression
-from memqos.oom import parse_config
+from memqos.oom.config import parse_oom_config
 from memqos.oom.config_check import expression_names
 from memqos.oom.lint_variables import lint_variables
 from tests.support.screens import PAGES, code_blocks
@@ -34,12 +34,12 @@ def test_expression_has_the_documented_result(line: str) -> None:
 
 @pytest.mark.parametrize("line", examples("trigger"))
 def test_example_trigger_works_on_talos(line: str) -> None:
-    assert list(lint_variables(parse_config(trigger=line))) == []
+    assert list(lint_variables(parse_oom_config(trigger=line))) == []
 
 
 @pytest.mark.parametrize("line", examples("ranking"))
 def test_example_ranking_works_on_talos(line: str) -> None:
-    assert list(lint_variables(parse_config(ranking=line))) == []
+    assert list(lint_variables(parse_oom_config(ranking=line))) == []
 
 
 def test_every_function_and_macro_has_an_example() -> None:

@@ -17,13 +17,24 @@ from unittest.mock import patch
 import pytest
 from attrs import evolve
 
-from memqos import adapters, kubelet, memory_manager, memory_qos, oom
+from hack.public_api import exports
+from memqos import (
+    adapters,
+    audit_cgroups,
+    parse_iomem,
+    parse_kubelet,
+    parse_oom_config,
+    plan_cgroups,
+    rebaseline,
+    validate_checkpoint,
+)
 from memqos.adapters import read_cgroups
-from memqos.cgroup import CgroupTree
+from memqos.cgroup.tree import CgroupTree
 from memqos.errors import InputError
-from memqos.memory_manager import Machine, ValidationInput
 from memqos.memory_manager.kubelet_log import explain_log
+from memqos.memory_manager.machine import Machine
 from memqos.memory_manager.remediation.advice import advise
+from memqos.memory_manager.validate import ValidationInput
 from memqos.memory_qos.audit.events import CgroupState
 from memqos.memory_qos.canary.report import measure_events
 from memqos.oom.candidates import select_victim_in_tree
@@ -33,9 +44,6 @@ from tests.support.cgroups import capture
 from tests.support.cluster import node_object, pod_object
 from tests.support.program import PROGRAM, CommandResult, memqos, run_program
 from tests.support.screens import PAGES, ROOT, code_blocks
-
-
-PUBLIC_MODULES = (kubelet, memory_manager, memory_qos, oom)
 
 
 EXAMPLES = ROOT / "examples/library"
@@ -148,7 +156,7 @@ def test_checkpoint_result_equals_the_command(
 def test_validation_of_plain_data_equals_the_command_except_for_the_paths(root: Path) -> None:
     expected = memqos("validate-checkpoint", "--root", root, "-o", "json").json
 
-    validation = memory_manager.validate_checkpoint(adapters.read_validation_input(root))
+    validation = validate_checkpoint(adapters.read_validation_input(root))
 
     document = CommandResult(0, json.dumps(validation.to_dict()), "").json
     assert validation.starts is expected["kubeletStarts"]
@@ -194,7 +202,7 @@ def test_plan_equals_the_command_except_for_locations(
     for finding in expected["findings"]:
         finding["location"] = None
 
-    plan = memory_qos.plan_cgroups(config.read_text(), node, pod, use_ignores=not options)
+    plan = plan_cgroups(config.read_text(), node, pod, use_ignores=not options)
 
     assert len(plan.report.suppressed) == suppressed
     assert plan.to_dict() == expected
@@ -218,13 +226,10 @@ def test_documented_program_passes_its_assertions(
     runpy.run_path(str(program))
 
 
-@pytest.mark.parametrize("module", PUBLIC_MODULES, ids=lambda module: module.__name__)
-def test_docstring_examples_pass_with_only_public_names(module: Any) -> None:
-    names = {name: getattr(module, name) for name in module.__all__}
+def test_docstring_examples_pass_with_only_public_names() -> None:
+    names = {name.rpartition(".")[2]: item for name, item in exports().items() if callable(item)}
     finder, runner = doctest.DocTestFinder(), doctest.DocTestRunner()
-    tests = finder.find(module, globs=dict(names))
-    for name, item in names.items():
-        tests += finder.find(item, name, globs=dict(names))
+    tests = [test for name, item in names.items() for test in finder.find(item, name, globs=names)]
 
     results = [runner.run(test) for test in tests if test.examples]
 
@@ -236,22 +241,22 @@ TEXT: Any = "/"
 BYTES: Any = b"1-2 : Kernel code"
 INPUTS = ValidationInput(machine=Machine((), 0), checkpoint=None, kernel_image=None, config=None)
 CALLS: list[Callable[[], object]] = [
-    lambda: memory_manager.validate_checkpoint(TEXT),
+    lambda: validate_checkpoint(TEXT),
     lambda: advise(TEXT, TEXT),
     lambda: advise(INPUTS, TEXT),
-    lambda: memory_manager.rebaseline(TEXT),
-    lambda: memory_manager.parse_iomem(BYTES),
+    lambda: rebaseline(TEXT),
+    lambda: parse_iomem(BYTES),
     lambda: explain_log(BYTES, None),
     lambda: evolve(INPUTS, machine=TEXT),
     lambda: evolve(INPUTS, checkpoint=TEXT),
     lambda: evolve(INPUTS, config=BYTES),
     lambda: evolve(INPUTS, kubelet_version=BYTES),
-    lambda: kubelet.parse_kubelet(BYTES),
-    lambda: memory_qos.plan_cgroups(BYTES),
-    lambda: memory_qos.audit_cgroups(TEXT),
-    lambda: memory_qos.audit_cgroups(CgroupTree(), BYTES),
+    lambda: parse_kubelet(BYTES),
+    lambda: plan_cgroups(BYTES),
+    lambda: audit_cgroups(TEXT),
+    lambda: audit_cgroups(CgroupTree(), BYTES),
     lambda: select_victim_in_tree(TEXT, {}),
-    lambda: select_victim_in_tree(oom.parse_config(), TEXT),
+    lambda: select_victim_in_tree(parse_oom_config(), TEXT),
     lambda: list(replay(TEXT, [])),
     lambda: find_killable(TEXT, []),
     lambda: adapters.read_cgroups(BYTES),
@@ -283,6 +288,6 @@ def test_copied_cgroups_with_new_inodes_are_not_treated_as_recreated(tmp_path: P
 def test_factor_in_configz_is_ambiguous_only_before_1_37(version: str, is_noted: bool) -> None:
     configz = {"kubeletconfig": {"memoryThrottlingFactor": 0.9}}
 
-    plan = memory_qos.plan_cgroups(configz, node_object("a", version))
+    plan = plan_cgroups(configz, node_object("a", version))
 
     assert any("configz" in note.message for note in plan.report.notes) == is_noted

@@ -14,8 +14,13 @@ from pathlib import Path
 from random import Random
 from typing import Any, NamedTuple
 
-from memqos import duration, manifests, oom, quantity
-from memqos import memory_manager as manager
+from memqos import (
+    duration,
+    parse_iomem,
+    parse_manifests,
+    parse_oom_config,
+    quantity,
+)
 from memqos.adapters.fs.archive import Archive, Listing
 from memqos.adapters.oom.reader import read_history
 from memqos.adapters.repository.kustomize import KustomizationLoader
@@ -129,7 +134,7 @@ def replay_file(name: str) -> None:
     """Read a recording and run the default policy over it."""
     history = read_history(name)
     if not isinstance(history, tuple):
-        list(replay(oom.parse_config(None), history))
+        list(replay(parse_oom_config(None), history))
 
 
 def explain_export(data: bytes) -> None:
@@ -273,7 +278,7 @@ TARGETS = (
         ),
     ),
     Target("summary", plain(parse_summary), files("tests/data/usage/summary.json")),
-    Target("iomem", text(manager.parse_iomem), files(f"{NODES}proc/iomem")),
+    Target("iomem", text(parse_iomem), files(f"{NODES}proc/iomem")),
     Target("meminfo", text(parse_mem_total), files(f"{NODES}proc/meminfo")),
     Target(
         "node-meminfo",
@@ -418,12 +423,12 @@ TARGETS = (
     ),
     Target(
         "manifests",
-        text(manifests.parse_manifests),
+        text(parse_manifests),
         files(
             "tests/data/manifests/*", "examples/ci/pods.yaml", "tests/data/inputs/memory-qos/pod*"
         ),
     ),
-    Target("oom-config", oom.parse_config, files("tests/data/inputs/oom/config*")),
+    Target("oom-config", parse_oom_config, files("tests/data/inputs/oom/config*")),
     Target("actions", parse_actions, files("tests/data/inputs/oom/oomactions.yaml")),
     Target("recording", as_file(replay_file), files("tests/data/inputs/oom/recording*")),
     Target("archive", as_file(Archive), files("tests/data/reports/*/*/node.tar.gz")),

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from memqos.cgroup import CgroupFiles, CgroupTree
+from memqos.cgroup.tree import CgroupFiles, CgroupTree
 
 
 MIB = 1 << 20

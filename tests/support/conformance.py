@@ -11,18 +11,21 @@ from typing import Any, TypeAlias
 from memqos.kubelet.config import MemoryReservation, parse_kubelet_config
 from memqos.kubelet.fragment import apply_overlay
 from memqos.kubelet.loader import parse_fragment
-from memqos.manifests import NodeFacts
 from memqos.manifests.admission import default_requests
+from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod_spec import parse_pod
-from memqos.memory_manager import Machine, NUMANode, ValidationInput
 from memqos.memory_manager.checkpoint.encoder import machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure, load
 from memqos.memory_manager.config import MemoryManagerConfig, check_reserved_memory
+from memqos.memory_manager.machine import Machine, NUMANode
 from memqos.memory_manager.prediction import predict_startup
 from memqos.memory_manager.result import trace_of
 from memqos.memory_manager.static_policy import check_memory_manager
-from memqos.memory_qos import Driver, Plan, plan_cgroups
+from memqos.memory_manager.validate import ValidationInput
 from memqos.memory_qos.config import resolve_config
+from memqos.memory_qos.model import Plan
+from memqos.memory_qos.paths import Driver
+from memqos.memory_qos.plan.planner import plan_cgroups
 from memqos.quantity import parse_quantity
 from tests.support.vectors import machine_of
 

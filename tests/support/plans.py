@@ -6,9 +6,11 @@ from typing import Any
 
 from memqos.advice import Advice
 from memqos.kubelet.config import parse_kubelet_config
-from memqos.manifests import NodeFacts
+from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod_spec import parse_pod
-from memqos.memory_qos import Driver, Plan, plan_cgroups
+from memqos.memory_qos.model import Plan
+from memqos.memory_qos.paths import Driver
+from memqos.memory_qos.plan.planner import plan_cgroups
 
 
 TIERED: dict[str, Any] = {"memoryReservationPolicy": "TieredReservation"}

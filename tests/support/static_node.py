@@ -5,7 +5,8 @@ from typing import Any
 from attrs import evolve
 
 from memqos.core import parse_iomem
-from memqos.memory_manager import Hugepages, Machine, NUMANode, ValidationInput
+from memqos.memory_manager.machine import Hugepages, Machine, NUMANode
+from memqos.memory_manager.validate import ValidationInput
 from tests.support import vectors
 
 

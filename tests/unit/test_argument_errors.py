@@ -8,12 +8,11 @@ import pytest
 from attrs import evolve
 
 import memqos
-import memqos.findings
-from memqos.cgroup import CgroupTree
+from memqos.cgroup.tree import CgroupTree
 from memqos.errors import InputError
-from memqos.manifests import NodeFacts
-from memqos.memory_manager import Hugepages, Machine, NUMANode
-from memqos.oom import parse_config
+from memqos.manifests.node import NodeFacts
+from memqos.memory_manager.machine import Hugepages, Machine, NUMANode
+from memqos.oom.config import parse_oom_config
 
 
 MACHINE = Machine((NUMANode(0, memory_bytes=8 << 30, hugepages=()),), capacity_bytes=8 << 30)
@@ -39,8 +38,8 @@ audit = partial(memqos.audit_cgroups, CgroupTree(cgroups=()))
         (numa_node, {"hugepages": {2048: 1}}, "^hugepages is of type dict"),
         (machine, {"nodes": [8 << 30]}, "^an item of nodes is of type int"),
         (CgroupTree, {"cgroups": {"/": {}}}, "^cgroups is of type dict"),
-        (parse_config, {"talos": 1.13}, "^talos is of type float"),
-        (parse_config, {"strict": "false"}, "^strict is of type str"),
+        (parse_oom_config, {"talos": 1.13}, "^talos is of type float"),
+        (parse_oom_config, {"strict": "false"}, "^strict is of type str"),
         (NodeFacts, {"capacity_bytes": "64Gi"}, "^capacity_bytes is of type str"),
         (NodeFacts, {"kubelet_version": 1.37}, "^kubelet_version is of type float"),
         (audit, {"config": 1}, "^config is of type int"),
@@ -48,7 +47,7 @@ audit = partial(memqos.audit_cgroups, CgroupTree(cgroups=()))
         (plan, {"pods": memqos.parse_manifests([])}, "pass its pods attribute"),
         (memqos.parse_manifests, {"manifests": None}, "^manifests is of type NoneType"),
         (memqos.Candidate, {"path": 1, "oom_class": "Burstable"}, "^path is of type int"),
-        (memqos.OOMConfig, {"trigger": "true", "ranking": "1.0"}, "parse_config"),
+        (memqos.OOMConfig, {"trigger": "true", "ranking": "1.0"}, "parse_oom_config"),
         (memqos.select_victim, {"candidates": None}, "^candidates is of type NoneType"),
     ],
 )
@@ -70,7 +69,7 @@ def test_wrong_type_raises_type_error(
         (machine, "nodes", MACHINE.nodes * 2),
         (partial(Hugepages, 2048), "pages", -1),
         (partial(evolve, memqos.parse_iomem("")), "size_bytes", -1),
-        (parse_config, "interval_ns", -1),
+        (parse_oom_config, "interval_ns", -1),
         (plan, "driver", "docker"),
     ],
 )
@@ -97,22 +96,17 @@ VALID_ARGUMENTS: dict[str, dict[str, Any]] = {
     "parse_iomem": {"text": ""},
     "parse_kubelet": {"config": {}},
     "parse_manifests": {"manifests": []},
+    "parse_oom_config": {},
     "parse_quantity": {"text": "1Mi"},
     "plan_cgroups": {"config": {}},
+    "rebaseline": {"inputs": validation_input(checkpoint=b"{")},
     "select_victim": {"candidates": []},
     "validate_checkpoint": {"inputs": validation_input(checkpoint=b"{")},
 }
-RETURNED_RECORDS = {"DriftResult", "KernelImage", "OOMConfig", "TriggerResult", "ValidationResult"}
-RETURNED_RECORDS |= {"Audit", "ContainerMemory", "Plan", "ScoredCandidate", "Selection"}
-RETURNED_RECORDS |= {
-    "CheckpointValidation",
-    "ReservationPolicy",
-    "QOSClass",
-    *memqos.findings.__all__,
-}
+FUNCTIONS = [name for name in memqos.__all__ if inspect.isfunction(getattr(memqos, name))]
 
 
-@pytest.mark.parametrize("name", sorted({*memqos.__all__} - RETURNED_RECORDS - {"__version__"}))
+@pytest.mark.parametrize("name", sorted({*FUNCTIONS, *VALID_ARGUMENTS}))
 def test_every_parameter_rejects_an_arbitrary_object_by_name(name: str) -> None:
     function = partial(getattr(memqos, name), **VALID_ARGUMENTS[name])
     function()
@@ -125,8 +119,8 @@ def test_oom_mapping_needs_no_kind_but_rejects_unknown_fields() -> None:
     candidates = [memqos.Candidate("a", "Burstable", 900), memqos.Candidate("b", "BestEffort", 1)]
     config = {"strictCgroupClassOrdering": False}
     victims = [
-        memqos.select_victim(candidates, parse_config(item)).victim for item in ({}, config)
+        memqos.select_victim(candidates, parse_oom_config(item)).victim for item in ({}, config)
     ]
     assert [victim and victim.path for victim in victims] == ["b", "a"]
     with pytest.raises(InputError, match="Did you mean sampleInterval"):
-        parse_config({"strictCgroupClassOrdering": False, "sampleIntervall": "1s"})
+        parse_oom_config({"strictCgroupClassOrdering": False, "sampleIntervall": "1s"})

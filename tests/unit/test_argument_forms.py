@@ -20,10 +20,10 @@ from memqos import (
 )
 from memqos.adapters import audit_node, read_cgroups, read_validation_input, select_node_victim
 from memqos.errors import InputError
-from memqos.manifests import NodeFacts
+from memqos.manifests.node import NodeFacts
 from memqos.manifests.reader import read_argument
 from memqos.memory_qos.plan.targets import plan_targets
-from memqos.oom import parse_config
+from memqos.oom.config import parse_oom_config
 
 
 WORKER = Path(__file__).parents[2] / "examples/worker-1"
@@ -144,7 +144,7 @@ def test_every_form_gives_the_same_result(function: str, manifests: str) -> None
         ),
         (
             lambda config: select_node_victim(SNAPSHOT, config=config),
-            config_forms(OOM_CONFIG, parse_config),
+            config_forms(OOM_CONFIG, parse_oom_config),
         ),
     ],
     ids=["validate_checkpoint", "select_node_victim"],

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from memqos.kubelet._gate_table import KNOWN_GATES
-from memqos.oom import parse_config
+from memqos.oom.config import parse_oom_config
 from memqos.versions import NEWEST_KUBELET, VERIFIED_KUBELETS, Feature, kubelet_has
 
 
@@ -19,7 +19,7 @@ def test_every_verified_version_has_gates_and_documentation() -> None:
 
 
 def test_newer_talos_gets_the_newest_rules_and_a_warning() -> None:
-    config = parse_config(talos="v1.20.1")
+    config = parse_oom_config(talos="v1.20.1")
 
-    assert config.trigger.text == parse_config().trigger.text
+    assert config.trigger.text == parse_oom_config().trigger.text
     assert "Talos 1.20 is newer than the versions" in config.notes[0].message

@@ -11,7 +11,7 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.metrics_file import MetricsFile
 from memqos.adapters.node.events import measure_readings, measure_snapshots
 from memqos.adapters.node.readings import find_copied_mount, is_snapshot, read_repeatedly
-from memqos.cgroup import CgroupTree
+from memqos.cgroup.tree import CgroupTree
 from memqos.memory_qos.canary.report import MeasuredEvents
 from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.rules.memory_qos import AUDIT

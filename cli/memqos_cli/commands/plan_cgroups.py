@@ -8,7 +8,8 @@ from attrs import evolve
 from memqos.adapters.plan import read_plan_input
 from memqos.findings import Note, Report
 from memqos.formats.api_fields import FieldValidation
-from memqos.memory_qos import Driver, Plan
+from memqos.memory_qos.model import Plan
+from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.what_if import UnsupportedSettingError, WhatIf
 from memqos.rules.kubelet import REJECTED
 from memqos.rules.memory_qos import PLAN

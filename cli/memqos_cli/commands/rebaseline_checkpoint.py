@@ -15,11 +15,8 @@ from memqos.adapters.node.boot_unit import Installation, prepare_unit
 from memqos.adapters.node.checkpoint_reader import NodeInputs
 from memqos.adapters.node.rebaseline import rebaseline_inputs
 from memqos.errors import HostIOError
-from memqos.memory_manager import (
-    CheckpointRebaseline,
-    RebaselineResult,
-    WriteResult,
-)
+from memqos.memory_manager.rebaseline_report import CheckpointRebaseline, WriteResult
+from memqos.memory_manager.remediation.rebaseline import RebaselineResult
 from memqos.memory_manager.scenarios import after_update
 from memqos_cli.installation import (
     absolute_program,

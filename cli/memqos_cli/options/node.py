@@ -10,8 +10,7 @@ from attrs import evolve, frozen
 
 from memqos.adapters.manifests import load_manifests
 from memqos.errors import InputError
-from memqos.manifests import NodeFacts
-from memqos.manifests.node import NodeChoice
+from memqos.manifests.node import NodeChoice, NodeFacts
 from memqos.quantity import is_hugepages, parse_quantity
 from memqos_cli.options.common import (
     file_option,

@@ -15,12 +15,13 @@ from attrs import asdict, frozen
 
 from memqos.adapters.fs.files import read_input
 from memqos.errors import InputError
-from memqos.oom import OOMConfig, parse_config
 from memqos.oom.candidates import Guards
 from memqos.oom.config import (
     ConfigError,
+    OOMConfig,
     UnsupportedExpressionError,
     describe_problem,
+    parse_oom_config,
     parse_proposed_config,
 )
 from memqos.oom.config_check import ConfigCheck, check_config
@@ -137,7 +138,7 @@ class Policy:
     """The options that define the OOM configuration.
 
     `config` is the path of the OOMConfig, or None for the Talos defaults. The other attributes
-    are arguments of `parse_config`.
+    are arguments of `parse_oom_config`.
     """
 
     config: str | None = None
@@ -157,7 +158,9 @@ class Policy:
             HostIOError: A file cannot be read.
             InputError: The configuration is missing, invalid or unsupported.
         """
-        return self._load(partial(parse_proposed_config, replaces) if replaces else parse_config)
+        return self._load(
+            partial(parse_proposed_config, replaces) if replaces else parse_oom_config
+        )
 
     def check(self) -> ConfigCheck:
         """Like `read`, but return a report, even for an invalid or unsupported configuration."""

@@ -24,8 +24,7 @@ from memqos.errors import HostIOError, MemqosError
 from memqos.findings import Note
 from memqos.kubelet.configz import parse_configz
 from memqos.kubelet.fragment import ConfigFragment
-from memqos.manifests import NodeFacts
-from memqos.manifests.node import parse_node
+from memqos.manifests.node import NodeFacts, parse_node
 from memqos_cli.options.plugin import (
     COMMAND_INPUTS,
     CONNECTION_OPTIONS,

@@ -18,8 +18,8 @@ from memqos.adapters.node.cgroup_mount import CGROUP_MOUNT, MOUNT_TABLES, read_m
 from memqos.adapters.node.node_name import read_node_name
 from memqos.adapters.node.page_size import read_page_size
 from memqos.advice import MissingFileError, MissingInput
-from memqos.cgroup import CgroupFiles, CgroupTree
 from memqos.cgroup.paths import MOUNT
+from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import MGLRU, has_mglru
 from memqos.errors import HostIOError
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE, meminfo_bytes
@@ -27,7 +27,7 @@ from memqos.formats.meminfo import DEFAULT_PAGE_SIZE, meminfo_bytes
 
 if TYPE_CHECKING:
     from memqos.adapters.fs.archive import Archive
-    from memqos.manifests import NodeFacts
+    from memqos.manifests.node import NodeFacts
 
 
 POD_LOGS = "var/log/pods"
@@ -387,7 +387,7 @@ def read_log_names(host: Host) -> tuple[list[str], list[str]]:
 
 def read_facts(host: Host) -> NodeFacts:
     """Read a node's memory capacity, page size and kernel. Unknown fields are None."""
-    from memqos.manifests import NodeFacts  # noqa: PLC0415  # slow to import
+    from memqos.manifests.node import NodeFacts  # noqa: PLC0415  # slow to import
 
     return NodeFacts(
         name=read_node_name(host),

@@ -54,14 +54,19 @@ from memqos.findings import Note
 from memqos.formats.documents import parse_documents
 from memqos.kubelet.config import KubeletConfig, source_of
 from memqos.kubelet.distribution_table import Distribution
-from memqos.memory_manager import Machine, ValidationInput
 from memqos.memory_manager.checkpoint.detect import extract_checkpoint
 from memqos.memory_manager.config import placeholder_machine
-from memqos.memory_manager.machine import find_logged_machine, parse_machine_info
+from memqos.memory_manager.machine import Machine, find_logged_machine, parse_machine_info
 from memqos.memory_manager.prediction import fails_on_any_machine
 from memqos.memory_manager.reading import NodeReading, assess, assess_reservation
 from memqos.memory_manager.remediation.steps import InputNames
-from memqos.memory_manager.validate import Coverage, coverage_of, resolve, with_coverage
+from memqos.memory_manager.validate import (
+    Coverage,
+    ValidationInput,
+    coverage_of,
+    resolve,
+    with_coverage,
+)
 from memqos.versions import NEWEST_KUBELET
 
 

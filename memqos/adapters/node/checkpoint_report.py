@@ -15,7 +15,6 @@ from memqos.adapters.node.kubelet_config import KubeletReader, includes_copy
 from memqos.adapters.program import find_program
 from memqos.errors import InputError, require_optional
 from memqos.findings import Report
-from memqos.memory_manager import ValidationResult
 from memqos.memory_manager.prediction import predict_startup
 from memqos.memory_manager.remediation.steps import NodeAccess
 from memqos.memory_manager.remediation.talos import TalosNode
@@ -25,6 +24,7 @@ from memqos.memory_manager.report import (
     report_log,
     report_validation,
 )
+from memqos.memory_manager.result import ValidationResult
 from memqos.memory_manager.validate import is_draft
 from memqos.versions import parse_version_argument
 

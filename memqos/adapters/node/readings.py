@@ -13,7 +13,7 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import compression_of
 from memqos.adapters.node.cgroup_mount import CGROUP_MOUNT
 from memqos.adapters.node.cgroups import EVENT_FILES, check_v2, read_cgroups
-from memqos.cgroup import CgroupTree
+from memqos.cgroup.tree import CgroupTree
 
 
 def is_snapshot(name: str) -> bool:

@@ -21,13 +21,8 @@ from memqos.adapters.node.checkpoint_writer import (
 )
 from memqos.errors import HostIOError, InputError, require_booleans, require_optional
 from memqos.findings import Note
-from memqos.memory_manager import (
-    CheckpointRebaseline,
-    RebaselineResult,
-    WriteResult,
-    rebaseline,
-)
-from memqos.memory_manager.remediation.rebaseline import for_repair
+from memqos.memory_manager.rebaseline_report import CheckpointRebaseline, WriteResult
+from memqos.memory_manager.remediation.rebaseline import RebaselineResult, for_repair, rebaseline
 
 
 def rebaseline_node(

@@ -26,14 +26,13 @@ from memqos.adapters.node.cgroups import (
     require_cgroups,
 )
 from memqos.advice import MissingInput, MissingInputError
-from memqos.cgroup import CgroupTree
 from memqos.cgroup.paths import is_kubepods
-from memqos.cgroup.tree import TreeFiles
+from memqos.cgroup.tree import CgroupTree, TreeFiles
 from memqos.errors import HostIOError, InputError
 from memqos.formats.compression import GZIP_MAGIC
 from memqos.oom.action_log import ActionRecord, parse_actions
 from memqos.oom.candidates import NO_GUARDS, Guards, select_victim_in_tree
-from memqos.oom.config import OOMConfig, parse_config
+from memqos.oom.config import OOMConfig, parse_oom_config
 from memqos.oom.layout import MAX_DEPTH, CgroupSelector, Layout, detect_layout, expand_selectors
 from memqos.oom.recording import Sample, parse_sample
 from memqos.oom.selection import VictimSelection
@@ -69,7 +68,7 @@ def select_node_victim(
         TypeError: An argument has the wrong type.
     """
     if config is None or isinstance(config, (str, Mapping)):
-        config = parse_config(config)
+        config = parse_oom_config(config)
     return select_host_victim(open_host(root), config)
 
 

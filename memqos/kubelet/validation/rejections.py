@@ -43,7 +43,7 @@ _EFFECT_OF_NO_POLICY = {
 
 
 class ManagerError(NamedTuple):
-    """An error of the Memory Manager. `reason` is a value of `memqos.memory_manager.Reason`."""
+    """An error of the Memory Manager. `reason` is a value of `memqos.Reason`."""
 
     reason: str
     message: str

@@ -161,7 +161,7 @@ def advise(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     Raises:
         MissingInputError: The remedy depends on unknown configuration fields or node data.
 
-    >>> from memqos.memory_manager import Hugepages
+    >>> from memqos import Hugepages
     >>> pools = (Hugepages(2048, pages=0), Hugepages(1048576, pages=0))
     >>> node = NUMANode(0, memory_bytes=8 << 30, hugepages=pools)
     >>> machine = Machine((node,), capacity_bytes=8 << 30)

@@ -176,8 +176,8 @@ def reserve_memory(
     Raises:
         InputError: An amount is not a valid quantity, or a NUMA node does not exist.
 
-    >>> from memqos.memory_manager import NUMANode
-    >>> from memqos.memory_manager import Hugepages
+    >>> from memqos import NUMANode
+    >>> from memqos import Hugepages
     >>> pools = (Hugepages(2048, pages=0), Hugepages(1048576, pages=0))
     >>> node = NUMANode(0, memory_bytes=8 << 30, hugepages=pools)
     >>> reserve_memory(KubeletConfig(), Machine((node,), 8 << 30)).fields["reservedMemory"]

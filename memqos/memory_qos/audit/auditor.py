@@ -10,18 +10,16 @@ from attrs import evolve, field, frozen
 
 from memqos._util import counted
 from memqos.advice import MissingInput, MissingInputError, SkippedCheck, fix
-from memqos.cgroup import CgroupTree
 from memqos.cgroup.paths import is_below
-from memqos.cgroup.tree import tree_notes
+from memqos.cgroup.tree import CgroupTree, tree_notes
 from memqos.cgroup.values import MAX
 from memqos.errors import InputError, require_booleans, require_optional, require_type
 from memqos.findings import Finding, Note, Report, Severity, expand_findings
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
 from memqos.kubelet.config import KubeletConfig, source_of
 from memqos.kubelet.validation import misspellings
-from memqos.manifests import NodeFacts
 from memqos.manifests.clients import NodeInput, as_node
-from memqos.manifests.node import merge_node_facts
+from memqos.manifests.node import NodeFacts, merge_node_facts
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.advice import for_talos
 from memqos.memory_qos.audit.expected import (
@@ -324,7 +322,7 @@ def audit_cgroups(
         TypeError: An argument has the wrong type.
 
     Example:
-        >>> from memqos.cgroup import CgroupFiles, CgroupTree
+        >>> from memqos import CgroupFiles, CgroupTree
         >>> files = {"memory.min": "4096", "memory.max": "4096"}
         >>> tree = CgroupTree(cgroups=(CgroupFiles("/kubepods", 0, files),))
         >>> [finding.code for finding in audit_cgroups(tree).report.findings]

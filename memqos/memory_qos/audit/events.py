@@ -12,8 +12,8 @@ from typing import Any, NamedTuple
 from attrs import evolve, frozen
 
 from memqos._util import StrEnum
-from memqos.cgroup import CgroupFiles, CgroupTree
 from memqos.cgroup.pressure import Pressure, parse_pressure
+from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import parse_flat, parse_size
 from memqos.errors import InputError
 from memqos.formats.timestamps import format_timestamp

@@ -8,8 +8,8 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from attrs import evolve, frozen
 
-from memqos.cgroup import CgroupFiles, CgroupTree
 from memqos.cgroup.paths import parent_of
+from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import MAX, parse_flat, parse_size
 from memqos.core.calculator import request_protection
 from memqos.manifests.pod import Container, ContainerRole, Pod, is_resizing

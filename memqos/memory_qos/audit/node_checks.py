@@ -6,8 +6,8 @@ from collections.abc import Iterator, Sequence
 
 from memqos._util import counted
 from memqos.advice import Command, Step, no_action, workaround
-from memqos.cgroup import CgroupTree
 from memqos.cgroup.paths import MOUNT
+from memqos.cgroup.tree import CgroupTree
 from memqos.cgroup.values import MAX
 from memqos.findings import Finding, Severity
 from memqos.kubelet.reservation_advice import change_reservation

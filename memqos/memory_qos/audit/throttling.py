@@ -6,8 +6,8 @@ from collections import Counter
 
 from attrs import frozen
 
-from memqos.cgroup import CgroupTree
 from memqos.cgroup.pressure import parse_pressure
+from memqos.cgroup.tree import CgroupTree
 from memqos.cgroup.values import parse_flat
 from memqos.memory_qos.hierarchy import identify
 

@@ -8,8 +8,8 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from attrs import evolve, frozen
 
 from memqos.advice import MissingInput, SkippedCheck
-from memqos.cgroup import CgroupTree
 from memqos.cgroup.paths import is_below
+from memqos.cgroup.tree import CgroupTree
 from memqos.cgroup.values import MAX
 from memqos.manifests.owners import workload_name
 from memqos.manifests.pod import Pod, to_bytes

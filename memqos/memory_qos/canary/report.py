@@ -7,8 +7,8 @@ from typing import Any
 
 from attrs import evolve, frozen
 
-from memqos.cgroup import CgroupTree
 from memqos.cgroup.paths import is_below
+from memqos.cgroup.tree import CgroupTree
 from memqos.errors import InputError, require_type
 from memqos.findings import Note, Report
 from memqos.manifests.pod import Pod
@@ -116,7 +116,7 @@ def measure_events(
             file is malformed.
 
     Example:
-        >>> from memqos.cgroup import CgroupFiles, CgroupTree
+        >>> from memqos import CgroupFiles, CgroupTree
         >>> trees = [
         ...     CgroupTree(cgroups=(CgroupFiles("/a", 1, {"memory.events": f"oom_kill {count}"}),))
         ...     for count in (1, 3)

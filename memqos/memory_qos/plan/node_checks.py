@@ -22,8 +22,8 @@ from memqos.kubelet.validation.node import (
     systemd_driver_errors,
 )
 from memqos.kubelet.validation.rejections import VALIDATION_STAGES, decide, with_corrections
-from memqos.manifests import NodeFacts
 from memqos.manifests.affinity import NodeRequirement, NodeTerms, can_match
+from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod, node_affinity_of, object_path, pod_request, to_bytes
 from memqos.memory_qos.advice import configure, enable_cgroup_v2, while_drained
 from memqos.memory_qos.model import KUBE_RESERVED, SYSTEM_RESERVED, Plan, PlannedCgroup

@@ -24,8 +24,8 @@ from memqos.kubelet.feature_gates import unchecked_upgrade, versions_to_try
 from memqos.kubelet.validation import assume_version, misspellings, validate_config
 from memqos.kubelet.validation.memory_manager import static_policy_doubt
 from memqos.kubelet.validation.rejections import doubtful_refusal
-from memqos.manifests import NodeFacts
 from memqos.manifests.clients import NodeInput
+from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.manifests.workload import accepting_annotation
 from memqos.memory_qos.advice import for_talos, talos_advice

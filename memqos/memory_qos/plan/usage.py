@@ -9,7 +9,7 @@ from attrs import frozen
 
 from memqos._util import format_names
 from memqos.advice import MissingInput
-from memqos.cgroup import CgroupFiles, CgroupTree
+from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import parse_flat, parse_size
 from memqos.errors import InputError
 from memqos.findings import Note

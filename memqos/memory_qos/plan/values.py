@@ -26,7 +26,7 @@ from memqos.kubelet.config import (
     source_of,
     unknown_reservations,
 )
-from memqos.manifests import NodeFacts
+from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import (
     NO_DRA_MEMORY,
     Container,

@@ -18,8 +18,8 @@ from memqos.adapters.node.checkpoint_reader import (
 )
 from memqos.adapters.node.memory import CHECKPOINT
 from memqos.errors import InputError
-from memqos.memory_manager import validate_checkpoint
 from memqos.memory_manager.prediction import OtherMachineError
+from memqos.memory_manager.report import validate_checkpoint
 from tests.support.processes import add_process
 
 

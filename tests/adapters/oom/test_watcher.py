@@ -16,8 +16,8 @@ from memqos.adapters.oom.recorder import Recorder
 from memqos.adapters.oom.watch_outputs import WatchOutputs
 from memqos.adapters.oom.watcher import Observation, Watcher
 from memqos.cgroup.paths import MOUNT
-from memqos.oom import parse_config
 from memqos.oom.action_log import ActionOutcome
+from memqos.oom.config import parse_oom_config
 from memqos.oom.layout import detect_layout
 from memqos.oom.recording import replay
 
@@ -46,7 +46,7 @@ def mount(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 def make_watcher(mount: Path, trigger: str = "true", ranking: str | None = None) -> Watcher:
     """Create a watcher with kills enabled."""
-    config = parse_config(trigger=trigger, ranking=ranking)
+    config = parse_oom_config(trigger=trigger, ranking=ranking)
     detect = partial(detect_layout, name="talos")
     return Watcher(mount=str(mount), detect=detect, config=config, kill=True)
 
@@ -268,7 +268,7 @@ def node(tmp_path: Path) -> Path:
 def make_layout_watcher(node: Path, name: str = "auto") -> Watcher:
     """Create a recording watcher with the named layout."""
     detect = partial(detect_layout, name=name)
-    return Watcher(mount=str(node), detect=detect, config=parse_config(), record=True)
+    return Watcher(mount=str(node), detect=detect, config=parse_oom_config(), record=True)
 
 
 def test_layout_is_kept_when_detection_fails(node: Path) -> None:

@@ -11,7 +11,7 @@ import pytest
 import yaml
 
 from memqos.adapters.fs.host import Host
-from memqos.cgroup import CgroupFiles, CgroupTree
+from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.memory_qos.canary.report import measure_events
 from memqos.memory_qos.inputs import pods_to_audit
 from tests.support.archives import extract_archive

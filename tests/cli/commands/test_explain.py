@@ -11,7 +11,7 @@ from memqos import __version__, plan_cgroups
 from memqos.adapters.package_data import CodeText, check_names, code_texts
 from memqos.core.victim import Eligibility
 from memqos.findings import Rule
-from memqos.manifests import NodeFacts
+from memqos.manifests.node import NodeFacts
 from memqos.memory_manager.reasons import Reason, UnknownReason, Verdict
 from memqos.memory_manager.remediation.advice import Action
 from memqos.oom.action_log import ActionOutcome

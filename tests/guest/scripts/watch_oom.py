@@ -17,7 +17,7 @@ from memqos.adapters.oom.reader import read_history
 from memqos.adapters.oom.recorder import Recorder
 from memqos.adapters.oom.watch_outputs import WatchOutputs
 from memqos.adapters.oom.watcher import Watcher
-from memqos.oom import parse_config
+from memqos.oom.config import parse_oom_config
 from memqos.oom.layout import detect_layout
 from memqos.oom.recording import Step, replay
 from tests.guest.scripts.node import (
@@ -196,7 +196,7 @@ def is_replayed(name: str, step: Step, live: Any) -> bool:
 
 def replayed() -> dict[str, Any]:
     """Record cycles while a service stalls, and compare them with their replay."""
-    config = parse_config(trigger=STALLED, interval_ns=100_000_000)
+    config = parse_oom_config(trigger=STALLED, interval_ns=100_000_000)
     make("system.slice/stalled.service")
     victim = f"{BESTEFFORT}01.slice"
     run(f"{victim}/main.scope", "sleep", "1000")

@@ -7,7 +7,7 @@ from attrs import asdict, evolve
 
 from memqos import Candidate, OOMPolicy, evaluate_trigger, select_victim
 from memqos.errors import InputError
-from memqos.oom import parse_config
+from memqos.oom.config import parse_oom_config
 
 
 @pytest.mark.parametrize(
@@ -29,16 +29,16 @@ def test_invalid_expression_is_refused_when_the_policy_is_built(
 
 @pytest.mark.parametrize("document", ["kind: OOMConfig", "", {"triggerExpression": "true"}, {}])
 def test_document_in_place_of_a_policy_leads_to_parse_config(document: Any) -> None:
-    with pytest.raises(TypeError, match="parse_config"):
+    with pytest.raises(TypeError, match="parse_oom_config"):
         select_victim([], document)
-    with pytest.raises(TypeError, match="parse_config"):
+    with pytest.raises(TypeError, match="parse_oom_config"):
         evaluate_trigger({}, document)
 
 
 def test_parsed_configuration_decides_as_the_same_policy_does() -> None:
     candidates = [Candidate("a", "Burstable", 900), Candidate("b", "BestEffort", 1)]
 
-    selection = select_victim(candidates, parse_config({"strictCgroupClassOrdering": False}))
+    selection = select_victim(candidates, parse_oom_config({"strictCgroupClassOrdering": False}))
 
     assert selection == select_victim(candidates, OOMPolicy(strict=False))
     assert selection.victim is selection.scored[0]
@@ -51,7 +51,7 @@ def test_changed_copy_of_a_policy_keeps_its_compiled_expressions() -> None:
 
 
 def test_default_policy_follows_the_newest_talos() -> None:
-    policy, release = OOMPolicy(), parse_config(talos="1.14.0")
+    policy, release = OOMPolicy(), parse_oom_config(talos="1.14.0")
 
     assert (policy.trigger, policy.ranking) == (release.trigger, release.ranking)
     assert (policy.strict, policy.has_default_ranking) == (True, True)

@@ -8,7 +8,7 @@ import pytest
 from memqos import OOMPolicy, evaluate_trigger
 from memqos.core.trigger import ClauseValue, clause_values
 from memqos.errors import InputError
-from memqos.oom import parse_config
+from memqos.oom.config import parse_oom_config
 
 
 STALL = {"d_qos_memory_full_total": {"System": 500.0}, "qos_memory_full_avg10": {"System": 6}}
@@ -48,7 +48,7 @@ def test_omitted_class_is_zero() -> None:
 
 @pytest.mark.parametrize(("talos", "fires"), [("1.13.6", False), ("1.14.0", True)])
 def test_guaranteed_pods_count_only_if_talos_measures_them(talos: str, fires: bool) -> None:
-    config = parse_config(trigger="qos_memory_current[Guaranteed] > 0.0", talos=talos)
+    config = parse_oom_config(trigger="qos_memory_current[Guaranteed] > 0.0", talos=talos)
 
     result = evaluate_trigger({"qos_memory_current": {"Guaranteed": 1}}, config)
 
@@ -80,7 +80,7 @@ def test_missing_variable_is_refused_even_if_another_clause_decides() -> None:
 
 
 def test_failing_expression_does_not_fire_and_gives_its_error() -> None:
-    config = parse_config(trigger="qos_memory_current[7] > 0.0")
+    config = parse_oom_config(trigger="qos_memory_current[7] > 0.0")
 
     result = evaluate_trigger({"qos_memory_current": {}}, config)
 

@@ -18,7 +18,7 @@ from memqos.core.victim import (
     select_victim,
 )
 from memqos.errors import InputError
-from memqos.oom import parse_config
+from memqos.oom.config import parse_oom_config
 
 
 LOW, HIGH = OOMClass.BESTEFFORT, OOMClass.GUARANTEED
@@ -195,7 +195,7 @@ def test_selection_without_candidates_is_empty(strict: bool) -> None:
 def test_only_an_old_talos_kills_a_cgroup_without_a_positive_score(
     talos: str, order: str, eligible: list[bool]
 ) -> None:
-    policy = parse_config(
+    policy = parse_oom_config(
         trigger="true", ranking="{'a': -1.0, 'b': 0.0, 'c': 0.5}[path]", talos=talos
     )
 
@@ -208,7 +208,7 @@ def test_only_an_old_talos_kills_a_cgroup_without_a_positive_score(
 def test_guaranteed_pod_gets_no_score_before_talos_1_14() -> None:
     candidate = Candidate("a", "Guaranteed", 10)
 
-    scored = score_candidate(candidate, parse_config(talos="1.13.6"))
+    scored = score_candidate(candidate, parse_oom_config(talos="1.13.6"))
 
     assert scored == ScoredCandidate(candidate, None, None, Eligibility("class-ignored"))
 

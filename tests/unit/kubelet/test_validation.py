@@ -14,20 +14,16 @@ from memqos.kubelet.config import KubeletConfig, parse_kubelet_config
 from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.fragment import ConfigFragment, apply_overlay
 from memqos.kubelet.loader import parse_fragment
-from memqos.manifests import NodeFacts
-from memqos.memory_manager import (
-    Machine,
-    NUMANode,
-    Reason,
-    ValidationInput,
-    ValidationResult,
-)
+from memqos.manifests.node import NodeFacts
 from memqos.memory_manager.config import placeholder_machine
+from memqos.memory_manager.machine import Machine, NUMANode
 from memqos.memory_manager.prediction import predict_startup
+from memqos.memory_manager.reasons import Reason
 from memqos.memory_manager.remediation.advice import advise
 from memqos.memory_manager.report import NodeContext, report_validation
-from memqos.memory_manager.validate import Coverage
-from memqos.memory_qos import plan_cgroups
+from memqos.memory_manager.result import ValidationResult
+from memqos.memory_manager.validate import Coverage, ValidationInput
+from memqos.memory_qos.plan.planner import plan_cgroups
 from tests.conformance.manager_cases import CAPACITY_BYTES, random_settings
 from tests.support.plans import REFUSED, SYSTEM
 

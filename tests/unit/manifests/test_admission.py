@@ -6,10 +6,10 @@ from typing import Any
 import pytest
 
 from memqos.errors import InputError
-from memqos.manifests import parse_manifests
 from memqos.manifests.admission import admit_pod, parse_limit_range, parse_overhead
 from memqos.manifests.pod import Pod, pod_request, qos_class, to_bytes
 from memqos.manifests.pod_spec import parse_pod
+from memqos.manifests.reader import parse_manifests
 from tests.support.program import memqos
 
 

@@ -13,7 +13,7 @@ from lightkube import codecs
 from lightkube.models import core_v1
 
 from memqos import audit_cgroups, parse_manifests, plan_cgroups
-from memqos.cgroup import CgroupTree
+from memqos.cgroup.tree import CgroupTree
 from memqos.errors import InputError
 
 

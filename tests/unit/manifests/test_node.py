@@ -5,8 +5,7 @@ from typing import Any
 import pytest
 
 from memqos.errors import InputError
-from memqos.manifests import NodeFacts
-from memqos.manifests.node import parse_node
+from memqos.manifests.node import NodeFacts, parse_node
 
 
 def test_parse_node_returns_capacity_swap_and_kernel() -> None:

@@ -6,13 +6,13 @@ import pytest
 
 from memqos.kubelet.config import parse_kubelet_config
 from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE
-from memqos.memory_manager import Machine, NUMANode
 from memqos.memory_manager.config import (
     Tolerance,
     ToleranceSource,
     resolve_tolerance,
     settings_from_config,
 )
+from memqos.memory_manager.machine import Machine, NUMANode
 from memqos.memory_manager.reasons import ConfigRejection, Reason
 from tests.support.vectors import Case, vectors
 

@@ -7,7 +7,7 @@ from attrs import evolve
 
 from memqos.adapters import read_validation_input
 from memqos.findings import Note
-from memqos.memory_manager import Machine
+from memqos.memory_manager.machine import Machine
 from memqos.memory_manager.prediction import OtherMachineError
 from memqos.memory_manager.reading import NodeReading, assess
 from memqos.memory_manager.validate import coverage_of

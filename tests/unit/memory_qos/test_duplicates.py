@@ -6,11 +6,12 @@ import pytest
 from attrs import evolve
 
 from memqos.findings import Report
-from memqos.manifests import NodeFacts
-from memqos.memory_qos import audit_cgroups, plan_cgroups
+from memqos.manifests.node import NodeFacts
+from memqos.memory_qos.audit.auditor import audit_cgroups
 from memqos.memory_qos.audit.event_checks import event_findings
 from memqos.memory_qos.audit.events import event_deltas
 from memqos.memory_qos.cluster import Proposal, cluster_status
+from memqos.memory_qos.plan.planner import plan_cgroups
 from memqos.suppressions import IgnoreRule, Suppressions, suppress
 from tests.support.audit_trees import ID, MIB, tree
 

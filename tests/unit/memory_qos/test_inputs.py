@@ -5,9 +5,10 @@ from typing import Any
 
 import pytest
 
-from memqos.cgroup import CgroupFiles, CgroupTree
+from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.errors import InputError
-from memqos.memory_qos import audit_cgroups, plan_cgroups
+from memqos.memory_qos.audit.auditor import audit_cgroups
+from memqos.memory_qos.plan.planner import plan_cgroups
 
 
 CONFIG = {"kind": "KubeletConfiguration", "memoryThrottlingFactor": 0.5}

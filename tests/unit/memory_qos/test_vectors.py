@@ -9,7 +9,7 @@ import pytest
 
 from memqos.formats import fields
 from memqos.kubelet.config import parse_kubelet_config
-from memqos.manifests import NodeFacts
+from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_qos.config import MemoryQOSConfig, resolve_config
 from memqos.memory_qos.hierarchy import name_cgroups

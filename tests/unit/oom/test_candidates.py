@@ -19,7 +19,7 @@ from memqos.oom.candidates import (
     guarded_candidates,
     select_victim_in_tree,
 )
-from memqos.oom.config import parse_config
+from memqos.oom.config import parse_oom_config
 from memqos.oom.layout import detect_layout
 
 
@@ -75,7 +75,7 @@ def guarded_victim(large: dict[str, str], guards: Guards) -> str | None:
         LARGE: {**files, "memory.current": "9", **large},
         SMALL: {**files, "memory.current": "5"},
     }
-    path = victim(select_victim_in_tree(parse_config(), tree, guards=guards))
+    path = victim(select_victim_in_tree(parse_oom_config(), tree, guards=guards))
     return None if path is None else path.removeprefix(f"{MOUNT}/")
 
 
@@ -119,7 +119,7 @@ def test_protecting_the_large_pod_selects_the_small_one(guards: Guards) -> None:
 )
 def test_pod_without_files_has_an_unknown_limit(guards: Guards, expected: str | None) -> None:
     tree = {"kubepods/besteffort/x/container": {"memory.current": "1"}}
-    config = parse_config(ranking="1.0")
+    config = parse_oom_config(ranking="1.0")
     path = victim(select_victim_in_tree(config, tree, guards=guards))
     assert path == (expected and f"{MOUNT}/kubepods/besteffort/{expected}")
 
@@ -136,7 +136,7 @@ TREE = {
 
 def test_tree_selection_follows_the_class_order_setting() -> None:
     for strict, expected in ((True, SMALL_SLICE), (False, LARGE_SLICE)):
-        config = parse_config(ranking="double(memory_current.value())", strict=strict)
+        config = parse_oom_config(ranking="double(memory_current.value())", strict=strict)
         selection = select_victim_in_tree(config, TREE)
         assert victim(selection) == f"{MOUNT}/{expected}"
         assert (selection.layout, selection.report.status()) == ("systemd", "OK")
@@ -144,10 +144,10 @@ def test_tree_selection_follows_the_class_order_setting() -> None:
 
 def test_unknown_usage_warns_only_if_no_candidate_has_a_value() -> None:
     tree: dict[str, dict[str, str]] = {path: {} for path in TREE}
-    (note,) = select_victim_in_tree(parse_config(), tree).report.unchecked
+    (note,) = select_victim_in_tree(parse_oom_config(), tree).report.unchecked
     assert note.message.startswith("no cgroup has a memory.current")
     tree[LARGE_SLICE] = {"memory.current": "9\n"}
-    assert select_victim_in_tree(parse_config(), tree).report == Report()
+    assert select_victim_in_tree(parse_oom_config(), tree).report == Report()
 
 
 @pytest.mark.parametrize(
@@ -160,7 +160,7 @@ def test_unknown_usage_warns_only_if_no_candidate_has_a_value() -> None:
     ],
 )
 def test_protected_uid_without_a_pod_warns(uids: list[str], named: str | None) -> None:
-    selection = select_victim_in_tree(parse_config(), TREE, guards=Guards(protected=(*uids,)))
+    selection = select_victim_in_tree(parse_oom_config(), TREE, guards=Guards(protected=(*uids,)))
     assert [f"UID {named}" in warning.message for warning in selection.report.notes] == (
         [True] if named else []
     )
@@ -173,7 +173,7 @@ def test_protected_uid_without_a_pod_warns(uids: list[str], named: str | None) -
     ("arguments", "message"),
     [
         ((None, {}), "config is of type NoneType; expected OOMConfig"),
-        ((parse_config(), []), "tree is of type list; expected Mapping"),
+        ((parse_oom_config(), []), "tree is of type list; expected Mapping"),
     ],
 )
 def test_wrong_argument_type_names_the_argument(arguments: Any, message: str) -> None:
@@ -189,14 +189,14 @@ def test_large_unclassified_cgroup_warns() -> None:
         "podruntime/kubelet": {"memory.current": str(1 << 20)},
         "docker": {"memory.current": str(7 << 20)},
     }
-    (warning,) = select_victim_in_tree(parse_config(), tree).report.notes
+    (warning,) = select_victim_in_tree(parse_oom_config(), tree).report.notes
     assert warning.message == (
         "cgroup docker uses 7Mi, but the OOM handler never kills it, because it belongs "
         "to no class of pods or node services; "
         "look for a privileged pod that created it"
     )
     tree["docker"] = {"memory.current": str(4 << 20)}
-    assert select_victim_in_tree(parse_config(), tree).report == Report()
+    assert select_victim_in_tree(parse_oom_config(), tree).report == Report()
 
 
 @pytest.mark.parametrize(
@@ -210,7 +210,7 @@ def test_large_unclassified_cgroup_warns() -> None:
 def test_ranking_by_peak_warns_only_on_a_node_without_the_file(
     usage: str, files: dict[str, str], codes: list[str]
 ) -> None:
-    config = parse_config(ranking=f"double({usage}.orValue(0u))")
+    config = parse_oom_config(ranking=f"double({usage}.orValue(0u))")
     selection = select_victim_in_tree(config, {LARGE: {"memory.current": "9", **files}})
     assert [finding.code for finding in selection.report.findings] == codes
 
@@ -222,7 +222,7 @@ def test_selection_says_if_talos_fails_without_a_trigger(
 ) -> None:
     """See siderolabs/talos#12526."""
     document = {"cgroupRankingExpression": "double(memory_current.orValue(0u))"}
-    config = parse_config(document, talos=talos)
+    config = parse_oom_config(document, talos=talos)
 
     notes = select_victim_in_tree(config, {LARGE: {"memory.current": str(usage)}}).report.notes
 
@@ -231,13 +231,13 @@ def test_selection_says_if_talos_fails_without_a_trigger(
 
 
 def test_selection_says_that_a_disabled_handler_kills_nothing() -> None:
-    selection = select_victim_in_tree(parse_config({"triggerExpression": "false"}), TREE)
+    selection = select_victim_in_tree(parse_oom_config({"triggerExpression": "false"}), TREE)
 
     assert any("never fires" in note["message"] for note in selection.to_dict()["notes"])
 
 
 def test_selection_warns_only_about_the_variables_of_the_ranking() -> None:
-    config = parse_config(
+    config = parse_oom_config(
         trigger="d_qos_memory_current[Burstable] > 1.0",
         ranking='path.contains("postgres") ? 0.0 : 1.0',
         talos="1.13.6",

@@ -7,8 +7,7 @@ import pytest
 
 from memqos.core._policy import DEFAULT_RANKING, DEFAULT_TRIGGER
 from memqos.errors import InputError
-from memqos.oom import OOMConfig, parse_config
-from memqos.oom.config import ConfigError
+from memqos.oom.config import ConfigError, OOMConfig, parse_oom_config
 
 
 MACHINE = {"version": "v1alpha1", "machine": {"type": "worker"}}
@@ -22,20 +21,20 @@ def document(**fields: Any) -> dict[str, Any]:
 def problems(*documents: Any, **options: Any) -> list[str]:
     """Parse invalid documents and return each problem as ``field: message``."""
     with pytest.raises(ConfigError) as raised:
-        parse_config(documents, **options)
+        parse_oom_config(documents, **options)
     return [f"{item.setting or ''}: {item.message}" for item in raised.value.report.findings]
 
 
 def test_missing_or_empty_fields_use_the_defaults() -> None:
     empty = document(triggerExpression="", cgroupRankingExpression=None, sampleInterval="0")
-    for config in (parse_config(), parse_config([document()]), parse_config([empty])):
+    for config in (parse_oom_config(), parse_oom_config([document()]), parse_oom_config([empty])):
         assert config.trigger.text == DEFAULT_TRIGGER
         assert config.ranking.text == DEFAULT_RANKING
         assert (config.strict, config.interval_ns, config.notes) == (True, 500_000_000, ())
 
 
 def test_arguments_override_the_document() -> None:
-    config = parse_config(
+    config = parse_oom_config(
         [document(triggerExpression="false", sampleInterval="1s")],
         trigger="true",
         ranking="1.0",
@@ -78,19 +77,19 @@ def test_list_or_map_as_expression_is_rejected(value: object) -> None:
 
 def test_unquoted_yaml_expression_keeps_its_source_text() -> None:
     text = "apiVersion: v1alpha1\nkind: OOMConfig\ntriggerExpression: "
-    assert parse_config(f"{text}false").trigger.constant is False
+    assert parse_oom_config(f"{text}false").trigger.constant is False
     with pytest.raises(ConfigError, match="undeclared reference to 'off'"):
-        parse_config(f"{text}off")
+        parse_oom_config(f"{text}off")
 
 
 def test_json_boolean_or_number_is_a_valid_expression() -> None:
-    assert parse_config([document(triggerExpression=False)]).trigger.constant is False
-    result = parse_config(json.dumps(document(cgroupRankingExpression=0.0)))
+    assert parse_oom_config([document(triggerExpression=False)]).trigger.constant is False
+    result = parse_oom_config(json.dumps(document(cgroupRankingExpression=0.0)))
     assert (result.ranking.constant, len(result.notes)) == (0, 1)
 
 
 def test_zero_interval_uses_the_default() -> None:
-    assert parse_config([document(sampleInterval=0)]).interval_ns == 500_000_000
+    assert parse_oom_config([document(sampleInterval=0)]).interval_ns == 500_000_000
 
 
 @pytest.mark.parametrize("value", ["1", "5 s", "1d", 500, True, "x" * 10_000])
@@ -116,21 +115,21 @@ def test_patch_keeps_omitted_fields_but_resets_expressions() -> None:
         [document(strictCgroupClassOrdering=False, sampleInterval="0s")],
         [document(sampleInterval=0)],
     ]
-    config = parse_config(base, patches=patches)
+    config = parse_oom_config(base, patches=patches)
     assert (config.trigger.text, config.interval_ns) == (DEFAULT_TRIGGER, 1_000_000_000)
     assert "double" in problems(*base, patches=[[document(cgroupRankingExpression="0")]])[0]
     assert config.strict is False
     assert config.reset_fields == ("triggerExpression",)
-    repeated = parse_config(base, patches=[[document(triggerExpression="false")]])
+    repeated = parse_oom_config(base, patches=[[document(triggerExpression="false")]])
     assert repeated.trigger.text == "false"
     assert repeated.reset_fields == ()
-    deleted = parse_config(base, patches=[*patches, [document(**{"$patch": "delete"})]])
+    deleted = parse_oom_config(base, patches=[*patches, [document(**{"$patch": "delete"})]])
     assert (deleted.trigger.text, deleted.strict) == (DEFAULT_TRIGGER, True)
     assert "removes the OOMConfig" in deleted.notes[-1].message
 
 
 def test_machine_config_without_oom_config_notes_the_defaults() -> None:
-    config = parse_config([MACHINE, None, {"kind": "HostnameConfig"}])
+    config = parse_oom_config([MACHINE, None, {"kind": "HostnameConfig"}])
     assert config.trigger.text == DEFAULT_TRIGGER
     (note,) = config.notes
     assert note.message.endswith("Talos' defaults apply")
@@ -157,7 +156,7 @@ def test_machine_config_without_oom_config_notes_the_defaults() -> None:
 def test_input_without_oom_config_is_rejected(documents: list[object], message: str) -> None:
     """Falling back to the defaults could enable a handler that the user meant to disable."""
     with pytest.raises(InputError, match=message) as raised:
-        parse_config(documents)
+        parse_oom_config(documents)
     assert not isinstance(raised.value, ConfigError)
 
 
@@ -194,7 +193,7 @@ OFF = document(triggerExpression="false")
     ],
 )
 def test_config_is_extracted_from_each_supported_format(documents: Any) -> None:
-    config: OOMConfig = parse_config(documents)
+    config: OOMConfig = parse_oom_config(documents)
     assert config.trigger.text == "false"
 
 
@@ -215,7 +214,7 @@ def test_talosctl_output_states_the_version_of_its_active_configurations(
 ) -> None:
     active = resource("a", installed("v1.13.4"), OFF)
     for documents in ([active, other], [other, active]):
-        config = parse_config(documents)
+        config = parse_oom_config(documents)
         assert config.talos.version == version
         # Talos 1.13.4 ignores a trigger without a ranking.
         assert config.ignored_field == (version and "triggerExpression")
@@ -223,7 +222,7 @@ def test_talosctl_output_states_the_version_of_its_active_configurations(
 
 def test_nodes_with_different_configs_are_rejected() -> None:
     with pytest.raises(InputError, match="nodes a, b have different OOMConfigs"):
-        parse_config([resource("a", MACHINE, OFF), resource("b", MACHINE)])
+        parse_oom_config([resource("a", MACHINE, OFF), resource("b", MACHINE)])
 
 
 def test_patches_of_several_nodes_must_be_identical() -> None:
@@ -231,9 +230,9 @@ def test_patches_of_several_nodes_must_be_identical() -> None:
         {"hostname": name, "patches": [json.dumps(document(triggerExpression=name))]}
         for name in ("true", "false")
     )
-    assert parse_config([{"nodes": [off, off]}]).trigger.text == "false"
+    assert parse_oom_config([{"nodes": [off, off]}]).trigger.text == "false"
     with pytest.raises(InputError, match="patches contain different OOMConfigs") as raised:
-        parse_config([{"nodes": [on, off]}])
+        parse_oom_config([{"nodes": [on, off]}])
     assert not isinstance(raised.value, ConfigError)
 
 
@@ -252,14 +251,14 @@ def test_patches_of_several_nodes_must_be_identical() -> None:
 def test_defaults_follow_the_talos_version(
     version: str, clauses: int, strict: bool, note_count: int
 ) -> None:
-    config = parse_config(talos=version)
+    config = parse_oom_config(talos=version)
     assert (len(config.trigger.clauses), config.strict) == (clauses, strict)
     assert len(config.notes) == note_count
 
 
 def test_default_cooldown_starts_with_1_12_10_and_1_13_6() -> None:
     has_cooldown = {
-        version: 'duration("5s")' in parse_config(talos=version).trigger.text
+        version: 'duration("5s")' in parse_oom_config(talos=version).trigger.text
         for version in ("1.12.9", "1.12.10", "1.12", "1.13.0", "1.13.5", "1.13.6")
     }
     assert list(has_cooldown.values()) == [False, True, True, False, False, True]
@@ -275,14 +274,14 @@ def test_older_talos_needs_both_expressions(version: str, has_bug: bool) -> None
     ranking = document(cgroupRankingExpression="1.0")
     both = {**alone, **ranking}
     never = [
-        parse_config([each], talos=version).trigger.constant for each in (alone, both, ranking)
+        parse_oom_config([each], talos=version).trigger.constant for each in (alone, both, ranking)
     ]
     # An expression that is not set makes the handler fail.
     assert never == ([None, False, False] if has_bug else [False, False, None])
-    (note,) = parse_config([alone]).notes
+    (note,) = parse_oom_config([alone]).notes
     assert "before 1.13.6) ignores triggerExpression unless" in note.message
-    assert parse_config([both]).notes == ()
-    assert parse_config([alone], ranking="1.0").notes == ()
+    assert parse_oom_config([both]).notes == ()
+    assert parse_oom_config([alone], ranking="1.0").notes == ()
 
 
 def test_qos_variables_are_rejected_before_1_12_2() -> None:
@@ -290,19 +289,19 @@ def test_qos_variables_are_rejected_before_1_12_2() -> None:
         "triggerExpression": "qos_memory_full_avg10[4] > 1.0",
         "cgroupRankingExpression": "1.0",
     }
-    assert parse_config([document(**both)], talos="1.12.2").notes
+    assert parse_oom_config([document(**both)], talos="1.12.2").notes
     with pytest.raises(ConfigError, match=r"qos_memory_full_avg10 requires Talos 1\.12\.2"):
-        parse_config([document(**both)], talos="1.12.1")
+        parse_oom_config([document(**both)], talos="1.12.1")
 
 
 def test_class_ordering_field_is_rejected_on_1_13_3() -> None:
     text = "{apiVersion: v1alpha1, kind: OOMConfig, strictCgroupClassOrdering: false}"
-    assert not parse_config(text, talos="1.13.4").strict
+    assert not parse_oom_config(text, talos="1.13.4").strict
     with pytest.raises(ConfigError, match=r"unknown in this Talos version"):
-        parse_config(text, talos="1.13.3")
+        parse_oom_config(text, talos="1.13.3")
 
 
 @pytest.mark.parametrize("version", ["1.11", "2.12", "", "1.12.x", "1.1²"])
 def test_unsupported_talos_version_is_rejected(version: str) -> None:
     with pytest.raises(InputError, match=r"is not a supported Talos version"):
-        parse_config(talos=version)
+        parse_oom_config(talos=version)

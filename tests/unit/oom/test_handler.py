@@ -7,7 +7,7 @@ import pytest
 from memqos import evaluate_trigger
 from memqos.adapters.oom.reader import read_history
 from memqos.core import OOMClass
-from memqos.oom import parse_config
+from memqos.oom.config import parse_oom_config
 from memqos.oom.recording import replay
 from tests.support.examples import EXAMPLES
 
@@ -18,7 +18,7 @@ from tests.support.examples import EXAMPLES
 def test_evaluate_trigger_agrees_with_the_handler_on_every_sample(
     name: str, policy: str | None
 ) -> None:
-    config = parse_config(policy and (EXAMPLES / "recordings" / policy).read_text())
+    config = parse_oom_config(policy and (EXAMPLES / "recordings" / policy).read_text())
     samples = read_history(str(EXAMPLES / f"recordings/{name}.jsonl.gz"))
     assert not isinstance(samples, tuple)
 

@@ -7,7 +7,7 @@ import pytest
 from memqos.manifests.admission import default_requests
 from memqos.manifests.pod import Pod
 from memqos.manifests.pod_spec import parse_pod
-from memqos.oom.config import parse_config
+from memqos.oom.config import parse_oom_config
 from memqos.oom.killable import KillablePod, check_killable, find_killable
 
 
@@ -37,7 +37,7 @@ def parse_manifest(manifest: dict[str, Any]) -> Pod:
 
 def evaluate(*manifests: dict[str, Any], **options: Any) -> list[KillablePod]:
     """Run `find_killable` on pod manifests."""
-    config = parse_config(**options)
+    config = parse_oom_config(**options)
     return list(find_killable(config, [parse_manifest(manifest) for manifest in manifests]))
 
 
@@ -130,7 +130,9 @@ def test_best_effort_pod_with_container_limits_gets_the_true_reason() -> None:
 
 
 def test_spared_pod_comes_with_a_note_about_the_kernel() -> None:
-    result = check_killable(parse_config(), [parse_manifest(pod("a", container(memory="1Gi")))])
+    result = check_killable(
+        parse_oom_config(), [parse_manifest(pod("a", container(memory="1Gi")))]
+    )
 
     assert any("kernel" in note.message for note in result.report.notes)
 

@@ -6,7 +6,7 @@ import pytest
 from attrs import evolve
 
 from memqos.cel.errors import EvaluationError
-from memqos.oom import parse_config
+from memqos.oom.config import parse_oom_config
 from memqos.oom.lint import lint_config
 
 
@@ -16,7 +16,7 @@ def codes(
     interval: int = 10**9,
 ) -> set[str]:
     """Return the warning codes for a configuration."""
-    config = parse_config(trigger=trigger, ranking=ranking, interval_ns=interval)
+    config = parse_oom_config(trigger=trigger, ranking=ranking, interval_ns=interval)
     return {str(warning.code) for warning in lint_config(config)}
 
 
@@ -78,7 +78,7 @@ def test_trigger_gets_the_expected_warnings(trigger: str, expected: set[str]) ->
 
 
 def test_warning_names_the_affected_branch() -> None:
-    config = parse_config(trigger=f"{PRESSURE_RISES} && {COOL} || {PRESSURE_RISES}")
+    config = parse_oom_config(trigger=f"{PRESSURE_RISES} && {COOL} || {PRESSURE_RISES}")
     (warning,) = lint_config(config)
     assert warning.message.endswith(f"branch 2 of the trigger ({PRESSURE_RISES}).")
 
@@ -115,7 +115,7 @@ def test_ranking_gets_the_expected_warnings(ranking: str, expected: set[str]) ->
 def test_ranking_that_prefers_limited_pods_gets_no_warning_and_a_caution() -> None:
     ranking = "class >= Guaranteed ? 0.0 : (memory_max.hasValue() ? 2.0 : 1.0)"
 
-    (finding,) = lint_config(parse_config(ranking=ranking))
+    (finding,) = lint_config(parse_oom_config(ranking=ranking))
 
     assert (finding.code, finding.severity) == ("kills-limited", "info")
     assert "kube-apiserver" in finding.advice.explanation
@@ -128,7 +128,7 @@ def test_interval_outside_100ms_to_10s_warns(interval: int) -> None:
 
 
 def test_ranking_is_not_evaluated_again_after_a_failure() -> None:
-    config = parse_config(ranking="double(memory_current.value())")
+    config = parse_oom_config(ranking="double(memory_current.value())")
     evaluate = Mock(side_effect=EvaluationError("iteration budget exceeded"))
     config = evolve(config, ranking=evolve(config.ranking, evaluate=evaluate))
     assert [warning.code for warning in lint_config(config)] == ["ranking-fails"]
@@ -137,18 +137,20 @@ def test_ranking_is_not_evaluated_again_after_a_failure() -> None:
 
 @pytest.mark.parametrize("talos", ["1.12.1", "1.13.2", "1.13.9"])
 def test_advised_upgrade_clears_a_warning_about_the_default(talos: str) -> None:
-    findings = list(lint_config(parse_config(talos=talos)))
+    findings = list(lint_config(parse_oom_config(talos=talos)))
 
     assert findings
     for finding in findings:
         version = finding.advice.explanation.partition("Talos ")[2].split()[0].rstrip(".")
-        assert finding.code not in {item.code for item in lint_config(parse_config(talos=version))}
+        assert finding.code not in {
+            item.code for item in lint_config(parse_oom_config(talos=version))
+        }
 
 
 def test_advised_ranking_makes_an_ignored_trigger_apply() -> None:
     document = {"triggerExpression": "false"}
-    finding, *_ = lint_config(parse_config(document, talos="1.12.1"))
+    finding, *_ = lint_config(parse_oom_config(document, talos="1.12.1"))
 
     document["cgroupRankingExpression"] = finding.advice.explanation.partition(": ")[2]
 
-    assert parse_config(document, talos="1.12.1").is_disabled
+    assert parse_oom_config(document, talos="1.12.1").is_disabled

@@ -7,7 +7,7 @@ from multiprocessing import get_context
 import pytest
 
 from memqos import Candidate, OOMPolicy, evaluate_trigger, select_victim
-from memqos.oom import parse_config
+from memqos.oom.config import parse_oom_config
 
 
 def round_trip(policy: OOMPolicy) -> OOMPolicy:
@@ -26,7 +26,7 @@ def test_copy_of_the_default_policy_evaluates_each_clause() -> None:
 
 @pytest.mark.parametrize(("talos", "fails"), [("1.12.6", True), (None, False)])
 def test_copy_compares_nan_as_its_talos_version_does(talos: str | None, fails: bool) -> None:
-    config = parse_config(trigger="memory_full_avg10 / 0.0 < 1.0", ranking="1.0", talos=talos)
+    config = parse_oom_config(trigger="memory_full_avg10 / 0.0 < 1.0", ranking="1.0", talos=talos)
 
     result = evaluate_trigger({"memory_full_avg10": 0}, round_trip(config))
 

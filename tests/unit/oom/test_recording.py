@@ -11,8 +11,8 @@ from attrs import evolve
 
 from memqos.cgroup.paths import MOUNT
 from memqos.errors import InputError
-from memqos.oom import parse_config
 from memqos.oom.candidates import Guards
+from memqos.oom.config import parse_oom_config
 from memqos.oom.layout import detect_layout
 from memqos.oom.recording import Sample, Step, parse_sample, replay, summarize
 
@@ -33,7 +33,7 @@ def run(
 ) -> list[Step]:
     """Replay a recording with the defaults."""
     layout = detect_layout((), "talos", summed=summed or None)
-    config = parse_config(trigger=trigger)
+    config = parse_oom_config(trigger=trigger)
     return list(replay(config, samples(name), layout=lambda _: layout, **options))
 
 
@@ -150,7 +150,7 @@ def test_absolute_cgroup_paths_become_relative() -> None:
 
 def test_step_back_in_time_resets_the_cooldown() -> None:
     recording = [parse_sample({"t": t, "tree": {}}) for t in (900, 0, 3, 6)]
-    config = parse_config(trigger='time_since_trigger > duration("5s")')
+    config = parse_oom_config(trigger='time_since_trigger > duration("5s")')
     steps = list(replay(config, recording, layout=lambda _: TALOS))
     assert fires(steps) == [0, 1, 3]
     assert "again" not in str(summarize(steps).report.notes)  # nobody was killed
@@ -159,12 +159,12 @@ def test_step_back_in_time_resets_the_cooldown() -> None:
 def test_samples_in_reverse_order_are_rejected() -> None:
     recording = [parse_sample({"t": t, "tree": {}}) for t in (3, 2, 1)]
     with pytest.raises(InputError, match="sort them oldest first"):
-        list(replay(parse_config(), recording, layout=lambda _: TALOS))
+        list(replay(parse_oom_config(), recording, layout=lambda _: TALOS))
 
 
 def test_extreme_timestamps_replay_without_errors() -> None:
     recording = [parse_sample({"t": t, "tree": {}}) for t in (-1e12, 1e12)]
-    config = parse_config(trigger='time_since_trigger > duration("1s")')
+    config = parse_oom_config(trigger='time_since_trigger > duration("1s")')
     steps = list(replay(config, recording, layout=lambda _: TALOS, since_trigger_ns=0))
     assert [step.error for step in steps] == [None, None]
     assert fires(steps) == [1]
@@ -176,7 +176,7 @@ def test_old_recording_with_swap_files_still_replays() -> None:
         "kubepods/besteffort/pod2": {"memory.current": "5\n", "memory.swap.current": "50\n"},
     }
     sample = parse_sample({"t": 0, "tree": tree, "proc": {"proc/meminfo": "SwapFree: 1 kB\n"}})
-    steps = replay(parse_config(trigger="true"), [sample], layout=lambda _: TALOS)
+    steps = replay(parse_oom_config(trigger="true"), [sample], layout=lambda _: TALOS)
     assert summarize(steps).victims == ("/sys/fs/cgroup/kubepods/besteffort/pod1",)
 
 
@@ -186,7 +186,7 @@ def test_layout_is_redetected_unless_it_becomes_ambiguous() -> None:
     pod = "kubepods.slice/kubepods-besteffort.slice/kubepods-besteffort-podx.slice"
     trees = (slices, {**slices, "kubepods.slice": files, pod: files}, {pod: files, "kubepods": {}})
     recording = [Sample(float(t), tree, {}) for t, tree in enumerate(trees)]
-    config = parse_config(trigger="true")
+    config = parse_oom_config(trigger="true")
     steps = list(replay(config, recording))
     assert [step.layout.name for step in steps] == ["cgroupfs", "systemd", "systemd"]
     assert summarize(steps).victims == (f"/sys/fs/cgroup/{pod}",) * 2
@@ -205,7 +205,7 @@ def test_missed_shortage_gets_exactly_one_explanation(
 ) -> None:
     meminfo = {"proc/meminfo": "MemTotal: 1000 kB\nMemAvailable: 1 kB\n"}
     tree = dict.fromkeys(("", "system", "podruntime", "kubepods/besteffort"), files)
-    steps = replay(parse_config(trigger=trigger), [Sample(0.0, tree, meminfo)])
+    steps = replay(parse_oom_config(trigger=trigger), [Sample(0.0, tree, meminfo)])
     report = summarize(steps).report
     (note,) = (*report.unchecked, *report.notes)
     assert expected in note.message
@@ -222,7 +222,7 @@ def test_missed_shortage_note_follows_the_recorded_mglru_state(
     proc |= {"sys/kernel/mm/lru_gen/enabled": enabled} if enabled else {}
     files = {"memory.pressure": "garbled"}
     tree = dict.fromkeys(("system", "podruntime", "kubepods"), files)
-    (note,) = summarize(replay(parse_config(), [Sample(0.0, tree, proc)])).report.notes
+    (note,) = summarize(replay(parse_oom_config(), [Sample(0.0, tree, proc)])).report.notes
     assert expected in note.message
 
 
@@ -232,7 +232,7 @@ def test_enough_available_memory_prevents_the_kill() -> None:
     recording = [Sample(0.0, {"kubepods/besteffort/pod1": files}, meminfo)]
     for floor, victims in ((500 * 1024, 0), (500 * 1024 + 1, 1), (None, 1)):
         (step,) = replay(
-            parse_config(trigger="true"), recording, guards=Guards(available_bytes=floor)
+            parse_oom_config(trigger="true"), recording, guards=Guards(available_bytes=floor)
         )
         assert (step.fired, step.is_inhibited) == (True, not victims)
         assert len(summarize([step]).victims) == victims
@@ -253,7 +253,7 @@ def test_interval_mismatch_notes_that_times_are_inexact(
     files = {"memory.pressure": "garbled"}
     tree = dict.fromkeys(("", "system", "podruntime", "kubepods/besteffort"), files)
     fields = {"triggerExpression": trigger, "sampleInterval": interval}
-    config = parse_config([{"apiVersion": "v1alpha1", "kind": "OOMConfig", **fields}])
+    config = parse_oom_config([{"apiVersion": "v1alpha1", "kind": "OOMConfig", **fields}])
     notes = summarize(replay(config, [Sample(n / 2, tree, {}) for n in range(5)])).report.notes
     assert ["only as exact" in note.message for note in notes] == ([True] if differs else [])
 
@@ -262,7 +262,7 @@ def test_interval_mismatch_notes_that_times_are_inexact(
 def test_ranking_by_peak_gets_a_note_only_if_the_node_lacks_the_file(has_peak: bool) -> None:
     files = {"memory.current": "1\n", **({"memory.peak": "2\n"} if has_peak else {})}
     sample = evolve(samples("quiet")[0], tree={"kubepods/besteffort/poda": files})
-    config = parse_config(ranking="double(memory_peak.orValue(0u))")
+    config = parse_oom_config(ranking="double(memory_peak.orValue(0u))")
 
     notes = summarize(replay(config, [sample], layout=lambda _: TALOS)).report.notes
 

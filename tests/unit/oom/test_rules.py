@@ -5,9 +5,9 @@ import re
 import pytest
 
 from memqos.findings import Rule
-from memqos.manifests import parse_manifests
-from memqos.oom import parse_config
+from memqos.manifests.reader import parse_manifests
 from memqos.oom.candidates import select_victim_in_tree
+from memqos.oom.config import parse_oom_config
 from memqos.oom.config_check import check_config
 from memqos.oom.killable import check_killable
 from memqos.rules import oom as rules
@@ -30,7 +30,7 @@ def config_codes(example: str) -> set[str]:
 def test_peak_example_and_correction() -> None:
     rule, tree = rules.PEAK_ONLY, {"kubepods/besteffort/pod1": {"memory.current": "9"}}
     for example, expected in ((rule.example, [rule]), (rule.correction, [])):
-        selection = select_victim_in_tree(parse_config(HEADER + example.strip("`")), tree)
+        selection = select_victim_in_tree(parse_oom_config(HEADER + example.strip("`")), tree)
         assert [finding.rule for finding in selection.report.findings] == expected
 
 
@@ -51,7 +51,7 @@ def test_pod_example_and_correction(rule: Rule) -> None:
             f"spec: {{containers: [{{name: c, {example.strip('`')}}}]}}"
         )
         protected = ["*/a"] if rule is rules.PROTECTED_POD_KILLABLE else []
-        result = check_killable(parse_config(), manifests.pods, protected=protected)
+        result = check_killable(parse_oom_config(), manifests.pods, protected=protected)
         return [finding.code for finding in result.report.findings]
 
     assert (codes(rule.example), codes(rule.correction)) == ([rule.code], [])

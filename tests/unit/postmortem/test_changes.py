@@ -4,7 +4,7 @@ from collections.abc import Collection
 
 import pytest
 
-from memqos.cgroup import CgroupFiles, CgroupTree
+from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.postmortem.changes import CurrentNode
 from memqos.postmortem.incident import KnownNode
 from memqos.postmortem.parser import parse_log

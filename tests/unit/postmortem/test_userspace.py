@@ -10,7 +10,7 @@ import yaml
 from memqos.advice import Advice
 from memqos.errors import MissingDependencyError
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
-from memqos.oom.config import parse_config
+from memqos.oom.config import parse_oom_config
 from memqos.oom.killable import check_killable
 from memqos.postmortem.events import ContainerUsage, Eviction
 from memqos.postmortem.report import PRESSURE_WITHOUT_EVICTION, OOMAnalysis, explain_oom
@@ -721,7 +721,7 @@ def test_list_killable_and_explain_oom_agree_about_a_limit() -> None:
     containers = (Container("main", ContainerRole.APP),)
     pod = Pod(kind="Pod", namespace="shop", name="web", uid=UID, containers=containers)
 
-    (killable,) = check_killable(parse_config(), [pod]).report.findings
+    (killable,) = check_killable(parse_oom_config(), [pod]).report.findings
     (killed,) = explain_oom(TALOS_PREFIX + talos_kill_line(), [pod]).report.findings
 
     (caution,) = killable.advice.side_effects

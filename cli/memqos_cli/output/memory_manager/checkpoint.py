@@ -8,25 +8,20 @@ from memqos._util import counted
 from memqos.adapters.node.checkpoint_reader import NodeInputs
 from memqos.advice import no_action
 from memqos.findings import Note
-from memqos.memory_manager import (
-    CheckpointValidation,
-    Reason,
-    ValidationInput,
-    ValidationResult,
-    Verdict,
-)
 from memqos.memory_manager.prediction import depends_on_version
+from memqos.memory_manager.reasons import Reason, Verdict
 from memqos.memory_manager.remediation.advice import Remedy
 from memqos.memory_manager.report import (
     CheckpointContents,
+    CheckpointValidation,
     Scope,
     allocation_of,
     scope_of,
     state_notes,
 )
-from memqos.memory_manager.result import first_failure, trace_of
+from memqos.memory_manager.result import ValidationResult, first_failure, trace_of
 from memqos.memory_manager.state import memory_map
-from memqos.memory_manager.validate import resolve
+from memqos.memory_manager.validate import ValidationInput, resolve
 from memqos.quantity import format_bytes, format_change, format_size
 from memqos_cli.output.advice import advice_text
 from memqos_cli.output.headline import problem_headlines

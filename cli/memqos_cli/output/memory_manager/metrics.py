@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from memqos.adapters.node.checkpoint_reader import NodeInputs
-from memqos.memory_manager import ValidationResult, Verdict
+from memqos.memory_manager.reasons import Verdict
+from memqos.memory_manager.result import ValidationResult
 from memqos_cli.output.prometheus import gauge, render
 
 

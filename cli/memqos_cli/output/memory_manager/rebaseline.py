@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from memqos._util import counted
 from memqos.adapters.node.checkpoint_reader import NodeInputs
-from memqos.memory_manager import CheckpointRebaseline, RebaselineResult, WriteResult
 from memqos.memory_manager.drift_cause import explain_drift
+from memqos.memory_manager.rebaseline_report import CheckpointRebaseline, WriteResult
+from memqos.memory_manager.remediation.rebaseline import RebaselineResult
 from memqos.rules.memory_manager import REBASELINE_REFUSED
 from memqos_cli.output.memory_manager.checkpoint import (
     drift_table,

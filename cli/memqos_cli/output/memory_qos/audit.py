@@ -10,9 +10,8 @@ from attrs import evolve
 from memqos._util import counted
 from memqos.findings import Finding, Severity, Status, expand_findings
 from memqos.manifests.pod import Pod, workloads_by_pod
-from memqos.memory_qos import Audit
 from memqos.memory_qos.advice import CLEARS_OOM_GROUP, INPUT_MAY_BE_WRONG
-from memqos.memory_qos.audit.auditor import PREVIEW
+from memqos.memory_qos.audit.auditor import PREVIEW, Audit
 from memqos.memory_qos.audit.containers import (
     cleared_by,
     container_statuses,

@@ -17,8 +17,7 @@ from memqos.kubelet.config import source_of
 from memqos.manifests.ledger import Ledger
 from memqos.manifests.pod import workloads_by_pod
 from memqos.manifests.rendering import target_kind
-from memqos.memory_qos import Plan, PlannedCgroup
-from memqos.memory_qos.model import UNKNOWN, ChangeSummary, PlanChange
+from memqos.memory_qos.model import UNKNOWN, ChangeSummary, Plan, PlanChange, PlannedCgroup
 from memqos.memory_qos.plan.planner import (
     DEFAULTS_ASSUMED,
     HIGH_ESTIMATED,

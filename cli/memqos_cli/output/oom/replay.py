@@ -11,8 +11,8 @@ from memqos.cgroup.paths import pod_uid
 from memqos.core import OOMClass
 from memqos.core._expression import NEVER_NS, SINCE_TRIGGER
 from memqos.findings import Note, Report
-from memqos.oom import OOMConfig
 from memqos.oom.action_log import ActionOutcome, ActionRecord
+from memqos.oom.config import OOMConfig
 from memqos.oom.handler import Cycle, CycleOutcome
 from memqos.oom.recording import Step
 from memqos.oom.replay_results import ActionsResult, RecordingResult, Replay

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from memqos.cgroup import CgroupTree
+from memqos.cgroup.tree import CgroupTree
 from tests.support.audit_command import (
     BURSTABLE,
     ID,

@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from memqos.kubelet import KubeletConfig
-from memqos.manifests import NodeFacts
+from memqos.kubelet.config import KubeletConfig
 from memqos.manifests.admission import default_requests
+from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod_spec import parse_pod
-from memqos.memory_qos import Plan, plan_cgroups
-from memqos.memory_qos.plan.planner import compare_plans
+from memqos.memory_qos.model import Plan
+from memqos.memory_qos.plan.planner import compare_plans, plan_cgroups
 from tests.support.archives import extract_archive
 from tests.support.cases import CASES
 from tests.support.kubelet_1_38 import DRIFT_GATE, POLICY_GATE, configure, run

@@ -7,7 +7,7 @@ import pytest
 
 from hack.generate_example_actions import RECORDINGS, action_records, example
 from memqos.core._policy import DEFAULT_TRIGGER
-from memqos.oom import parse_config
+from memqos.oom.config import parse_oom_config
 from memqos.oom.recording import Sample, replay, summarize
 from tests.support.oom_commands import config_file
 from tests.support.program import memqos
@@ -50,7 +50,7 @@ def fired(*records: str) -> list[int]:
 def test_interval_does_not_change_whether_steady_pressure_fires(
     milliseconds: int, rate: int, count: int
 ) -> None:
-    config = parse_config(interval_ns=milliseconds * 10**6)
+    config = parse_oom_config(interval_ns=milliseconds * 10**6)
 
     assert len(summarize(replay(config, steady_minute(rate))).fires) == count
 
@@ -62,16 +62,16 @@ def test_interval_within_a_tenth_of_the_spacing_is_used(milliseconds: int, used:
     samples = steady_minute(500)
     del samples[2:9]  # One stall of the recorder does not move the median.
 
-    _, step, *_ = replay(parse_config(interval_ns=milliseconds * 10**6), samples)
+    _, step, *_ = replay(parse_oom_config(interval_ns=milliseconds * 10**6), samples)
 
     assert step.values["d_qos_memory_full_total"][4] == pytest.approx(250_000 / used)
 
 
 def test_recording_and_its_actions_agree_on_a_doubled_wait() -> None:
     samples = steady_minute(500)
-    records = action_records(replay(parse_config(), samples))
+    records = action_records(replay(parse_oom_config(), samples))
 
-    recorded = summarize(replay(parse_config(trigger=DOUBLED_WAIT), samples))
+    recorded = summarize(replay(parse_oom_config(trigger=DOUBLED_WAIT), samples))
 
     assert len(fired(records)) == len(recorded.fires) == 6
 

@@ -6,12 +6,12 @@ from typing import Any
 import pytest
 from attrs import evolve
 
-from memqos.cgroup import CgroupTree
+from memqos.cgroup.tree import CgroupTree
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
-from memqos.manifests import NodeFacts
+from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
-from memqos.memory_qos import Audit, audit_cgroups
+from memqos.memory_qos.audit.auditor import Audit, audit_cgroups
 from memqos.quantity import NANO
 from tests.support.audit_trees import ID, MIB, tree
 

@@ -6,9 +6,9 @@ import pytest
 
 from memqos import audit_cgroups, plan_cgroups
 from memqos.advice import MissingInput, SkippedCheck
-from memqos.cgroup import CgroupFiles, CgroupTree
+from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.findings import Status
-from memqos.manifests import NodeFacts
+from memqos.manifests.node import NodeFacts
 
 
 GIB = 1 << 30

@@ -2,7 +2,7 @@
 
 import pytest
 
-from memqos.cgroup import CgroupFiles, CgroupTree
+from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.memory_qos.audit.gaps import skipped_for_gaps
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from memqos import audit_cgroups
 from memqos.findings import Finding, expand_findings
-from memqos.manifests import NodeFacts
+from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.manifests.pod_spec import parse_pod
 from tests.support.audit_trees import ID, MIB, tree

@@ -8,11 +8,10 @@ import pytest
 from memqos.errors import InputError
 from memqos.findings import Finding, Severity, expand_findings
 from memqos.kubelet.config import parse_kubelet_config
-from memqos.manifests import NodeFacts
-from memqos.manifests.node import resolve_node
+from memqos.manifests.node import NodeFacts, resolve_node
 from memqos.manifests.pod_spec import parse_pod
-from memqos.memory_qos import Driver, plan_cgroups
-from memqos.memory_qos.plan.planner import compare_plans
+from memqos.memory_qos.paths import Driver
+from memqos.memory_qos.plan.planner import compare_plans, plan_cgroups
 from memqos.rules.memory_qos import PLAN
 from tests.support.plans import (
     CASES,

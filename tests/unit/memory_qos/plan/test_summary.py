@@ -6,10 +6,10 @@ from typing import Any
 import pytest
 
 from memqos.kubelet.config import parse_kubelet_config
-from memqos.manifests import NodeFacts
 from memqos.manifests.manifest_set import with_unique_paths
+from memqos.manifests.node import NodeFacts
 from memqos.manifests.reader import read_argument
-from memqos.memory_qos import Plan
+from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.targets import ProposedChange, plan_targets, suppress_plan
 from memqos.suppressions import ANNOTATIONS
 from tests.support.plans import FACTOR, GUARANTEED, PLAIN, SMALL, TIERED, pod, resources

@@ -8,13 +8,13 @@ from typing import Any
 import pytest
 from attrs import evolve
 
-from memqos.cgroup import CgroupFiles, CgroupTree
+from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.errors import HostIOError, InputError
 from memqos.findings import Severity
 from memqos.kubelet.edits import edited_fields
 from memqos.manifests.node import parse_node
-from memqos.memory_qos import Plan
 from memqos.memory_qos.cluster import Proposal, cluster_status
+from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.planner import compare_plans
 from memqos.memory_qos.plan.usage import NodeUsage, Usage, parse_summary, usage_from_cgroups
 from memqos.memory_qos.plan.usage_checks import preview_usage
