@@ -53,7 +53,7 @@ if TYPE_CHECKING:
     from memqos.findings import Finding, Location, Note, Report, Status
     from memqos.formats.client_objects import ClientObject
     from memqos.kubelet.config import KubeletConfig
-    from memqos.kubelet.loader import parse_kubelet
+    from memqos.kubelet.sources.loader import parse_kubelet
     from memqos.manifests.node import NodeFacts
     from memqos.manifests.pod import Pod
     from memqos.manifests.reader import Manifests, parse_manifests
@@ -176,7 +176,7 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
             "findings": "Finding Location Note Report Status",
             "formats.client_objects": "ClientObject",
             "kubelet.config": "KubeletConfig",
-            "kubelet.loader": "parse_kubelet",
+            "kubelet.sources.loader": "parse_kubelet",
             "manifests.node": "NodeFacts",
             "manifests.pod": "Pod",
             "manifests.reader": "Manifests parse_manifests",

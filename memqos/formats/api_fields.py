@@ -51,7 +51,7 @@ extraArgs extraConfig extraMounts image nodeIP registerWithFQDN skipNodeRegistra
     "Talos KubeletConfig": """
 apiVersion clusterDNS config defaultRuntimeSeccompProfileEnabled extraArgs image kind
 """,
-    # The flags that memqos.kubelet.flags does not parse, including removed ones.
+    # The flags that memqos.kubelet.sources.flags does not parse, including removed ones.
     "kubelet's other flags": """
 add-dir-header address allow-privileged allowed-unsafe-sysctls alsologtostderr anonymous-auth
 application-metrics-count-limit authentication-token-webhook authentication-token-webhook-cache-ttl

@@ -14,8 +14,8 @@ from memqos.advice import KUBELET_CONFIGURATION, Advice, Edit, Step
 from memqos.findings import Finding
 from memqos.kubelet.config import FIELDS, KubeletConfig, source_of
 from memqos.kubelet.distribution_table import DISTRIBUTIONS, K3S, TALOS, Distribution
-from memqos.kubelet.flags import flag_name
-from memqos.kubelet.fragment import ConfigFragment
+from memqos.kubelet.sources.flags import flag_name
+from memqos.kubelet.sources.fragment import ConfigFragment
 
 
 _FLAGS = "kubelet's flags"

@@ -11,7 +11,7 @@ from memqos.advice import KUBELET_CONFIGURATION, Advice, Command, Edit, Step
 from memqos.kubelet.config import KubeletConfig, source_of
 from memqos.kubelet.distribution_table import TALOS, UPSTREAM, Distribution, first_recognized
 from memqos.kubelet.edits import current_reservation, fields_to_set_as_flags
-from memqos.kubelet.flags import flag_name, format_flag
+from memqos.kubelet.sources.flags import flag_name, format_flag
 from memqos.rules.kubelet import STATIC_CAUTION
 
 

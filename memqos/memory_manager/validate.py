@@ -24,7 +24,7 @@ from memqos.kubelet.feature_gates import (
     resolve_gates,
     unverified_gates,
 )
-from memqos.kubelet.loader import parse_kubelet
+from memqos.kubelet.sources.loader import parse_kubelet
 from memqos.kubelet.validation import assume_version
 from memqos.kubelet.validation.rejections import (
     CPU_CHECKPOINT,

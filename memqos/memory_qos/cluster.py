@@ -15,10 +15,10 @@ from memqos.findings import Finding, Note, Report, Severity, group_notes
 from memqos.formats.api_fields import FieldValidation
 from memqos.formats.documents import Document
 from memqos.kubelet.config import find_misspelled_fields, with_source
-from memqos.kubelet.configz import parse_configz
 from memqos.kubelet.distribution_table import recognize_config
 from memqos.kubelet.edits import edited_fields, for_distribution
-from memqos.kubelet.fragment import ConfigFragment, apply_overlay
+from memqos.kubelet.sources.configz import parse_configz
+from memqos.kubelet.sources.fragment import ConfigFragment, apply_overlay
 from memqos.manifests.names import is_pod_reference
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.objects import APIObject

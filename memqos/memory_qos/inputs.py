@@ -10,7 +10,7 @@ from attrs import evolve
 from memqos.findings import Report
 from memqos.formats.client_objects import ManifestInput, is_object
 from memqos.kubelet.config import KubeletConfig, source_of
-from memqos.kubelet.loader import parse_kubelet
+from memqos.kubelet.sources.loader import parse_kubelet
 from memqos.manifests.clients import NodeInput, as_node
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.node import NodeFacts, resolve_node

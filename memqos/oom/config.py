@@ -25,7 +25,7 @@ from memqos.oom.config_loader import (
     KIND,
     RANKING_FIELD,
     TRIGGER_FIELD,
-    ConfigSource,
+    TalosFile,
     apply_patches,
     load_patches,
     load_source,
@@ -191,7 +191,7 @@ def parse_oom_config(
     require_type(patches, Iterable, "patches")
     for name, text in (("trigger", trigger), ("ranking", ranking), ("talos", talos)):
         require_optional(text, str, name)
-    loaded = ConfigSource() if source is None else load_source(source)
+    loaded = TalosFile() if source is None else load_source(source)
     documents = loaded.configs
     talos, source_notes = _choose_version(talos, loaded.versions)
     rules = TalosRules() if talos is None else talos_rules(talos)

@@ -46,7 +46,7 @@ _VERSION = re.compile(r"v?1\.[0-9]+(?:\.[0-9]+)?(?:-.+)?")
 
 
 @frozen(kw_only=True)
-class ConfigSource:
+class TalosFile:
     """What a Talos configuration file says about the OOM handler.
 
     Attributes:
@@ -62,7 +62,7 @@ class ConfigSource:
     is_complete: bool = False
 
 
-def load_source(source: str | bytes | Iterable[object]) -> ConfigSource:
+def load_source(source: str | bytes | Iterable[object]) -> TalosFile:
     """Read a configuration, skipping malformed documents that cannot be an OOMConfig.
 
     Raises:
@@ -98,7 +98,7 @@ def load_source(source: str | bytes | Iterable[object]) -> ConfigSource:
         *(item for embedded in _node_documents(documents).values() for item in embedded),
         *(item for text in skipped.values() for item in _version_fields(text)),
     ]
-    return ConfigSource(
+    return TalosFile(
         configs=tuple(configs),
         versions=tuple(dict.fromkeys(filter(None, map(_stated_version, stating)))),
         notes=tuple(notes),

@@ -117,7 +117,7 @@ class Termination:
 
 
 @frozen
-class ContainerUsage:
+class EvictedContainer:
     """A container's usage and request, as reported in an eviction message."""
 
     name: str
@@ -136,7 +136,7 @@ class Eviction:
     """
 
     resource: str | None = None
-    containers: tuple[ContainerUsage, ...] = ()
+    containers: tuple[EvictedContainer, ...] = ()
     reason: str | None = None
 
     @property

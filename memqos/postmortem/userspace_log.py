@@ -11,7 +11,7 @@ from memqos._util import parse_int
 from memqos.cgroup.paths import MOUNT
 from memqos.manifests.names import is_pod_reference
 from memqos.postmortem.events import (
-    ContainerUsage,
+    EvictedContainer,
     Eviction,
     HandlerFailure,
     KilledProcess,
@@ -119,7 +119,7 @@ _CONDITION_RESOURCES = {"MemoryPressure": "memory", "DiskPressure": "disk", "PID
 def parse_eviction_message(message: str) -> Eviction | None:
     """Parse the message in an evicted pod's status or event; return None for other messages."""
     if match := _LOW_ON_RESOURCE.match(message):
-        containers = tuple(ContainerUsage(*usage) for usage in _CONTAINER_USAGE.findall(message))
+        containers = tuple(EvictedContainer(*usage) for usage in _CONTAINER_USAGE.findall(message))
         resource = _CONDITION_RESOURCES.get(match[1], match[1])
         return Eviction(resource=resource, containers=containers)
     if match := _OTHER_REASON.match(_REJECTION_PREFIX.sub("", message)):

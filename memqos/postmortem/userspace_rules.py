@@ -17,7 +17,7 @@ from memqos.memory_qos.plan.pod_edits import edit_memory
 from memqos.oom.config import OOMConfig, parse_oom_config
 from memqos.oom.killable import component_limit, control_plane_limit, find_killable
 from memqos.postmortem.events import (
-    ContainerUsage,
+    EvictedContainer,
     Eviction,
     HandlerFailure,
     Killer,
@@ -183,7 +183,7 @@ def _eviction(incident: Incident, eviction: Eviction) -> Finding:
     return diagnosis(rules.EVICTION, evidence, advice)
 
 
-def find_runaway(eviction: Eviction) -> ContainerUsage | None:
+def find_runaway(eviction: Eviction) -> EvictedContainer | None:
     """Return the largest container whose usage was too far above its request to be normal."""
     runaways = (
         item
@@ -194,7 +194,7 @@ def find_runaway(eviction: Eviction) -> ContainerUsage | None:
     return max(runaways, key=lambda item: _bytes(item.usage), default=None)
 
 
-def _limit_runaway(container: ContainerUsage, incident: Incident) -> Advice:
+def _limit_runaway(container: EvictedContainer, incident: Incident) -> Advice:
     subject = f"container {container.name}" if incident.names_container else "the container"
     side_effects = ["The kernel will kill the container if it reaches the limit."]
     if not _bytes(container.request):

@@ -8,7 +8,7 @@ import pytest
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kubelet_config import read_kubelet_config
 from memqos.errors import InputError
-from memqos.kubelet.loader import parse_kubelet
+from memqos.kubelet.sources.loader import parse_kubelet
 from tests.support.boots import EXAMPLE
 from tests.support.program import memqos
 

@@ -10,7 +10,7 @@ import yaml
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from memqos.kubelet.loader import parse_kubelet
+from memqos.kubelet.sources.loader import parse_kubelet
 from memqos.manifests.reader import parse_manifests
 from memqos.oom.config_loader import find_configs
 from tests.support.examples import EXAMPLES

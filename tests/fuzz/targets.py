@@ -32,13 +32,13 @@ from memqos.formats import documents, gojson, log_envelope
 from memqos.formats.cpu_list import parse_cpu_list
 from memqos.formats.journal import indent_binary_fields
 from memqos.formats.json_stream import JSONStream
-from memqos.kubelet import flags as kubelet_flags
-from memqos.kubelet import loader as kubelet
-from memqos.kubelet.command_line import CommandLine, check_flags
 from memqos.kubelet.faults import decode_faults
-from memqos.kubelet.node_file import parse_node_file
-from memqos.kubelet.overrides import decode_overrides
-from memqos.kubelet.systemd import parse_unit
+from memqos.kubelet.sources import flags as kubelet_flags
+from memqos.kubelet.sources import loader as kubelet
+from memqos.kubelet.sources.command_line import CommandLine, check_flags
+from memqos.kubelet.sources.node_file import parse_node_file
+from memqos.kubelet.sources.overrides import decode_overrides
+from memqos.kubelet.sources.systemd import parse_unit
 from memqos.manifests.clients import as_documents, as_node
 from memqos.manifests.kustomization import is_leftover_patch, iterate_containers
 from memqos.manifests.node import parse_node

@@ -9,8 +9,8 @@ from functools import reduce
 from typing import Any, TypeAlias
 
 from memqos.kubelet.config import MemoryReservation, parse_kubelet_config
-from memqos.kubelet.fragment import apply_overlay
-from memqos.kubelet.loader import parse_fragment
+from memqos.kubelet.sources.fragment import apply_overlay
+from memqos.kubelet.sources.loader import parse_fragment
 from memqos.manifests.admission import default_requests
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod_spec import parse_pod

@@ -21,7 +21,7 @@ from memqos.adapters.node.checkpoint_reader import (
 from memqos.adapters.node.kubelet_config import KubeletReader
 from memqos.adapters.node.memory import IOMEM
 from memqos.errors import InputError
-from memqos.kubelet.flags import parse_flag
+from memqos.kubelet.sources.flags import parse_flag
 from memqos.memory_manager.prediction import UnknownVerdictError
 from memqos.memory_manager.reasons import UnknownReason
 from memqos_cli.options.common import (

@@ -25,7 +25,7 @@ from memqos.advice import (
 )
 from memqos.errors import MemqosError
 from memqos.findings import Note
-from memqos.kubelet.flags import accepts_empty_value, flag_name, format_flag
+from memqos.kubelet.sources.flags import accepts_empty_value, flag_name, format_flag
 from memqos.rules.skipped import describe_check
 from memqos_cli.output.terminal import color, escape, fill
 

@@ -76,7 +76,7 @@ def describe(finding: Finding) -> tuple[str, str]:
     return pod or finding.path or finding.setting or NODE_SUBJECT, finding.message
 
 
-def workload_name(finding: Finding) -> str | None:
+def describe_workload(finding: Finding) -> str | None:
     """Return the name of a finding's workload for a sentence, such as ``StatefulSet shop/db``."""
     if finding.pod is None:
         return None
@@ -120,7 +120,7 @@ class Screen:
     """
 
     headline: str | Sequence[str] | None = None
-    name_subject: Callable[[Finding], str | None] = workload_name
+    name_subject: Callable[[Finding], str | None] = describe_workload
     subject: str = ""
     has_baseline: bool = False
     reason: Note | None = None

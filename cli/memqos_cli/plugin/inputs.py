@@ -22,8 +22,8 @@ from memqos.adapters.cluster.reader_pod import (
 from memqos.adapters.fs.roots import open_piped
 from memqos.errors import HostIOError, MemqosError
 from memqos.findings import Note
-from memqos.kubelet.configz import parse_configz
-from memqos.kubelet.fragment import ConfigFragment
+from memqos.kubelet.sources.configz import parse_configz
+from memqos.kubelet.sources.fragment import ConfigFragment
 from memqos.manifests.node import NodeFacts, parse_node
 from memqos_cli.options.plugin import (
     COMMAND_INPUTS,

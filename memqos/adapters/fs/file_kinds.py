@@ -19,7 +19,7 @@ from memqos.adapters.fs.files import (
 )
 from memqos.errors import FileKind, MemqosError
 from memqos.formats.compression import is_tar
-from memqos.kubelet.loader import parse_fragment
+from memqos.kubelet.sources.loader import parse_fragment
 from memqos.manifests.kinds import WORKLOAD_KINDS
 from memqos.manifests.kustomization import KUSTOMIZATIONS
 from memqos.memory_manager.kubelet_log import is_kubelet_log, shows_failed_start

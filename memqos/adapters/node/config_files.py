@@ -21,7 +21,6 @@ from memqos.errors import MemqosError
 from memqos.findings import Finding, Location, Report
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.distribution_table import UPSTREAM, Distribution
-from memqos.kubelet.distributions import parse_rancher_arguments
 from memqos.kubelet.edits import (
     config_source_in_log,
     edited_fields,
@@ -33,7 +32,8 @@ from memqos.kubelet.edits import (
     redirect_to_platform,
     with_rollout_caution,
 )
-from memqos.kubelet.fragment import ConfigFragment
+from memqos.kubelet.sources.distribution_formats import parse_rancher_arguments
+from memqos.kubelet.sources.fragment import ConfigFragment
 from memqos.rules.kubelet import DECODING_ERRORS
 
 

@@ -25,14 +25,14 @@ from memqos.advice import MissingInput, MissingInputError
 from memqos.errors import HostIOError, MemqosError, UnreadSettingError
 from memqos.findings import Location, Note
 from memqos.formats.api_fields import FieldValidation
-from memqos.kubelet.command_line import for_version
 from memqos.kubelet.config import KubeletConfig, require_settings, source_of, with_source
 from memqos.kubelet.distribution_table import EKS, first_recognized
-from memqos.kubelet.distributions import parse_rancher_arguments
-from memqos.kubelet.flags import flag_name
-from memqos.kubelet.fragment import ConfigFragment, apply_overlay, find_unread
-from memqos.kubelet.overrides import DROP_IN_SUFFIX, Overrides, is_drop_in
-from memqos.kubelet.talos_patch import TalosPatchError
+from memqos.kubelet.sources.command_line import for_version
+from memqos.kubelet.sources.distribution_formats import parse_rancher_arguments
+from memqos.kubelet.sources.flags import flag_name
+from memqos.kubelet.sources.fragment import ConfigFragment, apply_overlay, find_unread
+from memqos.kubelet.sources.overrides import DROP_IN_SUFFIX, Overrides, is_drop_in
+from memqos.kubelet.sources.talos_patch import TalosPatchError
 from memqos.versions import unsupported_config
 
 

@@ -12,17 +12,17 @@ from memqos.adapters.node.processes import find_kubelet
 from memqos.advice import MissingInput, MissingInputError
 from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.formats.documents import Document, parse_documents
-from memqos.kubelet.command_line import CommandLine
 from memqos.kubelet.distribution_table import DISTRIBUTIONS
-from memqos.kubelet.flags import FLAGS, has_flag, list_flags, list_to_edit, split_flags
-from memqos.kubelet.systemd import (
+from memqos.kubelet.sources.command_line import CommandLine
+from memqos.kubelet.sources.flags import FLAGS, has_flag, list_flags, list_to_edit, split_flags
+from memqos.kubelet.sources.systemd import (
     Unit,
     format_environment,
     parse_environment,
     parse_unit,
     split_flag_file,
 )
-from memqos.kubelet.unread import NamedSetting, settings_in_data, settings_in_text
+from memqos.kubelet.sources.unread import NamedSetting, settings_in_data, settings_in_text
 
 
 #: The values of each flag, by its name without the dashes.

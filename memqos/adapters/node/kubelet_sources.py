@@ -34,15 +34,21 @@ from memqos.adapters.node.kubelet_flags import (
     read_unit_settings,
 )
 from memqos.errors import HostIOError, MemqosError
-from memqos.kubelet.command_line import CommandLine, check_flags
 from memqos.kubelet.distribution_table import DISTRIBUTIONS, K3S, RKE2
 from memqos.kubelet.faults import DecodeFault, decode_faults
-from memqos.kubelet.flags import file_has_settings, has_flag, list_flags, parse_flags, split_flags
-from memqos.kubelet.fragment import NO_FILE_DEFAULTS, ConfigFragment, find_unread
-from memqos.kubelet.loader import check_passed_types, parse_fragment
-from memqos.kubelet.node_file import mentions_header, parse_node_file
-from memqos.kubelet.overrides import DROP_IN_SUFFIX, Overrides, decode_overrides
-from memqos.kubelet.unread import NamedSetting
+from memqos.kubelet.sources.command_line import CommandLine, check_flags
+from memqos.kubelet.sources.flags import (
+    file_has_settings,
+    has_flag,
+    list_flags,
+    parse_flags,
+    split_flags,
+)
+from memqos.kubelet.sources.fragment import NO_FILE_DEFAULTS, ConfigFragment, find_unread
+from memqos.kubelet.sources.loader import check_passed_types, parse_fragment
+from memqos.kubelet.sources.node_file import mentions_header, parse_node_file
+from memqos.kubelet.sources.overrides import DROP_IN_SUFFIX, Overrides, decode_overrides
+from memqos.kubelet.sources.unread import NamedSetting
 
 
 #: The default configuration file and drop-in directory of each distribution.

@@ -20,7 +20,7 @@ from memqos.adapters.node.kubelet_flags import (
 from memqos.adapters.node.processes import find_kubelet
 from memqos.errors import HostIOError, MemqosError
 from memqos.kubelet.process import Process, start_time
-from memqos.kubelet.systemd import pre_start_commands
+from memqos.kubelet.sources.systemd import pre_start_commands
 
 
 #: The file in which a snapshot records the answer, as ``true`` or ``false``.

@@ -5,7 +5,7 @@ from __future__ import annotations
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kubelet_flags import read_process_flags, read_unit_flags
 from memqos.errors import MemqosError
-from memqos.kubelet.flags import node_name
+from memqos.kubelet.sources.flags import node_name
 
 
 #: The file in which a snapshot records the name.

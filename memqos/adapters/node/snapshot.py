@@ -82,10 +82,10 @@ from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.findings import Note, Report
 from memqos.kubelet.config import source_of
 from memqos.kubelet.distribution_table import OPENSHIFT, UPSTREAM, first_recognized
-from memqos.kubelet.distributions import openshift_reservations
 from memqos.kubelet.faults import DecodeFault, FlagFault, encode_faults
-from memqos.kubelet.fragment import ConfigFragment
-from memqos.kubelet.overrides import Overrides, encode_overrides, used_fields
+from memqos.kubelet.sources.distribution_formats import openshift_reservations
+from memqos.kubelet.sources.fragment import ConfigFragment
+from memqos.kubelet.sources.overrides import Overrides, encode_overrides, used_fields
 from memqos.kubelet.validation.rejections import CPU_CHECKPOINT
 from memqos.serialize import document
 

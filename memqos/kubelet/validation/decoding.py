@@ -6,7 +6,7 @@ from memqos.advice import MissingInput, SkippedCheck, fix
 from memqos.findings import Finding, Location, Note, Report
 from memqos.kubelet.config import KubeletConfig, source_of
 from memqos.kubelet.faults import OLDEST_DECODER, DecodeFault, FlagFault, FlagProblem
-from memqos.kubelet.flags import flag_form
+from memqos.kubelet.sources.flags import flag_form
 from memqos.kubelet.validation.talos import talos_errors
 from memqos.rules.kubelet import CONFIG_UNDECODABLE, FLAG_INVALID
 from memqos.versions import REMOVED_FLAGS

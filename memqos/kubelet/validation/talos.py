@@ -13,12 +13,12 @@ from memqos._util import join_words, nearest
 from memqos.advice import fix
 from memqos.findings import Finding, Note, Report, Severity
 from memqos.formats.fields import is_field_name
-from memqos.kubelet._type_table import KUBELET_TYPES
 from memqos.kubelet.config import KubeletConfig, source_of
 from memqos.kubelet.faults import OLDEST_DECODER
-from memqos.kubelet.field_types import LIST, struct_fields
-from memqos.kubelet.fragment import KIND
-from memqos.kubelet.talos_patch import DELETE
+from memqos.kubelet.sources._type_table import KUBELET_TYPES
+from memqos.kubelet.sources.field_types import LIST, struct_fields
+from memqos.kubelet.sources.fragment import KIND
+from memqos.kubelet.sources.talos_patch import DELETE
 from memqos.rules.kubelet import CONFIG_UNDECODABLE, UNKNOWN_KUBELET_FIELD
 from memqos.versions import NEWEST_KUBELET, talos_kubernetes
 

@@ -11,7 +11,7 @@ from attrs import evolve, frozen
 from memqos.advice import MissingInput, SkippedCheck
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig, source_of
-from memqos.kubelet.fragment import DEFAULT_EVICTION_HARD
+from memqos.kubelet.sources.fragment import DEFAULT_EVICTION_HARD
 from memqos.kubelet.validation.allocatable import reservation_errors
 from memqos.kubelet.validation.rejections import MEMORY_CHECKPOINT
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure

@@ -12,7 +12,7 @@ from memqos.advice import KUBELET_CONFIGURATION, Advice, AdviceType, Command, Ed
 from memqos.kubelet.config import source_of
 from memqos.kubelet.distribution_table import TALOS, UPSTREAM, BootService, Distribution, Rollout
 from memqos.kubelet.edits import with_rollout_caution
-from memqos.kubelet.flags import format_flag
+from memqos.kubelet.sources.flags import format_flag
 from memqos.kubelet.validation.rejections import MEMORY_CHECKPOINT
 from memqos.manifests.names import node_argument
 from memqos.memory_manager.remediation.advice import Action, Remedy

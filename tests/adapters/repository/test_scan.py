@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from memqos.adapters.repository.kustomize import KustomizationLoader
-from memqos.kubelet.loader import parse_kubelet
+from memqos.kubelet.sources.loader import parse_kubelet
 from memqos.manifests.kustomization import is_remote
 from memqos.manifests.manifest_set import with_unique_paths
 from memqos.manifests.node import NodeFacts

@@ -12,8 +12,8 @@ from memqos.advice import MissingInput
 from memqos.findings import Note
 from memqos.kubelet.config import KubeletConfig, parse_kubelet_config
 from memqos.kubelet.edits import edited_fields
-from memqos.kubelet.fragment import ConfigFragment, apply_overlay
-from memqos.kubelet.loader import parse_fragment
+from memqos.kubelet.sources.fragment import ConfigFragment, apply_overlay
+from memqos.kubelet.sources.loader import parse_fragment
 from memqos.manifests.node import NodeFacts
 from memqos.memory_manager.config import placeholder_machine
 from memqos.memory_manager.machine import Machine, NUMANode

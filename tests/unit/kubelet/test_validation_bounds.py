@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from memqos.kubelet.config import parse_kubelet_config
-from memqos.kubelet.loader import parse_kubelet
+from memqos.kubelet.sources.loader import parse_kubelet
 from memqos.kubelet.validation import manager_errors, misspellings, validate_config
 from memqos.kubelet.validation.cpu_manager import (
     cpu_manager_errors,

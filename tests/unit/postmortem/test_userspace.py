@@ -12,7 +12,7 @@ from memqos.errors import MissingDependencyError
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
 from memqos.oom.config import parse_oom_config
 from memqos.oom.killable import check_killable
-from memqos.postmortem.events import ContainerUsage, Eviction
+from memqos.postmortem.events import EvictedContainer, Eviction
 from memqos.postmortem.report import PRESSURE_WITHOUT_EVICTION, OOMAnalysis, explain_oom
 from memqos.postmortem.userspace_rules import find_runaway
 from memqos.quantity import NANO
@@ -742,7 +742,7 @@ def test_list_killable_and_explain_oom_agree_about_a_limit() -> None:
 def test_runaway_uses_1gi_and_four_times_its_request_or_16gi_and_twice(
     usage: str, requested: str, is_runaway: bool
 ) -> None:
-    eviction = Eviction(containers=(ContainerUsage("web", usage, requested),))
+    eviction = Eviction(containers=(EvictedContainer("web", usage, requested),))
 
     assert (find_runaway(eviction) is not None) is is_runaway
 

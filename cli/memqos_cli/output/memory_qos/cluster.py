@@ -23,7 +23,7 @@ from memqos.memory_qos.cluster import (
 from memqos.memory_qos.updates import When
 from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN
 from memqos_cli.output.memory_qos.preview import behavior_text, upgrade_text, usage_text
-from memqos_cli.output.model import Output, Screen, describe, workload_name
+from memqos_cli.output.model import Output, Screen, describe, describe_workload
 from memqos_cli.output.replicas import MAX_ROWS
 from memqos_cli.output.screen import paragraph, sections
 from memqos_cli.output.terminal import table
@@ -245,7 +245,7 @@ def _proposal_row(node: NodeStatus, *, wide: bool) -> list[str]:
 def _workload_name(groups: Mapping[int, FindingGroup], finding: Finding) -> str | None:
     """Name the workload instead of the pod that serves as the example of its group."""
     group = groups.get(id(finding))
-    return workload_name(evolve(finding, pod=group.workload) if group else finding)
+    return describe_workload(evolve(finding, pod=group.workload) if group else finding)
 
 
 def _describe(groups: Mapping[int, FindingGroup], finding: Finding) -> tuple[str, str]:

@@ -12,7 +12,7 @@ from memqos.cgroup.paths import find_pod, parent_of
 from memqos.findings import Finding
 from memqos.memory_qos.hierarchy import CgroupNames, identities_of
 from memqos.quantity import format_size
-from memqos_cli.output.model import workload_name
+from memqos_cli.output.model import describe_workload
 from memqos_cli.output.terminal import elide, printable
 
 
@@ -59,7 +59,7 @@ def display_names(names: CgroupNames) -> dict[str, DisplayName]:
 def cgroup_subject(finding: Finding) -> str | None:
     """Return the name of a finding's pod or cgroup for a headline, such as ``Pod shop/db``."""
     if finding.pod or finding.path is None:
-        return workload_name(finding)
+        return describe_workload(finding)
     if pod := find_pod(finding.path):
         return f"Pod {_shorten(pod.uid)}"
     return f"Cgroup {short_path(finding.path)}"

@@ -47,7 +47,7 @@ from memqos_cli.output.memory_qos.preview import (
     usage_text,
 )
 from memqos_cli.output.memory_qos.state import state_text, version_sentence, version_text
-from memqos_cli.output.model import CI_FORMATS, Output, Screen, workload_name
+from memqos_cli.output.model import CI_FORMATS, Output, Screen, describe_workload
 from memqos_cli.output.replicas import MAX_ROWS, group_by, group_name, omitted_rows_text
 from memqos_cli.output.screen import paragraph, sections
 from memqos_cli.output.terminal import note, printable, table
@@ -150,7 +150,7 @@ def _name_subject(finding: Finding) -> str | None:
         return f"{target_kind(file).capitalize()} {finding.pod}"
     if file and file == finding.pod:
         return None if file == "-" else f"File {file}"
-    return workload_name(finding)
+    return describe_workload(finding)
 
 
 def _what_if_screen(screen: Screen, plan: Plan, *, has_config: bool) -> Screen:

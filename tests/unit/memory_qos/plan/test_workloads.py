@@ -6,7 +6,7 @@ import pytest
 
 from memqos.errors import InputError
 from memqos.findings import Severity
-from memqos.kubelet.loader import parse_kubelet
+from memqos.kubelet.sources.loader import parse_kubelet
 from memqos.manifests.node import NodeFacts
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.planner import compare_plans, plan_cgroups

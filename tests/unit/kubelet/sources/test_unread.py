@@ -3,7 +3,7 @@
 import pytest
 
 from memqos.errors import UnreadSettingError
-from memqos.kubelet.loader import parse_kubelet
+from memqos.kubelet.sources.loader import parse_kubelet
 
 
 CONFIG = "kind: KubeletConfiguration\nmaxPods: 9\n"

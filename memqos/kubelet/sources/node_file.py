@@ -24,11 +24,11 @@ from memqos.errors import (
 )
 from memqos.formats.documents import SYNTAX_HINTS, Document, parse_documents
 from memqos.kubelet.config import FIELDS
-from memqos.kubelet.distributions import openshift_reservations
 from memqos.kubelet.faults import OLDEST_DECODER, DecodeFault
-from memqos.kubelet.field_types import Decoding, check_types
-from memqos.kubelet.fragment import API_VERSION, KIND, ConfigFragment
-from memqos.kubelet.loader import merge_members, parse_fragment, repeated_key_notes
+from memqos.kubelet.sources.distribution_formats import openshift_reservations
+from memqos.kubelet.sources.field_types import Decoding, check_types
+from memqos.kubelet.sources.fragment import API_VERSION, KIND, ConfigFragment
+from memqos.kubelet.sources.loader import merge_members, parse_fragment, repeated_key_notes
 
 
 _HEADER: Final = {"apiVersion": API_VERSION, "kind": KIND}

@@ -21,8 +21,8 @@ from memqos.kubelet.config import (
 )
 from memqos.kubelet.distribution_table import first_recognized, recognize_config
 from memqos.kubelet.faults import OLDEST_DECODER, DecodeFault
-from memqos.kubelet.talos_patch import TalosPatchError, merge_talos_patch
-from memqos.kubelet.unread import NamedSetting
+from memqos.kubelet.sources.talos_patch import TalosPatchError, merge_talos_patch
+from memqos.kubelet.sources.unread import NamedSetting
 
 
 API_VERSION: Final = "kubelet.config.k8s.io/v1beta1"

@@ -16,7 +16,7 @@ from attrs import evolve
 from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.kubelet.faults import FlagFault, FlagProblem
-from memqos.kubelet.flags import (
+from memqos.kubelet.sources.flags import (
     CONFIG_ONLY_FIELDS,
     FLAGS,
     group_flags,
@@ -25,7 +25,7 @@ from memqos.kubelet.flags import (
     may_be_vendor_flag,
     parse_flag,
 )
-from memqos.kubelet.systemd import Unit
+from memqos.kubelet.sources.systemd import Unit
 from memqos.serialize import pick
 from memqos.versions import REMOVED_FLAGS
 

@@ -16,10 +16,10 @@ from memqos._util import parse_int
 from memqos.duration import parse_duration
 from memqos.errors import InputError
 from memqos.formats import fields
-from memqos.kubelet._type_table import KUBELET_TYPES
 from memqos.kubelet.config import FIELDS
 from memqos.kubelet.faults import DecodeFault
-from memqos.kubelet.fragment import KIND, ConfigFragment
+from memqos.kubelet.sources._type_table import KUBELET_TYPES
+from memqos.kubelet.sources.fragment import KIND, ConfigFragment
 from memqos.quantity import parse_quantity
 
 

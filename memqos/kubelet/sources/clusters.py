@@ -11,13 +11,13 @@ from attrs import evolve
 
 from memqos.errors import InputError
 from memqos.formats.fields import lookup
-from memqos.kubelet.distributions import (
+from memqos.kubelet.sources.distribution_formats import (
     EKS_RESERVATIONS,
     Field,
     is_foreign,
     parse_rancher_arguments,
 )
-from memqos.kubelet.fragment import ConfigFragment
+from memqos.kubelet.sources.fragment import ConfigFragment
 from memqos.versions import parse_kubelet_version
 
 

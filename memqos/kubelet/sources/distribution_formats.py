@@ -21,7 +21,8 @@ from memqos.formats.api_fields import (
 from memqos.formats.documents import parse_documents
 from memqos.kubelet.config import require_kubelet_fields
 from memqos.kubelet.distribution_table import EKS, OPENSHIFT, TALOS, recognize_config
-from memqos.kubelet.flags import (
+from memqos.kubelet.reservations import TALOS_MEMORY, TALOS_RESERVED
+from memqos.kubelet.sources.flags import (
     config_paths,
     group_literal_flags,
     list_flags,
@@ -29,16 +30,15 @@ from memqos.kubelet.flags import (
     root_dir_flag,
     split_words,
 )
-from memqos.kubelet.fragment import (
+from memqos.kubelet.sources.fragment import (
     API_VERSION,
     KIND,
     TALOS_CONFLICT,
     ConfigFragment,
     reserialize,
 )
-from memqos.kubelet.reservations import TALOS_MEMORY, TALOS_RESERVED
-from memqos.kubelet.talos_patch import DELETE, DIRECTIVE, TalosPatchError, has_directive
-from memqos.kubelet.unread import settings_in_data
+from memqos.kubelet.sources.talos_patch import DELETE, DIRECTIVE, TalosPatchError, has_directive
+from memqos.kubelet.sources.unread import settings_in_data
 
 
 #: EKS calculates kubeReserved from the instance type, and merges evictionHard with its own.

@@ -14,7 +14,7 @@ from memqos.errors import InputError
 from memqos.formats.documents import parse_documents
 from memqos.formats.fields import member
 from memqos.kubelet.config import FIELDS, QOS_GATE
-from memqos.kubelet.flags import CONFIG_ONLY_FIELDS, FLAGS
+from memqos.kubelet.sources.flags import CONFIG_ONLY_FIELDS, FLAGS
 
 
 #: The field that each name in flag style stands for.

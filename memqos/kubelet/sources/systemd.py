@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from memqos._util import parse_int
 from memqos.errors import InputError
-from memqos.kubelet.flags import MAX_COMMAND_LENGTH, split_flags, split_words
+from memqos.kubelet.sources.flags import MAX_COMMAND_LENGTH, split_flags, split_words
 
 
 _SETTING: Final = r"([A-Za-z][\w-]*)\s*=(.*)"

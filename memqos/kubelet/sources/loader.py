@@ -1,6 +1,6 @@
 """Load a kubelet configuration from any supported format.
 
-The input is first parsed as YAML or JSON, and the `distributions` module extracts the kubelet
+The input is first parsed as YAML or JSON, and `distribution_formats` extracts the kubelet
 settings. If that finds no settings, the `text_formats` module tries formats such as command lines
 and systemd units. Input that neither module recognizes is an error. The `unread` module
 then finds the settings that the input names in any other place.
@@ -23,18 +23,18 @@ from memqos.formats import fields
 from memqos.formats.api_fields import UnknownFieldError, has_known_field
 from memqos.formats.documents import Document, parse_documents, wrap_mapping
 from memqos.formats.talos import active_resources, installer_tag, is_machine_resource
-from memqos.kubelet.clusters import stated_version, tool_defaults
 from memqos.kubelet.config import KubeletConfig, with_source
-from memqos.kubelet.distributions import (
+from memqos.kubelet.sources.clusters import stated_version, tool_defaults
+from memqos.kubelet.sources.distribution_formats import (
     Field,
     RefusedSettingError,
     extract,
     require_one_pool,
     unrelated_talos_patch,
 )
-from memqos.kubelet.field_types import Decoding, check_types
-from memqos.kubelet.flags import FlagError
-from memqos.kubelet.fragment import (
+from memqos.kubelet.sources.field_types import Decoding, check_types
+from memqos.kubelet.sources.flags import FlagError
+from memqos.kubelet.sources.fragment import (
     CONFIGZ_HINT,
     KIND,
     SETTINGS_HINT,
@@ -42,8 +42,8 @@ from memqos.kubelet.fragment import (
     apply_overlay,
     reserialize,
 )
-from memqos.kubelet.talos_patch import TalosPatchError
-from memqos.kubelet.unread import first_setting, settings_in_data
+from memqos.kubelet.sources.talos_patch import TalosPatchError
+from memqos.kubelet.sources.unread import first_setting, settings_in_data
 from memqos.versions import match_talos_version
 
 
@@ -182,7 +182,7 @@ def _parse(data: bytes, source: str, *, is_drop_in: bool, follows_talos: bool) -
         if follows_talos and any(map(_is_json_patch, documents)):
             raise TalosPatchError("is a list of JSON Patch operations")
         failure = InputError(_describe(documents))
-    from memqos.kubelet.text_formats import parse_text  # noqa: PLC0415 - slow to import
+    from memqos.kubelet.sources.text_formats import parse_text  # noqa: PLC0415 - slow to import
 
     config = parse_text(data.decode("utf-8-sig", "replace"))
     if config is None:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from memqos.kubelet.systemd import parse_unit
+from memqos.kubelet.sources.systemd import parse_unit
 
 
 @pytest.mark.parametrize(

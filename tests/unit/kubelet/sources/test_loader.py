@@ -15,11 +15,11 @@ from memqos.core import parse_iomem
 from memqos.errors import InputError
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import source_of, unknown_reservations
-from memqos.kubelet.fragment import apply_overlay
-from memqos.kubelet.loader import parse_fragment, parse_kubelet
+from memqos.kubelet.sources.fragment import apply_overlay
+from memqos.kubelet.sources.loader import parse_fragment, parse_kubelet
 
 
-REPORTS = Path(__file__).parents[2] / "data" / "inputs"
+REPORTS = Path(__file__).parents[3] / "data" / "inputs"
 CONFIG = {"memoryManagerPolicy": "Static", "kubeReserved": {"memory": "1Gi"}}
 TYPED = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration", **CONFIG}
 ARGUMENTS = ["memory-manager-policy=Static", "kube-reserved=memory=1Gi"]

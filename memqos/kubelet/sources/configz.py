@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.kubelet.feature_gates import is_upstream_gate
-from memqos.kubelet.fragment import ConfigFragment
+from memqos.kubelet.sources.fragment import ConfigFragment
 from memqos.qos import ALPHA_FACTOR
 from memqos.versions import Feature, kubelet_has
 

@@ -7,8 +7,8 @@ import pytest
 
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig, source_of, unknown_reservations
-from memqos.kubelet.fragment import apply_overlay
-from memqos.kubelet.loader import parse_fragment, parse_kubelet
+from memqos.kubelet.sources.fragment import apply_overlay
+from memqos.kubelet.sources.loader import parse_fragment, parse_kubelet
 from memqos.kubelet.validation.rejections import state_caution
 
 

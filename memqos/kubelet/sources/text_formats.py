@@ -15,8 +15,8 @@ from typing import Final
 from attrs import evolve
 
 from memqos.errors import InputError
-from memqos.kubelet import distributions
-from memqos.kubelet.flags import (
+from memqos.kubelet.sources import distribution_formats
+from memqos.kubelet.sources.flags import (
     FLAGS,
     config_paths,
     group_literal_flags,
@@ -26,9 +26,9 @@ from memqos.kubelet.flags import (
     split_command,
     split_words,
 )
-from memqos.kubelet.fragment import ConfigFragment, find_unread
-from memqos.kubelet.systemd import format_environment, parse_environment, parse_unit
-from memqos.kubelet.unread import settings_in_text
+from memqos.kubelet.sources.fragment import ConfigFragment, find_unread
+from memqos.kubelet.sources.systemd import format_environment, parse_environment, parse_unit
+from memqos.kubelet.sources.unread import settings_in_text
 
 
 #: Programs that run the rest of their command line unchanged.
@@ -111,7 +111,7 @@ def _parse_kubelet_flags(flags: Mapping[str, list[str]]) -> ConfigFragment:
 def _parse_rancher_flags(flags: Mapping[str, list[str]]) -> ConfigFragment:
     if "kubelet-arg" not in flags:
         raise InputError(_NO_KUBELET_FLAGS)
-    return distributions.parse_rancher_arguments(flags["kubelet-arg"])
+    return distribution_formats.parse_rancher_arguments(flags["kubelet-arg"])
 
 
 def _parse_extra_args(flags: Mapping[str, list[str]]) -> ConfigFragment:
@@ -124,7 +124,9 @@ def _parse_k0s_flags(flags: Mapping[str, list[str]]) -> ConfigFragment:
 
 
 def _parse_eks_bootstrap_flags(flags: Mapping[str, list[str]]) -> ConfigFragment:
-    return evolve(_parse_extra_args(flags), added_reservations=distributions.EKS_RESERVATIONS)
+    return evolve(
+        _parse_extra_args(flags), added_reservations=distribution_formats.EKS_RESERVATIONS
+    )
 
 
 def _parse_unit(text: str) -> ConfigFragment:

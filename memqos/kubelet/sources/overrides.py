@@ -16,9 +16,9 @@ from attrs import evolve
 from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.formats.documents import parse_documents
-from memqos.kubelet.command_line import decode_flag_fault, encode_flag_fault
 from memqos.kubelet.config import FIELDS, parse_kubelet_config
-from memqos.kubelet.fragment import (
+from memqos.kubelet.sources.command_line import decode_flag_fault, encode_flag_fault
+from memqos.kubelet.sources.fragment import (
     NO_FILE_DEFAULTS,
     ConfigFragment,
     apply_overlay,

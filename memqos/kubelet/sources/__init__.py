@@ -1,0 +1,1 @@
+"""Read kubelet's settings from files, flags and the formats of other tools. Start at `loader`."""
