@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from attrs import evolve, field, frozen
 
@@ -15,9 +15,11 @@ from memqos.cgroup.paths import find_pod, parent_of
 from memqos.core.calculator import request_protection
 from memqos.findings import Finding, Note, Report, Rule, Severity, Status, expand_findings
 from memqos.formats.timestamps import parse_log_time
-from memqos.kubelet.distribution_table import Distribution
+from memqos.kubelet.distribution_table import TALOS, Distribution
+from memqos.kubelet.reservation_advice import setup_of
 from memqos.memory_manager.validate import resolve
 from memqos.memory_qos.audit.headroom import missing_threshold
+from memqos.memory_qos.hierarchy import CgroupNames, identities_of, name_cgroups, node_of
 from memqos.qos import QOSClass
 from memqos.quantity import format_bytes
 from memqos.rules import memory_qos as rules
@@ -28,12 +30,15 @@ from memqos.suppressions import ANNOTATIONS, Suppressions, suppress
 
 
 if TYPE_CHECKING:  # A healthy node without the Static policy needs few of these.
+    from memqos.cgroup.tree import CgroupTree
+    from memqos.manifests.pod import Pod
     from memqos.memory_manager.report import CheckpointValidation
     from memqos.memory_qos.audit.auditor import Audit
     from memqos.memory_qos.audit.headroom import NodeMemory
-    from memqos.memory_qos.hierarchy import CgroupNames
     from memqos.postmortem.changes import CurrentNode
     from memqos.postmortem.explanations import KillExplanation, KillGroup
+    from memqos.postmortem.parser import ParsedLog
+    from memqos.postmortem.pod_statuses import PodObjects
     from memqos.postmortem.report import OOMAnalysis
 
 
@@ -334,6 +339,95 @@ def _raise_thrashing(finding: Finding) -> Finding:
     if finding.evidence.get("thrashing_stall_percent", 0) > _THRASHING_STALL_PERCENT:
         return evolve(finding, severity=Severity.ERROR)
     return finding
+
+
+class KillRecords(NamedTuple):
+    """What was read from a node about its kills.
+
+    Attributes:
+        log: The kernel log, or None if it was not read or mentions no kill.
+        source: The name of that log.
+        gaps: Why it was not read.
+        node_name: The name of the Node, or None if it is unknown.
+        log_names: The entries of /var/log/pods and of /var/log/containers.
+        has_pod_logs: Whether /var/log/pods could be listed.
+        distribution: The node's distribution.
+        is_live: See `CurrentNode`.
+    """
+
+    log: ParsedLog | None
+    source: str
+    gaps: Report
+    node_name: str | None
+    log_names: tuple[list[str], list[str]]
+    has_pod_logs: bool
+    distribution: Distribution
+    is_live: bool
+
+
+def analyze_kills(
+    records: KillRecords,
+    pods: Sequence[Pod] | None,
+    objects: PodObjects,
+    *,
+    names: CgroupNames | None,
+    audit: Audit | None,
+    tree: CgroupTree | None,
+    hidden_pods: Collection[str],
+) -> tuple[OOMAnalysis | None, CurrentNode | None, Report]:
+    """Explain the kills in the kernel log and in the statuses of this node's pods.
+
+    Return the arguments ``analysis``, ``node`` and ``gaps`` of `oom_area`.
+    """
+    gaps, node, own = records.gaps, None, []
+    if pods is not None:
+        node = records.node_name or node_of(pods, identities_of(names) if names else {})
+        own = [pod for pod in pods if pod.node == node]
+    if not own:
+        gaps += Report(skipped=[NO_PODS if pods is None else NO_PODS_OF_NODE])
+    if records.log is None and not own:
+        return None, None, gaps
+    # These modules are slow to import.
+    from memqos.postmortem.changes import CurrentNode  # noqa: PLC0415
+    from memqos.postmortem.incident import KnownNode  # noqa: PLC0415
+    from memqos.postmortem.parser import ParsedLog  # noqa: PLC0415
+    from memqos.postmortem.pod_statuses import add_statuses  # noqa: PLC0415
+    from memqos.postmortem.report import explain_log  # noqa: PLC0415
+
+    log = records.log or ParsedLog((), 0)
+    if own:
+        log = add_statuses(log, own, objects, [node] if node else [])
+    logged = name_cgroups((), logs=records.log_names)
+    config = audit.config.kubelet if audit and audit.has_config else None
+    known = KnownNode(
+        pod_names=logged.pods,
+        container_names=logged.containers,
+        running_pods={item.uid for item in identities_of(names).values() if item.uid}
+        if names
+        else (),
+        capacity_bytes=audit.memory.capacity_bytes if audit else None,
+        allocatable_bytes=audit.memory.allocatable_bytes if audit else None,
+        above_request=audit.memory.above_request if audit else (),
+        kubelet=setup_of(config, records.distribution),
+    )
+    analysis = explain_log(
+        log,
+        pods,
+        source=records.source,
+        is_talos=records.distribution == TALOS,
+        min_equals_max=min_equals_max(audit) if audit else None,
+        node=known,
+    )
+    if tree is None:
+        return analysis, None, gaps
+    uids = logged.pods if records.has_pod_logs else None
+    # Any pod can claim to be a mirror, so its own UID counts too.
+    own_uids = {uid for pod in own for uid in (pod.uid, pod.mirror_uid) if uid}
+    listed = own_uids.union(hidden_pods) if own else ()
+    current = CurrentNode(
+        tree, records.source, uids, logged.containers, listed_pods=listed, is_live=records.is_live
+    )
+    return analysis, current, gaps
 
 
 def min_equals_max(audit: Audit) -> dict[str, Advice | None]:

@@ -25,25 +25,20 @@ from memqos.adapters.node.kubelet_config import KubeletReader
 from memqos.adapters.node.kubelet_state import is_rebaselined, read_kubelet_state
 from memqos.adapters.node.node_name import read_node_name
 from memqos.advice import MissingInput, MissingInputError
-from memqos.doctor import Area, AreaName, NodeDiagnosis
+from memqos.doctor import Area, AreaName, KillRecords, NodeDiagnosis
 from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.findings import Note, Report
 from memqos.kubelet.config import require_settings
 from memqos.kubelet.distribution_table import TALOS
-from memqos.kubelet.reservation_advice import setup_of
 from memqos.manifests.pod import Pod
-from memqos.memory_qos.hierarchy import CgroupNames, identities_of, name_cgroups, node_of
+from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.node_audit import AuditInput
 from memqos.suppressions import ANNOTATIONS, Suppressions
 
 
 if TYPE_CHECKING:
-    from memqos.cgroup.tree import CgroupTree
-    from memqos.memory_qos.audit.auditor import Audit
-    from memqos.postmortem.changes import CurrentNode
     from memqos.postmortem.parser import ParsedLog
     from memqos.postmortem.pod_statuses import PodObjects
-    from memqos.postmortem.report import OOMAnalysis
 
 
 # Every kill that reaches the kernel log has one of these words.
@@ -101,9 +96,8 @@ def diagnose_node(
         names, tree = inputs.names, inputs.tree
     except MemqosError as error:
         cgroups = _unreadable(AreaName.CGROUPS, error)
-    analysis, node, gaps = _read_kills(
-        host,
-        kernel_log,
+    analysis, node, gaps = doctor.analyze_kills(
+        _read_kill_records(host, kernel_log, has_pods=pods is not None),
         pods,
         pod_objects or {},
         names=names,
@@ -170,18 +164,8 @@ def _check_kubelet(
     )
 
 
-def _read_kills(
-    host: Host,
-    file: str | None,
-    pods: Sequence[Pod] | None,
-    objects: PodObjects,
-    *,
-    names: CgroupNames | None,
-    audit: Audit | None,
-    tree: CgroupTree | None,
-    hidden_pods: Collection[str],
-) -> tuple[OOMAnalysis | None, CurrentNode | None, Report]:
-    """Analyze the kernel log and the pod statuses, and report which of them was not read."""
+def _read_kill_records(host: Host, file: str | None, *, has_pods: bool) -> KillRecords:
+    """Read the node's kernel log, or `file` instead, and what identifies the pods in it."""
     log, source = None, file or host.display(KMSG)
     skipped, unchecked = [], []
     if file is None and host.root != "/" and not has_kernel_log(host):
@@ -191,59 +175,16 @@ def _read_kills(
             log = _read_log(host, file, source)
         except MemqosError as error:
             unchecked.append(describe_error(error))
-    node, own = None, []
-    if pods is None:
-        skipped.append(doctor.NO_PODS)
-    else:
-        node = read_node_name(host) or node_of(pods, identities_of(names) if names else {})
-        own = [pod for pod in pods if pod.node == node]
-        if not own:
-            skipped.append(doctor.NO_PODS_OF_NODE)
-    gaps = Report(skipped=skipped, unchecked=unchecked)
-    if log is None and not own:
-        return None, None, gaps
-    # These modules are slow to import.
-    from memqos.postmortem.changes import CurrentNode  # noqa: PLC0415
-    from memqos.postmortem.incident import KnownNode  # noqa: PLC0415
-    from memqos.postmortem.parser import ParsedLog  # noqa: PLC0415
-    from memqos.postmortem.pod_statuses import add_statuses  # noqa: PLC0415
-    from memqos.postmortem.report import explain_log  # noqa: PLC0415
-
-    log = log or ParsedLog((), 0)
-    if own:
-        log = add_statuses(log, own, objects, [node] if node else [])
-    logged = name_cgroups((), logs=read_log_names(host))
-    config = audit.config.kubelet if audit and audit.has_config else None
-    known = KnownNode(
-        pod_names=logged.pods,
-        container_names=logged.containers,
-        running_pods={item.uid for item in identities_of(names).values() if item.uid}
-        if names
-        else (),
-        capacity_bytes=audit.memory.capacity_bytes if audit else None,
-        allocatable_bytes=audit.memory.allocatable_bytes if audit else None,
-        above_request=audit.memory.above_request if audit else (),
-        kubelet=setup_of(config, read_distribution(host)),
-    )
-    analysis = explain_log(
-        log,
-        pods,
+    return KillRecords(
+        log=log,
         source=source,
-        is_talos=read_distribution(host) == TALOS,
-        min_equals_max=doctor.min_equals_max(audit) if audit else None,
-        node=known,
+        gaps=Report(skipped=skipped, unchecked=unchecked),
+        node_name=read_node_name(host) if has_pods else None,
+        log_names=read_log_names(host),
+        has_pod_logs=_can_list_pod_logs(host),
+        distribution=read_distribution(host),
+        is_live=file is None or host.root == "/",
     )
-    if tree is None:
-        return analysis, None, gaps
-    uids = logged.pods if _can_list_pod_logs(host) else None
-    is_live = file is None or host.root == "/"
-    # Any pod can claim to be a mirror, so its own UID counts too.
-    own_uids = {uid for pod in own for uid in (pod.uid, pod.mirror_uid) if uid}
-    listed = own_uids.union(hidden_pods) if own else ()
-    current = CurrentNode(
-        tree, source, uids, logged.containers, listed_pods=listed, is_live=is_live
-    )
-    return analysis, current, gaps
 
 
 def _can_list_pod_logs(host: Host) -> bool:

@@ -4,8 +4,19 @@ import pytest
 from attrs import evolve
 
 from memqos import audit_cgroups
-from memqos.doctor import Area, AreaName, NodeDiagnosis, cgroups_area, oom_area
+from memqos.doctor import (
+    NO_PODS_OF_NODE,
+    Area,
+    AreaName,
+    KillRecords,
+    NodeDiagnosis,
+    analyze_kills,
+    cgroups_area,
+    oom_area,
+)
 from memqos.findings import Finding, Report, Rule, Severity
+from memqos.kubelet.distribution_table import UPSTREAM
+from memqos.manifests.pod_spec import parse_pod
 from memqos.postmortem.report import explain_oom
 from memqos.rules import memory_qos as rules
 from memqos.rules.kubelet import FACTOR_RANGE, NOT_RUNNING
@@ -117,3 +128,25 @@ def test_startup_error_comes_first_unless_kubelet_is_known_to_run(
         NodeDiagnosis(areas=areas, audit=None, is_running=is_running).report.findings[0].code
         == first
     )
+
+
+@pytest.mark.parametrize(("node", "is_own"), [("worker-1", True), ("worker-2", False)])
+def test_only_the_statuses_of_the_nodes_own_pods_are_analyzed(node: str, *, is_own: bool) -> None:
+    pod = parse_pod("Pod", {"name": "web"}, {"nodeName": node, "containers": [{"name": "a"}]}, {})
+    records = KillRecords(
+        log=None,
+        source="",
+        gaps=Report(),
+        node_name="worker-1",
+        log_names=([], []),
+        has_pod_logs=False,
+        distribution=UPSTREAM,
+        is_live=False,
+    )
+
+    analysis, _, gaps = analyze_kills(
+        records, [pod], {}, names=None, audit=None, tree=None, hidden_pods=()
+    )
+
+    assert (analysis is not None) is is_own
+    assert list(gaps.skipped) == ([] if is_own else [NO_PODS_OF_NODE])
