@@ -7,6 +7,9 @@ from __future__ import annotations
 
 import re
 from enum import Enum
+from numbers import Integral, Real
+from operator import index
+from typing import Any, SupportsIndex
 
 
 __all__ = ["HostIOError", "InputError", "MemqosError"]
@@ -163,11 +166,36 @@ class WrongFileError(InputError):
         self.kind = kind
 
 
+def plain_scalar(value: Any) -> Any:
+    """Convert a number or boolean such as NumPy's to Python's own. Return other values as is."""
+    if value is None or isinstance(value, (str, int)):
+        return value
+    if isinstance(value, Integral):
+        return index(value)  # Unlike int(), this rejects NumPy's timedelta64.
+    if isinstance(value, Real):
+        return float(value)
+    is_boolean = getattr(value, "dtype", None) == "bool" and value.shape == ()
+    return bool(value) if is_boolean else value
+
+
+def plain_int(value: SupportsIndex) -> int:
+    """Apply `plain_scalar` to an integer field. The class must still reject other types."""
+    number: int = plain_scalar(value)
+    return number
+
+
+def plain_optional_int(value: SupportsIndex | None) -> int | None:
+    """Like `plain_int`, but also accept None."""
+    return None if value is None else plain_int(value)
+
+
 def require_type(value: object, expected: type[object], name: str) -> None:
     """Raise TypeError unless the argument called `name` has the expected type."""
-    if not isinstance(value, expected):
-        actual = type(value).__name__
-        raise TypeError(f"{name} is of type {actual}; expected {expected.__name__}")
+    if not isinstance(value, expected) or (expected is int and isinstance(value, bool)):
+        message = f"{name} is of type {type(value).__name__}; expected {expected.__name__}"
+        if expected is int and isinstance(value, float):  # as in a pandas column with gaps
+            message += ". Pass int(value), or None for a gap if the value is optional"
+        raise TypeError(message)
 
 
 def require_optional(value: object, expected: type[object], name: str) -> None:
@@ -177,9 +205,9 @@ def require_optional(value: object, expected: type[object], name: str) -> None:
 
 
 def require_booleans(**flags: object) -> None:
-    """Raise TypeError unless each argument is a bool."""
+    """Raise TypeError unless each argument is a boolean of Python or NumPy."""
     for name, value in flags.items():
-        require_type(value, bool, name)
+        require_type(plain_scalar(value), bool, name)
 
 
 def require_items(values: object, expected: type[object], name: str) -> None:
@@ -202,15 +230,14 @@ def require_page_size(page_size: int) -> None:
         raise InputError(f"page_size must be a power of two, not {page_size}")
 
 
-def require_unsigned(value: object, name: str) -> None:
+def require_unsigned(value: int, name: str) -> None:
     """Check that an argument is an unsigned 64-bit integer.
 
     Raises:
         TypeError: The argument is not an integer.
         InputError: The argument is out of range.
     """
-    if isinstance(value, bool) or not isinstance(value, int):
-        raise TypeError(f"{name} is of type {type(value).__name__}; expected int")
+    require_type(value, int, name)
     if not 0 <= value < 2**64:
         raise InputError(f"{name} must be between 0 and 2^64-1")
 

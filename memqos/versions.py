@@ -11,7 +11,7 @@ from enum import Enum
 from typing import NamedTuple
 
 from memqos._util import parse_int
-from memqos.errors import InputError
+from memqos.errors import InputError, plain_scalar
 
 
 class Feature(Enum):
@@ -152,6 +152,7 @@ def parse_version_argument(version: object) -> int:
         TypeError: The version is not a string or an integer.
         InputError: The version is malformed.
     """
+    version = plain_scalar(version)
     if isinstance(version, bool) or not isinstance(version, (str, int)):
         kind = type(version).__name__
         raise TypeError(f'kubelet_version must be a string such as "1.38", not {kind}')

@@ -5,10 +5,19 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import TypeVar
 
-from attrs import evolve, frozen
+from attrs import evolve, field, frozen
 
 from memqos.cgroup.paths import MOUNT, is_below
-from memqos.errors import InputError, require_items
+from memqos.errors import (
+    InputError,
+    plain_int,
+    plain_optional_int,
+    plain_scalar,
+    require_booleans,
+    require_items,
+    require_optional,
+    require_type,
+)
 from memqos.findings import Note
 
 
@@ -31,7 +40,7 @@ class CgroupFiles:
     """
 
     path: str
-    inode: int
+    inode: int = field(converter=plain_int)
     files: Mapping[str, str]
 
     def value(self, name: str, parser: Callable[[str], Value]) -> Value | None:
@@ -68,19 +77,25 @@ class CgroupTree:
     """
 
     cgroups: tuple[CgroupFiles, ...] = ()
-    version: int = 2
-    hybrid: bool = False
-    recursive: bool | None = None
-    local_events: bool = False
-    mglru: bool | None = None
-    swap_bytes: int | None = None
-    page_size: int | None = None
+    version: int = field(default=2, converter=plain_int)
+    hybrid: bool = field(default=False, converter=plain_scalar)
+    recursive: bool | None = field(default=None, converter=plain_scalar)
+    local_events: bool = field(default=False, converter=plain_scalar)
+    mglru: bool | None = field(default=None, converter=plain_scalar)
+    swap_bytes: int | None = field(default=None, converter=plain_optional_int)
+    page_size: int | None = field(default=None, converter=plain_optional_int)
     captured_at: float | None = None
     mount: str = MOUNT
     meminfo: str = ""
 
     def __attrs_post_init__(self) -> None:
         require_items(self.cgroups, CgroupFiles, "cgroups")
+        require_type(self.version, int, "version")
+        require_booleans(hybrid=self.hybrid, local_events=self.local_events)
+        require_optional(self.recursive, bool, "recursive")
+        require_optional(self.mglru, bool, "mglru")
+        require_optional(self.swap_bytes, int, "swap_bytes")
+        require_optional(self.page_size, int, "page_size")
 
     def ordered(self) -> CgroupTree:
         """Return the tree with parents before their children.

@@ -5,12 +5,10 @@ Each function raises TypeError or InputError.
 
 from __future__ import annotations
 
-from numbers import Integral, Real
-from operator import index
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from memqos._util import StrEnum
-from memqos.errors import InputError, require_type, require_unsigned
+from memqos.errors import InputError, plain_scalar, require_type, require_unsigned
 from memqos.qos import ALPHA_FACTOR, GATED_POLICIES, ReservationPolicy
 from memqos.quantity import MAX_INT64
 from memqos.versions import (
@@ -25,18 +23,9 @@ from memqos.versions import (
 _Choice = TypeVar("_Choice", bound=StrEnum)
 
 
-def plain_number(value: Any) -> Any:
-    """Return a number as an int or a float. A bool or any other value is returned unchanged."""
-    if isinstance(value, bool):
-        return value
-    if isinstance(value, Integral):
-        return index(value)  # Unlike int(), this rejects NumPy's timedelta64.
-    return float(value) if isinstance(value, Real) else value
-
-
 def validate_unsigned(value: object, name: str) -> int:
     """Return the argument called `name`, which must be an unsigned 64-bit integer."""
-    number: int = plain_number(value)
+    number: int = plain_scalar(value)
     require_unsigned(number, name)
     return number
 
@@ -45,7 +34,7 @@ def validate_version(version: str | int | None) -> int:
     """Return the minor version, which must support Memory QoS."""
     if version is None:
         return DEFAULT_KUBELET
-    minor_version = parse_version_argument(plain_number(version))
+    minor_version = parse_version_argument(version)
     if not kubelet_has(minor_version, Feature.MEMORY_QOS):
         raise InputError(f"kubelet_version must be 1.{first_kubelet(Feature.MEMORY_QOS)} or later")
     return minor_version
@@ -79,7 +68,7 @@ def validate_factor(factor: object, minor_version: int) -> float | None:
     """Return the throttling factor, or this kubelet version's default."""
     if factor is None:
         return None if kubelet_has(minor_version, Feature.MEMORY_QOS_BETA) else ALPHA_FACTOR
-    factor = plain_number(factor)
+    factor = plain_scalar(factor)
     if isinstance(factor, bool) or not isinstance(factor, (int, float)):
         raise TypeError(f"throttling_factor must be a number, not {type(factor).__name__}")
     if not 0 < factor <= 1:
@@ -89,9 +78,8 @@ def validate_factor(factor: object, minor_version: int) -> float | None:
 
 def validate_size(value: object, name: str) -> int:
     """Return the argument called `name`, which must be a number of bytes that kubelet can hold."""
-    size = plain_number(value)
-    if isinstance(size, bool) or not isinstance(size, int):
-        raise TypeError(f"{name} must be an integer number of bytes, not {type(value).__name__}")
+    size: int = plain_scalar(value)
+    require_type(size, int, name)
     if not 0 <= size <= MAX_INT64:
         raise InputError(f"{name} must be between 0 and 2^63-1")
     return size

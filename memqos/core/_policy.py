@@ -12,7 +12,11 @@ from attrs import field, frozen
 
 from memqos.cel.errors import CompileError
 from memqos.core._expression import CompiledExpression, OOMClass, compile_ranking, compile_trigger
-from memqos.errors import InputError, require_type
+from memqos.errors import (
+    InputError,
+    plain_scalar,
+    require_type,
+)
 
 
 DEFAULT_TRIGGER = """\
@@ -103,7 +107,7 @@ class OOMPolicy:
 
     trigger: CompiledExpression = field(default=None, converter=_to_trigger)
     ranking: CompiledExpression = field(default=None, converter=_to_ranking)
-    strict: bool = True
+    strict: bool = field(default=True, converter=plain_scalar)
     talos: TalosRules = field(factory=TalosRules, init=False)
 
     def __attrs_post_init__(self) -> None:

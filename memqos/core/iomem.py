@@ -5,10 +5,18 @@ from __future__ import annotations
 import re
 from typing import ClassVar
 
-from attrs import frozen
+from attrs import field, frozen
 
 from memqos._util import StrEnum, parse_int
-from memqos.errors import InputError, require_items, require_optional, require_type
+from memqos.errors import (
+    InputError,
+    plain_int,
+    plain_optional_int,
+    plain_scalar,
+    require_items,
+    require_optional,
+    require_type,
+)
 
 
 # Kernel images are tens of MiB. A span above this limit indicates a stray entry.
@@ -69,10 +77,10 @@ class KernelImage:
     GRACE_BYTES: ClassVar = 64 * 1024 * 1024
 
     status: ImageStatus
-    size_bytes: int | None
+    size_bytes: int | None = field(converter=plain_optional_int)
     segments: tuple[Segment, ...]
-    is_incomplete: bool = False
-    crash_kernel_bytes: int = 0
+    is_incomplete: bool = field(default=False, converter=plain_scalar)
+    crash_kernel_bytes: int = field(default=0, converter=plain_int)
 
     def __attrs_post_init__(self) -> None:
         require_type(self.status, ImageStatus, "status")

@@ -7,16 +7,21 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from math import inf
-from typing import Any, Literal, SupportsIndex
+from typing import Literal
 
-from attrs import Attribute, evolve, field, frozen
+from attrs import evolve, field, frozen
 
 from memqos._util import StrEnum
 from memqos.cel.errors import EvaluationError
-from memqos.core._arguments import plain_number
 from memqos.core._expression import OOMClass
 from memqos.core._policy import OOMPolicy, policy_or_default
-from memqos.errors import InputError, require_type
+from memqos.errors import (
+    InputError,
+    plain_optional_int,
+    plain_scalar,
+    require_type,
+    require_unsigned,
+)
 from memqos.qos import QOSClass
 
 
@@ -32,26 +37,6 @@ def to_oom_class(value: OOMClass | QOSClass | _ClassName) -> OOMClass:
     if value not in _CLASS_NAMES:
         raise InputError(f"unknown class {value!r}; expected one of {', '.join(_CLASS_NAMES)}")
     return _CLASS_NAMES[value]
-
-
-def _to_bytes(value: SupportsIndex | None) -> int | None:
-    size: int | None = plain_number(value)  # The validator rejects other types.
-    return size
-
-
-def _to_flag(value: Any) -> Any:
-    """Convert NumPy's bool, which is not a subclass of Python's."""
-    return bool(value) if getattr(value, "dtype", None) == "bool" else value
-
-
-def _validate_bytes(_candidate: object, attribute: Attribute[Any], value: object) -> None:
-    if value is None:
-        return
-    if not isinstance(value, int) or isinstance(value, bool):
-        actual = type(value).__name__
-        raise TypeError(f"{attribute.name} is of type {actual}; expected int (bytes) or None")
-    if not 0 <= value < 2**64:
-        raise InputError(f"{attribute.name} must be between 0 and 2^64-1 bytes")
 
 
 @frozen
@@ -74,15 +59,16 @@ class Candidate:
 
     path: str
     oom_class: OOMClass = field(converter=to_oom_class)
-    memory_current: int | None = field(
-        default=None, converter=_to_bytes, validator=_validate_bytes
-    )
-    memory_peak: int | None = field(default=None, converter=_to_bytes, validator=_validate_bytes)
-    memory_max: int | None = field(default=None, converter=_to_bytes, validator=_validate_bytes)
-    is_protected: bool = field(default=False, converter=_to_flag, kw_only=True)
+    memory_current: int | None = field(default=None, converter=plain_optional_int)
+    memory_peak: int | None = field(default=None, converter=plain_optional_int)
+    memory_max: int | None = field(default=None, converter=plain_optional_int)
+    is_protected: bool = field(default=False, converter=plain_scalar, kw_only=True)
 
     def __attrs_post_init__(self) -> None:
         require_type(self.path, str, "path")
+        for name in ("memory_current", "memory_peak", "memory_max"):
+            if (size := getattr(self, name)) is not None:
+                require_unsigned(size, name)
         require_type(self.is_protected, bool, "is_protected")
 
 

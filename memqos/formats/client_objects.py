@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Any, Protocol, Union
 
-from memqos.errors import InputError
+from memqos.errors import InputError, plain_scalar
 from memqos.formats.documents import Document, parse_documents
 from memqos.formats.fields import MAX_DEPTH
 
@@ -89,7 +89,7 @@ def _plain_data(value: Any, depth: int) -> Any:
     if isinstance(value, Mapping):
         return {key: _plain_data(item, depth + 1) for key, item in value.items()}
     if not _is_from_client(value):
-        return value.isoformat() if hasattr(value, "isoformat") else value
+        return value.isoformat() if hasattr(value, "isoformat") else plain_scalar(value)
     names = getattr(type(value), "attribute_map", None)
     if names is None:
         return _plain_data(value.to_dict(), depth + 1)

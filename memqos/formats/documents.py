@@ -14,7 +14,7 @@ from typing import Any, Protocol
 
 from attrs import evolve, frozen
 
-from memqos.errors import InputError, YAMLSyntaxError
+from memqos.errors import InputError, YAMLSyntaxError, plain_scalar
 from memqos.formats.fields import MAX_DEPTH
 from memqos.formats.json_stream import JSONError, JSONLines, JSONStream, JSONValue
 
@@ -177,7 +177,7 @@ def _plain_data(value: object, depth: int) -> object:
         return {key: _plain_data(item, depth + 1) for key, item in value.items()}
     if isinstance(value, (list, tuple)):
         return [_plain_data(item, depth + 1) for item in value]
-    return value
+    return plain_scalar(value)
 
 
 class _TextStream:

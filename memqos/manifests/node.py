@@ -4,17 +4,37 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from typing import NamedTuple
+from typing import NamedTuple, SupportsIndex
 
-from attrs import asdict, evolve, frozen
+from attrs import asdict, evolve, field, frozen
 
 from memqos._util import format_names, parse_int
 from memqos.advice import MissingInput
-from memqos.errors import InputError, require_optional, require_page_size, require_unsigned
+from memqos.errors import (
+    InputError,
+    plain_int,
+    plain_optional_int,
+    plain_scalar,
+    require_booleans,
+    require_items,
+    require_optional,
+    require_page_size,
+    require_type,
+    require_unsigned,
+)
 from memqos.findings import Note
 from memqos.formats import fields
 from memqos.manifests.names import node_argument, parse_name
 from memqos.quantity import format_bytes, is_hugepages
+
+
+def _plain_pools(
+    pools: Sequence[tuple[str, SupportsIndex]] | None,
+) -> tuple[tuple[str, int], ...] | None:
+    if pools is None:
+        return None
+    require_items(pools, Sequence, "hugepages_by_size")
+    return tuple((name, plain_int(size)) for name, size in pools)
 
 
 @frozen(kw_only=True)
@@ -41,18 +61,20 @@ class NodeFacts:
     """
 
     name: str | None = None
-    capacity_bytes: int | None = None
-    allocatable_bytes: int | None = None
-    hugepage_bytes: int | None = None
-    hugepages_by_size: tuple[tuple[str, int], ...] | None = None
-    swap_bytes: int | None = None
-    runs_with_swap: bool = False
+    capacity_bytes: int | None = field(default=None, converter=plain_optional_int)
+    allocatable_bytes: int | None = field(default=None, converter=plain_optional_int)
+    hugepage_bytes: int | None = field(default=None, converter=plain_optional_int)
+    hugepages_by_size: tuple[tuple[str, int], ...] | None = field(
+        default=None, converter=_plain_pools
+    )
+    swap_bytes: int | None = field(default=None, converter=plain_optional_int)
+    runs_with_swap: bool = field(default=False, converter=plain_scalar)
     kernel: str | None = None
     kubelet_version: str | None = None
     runtime: str | None = None
     system: str | None = None
-    page_size: int = 4096
-    cgroup_version: int = 2
+    page_size: int = field(default=4096, converter=plain_int)
+    cgroup_version: int = field(default=2, converter=plain_int)
     is_assumed: bool = False
 
     def __attrs_post_init__(self) -> None:
@@ -61,7 +83,11 @@ class NodeFacts:
         for name in ("capacity_bytes", "allocatable_bytes", "hugepage_bytes", "swap_bytes"):
             if (size := getattr(self, name)) is not None:
                 require_unsigned(size, name)
+        for _, size in self.hugepages_by_size or ():
+            require_type(size, int, "a size in hugepages_by_size")
+        require_booleans(runs_with_swap=self.runs_with_swap)
         require_page_size(self.page_size)
+        require_type(self.cgroup_version, int, "cgroup_version")
         if self.cgroup_version not in (1, 2):
             raise InputError(f"cgroup_version must be 1 or 2, not {self.cgroup_version!r}")
 

@@ -5,11 +5,18 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-from attrs import frozen
+from attrs import field, frozen
 
 from memqos._util import parse_int
 from memqos.advice import MissingInput, MissingInputError
-from memqos.errors import InputError, require_booleans, require_items, require_unsigned
+from memqos.errors import (
+    InputError,
+    plain_int,
+    plain_scalar,
+    require_booleans,
+    require_items,
+    require_unsigned,
+)
 from memqos.formats import fields
 from memqos.memory_manager.state import MEMORY, UINT64, MachineState, MemoryTable, NUMANodeState
 from memqos.quantity import bytes_quantity
@@ -34,8 +41,8 @@ class Hugepages:
         pages: The number of pages.
     """
 
-    page_size_kib: int
-    pages: int
+    page_size_kib: int = field(converter=plain_int)
+    pages: int = field(converter=plain_int)
 
     def __attrs_post_init__(self) -> None:
         require_unsigned(self.page_size_kib, "page_size_kib")
@@ -63,10 +70,10 @@ class NUMANode:
         has_cpus: False for a memory-only node, such as hot-pluggable GPU or CXL memory.
     """
 
-    id: int
-    memory_bytes: int
+    id: int = field(converter=plain_int)
+    memory_bytes: int = field(converter=plain_int)
     hugepages: tuple[Hugepages, ...] | None
-    has_cpus: bool = True
+    has_cpus: bool = field(default=True, converter=plain_scalar)
 
     def __attrs_post_init__(self) -> None:
         require_unsigned(self.id, "id")
@@ -86,7 +93,7 @@ class Machine:
     """
 
     nodes: tuple[NUMANode, ...]
-    capacity_bytes: int
+    capacity_bytes: int = field(converter=plain_int)
 
     def __attrs_post_init__(self) -> None:
         require_items(self.nodes, NUMANode, "nodes")

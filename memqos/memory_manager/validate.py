@@ -9,13 +9,21 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from functools import cached_property
 from operator import attrgetter
-from typing import Any
+from typing import Any, SupportsIndex
 
 from attrs import evolve, field, frozen
 
 from memqos.advice import MissingInput, SkippedCheck
 from memqos.core.iomem import KernelImage
-from memqos.errors import InputError, require_optional, require_type
+from memqos.errors import (
+    InputError,
+    plain_int,
+    plain_optional_int,
+    plain_scalar,
+    require_items,
+    require_optional,
+    require_type,
+)
 from memqos.findings import Finding, Note
 from memqos.kubelet.config import KubeletConfig, config_notes, source_of
 from memqos.kubelet.feature_gates import (
@@ -83,7 +91,17 @@ def _parse_config(config: KubeletConfig | Mapping[str, Any] | str | None) -> Kub
     return parse_kubelet(config)
 
 
-def _parse_version(kubelet_version: str | int | None) -> int | None:
+def _plain_gates(gates: Mapping[str, Any]) -> Mapping[str, bool]:
+    require_type(gates, Mapping, "feature_gates")
+    return {name: plain_scalar(enabled) for name, enabled in gates.items()}
+
+
+def _plain_cpus(cpus: frozenset[SupportsIndex] | None) -> frozenset[int] | None:
+    require_optional(cpus, frozenset, "online_cpus")
+    return None if cpus is None else frozenset(map(plain_int, cpus))
+
+
+def _parse_version(kubelet_version: str | SupportsIndex | None) -> int | None:
     return None if kubelet_version is None else parse_version_argument(kubelet_version)
 
 
@@ -146,13 +164,13 @@ class ValidationInput:
     checkpoint: bytes | None
     kernel_image: KernelImage | None
     config: KubeletConfig | None = field(converter=_parse_config)
-    feature_gates: Mapping[str, bool] = field(factory=dict)
+    feature_gates: Mapping[str, bool] = field(factory=dict, converter=_plain_gates)
     kubelet_version: int | None = field(default=None, converter=_parse_version)
     drift_tolerance: str | None = None
     cpu_checkpoint: bytes | None = None
-    online_cpus: frozenset[int] | None = None
-    has_swap: bool | None = None
-    cgroup_version: int | None = None
+    online_cpus: frozenset[int] | None = field(default=None, converter=_plain_cpus)
+    has_swap: bool | None = field(default=None, converter=plain_scalar)
+    cgroup_version: int | None = field(default=None, converter=plain_optional_int)
     _coverage: Coverage = field(factory=Coverage, alias="_coverage", repr=False)
 
     def __attrs_post_init__(self) -> None:
@@ -161,11 +179,10 @@ class ValidationInput:
         require_optional(self.kernel_image, KernelImage, "kernel_image")
         require_optional(self.drift_tolerance, str, "drift_tolerance")
         require_optional(self.cpu_checkpoint, bytes, "cpu_checkpoint")
-        require_optional(self.online_cpus, frozenset, "online_cpus")
+        require_items(tuple(self.online_cpus or ()), int, "online_cpus")
         require_optional(self.has_swap, bool, "has_swap")
         require_optional(self.cgroup_version, int, "cgroup_version")
         require_type(self._coverage, Coverage, "_coverage")
-        require_type(self.feature_gates, Mapping, "feature_gates")
         for name, enabled in self.feature_gates.items():
             require_type(name, str, "a key of feature_gates")
             require_type(enabled, bool, f"feature_gates[{name!r}]")

@@ -16,7 +16,14 @@ from memqos.cel.errors import CompileError, UnsupportedError
 from memqos.core._expression import CompiledExpression, compile_ranking, compile_trigger
 from memqos.core._policy import DEFAULT_RANKING, OOMPolicy, TalosRules
 from memqos.duration import parse_duration
-from memqos.errors import InputError, require_optional, require_type, require_unsigned
+from memqos.errors import (
+    InputError,
+    plain_optional_int,
+    plain_scalar,
+    require_optional,
+    require_type,
+    require_unsigned,
+)
 from memqos.findings import Finding, Note, Report
 from memqos.formats import fields
 from memqos.oom.config_loader import (
@@ -191,6 +198,8 @@ def parse_oom_config(
     require_type(patches, Iterable, "patches")
     for name, text in (("trigger", trigger), ("ranking", ranking), ("talos", talos)):
         require_optional(text, str, name)
+    interval_ns = plain_optional_int(interval_ns)
+    require_optional(interval_ns, int, "interval_ns")
     loaded = TalosFile() if source is None else load_source(source)
     documents = loaded.configs
     talos, source_notes = _choose_version(talos, loaded.versions)
@@ -333,7 +342,7 @@ def _class_ordering(
             message = "The field is unknown in this Talos version. Upgrade to 1.12.9 or 1.13.4."
             problems.append(_invalid(name, message))
         return False
-    value = document.get(name)
+    value = plain_scalar(document.get(name))
     if value is not None and not isinstance(value, bool):
         problems.append(_invalid(name, "The value must be true or false."))
     if override is not None:

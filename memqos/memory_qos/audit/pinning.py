@@ -2,18 +2,30 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from typing import SupportsIndex
 
-from attrs import frozen
+from attrs import field, frozen
 
 from memqos.advice import MissingInput, SkippedCheck, fix
 from memqos.cgroup.values import MAX
+from memqos.errors import plain_int, plain_scalar
 from memqos.findings import Finding, Report, Severity
 from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
 from memqos.memory_qos.audit.expected import AuditedCgroup, AuditedNode
 from memqos.memory_qos.hierarchy import CgroupNames, identities_of
 from memqos.qos import QOSClass
 from memqos.rules import memory_qos as rules
+
+
+def _plain_ids(ids: Iterable[SupportsIndex]) -> frozenset[int]:
+    return frozenset(map(plain_int, ids))
+
+
+def _plain_pods(
+    pods: Mapping[str, Mapping[str, Iterable[SupportsIndex]]],
+) -> Mapping[str, Mapping[str, frozenset[int]]]:
+    return {uid: {name: _plain_ids(ids) for name, ids in pod.items()} for uid, pod in pods.items()}
 
 
 @frozen
@@ -27,9 +39,9 @@ class NUMAAssignments:
             Guaranteed pod.
     """
 
-    nodes: frozenset[int]
-    containers: Mapping[str, Mapping[str, frozenset[int]]]
-    is_static: bool = False
+    nodes: frozenset[int] = field(converter=_plain_ids)
+    containers: Mapping[str, Mapping[str, frozenset[int]]] = field(converter=_plain_pods)
+    is_static: bool = field(default=False, converter=plain_scalar)
 
 
 def check_pinning(
