@@ -15,7 +15,9 @@ from attrs import field, frozen
 
 from memqos._util import StrEnum
 from memqos.errors import HostIOError, InputError
+from memqos.formats.api_fields import POD_SPECS
 from memqos.formats.client_objects import ManifestInput, to_documents
+from memqos.formats.fields import lookup
 from memqos.serialize import plain
 
 
@@ -95,29 +97,37 @@ class Edit:
     flag_prefix: str = "--"
 
     def json_patch(self, pod: ManifestInput) -> list[dict[str, Any]]:
-        """Return the JSON Patch operations (RFC 6902) that apply this edit to a pod.
+        """Return the JSON Patch operations (RFC 6902) that apply this edit to a workload.
 
         Args:
-            pod: The Pod that was checked, as a mapping, a Kubernetes client's object, or YAML or
-                JSON text. It is not modified.
+            pod: The Pod, Deployment, StatefulSet, DaemonSet, Job or CronJob that was checked, as a
+                mapping, a Kubernetes client's object, or YAML or JSON text. It is not modified.
 
         Raises:
-            InputError: The edit is not about a pod, or `pod` is not one Pod with those containers.
+            InputError: The edit is not about the pod spec of such an object, or `pod` is not one
+                object with those containers.
             TypeError: `pod` has none of those forms.
         """
         objects = [item.data for item in to_documents(pod, "pod") if item.data is not None]
         if len(objects) != 1 or not isinstance(objects[0], dict):
-            raise InputError("expected one Pod; pass only the Pod that the edit is about")
+            raise InputError("expected one object; pass only the workload that the edit is about")
         # This copy gains the blocks that earlier operations add. It expands YAML's aliases.
         patched = plain(objects[0])
+        kind = str(patched.get("kind") or "Pod")
+        if kind not in POD_SPECS:
+            raise InputError(f"cannot patch this kind; pass one of {', '.join(POD_SPECS)}")
+        # A path that starts at the root has a container's index instead of its name. It fits only
+        # its own kind, because an injected sidecar shifts the indexes of a pod's template.
+        prefix = ".".join(POD_SPECS[kind]) + "." if self.target.startswith(f"{kind}/") else ""
         operations: list[dict[str, Any]] = []
         for name, value in self.fields.items():
-            # A path that starts at the root of a Pod has a container's index instead of its name.
-            path = name.removeprefix("spec.") if self.target.startswith("Pod/") else name
+            path = name.removeprefix(prefix)
             match = re.fullmatch(_POD_FIELD, path)
             if not match or not _is_object(self.target):
-                raise InputError(f"the edit of {name} in {self.target} is not about a pod")
-            parent, pointer = _find_in_pod(patched, match[1], match[2], by_index=path != name)
+                raise InputError(f"the edit of {name} in {self.target} does not apply to a {kind}")
+            parent, pointer = _find_in_pod(
+                patched, kind, match[1], match[2], by_index=path != name
+            )
             operations += _set_field(parent, pointer, match[3].split("."), plain(value))
         return operations
 
@@ -125,26 +135,28 @@ class Edit:
 def _is_object(target: str) -> bool:
     """Return whether a target is an object, and not a file such as ``Apps/shop/values.yaml``."""
     name = target.partition("@")[0]  # The file that defines an object can follow its name.
-    is_file = name.lower().endswith((".yaml", ".yml", ".json")) and not name.startswith("Pod/")
+    kind = name.partition("/")[0]
+    is_file = name.lower().endswith((".yaml", ".yml", ".json")) and kind not in POD_SPECS
     return not is_file and re.fullmatch(r"[A-Z][\w.-]*/[^/]+/[^/]+", name) is not None
 
 
 def _find_in_pod(
-    pod: dict[str, Any], section: str | None, key: str | None, *, by_index: bool
+    workload: dict[str, Any], kind: str, section: str | None, key: str | None, *, by_index: bool
 ) -> tuple[dict[str, Any], str]:
     """Return a container and its JSON Pointer, or the pod's spec if `section` is None."""
-    spec = pod.get("spec")
+    spec = lookup(workload, *POD_SPECS[kind])
+    pointer = "/" + "/".join(POD_SPECS[kind])
     if not isinstance(spec, dict) or "containers" not in spec:
-        raise InputError("the object is not a Pod, because it has no spec.containers")
+        raise InputError(f"the {kind} has no {pointer}/containers")
     if section is None:
-        return spec, "/spec"
+        return spec, pointer
     containers = spec.get(section)
     for index, container in enumerate(containers if isinstance(containers, list) else ()):
         if isinstance(container, dict) and key == str(
             index if by_index else container.get("name")
         ):
-            return container, f"/spec/{section}/{index}"
-    raise InputError(f"the pod has no spec.{section}[{key}]")
+            return container, f"{pointer}/{section}/{index}"
+    raise InputError(f"the pod spec has no {section}[{key}]")
 
 
 def _set_field(

@@ -14,6 +14,17 @@ from memqos.formats._api_table import API_TYPES
 from memqos.formats.fields import is_field_name, member
 
 
+#: The keys that lead to the pod spec in each built-in kind of workload.
+POD_SPECS = {
+    **dict.fromkeys(
+        ("DaemonSet", "Deployment", "Job", "ReplicaSet", "ReplicationController", "StatefulSet"),
+        ("spec", "template", "spec"),
+    ),
+    "CronJob": ("spec", "jobTemplate", "spec", "template", "spec"),
+    "Pod": ("spec",),
+}
+
+
 class FieldValidation(StrEnum):
     """How to handle unknown fields, like kubectl's ``--validate``."""
 

@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Any, NamedTuple
 
 from memqos._util import StrEnum
+from memqos.formats.api_fields import POD_SPECS
 from memqos.formats.fields import lookup
 
 
@@ -54,13 +55,6 @@ _FILE_FIELDS = ("configurations", "crds", "env", "envs", "path", "paths", "targe
 _NESTED_FIELDS = ("configmapgenerator", "items", "openapi", "replacements")
 _LISTING_FIELDS = {"apiversion", "bases", "kind", "metadata", "resources"}
 _NEED_SELECTOR = ("DaemonSet", "Deployment", "ReplicaSet", "StatefulSet")
-_POD_SPECS = {
-    **dict.fromkeys(
-        (*_NEED_SELECTOR, "Job", "ReplicationController"), ("spec", "template", "spec")
-    ),
-    "CronJob": ("spec", "jobTemplate", "spec", "template", "spec"),
-    "Pod": ("spec",),
-}
 _REMOTE = re.compile(
     r"(?i)\s*(?:https?:|git::|[a-z][a-z0-9+.-]*://|github\.com[/:]"
     r"|[a-z][a-z0-9-]*@[^/.:]*[.:][^/]*/)"
@@ -109,11 +103,11 @@ def is_leftover_patch(data: object) -> bool:
     The API server would reject it, so below a kustomization it is a patch that is not in use.
     """
     kind = lookup(data, "kind")
-    if not isinstance(kind, str) or kind not in _POD_SPECS or lookup(data, "items"):
+    if not isinstance(kind, str) or kind not in POD_SPECS or lookup(data, "items"):
         return False
     if kind in _NEED_SELECTOR and lookup(data, "spec", "selector") is None:
         return True
-    containers = lookup(data, *_POD_SPECS[kind], "containers")
+    containers = lookup(data, *POD_SPECS[kind], "containers")
     if not isinstance(containers, list):
         return containers is None
     return not all(lookup(container, "image") for container in containers)
@@ -121,7 +115,7 @@ def is_leftover_patch(data: object) -> bool:
 
 def iterate_containers(data: object) -> Iterator[tuple[str, Mapping[str, object]]]:
     """Yield the JSON path and the fields of each container in a workload or a patch for one."""
-    for keys in dict.fromkeys(_POD_SPECS.values()):
+    for keys in dict.fromkeys(POD_SPECS.values()):
         for field in ("initContainers", "containers"):
             containers = lookup(data, *keys, field)
             for index, item in enumerate(containers if isinstance(containers, list) else ()):

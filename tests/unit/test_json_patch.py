@@ -61,7 +61,9 @@ def test_path_from_the_root_of_a_pod_selects_the_container_by_index() -> None:
     assert patched == pod_with("containers", {"resources": {"requests": NEW}})
 
 
-@pytest.mark.parametrize("target", ["Pod/shop/web.json", "Job/shop/web@apps/web.yaml"])
+@pytest.mark.parametrize(
+    "target", ["Pod/shop/web.json", "Job/shop/web.json", "Job/shop/web@apps/web.yaml"]
+)
 def test_object_whose_name_ends_like_a_file_is_patched(target: str) -> None:
     patched = apply(Edit(target, {REQUEST: "1Gi"}), pod_with(None, {}))
 
@@ -100,9 +102,18 @@ def test_none_removes_a_field_if_it_exists(before: Any) -> None:
         {"resources": {"limits": {"memory": "512m"}}},
     ],
 )
-def test_patch_of_a_fix_removes_its_finding(spec: Any) -> None:
+@pytest.mark.parametrize(
+    "kind", ["Pod", "Deployment", "StatefulSet", "DaemonSet", "Job", "CronJob"]
+)
+def test_patch_of_a_fix_removes_its_finding(kind: str, spec: Any) -> None:
     config = {"memoryReservationPolicy": "TieredReservation"}
-    pod = pod_with(None, spec) | {"metadata": {"generateName": "web-"}}
+    spec = pod_with(None, spec)["spec"]
+    if kind != "Pod":
+        spec = {"template": {"spec": spec}}
+    if kind == "CronJob":
+        spec = {"jobTemplate": {"spec": spec}}
+    version = {"Pod": "v1", "Job": "batch/v1", "CronJob": "batch/v1"}.get(kind, "apps/v1")
+    pod = {"apiVersion": version, "kind": kind, "metadata": {"generateName": "web-"}, "spec": spec}
     findings = plan_cgroups(config, pods=pod).report.findings
     finding = next(item for item in findings if item.pod and item.advice.edits)
 
@@ -137,7 +148,8 @@ def test_edit_that_is_not_about_a_pod_is_refused(edit: Edit) -> None:
         "",
         "pod.yaml",
         [pod_with("containers", {})] * 2,
-        {"kind": "Deployment", "spec": {"template": pod_with("containers", {})}},
+        {"kind": "Rollout", "spec": {"template": pod_with("containers", {})}},
+        {"kind": "CronJob", "spec": {"template": pod_with("containers", {})}},
         pod_with("initContainers", {}),
         pod_with("containers", {"resources": "large"}),
         pod_with(None, {"containers": 1}),
@@ -147,6 +159,17 @@ def test_edit_that_is_not_about_a_pod_is_refused(edit: Edit) -> None:
 def test_object_that_does_not_fit_the_edit_is_refused(pod: Any) -> None:
     with pytest.raises(InputError):
         Edit(POD, {f"containers[app].{REQUEST}": "1Gi"}).json_patch(pod)
+
+
+def test_index_applies_only_to_the_kind_that_was_checked() -> None:
+    job = {"kind": "Job", "spec": {"template": pod_with("containers", {})}}
+    edit = Edit("Job/shop/web", {f"spec.template.spec.containers[1].{REQUEST}": "1Gi"})
+
+    template = apply(edit, job)["spec"]["template"]
+
+    assert template == pod_with("containers", {"resources": {"requests": NEW}})
+    with pytest.raises(InputError, match=POD):
+        Edit(POD, {f"spec.containers[1].{REQUEST}": "1Gi"}).json_patch(job)
 
 
 def official_pod(pod: dict[str, Any]) -> Any:
