@@ -54,7 +54,7 @@ class Quantity:
     nanos: int
     format: QuantityFormat = QuantityFormat.DECIMAL
     saturated: bool = False
-    is_written_as_fraction: bool = field(default=False, eq=False, repr=False)
+    is_written_as_fraction: bool = field(default=False, repr=False)
 
     @property
     def value(self) -> int:

@@ -299,7 +299,7 @@ class KubeletConfig:
         default=None, metadata=_from("failCgroupV1", fields.boolean)
     )
     root_dir: str | None = None
-    _source: ConfigSource = field(factory=ConfigSource, alias="_source", eq=False, repr=False)
+    _source: ConfigSource = field(factory=ConfigSource, alias="_source", repr=False)
 
     @property
     def notes(self) -> tuple[str, ...]:
@@ -371,6 +371,11 @@ def config_notes(config: KubeletConfig) -> list[Note]:
 def with_source(config: KubeletConfig, **changes: Any) -> KubeletConfig:
     """Return a copy with new values for attributes of its `ConfigSource`."""
     return evolve(config, _source=evolve(source_of(config), **changes))
+
+
+def same_settings(first: KubeletConfig, second: KubeletConfig) -> bool:
+    """Return whether two configurations are equal, apart from where they came from."""
+    return evolve(first, _source=source_of(second)) == second
 
 
 def require_settings(config: KubeletConfig | None, minor_version: int | None) -> None:

@@ -10,6 +10,7 @@ import yaml
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from memqos.kubelet.config import same_settings
 from memqos.kubelet.sources.loader import parse_kubelet
 from memqos.manifests.reader import parse_manifests
 from memqos.oom.config_loader import find_configs
@@ -222,7 +223,7 @@ def test_presentation_never_changes_a_verdict_or_value(examples: int, tmp_path: 
     @given(config=CONFIGS, noise=STRINGS, random=st.randoms(use_true_random=True))
     def check(config: dict[str, Any], noise: str, random: Random) -> None:
         def plan(config_text: str, manifests: str) -> CommandResult:
-            assert parse_kubelet(config_text) == parse_kubelet(config)
+            assert same_settings(parse_kubelet(config_text), parse_kubelet(config))
             path.write_bytes(config_text.encode())
             options = ("--kubelet-config", path, "--fail-on", "warning", "-o", "json")
             return memqos(*PLAN, "-f", "-", *options, stdin=manifests.encode())

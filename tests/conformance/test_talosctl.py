@@ -10,6 +10,7 @@ import yaml
 
 from memqos.adapters.node.kubelet_config import read_kubelet_config
 from memqos.advice import fix
+from memqos.kubelet.config import same_settings
 from memqos.kubelet.distribution_table import TALOS
 from memqos.kubelet.reservation_advice import KubeletSetup, change_reservation
 from memqos.kubelet.validation.talos import PROTECTED_FIELDS
@@ -143,7 +144,10 @@ def test_patches_give_the_same_result_as_the_merged_file(worker: Path, name: str
 
     merged = merge(*files)
 
-    assert read_kubelet_config(files) == read_kubelet_config(merged)
+    actual, expected = read_kubelet_config(files), read_kubelet_config(merged)
+    assert actual is not None
+    assert expected is not None
+    assert same_settings(actual, expected)
     assert result_of(*files) == result_of(merged)
     assert result_of(merged)[0] != "UNKNOWN"
     patched, replaced = (

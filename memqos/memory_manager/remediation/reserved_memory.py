@@ -10,7 +10,7 @@ from attrs import evolve, frozen
 
 from memqos.advice import MissingInput, SkippedCheck
 from memqos.errors import InputError
-from memqos.kubelet.config import KubeletConfig, source_of
+from memqos.kubelet.config import KubeletConfig, same_settings, source_of
 from memqos.kubelet.sources.fragment import DEFAULT_EVICTION_HARD
 from memqos.kubelet.validation.allocatable import reservation_errors
 from memqos.kubelet.validation.rejections import MEMORY_CHECKPOINT
@@ -93,7 +93,7 @@ class Reservation:
         """Return whether `config` needs no edit. kubelet rejects 1.5Gi, which equals 1536Mi."""
         if config is None or any(entry.has_fraction for entry in config.reserved_memory):
             return False
-        return self.config == config
+        return same_settings(self.config, config)
 
     def rollout(self, inputs: ValidationInput) -> Remedy | None:
         """Return the remedy that resets the checkpoint, or None if no reset is needed."""

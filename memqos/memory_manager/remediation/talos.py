@@ -11,7 +11,7 @@ from enum import Enum, auto
 
 from attrs import evolve, frozen
 
-from memqos.kubelet.config import source_of
+from memqos.kubelet.config import same_settings, source_of
 from memqos.kubelet.validation.rejections import CPU_CHECKPOINT, MEMORY_CHECKPOINT
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint
 from memqos.memory_manager.config import recorded_reservations
@@ -82,7 +82,8 @@ class TalosNode:
         """Whether the node may not have received the configuration that was checked."""
         if self.inputs is None or self.inputs.config is None:
             return False
-        return self.inputs.config != coverage_of(self.inputs).own_config
+        own = coverage_of(self.inputs).own_config
+        return own is None or not same_settings(self.inputs.config, own)
 
     def _has(self, feature: TalosFeature) -> bool:
         return self.version is not None and talos_has(self.version, feature)

@@ -1,5 +1,7 @@
 """Tests for parsing KubeletConfiguration fields."""
 
+from typing import Any
+
 import attrs
 import pytest
 
@@ -8,7 +10,9 @@ from memqos.kubelet.config import (
     KubeletConfig,
     eviction_threshold_bytes,
     parse_kubelet_config,
+    same_settings,
 )
+from memqos.kubelet.sources.loader import parse_kubelet
 
 
 @pytest.mark.parametrize(
@@ -48,7 +52,7 @@ def test_null_fields_get_their_defaults() -> None:
         "systemReserved",
     )
 
-    assert parse_kubelet_config(dict.fromkeys(names)) == parse_kubelet_config({})
+    assert same_settings(parse_kubelet_config(dict.fromkeys(names)), parse_kubelet_config({}))
 
 
 @pytest.mark.parametrize(
@@ -86,3 +90,19 @@ def test_an_error_in_a_nested_setting_names_its_whole_path() -> None:
     with pytest.raises(InputError) as caught:
         parse_kubelet_config({"memorySwap": {"swapBehavior": 1}})
     assert caught.value.path == "$.memorySwap.swapBehavior"
+
+
+@pytest.mark.parametrize(
+    ("first", "second"),
+    [
+        ({}, {"memoryThrottlingFactr": 0.9}),
+        ({"kubeReserved": {"memory": "1Gi"}}, "--kube-reserved=memory=1Gi"),
+        (
+            {"reservedMemory": [{"limits": {"memory": "1536Mi"}}]},
+            {"reservedMemory": [{"limits": {"memory": "1.5Gi"}}]},
+        ),
+    ],
+)
+def test_configurations_that_give_different_results_are_unequal(first: Any, second: Any) -> None:
+    assert parse_kubelet(first) != parse_kubelet(second)
+    assert parse_kubelet(second) == parse_kubelet(second)

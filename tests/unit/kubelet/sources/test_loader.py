@@ -14,7 +14,7 @@ import pytest
 from memqos.core import parse_iomem
 from memqos.errors import InputError
 from memqos.formats.api_fields import FieldValidation
-from memqos.kubelet.config import source_of, unknown_reservations
+from memqos.kubelet.config import same_settings, source_of, unknown_reservations
 from memqos.kubelet.sources.fragment import apply_overlay
 from memqos.kubelet.sources.loader import parse_fragment, parse_kubelet
 
@@ -541,7 +541,7 @@ def test_unsupported_text_raises_and_names_configz(name: str) -> None:
 def test_parse_kubelet_accepts_mappings() -> None:
     """A mapping produces the same configuration as its text, with or without a kind."""
     for mapping in (TYPED, CONFIG, MappingProxyType({"kubeletconfig": MappingProxyType(CONFIG)})):
-        assert parse_kubelet(mapping) == parse_kubelet(TEXT)
+        assert same_settings(parse_kubelet(mapping), parse_kubelet(TEXT))
     with pytest.raises(InputError, match="kind 'Pod'"):
         parse_kubelet({"kind": "Pod"})
 

@@ -6,7 +6,7 @@ import pytest
 from attrs import evolve
 
 from memqos.core import parse_iomem
-from memqos.kubelet.config import KubeletConfig, parse_kubelet_config
+from memqos.kubelet.config import KubeletConfig, parse_kubelet_config, with_source
 from memqos.memory_manager.machine import Hugepages, Machine, NUMANode, parse_machine_info
 from memqos.memory_manager.prediction import predict_startup
 from memqos.memory_manager.remediation.reserved_memory import reserve_memory
@@ -141,3 +141,12 @@ def test_impossible_reservation_is_rejected_with_a_reason(
 
     assert refusal is not None
     assert refusal.startswith(message)
+
+
+def test_proposal_is_set_in_the_same_settings_from_another_source() -> None:
+    before = config(systemReserved="924Mi")
+
+    proposal = reserve_memory(before, machine(8 * GIB))
+
+    assert proposal.is_set_in(with_source(proposal.config, shows_flags=True))
+    assert not proposal.is_set_in(before)
