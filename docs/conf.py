@@ -109,9 +109,10 @@ def class_options(cls: type) -> str:
     return f"\n   :members: {members}\n   :undoc-members:" if members else ""
 
 
-def hide_constructor(_app: Any, _kind: str, _name: str, value: Any, *_: Any) -> Any:
+def hide_constructor(_app: Any, _kind: str, _name: str, value: Any, *arguments: Any) -> Any:
     """Show the arguments of a class only if they are public."""
-    if not isinstance(value, type):
+    _options, signature, _returns = arguments
+    if not isinstance(value, type) or not signature:
         return None
     return str(public_constructor(value) or "").replace("=NOTHING", "=..."), None
 

@@ -44,7 +44,7 @@ class AdviceType(StrEnum):
 
 @frozen
 class Command:
-    """A command to run.
+    """A command to run. ``str(command)`` quotes it for a POSIX shell.
 
     Attributes:
         argv: The program and its arguments, unquoted.

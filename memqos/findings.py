@@ -277,10 +277,6 @@ class Report:
         unchecked: What memqos was asked to check, but could not read, render or evaluate. A
             report with such an entry is never OK.
         suppressed: The findings that an ignore rule or a baseline accepted.
-
-    Example:
-        >>> Report(unchecked=[Note("cannot read pods.yaml")]).status()
-        <Status.UNKNOWN: 'UNKNOWN'>
     """
 
     findings: tuple[Finding, ...] = field(default=(), converter=merge_findings)

@@ -10,26 +10,32 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, get_args, get_type_hints
 
+import attrs
 import pytest
 
 import memqos
 from hack.public_api import INPUTS, MEMBERS, exports, public_members
 from memqos import core
-from tests.support.screens import ROOT, code_blocks
+from tests.support.screens import PAGES, ROOT, code_blocks
 
 
 GUIDE = ROOT / "docs/library.md"
 EXAMPLES = sorted((ROOT / "examples/library").glob("*.py"))
+PROGRAMS = [
+    *(block for page in PAGES for block in code_blocks(page, "python")),
+    *(path.read_text() for path in EXAMPLES),
+]
 PUBLIC = exports()
 CLASSES = {value for value in PUBLIC.values() if inspect.isclass(value)}
 FUNCTIONS = {value for value in PUBLIC.values() if inspect.isfunction(value)}
 
 # Strict mode reports an unused ignore, so each line fails unless its type is rejected.
 MISTAKES = """
-from memqos import Candidate, container_memory, parse_iomem, plan_cgroups, select_victim
+from memqos import Candidate, NodeFacts, container_memory, parse_iomem, plan_cgroups, select_victim
 
 parse_iomem(1)  # type: ignore[arg-type]
 select_victim([]).victim.path  # type: ignore[union-attr]
+NodeFacts(capacity_bytes=1.5)  # type: ignore[arg-type]
 Candidate("a", "burstable")  # type: ignore[arg-type]
 container_memory(qos_class="burstable")  # type: ignore[arg-type]
 container_memory(qos_class="Burstable", reservation_policy="Tiered")  # type: ignore[arg-type]
@@ -147,11 +153,10 @@ def test_every_public_member_exists_and_has_a_public_type() -> None:
     assert unexported == set()
 
 
-def test_guide_and_examples_import_only_public_names() -> None:
-    sources = [*code_blocks(GUIDE, "python"), *(path.read_text() for path in EXAMPLES)]
+def test_guides_and_examples_import_only_public_names() -> None:
     imported = {
         f"{node.module}.{alias.name}"
-        for source in sources
+        for source in PROGRAMS
         for node in ast.walk(ast.parse(source))
         if isinstance(node, ast.ImportFrom) and str(node.module).startswith("memqos")
         for alias in node.names
@@ -160,10 +165,19 @@ def test_guide_and_examples_import_only_public_names() -> None:
     assert imported - PUBLIC.keys() == set()
 
 
+def test_guides_and_examples_use_only_public_members() -> None:
+    """This compares only names, so it misses a member that is public in another class."""
+    nodes = (node for source in PROGRAMS for node in ast.walk(ast.parse(source)))
+    used = {node.attr for node in nodes if isinstance(node, ast.Attribute)}
+    members = {name for cls in CLASSES if attrs.has(cls) for name in vars(cls)}
+    public = {name for cls in CLASSES for name in public_members(cls)}
+
+    assert (used & members) - public == set()
+
+
 @pytest.mark.slow
 def test_programs_outside_the_repository_pass_strict_mypy(tmp_path: Path) -> None:
-    sources = [MISTAKES, *code_blocks(GUIDE, "python"), *(path.read_text() for path in EXAMPLES)]
-    for number, source in enumerate(sources):
+    for number, source in enumerate([MISTAKES, *PROGRAMS]):
         if "from kubernetes" not in source:  # The client is slow to check; see tests/cluster.
             (tmp_path / f"program_{number}.py").write_text(source)
 

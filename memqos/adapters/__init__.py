@@ -1,11 +1,9 @@
 """The I/O layer. Each function takes the root of a node: ``/``, a mounted host, or a snapshot.
 
-| Function | Gives the result of |
-| --- | --- |
-| `audit_node` | ``memqos audit-cgroups`` |
-| `validate_node` | ``memqos validate-checkpoint`` |
-| `rebaseline_node` | ``memqos rebaseline-checkpoint`` |
-| `select_node_victim` | ``memqos select-victim`` |
+- `audit_node` gives the result of ``memqos audit-cgroups``.
+- `validate_node` gives the result of ``memqos validate-checkpoint``.
+- `rebaseline_node` gives the result of ``memqos rebaseline-checkpoint``.
+- `select_node_victim` gives the result of ``memqos select-victim``.
 
 `read_cgroups` and `read_validation_input` only read the input of a pure function.
 """

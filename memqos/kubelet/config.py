@@ -201,8 +201,8 @@ def _swap_behavior(value: object, path: str) -> str:
 class KubeletConfig:
     """The memory-related settings of a KubeletConfiguration, with kubelet's defaults.
 
-    Each attribute is the field of the same name, in snake case. Only types are checked here; see
-    `memqos.kubelet.validation` for kubelet's rules.
+    Create one with `parse_kubelet`, and pass it to a check. Parsing checks only the types of the
+    settings, and not whether kubelet accepts them.
 
     Attributes:
         reserved_system_cpus: A CPU list such as ``0-1,8``; empty if unset.

@@ -218,7 +218,7 @@ def validate_checkpoint(
         call `memqos.adapters.validate_node`.
 
     Raises:
-        MissingInputError: The result or the advice depends on unknown configuration fields or
+        InputError: The result or the advice depends on unknown configuration fields or
             node data, or there is nothing to validate.
 
     >>> from memqos import Hugepages

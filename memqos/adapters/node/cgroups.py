@@ -230,7 +230,7 @@ def read_cgroups(
 
     Args:
         host: The node's root directory or snapshot; this machine by default.
-        names: The files to read; by default, all that `memqos.memory_qos` uses.
+        names: The files to read; by default, all that the checks use.
         root: A directory with a cgroup tree to read instead of the node's.
 
     Returns:

@@ -80,17 +80,17 @@ def parse_kubelet(config: str | Mapping[str, Any]) -> KubeletConfig:
 
     Source: ``SetDefaults_KubeletConfiguration`` and ``AddKubeletConfigFlags`` in kubelet.
 
-    >>> parse_kubelet("--kube-reserved=memory=1Gi").kube_reserved
-    {'memory': '1Gi'}
-    >>> parse_kubelet({"memoryThrottlingFactor": 0.9}).memory_throttling_factor
-    0.9
+    >>> from memqos import plan_cgroups
+    >>> config = parse_kubelet({"memoryThrottlingFactor": 1.5})
+    >>> plan_cgroups(config, kubelet_version="1.37").kubelet_starts
+    False
 
     Args:
         config: The content of a file, or a decoded document. A mapping of KubeletConfiguration
             fields does not need a ``kind``.
 
     Returns:
-        The effective configuration. Its `notes` list the assumptions.
+        The effective configuration, to pass to a check. The check's report lists the assumptions.
 
     Raises:
         InputError: The format is not supported, a field is invalid, or the input names a

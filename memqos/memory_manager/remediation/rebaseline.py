@@ -71,11 +71,10 @@ def rebaseline(inputs: ValidationInput) -> RebaselineResult:
         The new checkpoint, or the reason why an update is unsafe. A new checkpoint must match
         the machine exactly, regardless of the order in which kubelet processes the pods. A
         checkpoint with a field that memqos does not know is refused. A configuration error that
-        cannot change the new checkpoint does not prevent it, and is listed in the
-        `ValidationResult.other_failures` of the decision. No file is written.
+        cannot change the new checkpoint does not prevent it. No file is written.
 
     Raises:
-        MissingInputError: The result depends on unknown configuration fields or node data.
+        InputError: The result depends on unknown configuration fields or node data.
     """
     require_type(inputs, ValidationInput, "inputs")
     inputs = for_repair(inputs)

@@ -318,7 +318,6 @@ def audit_cgroups(
     Raises:
         InputError: An input is malformed, the tree starts at kubepods or lacks `reclaim_root`,
             or the kubelet version is not supported.
-        MissingInputError: `node` was guessed from several Node objects (`NodeFacts.is_assumed`).
         TypeError: An argument has the wrong type.
 
     Example:
