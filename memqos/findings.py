@@ -317,6 +317,19 @@ class Report:
         """Return the report with only the findings and symptoms that `keep` accepts."""
         return evolve(self, findings=filter(keep, expand_findings(self.findings)))
 
+    def with_advice(self, advise: Callable[[Finding], Advice]) -> Report:
+        """Return the report with new advice for each finding, including the suppressed ones."""
+
+        def replace(finding: Finding) -> Finding:
+            advice = advise(finding)
+            return finding if advice is finding.advice else evolve(finding, advice=advice)
+
+        return evolve(
+            self,
+            findings=map(replace, expand_findings(self.findings)),
+            suppressed=tuple(map(replace, self.suppressed)),
+        )
+
     def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
         """Convert the report to the JSON keys that all checking commands share.
 

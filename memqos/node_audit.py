@@ -2,19 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection
 
 from attrs import evolve, frozen
 
 from memqos.advice import MissingInput, MissingInputError
 from memqos.cgroup.tree import CgroupTree
 from memqos.errors import InputError
-from memqos.findings import Finding, Note, Report, expand_findings
+from memqos.findings import Note, Report
 from memqos.kubelet.config import KubeletConfig
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.memory_manager.checkpoint.loader import LoadFailure, load
-from memqos.memory_qos.audit.auditor import Audit, audit_cgroups
+from memqos.memory_qos.audit.auditor import Audit, draft_audit
 from memqos.memory_qos.audit.pinning import NUMAAssignments
 from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.rules.memory_qos import CODES
@@ -53,7 +53,7 @@ class AuditInput:
     reread: Callable[[], CgroupTree]
     page_size_assumed: bool
     is_copy: bool
-    place_fixes: Callable[[Iterable[Finding]], Iterable[Finding]]
+    place_fixes: Callable[[Report], Report]
     assignments: NUMAAssignments | None = None
     unchecked: tuple[Note, ...] = ()
 
@@ -109,7 +109,7 @@ class AuditInput:
         shows_protection: bool = False,
         suppressions: Suppressions = ANNOTATIONS,
     ) -> Audit:
-        """Run `audit_cgroups`, name the cgroups and suppress the ignored findings.
+        """Run `draft_audit`, suppress the ignored findings and place the fixes.
 
         Args:
             reclaim_root: See `audit_cgroups`.
@@ -121,7 +121,7 @@ class AuditInput:
                 the page size.
             suppressions: Defaults to the ``memqos/ignore`` annotations of the pods.
         """
-        audit = audit_cgroups(
+        audit = draft_audit(
             evolve(self.tree, page_size=self.node.page_size),  # The user can override it.
             self.config,
             self.node,
@@ -139,7 +139,7 @@ class AuditInput:
         labels = self.names.labels
         pods = self.pods or ()
         report = suppress_for_pods(audit.report, pods, CODES, suppressions, labels=labels)
-        report = evolve(report, findings=self.place_fixes(expand_findings(report.findings)))
+        report = self.place_fixes(report)
         notes = [*self.notes]
         if self.page_size_assumed and (self.pods is not None or shows_protection):
             notes.append(_PAGE_SIZE_ASSUMED)

@@ -121,8 +121,7 @@ def diagnose_node(
         suppressions=suppressions,
     )
     if inputs is not None:
-        findings = inputs.place_fixes(kills.report.findings)
-        kills = evolve(kills, report=evolve(kills.report, findings=findings))
+        kills = evolve(kills, report=inputs.place_fixes(kills.report))
     areas = (startup, reboot, cgroups, kills)
     return NodeDiagnosis(areas=areas, audit=audit, is_running=is_running), names
 

@@ -22,8 +22,7 @@ from memqos.advice import MissingInput, MissingInputError
 from memqos.errors import HostIOError, InputError
 from memqos.findings import Report
 from memqos.formats.api_fields import FieldValidation
-from memqos.kubelet.config import KubeletConfig, source_of
-from memqos.kubelet.edits import for_distribution
+from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.feature_gates import unchecked_upgrade
 from memqos.kubelet.validation.cpu_manager import infer_reserved_cpu
 from memqos.manifests.node import NodeChoice, NodeFacts
@@ -33,6 +32,7 @@ from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.targets import (
     ProposedChange,
     order_preview,
+    place_plan,
     plan_targets,
     suppress_plan,
 )
@@ -91,14 +91,12 @@ class PlanInput:
             colocated=colocated,
             allow_empty=allow_empty,
         )
-        report, host = plan.report, self.kubelet.host
+        host = self.kubelet.host
         if host is not None and self.change is None and not plan.kubelet_starts:
             version = None if plan.version_assumed else plan.config.minor_version
-            kubelet = self.kubelet.with_version(version)
-            report = evolve(report, findings=complete_fixes(report.findings, host, kubelet))
-        distribution = source_of(plan.config.kubelet).distribution
-        findings = (for_distribution(item, distribution) for item in report.findings)
-        report = evolve(report, findings=findings)
+            report = complete_fixes(plan.report, host, self.kubelet.with_version(version))
+        else:
+            report = place_plan(plan, self.kubelet.config).report
         gates = unchecked_upgrade(
             plan.config.kubelet, self.installed_version, plan.config.minor_version
         )

@@ -4,18 +4,26 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import NamedTuple
 
 from attrs import evolve
 
 from memqos._util import join_words
 from memqos.advice import KUBELET_CONFIGURATION, Advice, Edit, Step
-from memqos.findings import Finding
+from memqos.findings import Finding, Report
 from memqos.kubelet.config import FIELDS, KubeletConfig, source_of
-from memqos.kubelet.distribution_table import DISTRIBUTIONS, K3S, TALOS, Distribution
+from memqos.kubelet.distribution_table import (
+    DISTRIBUTIONS,
+    K3S,
+    TALOS,
+    UPSTREAM,
+    Distribution,
+    first_recognized,
+)
 from memqos.kubelet.sources.flags import flag_name
 from memqos.kubelet.sources.fragment import ConfigFragment
+from memqos.rules.kubelet import DECODING_ERRORS
 
 
 _FLAGS = "kubelet's flags"
@@ -23,6 +31,10 @@ _RESERVATIONS = ("reservedMemory", "systemReserved", "kubeReserved", "evictionHa
 _UNDO_EDIT = "If a person or a script changed this on the node, undo that change."
 #: Matches log lines of k3s and RKE2, which configure kubelet with flags.
 _RANCHER_LOG_LINE = r"(?<!\S)(k3s|rke2)\[[0-9]+\]: |\"kubelet exited: "
+
+#: Returns the steps that set KubeletConfiguration fields in the files that an adapter has read.
+#: The list is empty if none of those files is the place to edit.
+FileSteps = Callable[[Mapping[str, object]], list[Step]]
 
 
 class PlacedEdit(NamedTuple):
@@ -50,7 +62,7 @@ def locate_edits(
         config: The current configuration, or None if it is unknown.
         source: The name of the main file, which is the default place for a new field.
     """
-    if config and (config.fields is None or (config.flags_setting and not config.fields)):
+    if config and config.is_flags_only:
         flag_fields = [name for name in fields if flag_name(name)]
         place = f"{config.flags_setting} of {source}" if config.flags_setting else source
         edits = _split(fields, flag_fields, "kubelet's configuration file", place)
@@ -88,8 +100,7 @@ def _files_to_edit(name: str, value: object, config: ConfigFragment, default: st
     """List the files that must be edited to change the field `name` to `value`."""
     files = [file for file, names in config.fields_by_file.items() if name in names]
     if name in config.flags:
-        # A flag replaces its field, except that feature gates are merged.
-        return files if name == "featureGates" else []
+        return (files or [default]) if name in config.merged_fields else []
     if not files:
         return [_file_for_new_field(name, config) or default]
     if config.is_talos and (value is None or isinstance(value, list)):
@@ -112,51 +123,89 @@ def _file_for_new_field(name: str, config: ConfigFragment) -> str | None:
     return files[0] if files and config.is_talos else None
 
 
-def redirect_to_flags(advice: Advice, flag_fields: Collection[str]) -> Advice:
-    """Rewrite advice so that it changes kubelet's flags instead of the configuration file.
+def place_fixes(
+    report: Report, config: KubeletConfig | None, distribution: Distribution = UPSTREAM
+) -> Report:
+    """Apply `place_fix` to each finding. This is the last step of a check."""
+    return report.with_advice(lambda finding: place_fix(finding, config, distribution))
 
-    Only the fields named in `flag_fields` are moved to flags.
+
+def place_fix(
+    finding: Finding,
+    config: KubeletConfig | None,
+    distribution: Distribution = UPSTREAM,
+    file_steps: FileSteps | None = None,
+) -> Advice:
+    """Like `place_advice`, but also cover the fix for an undecodable file, which has no edit."""
+    advice = finding.advice
+    distribution = _distribution_of(config, distribution)
+    if finding.rule not in DECODING_ERRORS or not _is_generated(config, distribution):
+        return place_advice(advice, config, distribution, file_steps)
+    caution = (
+        f"If {distribution.name} generated this mistake, it will return unless you correct "
+        f"it in {distribution.place}."
+    )
+    return evolve(advice, side_effects=(*advice.side_effects, caution))
+
+
+def place_advice(
+    advice: Advice,
+    config: KubeletConfig | None,
+    distribution: Distribution = UPSTREAM,
+    file_steps: FileSteps | None = None,
+) -> Advice:
+    """Aim each edit of the KubeletConfiguration at the place where it takes effect and lasts.
+
+    Call this once, after every rule has run, because `edited_fields` cannot see a placed edit.
+
+    Args:
+        advice: The advice as a rule wrote it.
+        config: The current configuration, or None if it is unknown.
+        distribution: The node's distribution, in case `config` does not show it.
+        file_steps: Names the files to edit, if the caller knows them.
+
+    Returns:
+        The advice, with the cautions of the platform's rollout. A field that the platform does not
+        offer moves from its edit to the explanation.
     """
-    steps = []
+    fields = edited_fields(advice)
+    if not fields:
+        return advice
+    distribution = _distribution_of(config, distribution)
+    if _is_generated(config, distribution):
+        advice = _pin_reservation(advice, config, distribution.sized_reservation)
+    is_elsewhere = fields.keys() & {*distribution.other_places, *distribution.unavailable}
+    steps: list[Step] = []
     for step in advice.steps:
         if step.edit is None or step.edit.target != KUBELET_CONFIGURATION:
             steps.append(step)
-            continue
-        edits = _split(step.edit.fields, flag_fields, KUBELET_CONFIGURATION, _FLAGS)
-        steps += [evolve(step, edit=edit) for edit in edits]
-    return evolve(advice, steps=tuple(steps))
-
-
-def for_distribution(finding: Finding, distribution: Distribution) -> Finding:
-    """Apply `redirect_to_platform` to a finding and its symptoms."""
-    if not distribution.generates_config:
-        return finding
-    return evolve(
-        finding,
-        advice=redirect_to_platform(finding.advice, distribution),
-        symptoms=tuple(for_distribution(item, distribution) for item in finding.symptoms),
-    )
-
-
-def redirect_to_platform(advice: Advice, distribution: Distribution) -> Advice:
-    """Aim the edits at the settings from which a platform generates kubelet's configuration.
-
-    A field that the platform does not offer moves from its edit to the explanation.
-    """
-    steps: list[Step] = []
-    fields: dict[str, object] = {}
-    for step in advice.steps:
-        if edit := _kubelet_edit(step):
-            fields.update(edit.fields)
-            steps += _platform_steps(edit, distribution)
+        elif file_steps and not is_elsewhere and (in_files := file_steps(step.edit.fields)):
+            steps += in_files
+        elif distribution.generates_config:
+            for edit in _file_and_flag_edits(step.edit.fields, config):
+                steps += _platform_steps(edit, distribution)
         else:
-            steps.append(step)
-    if not fields:
-        return advice
+            edits = _file_and_flag_edits(step.edit.fields, config)
+            steps += [evolve(step, edit=edit) for edit in edits]
     explanation = " ".join((advice.explanation, *_describe_unavailable(fields, distribution)))
     advice = evolve(advice, explanation=explanation, steps=tuple(steps))
     is_possible = any(map(distribution.can_change, fields))
     return with_rollout_caution(advice, distribution) if is_possible else advice
+
+
+def _distribution_of(config: KubeletConfig | None, of_node: Distribution) -> Distribution:
+    return first_recognized(source_of(config).distribution, of_node) if config else of_node
+
+
+def _is_generated(config: KubeletConfig | None, distribution: Distribution) -> bool:
+    """Return whether settings are a platform's output, and not its input, such as a NodeConfig."""
+    source = source_of(config or KubeletConfig())
+    return distribution.generates_config and not source.is_pool and source.talos_settings is None
+
+
+def _file_and_flag_edits(fields: Mapping[str, object], config: KubeletConfig | None) -> list[Edit]:
+    merged = source_of(config).merged_fields if config else ()
+    return _split(fields, fields_to_set_as_flags(config), KUBELET_CONFIGURATION, _FLAGS, merged)
 
 
 def current_reservation(config: KubeletConfig | None, setting: str) -> Mapping[str, str]:
@@ -166,7 +215,7 @@ def current_reservation(config: KubeletConfig | None, setting: str) -> Mapping[s
     return values.get(setting, {})
 
 
-def pin_reservation(advice: Advice, config: KubeletConfig | None, setting: str) -> Advice:
+def _pin_reservation(advice: Advice, config: KubeletConfig | None, setting: str) -> Advice:
     """Add a reservation's current value to an edit of ``reservedMemory``, which must match it."""
     value = current_reservation(config, setting)
     if not value or any(setting in edit.fields for edit in advice.edits):
@@ -203,11 +252,6 @@ def _talos_patch_cautions(advice: Advice) -> Iterator[str]:
                 yield f"A Talos patch with '{name}: null' will fail, so delete that field instead."
 
 
-def _kubelet_edit(step: Step) -> Edit | None:
-    """Return a step's edit of kubelet's settings, unless it already has its place."""
-    return step.edit if step.edit and step.edit.target in (KUBELET_CONFIGURATION, _FLAGS) else None
-
-
 def _platform_steps(edit: Edit, distribution: Distribution) -> Iterator[Step]:
     by_place: dict[str, dict[str, object]] = {}
     for name, value in edit.fields.items():
@@ -237,10 +281,16 @@ def _hints(names: Collection[str], distribution: Distribution) -> list[str]:
 
 
 def _split(
-    fields: Mapping[str, object], flag_fields: Collection[str], file_target: str, flag_target: str
+    fields: Mapping[str, object],
+    flag_fields: Collection[str],
+    file_target: str,
+    flag_target: str,
+    in_both: Collection[str] = (),
 ) -> list[Edit]:
     in_flags = {name: value for name, value in fields.items() if name in flag_fields}
-    in_file = {name: value for name, value in fields.items() if name not in flag_fields}
+    in_file = {
+        name: value for name, value in fields.items() if name not in flag_fields or name in in_both
+    }
     edits = [Edit(file_target, in_file), Edit(flag_target, in_flags, as_flags=True)]
     return [edit for edit in edits if edit.fields]
 

@@ -16,6 +16,7 @@ from memqos.core.iomem import KernelImage
 from memqos.findings import Finding, Location, Note, Report
 from memqos.kubelet.config import MEMORY_AVAILABLE, eviction_threshold_bytes, source_of
 from memqos.kubelet.distribution_table import TALOS
+from memqos.kubelet.edits import place_fix, place_fixes
 from memqos.kubelet.feature_gates import describe_gate_repairs, effective_gates
 from memqos.kubelet.validation import misspellings
 from memqos.kubelet.validation.rejections import CPU_CHECKPOINT, POOL_ASSUMPTION, state_caution
@@ -230,7 +231,13 @@ def validate_checkpoint(
     >>> validation.starts, validation.report.findings[0].code
     (False, 'checkpoint-invalid-json')
     """
-    return report_validation(inputs, predict_startup(inputs, first_start=first_start))
+    draft = report_validation(inputs, predict_startup(inputs, first_start=first_start))
+    risk = draft.reboot_risk
+    return evolve(
+        draft,
+        report=place_fixes(draft.report, inputs.config),
+        reboot_risk=risk and evolve(risk, advice=place_fix(risk, inputs.config)),
+    )
 
 
 def report_validation(
@@ -239,7 +246,7 @@ def report_validation(
     """Describe each failed startup check as a finding, with the steps that fix it.
 
     A rejected setting has the same code as in `memqos.plan_cgroups`. It is reported even if
-    kubelet would stop at another error before it reaches that setting.
+    kubelet would stop at another error before it reaches that setting. No fix is placed.
 
     Args:
         inputs: The node that was validated.

@@ -16,7 +16,7 @@ from memqos.advice import (
     fix,
 )
 from memqos.cgroup.paths import MOUNT, find_pod
-from memqos.findings import Report, expand_findings
+from memqos.findings import Report
 from memqos.manifests.names import is_object_name, node_argument
 from memqos.memory_qos.model import KERNEL_DEFAULTS
 from memqos.rules.memory_qos import EVICTS_PODS
@@ -148,10 +148,7 @@ def with_reset(advice: Advice, cgroup: str, file: str) -> Advice:
 
 def for_talos(report: Report) -> Report:
     """Apply `talos_advice` to each finding."""
-    findings = expand_findings(report.findings)
-    return evolve(
-        report, findings=(evolve(item, advice=talos_advice(item.advice)) for item in findings)
-    )
+    return report.with_advice(lambda finding: talos_advice(finding.advice))
 
 
 def talos_advice(advice: Advice) -> Advice:

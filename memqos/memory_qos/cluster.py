@@ -16,7 +16,7 @@ from memqos.formats.api_fields import FieldValidation
 from memqos.formats.documents import Document
 from memqos.kubelet.config import find_misspelled_fields, with_source
 from memqos.kubelet.distribution_table import recognize_config
-from memqos.kubelet.edits import edited_fields, for_distribution
+from memqos.kubelet.edits import edited_fields, place_fixes
 from memqos.kubelet.sources.configz import parse_configz
 from memqos.kubelet.sources.fragment import ConfigFragment, apply_overlay
 from memqos.manifests.names import is_pod_reference
@@ -26,7 +26,7 @@ from memqos.manifests.pod import Pod, pod_limit
 from memqos.manifests.workload import Workload, parse_workload
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.model import BehaviorChange, Plan, UsagePreview
-from memqos.memory_qos.plan.planner import compare_plans, plan_cgroups
+from memqos.memory_qos.plan.planner import compare_plans, draft_plan
 from memqos.memory_qos.plan.usage import NodeUsage
 from memqos.memory_qos.plan.usage_checks import (
     NO_TMPFS,
@@ -405,9 +405,7 @@ def _evaluate_node(
                 kubelet, misspelled_fields=find_misspelled_fields(proposal.patch)
             )
             kubelet = mark_existing(kubelet, plan.config.kubelet)
-            proposed = plan_cgroups(
-                kubelet, node, pods, kubelet_version=proposal.minor_version, use_ignores=False
-            )
+            proposed = draft_plan(kubelet, node, pods, kubelet_version=proposal.minor_version)
             plan = _preview(plan, proposed, usage)
             result = evolve(result, proposed=_change(plan, proposal))
     except InputError as error:
@@ -439,7 +437,7 @@ def _plan_running_node(config: ConfigFragment, node: NodeFacts, pods: Sequence[P
     if node.minor_version is None or node.capacity_bytes is None:
         raise InputError("the node does not report its kubelet version and memory capacity")
     kubelet = config.parse("configz", FieldValidation.IGNORE)
-    plan = plan_cgroups(mark_existing(kubelet, kubelet), node, pods, use_ignores=False)
+    plan = draft_plan(mark_existing(kubelet, kubelet), node, pods)
     if not plan.kubelet_starts:
         # This kubelet is running, so its validation must differ from upstream.
         reason = plan.report.findings[0].message
@@ -537,7 +535,8 @@ def _share_factor(
 def _place_fix(group: FindingGroup, configz: Mapping[str, object]) -> FindingGroup:
     """Aim a group's fix at the settings of the distribution that its first node shows."""
     fields = parse_configz(configz[group.nodes[0]], None).fields or {}
-    return evolve(group, example=for_distribution(group.example, recognize_config(fields)))
+    report = place_fixes(Report(findings=[group.example]), None, recognize_config(fields))
+    return evolve(group, example=report.findings[0])
 
 
 def _advised_factor(finding: Finding) -> float:

@@ -334,6 +334,29 @@ def test_rejected_setting_is_corrected_in_the_platform(command: str, tmp_path: P
     assert advice["fields"] == {"memoryThrottlingFactor": 0.9}
 
 
+@pytest.mark.parametrize("key", ["openshift", "upstream"])
+@pytest.mark.parametrize("flag", ["", "--reserved-memory=0:memory=1Gi"])
+def test_plan_of_a_node_splits_reserved_memory_across_its_numa_nodes(
+    key: str, flag: str, tmp_path: Path
+) -> None:
+    root = make_node(tmp_path, key, "reservedMemory: [{numaNode: 0, limits: {memory: 1Gi}}]\n")
+    files = {
+        "etc/systemd/system/kubelet.service": "[Service]\n"
+        f"ExecStart=/bin/kubelet --config=/{CONFIG} {flag}\n",
+        "sys/fs/cgroup/cgroup.controllers": "memory\n",
+        "sys/fs/cgroup/kubepods/memory.current": "0\n",
+    }
+    write_files(root, files)
+
+    findings = report("plan-cgroups", "--root", root)["findings"]
+
+    (advice,) = (item["advice"] for item in findings if item["code"] == "reserved-memory-invalid")
+    assert PLACES.get(key, "flags" if flag else CONFIG) in advice["place"]
+    assert advice["fields"]["reservedMemory"] == [  # as in the node's checkpoint
+        {"numaNode": node, "limits": {"memory": "150Mi"}} for node in (0, 1)
+    ]
+
+
 @pytest.mark.parametrize("command", ["validate-checkpoint", "plan-cgroups"])
 @pytest.mark.parametrize(
     ("version", "gate", "errors"),

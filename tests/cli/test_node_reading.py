@@ -66,7 +66,7 @@ def readings(*options: str | Path) -> dict[str, tuple[KubeletConfig, int | None]
     for command in (*commands.split(), "plan-cgroups"):
         with (
             spy(reading, "choose_version") as startup,
-            spy(node_audit, "audit_cgroups") as cgroups,
+            spy(node_audit, "draft_audit") as cgroups,
             spy(plan, "plan_targets") as targets,
         ):
             memqos(command, *options)

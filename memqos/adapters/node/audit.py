@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 
 from attrs import evolve
 
@@ -23,19 +23,23 @@ from memqos.adapters.node.memory import locate_checkpoint, read_checkpoint
 from memqos.adapters.node.startup_fixes import complete_fixes
 from memqos.advice import MissingInput, MissingInputError
 from memqos.cgroup.tree import CgroupTree
-from memqos.errors import MemqosError
-from memqos.findings import Finding
+from memqos.errors import MemqosError, require_booleans
+from memqos.findings import Report
 from memqos.kubelet.config import KubeletConfig, require_settings
-from memqos.kubelet.edits import fields_to_set_as_flags, for_distribution, redirect_to_flags
+from memqos.kubelet.distribution_table import first_recognized
+from memqos.kubelet.edits import (
+    place_fixes,
+)
 from memqos.manifests.clients import NodeInput, as_node
 from memqos.manifests.node import NodeChoice, NodeFacts
 from memqos.manifests.pod import Pod, ignore_false_mirrors
-from memqos.memory_qos.audit.auditor import Audit
+from memqos.memory_qos.audit.auditor import Audit, shown_distribution
 from memqos.memory_qos.config import known_minor_version
 from memqos.memory_qos.hierarchy import identities_of, name_cgroups
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_audit
 from memqos.memory_qos.model import KUBEPODS
 from memqos.node_audit import AuditInput
+from memqos.suppressions import Suppressions
 
 
 def read_audit_input(
@@ -92,15 +96,11 @@ def read_audit_input(
     if config is not None and feature_gates:
         config = config.with_fields({"featureGates": {**config.feature_gates, **feature_gates}})
 
-    def place_fixes(findings: Iterable[Finding]) -> Iterable[Finding]:
-        if kubelet.host is not None and not (is_replaced or gap):
-            return complete_fixes(
-                findings, kubelet.host, kubelet.with_version(facts.minor_version)
-            )
-        flags = fields_to_set_as_flags(config)
-        distribution = read_distribution(host, config)
-        placed = (evolve(item, advice=redirect_to_flags(item.advice, flags)) for item in findings)
-        return (for_distribution(item, distribution) for item in placed)
+    def place(report: Report) -> Report:
+        shown = shown_distribution(tree, facts)
+        if kubelet.host is None or is_replaced or gap:
+            return place_fixes(report, config, first_recognized(read_distribution(host), shown))
+        return complete_fixes(report, host, kubelet.with_version(facts.minor_version), shown)
 
     inputs = AuditInput(
         tree=tree,
@@ -112,7 +112,7 @@ def read_audit_input(
         reread=read_tree,
         page_size_assumed=tree.page_size is None and node.page_size is None,
         is_copy=not has_node or host.root != "/",
-        place_fixes=place_fixes,
+        place_fixes=place,
     )
     if gap:
         inputs = inputs.with_config_gap(gap, is_given=bool(kubelet.files))
@@ -156,12 +156,12 @@ def audit_node(
     pods: PodsInput | None = None,
     kubelet_version: str | int | None = None,
     rollback: bool = False,
+    use_ignores: bool = True,
 ) -> Audit:
     """Audit a node's cgroups, with the same result as ``memqos audit-cgroups ROOT``.
 
     Reads the cgroups, the kubelet configuration and version, the capacity and the pod names from
-    the node. Honors the ``memqos/ignore`` annotations of `pods`. See `audit_cgroups` for the
-    checks.
+    the node. See `audit_cgroups` for the checks.
 
     Args:
         root: The node's root directory or snapshot; this machine by default.
@@ -170,6 +170,7 @@ def audit_node(
         pods: The running pods, from the API server. With them, every value is checked.
         kubelet_version: Such as ``"1.38"``. Replaces the detected version.
         rollback: Report only the values that remain after Memory QoS is turned off.
+        use_ignores: Whether to honor the ``memqos/ignore`` annotations of `pods`.
 
     Returns:
         The findings, each container's values, and the checks that lacked their input.
@@ -180,6 +181,7 @@ def audit_node(
             version is not supported.
         TypeError: An argument has the wrong type.
     """
+    require_booleans(rollback=rollback, use_ignores=use_ignores)
     host = open_host(root)
     inputs = read_audit_input(
         host,
@@ -188,4 +190,6 @@ def audit_node(
         pods=None if pods is None else pods_to_audit(pods),
         node=None if node is None else NodeChoice(nodes=[as_node(node)]),
     )
-    return inputs.audit(rollback=rollback)
+    return inputs.audit(
+        rollback=rollback, suppressions=Suppressions(reads_annotations=use_ignores)
+    )

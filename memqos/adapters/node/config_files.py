@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from functools import cached_property
 
 from attrs import evolve, frozen
@@ -16,7 +16,7 @@ from memqos.adapters.node.kubelet_config import (
 )
 from memqos.adapters.node.kubelet_sources import find_node_config
 from memqos.adapters.node.memory import KUBELET_CONFIG
-from memqos.advice import KUBELET_CONFIGURATION, Advice, Step
+from memqos.advice import Advice, Step
 from memqos.errors import MemqosError
 from memqos.findings import Finding, Location, Report
 from memqos.kubelet.config import KubeletConfig
@@ -27,14 +27,11 @@ from memqos.kubelet.edits import (
     fields_to_set_as_flags,
     introduce_edit,
     locate_edits,
-    pin_reservation,
-    redirect_to_flags,
-    redirect_to_platform,
-    with_rollout_caution,
+    place_advice,
+    place_fix,
 )
 from memqos.kubelet.sources.distribution_formats import parse_rancher_arguments
 from memqos.kubelet.sources.fragment import ConfigFragment
-from memqos.rules.kubelet import DECODING_ERRORS
 
 
 _NODE_CONFIG = "the node's kubelet configuration"
@@ -69,50 +66,28 @@ class ConfigFiles:
             evolve(
                 finding,
                 location=finding.location or self._locate(finding),
-                advice=self._place_fix(finding),
+                advice=self.place_fix(finding),
             )
             for finding in report.findings
         ]
         return evolve(report, findings=findings)
 
-    def place_edits(self, advice: Advice) -> Advice:
-        """Return the advice with each edit aimed at the file or flags that it belongs in."""
-        fields = edited_fields(advice)
-        if not fields:
-            return advice
-        if self._is_generated or not fields.keys().isdisjoint(self.distribution.other_places):
-            advice = pin_reservation(advice, self.config, self.distribution.sized_reservation)
-            advice = redirect_to_flags(advice, fields_to_set_as_flags(self.config))
-            return redirect_to_platform(advice, self.distribution)
-        placed = evolve(advice, steps=tuple(self._placed_steps(advice)))
-        return with_rollout_caution(placed, self.distribution)
+    def place_advice(self, advice: Advice) -> Advice:
+        """Run `memqos.kubelet.edits.place_advice` with the names of the files."""
+        return place_advice(advice, self.config, self.distribution, self._file_steps)
 
-    def _place_fix(self, finding: Finding) -> Advice:
-        advice, distribution = finding.advice, self.distribution
-        if finding.rule not in DECODING_ERRORS or not self._is_generated:
-            return self.place_edits(advice)
-        caution = (
-            f"If {distribution.name} generated this mistake, it will return unless you correct "
-            f"it in {distribution.place}."
-        )
-        return evolve(advice, side_effects=(*advice.side_effects, caution))
+    def place_fix(self, finding: Finding) -> Advice:
+        """Run `memqos.kubelet.edits.place_fix` with the names of the files."""
+        return place_fix(finding, self.config, self.distribution, self._file_steps)
 
-    @property
-    def _is_generated(self) -> bool:
-        """Whether the files are a platform's output, and not its input, such as a NodeConfig."""
-        if not self.distribution.generates_config:
-            return False
-        config = self._target[1] if self.names else None
-        return config is None or not (config.is_pool or config.talos_sections)
-
-    def _placed_steps(self, advice: Advice) -> Iterator[Step]:
-        for step in advice.steps:
-            if step.edit is None or step.edit.target != KUBELET_CONFIGURATION:
-                yield step
-            else:
-                source, config = self._target
-                for edit, file in locate_edits(step.edit.fields, config, source):
-                    yield Step(self._describe(edit.target, file), edit=edit)
+    def _file_steps(self, fields: Mapping[str, object]) -> list[Step]:
+        if self.distribution.generates_config:  # Only its input, such as a NodeConfig, is edited.
+            given = self._target[1] if self.names else None
+            if given is None or not (given.is_pool or given.talos_sections):
+                return []
+        source, config = self._target
+        edits = locate_edits(fields, config, source)
+        return [Step(self._describe(edit.target, file), edit=edit) for edit, file in edits]
 
     def _describe(self, target: str, file: str | None) -> str:
         """Name the node's own file as well, because kubelet does not read a copy."""

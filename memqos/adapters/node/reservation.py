@@ -73,4 +73,4 @@ def _place_advice(
         )
         advice = plan_steps(plan.rollout, access)
     files = ConfigFiles(host, names, config, distribution)
-    return evolve(plan, advice=files.place_edits(advice))
+    return evolve(plan, advice=files.place_advice(advice))

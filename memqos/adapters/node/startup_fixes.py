@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-
-from attrs import evolve
+from functools import cache
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.config_files import ConfigFiles
@@ -12,27 +10,29 @@ from memqos.adapters.node.distribution import read_distribution
 from memqos.adapters.node.kubelet_config import KubeletReader
 from memqos.advice import Advice
 from memqos.errors import MemqosError
-from memqos.findings import Finding
+from memqos.findings import Finding, Report
+from memqos.kubelet.distribution_table import UPSTREAM, Distribution, first_recognized
 from memqos.kubelet.edits import edited_fields
 
 
 def complete_fixes(
-    findings: Iterable[Finding], host: Host, kubelet: KubeletReader
-) -> Iterator[Finding]:
-    """Yield the findings with each edit aimed at the file or flags that it belongs in.
+    report: Report, host: Host, kubelet: KubeletReader, shown: Distribution = UPSTREAM
+) -> Report:
+    """Place the fixes of a draft as `place_fixes` does, with the names of the node's files.
 
     A rejected setting gets the fix of the startup checks, which also read the NUMA nodes and the
-    state files.
+    state files. `shown` is the distribution to use if the node's files show none.
     """
-    distribution = read_distribution(host, kubelet.config)
+    distribution = first_recognized(read_distribution(host, kubelet.config), shown)
     files = ConfigFiles(host, kubelet.files, kubelet.config, distribution)
-    fixes = None
-    for finding in findings:
-        advice = None
+    startup_fixes = cache(lambda: _startup_fixes(host, kubelet))
+
+    def complete(finding: Finding) -> Advice:
         if finding.prevents_startup and edited_fields(finding.advice):
-            fixes = _startup_fixes(host, kubelet) if fixes is None else fixes
-            advice = fixes.get(finding.code)
-        yield evolve(finding, advice=advice or files.place_edits(finding.advice))
+            return startup_fixes().get(finding.code) or files.place_fix(finding)
+        return files.place_fix(finding)
+
+    return report.with_advice(complete)
 
 
 def _startup_fixes(host: Host, kubelet: KubeletReader) -> dict[str, Advice]:

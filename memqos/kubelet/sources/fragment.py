@@ -102,6 +102,16 @@ class ConfigFragment(SourceFacts):
         return names | {QOS_GATE} if has_gate else names
 
     @property
+    def is_flags_only(self) -> bool:
+        """Whether the source configures kubelet with flags instead of a file."""
+        return self.fields is None or bool(self.flags_setting and not self.fields)
+
+    @property
+    def merged_fields(self) -> frozenset[str]:
+        """The fields that come from both a file and a flag. kubelet merges only feature gates."""
+        return frozenset({"featureGates"}).intersection(self.flags, self.fields or ())
+
+    @property
     def fatal_faults(self) -> list[DecodeFault]:
         """The faults that stop every verified version of kubelet."""
         return [fault for fault in self.faults if fault.first_minor <= OLDEST_DECODER]
@@ -188,7 +198,8 @@ class ConfigFragment(SourceFacts):
                 lacks_main_file=not self.fields
                 and (bool(self.referenced_files) or self.extends_file),
                 flag_fields=frozenset(self.flags),
-                is_flags_only=self.fields is None,
+                merged_fields=self.merged_fields,
+                is_flags_only=self.is_flags_only,
             )
         except InputError as error:
             line = self.locate(error.path) if self.locate and error.path else None

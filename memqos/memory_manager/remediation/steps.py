@@ -133,9 +133,10 @@ class NodeAccess:
 
 
 def default_access(inputs: ValidationInput) -> NodeAccess:
-    """Return the usual paths, with the distribution that the configuration shows."""
+    """Return the usual paths, with what the configuration shows about the node."""
     source = source_of(resolve(inputs).config)
     return NodeAccess(
+        shows_flags=source.shows_flags,
         is_draft=is_draft(inputs),
         distribution=source.distribution,
         talos=TalosNode(source.talos_version, inputs),

@@ -17,10 +17,12 @@ from memqos.errors import InputError, require_booleans, require_optional, requir
 from memqos.findings import Finding, Note, Report, Severity, expand_findings
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
 from memqos.kubelet.config import KubeletConfig, source_of
+from memqos.kubelet.distribution_table import TALOS, UPSTREAM, Distribution
+from memqos.kubelet.edits import place_fixes
 from memqos.kubelet.validation import misspellings
 from memqos.manifests.clients import NodeInput, as_node
 from memqos.manifests.node import NodeFacts, merge_node_facts
-from memqos.manifests.pod import Pod
+from memqos.manifests.pod import Pod, ignore_false_mirrors
 from memqos.memory_qos.advice import for_talos
 from memqos.memory_qos.audit.expected import (
     PROTECTION,
@@ -81,6 +83,7 @@ from memqos.memory_qos.plan.resize_checks import resize_findings
 from memqos.memory_qos.protection import EffectiveProtection, effective_protection
 from memqos.rules import memory_qos as rules
 from memqos.serialize import document, pick
+from memqos.suppressions import suppress_for_pods
 
 
 _GATE_OFF = KubeletConfig(feature_gates={"MemoryQoS": False})
@@ -271,6 +274,7 @@ def audit_cgroups(
     reclaim_root: str = "/",
     rollback: bool = False,
     resets: bool = False,
+    use_ignores: bool = True,
     reread: Callable[[], CgroupTree] | None = None,
     names: CgroupNames | None = None,
     assignments: NUMAAssignments | None = None,
@@ -306,6 +310,8 @@ def audit_cgroups(
             error, and a skipped check makes the status UNKNOWN.
         resets: Without `rollback`, also advise the commands that reset the values that the
             configuration no longer sets.
+        use_ignores: Whether to move the findings that a ``memqos/ignore`` annotation covers to
+            `Report.suppressed`. Pass False if the pods' authors must not override the checks.
         reread: A function that reads the tree again. If it is given, ineffective protection is
             reported only if both readings show it. This avoids false findings caused by usage that
             changes while the tree is being read.
@@ -329,14 +335,58 @@ def audit_cgroups(
     """
     require_type(tree, CgroupTree, "tree")
     require_type(reclaim_root, str, "reclaim_root")
-    require_booleans(rollback=rollback, resets=resets)
+    require_booleans(rollback=rollback, resets=resets, use_ignores=use_ignores)
     require_optional(names, CgroupNames, "names")
     require_optional(assignments, NUMAAssignments, "assignments")
     if reread is not None and not callable(reread):
         raise TypeError(f"reread is of type {type(reread).__name__}; expected a function")
+    facts = NodeFacts() if node is None else as_node(node)
+    kubelet = None if config is None else as_config(config)
+    running = None if pods is None else ignore_false_mirrors(pods_to_audit(pods), facts.name)
+    names = names or name_cgroups((cgroup.path for cgroup in tree.cgroups), running)
+    audit = draft_audit(
+        tree,
+        kubelet,
+        facts,
+        running,
+        kubelet_version=kubelet_version,
+        reclaim_root=reclaim_root,
+        rollback=rollback,
+        resets=resets,
+        reread=reread,
+        names=names,
+        assignments=assignments,
+    )
+    report, labels = audit.report, names.labels
+    if use_ignores:
+        report = suppress_for_pods(report, running or (), rules.CODES, labels=labels)
+    report = place_fixes(report, kubelet, shown_distribution(tree, facts))
+    return evolve(audit, report=report, labels=labels)
+
+
+def shown_distribution(tree: CgroupTree, node: NodeFacts) -> Distribution:
+    """Return the distribution that a node's cgroups or facts show, or `UPSTREAM`."""
+    return TALOS if tree.is_talos or node.is_talos else UPSTREAM
+
+
+def draft_audit(
+    tree: CgroupTree,
+    config: KubeletConfig | None,
+    node: NodeFacts,
+    pods: Sequence[Pod] | None,
+    *,
+    kubelet_version: str | int | None = None,
+    reclaim_root: str = "/",
+    rollback: bool = False,
+    resets: bool = False,
+    reread: Callable[[], CgroupTree] | None = None,
+    names: CgroupNames | None = None,
+    assignments: NUMAAssignments | None = None,
+) -> Audit:
+    """Run the checks of `audit_cgroups`. No fix is placed, and no finding is suppressed."""
     detected = NodeFacts(page_size=tree.page_size or DEFAULT_PAGE_SIZE, swap_bytes=tree.swap_bytes)
     # A Node object does not report the page size, whether it is parsed or not.
-    node = detected if node is None else merge_node_facts(detected, as_node(node))
+    node = merge_node_facts(detected, node)
     node = evolve(node, allocatable_bytes=None)  # An estimate cannot show that a value is wrong.
     if node.is_assumed:
         raise MissingInputError(
@@ -346,8 +396,7 @@ def audit_cgroups(
     if config is None:
         config = _GATE_OFF if rollback else KubeletConfig()
     minor_version = known_minor_version(kubelet_version, node)
-    settings = resolve_config(as_config(config), minor_version=minor_version)
-    listed = None if pods is None else pods_to_audit(pods)
+    settings = resolve_config(config, minor_version=minor_version)
     reclaim_root = tree.locate(reclaim_root)
 
     def audit_tree(reading: CgroupTree) -> Audit:
@@ -355,7 +404,7 @@ def audit_cgroups(
             report = Report(findings=[cgroup_v1(reading, node.name)])
             audit = Audit(config=settings, report=report, protected={})
         else:
-            survey = _survey(reading, node, listed, names, has_config=has_config)
+            survey = _survey(reading, node, pods, names, has_config=has_config)
             if rollback:
                 audit = _rollback_or_preview(survey, settings)
             else:

@@ -19,7 +19,7 @@ from memqos.advice import (
 from memqos.errors import InputError, require_booleans
 from memqos.findings import Finding, Note, Report, Severity
 from memqos.kubelet.config import QOS_GATE, KubeletConfig, source_of, with_source
-from memqos.kubelet.edits import fields_to_set_as_flags, redirect_to_flags
+from memqos.kubelet.edits import place_fixes
 from memqos.kubelet.feature_gates import unchecked_upgrade, versions_to_try
 from memqos.kubelet.validation import assume_version, misspellings, validate_config
 from memqos.kubelet.validation.memory_manager import static_policy_doubt
@@ -139,8 +139,7 @@ def plan_cgroups(
         >>> plan.cgroups[-1].files["memory.low"]
         '268435456'
     """
-    has_config = config is not None
-    kubelet = as_config(config) if has_config else DEFAULT_CONFIG
+    kubelet = None if config is None else as_config(config)
     require_booleans(colocated=colocated, allow_empty=allow_empty, use_ignores=use_ignores)
     if driver not in (None, *Driver):
         raise InputError(f"driver must be one of {', '.join(Driver)}, not {driver!r}")
@@ -148,6 +147,40 @@ def plan_cgroups(
     active, node, input_report, manifests = pods_to_plan(
         pods, node, requested_version, kubelet, replicas=colocated, allow_empty=allow_empty
     )
+    plan = draft_plan(
+        kubelet,
+        node,
+        active,
+        kubelet_version=requested_version,
+        driver=Driver(driver) if driver else None,
+        colocated=colocated,
+        has_manifests=allow_empty or input_report != Report(),
+    )
+    plan = check_amounts(evolve(plan, report=plan.report + input_report), manifests)
+    report = plan.report
+    if use_ignores:
+        report = suppress_for_pods(report, plan.objects, rules.CODES)
+    return evolve(plan, report=place_fixes(report, kubelet))
+
+
+def draft_plan(
+    config: KubeletConfig | None,
+    node: NodeFacts,
+    pods: Sequence[Pod],
+    *,
+    kubelet_version: int | None = None,
+    driver: Driver | None = None,
+    colocated: bool = False,
+    has_manifests: bool = False,
+) -> Plan:
+    """Plan the admitted pods of a node. No fix is placed, and no finding is suppressed.
+
+    If there are no pods, `has_manifests` tells whether the caller passed manifests.
+    `plan_cgroups` describes the other arguments and the errors.
+    """
+    has_config = config is not None
+    kubelet = config or DEFAULT_CONFIG
+    requested_version = known_minor_version(kubelet_version)
     if node.system == "windows":
         raise InputError(f"node {node.name} runs Windows, which has no cgroups")
     minor_version = requested_version or node.minor_version or source_of(kubelet).minor_version
@@ -159,27 +192,22 @@ def plan_cgroups(
     is_talos = source_of(kubelet).is_talos or node.is_talos
     default_driver = Driver.CGROUPFS if is_talos else Driver.SYSTEMD
     driver = Driver(driver or kubelet.cgroup_driver or default_driver)
-    plan = _checked_plan(settings, node, active, driver, colocated=colocated)
-    has_manifests = bool(active) or allow_empty or input_report != Report()
-    if not has_manifests:
+    plan = _checked_plan(settings, node, pods, driver, colocated=colocated)
+    if not (pods or has_manifests):
         plan = plan.escalate([rules.THROTTLED_WITHOUT_SWAP.code])
-    if not active and plan.kubelet_starts:
+    if not pods and plan.kubelet_starts:
         needs = MissingInput.VALID_WORKLOADS if has_manifests else MissingInput.PODS
         plan = evolve(
             plan, report=Report(skipped=[SkippedCheck("pod-values", needs)]) + plan.report
         )
     findings = tuple(
         _name_version(
-            _preview_fix(_choose_fix(item, plan), plan, active, colocated=colocated), settings
+            _preview_fix(_choose_fix(item, plan), plan, pods, colocated=colocated), settings
         )
         for item in (*plan.report.findings, *misspellings(kubelet, minor_version))
     )
     if is_talos:
         findings = tuple(evolve(item, advice=talos_advice(item.advice)) for item in findings)
-    if flag_fields := fields_to_set_as_flags(kubelet):
-        findings = tuple(
-            evolve(item, advice=redirect_to_flags(item.advice, flag_fields)) for item in findings
-        )
     notes = (
         *settings.notes,
         *source_notes(settings.kubelet, None if requested_version else node.minor_version),
@@ -193,12 +221,8 @@ def plan_cgroups(
         notes += (_GATE_ALONE,)
     if requested_version is None and node.kubelet_version is not None:
         notes += (_version_note(node),)
-    report = evolve(plan.report, findings=findings, notes=notes) + input_report
-    plan = evolve(plan, pods=active, version_assumed=settings.version_assumed, report=report)
-    plan = check_amounts(plan, manifests)
-    if not use_ignores:
-        return plan
-    return evolve(plan, report=suppress_for_pods(plan.report, plan.objects, rules.CODES))
+    report = evolve(plan.report, findings=findings, notes=notes)
+    return evolve(plan, pods=tuple(pods), version_assumed=settings.version_assumed, report=report)
 
 
 def _estimates_high(plan: Plan) -> bool:

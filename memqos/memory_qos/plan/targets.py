@@ -10,10 +10,11 @@ from typing import NamedTuple
 from attrs import evolve
 
 from memqos._util import counted
-from memqos.advice import MissingInput, fix
+from memqos.advice import Advice, MissingInput, fix
 from memqos.findings import Finding, Report
 from memqos.kubelet.config import KubeletConfig, source_of, with_source
 from memqos.kubelet.distribution_table import first_recognized
+from memqos.kubelet.edits import place_fix
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod
@@ -30,7 +31,7 @@ from memqos.memory_qos.plan.planner import (
     DEFAULTS_ASSUMED,
     compare_plans,
     doubt_refusal,
-    plan_cgroups,
+    draft_plan,
     tolerate_misspellings,
 )
 from memqos.memory_qos.plan.summary import count_unplanned_amounts, summarize_change
@@ -70,7 +71,7 @@ def plan_targets(
     colocated: bool = False,
     allow_empty: bool = False,
 ) -> Plan:
-    """Plan each target by itself, and combine the plans. No finding is suppressed.
+    """Plan each target by itself, and combine the plans. Nothing is placed or suppressed.
 
     A target is a set of manifests that is deployed together, such as one overlay or one chart. It
     has its own LimitRanges.
@@ -107,11 +108,7 @@ def plan_targets(
         has_unscheduled = any(item.pod.is_unscheduled for item in admitted[""].workloads)
         node = node if has_unscheduled else evolve(node, name=targets[""].pod_node)
     make_plan = partial(
-        plan_cgroups,
-        driver=driver,
-        colocated=colocated,
-        allow_empty=bool(targets),
-        use_ignores=False,
+        draft_plan, driver=driver, colocated=colocated, has_manifests=bool(targets)
     )
     proposed, version = _proposal(config, kubelet_version, change)
     overrides = {}
@@ -203,6 +200,17 @@ def _proposal(
     if config and change:
         proposed = mark_existing(proposed or config, config)
     return ProposedChange(proposed or config, version or kubelet_version)
+
+
+def place_plan(plan: Plan, current: KubeletConfig | None) -> Plan:
+    """Run `place_fix` on a result of `plan_targets`, which was given `current` as its config."""
+    planned = plan.config.kubelet
+
+    def place(finding: Finding) -> Advice:
+        config = current if finding.evidence.get("config") == "current" else planned
+        return place_fix(finding, config, source_of(planned).distribution)
+
+    return evolve(plan, report=plan.report.with_advice(place))
 
 
 def suppress_plan(
