@@ -64,13 +64,20 @@ def compare_exactly(
             did up to 1.31 (kubernetes/kubernetes#127074).
     """
 
+    def check_total(
+        node_id: int, _cells: Cells, _resource: str, tables: Tables
+    ) -> Difference | None:
+        recorded, current = tables
+        if compare_drift({node_id: recorded.total}, {node_id: current.total}).within_tolerance:
+            return None
+        return _compare_field(Reason.TOTAL_DIFFERS, "total", recorded.total, current.total)
+
     def check(node_id: int, cells: Cells, resource: str, tables: Tables) -> Difference | None:
         recorded, current = tables
         group = (node_id,) if per_node else cells
-        if not compare_drift({node_id: recorded.total}, {node_id: current.total}).within_tolerance:
-            return _compare_field(Reason.TOTAL_DIFFERS, "total", recorded.total, current.total)
         return (
-            _compare_system_reserved(tables)
+            check_total(node_id, cells, resource, tables)
+            or _compare_system_reserved(tables)
             or _compare_field(
                 Reason.ALLOCATABLE_DIFFERS,
                 "allocatable",
@@ -82,7 +89,13 @@ def compare_exactly(
         )
 
     states = (stored, expected)
-    return _first_difference(states, check)
+    difference = _first_difference(states, check)
+    if difference and difference.reason is Reason.GROUP_FREE_DIFFERS:
+        # The drift of a later NUMA node shows first in the free memory of its group.
+        drift = _first_difference(states, check_total)
+        if drift and drift.reason is Reason.TOTAL_DIFFERS:
+            return drift
+    return difference
 
 
 def compare_within(
