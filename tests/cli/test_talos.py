@@ -107,6 +107,19 @@ def test_steps_for_a_new_reservation_depend_on_the_release(
     assert tool in str(result["advice"])
 
 
+@pytest.mark.parametrize("command", ["validate-checkpoint", "reserve-memory"])
+def test_patch_for_a_node_needs_its_machine_configuration(tmp_path: Path, command: str) -> None:
+    node = talos_node(tmp_path, "v1.13.2", "Static", HEALTHY)
+    (node / "var/lib/kubelet/memory_manager_state").unlink()
+    patch = tmp_path / "patch.yaml"
+    settings = {**STATIC, "systemReserved": {"memory": "384Mi"}}
+    patch.write_text(yaml.safe_dump({"machine": {"kubelet": {"extraConfig": settings}}}))
+    arguments = (command, "--root", node, "--kubelet-config")
+
+    assert memqos(*arguments, patch).code == 3
+    assert memqos(*arguments, machine(tmp_path, "v1.13.2"), "--kubelet-config", patch).code == 0
+
+
 @pytest.mark.parametrize(
     ("release", "policy", "steps"),
     [

@@ -26,7 +26,7 @@ from memqos.errors import HostIOError, MemqosError, UnreadSettingError
 from memqos.findings import Location, Note
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import KubeletConfig, require_settings, source_of, with_source
-from memqos.kubelet.distribution_table import EKS, first_recognized
+from memqos.kubelet.distribution_table import EKS, TALOS, first_recognized
 from memqos.kubelet.sources.command_line import for_version
 from memqos.kubelet.sources.distribution_formats import parse_rancher_arguments
 from memqos.kubelet.sources.flags import flag_name
@@ -226,6 +226,10 @@ def _replace_file(host: Host, given: ConfigFragment) -> ConfigFragment:
             raise
         note = f"the node's kubelet flags and drop-ins were not applied: {error}"
         return evolve(given, notes=(*given.notes, note))
+    is_talos_patch = given.talos_settings is not None and given.is_partial
+    if is_talos_patch and (overrides is not None or read_distribution(host) == TALOS):
+        # The node keeps its other settings, and its files do not show which values are defaults.
+        raise TalosPatchError("comes without its machine configuration")
     if overrides is None and read_distribution(host).flags_file:  # collect.sh saves no settings.
         overrides = Overrides(parse_rancher_arguments([]))
     if overrides is None:
