@@ -94,6 +94,8 @@ class SourceFacts:
         found_at: The unusual location in which the file was found, relative to the node's root.
         faults: The reasons why kubelet cannot decode the files.
         flag_faults: The reasons why the kubelet of a node rejects its flags.
+        running_gates: The feature gates on the command line of the running kubelet. None if the
+            flags do not come from its process.
     """
 
     minor_version: int | None = None
@@ -111,6 +113,7 @@ class SourceFacts:
     talos_version: TalosVersion | None = None
     faults: tuple[DecodeFault, ...] = ()
     flag_faults: tuple[FlagFault, ...] = ()
+    running_gates: Mapping[str, bool] | None = None
 
     @property
     def is_talos(self) -> bool:
@@ -182,7 +185,8 @@ def _reservation(value: object, path: str) -> MemoryReservation:
     )
 
 
-def _gates(value: object, path: str) -> Mapping[str, bool]:
+def read_gates(value: object, path: str) -> Mapping[str, bool]:
+    """Return the feature gates at a JSON path. Raise InputError unless each is a boolean."""
     gates = fields.mapping(value, path)
     return {name: fields.boolean(gates[name], fields.member(path, name)) for name in gates}
 
@@ -273,7 +277,9 @@ class KubeletConfig:
     merge_default_eviction_settings: bool = field(
         default=False, metadata=_from("mergeDefaultEvictionSettings", fields.boolean)
     )
-    feature_gates: Mapping[str, bool] = field(factory=dict, metadata=_from("featureGates", _gates))
+    feature_gates: Mapping[str, bool] = field(
+        factory=dict, metadata=_from("featureGates", read_gates)
+    )
     memory_throttling_factor: float | None = field(
         default=None, metadata=_from("memoryThrottlingFactor", fields.number)
     )

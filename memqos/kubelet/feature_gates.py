@@ -5,7 +5,7 @@ Source: component-base/featuregate. hack/generate_gate_table.py extracts the dat
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from functools import cache, lru_cache
 
 from attrs import field, frozen
@@ -91,12 +91,21 @@ def effective_gates(config: KubeletConfig, minor_version: int) -> Mapping[str, b
 def versions_to_try(config: KubeletConfig) -> tuple[int, ...]:
     """Return the minor versions that may accept what the default version refuses.
 
-    OpenShift 4.18 to 4.20 set gates that no version in `KNOWN_GATES` accepts together.
+    OpenShift 4.18 to 4.20 set gates that no version in `KNOWN_GATES` accepts together. A
+    running kubelet has accepted the gates on its command line, but its files may have changed.
     """
     earlier = _OLDEST - 1
     if source_of(config).distribution.ignores_unknown_gates and unverified_gates(config, earlier):
         return (*OTHER_KUBELETS, earlier)
+    running = source_of(config).running_gates or {}
+    others = {name: on for name, on in config.feature_gates.items() if running.get(name) != on}
+    if not _suits_known_version(running) and _suits_known_version(others):
+        return (*OTHER_KUBELETS, earlier)
     return tuple(OTHER_KUBELETS)
+
+
+def _suits_known_version(gates: Mapping[str, bool]) -> bool:
+    return any(not resolve_gates(gates, minor, kep_6232=True).errors for minor in KNOWN_GATES)
 
 
 def unverified_gates(config: KubeletConfig, minor_version: int) -> tuple[Note, ...]:

@@ -9,7 +9,7 @@ from memqos.adapters.node.kubelet_sources import OVERRIDES_RECORD
 from memqos.adapters.node.kubelet_version import VERSION_RECORD
 from memqos.adapters.node.memory import CHECKPOINT
 from tests.support.examples import EXAMPLES
-from tests.support.kubelet_files import MAIN, repaired_checkpoint
+from tests.support.kubelet_files import HEADER, MAIN, repaired_checkpoint
 from tests.support.kubelet_flags import (
     ACCEPTED_FLAGS,
     COMMAND,
@@ -352,3 +352,28 @@ def test_space_in_a_reservation_in_kubelet_arg_blocks_the_repair(root: Path) -> 
     drifted_k3s_node(root, "system-reserved cpu=1")
 
     assert memqos("rebaseline-checkpoint", "--root", root, "--write").code == 3
+
+
+@pytest.mark.parametrize(
+    ("is_running", "in_file", "options", "expected"),
+    [
+        (True, "", [], (3, set())),
+        (True, "", ["--kubelet-version=1.37"], (1, {"gate-invalid"})),
+        (True, "", ["--feature-gates=CPUManager=true"], (1, {"gate-invalid"})),
+        (True, "featureGates: {CPUManager: true}\n", [], (1, {"gate-invalid"})),
+        (False, "", [], (1, {"gate-invalid"})),
+    ],
+)
+def test_assumed_version_spares_only_the_gates_of_a_running_kubelet(
+    root: Path, *, is_running: bool, in_file: str, options: list[str], expected: object
+) -> None:
+    flag = "--feature-gates=CloudDualStackNodeIPs=true"  # Kubernetes 1.32 removed it.
+    node_with_flags(root, flag)
+    (root / VERSION_RECORD).unlink()
+    (root / MAIN).write_text(HEADER + in_file)
+    if is_running:
+        add_process(root, 900, "kubelet", f"--config=/{MAIN}", flag)
+
+    for node in (root, snapshot(root)):
+        result = validate(node, *options)
+        assert (result.code, set(codes(result))) == expected

@@ -41,6 +41,7 @@ from memqos.kubelet.sources.flags import (
     file_has_settings,
     has_flag,
     list_flags,
+    parse_flag,
     parse_flags,
     split_flags,
 )
@@ -104,6 +105,13 @@ class _Sources(NamedTuple):
         """Record the settings that a unit or a distribution's file names, but the flags lack."""
         command = self.overrides.command
         command = evolve(command, unread=(*command.unread, *find_unread(named, command)))
+        return self._replace(overrides=self.overrides._replace(command=command))
+
+    def with_running_gates(self, flags: Flags) -> _Sources:
+        """Record the feature gates among the flags of the running kubelet, or of k3s."""
+        values = (list_flags(flags.get("kubelet-arg")) or flags).get("feature-gates", ())
+        gates = parse_flag("feature-gates", values).get("featureGates", {})
+        command = evolve(self.overrides.command, running_gates=gates)
         return self._replace(overrides=self.overrides._replace(command=command))
 
 
@@ -216,7 +224,7 @@ def _find_sources(host: Host) -> _Sources | None:
     if host.root != "/" and host.exists(OVERRIDES_RECORD):
         return _snapshot_sources(host)
     if flags := read_process_flags(host):
-        return _process_sources(host, flags)
+        return _process_sources(host, flags).with_running_gates(flags)
     distribution, unit, arguments = read_rancher_unit_arguments(host)
     if arguments:
         sources = _rancher_command_sources(host, distribution, arguments, unit)

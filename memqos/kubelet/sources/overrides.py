@@ -16,7 +16,7 @@ from attrs import evolve
 from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.formats.documents import parse_documents
-from memqos.kubelet.config import FIELDS, parse_kubelet_config
+from memqos.kubelet.config import FIELDS, parse_kubelet_config, read_gates
 from memqos.kubelet.sources.command_line import decode_flag_fault, encode_flag_fault
 from memqos.kubelet.sources.fragment import (
     NO_FILE_DEFAULTS,
@@ -67,6 +67,7 @@ class Overrides(NamedTuple):
             shows_flags=self.command.shows_flags,
             missing_config_dir=self.command.missing_config_dir,
             flag_faults=self.command.flag_faults,
+            running_gates=self.command.running_gates,
         )
 
     def replace_file(self, given: ConfigFragment) -> ConfigFragment:
@@ -79,7 +80,7 @@ class Overrides(NamedTuple):
             node = Overrides(evolve(node.command, missing_config_dir=None, faults=()))
         if given.shows_flags:
             command = evolve(node.command, flags={}, flag_faults=(), unread=(), shows_flags=True)
-            node = node._replace(command=command)
+            node = node._replace(command=evolve(command, running_gates=None))
         if given.defaults:
             node = node._replace(command=evolve(node.command, defaults={}, notes=()))
         merged = node.merge(given)
@@ -133,6 +134,8 @@ def encode_overrides(overrides: Overrides) -> bytes:
         "showsFlags": command.shows_flags,
         "missingConfigDir": command.missing_config_dir,
     }
+    if command.running_gates is not None:
+        record["runningGates"] = command.running_gates
     if command.flag_faults:
         record["flagFaults"] = list(map(encode_flag_fault, command.flag_faults))
     return json.dumps(record, indent=2).encode() + b"\n"
@@ -150,7 +153,9 @@ def decode_overrides(data: bytes, source: str) -> Overrides:
         directory, drop_ins = record.get("missingConfigDir"), record.get("dropIns")
         defaults = _settings(record.get("defaults"), "$.defaults")
         faults = fields.items(record.get("flagFaults"), "$.flagFaults")
+        gates = record.get("runningGates")
         command = ConfigFragment(
+            running_gates=None if gates is None else read_gates(gates, "$.runningGates"),
             flag_faults=tuple(decode_flag_fault(item, "$.flagFaults") for item in faults),
             flags=_settings(record.get("flags"), "$.flags"),
             # Snapshots of 0.3.0 record these, which must not apply to a file that the user passes.
