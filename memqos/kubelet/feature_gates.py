@@ -5,7 +5,7 @@ Source: component-base/featuregate. hack/generate_gate_table.py extracts the dat
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from functools import cache, lru_cache
 
 from attrs import field, frozen
@@ -251,10 +251,14 @@ def _nearest(name: str) -> str | None:
     """Return the gate of any version that a name misspells by one letter, or None.
 
     A name that differs more may be a gate that was removed before the oldest known version.
+    So may one with another number, such as KMSv2.
     """
     names = _names_by_lower_case()
     similar = nearest(name.lower(), names, max(0.8, 1 - 1.2 / (len(name) or 1)))
-    return names[similar] if similar else None
+    if similar is None:
+        return None
+    has_other_number = name[-1] != similar[-1] and (name[-1] + similar[-1]).isdigit()
+    return None if has_other_number else names[similar]
 
 
 @cache

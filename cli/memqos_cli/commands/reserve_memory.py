@@ -75,7 +75,7 @@ def command(
     directory. Elsewhere, pass a copy of the node's CHECKPOINT, or its NUMA nodes with --numa-node.
     '-' reads a checkpoint from standard input, and '--root -' reads a snapshot.
 
-    Exits 1 if no valid reservation exists, or if the pod is rejected.
+    Exits 1 if no valid reservation exists, or if kubelet rejects another setting or the pod.
 
     \b
     Examples:

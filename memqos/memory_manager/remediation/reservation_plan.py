@@ -21,10 +21,9 @@ from memqos.advice import (
 from memqos.errors import InputError, require_type
 from memqos.findings import Finding, Note, Report
 from memqos.kubelet.config import KubeletConfig, config_notes, require_settings, source_of
-from memqos.kubelet.edits import edited_fields
-from memqos.kubelet.feature_gates import unverified_gates
+from memqos.kubelet.feature_gates import describe_gate_repairs, effective_gates, unverified_gates
 from memqos.kubelet.reservations import unknown_total
-from memqos.kubelet.validation import misspellings, validate_config
+from memqos.kubelet.validation import manager_errors, misspellings, validate_config
 from memqos.kubelet.validation.allocatable import reservation_errors
 from memqos.kubelet.validation.rejections import doubtful_refusal, state_caution
 from memqos.memory_manager.allocation import Allocation, summarize_allocation
@@ -51,6 +50,7 @@ from memqos.memory_manager.validate import (
 )
 from memqos.quantity import format_bytes
 from memqos.rules import memory_manager as rules
+from memqos.rules.kubelet import GATE_INVALID
 from memqos.serialize import document, pick
 from memqos.versions import DEFAULT_KUBELET, NEWEST_KUBELET, kubelet_warning
 
@@ -80,7 +80,7 @@ class ReservationPlan:
         reservation: The proposed or current reservation.
         rollout: The checkpoint reset that the reservation requires, if any.
         advice: How to apply the reservation. None if it is rejected, or already in effect.
-        report: Why kubelet rejects the reservation or the pod, and the assumptions.
+        report: Why kubelet rejects the configuration or the pod, and the assumptions.
         requests: The bytes that the pod requests, by resource name. None if no pod was given.
         allocation: The memory that pods already hold. None if no pod was tested.
         admission: Whether kubelet admits the pod. None if no pod was tested.
@@ -194,7 +194,8 @@ def plan_reservation(
             skipped=reservation.skipped,
             unchecked=(*doubts, *(admission.unchecked if admission else ())),
             notes=(*_notes(inputs, reservation, rollout), *(admission.notes if admission else ())),
-        ),
+        )
+        + _remaining_errors(inputs, reservation),
         requests=requests,
         allocation=allocation,
         admission=admission,
@@ -284,7 +285,6 @@ def _notes(
         if not result.starts and coverage_of(inputs).machine_known:
             yield _STALE
         return
-    yield from _unrelated_errors(inputs, reservation)
     yield from _policy_notes(inputs, reservation, rollout)
     if not coverage_of(inputs).machine_known and not resolve(inputs).stored_state:
         return
@@ -317,14 +317,24 @@ def _policy_notes(
     yield from map(Note, state_caution(static, handled))
 
 
-def _unrelated_errors(inputs: ValidationInput, reservation: Reservation) -> Iterator[Note]:
-    """Yield the configuration errors that the new reservation does not fix."""
-    if inputs.config is None:
-        return
+def _remaining_errors(inputs: ValidationInput, reservation: Reservation) -> Report:
+    """Return the errors that the configuration has even with the reservation."""
+    if inputs.config is None or reservation.refusal:
+        return Report()
+    config, version = reservation.config, inputs.minor_version
     has_kep = inputs.drift_assumption is not None
-    kubelet = f"kubelet 1.{inputs.minor_version}{' (assumed)' if inputs.version_assumed else ''}"
-    report = validate_config(inputs.config, inputs.minor_version, kep_6232=has_kep)
-    yield from report.unchecked
+    report = validate_config(config, version, kep_6232=has_kep)
+    if not report.findings:
+        report += manager_errors(config, version, kep_6232=has_kep)
+    kubelet = f"kubelet 1.{version}{' (assumed)' if inputs.version_assumed else ''}"
+    gate_repair, _ = describe_gate_repairs(effective_gates(config, version), version)
+    errors = []
     for error in report.findings:
-        if not edited_fields(error.advice).keys() & reservation.fields.keys():
-            yield Note(f"{kubelet} rejects another setting. {error.message}")
+        advice = error.advice
+        if error.rule is GATE_INVALID:
+            advice = fix(f"{gate_repair}.")
+        elif advice.edits:  # The edit alone could invalidate the reservation or a checkpoint.
+            advice = fix("For the steps, run memqos validate-checkpoint with this configuration.")
+        message = f"{kubelet} rejects the configuration. {error.message}"
+        errors.append(evolve(error, message=message, advice=advice))
+    return Report(findings=errors, notes=report.unchecked)

@@ -55,7 +55,10 @@ def _topology_text(machine_source: str) -> str:
     return "memqos knows only the NUMA node IDs, from reservedMemory and --numa-node."
 
 
-def _headline(plan: ReservationPlan) -> str:
+def _headline(plan: ReservationPlan) -> str | None:
+    """Return the answer, or None if the summary of a rejected setting replaces it."""
+    if any(finding.prevents_startup for finding in plan.report.findings):
+        return None
     if admission := plan.admission:
         if admission.rejection:
             return f"kubelet would reject the pod with {admission.rejection}."

@@ -197,7 +197,8 @@ def test_changed_reservation_drains_before_moving_the_checkpoint(tmp_path: Path)
 def test_feature_gate_that_stops_kubelet_is_reported() -> None:
     result = memqos("reserve-memory", "--root", EXAMPLE, "--kubelet-version", "1.38")
 
-    assert "unrecognized feature gate: MemoryManagerDriftTolerance" in result.err
+    assert "unrecognized feature gate: MemoryManagerDriftTolerance" in " ".join(result.out.split())
+    assert result.code == 1
 
 
 def test_root_dir_in_the_supplied_flags_locates_the_checkpoint(tmp_path: Path) -> None:
@@ -320,7 +321,7 @@ def test_other_errors_say_whether_the_version_is_assumed(
 
     result = memqos("reserve-memory", "--kubelet-config", flags, "--numa-node=0", *options)
 
-    assert f"kubelet 1.37{'' if options else ' (assumed)'} rejects" in result.err
+    assert f"kubelet 1.37{'' if options else ' (assumed)'} rejects" in result.out
 
 
 def test_numa_nodes_without_memory_count_toward_the_admission_limit(tmp_path: Path) -> None:

@@ -1,0 +1,35 @@
+"""The answer for a configuration that kubelet rejects whatever its reservation is."""
+
+from pathlib import Path
+
+import pytest
+
+from tests.support.kubelet_files import HEADER, make_node, static_config
+from tests.support.program import memqos
+
+
+@pytest.mark.parametrize("option", ["--pod-size=1Mi", "--kube-reserved=memory=100Mi"])
+@pytest.mark.parametrize("line", ["featureGates: {CPUManager: true}", "cpuManagerPolicy: Static"])
+def test_error_fails_the_result_but_keeps_the_reservation(
+    tmp_path: Path, option: str, line: str
+) -> None:
+    make_node(tmp_path / "node", [static_config(), HEADER + line])
+
+    result = memqos("reserve-memory", tmp_path / "node", option, "-ojson")
+
+    (finding,) = result.json["findings"]
+    assert result.code == 1
+    assert finding["setting"].startswith(line.partition(":")[0])
+    assert result.json["numaNodes"][0]["reservedBytes"] > 0
+
+
+@pytest.mark.parametrize("command", ["reserve-memory", "validate-checkpoint"])
+@pytest.mark.parametrize("gate", ["TopologyManager", "KMSv2"])
+def test_advice_for_a_removed_gate_is_to_remove_it(
+    tmp_path: Path, command: str, gate: str
+) -> None:
+    make_node(tmp_path / "node", [static_config(), f"{HEADER}featureGates: {{{gate}: true}}"])
+
+    result = memqos(command, tmp_path / "node")
+
+    assert f'Remove "{gate}: true"' in result.out
