@@ -76,12 +76,14 @@ class NodeContext:
         source: The checkpoint or log that findings point to. ``-`` is standard input.
         pod_names: The known ``namespace/name`` of each pod, by UID.
         notes: Problems found while reading the node.
+        simulated: The fields that the caller has set with additional flags.
     """
 
     access: NodeAccess = field(factory=NodeAccess)
     source: str = NodeAccess().checkpoint
     pod_names: Mapping[str, str] = field(factory=dict)
     notes: tuple[Note, ...] = ()
+    simulated: Collection[str] = ()
 
     def with_remedy(self, finding: Finding, remedy: Remedy, *, explains: bool) -> Finding:
         """Give a finding the steps of its remedy.
@@ -291,6 +293,7 @@ def report_validation(
     if inputs.config is not None:
         is_node = coverage_of(inputs).is_node or inputs.checkpoint is not None
         findings += misspellings(inputs.config, inputs.minor_version, is_node=is_node)
+    findings += node.access.talos.flag_warnings(node.simulated)
     threshold_risk = _threshold_risk(inputs, result, risk if result.starts else None)
     # The cause of a wrong total already explains the percentage.
     if threshold_risk and not any(failed.reason in WRONG_TOTAL for failed, _ in failures):

@@ -312,6 +312,19 @@ REBASELINE_REFUSED = CHECKPOINT.add(
     correction="an update after `systemctl stop kubelet`",
     source="memqos",
 )
+TALOS_DELETES_CHECKPOINT = CHECKPOINT.add(
+    "talos-deletes-checkpoint",
+    severity=Severity.WARNING,
+    summary="Talos will delete the checkpoint when kubelet's settings change.",
+    cause="Talos 1.14.2 and later compare the Memory Manager checkpoint only with `extraConfig`. "
+    "If the policy or the reservation is in `extraArgs`, they never match, and Talos deletes the "
+    "checkpoint while pods are running.",
+    fix="Set both `memoryManagerPolicy` and `reservedMemory` in `extraConfig` (`config` in a "
+    "KubeletConfig document). In the same change, remove their flags from `extraArgs`.",
+    example="`extraArgs: {memory-manager-policy: Static}`",
+    correction="`extraConfig: {memoryManagerPolicy: Static}`",
+    source="https://github.com/siderolabs/talos/releases/tag/v1.14.2",
+)
 
 STAYS_DOWN = REBOOT.add(
     "stays-down",

@@ -265,3 +265,35 @@ def test_machine_configuration_after_configz_replaces_its_reservations(
     file = machine(tmp_path, "v1.12.6", extraConfig=STATIC | fields)
 
     assert configz_with(tmp_path, file).code == code
+
+
+@pytest.mark.parametrize("command", ["validate-checkpoint", "reserve-memory"])
+@pytest.mark.parametrize(
+    ("release", "field", "flag", "warnings"),
+    [
+        ("v1.14.2", "reservedMemory", {"memory-manager-policy": "Static"}, 1),
+        ("v1.14.2", "memoryManagerPolicy", {"reserved-memory": "0:memory=484Mi"}, 1),
+        ("v1.14.1", "reservedMemory", {"memory-manager-policy": "Static"}, 0),
+        ("latest", "reservedMemory", {"memory-manager-policy": "Static"}, 0),
+        ("v1.14.2", "reservedMemory", {"memory-manager-policy": "None"}, 0),
+    ],
+)
+def test_setting_that_only_extra_args_has_is_a_warning(
+    tmp_path: Path, command: str, *, release: str, field: str, flag: object, warnings: int
+) -> None:
+    file = machine(tmp_path, release, extraConfig={field: STATIC[field]}, extraArgs=flag)
+
+    findings = report(command, "--kubelet-config", file)["findings"]
+
+    assert [item["code"] for item in findings] == ["talos-deletes-checkpoint"] * warnings
+
+
+def test_repeated_setting_or_option_of_memqos_is_no_warning(tmp_path: Path) -> None:
+    flags = {"memory-manager-policy": "Static"}
+    file = machine(tmp_path, "v1.14.2", extraConfig=STATIC, extraArgs=flags)
+
+    result = report(
+        "validate-checkpoint", "--kubelet-config", file, "--reserved-memory=1:memory=484Mi"
+    )
+
+    assert (result["status"], result["findings"]) == ("OK", [])

@@ -86,6 +86,7 @@ def report_node(
         source="-" if inputs.names.checkpoint == "-" else inputs.checkpoint_path,
         pod_names=inputs.pod_names,
         notes=inputs.notes,
+        simulated=inputs.names.flags,
     )
     if inputs.validation is not None:
         result = result or predict_startup(inputs.validation, first_start=first_start)

@@ -190,7 +190,10 @@ def plan_reservation(
         rollout=rollout,
         advice=_advice(reservation, rollout, inputs),
         report=Report(
-            findings=_findings(reservation, admission),
+            findings=(
+                *_findings(reservation, admission),
+                *default_access(inputs).talos.flag_warnings(),
+            ),
             skipped=reservation.skipped,
             unchecked=(*doubts, *(admission.unchecked if admission else ())),
             notes=(*_notes(inputs, reservation, rollout), *(admission.notes if admission else ())),

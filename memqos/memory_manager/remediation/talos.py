@@ -6,17 +6,21 @@ controllers/k8s/internal/kubeletstate/memory_manager.go.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Iterator, Mapping
 from enum import Enum, auto
 
 from attrs import evolve, frozen
 
+from memqos._util import join_words
+from memqos.findings import Finding
 from memqos.kubelet.config import same_settings, source_of
 from memqos.kubelet.validation.rejections import CPU_CHECKPOINT, MEMORY_CHECKPOINT
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint
 from memqos.memory_manager.config import recorded_reservations
 from memqos.memory_manager.remediation.advice import Action, Remedy
+from memqos.memory_manager.remediation.numa_split import configured_reservations
 from memqos.memory_manager.validate import ValidationInput, coverage_of, evaluate, resolve
+from memqos.rules.memory_manager import TALOS_DELETES_CHECKPOINT
 from memqos.versions import TalosFeature, TalosVersion, talos_has
 
 
@@ -84,6 +88,31 @@ class TalosNode:
             return False
         own = coverage_of(self.inputs).own_config
         return own is None or not same_settings(self.inputs.config, own)
+
+    def flag_warnings(self, simulated: Collection[str] = ()) -> Iterator[Finding]:
+        """Warn if ``extraArgs`` make Talos take a valid checkpoint for an outdated one.
+
+        `simulated` names the fields whose flags come from the caller instead of the node.
+        """
+        config = self.inputs.config if self.inputs else None
+        if config is None or not self._has(TalosFeature.REMOVES_CHECKPOINTS):
+            return
+        source = source_of(config)
+        names = sorted(_RECORDED_FIELDS.intersection(source.flag_fields).difference(simulated))
+        if not source.is_talos or source.faults or config.memory_manager_policy != "Static":
+            return
+        settings = source.talos_settings or {}
+        seen = config.with_fields({name: settings.get(name) for name in names})
+        is_same = configured_reservations(seen) == configured_reservations(config)
+        if seen.memory_manager_policy != "Static" or not is_same:
+            yield Finding(
+                rule=TALOS_DELETES_CHECKPOINT,
+                message=f"extraArgs sets {join_words(names)}, but Talos 1.14.2 and later compare "
+                "the Memory Manager checkpoint only with extraConfig. Each change of kubelet's "
+                "settings will delete the checkpoint, and with it the NUMA assignments of "
+                "running pods.",
+                setting=names[0],
+            )
 
     def _has(self, feature: TalosFeature) -> bool:
         return self.version is not None and talos_has(self.version, feature)
