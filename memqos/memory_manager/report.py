@@ -18,6 +18,8 @@ from memqos.kubelet.config import MEMORY_AVAILABLE, eviction_threshold_bytes, so
 from memqos.kubelet.distribution_table import TALOS
 from memqos.kubelet.edits import place_fix, place_fixes
 from memqos.kubelet.feature_gates import describe_gate_repairs, effective_gates
+from memqos.kubelet.sources.command_line import EditedFlag
+from memqos.kubelet.sources.flags import FLAGS, flag_form, parse_flag
 from memqos.kubelet.validation import misspellings
 from memqos.kubelet.validation.rejections import CPU_CHECKPOINT, POOL_ASSUMPTION, state_caution
 from memqos.memory_manager.checkpoint.encoder import machine_state_document
@@ -42,8 +44,11 @@ from memqos.memory_manager.remediation.advice import (
 )
 from memqos.memory_manager.remediation.rebaseline import unknown_field_refusal
 from memqos.memory_manager.remediation.steps import (
+    OPTION_FIELDS,
+    InputNames,
     NodeAccess,
     default_access,
+    flag_check,
     plan_steps,
     reboot_advice,
 )
@@ -448,6 +453,38 @@ def _drift_risk(
         advice=reboot_advice(node.access),
         location=node.state_location(),
     )
+
+
+def edited_flag_warnings(
+    edits: Iterable[EditedFlag], names: InputNames, node: NodeAccess
+) -> Iterator[Finding]:
+    """Warn about each edited flag, unless `names` show that its new value was checked."""
+    checked = {**names.flags, "featureGates": names.feature_gates}
+    findings, values = [], {}
+    for edit in edits:
+        setting, _ = FLAGS[edit.flag]
+        value = parse_flag(edit.flag, edit.values or ()).get(setting)
+        if value and value == checked.get(setting):
+            continue
+        values[setting] = value
+        if edit.values is None:
+            problem = f"--{edit.flag} in this file is not in the form {flag_form(edit.flag)}"
+        elif edit.values:
+            problem = f"--{edit.flag} in this file has a value that kubelet does not use yet"
+        else:
+            problem = f"kubelet runs with --{edit.flag}, which its unit no longer passes"
+        findings.append(
+            Finding(
+                rule=rules.FLAG_EDITED,
+                message=f"{problem}. memqos checked the running flags, so a restart can fail.",
+                setting=setting,
+                location=Location(edit.file, edit.line),
+            )
+        )
+    # The flags depend on each other, so one command must check all of them.
+    has_options = all(values.values()) and OPTION_FIELDS.issuperset(values)
+    for finding in findings:
+        yield evolve(finding, advice=flag_check(values, names, node)) if has_options else finding
 
 
 def _unchecked(inputs: ValidationInput) -> Iterator[Note]:

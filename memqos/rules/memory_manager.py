@@ -312,6 +312,19 @@ REBASELINE_REFUSED = CHECKPOINT.add(
     correction="an update after `systemctl stop kubelet`",
     source="memqos",
 )
+FLAG_EDITED = CHECKPOINT.add(
+    "flag-edited",
+    severity=Severity.WARNING,
+    summary="kubelet will restart with edited flags that were not checked.",
+    cause="A flag in kubelet's systemd unit, its environment files or `kubelet-arg` differs from "
+    "that of the running kubelet. memqos checks the running flags.",
+    fix="Before you restart kubelet, save all of its new flags in a file. Run "
+    "`memqos validate-checkpoint` with `--kubelet-config` for that file, and for kubelet's "
+    "configuration file if it has one.",
+    example="a new `--system-reserved` in `/etc/default/kubelet`",
+    correction="a restart of kubelet, after the new value has passed the check",
+    source="memqos",
+)
 TALOS_DELETES_CHECKPOINT = CHECKPOINT.add(
     "talos-deletes-checkpoint",
     severity=Severity.WARNING,

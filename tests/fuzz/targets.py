@@ -35,7 +35,7 @@ from memqos.formats.json_stream import JSONStream
 from memqos.kubelet.faults import decode_faults
 from memqos.kubelet.sources import flags as kubelet_flags
 from memqos.kubelet.sources import loader as kubelet
-from memqos.kubelet.sources.command_line import CommandLine, check_flags
+from memqos.kubelet.sources.command_line import CommandLine, check_flags, decode_edited_flag
 from memqos.kubelet.sources.node_file import parse_node_file
 from memqos.kubelet.sources.overrides import decode_overrides
 from memqos.kubelet.sources.systemd import parse_unit
@@ -339,6 +339,11 @@ TARGETS = (
             '{"main": [{"file": "/a", "line": 3, "field": "port", "problem": "b", "fix": "c", '
             '"firstMinor": 34, "hidesSettings": false}]}'
         ),
+    ),
+    Target(
+        "edited-flag",
+        plain(lambda value: decode_edited_flag(value, "$")),
+        words('{"flag": "kube-reserved", "values": ["memory=1Gi"], "file": "/a", "line": 3}'),
     ),
     Target(
         "overrides",

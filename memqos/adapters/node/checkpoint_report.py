@@ -12,20 +12,23 @@ from memqos.adapters.node.checkpoint_reader import NodeInputs, ReadOptions, read
 from memqos.adapters.node.config_files import ConfigFiles
 from memqos.adapters.node.distribution import read_talos_version
 from memqos.adapters.node.kubelet_config import KubeletReader, includes_copy
+from memqos.adapters.node.kubelet_flags import read_edited_flags
 from memqos.adapters.program import find_program
-from memqos.errors import InputError, require_optional
-from memqos.findings import Report
+from memqos.errors import InputError, MemqosError, require_optional
+from memqos.findings import Note, Report
+from memqos.kubelet.config import source_of
 from memqos.memory_manager.prediction import predict_startup
 from memqos.memory_manager.remediation.steps import NodeAccess
 from memqos.memory_manager.remediation.talos import TalosNode
 from memqos.memory_manager.report import (
     CheckpointValidation,
     NodeContext,
+    edited_flag_warnings,
     report_log,
     report_validation,
 )
 from memqos.memory_manager.result import ValidationResult
-from memqos.memory_manager.validate import is_draft
+from memqos.memory_manager.validate import coverage_of, is_draft, resolve
 from memqos.versions import parse_version_argument
 
 
@@ -91,6 +94,8 @@ def report_node(
     if inputs.validation is not None:
         result = result or predict_startup(inputs.validation, first_start=first_start)
         validation = report_validation(inputs.validation, result, node)
+        edits = _report_edited_flags(inputs, node.access)
+        validation = evolve(validation, report=validation.report + edits)
     else:
         from memqos.memory_manager.kubelet_log import explain_log  # noqa: PLC0415  # startup time
 
@@ -110,6 +115,21 @@ def report_node(
         (risk,) = files.add_locations(Report(findings=[validation.reboot_risk])).findings
         validation = evolve(validation, reboot_risk=risk)
     return evolve(validation, report=files.add_locations(validation.report))
+
+
+def _report_edited_flags(inputs: NodeInputs, access: NodeAccess) -> Report:
+    """Report the flags that were edited, if those of the running kubelet were validated."""
+    validation = inputs.require_validation()
+    coverage, source = coverage_of(validation), source_of(resolve(validation).config)
+    is_running = source.running_gates is not None or source.shows_defaults
+    if not (is_running and coverage.is_node) or coverage.is_repair:
+        return Report()
+    try:
+        edits = read_edited_flags(inputs.host)
+        return Report(findings=edited_flag_warnings(edits, inputs.names, access))
+    except MemqosError as error:  # A healthy node can keep its files private, or repeat a key.
+        note = Note(f"memqos could not read the flags of kubelet's next start: {error}")
+        return Report(notes=[note])
 
 
 def validate_node(

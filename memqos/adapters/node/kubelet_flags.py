@@ -11,9 +11,15 @@ from memqos.adapters.fs.host import Host, list_or_empty
 from memqos.adapters.node.processes import find_kubelet
 from memqos.advice import MissingInput, MissingInputError
 from memqos.errors import HostIOError, InputError, MemqosError
+from memqos.formats import fields
 from memqos.formats.documents import Document, parse_documents
 from memqos.kubelet.distribution_table import DISTRIBUTIONS
-from memqos.kubelet.sources.command_line import CommandLine
+from memqos.kubelet.sources.command_line import (
+    CommandLine,
+    EditedFlag,
+    decode_edited_flag,
+    find_edits,
+)
 from memqos.kubelet.sources.flags import FLAGS, has_flag, list_flags, list_to_edit, split_flags
 from memqos.kubelet.sources.systemd import (
     Unit,
@@ -31,6 +37,8 @@ Flags = Mapping[str, list[str]]
 DEFAULT_ROOT_DIR = "/var/lib/kubelet"
 #: Snapshots store checkpoints in the default directory, and the node's ``--root-dir`` here.
 ROOT_DIR_RECORD = "memqos/kubelet-root-dir"
+#: The file in which a snapshot records the result of `read_edited_flags`, unless that is empty.
+EDITED_FLAGS_RECORD = "memqos/kubelet-edited-flags.json"
 
 #: In order of increasing precedence, as in systemd.unit(5).
 UNIT_DIRECTORIES = (
@@ -53,6 +61,8 @@ _KUBEADM_FLAG_FILES = (
 #: The variables in the ExecStart of kubeadm's unit, in order.
 _KUBEADM_VARIABLES = ("KUBELET_CONFIG_ARGS", "KUBELET_KUBEADM_ARGS", "KUBELET_EXTRA_ARGS")
 MICROK8S_FLAG_FILE = "var/snap/microk8s/current/args/kubelet"
+#: The paths in its data directory that RKE2 passes to kubelet.
+_RKE2_PATHS = ("/agent/etc/kubelet.conf.d", "/agent/kubelet.kubeconfig")
 _CONFIG_FLAGS = frozenset({"config", "config-dir", "kubelet-arg", *FLAGS})
 
 
@@ -73,6 +83,57 @@ def read_process_flags(host: Host) -> Flags:
             MissingInput.KUBELET_CONFIG, f"kubelet processes {pids} have different configurations"
         )
     return flag_sets[0]
+
+
+def read_edited_flags(host: Host) -> list[EditedFlag]:
+    """Return the flags in which the next start will differ from the running kubelet.
+
+    Raises:
+        HostIOError: A file that sets the flags cannot be read.
+        InputError: Such a file is malformed, or running kubelets disagree.
+    """
+    if host.root != "/" and host.exists(EDITED_FLAGS_RECORD):
+        documents = parse_documents(host.read(EDITED_FLAGS_RECORD), EDITED_FLAGS_RECORD)
+        items = fields.items(documents[0].data if documents else None, "$")
+        return [decode_edited_flag(item, "$") for item in items]
+    running = read_process_flags(host)
+    paths = [*running.get("config-dir", ()), *running.get("kubeconfig", ())]
+    if "kubelet-arg" in running or any(path.endswith(_RKE2_PATHS) for path in paths):
+        return list(_rancher_edits(host, running))
+    return list(_unit_edits(host, running)) if running else []
+
+
+def _rancher_edits(host: Host, running: Flags) -> Iterable[EditedFlag]:
+    distribution, _, arguments = read_rancher_unit_arguments(host)
+    if "kubelet-arg" in running:  # k3s does not show the arguments that it took from its file.
+        running, file = list_flags(running["kubelet-arg"]), ""
+    else:
+        file = find_rancher_config(host, "rke2")
+        given = arguments if distribution == "rke2" else []
+        arguments = add_rancher_file_arguments(host, "rke2", given)
+    command = CommandLine(list_flags(arguments), read_flag_files(host, RANCHER_UNITS, file))
+    return find_edits(running, command, is_complete=False)
+
+
+def _unit_edits(host: Host, running: Flags) -> Iterable[EditedFlag]:
+    unit, texts = _read_unit_files(host, "kubelet")
+    if unit is None:  # A container may see only the environment files.
+        is_kubeadm = running.get("config") == [f"{DEFAULT_ROOT_DIR}/config.yaml"]
+        command = read_command_line(host, read_kubeadm_flags(host) if is_kubeadm else {})
+        return find_edits(running, command, is_complete=False)
+    flags = split_flags(unit.text)
+    if not has_flag(flags) and not unit.is_direct:  # A script takes them from the environment.
+        flags = _kubeadm_flags(unit.variables)
+    if len({each["kubeconfig"][-1] for each in (running, flags) if "kubeconfig" in each}) > 1:
+        return ()  # The unit is left over from another installation.
+    # A variable can seem unset because memqos does not see the file that sets it.
+    sees_files = bool(unit.environment_files) and all(
+        "*" not in file and host.exists(posixpath.dirname(file).lstrip("/"))
+        for file in unit.environment_files
+    )
+    is_complete = unit.is_direct and (sees_files or unit.can_expand(unit.words))
+    command = CommandLine(flags, _by_display_name(host, texts), unit)
+    return find_edits(running, command, is_complete=is_complete)
 
 
 def read_unit_flags(host: Host, name: str) -> Flags:
@@ -278,7 +339,10 @@ def read_k0s_flags(host: Host) -> Flags:
 
 def read_kubeadm_flags(host: Host) -> Flags:
     """Return the flags in the environment files that kubeadm's unit passes to kubelet."""
-    variables = parse_environment("\n".join(map(host.find_text, _KUBEADM_FLAG_FILES)))
+    return _kubeadm_flags(parse_environment("\n".join(map(host.find_text, _KUBEADM_FLAG_FILES))))
+
+
+def _kubeadm_flags(variables: Mapping[str, str]) -> dict[str, list[str]]:
     return split_flags(" ".join(variables.get(name, "") for name in _KUBEADM_VARIABLES))
 
 

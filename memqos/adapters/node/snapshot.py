@@ -21,7 +21,7 @@ from shutil import rmtree
 from tempfile import mkdtemp
 from typing import Any, BinaryIO, TypeVar
 
-from attrs import define, evolve, field, frozen
+from attrs import asdict, define, evolve, field, frozen
 
 from memqos.adapters.fs.archive import ArchiveLimits, TooLargeError
 from memqos.adapters.fs.files import MAX_INPUT_BYTES, atomic_writer, host_io_error
@@ -45,8 +45,10 @@ from memqos.adapters.node.distribution import (
 )
 from memqos.adapters.node.kubelet_flags import (
     DEFAULT_ROOT_DIR,
+    EDITED_FLAGS_RECORD,
     ROOT_DIR_RECORD,
     find_root_dir,
+    read_edited_flags,
     read_recorded_root_dir,
 )
 from memqos.adapters.node.kubelet_sources import (
@@ -83,6 +85,7 @@ from memqos.findings import Note, Report
 from memqos.kubelet.config import source_of
 from memqos.kubelet.distribution_table import OPENSHIFT, UPSTREAM, first_recognized
 from memqos.kubelet.faults import DecodeFault, FlagFault, encode_faults
+from memqos.kubelet.sources.command_line import EditedFlag
 from memqos.kubelet.sources.distribution_formats import openshift_reservations
 from memqos.kubelet.sources.fragment import ConfigFragment
 from memqos.kubelet.sources.overrides import Overrides, encode_overrides, used_fields
@@ -90,7 +93,7 @@ from memqos.kubelet.validation.rejections import CPU_CHECKPOINT
 from memqos.serialize import document
 
 
-_Fault = TypeVar("_Fault", DecodeFault, FlagFault)
+_Fault = TypeVar("_Fault", DecodeFault, FlagFault, EditedFlag)
 
 _STAGING_PREFIX = ".memqos-"
 
@@ -186,6 +189,7 @@ def take_snapshot(host: Host, *, cgroups: bool = True, iomem: bytes | None = Non
     _add_iomem(recorder, snapshot, iomem)
     _add_checkpoint(host, snapshot)
     _add_kubelet(host, snapshot)
+    _add_edited_flags(host, snapshot)
     read_kernel(recorder)  # optional, like the reads below
     recorder.find_text(SWAPS)
     if node_name := read_node_name(host):
@@ -282,6 +286,15 @@ def _add_kubelet(host: Host, snapshot: Snapshot) -> None:
     version = read_kubelet_version(host)
     if version is not None:
         snapshot.files[VERSION_RECORD] = f"Kubernetes v1.{version[0]}.0\n".encode()
+
+
+def _add_edited_flags(host: Host, snapshot: Snapshot) -> None:
+    try:
+        if edits := [asdict(_on_node(host, edit)) for edit in read_edited_flags(host)]:
+            snapshot.files[EDITED_FLAGS_RECORD] = json.dumps(edits, indent=2).encode() + b"\n"
+    except MemqosError as error:
+        if str(error) not in snapshot.needed:
+            snapshot.missing.append(str(error))
 
 
 def _add_config(

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from functools import partial
 from typing import Final, NamedTuple
 
-from attrs import evolve
+from attrs import evolve, frozen
 
 from memqos.errors import InputError
 from memqos.formats import fields
@@ -50,6 +50,8 @@ _NAMES: Final[Mapping[FlagProblem, Mapping[str, object]]] = {
     FlagProblem.CONFIG_ONLY: CONFIG_ONLY_FIELDS,
     FlagProblem.REMOVED: REMOVED_FLAGS,
 }
+#: What a shell, a template or a specifier of systemd replaces before kubelet sees it.
+_SUBSTITUTION: Final = r"[$`{]|%[A-Za-z]|;$"
 
 
 class CommandLine(NamedTuple):
@@ -66,6 +68,49 @@ class CommandLine(NamedTuple):
     texts: Mapping[str, str]
     unit: Unit | None = None
     is_running: bool = False
+
+
+@frozen
+class EditedFlag:
+    """One of `FLAGS` that kubelet's next start will add, change or remove.
+
+    Attributes:
+        flag: The name, without the dashes.
+        values: The new values. None if kubelet rejects one, which could then hold a secret.
+        file: The name of the file that has the flag, or else of the unit.
+        line: The 1-based line, or None if it is unknown.
+    """
+
+    flag: str
+    values: tuple[str, ...] | None
+    file: str
+    line: int | None
+
+
+def find_edits(
+    running: Mapping[str, list[str]], command: CommandLine, *, is_complete: bool
+) -> Iterator[EditedFlag]:
+    """Compare the flags of the running kubelet with the literal ones of its next start.
+
+    Unless `command` is complete, something else may add flags or repeat them with other values.
+    """
+    flags = _kubelet_flags(command)
+    for name in FLAGS:
+        old, new = running.get(name, []), flags.get(name, [])
+        if name == "feature-gates":  # A wrapper can join its own gates to the list.
+            old, new = _split_items(old), _split_items(new)
+        added = [text for text in new if text not in old]
+        is_literal = _is_read(name, command.unit) and not re.search(_SUBSTITUTION, " ".join(new))
+        if not is_literal or not (added or is_complete):
+            continue
+        is_valid = all(_is_valid(name, text) for text in added)
+        if not is_valid or parse_flag(name, new) != parse_flag(name, old):
+            place = _locate(name, added[-1] if added else "", command.texts)
+            yield EditedFlag(name, tuple(new) if is_valid else None, *place)
+
+
+def _split_items(values: Iterable[str]) -> list[str]:
+    return [item for text in values for item in text.split(",")]
 
 
 def check_flags(command: CommandLine) -> tuple[dict[str, list[str]], tuple[FlagFault, ...]]:
@@ -240,4 +285,19 @@ def decode_flag_fault(value: object, path: str) -> FlagFault:
         line=None if line is None else fields.integer(line, path, low=1, high=2**31),
         affects_checkpoint=fields.boolean(item.get("affectsCheckpoint"), path),
         is_running=fields.boolean(item.get("isRunning"), path),
+    )
+
+
+def decode_edited_flag(value: object, path: str) -> EditedFlag:
+    """Parse the attributes of an `EditedFlag`. Raise InputError if they are damaged."""
+    item = fields.mapping(value, path)
+    name = fields.string(item.get("flag"), path)
+    values, line = item.get("values"), item.get("line")
+    if name not in FLAGS:
+        raise InputError("this version of memqos does not know the edited flag", path=path)
+    return EditedFlag(
+        flag=name,
+        values=None if values is None else fields.strings(values, path),
+        file=fields.string(item.get("file"), path),
+        line=None if line is None else fields.integer(line, path, low=1, high=2**31),
     )

@@ -42,6 +42,10 @@ _TALOS_RESTORE = (
     f"make the change in the order that {_TALOS_GUIDE} describes."
 )
 _REBASELINE = "rebaseline-checkpoint"
+#: The fields whose kubelet flag is replaced by the same option of ``validate-checkpoint``.
+OPTION_FIELDS = frozenset(
+    {"memoryManagerPolicy", "reservedMemory", "systemReserved", "kubeReserved", "evictionHard"}
+)
 
 
 @frozen(kw_only=True)
@@ -180,6 +184,14 @@ def plan_steps(remedy: Remedy, node: NodeAccess) -> Advice:
         if node.is_talos:
             effects += tuple(_talos_cautions(remedy, node.talos))
     return Advice(remedy.type, summary, tuple(steps), effects)
+
+
+def flag_check(flags: Mapping[str, Any], names: InputNames, node: NodeAccess) -> Advice:
+    """Return how to repeat a check with new values for some of the `OPTION_FIELDS`."""
+    names = evolve(names, flags={**names.flags, **flags})
+    words = (*node.program, "validate-checkpoint", *names.arguments())
+    step = Step(command=Command(words, needs_root=node.is_local))
+    return Advice(AdviceType.FIX, "Check the new flags before you restart kubelet.", (step,))
 
 
 def reboot_advice(node: NodeAccess) -> Advice:
