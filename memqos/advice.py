@@ -228,6 +228,7 @@ class Advice:
         annotation: The workload annotation that accepts the finding instead, as a line of YAML.
         alternative: Another remedy, to use instead. `steps` and `side_effects` do not apply to it.
         setting: The kubelet field to change, if the advice has no exact edit for it.
+        raises_request: Whether it advises a higher memory request, with or without an edit.
     """
 
     type: AdviceType
@@ -237,6 +238,7 @@ class Advice:
     annotation: str | None = None
     alternative: Step | None = None
     setting: str | None = None
+    raises_request: bool = field(default=False, repr=False)
 
     @property
     def commands(self) -> tuple[Command, ...]:

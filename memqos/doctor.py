@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from attrs import evolve, field, frozen
@@ -13,18 +14,18 @@ from memqos._util import StrEnum, counted, format_names, sentence
 from memqos.advice import Advice, Command, MissingInput, SkippedCheck, Step, fix
 from memqos.cgroup.paths import find_pod, parent_of
 from memqos.core.calculator import request_protection
+from memqos.doctor_plan import reconcile_fixes, urgency
 from memqos.findings import Finding, Note, Report, Rule, Severity, Status, expand_findings
 from memqos.formats.timestamps import parse_log_time
 from memqos.kubelet.distribution_table import TALOS, Distribution
 from memqos.kubelet.reservation_advice import setup_of
 from memqos.memory_manager.validate import resolve
-from memqos.memory_qos.audit.headroom import missing_threshold
+from memqos.memory_qos.audit.headroom import NodeMemory, missing_threshold
 from memqos.memory_qos.hierarchy import CgroupNames, identities_of, name_cgroups, node_of
 from memqos.qos import QOSClass
 from memqos.quantity import format_bytes
 from memqos.rules import memory_qos as rules
 from memqos.rules.kubelet import NOT_RUNNING
-from memqos.rules.memory_manager import STAYS_DOWN
 from memqos.serialize import document, pick
 from memqos.suppressions import ANNOTATIONS, Suppressions, suppress
 
@@ -34,7 +35,6 @@ if TYPE_CHECKING:  # A healthy node without the Static policy needs few of these
     from memqos.manifests.pod import Pod
     from memqos.memory_manager.report import CheckpointValidation
     from memqos.memory_qos.audit.auditor import Audit
-    from memqos.memory_qos.audit.headroom import NodeMemory
     from memqos.postmortem.changes import CurrentNode
     from memqos.postmortem.explanations import KillExplanation, KillGroup
     from memqos.postmortem.parser import ParsedLog
@@ -51,13 +51,6 @@ _LISTED_LIMITS = 3
 _INCOMPLETE = "memqos could not finish this check."
 #: Thrashing is an error above this share of both the last 10 and the last 60 seconds.
 _THRASHING_STALL_PERCENT = 10
-_SHORTAGES = (
-    rules.THROTTLED,
-    rules.PRESSURE,
-    rules.EVICTION_HEADROOM,
-    rules.NO_EVICTION_THRESHOLD,
-)
-_RISKS = (rules.MIN_EQUALS_MAX, rules.RESERVATION_EXCEEDED, STAYS_DOWN)
 #: These only show that a value differs from the expected one. Nothing has happened to the node.
 _DIFFERENCES = (
     rules.VALUE_DIFFERS,
@@ -99,12 +92,14 @@ class Area:
         summary: Its state, in short sentences.
         report: Its findings, with the severities that they have in a diagnosis.
         omission: Set if the area was left out on purpose.
+        recent_kills: The kills and evictions that are still a current problem.
     """
 
     name: AreaName
     summary: str
     report: Report = field(factory=Report)
     omission: Omission | None = None
+    recent_kills: tuple[KillExplanation, ...] = ()
 
     def status(self, fail_on: Collection[str] = ()) -> str:
         """Return a `Status` or an `Omission`. See `Report.failures` for `fail_on`."""
@@ -119,15 +114,17 @@ class NodeDiagnosis:
         areas: One entry for each `AreaName`.
         audit: The cgroup audit, or None if the cgroups could not be read.
         is_running: Whether kubelet runs, or None if that is unknown.
+        pods: The pod list, which shows the workload of each pod.
     """
 
     areas: tuple[Area, ...]
     audit: Audit | None
     is_running: bool | None = None
+    pods: tuple[Pod, ...] = ()
 
     @property
     def report(self) -> Report:
-        """The findings of all areas, each once, most urgent first."""
+        """The findings of all areas, each once, most urgent first, with fixes that agree."""
         # Running workloads come before the next start of kubelet, and that before a reboot.
         order = [AreaName.CGROUPS, AreaName.OOM_KILLS, AreaName.STARTUP, AreaName.REBOOT]
         if not self.is_running:  # Then its startup may be what is failing now.
@@ -139,7 +136,10 @@ class NodeDiagnosis:
             lambda item: item.code not in rejected
         )
         report = sum((reports[name] for name in order), Report())
-        return evolve(report, findings=sorted(report.findings, key=_urgency, reverse=True))
+        findings = sorted(report.findings, key=urgency, reverse=True)
+        memory = self.audit.memory if self.audit else NodeMemory()
+        kills = [kill for area in self.areas for kill in area.recent_kills]
+        return evolve(report, findings=reconcile_fixes(findings, memory, kills, self.pods))
 
     def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
         """Return the ``NodeDiagnosis`` document. See `Report.failures` for `fail_on`."""
@@ -151,16 +151,6 @@ class NodeDiagnosis:
             "memory": self.audit and self.audit.memory.to_dict(),
         }
         return document("NodeDiagnosis", self.report.to_dict(fail_on), fields)
-
-
-def _urgency(finding: Finding) -> tuple[Severity, bool, bool]:
-    """Rank by severity. Of the warnings, a shortage is first, and a mere risk is last."""
-    is_warning = finding.severity is Severity.WARNING
-    return (
-        finding.severity,
-        is_warning and finding.rule in _SHORTAGES,
-        not (is_warning and finding.rule in _RISKS),
-    )
 
 
 def unreadable_area(name: AreaName, reason: Note) -> Area:
@@ -299,7 +289,7 @@ def cgroups_area(audit: Audit, analysis: OOMAnalysis | None, startup: Area) -> A
     # The area for kubelet's startup describes a rejected configuration.
     problems = [item for item in report.failures([Severity.WARNING]) if not item.prevents_startup]
     if problems:
-        summary = sentence(max(problems, key=_urgency).summary)
+        summary = sentence(max(problems, key=urgency).summary)
     elif report.failures():
         summary = "kubelet rejects the configuration."
     else:
@@ -515,7 +505,9 @@ def oom_area(
         parts.append("The kernel log was not checked.")
     omission = Omission.SKIPPED if is_skipped else None
     report += Report(findings=analysis.exits if analysis else ())
-    return Area(AreaName.OOM_KILLS, " ".join(parts), report, omission)
+    kills = analysis.events if analysis else ()
+    recent = tuple(kill for kill in kills if _is_recent(_kill_age(kill, now, uptime)))
+    return Area(AreaName.OOM_KILLS, " ".join(parts), report, omission, recent)
 
 
 def summarize_deleted_pods(diagnosis: NodeDiagnosis) -> NodeDiagnosis:
@@ -578,11 +570,7 @@ def _kill_findings(
     uptime: float | None,
 ) -> Iterator[Finding]:
     """Yield the causes of the kills, latest first. Those with the same pod and cause merge."""
-
-    def age_of(kill: KillExplanation) -> float | None:
-        ages = (_age(when, now, uptime) for when in (kill.event.when, kill.event.status_time))
-        return next((age for age in ages if age is not None), None)
-
+    age_of = partial(_kill_age, now=now, uptime=uptime)
     groups = (
         node.split(analysis, age_of, RECENT_SECONDS)
         if node
@@ -595,6 +583,8 @@ def _kill_findings(
             evolve(item, cause=(kill.pod, item.code) if kill.pod else None)
             for item in group.findings
         )
+        if kill.is_node_shortage and _is_recent(age):
+            main = evolve(main, evidence={**main.evidence, "recent_node_shortage": True})
         for finding in (_with_cause_from_cgroups(main, kill, audit), *others):
             dated = _with_age(_without_outdated_advice(finding, kill, audit), age, group)
             yield change.apply(dated) if change else dated
@@ -664,6 +654,11 @@ def _is_recent(age: float | None) -> bool:
 
 def _as_warning(finding: Finding) -> Finding:
     return evolve(finding, severity=min(finding.severity, Severity.WARNING))
+
+
+def _kill_age(kill: KillExplanation, now: float | None, uptime: float | None) -> float | None:
+    ages = (_age(when, now, uptime) for when in (kill.event.when, kill.event.status_time))
+    return next((age for age in ages if age is not None), None)
 
 
 def _age(when: str, now: float | None, uptime: float | None) -> float | None:

@@ -123,7 +123,7 @@ def diagnose_node(
     if inputs is not None:
         kills = evolve(kills, report=inputs.place_fixes(kills.report))
     areas = (startup, reboot, cgroups, kills)
-    return NodeDiagnosis(areas=areas, audit=audit, is_running=is_running), names
+    return NodeDiagnosis(areas=areas, audit=audit, is_running=is_running, pods=pods or ()), names
 
 
 def _unreadable(name: AreaName, error: MemqosError) -> Area:

@@ -171,7 +171,7 @@ def raise_request(limit: ReachedLimit, explanation: str, usage_bytes: int | None
         if size - to_bytes(container.requests.memory) >= _MIB:
             sizes[memory_field(container)] = size
             explanation += " The recorded usage is a starting point for the request."
-    return _edit(limit, explanation, sizes, effects)
+    return evolve(_edit(limit, explanation, sizes, effects), raises_request=True)
 
 
 def limit_daemon(advice: Advice) -> Advice:
@@ -222,7 +222,7 @@ def _raise_limit(limit: ReachedLimit, explanation: str, size: int | None) -> Adv
             f"-XX:MaxRAMPercentage={percent:g}."
         )
     sizes = dict.fromkeys(_limit_fields(limit), size) if size else {}
-    return _edit(limit, explanation, sizes, effects)
+    return evolve(_edit(limit, explanation, sizes, effects), raises_request=limit.edits_request)
 
 
 def _limit_fields(limit: ReachedLimit) -> list[str]:

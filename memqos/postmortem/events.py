@@ -10,8 +10,10 @@ from attrs import field, frozen
 from memqos._util import StrEnum
 from memqos.cgroup.paths import find_pod
 from memqos.core._expression import OOMClass
-from memqos.manifests.pod import Pod
+from memqos.errors import InputError
+from memqos.manifests.pod import Pod, to_bytes
 from memqos.qos import QOSClass
+from memqos.quantity import parse_quantity
 
 
 CONTAINER_ID = re.compile(r"[0-9a-f]{64}")
@@ -123,6 +125,14 @@ class EvictedContainer:
     name: str
     usage: str
     request: str
+
+
+def recorded_bytes(quantity: str) -> int:
+    """Return the bytes of a quantity in an eviction message, or 0 if it is malformed."""
+    try:
+        return to_bytes(parse_quantity(quantity).nanos)
+    except InputError:
+        return 0
 
 
 @frozen(kw_only=True)

@@ -11,9 +11,9 @@ from memqos.advice import Advice
 from memqos.cgroup.paths import find_pod
 from memqos.findings import Finding, Rule
 from memqos.kubelet.reservation_advice import KubeletSetup
-from memqos.manifests.pod import Pod
+from memqos.manifests.pod import Pod, pod_request, to_bytes
 from memqos.postmortem.accounting import MemoryAccount
-from memqos.postmortem.events import KillCause, OOMEvent
+from memqos.postmortem.events import KillCause, OOMEvent, recorded_bytes
 from memqos.qos import QOSClass
 from memqos.rules.postmortem import PROTECTED_PAGE_CACHE, UNDETERMINED
 
@@ -105,6 +105,27 @@ class Incident:
     def is_shared(self) -> bool:
         """Whether the exhausted memory was shared between workloads, as in a node-level OOM."""
         return self.cause in (KillCause.NODE, KillCause.PODS_LIMIT)
+
+    @property
+    def is_node_shortage(self) -> bool:
+        """Whether this is an eviction for low memory, or a kill on a node that was full."""
+        if self.event.eviction:
+            return self.event.eviction.resource == "memory"
+        return self.cause is KillCause.NODE and self.event.numa_nodes is None
+
+    @property
+    def excess_bytes(self) -> int:
+        """How far the victim's recorded usage was above its request in a shortage, or else 0."""
+        event = self.event
+        if event.eviction and self.is_node_shortage:
+            return sum(
+                recorded_bytes(item.usage) - recorded_bytes(item.request)
+                for item in event.eviction.containers
+            )
+        if not self.is_shared:
+            return 0
+        request = to_bytes(pod_request(self.manifest)) if self.manifest else 0
+        return max(0, sum(process.rss_bytes for process in event.processes) - request)
 
     @property
     def is_own_limit(self) -> bool:

@@ -210,7 +210,12 @@ def _with_fallback(incident: Incident, remedy: str, *side_effects: str) -> Advic
     limit = reached_limit(incident)
     advice = only_if(remedy, double_limit(evolve(limit, pod=None)))
     effects = (*side_effects, *advice.side_effects)
-    return edit_memory(limit.target, advice.explanation, side_effects=effects)
+    return edit_memory(
+        limit.target,
+        advice.explanation,
+        raises_request=advice.raises_request,
+        side_effects=effects,
+    )
 
 
 def lower_request(incident: Incident) -> Advice:
@@ -241,6 +246,7 @@ def reduce_overcommitment(incident: Incident) -> Advice:
             "memory for the host with systemReserved. If the processes are not in pods, run fewer "
             "or smaller ones, or add memory to the node.",
             for_any_pod=True,
+            raises_request=True,
         )
         return change_reservation(advice, "systemReserved", _setup(incident))
     # A larger reservation would lower the limit that was reached.
@@ -250,7 +256,9 @@ def reduce_overcommitment(incident: Incident) -> Advice:
     )
     if usage := usage_above_request(incident):
         return raise_request(reached_limit(incident), explanation, usage)
-    return edit_memory(None, explanation, for_any_pod=True, side_effects=[FEWER_PODS_FIT])
+    return edit_memory(
+        None, explanation, for_any_pod=True, raises_request=True, side_effects=[FEWER_PODS_FIT]
+    )
 
 
 def usage_above_request(incident: Incident) -> int | None:

@@ -106,7 +106,8 @@ def locate_memory(incident: Incident) -> tuple[str, Advice] | None:
     explanation = f"{_caveat(action)} Otherwise, {remedy}. You can also add RAM to the node."
     if action.largest_class in (OOMClass.PODRUNTIME, OOMClass.SYSTEM):
         return evidence, fix(explanation, peaks)
-    return evidence, _resize_pods(explanation, peaks)
+    raises_request = action.largest_class is not OOMClass.GUARANTEED
+    return evidence, evolve(_resize_pods(explanation, peaks), raises_request=raises_request)
 
 
 def _resize_pods(explanation: str, *steps: Step, side_effects: Sequence[str] = ()) -> Advice:

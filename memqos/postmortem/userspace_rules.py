@@ -10,9 +10,9 @@ from attrs import evolve
 
 from memqos._util import counted
 from memqos.advice import Advice, Command, MissingInput, SkippedCheck, Step, fix
-from memqos.errors import InputError, MissingDependencyError
+from memqos.errors import MissingDependencyError
 from memqos.findings import Finding, Location, Report
-from memqos.manifests.pod import ContainerRole, Pod, qos_class, to_bytes
+from memqos.manifests.pod import ContainerRole, Pod, qos_class
 from memqos.memory_qos.plan.pod_edits import edit_memory
 from memqos.oom.config import OOMConfig, parse_oom_config
 from memqos.oom.killable import component_limit, control_plane_limit, find_killable
@@ -23,13 +23,14 @@ from memqos.postmortem.events import (
     Killer,
     KillOutcome,
     OOMEvent,
+    recorded_bytes,
 )
 from memqos.postmortem.incident import Incident, diagnosis
 from memqos.postmortem.log_lines import seconds_between
 from memqos.postmortem.remedies import fit_pod_to_node, reached_limit, run, talosctl
 from memqos.postmortem.talos_memory import describe_small_victim, describe_trigger, locate_memory
 from memqos.qos import QOSClass
-from memqos.quantity import format_bytes, parse_quantity
+from memqos.quantity import format_bytes
 from memqos.rules import postmortem as rules
 from memqos.rules.oom import LIMIT_MOVES_KILL
 
@@ -139,6 +140,7 @@ def _eviction(incident: Incident, eviction: Eviction) -> Finding:
                 f"{advice.explanation} Alternatively, set a memory request "
                 "(resources.requests.memory), because under MemoryPressure, kubelet rejects only "
                 "BestEffort pods.",
+                raises_request=True,
             )
         return diagnosis(rules.EVICTION, evidence, advice)
     if eviction.reason:
@@ -153,7 +155,7 @@ def _eviction(incident: Incident, eviction: Eviction) -> Finding:
         evidence = " ".join(
             ["The node's available memory fell below kubelet's eviction threshold.", *usages]
         )
-        usage = _bytes(eviction.containers[0].usage) if len(usages) == 1 else None
+        usage = recorded_bytes(eviction.containers[0].usage) if len(usages) == 1 else None
         advice = fit_pod_to_node(incident, usage)
         if incident.qos is not QOSClass.GUARANTEED and (runaway := find_runaway(eviction)):
             advice = _limit_runaway(runaway, incident)
@@ -189,15 +191,15 @@ def find_runaway(eviction: Eviction) -> EvictedContainer | None:
         item
         for item in eviction.containers
         for size, ratio in _RUNAWAY_THRESHOLDS
-        if _bytes(item.usage) >= max(size, ratio * _bytes(item.request))
+        if recorded_bytes(item.usage) >= max(size, ratio * recorded_bytes(item.request))
     )
-    return max(runaways, key=lambda item: _bytes(item.usage), default=None)
+    return max(runaways, key=lambda item: recorded_bytes(item.usage), default=None)
 
 
 def _limit_runaway(container: EvictedContainer, incident: Incident) -> Advice:
     subject = f"container {container.name}" if incident.names_container else "the container"
     side_effects = ["The kernel will kill the container if it reaches the limit."]
-    if not _bytes(container.request):
+    if not recorded_bytes(container.request):
         side_effects.append(
             "If you add a request, fewer pods will fit on the node, and the pod's QoS class "
             "might change."
@@ -207,21 +209,14 @@ def _limit_runaway(container: EvictedContainer, incident: Incident) -> Advice:
         f"Look for a memory leak in {subject}, and set its resources.limits.memory to a size that "
         "the node can provide. Base resources.requests.memory on its normal usage, not on this "
         "peak.",
+        raises_request=True,
         side_effects=side_effects,
     )
 
 
-def _bytes(quantity: str) -> int:
-    """Return the bytes of a quantity in kubelet's message, or 0 if it is malformed."""
-    try:
-        return to_bytes(parse_quantity(quantity).nanos)
-    except InputError:
-        return 0
-
-
 def _size(quantity: str) -> str:
     """Convert a quantity in kubelet's message, such as ``9437184Ki``, to the usual unit."""
-    size = _bytes(quantity)
+    size = recorded_bytes(quantity)
     return format_bytes(size) if size > 0 else quantity
 
 

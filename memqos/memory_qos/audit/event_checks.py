@@ -458,6 +458,7 @@ def _raise_limit(cgroup: _Cgroup) -> Advice:
             "Move pods to other nodes, or raise their requests (resources.requests.memory) to "
             "match their usage.",
             for_any_pod=True,
+            raises_request=True,
         )
     if cgroup.in_pod or find_pod(cgroup.path):
         return edit_memory(

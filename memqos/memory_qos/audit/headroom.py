@@ -47,6 +47,7 @@ _MOVE_PODS = edit_memory(
     "Move pods to other nodes, or set resources.requests.memory and resources.limits.memory of "
     "the largest pods to match their usage.",
     for_any_pod=True,
+    raises_request=True,
 )
 FREE_SHMEM = "A restart does not free files in tmpfs, so delete them or move them to disk."
 _DROP_CACHE = Command(("sysctl", "vm.drop_caches=1"), needs_root=True)
@@ -71,6 +72,8 @@ class NodeMemory:
         allocatable_bytes: The most that all pods together can use.
         above_request: The ``namespace/name``, working set and request of up to three pods in the
             pod list whose usage is furthest above their request.
+        pod_excess: The name of each pod, and how far its working set is above its request.
+        daemons_fix: How to free the memory of the largest daemon, in complete sentences.
     """
 
     capacity_bytes: int | None = None
@@ -82,6 +85,8 @@ class NodeMemory:
     reserved_bytes: int | None = None
     allocatable_bytes: int | None = None
     above_request: tuple[tuple[str, int, int], ...] = ()
+    pod_excess: tuple[tuple[str, int], ...] = ()
+    daemons_fix: str | None = None
 
     def to_dict(self) -> dict[str, int | None]:
         """Convert the figures to JSON."""
@@ -128,7 +133,8 @@ def check_headroom(node: AuditedNode, names: CgroupNames) -> tuple[NodeMemory, R
         signals.insert(0, _Signal(MEMORY_AVAILABLE, available, capacity, threshold, hard))
     daemons = _daemons(node)
     reserved = config.kube_reserved_bytes + config.system_reserved_bytes
-    above = _above_request(_pod_usages(node, names)) if node.pods else []
+    pods = list(_pod_usages(node, names))
+    above = _above_request(pods)
     memory = NodeMemory(
         capacity_bytes=capacity,
         available_bytes=available,
@@ -139,10 +145,12 @@ def check_headroom(node: AuditedNode, names: CgroupNames) -> tuple[NodeMemory, R
         reserved_bytes=reserved if is_known else None,
         allocatable_bytes=allocatable_bytes(node),
         above_request=tuple((pod.name, pod.working_set, pod.request) for pod in above),
+        pod_excess=tuple((pod.name, max(0, pod.working_set - pod.request)) for pod in pods),
+        daemons_fix=_free_daemon(_largest_daemons(daemons, node)[0]) if daemons else None,
     )
     findings = [
         *_check_eviction(signals, memory, node, names),
-        *_check_kernel(memory, node, names),
+        *_check_kernel(memory, node),
         *_check_daemons(memory, daemons, node),
     ]
     return memory, Report(findings=findings, skipped=_skipped_checks(memory))
@@ -280,12 +288,11 @@ class _Shortage(NamedTuple):
 
 
 def _describe_shortage(memory: NodeMemory, node: AuditedNode, names: CgroupNames) -> _Shortage:
-    usages = list(_pod_usages(node, names))
-    details, pods = _largest_pods(usages)
+    details, pods = _largest_pods(list(_pod_usages(node, names)))
     if _is_kubepods_full(node) and not _is_low(memory, node, "MemAvailable"):
         advice = _lower_reservation(memory, node) or _MOVE_PODS
         return _Shortage("the pods are at their combined limit", details, pods, advice)
-    advice = _free_memory(memory, node, usages)
+    advice = _free_memory(memory, node)
     return _Shortage("the node is short of memory", details, pods, advice)
 
 
@@ -408,7 +415,7 @@ def _check_eviction(
         verb = "will" if signal.is_below_hard else "may"
         summary = f"kubelet {verb} evict pods because only {available} {state}"
     pods = list(_pod_usages(node, names))
-    advice = _free_memory(memory, node, pods) if signal.name == MEMORY_AVAILABLE else _MOVE_PODS
+    advice = _free_memory(memory, node) if signal.name == MEMORY_AVAILABLE else _MOVE_PODS
     if cache := _active_cache(signal, memory, node):
         if signal.threshold == 0:  # Nothing acts on the signal, and the kernel has enough memory.
             return
@@ -506,7 +513,7 @@ def _free_cache(cache: int, pods: Sequence[_PodUsage]) -> Advice:
     return evolve(advice, steps=(Step(drop, _DROP_CACHE),))
 
 
-def _check_kernel(memory: NodeMemory, node: AuditedNode, names: CgroupNames) -> Iterator[Finding]:
+def _check_kernel(memory: NodeMemory, node: AuditedNode) -> Iterator[Finding]:
     """Report that the kernel is running out of memory, although kubelet sees enough."""
     available, real = memory.available_bytes, meminfo_bytes(node.tree.meminfo, "MemAvailable")
     if available is None or real is None or not real < _margin(memory) <= available:
@@ -527,15 +534,16 @@ def _check_kernel(memory: NodeMemory, node: AuditedNode, names: CgroupNames) -> 
     if watermarks >= significant:
         message += f" The kernel's watermarks hold back at least {format_bytes(watermarks)}."
         remedies.append("Check vm.min_free_kbytes and vm.watermark_scale_factor.")
+    advice = fix(" ".join(remedies) or "Look for kernel memory, such as slab, in /proc/meminfo.")
     if available - real < _spare(memory):  # The two figures differ a little on every node.
-        remedies.insert(0, _free_memory(memory, node, _pod_usages(node, names)).explanation)
-    remedy = " ".join(remedies) or "Look for kernel memory, such as slab, in /proc/meminfo."
+        advice = _free_memory(memory, node)
+        advice = evolve(advice, explanation=" ".join((advice.explanation, *remedies)))
     yield Finding(
         rule=rules.EVICTION_HEADROOM,
         message=message,
         summary=f"the kernel has only {format_bytes(real)} of memory available",
         evidence={"actual": str(available), "mem_available_bytes": real},
-        advice=fix(remedy),
+        advice=advice,
     )
 
 
@@ -553,7 +561,7 @@ def _hugepage_remedy(node: AuditedNode) -> str:
     )
 
 
-def _free_memory(memory: NodeMemory, node: AuditedNode, usages: Iterable[_PodUsage]) -> Advice:
+def _free_memory(memory: NodeMemory, node: AuditedNode) -> Advice:
     """Advise moving pods only if they hold most of the memory in use."""
     sizes = [_working_set(item) for item in _kubepods(node)]
     capacity, available = memory.capacity_bytes, memory.available_bytes
@@ -562,7 +570,7 @@ def _free_memory(memory: NodeMemory, node: AuditedNode, usages: Iterable[_PodUsa
     used = capacity - available
     pods = sum(filter(None, sizes))
     if pods > used / 2:
-        return _shrink_daemons(memory, usages) or _MOVE_PODS
+        return _shrink_daemons(memory) or _MOVE_PODS
     explanation = (
         f"Find what uses the memory outside kubepods. The pods use only {format_bytes(pods)} of "
         f"the {format_bytes(used)} in use."
@@ -575,12 +583,12 @@ def _free_memory(memory: NodeMemory, node: AuditedNode, usages: Iterable[_PodUsa
     return fix(explanation)
 
 
-def _shrink_daemons(memory: NodeMemory, pods: Iterable[_PodUsage]) -> Advice | None:
+def _shrink_daemons(memory: NodeMemory) -> Advice | None:
     """Point to the daemons if they exceed their reservation more than pods do their requests."""
     if memory.daemons_bytes is None or memory.reserved_bytes is None:
         return None
     excess = memory.daemons_bytes - memory.reserved_bytes
-    if excess <= sum(max(0, pod.working_set - pod.request) for pod in pods):
+    if excess <= sum(size for _, size in memory.pod_excess):
         return None
     return fix(
         f"Check the system daemons first, because they use {format_bytes(excess)} more than is "
@@ -686,6 +694,14 @@ def _list_daemons(daemons: Iterable[_Daemon]) -> str:
             + (", mostly in tmpfs or shared memory)" if daemon.is_mostly_shmem else ")")
             for daemon in daemons
         ]
+    )
+
+
+def _free_daemon(daemon: _Daemon) -> str:
+    remedy = FREE_SHMEM if daemon.is_mostly_shmem else "Check that daemon for a leak."
+    return (
+        "First free memory outside the pods, where the most is used by "
+        f"{_list_daemons([daemon])}. {remedy}"
     )
 
 

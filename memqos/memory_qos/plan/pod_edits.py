@@ -44,6 +44,7 @@ def edit_memory(
     *,
     place: str = "",
     for_any_pod: bool = False,
+    raises_request: bool = False,
     side_effects: Iterable[str] = (),
 ) -> Advice:
     """Build a fix that changes memory requests or limits.
@@ -58,20 +59,22 @@ def edit_memory(
             rounded down to whole MiB.
         place: Where to set the sizes if the pod has no controller. Defaults to the pod itself.
         for_any_pod: Whether the change is for several pods, or for one whose owner is unknown.
+        raises_request: Whether the change includes a higher request.
         side_effects: What else the change will cause.
     """
+    advice = evolve(fix(explanation, side_effects=side_effects), raises_request=raises_request)
     template = f"the pod template of {pod.namespace}/{pod.owner}" if pod and pod.owner else ""
     if pod is None or not sizes:
         where = template and f" Change the pod's resources in {template}."
         if for_any_pod:
             where = " If a pod has a controller, change its resources in the pod template."
-        return fix(explanation + where, side_effects=side_effects)
+        return evolve(advice, explanation=explanation + where)
     fields = {
         path: str(bytes_quantity(size // _MIB * _MIB or size)) for path, size in sizes.items()
     }
     place = template or place
     step = Step(place and f"Set in {place}:", edit=Edit(pod.path, fields))
-    return fix(explanation, step, side_effects=side_effects)
+    return evolve(advice, steps=(step,))
 
 
 def scale_requests(pod: Pod, explanation: str, factor: float) -> Advice:

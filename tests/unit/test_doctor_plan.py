@@ -1,0 +1,75 @@
+"""Test which fix wins a field, and what precedes a higher request."""
+
+import pytest
+from attrs import evolve
+
+from memqos.advice import Advice
+from memqos.doctor_plan import reconcile_fixes
+from memqos.findings import Finding, Severity
+from memqos.manifests.pod import Pod
+from memqos.memory_qos.audit.headroom import NodeMemory
+from memqos.memory_qos.plan.pod_edits import edit_memory
+from memqos.rules.memory_qos import EVICTION_HEADROOM
+from memqos.rules.postmortem import EVICTION
+
+
+WEB = Pod(kind="Pod", namespace="a", name="web-x2x7k", owner="web", owner_kind="DaemonSet")
+REPLICA = evolve(WEB, name="web-b4b4b")
+
+
+def eviction(pod: Pod, mebibytes: int, container: str = "app") -> Finding:
+    sizes = {f"containers[{container}].resources.requests.memory": mebibytes << 20}
+    advice = edit_memory(pod, "Raise it.", sizes, raises_request=True)
+    return Finding(rule=EVICTION, message="", pod=pod.path, advice=advice)
+
+
+def fixes(*findings: Finding, pods: tuple[Pod, ...] = (WEB, REPLICA)) -> list[Advice]:
+    return [item.advice for item in reconcile_fixes(findings, NodeMemory(), (), pods)]
+
+
+@pytest.mark.parametrize("pods", [(WEB, REPLICA), (WEB,), ()])
+@pytest.mark.parametrize(
+    ("other", "has_edits"),
+    [
+        (eviction(REPLICA, 1024), [False, True]),
+        (evolve(eviction(REPLICA, 1024), severity=Severity.WARNING), [True, False]),
+        (eviction(REPLICA, 900), [True, True]),
+        (eviction(REPLICA, 1024, "proxy"), [True, True]),
+    ],
+    ids=["larger", "less-urgent", "equal", "other-container"],
+)
+def test_urgency_and_then_size_decide_between_replicas(
+    other: Finding, has_edits: list[bool], pods: tuple[Pod, ...]
+) -> None:
+    assert [bool(item.edits) for item in fixes(eviction(WEB, 900), other, pods=pods)] == has_edits
+
+
+def test_workloads_that_only_share_a_name_keep_their_edits() -> None:
+    job = evolve(REPLICA, owner_kind="Job")
+
+    assert all(item.edits for item in fixes(eviction(WEB, 1), eviction(job, 2), pods=(WEB, job)))
+
+
+def test_hidden_symptom_does_not_take_the_edit_of_its_finding() -> None:
+    finding = evolve(eviction(WEB, 1), symptoms=(eviction(WEB, 2),))
+
+    assert [bool(item.edits) for item in fixes(finding)] == [True, False]
+
+
+@pytest.mark.parametrize(("daemons_bytes", "cause"), [(150, "a/hog"), (151, "agent")])
+def test_higher_request_names_the_daemon_only_if_its_excess_is_larger(
+    daemons_bytes: int, cause: str
+) -> None:
+    memory = NodeMemory(
+        daemons_bytes=daemons_bytes,
+        reserved_bytes=100,
+        daemons_fix="Shrink agent.",
+        above_request=(("a/hog", 50, 10), ("a/db", 20, 10)),
+        pod_excess=(("a/hog", 40), ("a/db", 10)),
+    )
+    shortage = Finding(rule=EVICTION_HEADROOM, message="")
+
+    victim, other = reconcile_fixes([eviction(WEB, 1), shortage], memory, (), ())
+
+    assert cause in victim.advice.explanation.partition("Raise")[0]
+    assert other == shortage
