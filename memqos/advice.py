@@ -81,7 +81,7 @@ class Edit:
         target: One of the constants `KUBELET_CONFIGURATION`, `KERNEL_COMMAND_LINE` and `NODE` in
             `memqos`, kubelet's flags, a file, or an object as ``Kind/namespace/name``. The kind
             of a custom resource is ``Kind.group``, and ``*`` follows a ``generateName``. For a
-            pod with a controller, make the edit in the pod template that the step names.
+            static pod, or a pod with a controller, make the edit where the step says.
         fields: The new value of each field; None removes the field. In a workload, a path that
             starts with ``containers[NAME]``, ``initContainers[NAME]`` or ``resources`` is relative
             to the pod spec. Other paths start at the root of the object or file, as in

@@ -1,4 +1,4 @@
-"""Derive a workload's name from its pods."""
+"""Decide which workload a pod belongs to."""
 
 from __future__ import annotations
 
@@ -6,42 +6,68 @@ import re
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from memqos.formats import fields
+from memqos.manifests.names import is_object_name
 
+
+MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
+#: The `Owner.kind` of a static pod. No owner reference can have it.
+STATIC_POD = "static-pod"
 # The alphabet of generated suffixes (apimachinery, util/rand). It has no vowels.
 _RANDOM = "[bcdfghjklmnpqrstvwxz2456789]"
 _TEMPLATE_HASH = rf"-{_RANDOM}{{6,10}}"
 _SCHEDULED_MINUTE = r"-[0-9]{8}"
-_OWNER_SUFFIXES = {"ReplicaSet": _TEMPLATE_HASH, "Job": _SCHEDULED_MINUTE}
 _POD_SUFFIX = re.compile(rf"(?:(?:{_TEMPLATE_HASH}|{_SCHEDULED_MINUTE})?-{_RANDOM}{{5}}|-[0-9]+)$")
 
 
 class Owner(NamedTuple):
-    """The kind of a pod's controller, and the name of the workload that it belongs to."""
+    """The workload that defines a pod. Both fields are None for a standalone pod.
+
+    A static pod has the kind `STATIC_POD` and its own full name.
+    """
 
     kind: str | None = None
     name: str | None = None
 
 
-def owner_of(metadata: Mapping[str, object]) -> Owner:
-    """Return what controls a pod. Both fields are None for a standalone pod.
-
-    A ReplicaSet gets the name of its Deployment, and a scheduled Job that of its CronJob.
-    """
+def controller_of(metadata: Mapping[str, object]) -> Owner:
+    """Return the controller in an object's owner references, such as a pod's ReplicaSet."""
     references = metadata.get("ownerReferences")
     for reference in references if isinstance(references, list) else ():
-        if not isinstance(reference, dict) or not reference.get("controller"):
+        if not isinstance(reference, dict) or reference.get("controller") is not True:
             continue
         kind, name = reference.get("kind"), reference.get("name")
-        if not isinstance(kind, str) or not isinstance(name, str) or kind == "Node":
-            continue
-        labels = metadata.get("labels")
-        template_hash = labels.get("pod-template-hash") if isinstance(labels, dict) else None
-        if isinstance(template_hash, str):
-            name = name.removesuffix(f"-{template_hash}")
-        elif kind in _OWNER_SUFFIXES:
-            name = re.sub(rf"{_OWNER_SUFFIXES[kind]}$", "", name)
-        return Owner(kind, name)
+        # The API server does not check the names in an owner reference.
+        if (
+            isinstance(kind, str)
+            and isinstance(name, str)
+            and kind.isalnum()
+            and is_object_name(name)
+        ):
+            return Owner(kind, name)
     return Owner()
+
+
+def owner_of(metadata: Mapping[str, object]) -> Owner:
+    """Decide which workload a pod belongs to, and therefore where its spec is changed.
+
+    The Deployment, Rollout or CronJob follows from the name of the pod's ReplicaSet or Job.
+    """
+    kind, name = controller_of(metadata)
+    if name is None or kind == "Node":
+        is_static = fields.lookup(metadata.get("annotations"), MIRROR_ANNOTATION) is not None
+        return Owner(STATIC_POD, str(metadata.get("name"))) if is_static else Owner()
+    stem, _, suffix = name.rpartition("-")
+    labels = metadata.get("labels")
+    if kind == "Job" and re.search(f"{_SCHEDULED_MINUTE}$", name):
+        return Owner("CronJob", stem)
+    if kind == "ReplicaSet" and stem:
+        if fields.lookup(labels, "rollouts-pod-template-hash") == suffix:
+            return Owner("Rollout", stem)
+        is_generated = re.search(f"{_TEMPLATE_HASH}$", name)
+        if is_generated or fields.lookup(labels, "pod-template-hash") == suffix:
+            return Owner("Deployment", stem)
+    return Owner(kind, name)
 
 
 def workload_name(pod: str, owner: str | None = None) -> str:

@@ -14,7 +14,7 @@ from attrs import evolve, fields, frozen
 
 from memqos._util import StrEnum
 from memqos.manifests.affinity import ANY_NODE, NodeTerms
-from memqos.manifests.names import is_object_name
+from memqos.manifests.owners import STATIC_POD
 from memqos.qos import QOSClass
 from memqos.quantity import MAX_INT64, NANO
 from memqos.versions import DEFAULT_KUBELET, Feature, kubelet_has
@@ -113,8 +113,8 @@ class Pod:
         namespace: Its namespace.
         name: Its name.
         definition: The file that defines the object, if the manifests define it more than once.
-        owner: The name of the workload that controls the pod, if any.
-        owner_kind: The kind of the pod's own controller, such as ``ReplicaSet``.
+        owner: The name of the pod's workload, if it has one. See `owner_of`.
+        owner_kind: The kind of that workload, such as ``Deployment``.
         node: ``spec.nodeName``, None before it is scheduled.
         node_selector: The (label, value) pairs of ``spec.nodeSelector``.
         _node_affinity: The required node affinity. It is read only for DaemonSets.
@@ -208,16 +208,22 @@ _IDENTITY = {
 without_identity = attrgetter(*(item.name for item in fields(Pod) if item.name not in _IDENTITY))
 
 
+def owner_path(pod: Pod) -> str:
+    """Return the `Pod.path` of a pod's workload, or its own if it is standalone or static."""
+    if pod.owner_kind in (None, STATIC_POD):
+        return pod.path
+    return f"{pod.owner_kind}/{pod.namespace}/{pod.owner}"
+
+
 def workload_of(pod: Pod) -> str:
     """Return a path like `Pod.path` that a pod shares with its replicas, and with no other pod."""
     kind, name = pod.kind, pod.name
     if kind != "Pod":
         name = name.partition("#")[0]  # See `replicate`.
-    # The API server does not check the names in an owner reference.
-    elif pod.owner and is_object_name(pod.owner) and str(pod.owner_kind).isalnum():
-        kind, name = f"{pod.owner_kind}.pods", pod.owner
-    elif pod.mirror_uid is not None and pod.node:  # kubelet appends the node to a static pod.
+    elif pod.owner_kind == STATIC_POD:  # kubelet appends the node to its name.
         kind, name = "Static.pods", name.removesuffix(f"-{pod.node}")
+    elif pod.owner:
+        kind, name = f"{pod.owner_kind}.pods", pod.owner
     path = f"{kind}/{pod.namespace}/{name}"
     return path if pod.definition is None else f"{path}@{pod.definition}"
 
@@ -252,11 +258,14 @@ def ignore_false_mirrors(pods: Sequence[Pod], node: str | None = None) -> tuple[
         return is_repeated or is_unbound or (node is not None and pod.node not in (None, node))
 
     return tuple(
-        evolve(pod, uid=pod.mirror_uid or None, mirror_uid=None)
-        if pod.mirror_uid is not None and is_false(pod)
-        else pod
-        for pod in pods
+        _as_ordinary(pod) if pod.mirror_uid is not None and is_false(pod) else pod for pod in pods
     )
+
+
+def _as_ordinary(pod: Pod) -> Pod:
+    if pod.owner_kind == STATIC_POD:
+        pod = evolve(pod, owner=None, owner_kind=None)
+    return evolve(pod, uid=pod.mirror_uid or None, mirror_uid=None)
 
 
 def object_path(path: str) -> str:

@@ -15,7 +15,7 @@ from memqos.formats import fields
 from memqos.manifests.affinity import parse_node_affinity
 from memqos.manifests.jvm import max_ram_percentage
 from memqos.manifests.names import parse_name
-from memqos.manifests.owners import owner_of
+from memqos.manifests.owners import MIRROR_ANNOTATION, owner_of
 from memqos.manifests.pod import (
     NO_DRA_MEMORY,
     NO_RESOURCES,
@@ -41,7 +41,6 @@ NULL_AMOUNT_HINT = (
 SIGKILL_EXIT_CODE = 137
 #: The API server rounds every amount up to a thousandth, which is this many 10^-9 units.
 _MILLI = 10**6
-_MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
 _SOURCE_ANNOTATION = "kubernetes.io/config.source"
 _TALOS_ANNOTATION = "talos.dev/config-version"
 _CRITICAL_PRIORITY = 2_000_000_000
@@ -270,7 +269,7 @@ def _optional_name(value: object, path: str) -> str | None:
 
 
 def _static_uid(annotations: object) -> str | None:
-    mirror = fields.lookup(annotations, _MIRROR_ANNOTATION)
+    mirror = fields.lookup(annotations, MIRROR_ANNOTATION)
     # Anyone who can create a pod can set this annotation, and it becomes part of a path.
     if isinstance(mirror, str) and re.fullmatch("[0-9A-Za-z-]{1,64}", mirror):
         return mirror
@@ -322,7 +321,7 @@ def _is_critical(spec: Mapping[str, object], annotations: object) -> bool:
     if spec.get("priorityClassName") in _CRITICAL_CLASSES:
         return True
     return isinstance(annotations, dict) and (
-        _MIRROR_ANNOTATION in annotations or annotations.get(_SOURCE_ANNOTATION, "api") != "api"
+        MIRROR_ANNOTATION in annotations or annotations.get(_SOURCE_ANNOTATION, "api") != "api"
     )
 
 

@@ -18,7 +18,7 @@ from memqos.manifests.admission import LimitRangeItem, admit_pod, default_reques
 from memqos.manifests.amounts import resembles_resources
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.node import NodeFacts
-from memqos.manifests.pod import NO_RESOURCES, Pod
+from memqos.manifests.pod import NO_RESOURCES, Pod, owner_path
 from memqos.manifests.pod_spec import NULL_AMOUNT_HINT
 from memqos.manifests.workload import Workload, accepting_annotation
 from memqos.rules.manifests import INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD
@@ -167,7 +167,7 @@ def _left_out(definitions: Mapping[str, Workload], node: str | None) -> dict[str
 
 def _controller(definitions: Mapping[str, Workload], workload: Workload) -> Workload | None:
     """Return a workload's controller if it is also in the manifests, or None."""
-    for path in (workload.owner, workload.indirect_owner):
+    for path in (workload.owner, owner_path(workload.pod)):
         owner = definitions.get(path or "")
         # The rank rules out cycles, and pods that own other pods, as Spark drivers do.
         if owner is not None and _rank(owner) > _rank(workload):

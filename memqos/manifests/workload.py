@@ -15,6 +15,7 @@ from memqos.manifests.amounts import StatedResources
 from memqos.manifests.kinds import GROUPS_WITH_TEMPLATES, is_supported
 from memqos.manifests.names import is_object_name
 from memqos.manifests.objects import APIObject
+from memqos.manifests.owners import controller_of
 from memqos.manifests.pod import Pod
 from memqos.manifests.pod_spec import name_of, namespace_of, parse_pod
 
@@ -37,7 +38,6 @@ class Workload:
         document: The 1-based position of the document in the file.
         line: The 1-based line on which the object starts.
         owner: The ``Kind/namespace/name`` of the object's controller, or None.
-        indirect_owner: The controller of `owner`, inferred from its generated name, or None.
         lines: The line of each container's resources by container name, if recorded.
         origin: The file that Helm or kustomize rendered the object from, or None.
         error: Why the API server rejects the object, or None. If set, `pod` has no containers,
@@ -54,7 +54,6 @@ class Workload:
     document: int
     line: int
     owner: str | None = None
-    indirect_owner: str | None = None
     lines: Mapping[str, int] = Factory(dict)
     origin: str | None = None
     error: InputError | None = None
@@ -174,7 +173,8 @@ def _parse_valid(item: APIObject, source: str, document: Document, *, lines: boo
         ignores.append(_annotation(template, template_path, _IGNORE_ANNOTATION))
     if ignore := "\n".join(filter(None, ignores)):
         pod = evolve(pod, ignore=ignore)
-    owner = _owner(body.get("metadata"), pod.namespace, f"{path}.metadata")
+    fields.items(item.metadata.get("ownerReferences"), f"{path}.metadata.ownerReferences")
+    controller = controller_of(item.metadata)
     if document.is_large and "uid" in item.metadata:
         lines = False  # Nobody edits a cluster dump, so exact lines are not worth a second parse.
     line = document.locate(path) if lines else None
@@ -184,8 +184,7 @@ def _parse_valid(item: APIObject, source: str, document: Document, *, lines: boo
         source=source,
         document=document.number,
         line=line or document.line,
-        owner=owner,
-        indirect_owner=owner and _indirect_owner(owner, body.get("metadata"), f"{path}.metadata"),
+        owner=controller.name and f"{controller.kind}/{pod.namespace}/{controller.name}",
         lines=_lines(template.get("spec"), f"{template_path}.spec", document) if lines else {},
         origin=origin_of(item, document),
     )
@@ -270,29 +269,6 @@ def _is_finished_job(item: APIObject) -> bool:
         and condition.get("status") == "True"
         for condition in fields.items(status.get("conditions"), f"{path}.conditions")
     )
-
-
-def _owner(metadata: object, namespace: str, path: str) -> str | None:
-    meta = fields.mapping(metadata, path)
-    for item in fields.items(meta.get("ownerReferences"), f"{path}.ownerReferences"):
-        if isinstance(item, dict) and item.get("controller") is True:
-            return f"{item.get('kind')}/{namespace}/{item.get('name')}"
-    return None
-
-
-def _indirect_owner(owner: str, metadata: object, path: str) -> str | None:
-    """Infer a pod's Deployment, Rollout or CronJob from the name of its ReplicaSet or Job."""
-    kind, _, name = owner.partition("/")
-    stem, _, suffix = name.rpartition("-")
-    if kind == "Job" and re.fullmatch(r"[0-9]{8}", suffix):  # the scheduled time, in minutes
-        return f"CronJob/{stem}"
-    if kind == "ReplicaSet":
-        labels = fields.mapping(fields.mapping(metadata, path).get("labels"), f"{path}.labels")
-        if labels.get("pod-template-hash") == suffix:
-            return f"Deployment/{stem}"
-        if labels.get("rollouts-pod-template-hash") == suffix:
-            return f"Rollout/{stem}"
-    return None
 
 
 def _replicas(kind: str, spec: Mapping[str, object], path: str) -> int:

@@ -19,10 +19,9 @@ from memqos.kubelet.distribution_table import recognize_config
 from memqos.kubelet.edits import edited_fields, place_fixes
 from memqos.kubelet.sources.configz import parse_configz
 from memqos.kubelet.sources.fragment import ConfigFragment, apply_overlay
-from memqos.manifests.names import is_pod_reference
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.objects import APIObject
-from memqos.manifests.pod import Pod, pod_limit
+from memqos.manifests.pod import Pod, owner_path, pod_limit
 from memqos.manifests.workload import Workload, parse_workload
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.model import BehaviorChange, Plan, UsagePreview
@@ -494,7 +493,7 @@ def _group_findings(
     occurrences = defaultdict(list)
     for result in results:
         node = result.node.name or ""
-        owners = {workload.pod.path: _controller(workload) for workload in workloads[node]}
+        owners = {workload.pod.path: owner_path(workload.pod) for workload in workloads[node]}
         for finding in result.report.findings:
             owner = owners.get(finding.pod or "")
             # The fix for one node's configuration can be wrong for another node.
@@ -562,20 +561,13 @@ def _group_unchecked(results: Iterable[NodeStatus]) -> Iterator[Note]:
         yield evolve(note, message=f"{subject} {abbreviate_names(nodes)}: {note.message}")
 
 
-def _controller(workload: Workload) -> str:
-    """Return the path of a pod's controller, or that of the pod if it is bare or static."""
-    owner = workload.indirect_owner or workload.owner or ""
-    kind, _, name = owner.partition("/")
-    # The API server does not check the names in an owner reference.
-    is_valid = kind.isalnum() and is_pod_reference(name)
-    return owner if is_valid and kind != "Node" else workload.pod.path
-
-
 def _retarget(finding: Finding, workload: str | None) -> Finding:
     """Redirect a fix from a pod to its controller, so that the fix survives pod replacement."""
+    if workload is None or workload == finding.pod:
+        return finding
     steps = [
         evolve(step, description="", edit=evolve(step.edit, target=workload))
-        if workload and step.edit and step.edit.target == finding.pod
+        if step.edit and step.edit.target == finding.pod
         else step
         for step in finding.advice.steps
     ]

@@ -35,7 +35,6 @@ class ReachedLimit:
         is_pod_cgroup: Whether that was the cgroup of a whole pod.
         pod: The pod's ``namespace/name``.
         manifest: The pod, if an input has its spec.
-        owner: The workload that controls the pod, if an input without the spec names it.
         qos: The pod's QoS class.
         container: The name of the container that needs more memory.
         unnamed: How to describe the container if its name is unknown.
@@ -47,7 +46,6 @@ class ReachedLimit:
     is_pod_cgroup: bool = False
     pod: str | None = None
     manifest: Pod | None = None
-    owner: str | None = None
     qos: QOSClass | None = None
     container: str | None = None
     unnamed: str = "the container"
@@ -55,13 +53,11 @@ class ReachedLimit:
     node_bytes: int | None = None
 
     @property
-    def target(self) -> Pod | None:
-        """The pod to edit, or None if its name is unknown or the limit is not in a pod spec."""
+    def target(self) -> Pod | str | None:
+        """The pod for `edit_memory`; None if it is unknown or the limit is not in a pod spec."""
         if self.setting or self.pod is None or not is_pod_reference(self.pod):
             return None
-        namespace, _, name = self.pod.partition("/")
-        owner = self.manifest.owner if self.manifest else self.owner
-        return Pod(kind="Pod", namespace=namespace, name=name, owner=owner)
+        return self.manifest or f"Pod/{self.pod}"
 
     @property
     def spec(self) -> Container | None:

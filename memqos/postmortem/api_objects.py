@@ -140,10 +140,7 @@ def _with_manifest(events: list[OOMEvent], pod: Mapping[str, Any]) -> list[OOMEv
         manifest = parse_pod("Pod", pod.get("metadata"), pod.get("spec"), pod.get("status"))
     except InputError:  # The status of an incomplete pod can still show a kill.
         return events
-    return [
-        evolve(item, termination=item.termination and evolve(item.termination, manifest=manifest))
-        for item in events
-    ]
+    return [evolve(item, manifest=manifest) for item in events]
 
 
 def _eviction_time(status: Mapping[str, Any]) -> str:

@@ -103,7 +103,6 @@ class Termination:
 
     Attributes:
         has_limit: Whether the container or its pod has a memory limit.
-        manifest: The pod that has this status.
         container_id: The container's ID, without the runtime prefix.
         restarts: The container's restart count.
         lifetime_seconds: How long the container ran.
@@ -111,7 +110,6 @@ class Termination:
     """
 
     has_limit: bool | None = None
-    manifest: Pod | None = None
     container_id: str | None = None
     restarts: int | None = None
     lifetime_seconds: int | None = None
@@ -201,6 +199,7 @@ class OOMEvent:
         pod: The victim's validated ``namespace/name``.
         container: The victim's validated container name.
         owner: The name of the workload that controls the pod.
+        manifest: The pod whose status reports the event.
         qos: The pod's QoS class, if its status is in the input.
         programs: The names of the killed programs, from a Talos action record.
         action: The rest of that record. It names no pod, so `pod` is only the likely victim.
@@ -246,6 +245,7 @@ class OOMEvent:
     pod: str | None = None
     container: str | None = None
     owner: str | None = None
+    manifest: Pod | None = None
     qos: QOSClass | None = None
     programs: tuple[str, ...] = ()
     action: TalosAction | None = None

@@ -11,6 +11,7 @@ from memqos.advice import Advice
 from memqos.cgroup.paths import find_pod
 from memqos.findings import Finding, Rule
 from memqos.kubelet.reservation_advice import KubeletSetup
+from memqos.manifests.owners import workload_name
 from memqos.manifests.pod import Pod, pod_request, to_bytes
 from memqos.postmortem.accounting import MemoryAccount
 from memqos.postmortem.events import KillCause, OOMEvent, recorded_bytes
@@ -140,6 +141,12 @@ class Incident:
         if self.manifest or self.event.pod:
             return self.pod
         return self.node.pod_names.get(self.pod or "")
+
+    @property
+    def owner(self) -> str | None:
+        """The ``namespace/name`` of the pod's workload, if an input has the pod's metadata."""
+        name = self.manifest.owner if self.manifest else self.event.owner
+        return workload_name(self.pod, name) if self.pod and name else None
 
     @property
     def pod_exists(self) -> bool:

@@ -50,7 +50,7 @@ def find_rising_limits(
         event, limit = kill.event, kill.event.limit_bytes
         if limit and kill.is_own_limit and (event.victim or parse_log_time(event.when)):
             stages = by_process[event.victim.name if event.victim else ""]
-            workload = _owner(kill) or (kill.pod_name and workload_name(kill.pod_name))
+            workload = kill.owner or (kill.pod_name and workload_name(kill.pod_name))
             stages.setdefault((workload, limit), KillsAtLimit(limit, {})).kills[index] = kill
     spans = _spans(kills)
     for stages in by_process.values():
@@ -120,8 +120,8 @@ def _is_one_workload(
     if any(map(_still_runs, before)) or (ends and starts and max(ends) > min(starts)):
         return False  # The pods ran at the same time.
     old, new = next(iter(before)), next(iter(after))
-    if _owner(old) and _owner(new):
-        return _owner(old) == _owner(new)
+    if old.owner and new.owner:
+        return old.owner == new.owner
     if any(kill.pod_exists for kill in before):
         return False
     return old.pod_name is None or workload_name(old.pod_name) == workload_name(new.pod_name or "")
@@ -129,7 +129,7 @@ def _is_one_workload(
 
 def _still_runs(kill: Incident) -> bool:
     """Return whether the pod is listed, and has neither finished nor been deleted."""
-    pod = kill.manifest or (kill.event.termination.manifest if kill.event.termination else None)
+    pod = kill.manifest or kill.event.manifest
     return pod is not None and pod.active and not pod.is_being_deleted
 
 
@@ -141,11 +141,6 @@ def _limited(kills: Iterable[Incident]) -> set[tuple[str | None, str | None]]:
         is_whole_pod = kill.cause is KillCause.POD_LIMIT or is_only_container
         limits.add((kill.pod, None if is_whole_pod else kill.container))
     return limits
-
-
-def _owner(kill: Incident) -> str | None:
-    owner = kill.manifest.owner if kill.manifest else kill.event.owner
-    return workload_name(kill.pod, owner) if kill.pod and owner else None
 
 
 def as_possible_leak(cause: Finding, kill: Incident, earlier: KillsAtLimit) -> Finding:

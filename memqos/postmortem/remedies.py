@@ -388,15 +388,14 @@ def raise_limit_unless(incident: Incident, condition: str) -> Advice:
 
 def reached_limit(incident: Incident) -> ReachedLimit:
     """Describe the victim's container and the limit that was reached."""
-    event, termination = incident.event, incident.event.termination
+    event = incident.event
     container, unnamed = _container_to_resize(incident)
-    manifest = incident.manifest or (termination.manifest if termination else None)
+    manifest = incident.manifest or event.manifest
     return ReachedLimit(
         size_bytes=event.limit_bytes if incident.names_container else None,
         is_pod_cgroup=incident.cause is KillCause.POD_LIMIT,
         pod=incident.pod_name if incident.names_container else None,
         manifest=manifest,
-        owner=event.owner,
         qos=incident.qos or (qos_class(manifest) if manifest else None),
         container=container,
         unnamed=unnamed,

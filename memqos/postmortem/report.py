@@ -459,9 +459,7 @@ def _has_pod_name(incident: Incident) -> bool:
 def _workload(incident: Incident) -> str:
     event = incident.event
     if incident.pod and _has_pod_name(incident):
-        return workload_name(
-            incident.pod, incident.manifest.owner if incident.manifest else event.owner
-        )
+        return incident.owner or workload_name(incident.pod)
     if event.victim:
         return event.victim.name
     if incident.pod:

@@ -19,6 +19,7 @@ from memqos.advice import KUBELET_CONFIGURATION
 from memqos.cgroup.paths import find_pod
 from memqos.errors import MemqosError
 from memqos.kubelet.config import FIELDS, parse_kubelet_config
+from memqos.manifests.pod import owner_path
 from memqos.memory_qos.inputs import pods_to_audit
 from tests.support.cases import CASES, case_directories, load_case
 from tests.support.examples import EXAMPLES, check_command
@@ -162,7 +163,11 @@ def check_changes(arguments: tuple[str, ...], findings: list[Any]) -> set[str]:
                 may_be_static = config is None or config.memory_manager_policy == "Static"
         elif path.name.endswith("pods.json"):
             with suppress(MemqosError, OSError, UnicodeError):
-                controlled |= {pod.path for pod in pods_to_audit(path.read_text()) if pod.owner}
+                controlled |= {
+                    pod.path
+                    for pod in pods_to_audit(path.read_text())
+                    if owner_path(pod) != pod.path
+                }
     for item in findings:
         advice = json.dumps(item["advice"])
         if item.get("pod") in controlled and RESIZE.search(advice):

@@ -11,7 +11,7 @@ from memqos.advice import MissingInput, SkippedCheck
 from memqos.cgroup.paths import is_below
 from memqos.cgroup.tree import CgroupTree
 from memqos.cgroup.values import MAX
-from memqos.manifests.owners import workload_name
+from memqos.manifests.owners import STATIC_POD, workload_name
 from memqos.manifests.pod import Pod, to_bytes
 from memqos.memory_qos.audit.events import (
     CgroupState,
@@ -122,7 +122,8 @@ def measure_workloads(
     samples = []
     for uid, pod_path in pod_paths.items():
         manifest = manifests.get(uid)
-        owner = manifest.owner if manifest else None
+        # The full name of a static pod would never match that on another node.
+        owner = manifest.owner if manifest and manifest.owner_kind != STATIC_POD else None
         workload = workload_name(names.pods[uid], owner) if uid in names.pods else uid
         paths = _current_containers(container_paths[uid], deltas, names, manifest)
         containers = {name: deltas[path] for name, path in paths.items()}

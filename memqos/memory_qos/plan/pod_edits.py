@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping
 from attrs import evolve
 
 from memqos.advice import Advice, Edit, Step, fix
+from memqos.manifests.owners import STATIC_POD
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources, to_bytes
 from memqos.quantity import bytes_quantity, parse_quantity
 
@@ -38,7 +39,7 @@ def edited_container(advice: Advice) -> str | None:
 
 
 def edit_memory(
-    pod: Pod | None,
+    pod: Pod | str | None,
     explanation: str,
     sizes: Mapping[str, int] | None = None,
     *,
@@ -53,7 +54,7 @@ def edit_memory(
     most such changes to a running pod, and the next pod would not have them.
 
     Args:
-        pod: The pod or workload, or None if it is unknown.
+        pod: The pod or workload, its `Pod.path` if only the name is known, or else None.
         explanation: What to change, and why.
         sizes: The new sizes in bytes, if known, by their paths from `memory_field`. They are
             rounded down to whole MiB.
@@ -62,19 +63,31 @@ def edit_memory(
         raises_request: Whether the change includes a higher request.
         side_effects: What else the change will cause.
     """
+    if isinstance(pod, Pod) and pod.owner_kind == "Job":
+        explanation += " A Job must be created again to get new requests or limits."
     advice = evolve(fix(explanation, side_effects=side_effects), raises_request=raises_request)
-    template = f"the pod template of {pod.namespace}/{pod.owner}" if pod and pod.owner else ""
+    definition = _definition(pod) if isinstance(pod, Pod) else ""
     if pod is None or not sizes:
-        where = template and f" Change the pod's resources in {template}."
+        where = definition and f" Change the pod's resources in {definition}."
         if for_any_pod:
             where = " If a pod has a controller, change its resources in the pod template."
         return evolve(advice, explanation=explanation + where)
     fields = {
         path: str(bytes_quantity(size // _MIB * _MIB or size)) for path, size in sizes.items()
     }
-    place = template or place
-    step = Step(place and f"Set in {place}:", edit=Edit(pod.path, fields))
+    place = definition or place
+    target = pod.path if isinstance(pod, Pod) else pod
+    step = Step(place and f"Set in {place}:", edit=Edit(target, fields))
     return evolve(advice, steps=(step,))
+
+
+def _definition(pod: Pod) -> str:
+    """Say where a pod's spec comes from. The result is empty for a standalone pod."""
+    owner = f"{pod.namespace}/{pod.owner}"
+    if pod.owner_kind != STATIC_POD:
+        return f"the pod template of {owner}" if pod.owner else ""
+    source = "machine configuration" if pod.is_from_talos else "manifest"
+    return f"the {source} of static pod {owner} on its node"
 
 
 def scale_requests(pod: Pod, explanation: str, factor: float) -> Advice:
