@@ -10,7 +10,7 @@ from memqos.advice import Advice, Command, Step, fix, no_action, workaround
 from memqos.kubelet.distribution_table import TALOS
 from memqos.kubelet.edits import with_rollout_caution
 from memqos.kubelet.reservation_advice import KubeletSetup, change_reservation
-from memqos.manifests.pod import pod_request, qos_class, to_bytes
+from memqos.manifests.pod import limits_declared, pod_request, qos_class, to_bytes
 from memqos.memory_qos.advice import change_unit
 from memqos.memory_qos.plan.pod_edits import edit_memory, scale_requests
 from memqos.memory_qos.sizing import (
@@ -425,18 +425,25 @@ def _container_of(process: str) -> str:
     return "the starting container" if is_runtime else f"the container that runs {process}"
 
 
+def has_limit(incident: Incident, container: str | None) -> bool:
+    """Return whether a container is known to have a memory limit. If it is unnamed, all must."""
+    pod = incident.manifest or incident.event.manifest
+    if pod is None:
+        return False
+    named = (item.limits for item in pod.containers if item.name == container)
+    return limits_declared(pod) or any(limits.memory for limits in named)
+
+
 def fit_pod_to_node(incident: Incident, usage_bytes: int | None = None) -> Advice:
     """Return advice for a pod that was killed because memory that it shares ran out.
 
     `usage_bytes` is the container's usage, if that can have been normal.
     """
     if incident.qos is not QOSClass.GUARANTEED:
-        return raise_request(
-            reached_limit(incident),
-            f"Set resources.requests.memory of {incident.subject} to its normal usage, and set a "
-            "memory limit that fits on the node.",
-            usage_bytes,
-        )
+        explanation = f"Set resources.requests.memory of {incident.subject} to its normal usage"
+        if not has_limit(incident, incident.container):
+            explanation += ", and set a memory limit that fits on the node"
+        return raise_request(reached_limit(incident), f"{explanation}.", usage_bytes)
     start = "The pod is Guaranteed, so it used no more than it requests."
     move = "pods that exceed their requests to other nodes."
     if incident.event.numa_nodes is not None:

@@ -14,6 +14,7 @@ from memqos.errors import MissingDependencyError
 from memqos.findings import Finding, Location, Report
 from memqos.manifests.pod import ContainerRole, Pod, qos_class
 from memqos.memory_qos.plan.pod_edits import edit_memory
+from memqos.memory_qos.sizing import raise_request
 from memqos.oom.config import OOMConfig, parse_oom_config
 from memqos.oom.killable import component_limit, control_plane_limit, find_killable
 from memqos.postmortem.events import (
@@ -27,7 +28,7 @@ from memqos.postmortem.events import (
 )
 from memqos.postmortem.incident import Incident, diagnosis
 from memqos.postmortem.log_lines import seconds_between
-from memqos.postmortem.remedies import fit_pod_to_node, reached_limit, run, talosctl
+from memqos.postmortem.remedies import fit_pod_to_node, has_limit, reached_limit, run, talosctl
 from memqos.postmortem.talos_memory import describe_small_victim, describe_trigger, locate_memory
 from memqos.qos import QOSClass
 from memqos.quantity import format_bytes
@@ -158,7 +159,7 @@ def _eviction(incident: Incident, eviction: Eviction) -> Finding:
         usage = recorded_bytes(eviction.containers[0].usage) if len(usages) == 1 else None
         advice = fit_pod_to_node(incident, usage)
         if incident.qos is not QOSClass.GUARANTEED and (runaway := find_runaway(eviction)):
-            advice = _limit_runaway(runaway, incident)
+            advice = _fit_runaway(runaway, incident)
         elif not usages and incident.qos in (None, QOSClass.BURSTABLE):
             # kubelet's message names each container that is above its request.
             evidence += " The input does not name any container that exceeded its request."
@@ -196,8 +197,14 @@ def find_runaway(eviction: Eviction) -> EvictedContainer | None:
     return max(runaways, key=lambda item: recorded_bytes(item.usage), default=None)
 
 
-def _limit_runaway(container: EvictedContainer, incident: Incident) -> Advice:
+def _fit_runaway(container: EvictedContainer, incident: Incident) -> Advice:
     subject = f"container {container.name}" if incident.names_container else "the container"
+    if has_limit(incident, container.name):
+        explanation = (
+            f"Set resources.requests.memory of {subject} to its normal usage, not to this peak. "
+            "If the usage keeps growing, look for a memory leak."
+        )
+        return raise_request(reached_limit(incident), explanation, None)
     side_effects = ["The kernel will kill the container if it reaches the limit."]
     if not recorded_bytes(container.request):
         side_effects.append(

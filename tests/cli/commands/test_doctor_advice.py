@@ -437,3 +437,21 @@ def test_fix_for_several_pods_names_the_field_and_the_template() -> None:
 
     assert "resources.requests.memory" in advice["explanation"]
     assert "pod template" in advice["explanation"]
+
+
+@pytest.mark.parametrize("usage", ["600Mi", "2300Mi"])
+@pytest.mark.parametrize("has_limit", [True, False])
+def test_evicted_container_is_told_to_set_only_a_missing_limit(
+    usage: str, has_limit: bool
+) -> None:
+    text = (CASES / "explain-oom/evicted-below-its-limit/pod.json").read_text()
+    pod = json.loads(re.sub(r"using \w+", f"using {usage}", text))
+    (app,) = containers = pod["spec"]["containers"]
+    # Exactly one of the two containers has a limit.
+    limits = {} if has_limit else app["resources"].pop("limits")
+    containers.append({"name": "proxy", "resources": {"limits": limits}})
+    PODS.write_text(json.dumps(pod))
+
+    advice = findings("explain-oom", PODS)["eviction"]["advice"]
+
+    assert ("limit" in advice["explanation"]) is not has_limit
