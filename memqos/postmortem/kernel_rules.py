@@ -43,7 +43,7 @@ _KERNEL_MEMORY = {
     MemoryKind.SLAB: ("slab", remedies.KERNEL_MEMORY),
     MemoryKind.OTHER_KERNEL: ("slab and other objects", remedies.KERNEL_MEMORY),
     MemoryKind.PAGE_TABLES: ("page tables", remedies.PAGE_TABLES),
-    MemoryKind.SOCKETS: ("socket buffers", remedies.SOCKETS),
+    MemoryKind.SOCKETS: ("socket buffers", None),  # The advice depends on whose they are.
 }
 
 
@@ -234,6 +234,7 @@ def _hugepages(incident: Incident) -> Finding | None:
 def _kernel_memory(incident: Incident) -> Finding | None:
     size = incident.memory.size_of(*_KERNEL_MEMORY)
     largest, advice = _KERNEL_MEMORY[max(_KERNEL_MEMORY, key=incident.memory.size_of)]
+    advice = advice or remedies.find_sockets(incident)
     holder = f"Kernel memory, mainly {largest},"
     detail = ""
     if caches := incident.event.slab_caches:

@@ -84,17 +84,12 @@ KERNEL_MEMORY = fix(
 PAGE_TABLES = fix(
     "Run fewer processes that map the same large memory region, or use hugepages for that region."
 )
-SOCKETS = fix(
-    "Find the sockets with large queues, then reduce the connections or their buffer sizes.",
-    run(
-        "List the sockets on the node:",
-        "ss",
-        "--memory",
-        "--processes",
-        "--tcp",
-        "--udp",
-        needs_root=True,
-    ),
+_LIST_SOCKETS = ("ss", "--memory", "--processes", "--tcp", "--udp")
+_HOST_SOCKETS = run("List the sockets on the node:", *_LIST_SOCKETS, needs_root=True)
+_POD_SOCKETS = Step(
+    "List the sockets in a pod's network namespace. Run this on the node, with the PID of a "
+    "running process of that pod:",
+    Command(("nsenter", "--target", "PID", "--net", *_LIST_SOCKETS), needs_root=True),
 )
 _MOVE_CHECKPOINT = Step(
     "If the Memory Manager policy is Static, stop kubelet and rename the "
@@ -176,6 +171,18 @@ def kill_single_process(incident: Incident) -> Advice:
         ],
     )
     return with_rollout_caution(advice, distribution)
+
+
+def find_sockets(incident: Incident) -> Advice:
+    """Return advice for socket buffers. ss shows one network namespace, and talosctl all."""
+    explanation = (
+        "Find the sockets with large queues, then reduce the connections or their buffer sizes."
+    )
+    if incident.event.is_talos:
+        return fix(explanation, _HOST_SOCKETS)
+    if incident.cause is KillCause.NODE:
+        return fix(explanation, _HOST_SOCKETS, _POD_SOCKETS)
+    return fix(explanation, _POD_SOCKETS if incident.pod or incident.is_shared else _HOST_SOCKETS)
 
 
 def fit_tmpfs(incident: Incident) -> Advice:

@@ -455,3 +455,12 @@ def test_evicted_container_is_told_to_set_only_a_missing_limit(
     advice = findings("explain-oom", PODS)["eviction"]["advice"]
 
     assert ("limit" in advice["explanation"]) is not has_limit
+
+
+def test_sockets_of_a_daemon_are_listed_on_the_host() -> None:
+    text = (CASES / "explain-oom/sockets-of-a-pod/dmesg.txt").read_text()
+    LOG.write_text(re.sub(r"/kubepods[^,:\s]*", "/system.slice/gateway.service", text))
+
+    steps = findings("explain-oom", LOG)["kernel-memory"]["advice"]["steps"]
+
+    assert [step["argv"][0] for step in steps] == ["ss"]
