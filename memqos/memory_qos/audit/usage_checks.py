@@ -69,7 +69,17 @@ def _stall_predicate(stall: Finding, node: AuditedNode) -> str:
     cgroup = node.by_path.get(stall.path or "")
     if cgroup is None or not cgroup.is_at_limit:
         return "is stalled while it waits for memory"
+    if _is_only_throttled(cgroup, node):
+        return "is stalled by throttling at memory.high"
     return "is stalled at its memory limit"
+
+
+def _is_only_throttled(cgroup: AuditedCgroup, node: AuditedNode) -> bool:
+    """Return whether reclaim at memory.high has kept a cgroup from every limit of its pod."""
+    full = (item for item in node.lineage(cgroup.path) if item.kind == "pod" and item.is_at_limit)
+    if any(item.stat("max", "memory.events") for item in (cgroup, *full)):
+        return False
+    return cgroup.sizes["memory.high"] < MAX and cgroup.stat("high", "memory.events") > 0
 
 
 def _with_own_limit(
@@ -93,14 +103,18 @@ def _with_own_limit(
     )
     stalled = node.by_path[stall.path or ""]
     refaulted = stalled.stat("workingset_refault_file") * node.plan.node.page_size
+    bound, sized_bound = "its memory limit", f"its {format_bytes(limit)} limit"
+    if _is_only_throttled(limited, node):
+        bound = "memory.high"
+        high = format_bytes(limited.sizes[bound])
+        sized_bound = f"memory.high ({high}), where the kernel throttles it below its limit"
     if refaulted >= _THRASHING_RATIO * limit:
         return evolve(
             stall,
-            summary="a container is thrashing at its memory limit",
-            predicate="is thrashing at its memory limit",
-            message=f"{stall.message} The cgroup is thrashing at its {format_bytes(limit)} "
-            f"limit, and has reread {format_bytes(refaulted)} of files that the kernel had "
-            "dropped from the page cache.",
+            summary=f"a container is thrashing at {bound}",
+            predicate=f"is thrashing at {bound}",
+            message=f"{stall.message} The cgroup is thrashing at {sized_bound}, and has reread "
+            f"{format_bytes(refaulted)} of files that the kernel had dropped from the page cache.",
             evidence={
                 **stall.evidence,
                 "refaulted_bytes": refaulted,
@@ -116,7 +130,7 @@ def _with_own_limit(
     )
     return evolve(
         stall,
-        message=f"{stall.message} The cgroup is at its {format_bytes(limit)} limit.",
+        message=f"{stall.message} The cgroup is at {sized_bound}.",
         advice=only_if(condition, double_limit(reached)),
     )
 

@@ -464,3 +464,11 @@ def test_sockets_of_a_daemon_are_listed_on_the_host() -> None:
     steps = findings("explain-oom", LOG)["kernel-memory"]["advice"]["steps"]
 
     assert [step["argv"][0] for step in steps] == ["ss"]
+
+
+def test_thrashing_with_max_events_is_at_the_limit() -> None:
+    copy_case("thrashing-just-under-high")
+    for file in Path("node").rglob("memory.events"):
+        file.write_text(file.read_text().replace("max 0", "max 9"))
+
+    assert "256Mi limit" in findings("doctor", "node")["pressure"]["message"]
