@@ -12,7 +12,7 @@ from memqos.findings import Finding, Severity
 from memqos.memory_qos.advice import change_unit, is_systemd_cgroup
 from memqos.memory_qos.audit.expected import PROTECTION, AuditedCgroup, AuditedNode
 from memqos.memory_qos.audit.headroom import kubelet_setup
-from memqos.memory_qos.audit.value_checks import LEFTOVERS, allow_for_startup, check_leftovers
+from memqos.memory_qos.audit.value_checks import LEFTOVERS, allow_for_delay, check_leftovers
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS
 from memqos.memory_qos.plan.pod_checks import lower_min, node_wide_fix, use_soft_policy
 from memqos.memory_qos.plan.pod_edits import edit_memory
@@ -126,7 +126,7 @@ def _protect_total(cgroup: AuditedCgroup, file: str, node: AuditedNode) -> Advic
             "Check that kubelet uses this configuration. If it does, check its log, because it "
             "should update the parent cgroup every minute."
         )
-    return allow_for_startup(advice, cgroup, file)
+    return allow_for_delay(advice, cgroup, file)
 
 
 def _check_high(cgroup: AuditedCgroup) -> Iterator[Finding]:

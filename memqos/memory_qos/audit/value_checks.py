@@ -180,7 +180,7 @@ def _wrong_value(
         message=f"{file} is {actual_text}, but {source} {expected_text}.",
         summary=f"a cgroup does not have the expected {file} of {expected_text}",
         predicate=f"does not have the expected {file} of {expected_text}",
-        advice=allow_for_startup(_check_inputs(remedy), cgroup, file),
+        advice=allow_for_delay(_check_inputs(remedy), cgroup, file),
     )
 
 
@@ -213,17 +213,21 @@ def _check_inputs(remedy: str) -> Advice:
     )
 
 
-def allow_for_startup(advice: Advice, cgroup: AuditedCgroup, file: str) -> Advice:
-    """Advise waiting first, if a file has the 0 that kubelet writes when it starts.
+def allow_for_delay(advice: Advice, cgroup: AuditedCgroup, file: str) -> Advice:
+    """Advise waiting first, if kubelet updates a file only periodically.
 
-    Source: on kubelet 1.38.0-rc.0, the protection returned 61 seconds after a restart.
+    Source: ``periodicQOSCgroupUpdateInterval`` in kubelet. On 1.38.0-rc.0, the protection
+    returned 61 seconds after a restart.
     """
-    if cgroup.role not in (KUBEPODS, BURSTABLE) or file not in PROTECTION or cgroup.sizes[file]:
+    if cgroup.role not in (KUBEPODS, BURSTABLE) or file not in PROTECTION:
         return advice
-    wait = (
-        "First wait a minute and run memqos again, because kubelet leaves the protection of "
-        "kubepods and the Burstable cgroup at 0 for a minute after it starts."
+    reason = (
+        "updates this value only about once a minute"
+        if cgroup.sizes[file]
+        else "leaves the protection of kubepods and the Burstable cgroup at 0 for a minute after "
+        "it starts"
     )
+    wait = f"First wait a minute and run memqos again, because kubelet {reason}."
     return evolve(advice, explanation=f"{wait} {advice.explanation}")
 
 
