@@ -11,7 +11,7 @@ from attrs import evolve, field, frozen
 
 from memqos.advice import MissingInput, SkippedCheck
 from memqos.errors import InputError
-from memqos.formats.log_envelope import blank_quoted_objects, find_api_objects
+from memqos.formats.log_envelope import RUNS_KUBELET, blank_quoted_objects, find_api_objects
 from memqos.formats.terminal import strip_colors
 from memqos.manifests.names import is_object_name
 from memqos.postmortem.api_objects import (
@@ -193,12 +193,19 @@ def _count_kill_phrases(documents: Sequence[object]) -> int:
 def _parse_lines(lines: Sequence[LogLine]) -> ParsedLog:
     kernel: dict[str, KernelLogParser] = defaultdict(KernelLogParser)
     userspace: dict[str, UserspaceLogParser] = defaultdict(UserspaceLogParser)
-    unparsed_lines = 0
+    unread = []
+    in_value = False
     for position, line in enumerate(lines):
+        # klog indents the further lines of a value, each of which can get its own timestamp.
+        is_indented = line.text.startswith("\t")
+        if line.has_prefix and not is_indented:
+            in_value = line.text.endswith("=<")
         if kernel[line.node].feed(line, position) or userspace[line.node].feed(line, position):
             continue
-        if line.may_be_kernel and _KILL_PHRASE.search(line.text):
-            unparsed_lines += 1
+        # kubelet quotes what pods print. In any other line, the kill may be real.
+        is_from_kubelet = (in_value and is_indented) or RUNS_KUBELET.search(line.program)
+        if not is_from_kubelet and _KILL_PHRASE.search(line.text):
+            unread.append(line)
     events = [event for parser in kernel.values() for event in parser.events()]
     events += [event for parser in userspace.values() for event in parser.events()]
     events.sort(key=lambda event: event.position)
@@ -216,7 +223,8 @@ def _parse_lines(lines: Sequence[LogLine]) -> ParsedLog:
     ends = {line.node: line.when for line in lines}
     return ParsedLog(
         tuple(located),
-        unparsed_lines,
+        # Next to a kill that was read, another program probably only repeats it.
+        sum(line.may_be_kernel or not events for line in unread),
         failures=tuple(failures),
         hosts=frozenset(filter(None, kernel)),
         kernel_starts=_kernel_starts(list(filter(_is_from_kernel, lines))),

@@ -472,3 +472,13 @@ def test_thrashing_with_max_events_is_at_the_limit() -> None:
         file.write_text(file.read_text().replace("max 0", "max 9"))
 
     assert "256Mi limit" in findings("doctor", "node")["pressure"]["message"]
+
+
+def test_kill_in_the_line_of_another_program_matters_only_if_none_was_read() -> None:
+    echo = "Dec 29 03:30:00 w1 agent[7]: Out of memory: Killed process 9 (dd)\n"
+    LOG.write_text(f"Dec 29 03:29:00 w1 kernel: Linux version 6.12\n{echo}")
+    assert memqos("explain-oom", LOG).code == 3
+
+    LOG.write_text((CASES / "explain-oom/sockets-of-a-pod/dmesg.txt").read_text() + echo)
+    notes = memqos("explain-oom", LOG, "-o", "json").json["notes"]
+    assert not any(note["unchecked"] for note in notes)

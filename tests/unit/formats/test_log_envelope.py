@@ -244,8 +244,17 @@ def test_failed_start_is_read_after_a_prefix(prefix: str) -> None:
     [json.dumps({"program": "messages", "message": EVICTION}), f"w7 start.sh[9]: {EVICTION}"],
 )
 def test_log_with_only_other_programs_is_not_ok(log: str) -> None:
-    with pytest.raises(InputError, match="not a log that could show"):
+    with pytest.raises(InputError, match="mentions a kill"):
         explain_oom(log)
+
+
+@pytest.mark.parametrize(
+    "prefix", ["", JOURNAL, "2026-03-11T08:14:07.1Z ", "2026-03-11T08:14:07.1Z\t"]
+)
+def test_kill_in_a_value_of_several_lines_is_not_an_unread_kill(prefix: str) -> None:
+    lines = (f'{KLOG}"Probe failed" output=<', "\tx", "\t", f"\t{killed_line()}", " >")
+
+    assert explain_oom("".join(f"{prefix}{line}\n" for line in lines)).report.status() == "OK"
 
 
 @pytest.mark.parametrize("forged", FORGED)
@@ -321,7 +330,7 @@ def test_kill_between_the_quotes_of_a_pod_is_not_ok(prefix: str) -> None:
     kernel = "Mar 11 08:14:07 w7 kernel: "
     log = f'{kernel}eth0: up\n{prefix}":"\n{kernel}{killed_line()}\n{prefix}",\n'
 
-    with pytest.raises(InputError, match="journalctl -k -o json"):
+    with pytest.raises(InputError, match="journalctl -k"):
         explain_oom(log)
 
 
