@@ -199,17 +199,16 @@ def _restrict_to_classes(values: Variables, keys: Collection[int] | None) -> Var
     return evolve(values, members=tuple(member for member in values.members if member[1] in keys))
 
 
-def trigger_status(outcomes: Mapping[str, int], cycles: int, *, is_psi_missing: bool) -> Status:
+def trigger_status(outcomes: Mapping[str, int], cycles: int) -> Status:
     """Return FAIL if the trigger fired, and OK only if it was false in all `cycles` cycles.
 
     Args:
         outcomes: The number of cycles for each `CycleOutcome`.
         cycles: The number of cycles that should have run.
-        is_psi_missing: Whether the last cycle lacked the pressure data that the trigger needs.
     """
     if outcomes.get(CycleOutcome.FIRE):
         return Status.FAIL
-    is_evaluated = outcomes.get(CycleOutcome.NO_FIRE, 0) >= cycles and not is_psi_missing
+    is_evaluated = outcomes.get(CycleOutcome.NO_FIRE, 0) >= cycles
     return Status.OK if is_evaluated else Status.UNKNOWN
 
 

@@ -123,7 +123,7 @@ def command(
     watch(watcher, clock, outputs, reload=reload, cycles=_ONCE_CYCLES if once else None)
     # Only --once gets here.
     counters = outputs.counters
-    status = trigger_status(counters.cycles, _ONCE_CYCLES, is_psi_missing=outputs.is_psi_missing)
+    status = trigger_status(counters.cycles, _ONCE_CYCLES)
     with outputs.warn_on_write_error("output"):
         console.show_verdict(status, counters, _ONCE_CYCLES, kill=kill)
     context.exit(BY_STATUS[status])

@@ -48,7 +48,9 @@ class Counters:
 
     def add(self, cycle: Cycle, action: ActionRecord | None) -> None:
         """Update the counters with the outcome of one watcher cycle and of any action it took."""
-        self.cycles[cycle.outcome] += 1
+        # A missing pressure counts as 0, so the trigger could never fire.
+        is_blind = cycle.is_psi_missing and cycle.outcome is CycleOutcome.NO_FIRE
+        self.cycles[CycleOutcome.COLLECT_ERROR if is_blind else cycle.outcome] += 1
         if action is not None:
             self.actions[action.outcome] += 1
             self.processes += len(action.processes)
@@ -65,7 +67,6 @@ class WatchOutputs:
         log: Receives problems and changes of state.
         show_action: Receives each action. If it raises `MemqosError`, the error is logged.
         format_metrics: Returns the content of `textfile`.
-        is_psi_missing: Whether the last cycle lacked the pressure data that the trigger needs.
     """
 
     start_ns: int
@@ -76,7 +77,6 @@ class WatchOutputs:
     textfile: str | None = None
     recorder: Recorder | None = None
     counters: Counters = field(factory=Counters)
-    is_psi_missing: bool = field(default=False, init=False)
     _next_textfile: float = 0
     _next_late_warning: float = 0
     _problems: dict[str, str] = field(factory=dict)
@@ -87,7 +87,6 @@ class WatchOutputs:
         A failed write, for example to a full disk, is logged and does not stop the watcher.
         """
         self.counters.add(observation.cycle, observation.action)
-        self.is_psi_missing = observation.cycle.is_psi_missing
         self.warn_once(
             "cycle", _NO_PRESSURE if observation.cycle.is_psi_missing else observation.cycle.error
         )

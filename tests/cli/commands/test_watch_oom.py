@@ -549,6 +549,21 @@ NO_PRESSURE = (
 STALLED = "memory_full_avg10 > 99.0"
 
 
+@pytest.mark.parametrize(
+    ("trigger", "outcome"),
+    [(STALLED, "collect-error"), ("false", "no-fire"), (f"{STALLED} || true", "fire")],
+)
+def test_missing_pressure_is_an_error_if_the_trigger_needs_it(
+    trigger: str, outcome: str, mount: Path, tmp_path: Path
+) -> None:
+    (mount / "memory.pressure").unlink()
+    config, metrics = config_file(tmp_path, trigger=trigger), tmp_path / "m.prom"
+    memqos(
+        "watch-oom", "--once", "--cgroup-root", mount, "--config", config, "--textfile", metrics
+    )
+    assert re.findall(r'cycles_total\{outcome="(.+)"\} [1-9]', metrics.read_text()) == [outcome]
+
+
 def test_missing_pressure_warns_once_and_exits_3(mount: Path, tmp_path: Path) -> None:
     (mount / "memory.pressure").unlink()
     config = config_file(tmp_path, trigger=STALLED)
