@@ -68,16 +68,17 @@ def enable_cgroup_v2(node: str | None) -> Advice:
         "[reserved-protected]. Before you switch, preview the values that kubelet would set with "
         "cgroup v2."
     )
-    return evolve(advice, side_effects=(*advice.side_effects, effect))
+    return evolve(advice, side_effects=(effect,))
 
 
 def while_drained(explanation: str, node: str | None, *steps: Step) -> Advice:
     """Build a fix that drains the node before `steps`, and uncordons it afterward."""
     options = ("--ignore-daemonsets", "--delete-emptydir-data")
-    drain = Step("Drain the node.", Command(("kubectl", "drain", node_argument(node), *options)))
+    command = Command(("kubectl", "drain", node_argument(node), *options))
+    drain = Step(f"Drain the node. {EVICTS_PODS}", command)
     # No command: a script that chains the commands would uncordon before the manual steps.
     uncordon = Step("Uncordon the node.")
-    return fix(explanation, drain, *steps, uncordon, side_effects=[EVICTS_PODS])
+    return fix(explanation, drain, *steps, uncordon)
 
 
 def pod_command(verb: str, namespace: str, name: str, *options: str) -> Command | None:

@@ -138,6 +138,10 @@ def check_cautions(advice: Any, *, may_be_static: bool, controlled: set[str]) ->
         assert "reservedMemory and the checkpoint" in cautions, text
         kinds.add("reservation")
     for step in advice["steps"]:
+        if "--delete-emptydir-data" in (step["command"] or ""):
+            assert "emptyDir data" in step["description"], text
+            assert "emptyDir data" not in cautions, text
+            kinds.add("drain")
         if step["place"] in controlled:
             assert "pod template" in step["description"], text
             kinds.add("resources")
@@ -224,6 +228,7 @@ def test_advice_is_safe_to_follow(directory: Path, monkeypatch: pytest.MonkeyPat
         ("request-fix-targets-the-template", "resources"),
         ("capped-daemon-gets-opposite-advice", "daemon"),
         ("enabling-the-unit-reloads-systemd", "boot-service"),
+        ("drain-caution-first", "drain"),
     ],
 )
 def test_check_recognizes_each_kind_of_change(

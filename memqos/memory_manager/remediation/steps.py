@@ -252,10 +252,7 @@ def _drain_effects(node: NodeAccess) -> tuple[str, ...]:
     if node.is_talos:
         manifests, listing = node.distribution.place, "talosctl containers -k"
     return (
-        (
-            "The drain will evict the node's pods and delete their emptyDir data. If kubelet is "
-            "down, they will keep running until it starts again."
-        ),
+        "If kubelet is down, the evicted pods will keep running until it starts again.",
         (
             "The drain will skip DaemonSet and static pods. If Guaranteed ones remain, kubelet "
             "may kill them or run them unpinned. To remove a static pod, move its manifest out of "
@@ -415,7 +412,11 @@ def _state_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
         yield from _save_piped_input(node)
     if remedy.needs_drain:
         drain = Command(("kubectl", "drain", name, *_DRAIN_OPTIONS))
-        yield Step("Drain the node, and remove any Guaranteed DaemonSet or static pods.", drain)
+        yield Step(
+            "Drain the node, and remove any Guaranteed DaemonSet or static pods. The drain will "
+            "evict the other pods and delete their emptyDir data.",
+            drain,
+        )
     yield from _talos_steps(remedy, node) if node.is_talos else _stopped_steps(remedy, node)
     if remedy.needs_drain:
         # kubelet assigns memory to evicted pods that still run, and can then reject their

@@ -144,7 +144,7 @@ def test_cpu_state_advice_drains_first_and_fixes_the_node(tmp_path: Path) -> Non
             {"topologyManagerPolicyOptions": {"max-allowable-numa-nodes": "4"}},
             "slow",
         ),
-        ("admission", {"systemReserved": {"memory": "2Gi"}}, "drain will evict"),
+        ("admission", {"systemReserved": {"memory": "2Gi"}}, "evicted pods"),
         ("admission", {"memoryManagerPolicy": "none"}, "no longer be pinned"),
         ("admission", {"systemReserved": {"memroy": "1Gi"}}, "allocatable"),
     ],
