@@ -43,6 +43,7 @@ from memqos.memory_manager.remediation.config_fixes import (
     explain_reservation,
     loses_pinning,
     repair_config,
+    restorable_total,
 )
 from memqos.memory_manager.remediation.rebaseline import try_rebaseline, unknown_field_refusal
 from memqos.memory_manager.result import STARTING, ValidationResult, trace_of
@@ -130,6 +131,7 @@ class Remedy:
         suggests_boot_unit: For `REBASELINE`, whether to also suggest enabling
             memqos-rebaseline.service for future boots.
         needs_recheck: Whether the user should repeat the check as root on the node.
+        earlier_total_bytes: The total reservation to restore instead, if nothing else changed.
     """
 
     action: Action
@@ -143,6 +145,7 @@ class Remedy:
     tolerance: str | None = None
     suggests_boot_unit: bool = True
     needs_recheck: bool = False
+    earlier_total_bytes: int | None = None
 
 
 def advise(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
@@ -179,6 +182,8 @@ def advise(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
         remedy = advise_failure(inputs, decision.other_failures[0])
     elif remedy.fields or decision.other_failures:
         remedy = complete_remedy(inputs, remedy)
+    if decision.reason is Reason.RESERVED_MEMORY_MISMATCH and "reservedMemory" in remedy.fields:
+        remedy = evolve(remedy, earlier_total_bytes=restorable_total(inputs))
     return evolve(remedy, what_if=_try_tolerances(inputs))
 
 

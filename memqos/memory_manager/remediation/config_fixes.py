@@ -184,6 +184,23 @@ def keep_reserved_memory(
     return matching_reservations(config, machine.capacity_bytes)
 
 
+def restorable_total(inputs: ValidationInput) -> int | None:
+    """Return the reserved bytes in the checkpoint, if that total alone makes kubelet start."""
+    config = inputs.config
+    recorded = recorded_reservations(resolve(inputs).loaded).values()
+    total = sum(amounts.get(MEMORY, 0) for amounts in recorded)
+    if config is None or not total:
+        return None
+    # The checkpoint does not record which setting changed, and only their sum matters.
+    restored = evolve(
+        config,
+        system_reserved={**config.system_reserved, MEMORY: str(total)},
+        kube_reserved={**config.kube_reserved, MEMORY: "0"},
+        eviction_hard={**(config.eviction_hard or {}), MEMORY_AVAILABLE: "0%"},
+    )
+    return total if evaluate(evolve(inputs, config=restored)).starts else None
+
+
 def _fix_hugepages(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
     """Update ``systemReserved`` to match the hugepage reservations in the checkpoint."""
     is_static = config.memory_manager_policy == "Static"

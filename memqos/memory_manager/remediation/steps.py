@@ -18,6 +18,7 @@ from memqos.manifests.names import node_argument
 from memqos.memory_manager.remediation.advice import Action, Remedy
 from memqos.memory_manager.remediation.talos import Method, TalosNode
 from memqos.memory_manager.validate import ValidationInput, is_draft, resolve
+from memqos.quantity import bytes_quantity
 
 
 _DRAIN_OPTIONS = (
@@ -173,7 +174,7 @@ def plan_steps(remedy: Remedy, node: NodeAccess) -> Advice:
     elif remedy.action is Action.CONFIGURE or (
         (remedy.fields or node.is_draft) and node.distribution.rollout_resets_checkpoints
     ):
-        return _configure(remedy, node)
+        return _offer_undo(remedy, _configure(remedy, node))
     elif node.is_talos and node.talos.method(remedy) is Method.RESTORE:
         return Advice(AdviceType.WORKAROUND, _TALOS_RESTORE)
     else:
@@ -183,7 +184,7 @@ def plan_steps(remedy: Remedy, node: NodeAccess) -> Advice:
             effects += _drain_effects(node)
         if node.is_talos:
             effects += tuple(_talos_cautions(remedy, node.talos))
-    return Advice(remedy.type, summary, tuple(steps), effects)
+    return _offer_undo(remedy, Advice(remedy.type, summary, tuple(steps), effects))
 
 
 def flag_check(flags: Mapping[str, Any], names: InputNames, node: NodeAccess) -> Advice:
@@ -207,6 +208,17 @@ def reboot_advice(node: NodeAccess) -> Advice:
         "kubelet."
     )
     return Advice(AdviceType.FIX, summary, (_install_unit(node),))
+
+
+def _offer_undo(remedy: Remedy, advice: Advice) -> Advice:
+    if remedy.earlier_total_bytes is None:
+        return advice
+    undo = (
+        "To start kubelet without a drain, restore systemReserved, kubeReserved and evictionHard "
+        f"to their earlier total of {bytes_quantity(remedy.earlier_total_bytes)}. You need the "
+        "rest of this fix only to keep the new total."
+    )
+    return evolve(advice, explanation=f"{undo} {advice.explanation}")
 
 
 def _configure(remedy: Remedy, node: NodeAccess) -> Advice:

@@ -457,3 +457,28 @@ def test_piped_input_is_saved_before_kubelet_is_stopped() -> None:
     first, *others = finding["advice"]["steps"]
     assert "instead of '-'" in first["description"]
     assert any("--kubelet-config - " in str(step["command"]) for step in others)
+
+
+@pytest.mark.parametrize(
+    ("node", "old", "new", "is_offered"),
+    [
+        ("before-reboot", "memory: 100Mi", "memory: 200Mi", True),
+        ("before-reboot", "memory: 100Mi", "memory: 50Mi", True),
+        ("before-reboot", "available: 100Mi", "available: 1Gi", True),
+        ("before-reboot", "memory: 1", "memory: 3", False),  # reservedMemory changes too.
+        ("before-reboot", "memory: 150Mi", "memory: 1Gi", False),
+        ("before-reboot", "available: 100Mi", "available: 1Gi\ncpuManagerPolicy: x", False),
+        ("nodes/drifted", "available: 100Mi", "available: 1Gi", False),
+    ],
+)
+def test_earlier_total_is_offered_only_if_it_starts_kubelet(
+    node: str, old: str, new: str, is_offered: bool, tmp_path: Path
+) -> None:
+    root = shutil.copytree(EXAMPLES / node, tmp_path / "node")
+    config = root / "var/lib/kubelet/config.yaml"
+    config.write_text(config.read_text().replace(old, new))
+
+    result = memqos("validate-checkpoint", "--root", root, "-o", "json")
+
+    assert result.code == 1
+    assert ("earlier total of 300Mi" in result.out) is is_offered
