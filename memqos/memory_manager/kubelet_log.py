@@ -22,6 +22,7 @@ from memqos.formats.long_logs import numbered_lines
 from memqos.memory_manager.drift_cause import BOOT_NOISE_BYTES, explain_drift, is_crash_kernel_loss
 from memqos.memory_manager.log_lines import (
     BOOT_MARKERS,
+    LAUNCHERS,
     forward_steps,
     has_json,
     has_json_fragment,
@@ -66,7 +67,8 @@ _MAX_EMAIL_WIDTH = 78  # columns; RFC 5322
 _TIME = re.compile(r"(?<=[IWEF])\d{4} \d\d:\d\d:\d\d\.\d+(?= )")
 # OpenShift's kubelet is started by kubenswrapper or hyperkube; old syslogs have no PID.
 _HOST = re.compile(
-    r"(?<!\S)(\S+) (?:[\w.-]{0,20}kubel\w+|kubenswrapper|hyperkube|k3s|rke2)"
+    r"(?<!\S)(\S+) (?:[\w.-]{0,20}kubel\w+|kubenswrapper|hyperkube|k3s|rke2"
+    rf"|{'|'.join(LAUNCHERS)})"
     r"(?:\[\d*\]: |: (?=[IWEF]\d{4} ))"
 )
 # kubelet logs this only after the Memory Manager has started.

@@ -60,6 +60,8 @@ _UNRELATED_RUN = (
 )
 _TIME_IN_RUN = r"(?:[^\n\]]*\]: |)[IWEF](\S+ \S+).*\n"
 
+#: The programs that the journal names instead of kubelet if they start it, as on Typhoon.
+LAUNCHERS = ("docker", "podman", "sh", "bash")
 #: The lines that journalctl prints between two boots.
 BOOT_MARKERS = ("-- Boot ", "-- Reboot")
 
@@ -97,6 +99,7 @@ def startup_lines(text: str) -> Iterator[tuple[int, str]]:
     """
     in_value = False
     follows_other_message = False
+    kubelet_program = ""
     prefix: re.Match[str] | None = None
     for number, line in _plain_lines(strip_colors(text)):
         if not line:
@@ -105,7 +108,8 @@ def startup_lines(text: str) -> Iterator[tuple[int, str]]:
             continue  # journalctl indents the further lines of a message
         prefix = _JOURNAL_PREFIX.match(line) if ": " in line else None
         body = line[prefix.end() :] if prefix else line
-        if prefix and not RUNS_KUBELET.search(prefix[1]):
+        program = prefix[1] if prefix else ""
+        if program and not (program in LAUNCHERS or RUNS_KUBELET.search(program)):
             continue
         if _is_value_line(body, in_value=in_value, in_journal=prefix is not None):
             continue
@@ -115,7 +119,12 @@ def startup_lines(text: str) -> Iterator[tuple[int, str]]:
             continue
         if header:
             follows_other_message = not _STARTUP_MESSAGE.match(line, header.end())
-            yield number, line[: header.end()] if follows_other_message else line
+            if not follows_other_message:
+                kubelet_program = program
+                yield number, line
+            elif program == kubelet_program or program not in LAUNCHERS:
+                # A shell also runs tools such as kubectl, which would look like a new kubelet.
+                yield number, line[: header.end()]
         elif _STARTUP_MESSAGE.match(body) or line.startswith(BOOT_MARKERS):
             yield number, line
         elif not follows_other_message and not _POD_VALUE.search(line):

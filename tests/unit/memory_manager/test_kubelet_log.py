@@ -328,6 +328,28 @@ def test_missing_reservation_advises_checking_on_the_node() -> None:
     assert "to get a valid reservedMemory" in explain_log(text, None).instruction
 
 
+@pytest.mark.parametrize("program", ["docker", "podman", "sh", "bash"])
+def test_messages_under_a_launcher_are_those_of_kubelet(program: str) -> None:
+    log = failed_start(0, 4 << 30)
+
+    assert explain_log(log.replace("kubelet[", f"{program}[")) == explain_log(log)
+
+
+@pytest.mark.parametrize("program", ["dockerd", "sshd", "ssh", "backup.sh"])
+def test_program_that_only_resembles_a_launcher_is_ignored(program: str) -> None:
+    with pytest.raises(InputError, match="no Memory Manager error"):
+        explain_log(failed_start(0, 4 << 30).replace("kubelet[", f"{program}["))
+
+
+def test_later_process_of_a_launcher_counts_only_if_that_launcher_runs_kubelet() -> None:
+    later = 'Mar 11 08:15:00 w7 bash[77]: E0311 08:15:00.000001 77 memcache.go:265] "Error"'
+    log = failed_start(0, 4 << 30) + later
+
+    assert explain_log(log).decision.reason == "total-differs"
+    with pytest.raises(InputError, match="only an earlier start failed"):
+        explain_log(log.replace("kubelet[", "bash["))
+
+
 def test_errors_of_other_programs_are_ignored() -> None:
     lines = (
         f'{time} w7 {program}[9]: {HEAD}"command failed" err="{program} has no file"'
