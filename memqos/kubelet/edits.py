@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import NamedTuple
 
@@ -14,8 +13,6 @@ from memqos.advice import KUBELET_CONFIGURATION, Advice, Edit, Step
 from memqos.findings import Finding, Report
 from memqos.kubelet.config import FIELDS, KubeletConfig, source_of
 from memqos.kubelet.distribution_table import (
-    DISTRIBUTIONS,
-    K3S,
     TALOS,
     UPSTREAM,
     Distribution,
@@ -29,8 +26,6 @@ from memqos.rules.kubelet import DECODING_ERRORS
 _FLAGS = "kubelet's flags"
 _RESERVATIONS = ("reservedMemory", "systemReserved", "kubeReserved", "evictionHard")
 _UNDO_EDIT = "If a person or a script changed this on the node, undo that change."
-#: Matches log lines of k3s and RKE2, which configure kubelet with flags.
-_RANCHER_LOG_LINE = r"(?<!\S)(k3s|rke2)\[[0-9]+\]: |\"kubelet exited: "
 
 #: Returns the steps that set KubeletConfiguration fields in the files that an adapter has read.
 #: The list is empty if none of those files is the place to edit.
@@ -293,17 +288,6 @@ def _split(
     }
     edits = [Edit(file_target, in_file), Edit(flag_target, in_flags, as_flags=True)]
     return [edit for edit in edits if edit.fields]
-
-
-def config_source_in_log(log: str) -> str | None:
-    """Return the setting and file in which k3s or RKE2 keeps kubelet's flags.
-
-    Return None if the log is not from k3s or RKE2.
-    """
-    match = re.search(_RANCHER_LOG_LINE, log)
-    if match is None:
-        return None
-    return DISTRIBUTIONS.get(match[1], K3S).place
 
 
 def edited_fields(advice: Advice) -> dict[str, object]:

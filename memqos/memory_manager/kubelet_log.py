@@ -204,14 +204,6 @@ _RELEVANT = re.compile(
     "emory|onfig|gate|policy|reservation|checkpoint|Node |Nodes|numa-|cpu m|Quantity|v1[.]|-- "
     "|Cgroup Limits"
 )
-# The causes of errors whose fix depends on data that the log lacks.
-_CAUSES = {
-    "start cpu manager": "the CPU Manager rejects cpu_manager_state",
-    _NUMA_LIMIT: "the machine has more NUMA nodes than max-allowable-numa-nodes allows",
-    _FRACTION: "reservedMemory has a quantity that is not written as a whole number, such as "
-    "1.5Gi",
-}
-_NO_CAUSE = "the log does not show the cause"
 _UNEXPLAINED = (
     "the expected machine state is different from the real one",
     "Invalid state, please drain node",
@@ -224,14 +216,16 @@ class LogDiagnosis:
 
     Attributes:
         decision: The verdict that kubelet logged.
-        advice: The recommended action on the node.
-        instruction: Sentences that complete the usual fix for that action, if there are any.
+        advice: The cause. Its action is always to check the node.
+        instruction: The likely remedy, in sentences.
+        node: The node's name, or a phrase that stands for it.
         is_talos: Whether the log comes from a Talos node.
     """
 
     decision: ValidationResult
     advice: Remedy
-    instruction: str = ""
+    instruction: str
+    node: str
     is_talos: bool = False
 
 
@@ -268,7 +262,7 @@ def explain_log(text: str, image: KernelImage | None = None) -> LogDiagnosis:
         image: The kernel image of the logged boot, if known.
 
     Returns:
-        The verdict of the last failed start, and the recommended action.
+        The verdict of the last failed start, its cause and the likely remedy.
 
     Raises:
         InputError: The last start has no known error, or the log covers several nodes.
@@ -301,19 +295,15 @@ def explain_log(text: str, image: KernelImage | None = None) -> LogDiagnosis:
         decision = evolve(decision, skipped=skipped)
     changes = (drift.drift_bytes for drift in decision.drifts)
     drift_bytes = max(changes, key=abs, default=_drift_without_node(cause))
-    advice = _advice(cause, drift_bytes, image, host or "the affected node")
+    node = host or "the affected node"
+    advice = _advice(cause, drift_bytes, image, node)
     if is_crash_kernel_loss(decision.drifts, image):
-        advice = advice._replace(cause=explain_drift(decision.drifts, image), instruction="")
-    remedy = Remedy(
-        action=advice.action,
-        explanation=advice.cause,
-        fields=advice.fields or {},
-        needs_recheck=advice.action is Action.INVESTIGATE,
-    )
+        advice = _Recommendation(explain_drift(decision.drifts, image), _UPDATE_SIZES)
     return LogDiagnosis(
         decision=decision,
-        advice=remedy,
+        advice=Remedy(action=Action.INVESTIGATE, explanation=advice.cause),
         instruction=advice.instruction,
+        node=node,
         is_talos=is_talos_log(text),
     )
 
@@ -570,12 +560,27 @@ class _Recommendation(NamedTuple):
 
     cause: str
     instruction: str
-    action: Action = Action.INVESTIGATE
-    fields: Mapping[str, object] | None = None
 
 
-def _check_node(node: str, goal: str = "get the fix") -> str:
-    return f"Run memqos validate-checkpoint on {node} to {goal}."
+_CAUSES = {
+    "start cpu manager": _Recommendation(
+        "the CPU Manager rejects cpu_manager_state",
+        "You probably need to restore the earlier CPU settings, or to replace that checkpoint.",
+    ),
+    _NUMA_LIMIT: _Recommendation(
+        "the machine has more NUMA nodes than max-allowable-numa-nodes allows",
+        "You probably need to raise that option in topologyManagerPolicyOptions.",
+    ),
+    _FRACTION: _Recommendation(
+        "reservedMemory has a quantity that is not written as a whole number, such as 1.5Gi",
+        "You probably need to write it in a smaller unit, such as 1536Mi.",
+    ),
+}
+_NO_CAUSE = _Recommendation(
+    "the log does not show the cause",
+    "You probably need to undo a recent change, or else to update or replace the checkpoint.",
+)
+_UPDATE_SIZES = "You probably need to update the sizes in the checkpoint."
 
 
 def _advice(
@@ -589,9 +594,9 @@ def _advice(
     `drift_bytes` is the largest change in the memory of any NUMA node, or None if it is unknown.
     """
     if isinstance(cause, ConfigRejection):
-        for pattern, problem in _CAUSES.items():
+        for pattern, recommendation in _CAUSES.items():
             if re.match(pattern, cause.message):
-                return _Recommendation(problem, _check_node(node))
+                return recommendation
         if enforced := re.match(_RESERVED_CGROUP, cause.message):
             return _reserved_cgroup_advice(enforced)
         return _config_advice(cause, node)
@@ -601,7 +606,7 @@ def _advice(
             "Save the log again with 'journalctl --no-pager'.",
         )
     if cause.reason is not Reason.TOTAL_DIFFERS or drift_bytes is None:
-        return _Recommendation(_NO_CAUSE, _check_node(node))
+        return _NO_CAUSE
     if too_large := explain_large_drift(drift_bytes, image):
         problem, checks = too_large
         return _Recommendation(problem, f"{checks}.")
@@ -624,7 +629,7 @@ def _advice(
             f"the memory of a NUMA node changed by {moved}, which exceeds the size of the kernel "
             "image. The cause is unknown"
         )
-    return _Recommendation(text, f"Apply the fix on {node}.", Action.REBASELINE)
+    return _Recommendation(text, _UPDATE_SIZES)
 
 
 def _reserved_cgroup_advice(error: re.Match[str]) -> _Recommendation:
@@ -640,9 +645,8 @@ def _reserved_cgroup_advice(error: re.Match[str]) -> _Recommendation:
     return _Recommendation(
         f"enforceNodeAllocatable has {key}, but kubelet could not limit the cgroup {cgroup} in "
         f"{kind}ReservedCgroup. {reason}",
-        f"Remove {key} from enforceNodeAllocatable. To keep the limit instead, make sure that "
-        f"{condition}.",
-        Action.CONFIGURE,
+        f"You probably need to remove {key} from enforceNodeAllocatable. To keep the limit "
+        f"instead, make sure that {condition}.",
     )
 
 
@@ -654,9 +658,7 @@ def _config_advice(cause: ConfigRejection, node: str) -> _Recommendation:
         if names:
             return _Recommendation(
                 "the policy name is case-sensitive",
-                f"Use {names[0]} as the name. Then run memqos validate-checkpoint on {node}, "
-                "because the checkpoint may have another policy.",
-                fields={"memoryManagerPolicy": names[0]},
+                f"You probably need to set memoryManagerPolicy to {names[0]}.",
             )
     excess = re.match(_EXCESS_RESERVATION, cause.message)
     if excess and excess[1] == MEMORY:
@@ -664,51 +666,47 @@ def _config_advice(cause: ConfigRejection, node: str) -> _Recommendation:
         return _Recommendation(
             f"systemReserved, kubeReserved and evictionHard reserve {reserved}, but {node} "
             f"has {capacity}",
-            _check_node(node, "get reservations that fit"),
+            "You probably need to reserve less memory.",
         )
     if policies := re.search(r'policy "(\w+)" differs from .* policy "(\w+)"', cause.message):
         return _Recommendation(
             f"memoryManagerPolicy was changed from {policies[2]} to {policies[1]}",
-            "Restore the old policy to keep the pinned memory, or run memqos validate-checkpoint "
-            f"on {node} to get the fix.",
+            "You probably need to restore the old policy, which will keep the pinned memory.",
         )
     if "no such file or directory" in cause.message:
         return _Recommendation(
             f"there is no kubelet configuration on {node}",
             "kubelet will keep restarting until 'kubeadm init' or 'kubeadm join' creates it.",
-            Action.CONFIGURE,
         )
     if gate := re.match(r"(?:unrecognized|cannot set) feature gate:? (\w+)", cause.message):
         return _Recommendation(
             "this kubelet version does not accept the setting",
-            f"Remove {gate[1]} from featureGates and --feature-gates on {node}.",
-            Action.CONFIGURE,
+            f"You probably need to remove {gate[1]} from featureGates and --feature-gates.",
         )
     if cause.reason is Reason.CONFIG_INVALID:
         return _Recommendation(
             f"the kubelet configuration of {node} is invalid",
-            "Change the field that the error names.",
-            Action.CONFIGURE,
+            "You probably need to change the field that the error names.",
         )
     if cause.reason in (Reason.NO_SYSTEM_RESERVED_MEMORY, Reason.RESERVED_MEMORY_UNKNOWN_NODE):
         return _Recommendation(
             "reservedMemory is missing or names the wrong NUMA nodes",
-            _check_node(node, "get a valid reservedMemory"),
+            "You probably need to reserve memory on the NUMA nodes that the machine has.",
         )
     sums = re.search(r'of type "([^"]*)" is not equal to the value "([^"]*)"', cause.message)
     if sums is None:
-        return _Recommendation(_NO_CAUSE, _check_node(node))
+        return _NO_CAUSE
     resource, required = sums.groups()
     if resource == MEMORY:
         # The log shows neither the NUMA nodes nor the checkpoint, and both decide the fix.
         return _Recommendation(
             f"reservedMemory must add up to {required}, the sum of systemReserved, kubeReserved "
             "and the hard eviction threshold. The threshold is 100Mi by default",
-            _check_node(node),
+            "You probably need to make the totals match.",
         )
     return _Recommendation(
         f"{resource} in reservedMemory must add up to {required}, the total in systemReserved "
         "and kubeReserved",
-        f"Make the totals match. Before kubelet 1.{first_kubelet(Feature.RESERVED_HUGEPAGES)}, "
-        f"remove {resource} instead.",
+        "You probably need to make the totals match. Before kubelet "
+        f"1.{first_kubelet(Feature.RESERVED_HUGEPAGES)}, remove {resource} instead.",
     )

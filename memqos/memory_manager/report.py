@@ -15,7 +15,6 @@ from memqos.advice import KUBELET_CONFIGURATION, Edit, MissingInput, SkippedChec
 from memqos.core.iomem import KernelImage
 from memqos.findings import Finding, Location, Note, Report
 from memqos.kubelet.config import MEMORY_AVAILABLE, eviction_threshold_bytes, source_of
-from memqos.kubelet.distribution_table import TALOS
 from memqos.kubelet.edits import place_fix, place_fixes
 from memqos.kubelet.feature_gates import describe_gate_repairs, effective_gates
 from memqos.kubelet.sources.command_line import EditedFlag
@@ -47,6 +46,7 @@ from memqos.memory_manager.remediation.steps import (
     OPTION_FIELDS,
     InputNames,
     NodeAccess,
+    check_node,
     default_access,
     flag_check,
     plan_steps,
@@ -505,15 +505,18 @@ def _unchecked(inputs: ValidationInput) -> Iterator[Note]:
 def report_log(
     diagnosis: LogDiagnosis, image: KernelImage | None, node: NodeContext
 ) -> CheckpointValidation:
-    """Describe the failure in a kubelet log, as `report_validation` does for a node."""
+    """Describe the failure in a kubelet log. The only advised step is to check the node."""
     result = diagnosis.decision
-    if diagnosis.is_talos:
-        node = evolve(node, access=evolve(node.access, distribution=TALOS))
-    location, findings = Location(node.source, result.log_line), []
-    for finding in _memory_findings(result, diagnosis.advice, node):
-        explanation = f"{finding.advice.explanation} {diagnosis.instruction}".rstrip()
-        advice = evolve(finding.advice, explanation=explanation)
-        findings.append(evolve(finding, advice=advice, location=location))
+    is_talos = diagnosis.is_talos or node.access.is_talos
+    advice = fix(
+        f"{diagnosis.instruction} A log can be old or forged, so check the node before you "
+        "change it.",
+        check_node(diagnosis.node, is_talos=is_talos),
+    )
+    findings = [
+        evolve(finding, advice=advice, location=Location(node.source, result.log_line))
+        for finding in _memory_findings(result, diagnosis.advice, node)
+    ]
     return CheckpointValidation(
         report=Report(findings=findings, skipped=result.skipped, notes=node.notes),
         result=result,

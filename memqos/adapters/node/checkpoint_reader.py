@@ -52,7 +52,7 @@ from memqos.core import KernelImage
 from memqos.errors import HostIOError, InputError, UnreadSettingError
 from memqos.findings import Note
 from memqos.formats.documents import parse_documents
-from memqos.kubelet.config import KubeletConfig, source_of
+from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.distribution_table import Distribution
 from memqos.memory_manager.checkpoint.detect import extract_checkpoint
 from memqos.memory_manager.config import placeholder_machine
@@ -191,13 +191,6 @@ class NodeInputs(NamedTuple):
     notes: tuple[Note, ...]
     machine_source: str
     distribution: Distribution
-
-    @property
-    def shows_flags(self) -> bool:
-        """Whether the verdict accounts for kubelet's flags. That of a log always does."""
-        if self.validation is None:
-            return True
-        return self.validation.config is not None and source_of(self.validation.config).shows_flags
 
     def require_validation(self) -> ValidationInput:
         """Return the data to validate. Raise `InputError` if a kubelet log was passed instead."""

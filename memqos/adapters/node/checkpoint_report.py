@@ -44,12 +44,12 @@ def node_access(inputs: NodeInputs, program: Sequence[str] = ()) -> NodeAccess:
         checkpoint=inputs.node_checkpoint,
         unit=inputs.unit,
         distribution=inputs.distribution,
-        shows_flags=inputs.shows_flags,
+        shows_flags=config is not None and source_of(config).shows_flags,
         is_draft=inputs.validation is not None and is_draft(inputs.validation),
         edits_copy=includes_copy(inputs.names.config_files, inputs.host),
         talos=TalosNode(read_talos_version(inputs.host, config), inputs.validation),
     )
-    if inputs.log is not None or path is None:  # the commands are for another machine
+    if path is None:  # the commands are for another machine
         return access
     is_hidden = inputs.image is not None and inputs.image.status == "hidden"
     needs_root = is_hidden or not os.access(os.path.dirname(path) or ".", os.W_OK)
@@ -91,25 +91,20 @@ def report_node(
         notes=inputs.notes,
         simulated=inputs.names.flags,
     )
-    if inputs.validation is not None:
-        result = result or predict_startup(inputs.validation, first_start=first_start)
-        validation = report_validation(inputs.validation, result, node)
-        edits = _report_edited_flags(inputs, node.access)
-        validation = evolve(validation, report=validation.report + edits)
-    else:
+    if inputs.validation is None:
         from memqos.memory_manager.kubelet_log import explain_log  # noqa: PLC0415  # startup time
 
         try:
             diagnosis = explain_log(inputs.log or "", inputs.image)
         except InputError as error:
             raise error.locate(source=inputs.checkpoint_path) from None
-        validation = report_log(diagnosis, inputs.image, node)
+        return report_log(diagnosis, inputs.image, node)
+    result = result or predict_startup(inputs.validation, first_start=first_start)
+    validation = report_validation(inputs.validation, result, node)
+    edits = _report_edited_flags(inputs, node.access)
+    validation = evolve(validation, report=validation.report + edits)
     files = ConfigFiles(
-        inputs.host,
-        inputs.names.config_files,
-        inputs.validation.config if inputs.validation else None,
-        inputs.distribution,
-        inputs.log or "",
+        inputs.host, inputs.names.config_files, inputs.validation.config, inputs.distribution
     )
     if validation.reboot_risk is not None:
         (risk,) = files.add_locations(Report(findings=[validation.reboot_risk])).findings

@@ -22,7 +22,6 @@ from memqos.findings import Finding, Location, Report
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.distribution_table import UPSTREAM, Distribution
 from memqos.kubelet.edits import (
-    config_source_in_log,
     edited_fields,
     fields_to_set_as_flags,
     introduce_edit,
@@ -51,14 +50,12 @@ class ConfigFiles:
         names: The files that the user supplied, as for `read_kubelet_config`.
         config: The effective configuration, or None if it is unknown.
         distribution: The node's distribution.
-        log: kubelet's log, if that was the input.
     """
 
     host: Host
     names: Sequence[str] = ()
     config: KubeletConfig | None = None
     distribution: Distribution = UPSTREAM
-    log: str = ""
 
     def add_locations(self, report: Report) -> Report:
         """Return the report with the line of each setting, and the file or flag of each edit."""
@@ -116,8 +113,6 @@ class ConfigFiles:
         """The name of the configuration file, and its content if readable."""
         host = self.host
         if not self.names:
-            if source := config_source_in_log(self.log):
-                return source, ConfigFragment()
             if host.is_snapshot() and (source := host.find_text(FLAGS_SOURCE_RECORD).strip()):
                 return source, parse_rancher_arguments([])
             on_node = f"/{KUBELET_CONFIG}" if host.is_archive else host.display(KUBELET_CONFIG)

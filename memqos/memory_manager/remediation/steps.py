@@ -195,6 +195,15 @@ def flag_check(flags: Mapping[str, Any], names: InputNames, node: NodeAccess) ->
     return Advice(AdviceType.FIX, "Check the new flags before you restart kubelet.", (step,))
 
 
+def check_node(name: str, *, is_talos: bool) -> Step:
+    """Return the step that validates a node of which only a log was read."""
+    argv = ("memqos", "validate-checkpoint")
+    if is_talos:
+        collect = f"Collect the files of {name} as {_TALOS_GUIDE} describes, and then run:"
+        return Step(collect, Command((*argv, "--root", "DIR")))
+    return Step(f"Run this on {name}:", Command(argv, needs_root=True))
+
+
 def reboot_advice(node: NodeAccess) -> Advice:
     """Return how to keep the drift of a reboot from stopping kubelet."""
     if node.distribution.boot_service is BootService.UNSUPPORTED:

@@ -51,7 +51,7 @@ class TalosNode:
 
     Attributes:
         version: The Talos release, or None if it is unknown.
-        inputs: The node before the remedy, or None if only the log of a failed start was read.
+        inputs: The node before the remedy, or None if it was not read.
     """
 
     version: TalosVersion | None = None

@@ -175,7 +175,7 @@ def test_host_of_a_probe_is_not_a_second_node() -> None:
     records = (record("HTTP-Probe", host="w8"), record("command failed", err=ERROR))
     log = json.dumps([{"_HOSTNAME": "w7", "MESSAGE": json.dumps(item)} for item in records])
 
-    assert "w7" in explain_log(log).instruction
+    assert explain_log(log).node == "w7"
 
 
 def test_incomplete_record_is_not_dropped_silently() -> None:

@@ -75,17 +75,15 @@ def test_drift_is_parsed_from_the_json_tables_of_kubelet_1_28() -> None:
     assert [astuple(drift) for drift in decision.drifts] == [(1, -4096, 8589934592)]
 
 
-@pytest.mark.parametrize(
-    ("now", "action"), [(2073051136, Action.REBASELINE), (2075144192, Action.INVESTIGATE)]
-)
-def test_drift_without_a_resource_is_rebaselined_unless_hugepage_aligned(
-    now: int, action: Action
+@pytest.mark.parametrize(("now", "is_drift"), [(2073051136, True), (2075144192, False)])
+def test_drift_without_a_resource_is_attributed_to_kaslr_unless_hugepage_aligned(
+    now: int, is_drift: bool
 ) -> None:
     text = (
         f'{HEAD}"Memory states for the NUMA node and resource are different" field="TotalMemSize" '
         f"TotalMemSize1=2073047040 TotalMemSize2={now}"
     )
-    assert explain_log(text).advice.action is action
+    assert ("KASLR" in explain_log(text).advice.explanation) is is_drift
 
 
 def test_node_set_mismatch_reports_node_counts() -> None:
@@ -116,33 +114,36 @@ def test_json_logging_is_parsed_behind_any_prefix() -> None:
 
 
 @pytest.mark.parametrize("line", (DATA / "log-lines.txt").read_text().splitlines())
-def test_each_known_error_maps_to_its_reason_and_never_advises_a_reset(line: str) -> None:
+def test_each_known_error_maps_to_its_reason_and_advises_only_a_check(line: str) -> None:
     reason, _, message = line.partition("\t")
     result = explain_log(HEAD + message, None)
 
     assert str(result.decision.reason) == reason
     assert not result.decision.starts
     assert result.decision.message.startswith("kubelet cannot start: ")
-    assert result.advice.action is not Action.RESET
+    (finding,) = report_log(result, None, NodeContext()).report.findings
+    (step,) = finding.advice.steps
+    assert (str(step.command), step.edit) == ("memqos validate-checkpoint", None)
+    assert finding.evidence["action"] == "look"
 
 
 @pytest.mark.parametrize(
-    ("now", "action", "words"),
+    ("now", "is_repairable", "words"),
     [
-        (8 << 30, Action.REBASELINE, "may explain"),
-        ((8 << 30) + (100 << 20), Action.REBASELINE, "cause is unknown"),
-        ((8 << 30) - (109 << 20), Action.INVESTIGATE, "too large to come from the kernel"),
+        (8 << 30, True, "may explain"),
+        ((8 << 30) + (100 << 20), True, "cause is unknown"),
+        ((8 << 30) - (109 << 20), False, "too large to come from the kernel"),
     ],
 )
 def test_advice_depends_on_drift_relative_to_the_kernel_image(
-    now: int, action: Action, words: str
+    now: int, is_repairable: bool, words: str
 ) -> None:
     line = TOTAL.replace("8589930496", str(now)).replace("8589934592", str((8 << 30) - 1024))
 
-    advice = explain_log(HEAD + line, IMAGE).advice
+    diagnosis = explain_log(HEAD + line, IMAGE)
 
-    assert advice.action is action
-    assert words in advice.explanation
+    assert ("update the sizes" in diagnosis.instruction) is is_repairable
+    assert words in diagnosis.advice.explanation
 
 
 def failed_start(node: int, now: int, *, host: str = "w7", recorded: int = 8 << 30) -> str:
@@ -160,7 +161,6 @@ def test_loss_of_gigabytes_is_not_attributed_to_kaslr() -> None:
 
     advice = explain_log(lines, None).advice
 
-    assert advice.action is Action.INVESTIGATE
     assert "-4Gi is too large to come from the kernel" in advice.explanation
 
 
@@ -323,9 +323,9 @@ def test_pod_admission_error_is_not_a_startup_failure(line: str) -> None:
     assert getattr(raised.value, "needs", None) == "pod-size"
 
 
-def test_missing_reservation_advises_checking_on_the_node() -> None:
+def test_missing_reservation_advises_reserving_memory() -> None:
     text = "[memorymanager] you should specify the system reserved memory"
-    assert "to get a valid reservedMemory" in explain_log(text, None).instruction
+    assert "reserve memory" in explain_log(text, None).instruction
 
 
 @pytest.mark.parametrize("program", ["docker", "podman", "sh", "bash"])
@@ -362,7 +362,7 @@ def test_errors_of_other_programs_are_ignored() -> None:
 def test_unknown_policy_is_attributed_by_its_name() -> None:
     line = '"command failed" err="failed to run Kubelet: unknown policy: \\"{}\\""'
     result = explain_log(HEAD + line.format("static"), None)
-    assert result.advice.fields == {"memoryManagerPolicy": "Static"}
+    assert "memoryManagerPolicy to Static" in result.instruction
     with pytest.raises(InputError, match="unrelated error"):
         explain_log(HEAD + line.format("single"), None)
 
@@ -389,7 +389,6 @@ def test_reservation_mismatch_advises_the_logged_sum() -> None:
     assert is_kubelet_log(text.encode())
     advice = explain_log(text, None).advice
     assert "must add up to 993Mi" in advice.explanation
-    assert (advice.action, advice.fields) == ("look", {})  # the split depends on the node
     hugepages = text.replace('"memory', '"hugepages-2Mi')
     assert "remove hugepages-2Mi" in explain_log(hugepages, None).instruction
 
@@ -448,16 +447,13 @@ def test_similar_errors_of_other_managers_are_ignored(text: str) -> None:
 
 
 def test_advice_names_the_logged_node() -> None:
-    assert (
-        "Apply the fix on w7" in explain_log(failed_start(0, (8 << 30) + 4096), None).instruction
-    )
     diagnosis = explain_log(
         'Mar 11 08:14:07 w7 kubelet[9120]: err="[memorymanager] configured policy "None" differs '
         'from state checkpoint policy "Static""',
         None,
     )
     assert "changed from Static to None" in diagnosis.advice.explanation
-    assert "validate-checkpoint on w7" in diagnosis.instruction
+    assert diagnosis.node == "w7"
 
 
 def test_error_about_another_checkpoint_names_that_file() -> None:
@@ -490,8 +486,8 @@ def test_indented_journal_line_is_not_a_kubelet_message(forged_prefix: str) -> N
 @pytest.mark.parametrize(
     ("line", "instruction"),
     [
-        (MISMATCH, "validate-checkpoint"),
-        (TOTAL, "Apply the fix"),
+        (MISMATCH, "make the totals match"),
+        (TOTAL, "update the sizes"),
         (TOTAL.replace("8589930496", "4294967296"), "Check whether memory"),
     ],
 )

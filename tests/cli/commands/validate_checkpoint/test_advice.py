@@ -285,24 +285,6 @@ def test_fix_for_a_misspelled_unit_keeps_the_amount(tmp_path: Path) -> None:
     assert fields["evictionHard"] == {"memory.available": "1Gi"}
 
 
-@pytest.mark.parametrize(
-    ("prefix", "target"),
-    [
-        ("Jan 24 08:07:28 n kubelet[7]: ", "/var/lib/kubelet/config.yaml:"),
-        ("Jan 24 08:07:28 n rke2[7]: E0124 ", "kubelet-arg of /etc/rancher/rke2/config.yaml:"),
-        ('level=fatal msg="kubelet exited: ', "kubelet-arg of /etc/rancher/k3s/config.yaml:"),
-    ],
-)
-def test_fix_for_a_log_names_the_config_file_of_the_distribution(
-    prefix: str, target: str, tmp_path: Path
-) -> None:
-    error = '"Failed to initialize memory manager" err="unknown policy: \\"static\\""'
-    (tmp_path / "log").write_text(f"{prefix}{error}\n")
-    step = memqos("validate-checkpoint", tmp_path / "log").out
-    assert f"Set in {target}\n" in step
-    assert "Restart" not in step  # the checkpoint may have another policy
-
-
 @pytest.mark.parametrize("is_root", [True, False])
 @pytest.mark.parametrize("is_on_path", [True, False])
 def test_command_uses_the_full_path_if_memqos_is_not_on_path(
@@ -352,7 +334,7 @@ def test_command_for_a_remote_node_has_no_local_paths(
 
     result = memqos("validate-checkpoint", *options, "--drift-tolerance", "off", "-o", "json")
 
-    step = "validate-checkpoint" if source == "hidden" else "rebaseline-checkpoint --write"
+    step = "rebaseline-checkpoint --write" if source == "archive" else "validate-checkpoint"
     assert memqos_step(result.json)["command"] == f"memqos {step}"
     assert memqos_step(result.json)["needsRoot"]
 

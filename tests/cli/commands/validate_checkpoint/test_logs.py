@@ -35,6 +35,15 @@ def test_drift_is_read_from_the_journal(name: str, node: str, drift: int) -> Non
     assert (refused.code, refused.out) == (3, "")
 
 
+def test_only_step_for_a_talos_log_is_to_check_a_copy_of_the_node() -> None:
+    log = f"192.0.2.21: {DRIFT.partition(']: ')[2]}"
+
+    result = memqos("validate-checkpoint", "-", "-o", "json", stdin=log.encode())
+
+    (step,) = result.json["findings"][0]["advice"]["steps"]
+    assert (result.code, step["command"]) == (1, "memqos validate-checkpoint --root DIR")
+
+
 def test_gzipped_log_is_read(tmp_path: Path) -> None:
     log = tmp_path / "kubelet.log.gz"
     log.write_bytes(gzip.compress((DATA / "journal.txt").read_bytes()))
