@@ -35,7 +35,7 @@ class BootService(Enum):
     Attributes:
         INSTALLED: The user saves the unit in ``/etc``.
         PROVISIONED: ``/etc`` does not survive a reboot, so the node's provisioning must add it.
-        UNSUPPORTED: The node has no systemd.
+        UNSUPPORTED: The node has no systemd, or its security policy forbids the service.
     """
 
     INSTALLED = auto()
@@ -207,7 +207,7 @@ BOTTLEROCKET: Final = Distribution(
     },
     rollout=Rollout.RESTART,
     rollout_caution="New nodes will get the change only if it is also in their user data.",
-    boot_service=BootService.PROVISIONED,
+    boot_service=BootService.UNSUPPORTED,  # Its SELinux policy forbids the service.
 )
 EKS: Final = Distribution(
     key="eks",
@@ -235,6 +235,8 @@ GKE: Final = Distribution(
             "Instead, set reservedResourcesConfig.memoryReservedMib there to the sum of "
             "systemReserved and kubeReserved, in MiB.",
         ),
+        "reservedMemory": "For the Static policy, set memoryManager.policy there, and undo any "
+        "manual change of reservedMemory on the node.",
         "evictionHard": "Use evictionSoft there instead.",
         "memoryManagerPolicy": "memoryManagerPolicy is called memoryManager.policy there.",
     },

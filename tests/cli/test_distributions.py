@@ -163,6 +163,7 @@ def test_steps_that_enable_static_bring_the_draft_to_the_node(key: str, tmp_path
         text = screen(command, "--root", root, "--kubelet-config", draft)
         assert resets.get(key, "Make the change in") in text
         assert ("kubectl drain" in text) is (key in resets)
+        assert ("memoryManager.policy" in text) is key.startswith("gke")
 
 
 @pytest.mark.parametrize("source", ["own file", "copy", "snapshot"])
@@ -384,7 +385,7 @@ def test_openshift_rejects_only_known_gates(
     ("key", "is_advised", "is_provisioned"),
     [
         ("openshift", False, False),
-        ("bottlerocket", True, True),
+        ("bottlerocket", False, False),
         ("gke-cos", True, True),
         ("gke", True, False),
         ("eks", True, False),
@@ -395,7 +396,7 @@ def test_boot_service_follows_the_platform(
 ) -> None:
     healthy = screen("doctor", make_node(tmp_path / "a", key))
     drifted = make_node(tmp_path / "b", key, base="nodes/drifted")
-    assert ("stays-down" in healthy) is is_advised
+    assert ("stays-down" in healthy) is (key != "openshift")
     for text in (healthy, screen("validate-checkpoint", "--root", drifted)):
         assert ("--print-unit" in text, "provisioning" in text) == (is_advised, is_provisioned)
         assert ("set up new nodes" in text) is (key in ("eks", "gke"))
@@ -433,6 +434,15 @@ def test_setting_that_is_not_offered_gets_no_rollout(
     advice = report("validate-checkpoint", "--root", root)["findings"][0]["advice"]
     assert f"does not offer {setting.partition(':')[0]}" in advice["explanation"]
     assert (advice["steps"], advice["sideEffects"]) == ([], [])
+
+
+@pytest.mark.parametrize("command", ["reserve-memory", "validate-checkpoint"])
+def test_static_without_reserved_memory_names_the_setting_of_gke(
+    command: str, tmp_path: Path
+) -> None:
+    root, draft = make_node(tmp_path, "gke"), tmp_path / "draft.yaml"
+    draft.write_text(f"{HEAD}memoryManagerPolicy: Static\nkubeReserved: {{memory: 1Gi}}")
+    assert "memoryManager.policy" in screen(command, "--root", root, "--kubelet-config", draft)
 
 
 def test_total_of_gke_is_not_advised_for_another_split(tmp_path: Path) -> None:

@@ -165,6 +165,23 @@ def test_only_the_nodes_own_settings_show_that_kubelet_is_down(
     assert ("Restore the policies" in memqos(*arguments).out) == (not steps)
 
 
+@pytest.mark.parametrize("command", ["reserve-memory", "validate-checkpoint"])
+@pytest.mark.parametrize(
+    ("release", "policy", "is_warned"),
+    [("v1.12.6", "Static", True), ("v1.12.6", "None", False), ("v1.13.0", "Static", False)],
+)
+def test_steps_for_static_warn_if_the_release_cannot_repair_drift(
+    tmp_path: Path, command: str, release: str, policy: str, is_warned: bool
+) -> None:
+    node = talos_node(tmp_path, release, "Static", HEALTHY)
+    draft = machine(tmp_path, release, 37, extraConfig={"memoryManagerPolicy": policy})
+    numa_nodes = ["--numa-node=0"] if command == "reserve-memory" else []
+
+    for source in ([f"--root={node}"], numa_nodes):
+        result = report(command, f"--kubelet-config={draft}", *source)
+        assert ("Upgrade to Talos 1.13" in str(result)) is is_warned
+
+
 @pytest.mark.parametrize("reserved", [{}, {"memory": "1Gi"}])
 def test_default_reservation_is_mentioned_only_if_used(tmp_path: Path, reserved: object) -> None:
     file = machine(tmp_path, "v1.12.6", extraConfig={"systemReserved": reserved})

@@ -59,12 +59,12 @@ def prepare_unit(
 
     Raises:
         HostIOError: A file cannot be read.
-        InputError: The node has no systemd, or see `check_installation` and `render_unit`.
+        InputError: The node cannot run it, or see `check_installation` and `render_unit`.
     """
     host.check()
     distribution = read_distribution(host)
     if distribution.boot_service is BootService.UNSUPPORTED:
-        raise InputError(f"{distribution.name} has no systemd, so it cannot run the unit")
+        raise InputError(f"{distribution.name} cannot run memqos-rebaseline.service")
     path = None if checkpoint is None else Path(checkpoint).absolute()
     node = read_node_access(host, None if path is None else str(path.parent))
     root_dir = str(Path(node.checkpoint).parent)

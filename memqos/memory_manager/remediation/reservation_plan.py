@@ -243,7 +243,11 @@ def _advice(
         return plan_steps(rollout, default_access(inputs))
     if reservation.refusal or not reservation.fields or reservation.is_set_in(inputs.config):
         return None
-    return fix("Set the reservation.", Step(edit=Edit(KUBELET_CONFIGURATION, reservation.fields)))
+    return fix(
+        "Set the reservation.",
+        Step(edit=Edit(KUBELET_CONFIGURATION, reservation.fields)),
+        side_effects=default_access(inputs).talos.static_caution(reservation.fields),
+    )
 
 
 def _findings(reservation: Reservation, admission: Admission | None) -> Iterator[Finding]:

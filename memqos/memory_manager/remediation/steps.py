@@ -161,7 +161,8 @@ def plan_steps(remedy: Remedy, node: NodeAccess) -> Advice:
     if remedy.action is Action.NONE:
         return Advice(AdviceType.NO_ACTION, remedy.explanation)
     if node.is_talos:  # It has neither a shell nor systemd.
-        remedy = evolve(remedy, needs_recheck=False)
+        cautions = node.talos.static_caution(remedy.fields)
+        remedy = evolve(remedy, needs_recheck=False, side_effects=cautions + remedy.side_effects)
         node = evolve(node, unit=None)
     effects = remedy.side_effects
     if remedy.action is Action.INVESTIGATE:
@@ -241,7 +242,8 @@ def _configure(remedy: Remedy, node: NodeAccess) -> Advice:
     if distribution.generates_config:
         summary = f"Change kubelet's settings through {distribution.name}."
     if distribution.generates_config and not remedy.fields:
-        steps = [Step(f"Make the change in {distribution.place}.")]
+        hint = distribution.hints.get("memoryManagerPolicy", "")
+        steps = [Step(f"Make the change in {distribution.place}. {hint}".rstrip())]
     elif distribution.generates_config and node.is_draft:
         others = "any other change in the settings that you passed, such as a new policy"
         steps.append(Step(f"Make sure that {distribution.name} also gets {others}."))

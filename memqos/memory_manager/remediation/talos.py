@@ -25,6 +25,10 @@ from memqos.versions import TalosFeature, TalosVersion, talos_has
 
 
 _RECORDED_FIELDS = frozenset({"memoryManagerPolicy", "reservedMemory"})
+_UPGRADE_FIRST = (
+    "Upgrade to Talos 1.13 or later before you use the Static policy. With that policy, a reboot "
+    "can stop kubelet, and older releases will not be able to repair the checkpoint."
+)
 
 
 class Method(Enum):
@@ -73,6 +77,14 @@ class TalosNode:
     def changes_settings(self, remedy: Remedy) -> bool:
         """Return whether the policy or ``reservedMemory`` will differ from the checkpoint's."""
         return self.inputs is not None and _differs_from_checkpoint(self.inputs, remedy.fields)
+
+    def static_caution(self, fields: Mapping[str, object]) -> tuple[str, ...]:
+        """Return a caution if a change sets up Static on a release that cannot repair drift."""
+        if self.inputs is None or self.version is None or self._has(TalosFeature.DEBUG_SHELL):
+            return ()
+        policy = resolve(self.inputs).config.with_fields(fields).memory_manager_policy
+        is_change = _differs_from_checkpoint(self.inputs, fields)
+        return (_UPGRADE_FIRST,) if policy == "Static" and is_change else ()
 
     @property
     def current(self) -> ValidationInput | None:
