@@ -5,12 +5,13 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
+from pathlib import Path
 
 from attrs import Factory, define
 
 from memqos.adapters.fs.files import host_io_error
 from memqos.adapters.manifests import EXTENSIONS
-from memqos.adapters.repository.boundary import repository_root
+from memqos.adapters.repository.boundary import is_inside, repository_root
 from memqos.adapters.repository.helm import CHART_FILE, CHART_PARTS, Chart
 from memqos.adapters.repository.kustomize import Kustomization, KustomizationLoader
 from memqos.manifests.file_roles import is_below
@@ -19,6 +20,7 @@ from memqos.manifests.ledger import Failure, Fate, Ledger
 
 
 #: Directories with these names, and hidden ones, are read only if they are named as a path.
+#: The charts in them are also read if they are listed in `Inventory.chart_values`.
 SKIPPED_DIRECTORIES = ("node_modules", "testdata", "vendor")
 
 
@@ -80,7 +82,7 @@ class Inventory:
                 self._add_chart(directory, root, ledger)
             if markers.intersection(KUSTOMIZATIONS) and not in_chart:
                 yield from self._add_kustomization(loader.load(directory))
-            subdirectories = []
+            subdirectories: list[tuple[str, bool]] = []
             for name, entry in sorted(entries.items()):
                 path = os.path.normpath(entry.path)
                 is_directory = entry.is_dir(follow_symlinks=False)
@@ -91,7 +93,8 @@ class Inventory:
                     ledger.record(path, Fate.EXCLUDED)
                     self._excluded.add(os.path.abspath(path))
                 elif is_directory and (name.startswith(".") or name in SKIPPED_DIRECTORIES):
-                    ledger.record(path, Fate.HIDDEN)
+                    charts = self._listed_charts(path, root, ledger)
+                    subdirectories += ((chart, is_part) for chart in charts)
                 elif is_directory:
                     subdirectories.append((path, is_part))
                 elif entry.is_symlink() and os.path.isdir(path):
@@ -117,6 +120,23 @@ class Inventory:
         """The absolute paths of the charts' ``templates`` directories."""
         charts = (*self.charts, *self.subcharts)
         return {os.path.abspath(os.path.join(chart.directory, "templates")) for chart in charts}
+
+    def _listed_charts(self, directory: str, root: str, ledger: Ledger) -> Iterator[str]:
+        """Yield the outermost listed charts in a directory that is otherwise skipped."""
+        real = os.path.realpath(directory)
+        charts = {
+            Path(directory, os.path.relpath(chart, real))
+            for chart in map(os.path.realpath, self.chart_values)
+            if is_inside(chart, real) and is_inside(chart, root)
+        }
+        if Path(directory) not in charts:
+            ledger.record(directory, Fate.HIDDEN)
+        for chart in sorted(charts):
+            route = (
+                str(path) for path in (chart, *chart.parents) if path.is_relative_to(directory)
+            )
+            if charts.isdisjoint(chart.parents) and not any(map(self._is_excluded, route)):
+                yield str(chart)
 
     def _add_chart(self, directory: str, root: str, ledger: Ledger) -> None:
         chart = Chart(directory, root)

@@ -644,3 +644,37 @@ def test_kustomization_that_is_a_template_is_a_warning() -> None:
     result = plan()
 
     assert (result.code, unrendered(result)) == (0, {"app": "template"})
+
+
+@pytest.mark.parametrize(
+    ("chart", "arguments", "is_checked"),
+    [
+        (".helm", ["."], True),
+        (".ci/charts/.shop", ["."], True),
+        ("apps/vendor/shop", ["apps"], True),
+        (".helm", ["apps"], False),
+        (".helm", [".", "--exclude=.helm"], False),
+        (".ci/charts/shop", [".", "--exclude=charts"], False),
+        (".ci/charts/shop", [".", "--exclude=.ci/*/shop"], False),
+        (".git/shop", ["."], False),
+        (".ci/.git/shop", ["."], False),
+        ("../.helm", ["."], False),
+    ],
+)
+def test_listed_chart_is_the_only_thing_read_in_a_skipped_directory(
+    chart: str, arguments: list[str], is_checked: bool
+) -> None:
+    write_files(
+        {
+            ".memqos.yaml": f"charts: [{{path: {chart}}}]",
+            f"{chart}/Chart.yaml": CHART,
+            f"{chart}/values.yaml": "resources: {limits: {memory: 512m}}",
+            ".ci/fixture.yaml": deployment("512m", "db"),
+            "apps/web.yaml": deployment(),
+        }
+    )
+
+    result = memqos("plan-cgroups", *arguments, "-o", "json")
+
+    assert [file for _, file, _ in errors(result)] == [f"{chart}/values.yaml"] * is_checked
+    assert result.code == (1 if is_checked else 0)
