@@ -76,7 +76,9 @@ class ManifestSet:
 
     @property
     def pod_node(self) -> str | None:
-        """The node that all scheduled pods run on. None if there are several nodes or none."""
+        """The node that all created pods run on. None if there are several nodes or none."""
+        if any(item.pod.active and item.pod.is_unscheduled for item in self.definitions.values()):
+            return None  # A name would leave out these pods, although nobody selected a node.
         names = self.pod_nodes
         return names.pop() if len(names) == 1 else None
 

@@ -92,6 +92,11 @@ class NodeFacts:
             raise InputError(f"cgroup_version must be 1 or 2, not {self.cgroup_version!r}")
 
     @property
+    def selected_name(self) -> str | None:
+        """The name that selects pods. An assumed node stands for all nodes, so it has none."""
+        return None if self.is_assumed else self.name
+
+    @property
     def minor_version(self) -> int | None:
         """The minor version of kubelet, such as 37; None if unknown."""
         match = re.match(r"v?1\.([0-9]{1,3})(?![0-9])", self.kubelet_version or "")
@@ -264,7 +269,8 @@ def resolve_node(
     facts = merge_node_facts(detected, *nodes[:1], overrides)
     if len(nodes) > 1:
         note = (
-            f"this result is for the largest of {len(nodes)} nodes ({nodes[0].name or 'unnamed'})"
+            "this result assumes that every node has the same size and version as the largest of "
+            f"{len(nodes)} nodes ({nodes[0].name or 'unnamed'})"
         )
         return evolve(facts, is_assumed=overrides.name is None), (
             Note(note, MissingInput.NODE_NAME),

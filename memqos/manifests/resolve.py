@@ -77,7 +77,8 @@ def admit(
         has_totals: Whether the caller adds up the pods as if they were on one node.
     """
     minor_version = node.minor_version or DEFAULT_KUBELET
-    left_out = _left_out(manifests.definitions, node.name)
+    name = node.selected_name
+    left_out = _left_out(manifests.definitions, name)
     workloads, errors, runtime_classes = [], {}, set()
     for path, workload in manifests.definitions.items():
         if workload.error is not None:
@@ -97,14 +98,14 @@ def admit(
     has_content = has_pods or errors or any(not item.error for item in manifests.amounts)
     report = Report(
         findings=_findings(manifests.definitions, errors),
-        skipped=_skipped_checks(manifests, node.name),
+        skipped=_skipped_checks(manifests, name),
         notes=(
             *_input_notes(manifests),
             *_left_out_notes(left_out, manifests.superseded),
-            *(_total_notes(manifests.pod_nodes) if has_totals and node.name is None else ()),
+            *(_total_notes(manifests.pod_nodes) if has_totals and name is None else ()),
             *map(Note, _admission_notes(manifests, runtime_classes)),
         ),
-        unchecked=() if has_content else [_no_pods(manifests.pod_nodes, node.name)],
+        unchecked=() if has_content else [_no_pods(manifests.pod_nodes, name)],
     )
     return Admitted(tuple(workloads), report, errors)
 

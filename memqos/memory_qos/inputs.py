@@ -63,7 +63,7 @@ def pods_to_plan(
     node = NodeFacts() if node is None else as_node(node)
     parsed = _parse(pods)
     if isinstance(parsed, tuple):
-        active, report = select_pods(parsed, node.name)
+        active, report = select_pods(parsed, node.selected_name)
         return PlanInputs(active, node, evolve(report, unchecked=()) if allow_empty else report)
     node, notes = resolve_node(parsed.nodes, node, pod_node=parsed.pod_node)
     if minor_version is not None:

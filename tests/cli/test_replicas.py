@@ -173,7 +173,7 @@ def test_static_pods_of_the_same_name_are_one_workload() -> None:
     assert sorted(row_names(text)) == ["default/etcd (3 pods)", "default/proxy (16 pods)"]
 
 
-def test_plan_for_one_of_several_nodes_names_it_below_the_headline() -> None:
+def test_plan_for_several_nodes_has_all_pods_and_names_the_largest() -> None:
     nodes = [
         {
             "apiVersion": "v1",
@@ -187,4 +187,4 @@ def test_plan_for_one_of_several_nodes_names_it_below_the_headline() -> None:
     text = screen("plan-cgroups", [*nodes, *replicas("web", 4, **memory("1Gi"))])
 
     assert "node-1" in text.splitlines()[1]
-    assert row_names(text) == ["default/web (2 pods)"]
+    assert row_names(text) == ["default/web (4 pods)"]

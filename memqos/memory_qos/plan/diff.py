@@ -211,7 +211,7 @@ def _recreate_pods(plan: Plan) -> Advice:
         )
     return while_drained(
         "Recreate the pods by draining the node.",
-        plan.node.name,
+        plan.node.selected_name,
         Step("Restart kubelet with the new configuration."),
         Step("Recreate the remaining DaemonSet and static pods."),
     )

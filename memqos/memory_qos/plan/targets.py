@@ -104,9 +104,7 @@ def plan_targets(
     }
     pod_nodes = {name for target in targets.values() for name in target.pod_nodes}
     if node.name is None and "" in targets and len(pod_nodes) == 1:
-        # The name would leave out the unscheduled pods, although the user selected no node.
-        has_unscheduled = any(item.pod.is_unscheduled for item in admitted[""].workloads)
-        node = node if has_unscheduled else evolve(node, name=targets[""].pod_node)
+        node = evolve(node, name=targets[""].pod_node)
     make_plan = partial(
         draft_plan, driver=driver, colocated=colocated, has_manifests=bool(targets)
     )

@@ -108,7 +108,10 @@ def _cluster_screen(screen: Screen, plan: Plan) -> Screen:
     """For the pods of several nodes, say which node the plan is for, and lead with the risks."""
     nodes = {pod.node for pod in plan.pods if pod.node}
     if nodes and plan.node.is_assumed:
-        caveat = f"This plan is for the largest node, {plan.node.name}, and omits pods on others."
+        caveat = (
+            f"This plan uses the size and version of the largest node, {plan.node.name}, for the "
+            "pods of all nodes."
+        )
         selection = [note for note in plan.report.notes if note.needs is MissingInput.NODE_NAME]
         screen = evolve(screen, shown_notes=(*screen.shown_notes, *selection))
     elif len(nodes) > 1 and plan.node.capacity_bytes:

@@ -497,3 +497,30 @@ def test_report_for_a_file_logs_the_verdict(
     assert verdict.startswith(f"{status}: ")
     assert result.err.splitlines()[-1] == f"memqos: {verdict}"
     assert verdict not in memqos("plan-cgroups", tmp_path, "-o", output, "-q").err
+
+
+@pytest.mark.parametrize(
+    ("nodes", "options", "planned"),
+    [("ab", [], "ab"), ("ab", ["--node=a"], "a"), ("b", [], "b")],
+)
+def test_pods_of_other_nodes_are_left_out_only_if_a_node_is_selected(
+    nodes: str, options: list[str], planned: str
+) -> None:
+    # Each pod fits on its node, but no node could protect both.
+    pods = [workload(name=name, nodeName=name) for name in "ab"]
+
+    result = plan(TIERED, [*(node_object(name, "3Gi") for name in nodes), *pods], *options)
+
+    found = [item["pod"] for item in result.json["cgroups"] if item["container"]]
+    assert found == [f"Pod/default/{name}" for name in planned]
+    assert not findings(result, "protection-exceeds-allocatable")
+
+
+def test_pending_pod_is_checked_if_the_others_share_one_of_several_nodes() -> None:
+    pending = workload(name="pending", resources=GUARANTEED)
+    pending["metadata"]["uid"] = "0a1b2c3d-0000-4000-8000-000000000000"
+    objects = [node_object("a", "8Gi"), node_object("b", "16Gi"), workload(nodeName="a"), pending]
+
+    (finding,) = findings(plan(TIERED, objects), "min-equals-max")
+
+    assert finding["pod"] == "Pod/default/pending"
