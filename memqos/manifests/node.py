@@ -56,6 +56,7 @@ class NodeFacts:
         system: ``linux`` or ``windows``.
         page_size: The page size in bytes.
         cgroup_version: 1 or 2.
+        knows_cgroup_version: Whether `cgroup_version` was read or stated, and is not the default.
         is_assumed: Whether memqos chose this node from several Node objects because the user did
             not name one.
     """
@@ -75,6 +76,7 @@ class NodeFacts:
     system: str | None = None
     page_size: int = field(default=4096, converter=plain_int)
     cgroup_version: int = field(default=2, converter=plain_int)
+    knows_cgroup_version: bool = False
     is_assumed: bool = False
 
     def __attrs_post_init__(self) -> None:

@@ -302,3 +302,14 @@ def test_pod_with_an_invalid_owner_is_its_own_workload(owner: dict[str, str]) ->
     status = cluster_status([NODE], {"a": CONFIGZ}, [pod])
 
     assert {item.workload for item in status.findings} - {None} == {"Pod/shop/web-1"}
+
+
+@pytest.mark.parametrize(("patch", "is_listed"), [({}, True), ({"failCgroupV1": False}, False)])
+def test_upgrade_past_1_34_names_cgroup_v1_unless_the_proposal_allows_it(
+    patch: dict[str, Any], is_listed: bool
+) -> None:
+    proposal = Proposal(patch=patch, minor_version=35)
+
+    status = evaluate({"failCgroupV1": False}, "v1.34.3", proposal=proposal)
+
+    assert ("cgroup v1" in status_text(status)) is is_listed

@@ -66,9 +66,7 @@ _DIFF_NOTE = Note(
 @click.option(
     "--cgroup-version",
     type=click.IntRange(1, 2),
-    default=2,
-    show_default=True,
-    help="The node's cgroup version.",
+    help="The node's cgroup version.  [default: 2]",
 )
 @click.option(
     "--replicas/--per-workload",
@@ -113,7 +111,7 @@ def command(
     what_if: WhatIf | None,
     node: NodeOptions,
     cgroup_driver: str | None,
-    cgroup_version: int,
+    cgroup_version: int | None,
     replicas: bool,
     diff: str | None,
     diff_version: int | None,

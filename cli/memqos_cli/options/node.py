@@ -35,7 +35,7 @@ class NodeOptions:
     kernel: str | None
     kubelet_version: int | None
 
-    def read(self, *, cgroup_version: int = 2) -> NodeChoice:
+    def read(self, *, cgroup_version: int | None = None) -> NodeChoice:
         """Read --node-file, and combine it with the other options.
 
         Raises:
@@ -47,7 +47,8 @@ class NodeOptions:
             name=self.name,
             kernel=self.kernel,
             kubelet_version=None if self.kubelet_version is None else f"v1.{self.kubelet_version}",
-            cgroup_version=cgroup_version,
+            cgroup_version=cgroup_version or 2,
+            knows_cgroup_version=cgroup_version is not None,
         )
         nodes = () if self.file is None else _read_nodes(self.file)
         return NodeChoice(overrides, nodes, self.page_size)

@@ -16,7 +16,8 @@ def parse_configz(response: object, minor_version: int | None) -> ConfigFragment
     """Parse a kubelet's decoded /configz response.
 
     The response does not distinguish defaults from explicit values. A memoryThrottlingFactor that
-    equals the version's default is treated as unset, with a note.
+    equals the version's default is treated as unset, with a note. So is failCgroupV1 before its
+    default changes, without a note.
 
     Raises:
         InputError: The response contains no configuration.
@@ -30,6 +31,9 @@ def parse_configz(response: object, minor_version: int | None) -> ConfigFragment
     config["featureGates"] = {
         name: enabled for name, enabled in gates.items() if is_upstream_gate(name)
     }
+    allows_v1 = minor_version and not kubelet_has(minor_version, Feature.FAIL_CGROUP_V1)
+    if allows_v1 and config.get("failCgroupV1") is False:
+        del config["failCgroupV1"]
     notes = []
     has_default = minor_version and not kubelet_has(minor_version, Feature.MEMORY_QOS_BETA)
     if has_default and config.get("memoryThrottlingFactor") == ALPHA_FACTOR:

@@ -63,6 +63,7 @@ from memqos.versions import (
     OLDER_KUBELETS,
     Feature,
     first_kubelet,
+    kubelet_has,
     unsupported_config,
 )
 
@@ -516,6 +517,7 @@ def compare_plans(current: Plan, proposed: Plan) -> Plan:
         report = Report(findings=swap_rejection(proposed, may_have_flag=False)) + others
         if proposed.config.kubelet.fail_swap_on and proposed.node.swap_bytes is None:
             report += Report(skipped=[SkippedCheck(SWAP_REFUSED.code, MissingInput.SWAP_CAPACITY)])
+    report += _unchecked_cgroup_version(old, new, proposed.node)
     stale = Report(findings=change_findings(current, proposed, changes))
     report = (
         for_talos(stale) if proposed.node.is_talos or source_of(old.kubelet).is_talos else stale
@@ -523,3 +525,23 @@ def compare_plans(current: Plan, proposed: Plan) -> Plan:
     return evolve(
         proposed, changes=changes, behavior=behavior_change(current, proposed), report=report
     )
+
+
+def _unchecked_cgroup_version(
+    old: MemoryQOSConfig, new: MemoryQOSConfig, node: NodeFacts
+) -> Report:
+    """Report that an upgrade may stop kubelet, because ``failCgroupV1`` gets a new default."""
+    feature = Feature.FAIL_CGROUP_V1
+    if kubelet_has(old.minor_version, feature) or not kubelet_has(new.minor_version, feature):
+        return Report()
+    if new.kubelet.fail_cgroup_v1 is False and not source_of(new.kubelet).shows_defaults:
+        return Report()
+    if node.cgroup_version == 1:
+        message = (
+            f"kubelet 1.{new.minor_version} refuses cgroup v1 unless failCgroupV1 is set to "
+            "false, and configz shows false even if the field is not set. Pass kubelet's "
+            "configuration file instead"
+        )
+        return Report(unchecked=[Note(message)])
+    skipped = SkippedCheck(kubelet_rules.CGROUP_V1_REFUSED.code, MissingInput.CGROUP_VERSION)
+    return Report() if node.knows_cgroup_version else Report(skipped=[skipped])

@@ -33,6 +33,8 @@ _COLUMNS: Final = ("NODE", "KUBELET", "KERNEL", "FACTOR", "POLICY", "MANAGER", "
 _WIDE_COLUMNS: Final = ("PODS", "MIN", "LOW", "ALLOCATABLE", "SWAP", "RUNTIME")
 STATUS_HINTS: Final = {
     **dict.fromkeys(MissingInput, "Run 'memqos validate-checkpoint' on the node."),
+    MissingInput.CGROUP_VERSION: "Check each node, because kubelet refuses cgroup v1 by default "
+    "since 1.35.",
     MissingInput.KERNEL_VERSION: "Needs status.nodeInfo.kernelVersion in the Node object.",
     MissingInput.SWAP_CAPACITY: "Needs status.nodeInfo.swap in the Node object.",
     MissingInput.CONTAINER_USAGE: "kubelet reports no memory usage for some containers.",

@@ -12,6 +12,7 @@ from memqos.findings import Finding, Severity
 from memqos.memory_qos.advice import pod_command
 from memqos.rules import memory_qos as rules
 from tests.support.audit_command import pod_list
+from tests.support.examples import EXAMPLES
 from tests.support.plans import REFUSED
 from tests.support.program import CommandResult, memqos
 from tests.support.workloads import (
@@ -524,3 +525,33 @@ def test_pending_pod_is_checked_if_the_others_share_one_of_several_nodes() -> No
     (finding,) = findings(plan(TIERED, objects), "min-equals-max")
 
     assert finding["pod"] == "Pod/default/pending"
+
+
+UNSET = {"kind": "KubeletConfiguration"}
+CONFIGZ_1_34 = {"kubeletconfig": {"failCgroupV1": False}}
+
+
+@pytest.mark.parametrize(
+    ("config", "options", "code", "is_skipped"),
+    [
+        (UNSET, [], 0, True),
+        (UNSET, ["--diff-version=1.37"], 0, True),
+        (UNSET, ["--diff-version=1.34"], 0, False),
+        (UNSET, ["--kubelet-version=1.35", "--diff-version=1.36"], 0, False),
+        (UNSET, ["--cgroup-version=1"], 1, False),
+        (UNSET, [f"--root={EXAMPLES}/worker-1/before.tar.gz"], 0, False),
+        (UNSET | {"failCgroupV1": False}, [], 0, False),
+        (CONFIGZ_1_34, [], 0, True),
+        (CONFIGZ_1_34, ["--cgroup-version=2"], 0, False),
+        (CONFIGZ_1_34, ["--cgroup-version=1"], 3, False),
+    ],
+)
+def test_upgrade_past_1_34_depends_on_the_cgroup_version(
+    config: Any, options: list[str], code: int, is_skipped: bool
+) -> None:
+    Path("kubelet.json").write_text(json.dumps(config))
+    upgrade = ("--kubelet-config=kubelet.json", "--kubelet-version=1.34", "--diff-version=1.35")
+
+    result = memqos("plan-cgroups", *upgrade, *options, "-o", "json")
+
+    assert (result.code, "cgroup-v1-refused" in skipped(result)) == (code, is_skipped)
