@@ -424,14 +424,19 @@ def _workload_table(
 
 
 def _most_relevant(groups: Sequence[list[PlannedCgroup]], plan: Plan) -> list[list[PlannedCgroup]]:
-    """Keep the cgroups of the pods with the worst problems, and then the largest, in order."""
+    """Keep the cgroups of the pods with the worst problems, and then the largest, in order.
+
+    With throttling, those without a limit rank last: their memory.high is near the node's size.
+    """
     problems = (item for item in plan.report.findings if item.severity is not Severity.INFO)
     worst = {item.pod: item.severity for item in sorted(problems, key=attrgetter("severity"))}
 
-    def relevance(index: int) -> tuple[Severity, int]:
+    def relevance(index: int) -> tuple[Severity, bool, int]:
         group = groups[index]
         sizes = (parse_int(value) for value in group[0].files.values() if value != "max")
-        return max(worst.get(item.pod, Severity.INFO) for item in group), max(sizes, default=0)
+        severity = max(worst.get(item.pod, Severity.INFO) for item in group)
+        is_preferred = plan.config.throttles and "memory.max" in group[0].files
+        return severity, is_preferred, max(sizes, default=0)
 
     indexes = sorted(range(len(groups)), key=relevance, reverse=True)[:MAX_ROWS]
     return [groups[index] for index in sorted(indexes)]
