@@ -199,10 +199,11 @@ def _template_failure(file: str, message: str) -> Failure:
     return Failure(RenderError(message, Cause.TEMPLATE), Target(file, file))
 
 
-def scan_report(ledger: Ledger, *, verbose: bool) -> Report:
+def scan_report(ledger: Ledger, *, verbose: bool, quotes_tools: bool) -> Report:
     """Report what was not rendered, what could not be checked, and what was skipped.
 
     With `verbose`, the notes name all files that were not checked, instead of the first few.
+    See `describe_failure` for `quotes_tools`.
     """
     warnings: dict[str, Finding] = {}
     unchecked = []
@@ -212,7 +213,7 @@ def scan_report(ledger: Ledger, *, verbose: bool) -> Report:
             if warning.subject in ledger.targets or warning.subject not in warnings:
                 warnings[warning.subject] = warning
         else:
-            unchecked.append(_unchecked_note(failure))
+            unchecked.append(_unchecked_note(failure, quotes_tools=quotes_tools))
     return Report(
         findings=(warnings[name] for name in sorted(warnings)),
         notes=_notes(ledger, verbose=verbose),
@@ -220,10 +221,11 @@ def scan_report(ledger: Ledger, *, verbose: bool) -> Report:
     )
 
 
-def _unchecked_note(failure: Failure) -> Note:
-    message = describe_failure(failure.error)
+def _unchecked_note(failure: Failure, *, quotes_tools: bool) -> Note:
+    message = str(failure.error)
     if target := failure.target:
-        message = f"{target_kind(target.file)} {target.name} was not rendered: {message}"
+        reason = describe_failure(failure.error, target.file, quotes_tools=quotes_tools)
+        message = f"{target_kind(target.file)} {target.name} was not rendered: {reason}"
     return Note(redact_urls(message))
 
 

@@ -60,6 +60,8 @@ class RenderError(InputError):
         tool_message: The tool's own error, if a tool rejected the target.
         repositories: If a dependency is missing, the ``repository`` of each dependency, by the
             directory of its chart. A chart comes after the local charts that it includes.
+        values: The values files that Helm was given.
+        templates: The template line at which Helm failed, followed by the lines that called it.
     """
 
     def __init__(self, message: str, cause: Cause, tool_message: str = "") -> None:
@@ -67,6 +69,8 @@ class RenderError(InputError):
         self.cause = cause
         self.tool_message = tool_message
         self.repositories: Mapping[str, Sequence[str]] = {}
+        self.values: Sequence[str] = ()
+        self.templates: Sequence[Location] = ()
 
 
 def tool_error(tool: str, reason: str) -> RenderError:
@@ -126,17 +130,25 @@ def not_rendered(name: str, file: str, error: RenderError) -> Finding:
         "plain YAML, but not in templates.",
         summary=f"a {target_kind(file)} {NOT_RENDERED.predicate}",
         predicate=NOT_RENDERED.predicate,
-        advice=_advice(error, file.rpartition("/")[0] or "."),
+        advice=_advice(error, _directory(file)),
         pod=name,
-        location=Location(file),
+        location=error.templates[0] if error.templates else Location(file),
         evidence={"reason": error.cause, "diagnosis": sentence(str(error))},
     )
 
 
-def describe_failure(error: MemqosError) -> str:
-    """Say why a target was not rendered, for a failure that has no finding with advice."""
-    if not (isinstance(error, RenderError) and error.cause is Cause.DEPENDENCY):
+def describe_failure(error: MemqosError, file: str, *, quotes_tools: bool) -> str:
+    """Say why a target was not rendered, for a failure that has no finding with advice.
+
+    The tool's own message can contain secrets, so it is included only with `quotes_tools`.
+    """
+    if not (isinstance(error, RenderError) and error.tool_message):
         return str(error)
+    if error.cause is not Cause.DEPENDENCY:
+        if quotes_tools:
+            return str(error)
+        reason = _helm_failure(error) if error.cause is Cause.HELM else _REASONS[Cause.KUSTOMIZE]
+        return f"{reason}. Pass -v to see the error (or run: {_command(error, _directory(file))})"
     # Helm's own message suggests a command that fails until the repositories are added.
     names = error.tool_message.rpartition(f"{_MISSING_DEPENDENCY}: ")[2]
     return (
@@ -152,8 +164,9 @@ def _advice(error: RenderError, directory: str) -> Advice:
         return fix(f"To check the pods, render the template, and {PIPE_TO_PLAN}.")
     if cause is Cause.HELM:
         return fix(
-            "To check the pods, list the chart with its values files under charts in "
-            ".memqos.yaml. Pass -v to see Helm's error."
+            f"{_helm_failure(error)}. Correct the chart, or list it with its values files under "
+            "charts in .memqos.yaml. To see the error, pass -v or run the command below.",
+            Step(command=_command(error, directory)),
         )
     if cause is Cause.DEPENDENCY:
         return fix(
@@ -166,6 +179,25 @@ def _advice(error: RenderError, directory: str) -> Advice:
     else:
         explanation = "If you trust the kustomization, render it with the command below."
     return fix(f"{explanation} Then {PIPE_TO_PLAN}.", Step(command=build))
+
+
+def _helm_failure(error: RenderError) -> str:
+    if not error.tool_message:
+        return str(error)
+    places = ", called from ".join(f"{item.file}:{item.line}" for item in error.templates)
+    return f"Helm failed at {places}" if places else "Helm rejected the chart"
+
+
+def _command(error: RenderError, directory: str) -> Command:
+    """Return the command that reproduces a tool's error."""
+    if error.cause is not Cause.HELM:
+        return build_command(directory)
+    values = (f"--values={file}" for file in error.values)
+    return Command(("helm", "template", _argument(directory), *values))
+
+
+def _directory(file: str) -> str:
+    return file.rpartition("/")[0] or "."
 
 
 def _downloads(repositories: Mapping[str, Sequence[str]]) -> Iterator[Command]:

@@ -166,7 +166,7 @@ def command(
         validate=validate,
         lines=has_locations,
         has_sources=source_dir is not None,
-        verbose=output.verbose,
+        output=output,
         baseline=baseline,
     )
     start_stage("Planning")

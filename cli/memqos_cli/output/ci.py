@@ -214,14 +214,16 @@ def _uri(path: str) -> str:
     return scheme + quote(path.removeprefix("./"), errors="replace")
 
 
-def github(report: Report, hints: Mapping[MissingInput, str], notice: str = "") -> str:
+def github(
+    report: Report, hints: Mapping[MissingInput, str], fail_on: Collection[str], notice: str = ""
+) -> str:
     """Format a workflow command for a summary, each finding, and what was not checked.
 
     GitHub shows only ten annotations of each level. Targets that were not rendered therefore come
     last and share one for each cause, and one lists all omissions.
     """
     lines = [_annotation(Severity.INFO, {"title": "memqos summary"}, notice)] if notice else []
-    for finding in _once_per_line(group_unrendered(report.findings, keeps_location=True)):
+    for finding in _once_per_line(group_unrendered(report.findings, fail_on, keeps_location=True)):
         properties = {"title": f"memqos {finding.code}"}
         if (location := finding.location) and location.file != "-":
             properties = {"file": location.file, "line": str(location.line or 1), **properties}

@@ -113,7 +113,7 @@ def write_report(
     report = result.report
     shown = evolve(report, findings=_visible(report.findings, output))
     if output.format == "github":
-        write(ci.github(shown, hints, output.notice), is_annotations=True)
+        write(ci.github(shown, hints, output.fail_on, output.notice), is_annotations=True)
     elif output.format == "sarif":
         write(ci.sarif(shown, hints, output.fail_on))
     else:

@@ -2,30 +2,35 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from attrs import evolve
 
 from memqos._util import format_names
 from memqos.findings import Finding
+from memqos.manifests.rendering import Cause
 from memqos.rules.manifests import NOT_RENDERED
 
 
 _TARGETS_PER_CAUSE = 3
+_TOOL_ERRORS = (Cause.HELM, Cause.KUSTOMIZE)
 
 
 def group_unrendered(
-    findings: Iterable[Finding], *, keeps_location: bool = False
+    findings: Iterable[Finding], fail_on: Collection[str], *, keeps_location: bool = False
 ) -> list[Finding]:
     """Replace the ``not-rendered`` findings with one for each cause, without the tools' messages.
 
     It names the first few targets, and has the advice for the first. Other findings come first.
+    A tool's error that fails the command stays separate, because its advice says where to look.
     """
     shown = []
-    causes: dict[str, list[Finding]] = {}
+    causes: dict[tuple[str, str], list[Finding]] = {}
     for finding in findings:
         if finding.rule is NOT_RENDERED:
-            causes.setdefault(finding.message, []).append(finding)
+            is_separate = finding.matches(fail_on) and finding.evidence["reason"] in _TOOL_ERRORS
+            key = finding.message, finding.subject if is_separate else ""
+            causes.setdefault(key, []).append(finding)
         else:
             shown.append(finding)
     for group in causes.values():

@@ -12,11 +12,13 @@ from threading import Event
 
 from attrs import evolve, frozen
 
+from memqos._util import parse_int
 from memqos.adapters.fs.files import read_file
 from memqos.adapters.repository.boundary import is_file_inside, require_inside
 from memqos.adapters.repository.tools import find_tool, run_tool
 from memqos.adapters.repository.workspace import Workspace, open_workspace
 from memqos.errors import InputError, MemqosError
+from memqos.findings import Location
 from memqos.formats.documents import Document, iterate_documents
 from memqos.formats.fields import lookup, member
 from memqos.manifests.chart import (
@@ -38,6 +40,9 @@ _MAX_LOCAL_CHARTS = 100
 _MARKER = "# Source: chart/{file}\napiVersion: v1\nkind: ConfigMap\n"
 # Only at the start: an error in a value that a template passes to tpl is nested in another.
 _PARSE_ERROR = re.compile(r"parse error at \((.+?):(\d+)\): (.*)")
+# What follows the first of these is the chart's own text, from "required" or "fail".
+_CHART_ERROR = re.compile(r"^execution error at \((.+?):([0-9]{1,9})\b")
+_TEMPLATE_CALL = re.compile(r"(\S+):([0-9]{1,9}):[0-9]+:? executing ")
 
 
 @frozen
@@ -101,6 +106,8 @@ class Chart:
             try:
                 return run_tool([*argv, *arguments], workspace.scratch, stop, noise=noise)
             except RenderError as error:
+                error.values = self.values
+                error.templates = self._failed_templates(error.tool_message)
                 if error.cause is Cause.DEPENDENCY:
                     error.repositories = dict(self._repositories(self.directory, set()))
                 if not (match := _PARSE_ERROR.match(error.tool_message)):
@@ -156,6 +163,12 @@ class Chart:
             yield from self._repositories(os.path.normpath(os.path.join(directory, path)), seen)
         if urls:
             yield directory, urls
+
+    def _failed_templates(self, message: str) -> list[Location]:
+        """Return `RenderError.templates`. Only files that exist are taken from Helm's message."""
+        calls = _CHART_ERROR.findall(message) or _TEMPLATE_CALL.findall(message)
+        places = (Location(self._source(name), parse_int(line)) for name, line in reversed(calls))
+        return [place for place in dict.fromkeys(places) if place.file != self.file]
 
     def _parse_error(self, match: re.Match[str], version: str) -> InputError:
         template, line, problem = match.groups()

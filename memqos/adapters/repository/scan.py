@@ -78,6 +78,7 @@ class Scan:
         verbose: Whether `report` names all files that were not checked, instead of the first few.
         settings_files: The files that the caller reads itself, such as a baseline. They are not
             reported as skipped.
+        quotes_tools: Whether `Report.unchecked` may quote the errors of Helm and Kustomize.
         targets: The manifests of each target, by name. The name of the plain manifests is empty.
         patches: The patches of each rendered target.
         documents: The content of each input of a target that may state memory, by file.
@@ -88,6 +89,7 @@ class Scan:
     inventory: Inventory = Factory(Inventory)
     verbose: bool = False
     settings_files: Sequence[str] = ()
+    quotes_tools: bool = False
     targets: dict[str, ManifestSet] = Factory(dict)
     patches: dict[str, tuple[Patch, ...]] = Factory(dict)
     documents: dict[str, list[Document]] = Factory(dict)
@@ -170,7 +172,7 @@ class Scan:
     @property
     def report(self) -> Report:
         """What was not rendered, what could not be checked, and what was skipped."""
-        return scan_report(self.ledger, verbose=self.verbose)
+        return scan_report(self.ledger, verbose=self.verbose, quotes_tools=self.quotes_tools)
 
     def _count_as_used(self, files: Iterable[str]) -> None:
         """Do not report the documents of these files as skipped."""

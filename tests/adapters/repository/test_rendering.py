@@ -589,3 +589,44 @@ def test_missing_secret_with_a_hostile_path_is_not_rendered(paths: list[str]) ->
 
     assert result.code == 3
     assert "production was not rendered" in unchecked(result)[0]
+
+
+@pytest.mark.parametrize("settings", ["fail-on: not-rendered", "charts: [{path: a}, {path: b}]"])
+@pytest.mark.parametrize(
+    ("action", "pointer"),
+    [
+        (".Values.hunter2.size", "{}/templates/app.yaml:2"),
+        ('fail "hunter2 shop/values.yaml:7:1 executing it"', "{}/templates/app.yaml:2"),
+        ('include "size" .', "{0}/templates/_helpers.tpl:1, called from {0}/templates/app.yaml:2"),
+        ('"a: *hunter2"', "helm template {}"),
+    ],
+)
+def test_failed_job_points_to_each_error_without_quoting_helm(
+    settings: str, action: str, pointer: str
+) -> None:
+    helper = '{{ define "size" }}{{ .Values.hunter2.size }}{{ end }}'
+    write_files({".memqos.yaml": settings, "web.yaml": deployment()})
+    for chart in "ab":
+        write_files(
+            {
+                f"{chart}/Chart.yaml": CHART,
+                f"{chart}/values.yaml": "",
+                f"{chart}/templates/_helpers.tpl": helper,
+                f"{chart}/templates/app.yaml": f"\n{{{{ {action} }}}}",
+            }
+        )
+
+    for output in ("text", "github"):
+        result = plan("-o", output)
+        text = " ".join(result.out.replace("%0A", " ").split())
+        assert all(pointer.format(chart) in text for chart in "ab")
+        assert "hunter2" not in result.out + result.err
+    verbose = plan("-o", "text", "-v")
+    assert "hunter2" in verbose.out + verbose.err
+    assert "hunter2" in plan().out
+
+
+def test_annotation_is_on_the_line_of_the_template_that_failed() -> None:
+    write_files({"app/Chart.yaml": CHART, "app/templates/a.yaml": "\n{{ .Values.a.b }}"})
+
+    assert "::warning file=app/templates/a.yaml,line=2," in plan("-o", "github").out

@@ -16,7 +16,7 @@ from memqos.findings import Finding, Note, Severity, Status
 from memqos.kubelet.config import source_of
 from memqos.manifests.ledger import Ledger
 from memqos.manifests.pod import workloads_by_pod
-from memqos.manifests.rendering import target_kind
+from memqos.manifests.rendering import Cause, target_kind
 from memqos.memory_qos.model import UNKNOWN, ChangeSummary, Plan, PlanChange, PlannedCgroup
 from memqos.memory_qos.plan.planner import (
     DEFAULTS_ASSUMED,
@@ -152,7 +152,8 @@ def _name_subject(finding: Finding) -> str | None:
     """Name the workload, file, Helm chart or kustomization that a finding is about."""
     file = finding.location.file if finding.location else None
     if file and finding.rule is NOT_RENDERED:
-        return f"{target_kind(file).capitalize()} {finding.pod}"
+        is_chart = finding.evidence.get("reason") is Cause.HELM  # The file can be its template.
+        return f"{'Helm chart' if is_chart else target_kind(file).capitalize()} {finding.pod}"
     if file and file == finding.pod:
         return None if file == "-" else f"File {file}"
     return describe_workload(finding)
@@ -225,7 +226,9 @@ def _with_shortfall(screen: Screen, plan: Plan, output: Output, shortfall: Note)
     return evolve(
         screen,
         caveat=sentence(shortfall.message),
-        findings=None if output.verbose else group_unrendered(plan.report.findings),
+        findings=None
+        if output.verbose
+        else group_unrendered(plan.report.findings, output.fail_on),
         always_shown={*screen.always_shown, NOT_RENDERED.code},  # Each cause has its own entry.
         shown_notes=(*screen.shown_notes, shortfall),
     )
