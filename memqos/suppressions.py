@@ -19,6 +19,7 @@ from memqos.rules.manifests import INVALID_IGNORE
 
 #: The identity of a finding in a baseline: its severity and its values for `_KEY_FIELDS`.
 FindingKey = tuple[Optional[str], ...]
+Baseline = Mapping[FindingKey, Collection[str]]
 _KEY_FIELDS = ("code", "pod", "container", "path", "file")
 _UNUSED = "a suppression matches no finding"
 _IGNORED = "findings were ignored"
@@ -48,13 +49,13 @@ class Suppressions:
     Attributes:
         rules: Rules that apply to every object that their pattern matches.
         annotations: Rules that apply to one object, by its exact ``Kind/namespace/name``.
-        baseline: The findings of an earlier run.
+        baseline: The findings of an earlier run, each with the files of its locations.
         reads_annotations: Whether `suppress_for_pods` takes `annotations` from the pods.
     """
 
     rules: tuple[IgnoreRule, ...] = ()
     annotations: Mapping[str, tuple[IgnoreRule, ...]] = Factory(dict)
-    baseline: frozenset[FindingKey] = frozenset()
+    baseline: Baseline = Factory(dict)
     reads_annotations: bool = True
 
 
@@ -85,7 +86,7 @@ def suppress(
     for finding in expand_findings(report.findings):
         label = (labels or {}).get(finding.path or "", "")
         rule = _matching_rule(finding, label, suppressions)
-        is_accepted = rule is not None or _key(finding) in suppressions.baseline
+        is_accepted = rule is not None or any(_matching_keys(finding, suppressions.baseline))
         if is_accepted and not finding.prevents_startup:
             suppressed.append(finding)
             by_rule.setdefault(rule, []).append(finding)
@@ -128,7 +129,11 @@ def _unused_suppressions(
                     f"the memqos/ignore annotation for {rule.code} on {pod} matches no finding",
                     cause=_UNUSED,
                 )
-    stale = {key[1:] for key in suppressions.baseline} - {_key(item)[1:] for item in findings}
+    stale = {key[1:] for key in suppressions.baseline}
+    for finding in findings if stale else ():
+        # An entry is not stale if its finding has only become more severe.
+        mildest = evolve(finding, severity=Severity.INFO)
+        stale -= {key[1:] for key in _matching_keys(mildest, suppressions.baseline)}
     if stale:
         names = format_names([f"{code} in {pod or 'node'}" for code, pod, *_ in stale])
         yield Note(
@@ -254,7 +259,7 @@ def parse_ignore_annotations(
     return rules, Report(findings=findings, notes=notes)
 
 
-def parse_baseline(documents: Iterable[object]) -> frozenset[FindingKey]:
+def parse_baseline(documents: Iterable[object]) -> Baseline:
     """Parse the findings of an earlier run, for use as a baseline.
 
     Args:
@@ -266,13 +271,16 @@ def parse_baseline(documents: Iterable[object]) -> frozenset[FindingKey]:
     Raises:
         InputError: There are no documents, or a document is not a report.
     """
-    keys: set[FindingKey] = set()
+    baseline: dict[FindingKey, list[str]] = {}
     for document in list(documents) or [None]:
         if not isinstance(document, dict) or not {"status", "findings"} <= document.keys():
             raise InputError("expected the JSON output of plan-cgroups or audit-cgroups")
         for index, item in enumerate(fields.items(document["findings"], "$.findings")):
-            keys.update(_parse_keys(item, f"$.findings[{index}]"))
-    return frozenset(keys)
+            file = fields.lookup(item, "location", "file")
+            files = [file] if isinstance(file, str) and file != "-" else []
+            for key in _parse_keys(item, f"$.findings[{index}]"):
+                baseline.setdefault(key, []).extend(files)
+    return baseline
 
 
 def _parse_keys(item: object, path: str) -> Iterator[FindingKey]:
@@ -291,6 +299,20 @@ def _parse_keys(item: object, path: str) -> Iterator[FindingKey]:
         yield (severity, *identity)
         if severity == finding.get("severity"):
             break
+
+
+def _matching_keys(finding: Finding, baseline: Baseline) -> Iterator[FindingKey]:
+    """Yield the keys of a baseline that accept a finding.
+
+    An object gets ``@target`` once a second target defines it. An entry from before then still
+    applies, unless the finding comes from another file, such as the new target's patch.
+    """
+    if (key := _key(finding)) in baseline:
+        yield key
+    if baseline and finding.pod and finding.location:
+        key = _key(evolve(finding, pod=object_path(finding.pod)))
+        if finding.location.file in baseline.get(key, ()):
+            yield key
 
 
 def _key(finding: Finding) -> FindingKey:

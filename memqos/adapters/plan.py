@@ -77,8 +77,9 @@ class PlanInput:
         fail_on: Collection[str] = (),
         suppressions: Suppressions = ANNOTATIONS,
         hidden_pods: Collection[str] | None = None,
+        source_dir: str = ".",
     ) -> Plan:
-        """Run `plan_targets` and `suppress_plan`, which describe the arguments."""
+        """Run `plan_targets` and `suppress_plan`. They and `sources` describe the arguments."""
         plan = plan_targets(
             _current_config(self.kubelet),
             self.node,
@@ -101,6 +102,8 @@ class PlanInput:
             plan.config.kubelet, self.installed_version, plan.config.minor_version
         )
         plan = evolve(plan, report=self.report + report + Report(unchecked=gates))
+        if suppressions.baseline and self.scan.options.lines:  # Its entries can match by file.
+            plan = evolve(plan, report=self.sources(plan, source_dir).add_locations(plan.report))
         plan = suppress_plan(plan, suppressions, fail_on=fail_on, hidden_pods=hidden_pods)
         return order_preview(plan)
 

@@ -189,6 +189,7 @@ def command(
             fail_on=output.fail_on,
             suppressions=load_suppressions(baseline, no_ignores=no_ignores),
             hidden_pods=source.hidden_pods,
+            source_dir=source_dir or ".",
         )
     except UnsupportedSettingError as error:
         option = "--diff-version" if diff_version else "--kubelet-version"

@@ -9,7 +9,7 @@ from memqos.adapters.fs.files import read_input
 from memqos.errors import InputError
 from memqos.formats.documents import parse_documents
 from memqos.rules.memory_qos import CODES
-from memqos.suppressions import Suppressions, parse_baseline, parse_ignore_rules
+from memqos.suppressions import Baseline, Suppressions, parse_baseline, parse_ignore_rules
 from memqos_cli.options.common import combine
 from memqos_cli.options.defaults import SETTINGS_FILE, read_settings
 from memqos_cli.output.terminal import note
@@ -39,7 +39,7 @@ def load_suppressions(baseline: str | None, *, no_ignores: bool) -> Suppressions
         HostIOError: A file cannot be read.
         InputError: The baseline or an ignore rule is invalid.
     """
-    keys = _read_baseline(baseline) if baseline else frozenset()
+    keys = _read_baseline(baseline) if baseline else {}
     if no_ignores:
         return Suppressions(baseline=keys, reads_annotations=False)
     rules = parse_ignore_rules(read_settings().ignore, SETTINGS_FILE, CODES)
@@ -48,7 +48,7 @@ def load_suppressions(baseline: str | None, *, no_ignores: bool) -> Suppressions
     return Suppressions(rules=rules, baseline=keys)
 
 
-def _read_baseline(path: str) -> frozenset[tuple[str | None, ...]]:
+def _read_baseline(path: str) -> Baseline:
     documents = parse_documents(read_input(path), path)
     try:
         return parse_baseline(document.data for document in documents)

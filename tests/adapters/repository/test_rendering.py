@@ -630,3 +630,27 @@ def test_annotation_is_on_the_line_of_the_template_that_failed() -> None:
     write_files({"app/Chart.yaml": CHART, "app/templates/a.yaml": "\n{{ .Values.a.b }}"})
 
     assert "::warning file=app/templates/a.yaml,line=2," in plan("-o", "github").out
+
+
+@pytest.mark.parametrize(
+    ("existing", "patches", "is_accepted"),
+    [
+        pytest.param("a", "", True, id="same-file"),
+        pytest.param("a", "patches: [{path: size.yaml}]", False, id="own-patch"),
+        pytest.param("ab", "", False, id="entries-name-other-targets"),
+    ],
+)
+def test_baseline_entry_without_a_target_accepts_the_same_file_in_a_new_overlay(
+    existing: str, patches: str, is_accepted: bool
+) -> None:
+    write_files(BASE | {"base/web.yaml": deployment("512m")})
+    write_files({f"{name}/kustomization.yaml": OVERLAY for name in existing})
+    write_files({"../baseline.json": plan().out, "new/kustomization.yaml": OVERLAY + patches})
+    if patches:
+        write_files({"new/size.yaml": deployment("256m")})
+
+    result = plan("--baseline=../baseline.json")
+
+    reported = {item["pod"] for item in result.json["findings"]}
+    assert reported == (set() if is_accepted else {"Deployment/default/web@new"})
+    assert "the baseline has" not in result.err
