@@ -138,7 +138,8 @@ def build(charts: list[Path], scratch: str) -> None:
 
 def main() -> None:
     """Check all charts, and then build them from the inside out, so that no subchart is lost."""
-    pending = [chart for name in sys.argv[1:] or ["."] for chart in find_charts(Path(name))]
+    directories = [resolve(Path(name)) for name in sys.argv[1:] or ["."]]
+    pending = [chart for directory in directories for chart in find_charts(directory)]
     includes: dict[Path, set[Path]] = {}
     while pending:
         if (chart := pending.pop()) not in includes:
@@ -156,5 +157,5 @@ if __name__ == "__main__":
         main()
     except CycleError as error:
         sys.exit(f"Refused: the chart {error.args[1][0]} includes itself.")
-    except (OSError, subprocess.CalledProcessError) as error:
+    except (OSError, RuntimeError, subprocess.CalledProcessError) as error:
         sys.exit(f"Cannot build the dependencies: {error}")

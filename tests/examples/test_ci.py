@@ -5,6 +5,7 @@ import os
 import re
 import shlex
 import shutil
+import sys
 from pathlib import Path
 
 import pytest
@@ -12,7 +13,7 @@ import yaml
 
 from tests.support.examples import EXAMPLES, documents
 from tests.support.program import PROGRAM, memqos
-from tests.support.repositories import wrapper_chart
+from tests.support.repositories import wrapper_chart, write_files
 from tests.support.snippets import run_shell, snippet, verdicts
 from tests.support.tools import run_tool
 from tests.support.zipapp import build_here
@@ -197,6 +198,36 @@ def test_action_refuses_a_configuration_that_is_not_a_file(config: str, work_tre
     Path("decoy").touch()  # The shell removes the newline from the output of realpath.
 
     assert "::error::" in run_shell(SCRIPTS["refuse-link"], work_tree, {"CONFIG": config}, 1)
+
+
+@pytest.mark.tools
+@pytest.mark.parametrize(
+    ("directories", "code"), [(".helm\n\n-a $(exit) *\n", 0), (".", 1), ("", 1), ("link", 1)]
+)
+def test_action_builds_the_listed_directories_or_names_that_input(
+    directories: str, code: int, work_tree: Path, chart_repository: str
+) -> None:
+    for name, dependency in {".helm": "cache", "-a $(exit) *": "cache", "bad": "gone"}.items():
+        write_files(
+            {f"{name}/Chart.yaml": wrapper_chart("shop", **{dependency: chart_repository})}
+        )
+    Path("../outside").mkdir()
+    Path("link").symlink_to("../outside")
+    Path("../memqos").symlink_to(sys.prefix)
+    environment = os.environ | {
+        "DIRECTORIES": directories,
+        "RUNNER_TEMP": str(work_tree.parent),
+        "GITHUB_ACTION_PATH": str(EXAMPLES.parent / ".github/actions/plan-cgroups"),
+    }
+
+    log = run_shell(SCRIPTS["download"], work_tree, environment, code)
+
+    if code:  # GitHub ignores an error until the token has turned commands on again.
+        assert re.match(
+            r"(?s)::stop-commands::(\S+)\n.*\n::\1::\n::error::.*chart-directories", log
+        )
+    else:
+        assert len(list(work_tree.glob("*/charts/cache-1.1.0.tgz"))) == 2
 
 
 @pytest.mark.tools

@@ -142,6 +142,7 @@ def test_action_finds_a_mistake_in_a_dependency_and_runs_no_code_of_the_checkout
         {
             "shop/Chart.yaml": wrapper_chart("shop", cache=chart_repository),
             "shop/values.yaml": "cache: {limit: 512m}",
+            "unbuildable/Chart.yaml": wrapper_chart("unbuildable", gone=chart_repository),
             **{f"{name}.py": "raise SystemExit(9)" for name in ("venv", "pip", "yaml", "memqos")},
             "rust-toolchain.toml": 'toolchain.path = "/proc/self/cwd/hostile"',
         }
@@ -151,7 +152,8 @@ def test_action_finds_a_mistake_in_a_dependency_and_runs_no_code_of_the_checkout
     write_files({str(rustc): f"#!/bin/sh\n[ -e rust-toolchain.toml ] && touch '{obeyed}'"})
     rustc.chmod(0o755)
 
-    log = run_workflow(clone, {"download-dependencies": True}, exit_code=1)
+    inputs = {"download-dependencies": True, "chart-directories": "shop"}
+    log = run_workflow(clone, inputs, exit_code=1)
 
     assert not obeyed.exists()
     assert log.count("::error file=shop/") == 1

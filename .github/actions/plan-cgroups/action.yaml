@@ -9,6 +9,9 @@ inputs:
   download-dependencies:
     description: Set to true to download chart dependencies, from URLs that a pull request can choose.
     default: "false"
+  chart-directories:
+    description: The directories in which download-dependencies looks for charts, one on each line.
+    default: "."
   allow-empty:
     description: Set to true to pass if there is nothing to check until a later step renders it.
     default: "false"
@@ -46,13 +49,23 @@ runs:
     name: Download chart dependencies
     if: inputs.download-dependencies == 'true'
     shell: bash
+    env:
+      DIRECTORIES: ${{ inputs.chart-directories }}
     run: |
+      mapfile -t paths < <(grep . <<< "$DIRECTORIES")
       # Helm prints text from the pull request, which must not become a workflow command.
       token=$(cat /proc/sys/kernel/random/uuid)
       echo "::stop-commands::$token"
-      trap 'printf "\n::%s::\n" "$token"' EXIT
       script="$GITHUB_ACTION_PATH/../../../examples/ci/build_chart_dependencies.py"
-      "$RUNNER_TEMP/memqos/bin/python" -I "$script" 2>&1
+      status=0
+      "$RUNNER_TEMP/memqos/bin/python" -I "$script" "${paths[@]}" 2>&1 || status=$?
+      printf '\n::%s::\n' "$token"
+      # The job must stop, because Helm silently omits a nested chart that was not built.
+      if ((status)); then
+        echo "::error::The dependencies of a chart could not be built. Correct the error in the" \
+          "log, or list only the other charts in the input chart-directories, one on each line."
+        exit 1
+      fi
   # This step never fails, so that a pull request can add or repair the configuration.
   - id: preview
     name: Preview the change and annotate the pull request
