@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any
 
@@ -16,7 +16,7 @@ from attrs import field, frozen
 from click.core import ParameterSource
 
 from memqos._util import did_you_mean
-from memqos.adapters.fs.files import read_input
+from memqos.adapters.fs.files import files_below, read_input
 from memqos.errors import InputError, MemqosError
 from memqos.formats import fields
 from memqos_cli.options.source import find_source
@@ -42,6 +42,7 @@ PRESETS = (
     "source-dir",
     "talos-version",
 )
+_PATH_PRESETS = ("baseline", "config", "kubelet-config", "node-file", "source-dir")
 _PLUGIN_PRESETS = ("config", "output", "source-dir", "talos-version")
 
 # The keys in click's `Context.meta` that `apply_settings` sets.
@@ -97,6 +98,10 @@ class SettingsCommand(GroupedCommand):
         """Run a block that reads the command's input, unless the settings file is unusable."""
         if error := ctx.meta.get(_SETTINGS_ERROR):
             raise error
+        for name, option in _applied_presets(ctx):
+            if name in _PATH_PRESETS and not os.environ.get(_variable(name)):
+                value = ctx.params[str(option.name)]
+                _require_in_repository(name, value if option.multiple else [value])
         yield
 
 
@@ -133,6 +138,29 @@ def _preset_options(ctx: click.Context) -> dict[str, click.Option]:
     }
 
 
+def _applied_presets(ctx: click.Context) -> Iterator[tuple[str, click.Option]]:
+    """Yield the `_preset_options` that got their values from the file or the environment."""
+    for name, option in _preset_options(ctx).items():
+        if ctx.get_parameter_source(str(option.name)) is ParameterSource.DEFAULT_MAP:
+            yield name, option
+
+
+def _require_in_repository(name: str, paths: Iterable[str]) -> None:
+    """Confine the paths of a setting. A pull request can choose them, and errors quote keys."""
+    from memqos.adapters.repository import boundary  # noqa: PLC0415  # slow to import
+    from memqos.kubelet.sources.overrides import DROP_IN_SUFFIX  # noqa: PLC0415  # slow to import
+
+    for path in paths:
+        if boundary.leaves_work_tree(path):
+            raise InputError(
+                f"{name} must stay in the repository and outside .git, but {path!r} does not; "
+                f"if you trust that path, pass it with --{name} instead",
+                source=SETTINGS_FILE,
+            )
+        if name == "kubelet-config" and os.path.isdir(path):
+            _require_in_repository(name, files_below(path, (DROP_IN_SUFFIX,)))
+
+
 def _variable(name: str) -> str:
     return f"MEMQOS_{name.upper().replace('-', '_')}"
 
@@ -149,9 +177,7 @@ def _default(name: str, option: click.Option, settings: CLIDefaults) -> object:
 
 def _note_settings(ctx: click.Context, settings: CLIDefaults) -> None:
     from_file = []
-    for name, option in _preset_options(ctx).items():
-        if ctx.get_parameter_source(str(option.name)) is not ParameterSource.DEFAULT_MAP:
-            continue
+    for name, _ in _applied_presets(ctx):
         if os.environ.get(_variable(name)):
             note(f"environment variable {_variable(name)} sets {name}", always=True)
         else:

@@ -48,6 +48,17 @@ def require_inside(path: str, root: str) -> str:
     raise InputError(f"{os.path.normpath(path)} is missing or leads outside the repository")
 
 
+def leaves_work_tree(path: str) -> bool:
+    """Return whether the working directory is in Git, and a path leads out or into ``.git``."""
+    root = repository_root(".")
+    if not os.path.lexists(os.path.join(root, ".git")):
+        return False
+    with suppress(OSError, RuntimeError):
+        # A missing file is left to its reader. See `require_inside` for why others must be strict.
+        return not is_inside(str(Path(path).resolve(strict=os.path.lexists(path))), root)
+    return True
+
+
 def is_file_inside(path: str, root: str) -> bool:
     """Return whether a path leads to a regular file that `require_inside` accepts."""
     with suppress(InputError):

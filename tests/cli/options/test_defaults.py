@@ -8,6 +8,7 @@ import pytest
 import yaml
 
 from tests.support.program import CommandResult, memqos
+from tests.support.repositories import deployment, write_files
 
 
 POD = """\
@@ -322,3 +323,48 @@ def test_settings_link_must_stay_in_the_repository(
 
     assert result.code == exit_code
     assert "hunter2" not in result.out + result.err
+
+
+@pytest.mark.usefixtures("work_tree")
+@pytest.mark.parametrize(
+    ("setting", "path"),
+    [
+        ("baseline", "../secret"),
+        ("config", "../secret"),
+        ("node-file", "../secret"),
+        ("source-dir", ".."),
+        ("kubelet-config", "[kubelet.yaml, ../secret]"),
+        ("kubelet-config", "../missing"),
+        ("kubelet-config", ".git/secret"),
+        ("kubelet-config", "pool/more/link.conf"),
+        ("kubelet-config", "pool"),
+    ],
+)
+def test_path_in_the_settings_cannot_leave_the_work_tree(setting: str, path: str) -> None:
+    write_files(dict.fromkeys(["../secret", ".git/secret"], "hunter2: 1"))
+    write_files(dict.fromkeys(["kubelet.yaml", "pool/more/a.conf"], KUBELET))
+    write_files({".memqos.yaml": f"{setting}: {path}", "pod.yaml": deployment()})
+    Path("pool/more/link.conf").symlink_to("../../../secret")
+    command = "list-killable" if setting == "config" else "plan-cgroups"
+
+    result = memqos(command, "pod.yaml", "-o", "json")
+
+    assert (result.code, result.json["status"]) == (3, "UNKNOWN")
+    assert f"--{setting} instead" in result.err
+    assert "hunter2" not in result.out + result.err
+
+
+@pytest.mark.usefixtures("work_tree")
+def test_only_a_setting_that_is_used_in_git_is_confined(monkeypatch: pytest.MonkeyPatch) -> None:
+    settings = "{kubelet-config: ../kubelet.yaml, config: ../oom.yaml, source-dir: missing}"
+    write_files({".memqos.yaml": settings, "../kubelet.yaml": KUBELET, "pod.yaml": deployment()})
+
+    assert plan().code == 3
+    assert plan("--kubelet-config=../kubelet.yaml").code == 0
+    with monkeypatch.context() as patch:
+        patch.setenv("MEMQOS_KUBELET_CONFIG", "../kubelet.yaml")
+        assert plan().code == 0
+    Path(".git").rmdir()
+    assert plan().code == 0
+    Path("../.git").mkdir()
+    assert plan().code == 0
