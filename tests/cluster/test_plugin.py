@@ -158,6 +158,34 @@ def test_status_diff_fails_nodes_whose_kubelet_would_not_start(cluster: ControlP
     assert [node["status"] for node in result.json["nodes"]] == ["FAIL", "FAIL", "OK"]
 
 
+def test_status_diff_removes_a_feature_gate_that_is_null(
+    cluster: ControlPlane, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    config = {"featureGates": {"NodeSwap": True, "MemoryQoS": False}}
+    monkeypatch.setitem(cluster.kubelets.configs, "10.1.0.3", config)
+    command = "status --node node-3 --diff - --diff-version 1.37 -o json"
+    patch = "kind: KubeletConfiguration\nmemoryThrottlingFactor: 0.8\n"
+
+    result = plugin(
+        cluster, command, stdin=patch + "featureGates: {NodeSwap: null, MemoryQoS: null}"
+    )
+
+    assert result.code == 0, result.err
+    assert result.json["nodes"][0]["proposed"]["settings"]["memoryThrottlingFactor"] == 0.8
+
+
+def test_status_diff_names_a_value_of_the_wrong_type(
+    cluster: ControlPlane, tmp_path: Path
+) -> None:
+    file = tmp_path / "next.yaml"
+    file.write_text("kind: KubeletConfiguration\nfeatureGates: {NodeSwap: maybe}")
+
+    result = plugin(cluster, f"status --diff {file}")
+
+    assert result.code == 3
+    assert "line 2: $.featureGates.NodeSwap" in result.err
+
+
 @pytest.mark.parametrize(("options", "code"), [("", 3), ("--fail-on warning", 1)])
 def test_status_continues_after_an_unreachable_node(
     cluster: ControlPlane, monkeypatch: pytest.MonkeyPatch, options: str, code: int

@@ -144,8 +144,8 @@ def _parameters(ctx: click.Context, kind: FileKind) -> tuple[str, ...]:
 
 def _takes(ctx: click.Context, param: click.Parameter, kind: FileKind) -> bool:
     if param.name == "diff" and kind in (FileKind.KUBELET_CONFIG, FileKind.OOM_CONFIG):
-        # It takes what the command's configuration option takes.
-        return _find_parameter(ctx, kind) is not None
+        is_oom_command = _find_parameter(ctx, FileKind.OOM_CONFIG) is not None
+        return kind is (FileKind.OOM_CONFIG if is_oom_command else FileKind.KUBELET_CONFIG)
     labels = (*_parameters(ctx, kind), *_PLACES[kind].also_read_by, *_OUTPUTS)
     return not _labels(param).isdisjoint(labels)
 

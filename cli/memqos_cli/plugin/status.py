@@ -15,6 +15,7 @@ from memqos.adapters.cluster.proxy import open_proxy
 from memqos.adapters.fs.files import read_input
 from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.findings import Note, Report
+from memqos.kubelet.sources.fragment import merge_patch
 from memqos.kubelet.sources.loader import parse_fragment
 from memqos.manifests.node import NodeFacts, parse_node
 from memqos.memory_qos.cluster import Proposal, cluster_status
@@ -133,7 +134,9 @@ def _read_proposal(
     if path is None:
         return None if minor_version is None else Proposal(minor_version=minor_version), []
     config = parse_fragment(read_input(path), path)
-    notes = list(map(Note, config.parse(path).notes))
+    # A null removes a field, so only the result of a merge has to be a valid configuration.
+    merged = evolve(config, fields=config.fields and merge_patch({}, config.fields))
+    notes = list(map(Note, merged.parse(path).notes))
     return Proposal(patch=config.document(), minor_version=minor_version), notes
 
 

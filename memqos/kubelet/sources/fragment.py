@@ -135,7 +135,7 @@ class ConfigFragment(SourceFacts):
         document = {**self.defaults, **set_fields}
         reserved = document.get("systemReserved")
         if self.has_workload_memory and isinstance(reserved, dict):
-            document["systemReserved"] = _merge_patch(reserved, {"memory": None})
+            document["systemReserved"] = merge_patch(reserved, {"memory": None})
         document.update(self.flags)
         if self.is_merged or "evictionHard" in self.flags:
             # kubelet merges the default thresholds before it applies drop-ins and flags.
@@ -268,7 +268,7 @@ def apply_overlay(base: ConfigFragment, overlay: ConfigFragment) -> ConfigFragme
     faults = [fault for fault in base.faults if not fault.is_replaced_by(overlay.fields)]
     merged = evolve(
         base,
-        fields=_merge_patch(fields, overlay.fields),
+        fields=merge_patch(fields, overlay.fields),
         faults=(*faults, *overlay.faults),
         flags={**base.flags, **overlay.flags},
         added_reservations=(*base.added_reservations, *overlay.added_reservations),
@@ -350,12 +350,13 @@ def _serialized(fields: Mapping[str, Any]) -> dict[str, Any]:
     return {**kept, "evictionHard": hard}
 
 
-def _merge_patch(base: Mapping[str, Any], patch: Mapping[str, Any]) -> dict[str, Any]:
+def merge_patch(base: Mapping[str, Any], patch: Mapping[str, Any]) -> dict[str, Any]:
+    """Apply a JSON merge patch (RFC 7386), in which None removes a field."""
     result = dict(base)
     for name, value in patch.items():
         previous = result.pop(name, None)
         if isinstance(value, dict):
-            result[name] = _merge_patch(previous if isinstance(previous, dict) else {}, value)
+            result[name] = merge_patch(previous if isinstance(previous, dict) else {}, value)
         elif value is not None:
             result[name] = value
     return result
