@@ -311,6 +311,7 @@ class MissingInput(StrEnum):
     NODE_MEMORY = "node-memory"
     NUMA_NODES = "numa-nodes"
     NODE_NAME = "node-name"
+    NODE_PROXY = "node-proxy"
     NODE_ROOT = "node-root"
     NUMA_ASSIGNMENTS = "numa-assignments"
     NUMA_TOPOLOGY = "numa-topology"

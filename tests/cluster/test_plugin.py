@@ -28,6 +28,7 @@ from tests.support.cluster import (
 )
 from tests.support.control_plane import ControlPlane, wait_for
 from tests.support.screens import PAGES, check_screens
+from tests.support.snippets import run_shell
 
 
 GIB = 1 << 30
@@ -220,6 +221,19 @@ def test_status_names_a_missing_permission_once(
     assert result.code == 3
     assert len(re.findall(r"^node-\d .* - +UNKNOWN$", result.out, re.MULTILINE)) == 3
     assert result.out.count(f'"{missing}"') == 1
+
+
+def test_status_without_nodes_proxy_names_a_command_that_works(
+    cluster: ControlPlane, tmp_path: Path
+) -> None:
+    with restricted_to(cluster, "get,list", "nodes,pods"):
+        screen = plugin(cluster, "status", user="restricted").out
+        (pipe,) = re.findall(r"(?m)^  kubectl (.*)", screen)
+        command = f"kubectl --context=restricted {pipe} -o json"
+        plan = json.loads(run_shell(command, tmp_path, cluster.environment))
+
+    pods = {cgroup["pod"] for cgroup in plan["cgroups"]}
+    assert pods == {None, "Pod/shop/web-a", "Pod/shop/web-b", "Pod/batch/db"}
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])

@@ -88,6 +88,7 @@ HINTS: Final = {
     "/sys/devices/system/node, the node's memory_manager_state file, or --machine-info.",
     MissingInput.NUMA_NODES: "List the NUMA nodes with --numa-node, or pass the node's snapshot, "
     "its memory_manager_state file, or --machine-info.",
+    MissingInput.NODE_PROXY: "Ask a cluster administrator for permission to get nodes/proxy.",
     MissingInput.NODE_ROOT: "Run memqos on the node, or point --root at its root directory.",
     MissingInput.OOM_CONFIG: "To use the node's trigger, pass --config or --talos-version.",
     MissingInput.PAGE_SIZE: "Override it with --page-size.",

@@ -20,6 +20,7 @@ from attrs import field, frozen
 
 from memqos._util import parse_int
 from memqos.adapters.fs.files import host_io_error
+from memqos.advice import MissingFileError, MissingInput
 from memqos.errors import HostIOError, NodeRequestError
 
 
@@ -29,6 +30,7 @@ _MAX_PAGE_BYTES: Final = 1 << 30
 _MAX_OBJECT_BYTES: Final = 4 << 20
 _MAX_RETRIES: Final = 5
 _IPV4_ADDRESS: Final = re.compile(r"([0-9]{1,3}\.){3}[0-9]{1,3}")
+_PROXY_DENIED: Final = re.compile(r'User "[^"]*" cannot get resource "nodes/proxy"')
 _SERVICE_ACCOUNT: Final = "/var/run/secrets/kubernetes.io/serviceaccount"
 
 
@@ -86,6 +88,8 @@ class APIClient:
             try:
                 return node, self._get(action, path, timeout, _MAX_OBJECT_BYTES)
             except HostIOError as error:
+                if denial := _PROXY_DENIED.search(error.message):
+                    return node, MissingFileError(MissingInput.NODE_PROXY, action, denial[0])
                 # The API server's errors quote the node's name or address.
                 cause = _IPV4_ADDRESS.sub("", error.message.replace(f'"{node}"', ""))
                 return node, NodeRequestError(action, error.message, f"{action}: {cause}")

@@ -21,6 +21,7 @@ from memqos.memory_qos.cluster import (
     abbreviate_names,
 )
 from memqos.memory_qos.updates import When
+from memqos_cli.output.advice import HINTS
 from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN
 from memqos_cli.output.memory_qos.preview import behavior_text, upgrade_text, usage_text
 from memqos_cli.output.model import Output, Screen, describe, describe_workload
@@ -36,11 +37,16 @@ STATUS_HINTS: Final = {
     MissingInput.CGROUP_VERSION: "Check each node, because kubelet refuses cgroup v1 by default "
     "since 1.35.",
     MissingInput.KERNEL_VERSION: "Needs status.nodeInfo.kernelVersion in the Node object.",
+    MissingInput.NODE_PROXY: HINTS[MissingInput.NODE_PROXY],
     MissingInput.SWAP_CAPACITY: "Needs status.nodeInfo.swap in the Node object.",
     MissingInput.CONTAINER_USAGE: "kubelet reports no memory usage for some containers.",
     MissingInput.USAGE: "Needs the memory usage from kubelet's Summary API.",
     MissingInput.VALID_KUBELET_CONFIG: "Correct the proposed configuration first.",
 }
+_WITHOUT_PROXY: Final = (
+    "Without that permission, you can still check the pods with kubelet's defaults:\n"
+    "  kubectl get nodes,pods -A -o json | memqos plan-cgroups -\n"
+)
 
 
 def status_screen(status: ClusterStatus, output: Output) -> Screen:
@@ -59,6 +65,7 @@ def status_screen(status: ClusterStatus, output: Output) -> Screen:
         usage_text([change.usage for change in changes if change.usage], status.suggested_factor),
         _differences(status, wide=wide),
     )
+    is_denied = any(item.needs is MissingInput.NODE_PROXY for item in status.report.unchecked)
     return Screen(
         headline=_headline(status, verdicts),
         name_subject=partial(_workload_name, groups),
@@ -67,6 +74,7 @@ def status_screen(status: ClusterStatus, output: Output) -> Screen:
         findings=[group.example for group in status.findings],
         always_shown=ALWAYS_SHOWN,
         describe=partial(_describe, groups),
+        closing=_WITHOUT_PROXY if is_denied else "",
         scope=_scope(status),
     )
 
