@@ -45,6 +45,7 @@ class Feature(Enum):
     POD_LEVEL_SWAP = "a pod with pod-level resources gets memory.swap.max"
     ZERO_LIMIT_IS_UNSET = "a container limit of 0 prevents a default pod-level limit"
     INIT_LIMIT_WITHIN_POD = "an init container limit cannot exceed the pod-level limit"
+    DRIFT_TOLERANCE = "the Memory Manager has the drift tolerance of KEP-6232"
 
 
 class _Row(NamedTuple):
@@ -128,6 +129,8 @@ OLDER_KUBELETS = range(min(_KUBELET_VERSIONS), min(VERIFIED_KUBELETS))
 _INTRODUCED_IN = {
     feature: minor for minor, row in _KUBELET_VERSIONS.items() for feature in row.introduces
 }
+#: The newest version that is known to lack the drift tolerance.
+LAST_WITHOUT_KEP_6232 = _INTRODUCED_IN.get(Feature.DRIFT_TOLERANCE, NEWEST_KUBELET + 1) - 1
 
 
 def parse_kubelet_version(text: str) -> int:
@@ -170,17 +173,23 @@ def first_kubelet(feature: Feature) -> int:
 
 
 def kubelet_has(minor: int, feature: Feature) -> bool:
-    """Return whether a kubelet minor version has a feature."""
-    return minor >= _INTRODUCED_IN[feature]
+    """Return whether a kubelet minor version has a feature. None has it until a row lists it."""
+    return feature in _INTRODUCED_IN and minor >= _INTRODUCED_IN[feature]
 
 
 def may_have_kep_6232(minor: int | None) -> bool:
-    """Return whether a kubelet version might implement the drift tolerance of KEP-6232.
+    """Return whether a kubelet version has KEP-6232, or `assumes_kep_6232` applies to it."""
+    return minor is None or minor > LAST_WITHOUT_KEP_6232
 
-    None of the releases that memqos was verified against implements it. The result is therefore
-    true only if the version is newer than those releases, or is None (unknown).
+
+def assumes_kep_6232(minor: int | None) -> bool:
+    """Return whether the table leaves open if a kubelet version has KEP-6232.
+
+    memqos then assumes the KEP for a configuration that uses it. None is an unknown version.
     """
-    return minor is None or minor > NEWEST_KUBELET
+    if minor is None:
+        return True
+    return minor > NEWEST_KUBELET and not kubelet_has(minor, Feature.DRIFT_TOLERANCE)
 
 
 def unsupported_config(minor: int | None) -> str | None:

@@ -14,12 +14,12 @@ from memqos._util import format_names, nearest
 from memqos.findings import Note
 from memqos.kubelet._gate_table import KNOWN_GATES
 from memqos.kubelet.config import KubeletConfig, source_of
-from memqos.versions import OTHER_KUBELETS, may_have_kep_6232
+from memqos.versions import LAST_WITHOUT_KEP_6232, OTHER_KUBELETS, may_have_kep_6232
 
 
 _OLDEST = min(KNOWN_GATES)
 _NEWEST = max(KNOWN_GATES)
-#: The gate of KEP-6232. No verified release has it.
+#: The gate of KEP-6232.
 DRIFT_TOLERANCE_GATE = "MemoryManagerDriftTolerance"
 _STAGE_GATES = {"AllAlpha": "a", "AllBeta": "b"}
 
@@ -161,7 +161,7 @@ def _gate_error(name: str, minor_version: int, *, value: bool) -> str | None:
 def _may_exist(name: str, minor_version: int) -> bool:
     """Return whether an unrecognized feature gate might still exist in this kubelet version."""
     if name == DRIFT_TOLERANCE_GATE:
-        return may_have_kep_6232(minor_version)
+        return may_have_kep_6232(minor_version) and not _versions_with(name)
     if minor_version > _NEWEST:
         return not _versions_with(name)  # Removed gates do not come back.
     # A removed gate can be one letter from a known one, as KMSv2 is. None differs only in case.
@@ -239,7 +239,8 @@ def _versions_with(name: str) -> list[int]:
 
 def _hint(name: str, minor_version: int) -> str:
     if name == DRIFT_TOLERANCE_GATE:
-        return f". KEP-6232 proposes this gate, but it is not in any release up to 1.{_NEWEST}"
+        last = LAST_WITHOUT_KEP_6232
+        return f". KEP-6232 proposes this gate, but it is not in any release up to 1.{last}"
     if versions := _versions_with(name):
         return f". This feature gate exists in 1.{versions[-1]}, but not in 1.{minor_version}"
     similar = _nearest(name)

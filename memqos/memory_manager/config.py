@@ -28,7 +28,7 @@ from memqos.memory_manager.machine import Hugepages, Machine, NUMANode, SystemRe
 from memqos.memory_manager.reasons import ConfigRejection, Reason
 from memqos.memory_manager.state import MEMORY, MachineState, memory_map
 from memqos.quantity import Quantity, is_hugepages, parse_quantity
-from memqos.versions import DEFAULT_KUBELET, NEWEST_KUBELET, may_have_kep_6232
+from memqos.versions import DEFAULT_KUBELET, LAST_WITHOUT_KEP_6232, Feature, kubelet_has
 
 
 POD_LEVEL_GATE = "PodLevelResourceManagers"
@@ -37,7 +37,7 @@ POD_LEVEL_GATE = "PodLevelResourceManagers"
 class DriftAssumption(StrEnum):
     """The reason for assuming that kubelet implements the drift tolerance of KEP-6232.
 
-    None of the kubelet releases that memqos was verified against implements the KEP.
+    A release that is known to implement the KEP needs no assumption.
     """
 
     WHAT_IF = "what-if"
@@ -50,8 +50,8 @@ class DriftAssumption(StrEnum):
         subject = "simulation" if self is DriftAssumption.WHAT_IF else "result"
         return (
             f"This {subject} assumes a kubelet with the drift tolerance that KEP-6232 proposes. "
-            f"Releases up to 1.{NEWEST_KUBELET} reject its feature gate and require NUMA node "
-            "sizes to match the checkpoint exactly"
+            f"Releases up to 1.{LAST_WITHOUT_KEP_6232} reject its feature gate and require "
+            "NUMA node sizes to match the checkpoint exactly"
         )
 
     @property
@@ -59,23 +59,6 @@ class DriftAssumption(StrEnum):
         """The assumption, with the input that makes it unnecessary."""
         is_unknown = self is DriftAssumption.UNKNOWN_VERSION
         return Note(self.message, MissingInput.KUBELET_VERSION if is_unknown else None)
-
-
-def configured_assumption(
-    gates: Mapping[str, bool], options: Mapping[str, str], minor_version: int | None
-) -> DriftAssumption | None:
-    """Return why the rules of KEP-6232 apply to a configuration, or None if they do not.
-
-    The rules apply if two conditions hold. First, the configuration sets the
-    MemoryManagerDriftTolerance feature gate or any Memory Manager policy option. Second, the
-    kubelet version is unknown (None) or newer than every release that memqos was verified against.
-    """
-    uses_kep = DRIFT_TOLERANCE_GATE in gates or bool(options)
-    if not uses_kep or not may_have_kep_6232(minor_version):
-        return None
-    return (
-        DriftAssumption.UNKNOWN_VERSION if minor_version is None else DriftAssumption.NEWER_VERSION
-    )
 
 
 @frozen
@@ -127,9 +110,12 @@ def settings_from_config(
         machine_known: False if `machine` is a placeholder.
     """
     gates = resolve_gates(config.feature_gates, minor_version, kep_6232=kep_6232)
-    options = dict(config.memory_manager_policy_options) if kep_6232 else {}
+    has_options = kep_6232 or kubelet_has(minor_version, Feature.DRIFT_TOLERANCE)
+    options = dict(config.memory_manager_policy_options) if has_options else {}
     has_gate = drift_tolerance is not None or DRIFT_TOLERANCE_GATE in gates.on
-    report = decide(config, policy_option_errors(config, gate=has_gate) if options else ())
+    report = decide(
+        config, policy_option_errors(config, minor_version, gate=has_gate) if options else ()
+    )
     if report.unchecked:  # the remaining checks assume that another file has the cure
         has_gate = True
         options = options if config.memory_manager_policy == "Static" else {}

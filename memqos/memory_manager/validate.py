@@ -46,7 +46,6 @@ from memqos.memory_manager.config import (
     POD_LEVEL_GATE,
     DriftAssumption,
     MemoryManagerConfig,
-    configured_assumption,
     excess_reservation,
     recorded_reservations,
     settings_from_config,
@@ -68,8 +67,10 @@ from memqos.memory_manager.unrelated_errors import Correction, correct_unrelated
 from memqos.rules.kubelet import FLAG_INVALID, NUMA_NODE_LIMIT
 from memqos.versions import (
     Feature,
+    assumes_kep_6232,
     kubelet_has,
     kubelet_warning,
+    may_have_kep_6232,
     parse_version_argument,
     unsupported_config,
 )
@@ -217,8 +218,11 @@ class ValidationInput:
         None if support is not assumed. Unlike `drift_assumption`, this ignores a tolerance
         simulated with `drift_tolerance`.
         """
-        options = self.config.memory_manager_policy_options if self.config else {}
-        return configured_assumption(self.gates, options, _known_version(self))
+        if not uses_kep_6232(self) or not assumes_kep_6232(_known_version(self)):
+            return None
+        if self.version_assumed:
+            return DriftAssumption.UNKNOWN_VERSION
+        return DriftAssumption.NEWER_VERSION
 
     @property
     def notes(self) -> tuple[Note, ...]:
@@ -328,6 +332,13 @@ def coverage_of(inputs: ValidationInput) -> Coverage:
 def with_coverage(inputs: ValidationInput, **changes: Any) -> ValidationInput:
     """Return a copy with new values for attributes of its `Coverage`."""
     return evolve(inputs, _coverage=evolve(coverage_of(inputs), **changes))
+
+
+def uses_kep_6232(inputs: ValidationInput) -> bool:
+    """Return whether the KEP's gate or an option is set for a kubelet that may have them."""
+    has_options = bool(inputs.config and inputs.config.memory_manager_policy_options)
+    is_configured = has_options or DRIFT_TOLERANCE_GATE in inputs.gates
+    return is_configured and may_have_kep_6232(_known_version(inputs))
 
 
 def is_draft(inputs: ValidationInput) -> bool:
@@ -483,7 +494,7 @@ def _warnings(inputs: ValidationInput) -> Iterator[str]:
         )
     if warning := kubelet_warning(inputs.minor_version):
         yield warning
-    if inputs.configured_assumption is not None:
+    if uses_kep_6232(inputs):
         return
     if inputs.config is not None and inputs.config.memory_manager_policy_options:
         yield f"kubelet 1.{inputs.minor_version} ignores memoryManagerPolicyOptions"

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 import yaml
 
+from memqos.versions import NEWEST_KUBELET
 from tests.support.program import CommandResult, memqos
 
 
@@ -69,7 +70,7 @@ def verbs(advice: Any) -> str:
         (("v1.12.6", 35), {"logging": {"level": 1}}, "FAIL config-undecodable"),
         (("v1.12.6", 35), {"seccompDefault": True}, "FAIL config-undecodable"),
         (("v1.9.0", 32), {"maxPods": 200}, "OK"),
-        (("v1.16.0", 39), {"swapLimit": 1}, "OK"),
+        (("v1.99.0", NEWEST_KUBELET + 1), {"swapLimit": 1}, "OK"),
     ],
 )
 def test_field_is_judged_by_both_versions(

@@ -11,6 +11,7 @@ from random import Random
 from typing import Any, TypeAlias
 
 from memqos.quantity import parse_quantity
+from memqos.versions import Feature, kubelet_has
 
 
 sys.path.insert(0, str(Path(__file__).parents[2]))
@@ -67,8 +68,9 @@ def vector_queries(minor: int) -> Iterator[tuple[str, Query]]:
                 name = f"checksum/{case.get('name', number)}/{policy}"
                 yield name, {"kind": "load", "policy": policy, "checkpoint": text}
     for case in vectors.vectors("validate"):
-        if case.get("tolerance_bytes") or case.get("policy_options"):
-            continue  # no released kubelet has a tolerance
+        options = vectors.policy_options(case)
+        if options and not kubelet_has(minor, Feature.DRIFT_TOLERANCE):
+            continue
         yield (
             f"validate/{case['name']}",
             {
@@ -76,9 +78,11 @@ def vector_queries(minor: int) -> Iterator[tuple[str, Query]]:
                 "policy": case["policy_name"],
                 "gates": {
                     name: on
-                    for name, on in case["gates"].items()
-                    if name != DRIFT_TOLERANCE_GATE and minor >= _FIRST_MINOR_WITH_POD_LEVEL_GATE
+                    for name, on in vectors.gates(case).items()
+                    if (options or name != DRIFT_TOLERANCE_GATE)
+                    and minor >= _FIRST_MINOR_WITH_POD_LEVEL_GATE
                 },
+                **({"options": options, "iomem": case.get("iomem")} if options else {}),
                 "checkpoint": _file(case, minor),
                 "nodes": case["machine"]["nodes"],
                 "reservation": _texts(vectors.node_reservation(case)),

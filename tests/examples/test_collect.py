@@ -16,6 +16,7 @@ from memqos.adapters.node.cgroups import TREE_FILES
 from tests.support.examples import EXAMPLES, STATIC_CONFIG
 from tests.support.nodes import HEAD
 from tests.support.program import memqos
+from tests.support.releases import NEXT_RELEASE
 from tests.support.tools import run_tool, tool
 
 
@@ -86,7 +87,7 @@ def assert_same_results(
         if command != "derive-tolerance":
             arguments += ["--kubelet-config", str(root / "etc/own.yaml")]
         if command == "validate-checkpoint":  # or it notes that the archive lacks the version
-            arguments += ["--kubelet-version", "1.39"]
+            arguments += ["--kubelet-version", NEXT_RELEASE]
         on_node = memqos(*arguments, "--root", root)
         # The configuration enables no Memory QoS, so the audit finds stale values.
         assert on_node.code == (1 if command == "audit-cgroups" else 0), on_node.err

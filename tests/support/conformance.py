@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from functools import reduce
 from typing import Any, TypeAlias
 
+from memqos.core.iomem import parse_iomem
 from memqos.kubelet.config import MemoryReservation, parse_kubelet_config
 from memqos.kubelet.sources.fragment import apply_overlay
 from memqos.kubelet.sources.loader import parse_fragment
@@ -141,8 +142,8 @@ def _start(query: Query, minor: int) -> Response | None:
     gates = query.get("gates") or {}
     settings = MemoryManagerConfig(
         policy_name=query["policy"],
-        policy_options={},
-        drift_tolerance_gate=False,
+        policy_options=query.get("options") or {},
+        drift_tolerance_gate=gates.get("MemoryManagerDriftTolerance", False),
         pod_level_gate=gates.get("PodLevelResourceManagers", False),
         system_reserved=check_reserved_memory(reserved, node_reservation, machine),
         minor_version=minor,
@@ -153,7 +154,8 @@ def _start(query: Query, minor: int) -> Response | None:
         if text is None
         else load(text.encode(), minor_version=minor, pod_level_gate=settings.pod_level_gate)
     )
-    decision = check_memory_manager(settings, machine, loaded, None)
+    image = parse_iomem(query["iomem"]) if query.get("iomem") else None
+    decision = check_memory_manager(settings, machine, loaded, image)
     if decision.order_dependent:
         return None
     if not decision.starts:

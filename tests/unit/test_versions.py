@@ -7,8 +7,10 @@ from memqos.oom.config import parse_oom_config
 from memqos.versions import NEWEST_KUBELET, VERIFIED_KUBELETS, Feature, kubelet_has
 
 
-def test_every_feature_is_introduced_by_a_version() -> None:
-    assert all(kubelet_has(NEWEST_KUBELET, feature) for feature in Feature)
+def test_every_released_feature_is_introduced_by_a_version() -> None:
+    released = set(Feature) - {Feature.DRIFT_TOLERANCE}
+
+    assert all(kubelet_has(NEWEST_KUBELET, feature) for feature in released)
 
 
 def test_every_verified_version_has_gates_and_documentation() -> None:

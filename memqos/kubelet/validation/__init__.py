@@ -140,7 +140,7 @@ def manager_errors(
         minor_version: The kubelet version, such as 37 for 1.37.
         capacity_bytes: The node's memory, or None if it is unknown.
         hugepages: The node's hugepage capacity in bytes, keyed by resource name; None if unknown.
-        kep_6232: Whether to assume that kubelet implements KEP-6232.
+        kep_6232: Whether kubelet implements KEP-6232, or is assumed to.
     """
     errors = list(memory_manager_errors(config, capacity_bytes, hugepages))
     policy = config.memory_manager_policy
@@ -149,7 +149,7 @@ def manager_errors(
         errors += memory_manager_errors(config, capacity_bytes, hugepages)
     if kep_6232 and config.memory_manager_policy in ("None", "Static"):
         gates = resolve_gates(config.feature_gates, minor_version, kep_6232=True).on
-        errors += policy_option_errors(config, gate=DRIFT_TOLERANCE_GATE in gates)
+        errors += policy_option_errors(config, minor_version, gate=DRIFT_TOLERANCE_GATE in gates)
     errors += capacity_errors(config, capacity_bytes, hugepages)
     return cpu_and_topology_errors(config, minor_version) + decide(config, errors)
 

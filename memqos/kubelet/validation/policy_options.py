@@ -1,4 +1,4 @@
-"""Validate ``memoryManagerPolicyOptions`` as KEP-6232 specifies. Released kubelets ignore them."""
+"""Validate ``memoryManagerPolicyOptions`` as KEP-6232 specifies. Other kubelets ignore them."""
 
 from __future__ import annotations
 
@@ -9,12 +9,14 @@ from memqos._util import nearest, parse_int
 from memqos.errors import QuantityError
 from memqos.findings import Finding
 from memqos.kubelet.config import KubeletConfig, source_of
-from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE
+from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
 from memqos.kubelet.validation.rejections import ManagerError, reject
 from memqos.quantity import parse_quantity
 from memqos.rules import kubelet as rules
+from memqos.versions import Feature, kubelet_has
 
 
+OPTIONS_FIELD = "memoryManagerPolicyOptions"
 DRIFT_TOLERANCE = "memory-drift-tolerance"
 
 
@@ -42,14 +44,17 @@ def option_error(policy: str, options: Mapping[str, str], *, gate: bool) -> Mana
     return _tolerance_error(options[DRIFT_TOLERANCE])
 
 
-def policy_option_errors(config: KubeletConfig, *, gate: bool) -> Iterator[Finding]:
+def policy_option_errors(
+    config: KubeletConfig, minor_version: int, *, gate: bool
+) -> Iterator[Finding]:
     """Yield the first error in ``memoryManagerPolicyOptions``, with the corrected options."""
     options = config.memory_manager_policy_options
     if error := option_error(config.memory_manager_policy, options, gate=gate):
         yield reject(
             rules.MANAGER_POLICY_INVALID,
             f"memoryManagerPolicyOptions is invalid: {error.message}",
-            {"memoryManagerPolicyOptions": repair_options(config) or None},
+            repair_options(config, minor_version),
+            setting=OPTIONS_FIELD,
             unless=_cures(config, gate=gate),
         )
 
@@ -62,16 +67,21 @@ def _cures(config: KubeletConfig, *, gate: bool) -> list[str]:
     return lacking[:1] if is_valid and all(map(source_of(config).is_unset, lacking)) else []
 
 
-def repair_options(config: KubeletConfig) -> dict[str, str]:
-    """Return a valid ``memoryManagerPolicyOptions`` that stays close to the configured value."""
-    options = config.memory_manager_policy_options
+def repair_options(config: KubeletConfig, minor_version: int) -> dict[str, object]:
+    """Return the fields that make ``memoryManagerPolicyOptions`` valid with the least change."""
+    options, gates = config.memory_manager_policy_options, config.feature_gates
     name = nearest(DRIFT_TOLERANCE, options)  # the name may be misspelled
-    # Never enable the gate: it would stop every released kubelet.
-    has_gate = config.feature_gates.get(DRIFT_TOLERANCE_GATE, False)
-    if not name or not has_gate or config.memory_manager_policy != "Static":
-        return {}
+    is_enabled = DRIFT_TOLERANCE_GATE in resolve_gates(gates, minor_version, kep_6232=True).on
+    # Never enable the gate on an assumption, because it stops a kubelet that lacks it.
+    can_enable = kubelet_has(minor_version, Feature.DRIFT_TOLERANCE)
+    if not name or not (is_enabled or can_enable) or config.memory_manager_policy != "Static":
+        return {OPTIONS_FIELD: None}
     value = options[name]
-    return {DRIFT_TOLERANCE: _nearest_tolerance(value) if _tolerance_error(value) else value}
+    valid = {DRIFT_TOLERANCE: _nearest_tolerance(value) if _tolerance_error(value) else value}
+    fields: dict[str, object] = {} if valid == options else {OPTIONS_FIELD: valid}
+    if not is_enabled:
+        fields["featureGates"] = {**gates, DRIFT_TOLERANCE_GATE: True}
+    return fields
 
 
 def _tolerance_error(text: str) -> ManagerError | None:

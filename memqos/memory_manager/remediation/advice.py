@@ -299,6 +299,8 @@ def _own_fields(result: ValidationResult, remedy: Remedy) -> dict[str, object]:
             name: value for item in failures for name, value in edited_fields(item.advice).items()
         }
     names = _RESERVATIONS if result.reason in RESERVATION_ERRORS else {failures[0].setting}
+    if result.reason in OPTION_ERRORS:
+        names = {*names, "featureGates"}
     return {name: value for name, value in remedy.fields.items() if name in names}
 
 

@@ -36,7 +36,13 @@ from memqos.memory_manager.reasons import ConfigRejection, Reason
 from memqos.memory_manager.remediation.numa_split import image_headroom, split_reservation
 from memqos.memory_manager.result import trace_of
 from memqos.memory_manager.state import MEMORY
-from memqos.memory_manager.validate import ValidationInput, coverage_of, evaluate, resolve
+from memqos.memory_manager.validate import (
+    ValidationInput,
+    coverage_of,
+    evaluate,
+    resolve,
+    uses_kep_6232,
+)
 from memqos.quantity import bytes_quantity
 from memqos.versions import Feature, kubelet_has
 
@@ -124,9 +130,9 @@ def _fix_policy(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig
 
 
 def _fix_options(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
-    if inputs.configured_assumption is None:
+    if not uses_kep_6232(inputs):
         return config
-    return evolve(config, memory_manager_policy_options=repair_options(config))
+    return config.with_fields(repair_options(config, inputs.minor_version))
 
 
 def _fix_reservations(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:

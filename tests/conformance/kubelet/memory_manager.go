@@ -28,6 +28,8 @@ type MemoryManagerQuery struct {
 	Nodes       []NUMANode        `json:"nodes"`
 	Reservation map[string]string `json:"reservation"` // node allocatable reservation
 	Reserved    []Reservation     `json:"reserved"`    // reservedMemory
+	Options     map[string]string `json:"options"`     // memoryManagerPolicyOptions (KEP-6232)
+	Iomem       string            `json:"iomem"`       // /proc/iomem, for the option "auto"
 }
 
 // NUMANode is a NUMA node as cAdvisor reports it.

@@ -24,6 +24,7 @@ from memqos.memory_manager.report import NodeContext, report_validation
 from memqos.memory_manager.result import ValidationResult
 from memqos.memory_manager.validate import Coverage, ValidationInput
 from memqos.memory_qos.plan.planner import plan_cgroups
+from memqos.versions import NEWEST_KUBELET
 from tests.conformance.manager_cases import CAPACITY_BYTES, random_settings
 from tests.support.plans import REFUSED, SYSTEM
 
@@ -42,7 +43,7 @@ TOO_LARGE: list[dict[str, Any]] = [
 ]
 NODES = pytest.mark.parametrize(
     ("minor_version", "machine"),
-    [(None, None), (None, MACHINE), (35, MACHINE), (38, MACHINE), (39, None)],
+    [(None, None), (None, MACHINE), (35, MACHINE), (38, MACHINE), (NEWEST_KUBELET + 1, None)],
 )
 
 

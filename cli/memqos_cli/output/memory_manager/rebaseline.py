@@ -7,6 +7,7 @@ from memqos.adapters.node.checkpoint_reader import NodeInputs
 from memqos.memory_manager.drift_cause import explain_drift
 from memqos.memory_manager.rebaseline_report import CheckpointRebaseline, WriteResult
 from memqos.memory_manager.remediation.rebaseline import RebaselineResult
+from memqos.memory_manager.validate import uses_kep_6232
 from memqos.rules.memory_manager import REBASELINE_REFUSED
 from memqos_cli.output.memory_manager.checkpoint import (
     drift_table,
@@ -71,7 +72,7 @@ def _caveat(result: CheckpointRebaseline, inputs: NodeInputs) -> str:
 def _effect_of_refusal(result: CheckpointRebaseline, inputs: NodeInputs) -> str:
     decision = result.update.decision
     # A kubelet with a drift tolerance of its own can start without the update.
-    may_tolerate = inputs.require_validation().configured_assumption is not None
+    may_tolerate = uses_kep_6232(inputs.require_validation())
     verb = "will" if result.validation.report.is_conclusive and not may_tolerate else "might"
     if not decision.memory_checks_pass:
         return f"kubelet {verb} fail to start until this is fixed."

@@ -18,6 +18,7 @@ from memqos.memory_manager.checkpoint.loader import Format, LoadedCheckpoint, lo
 from tests.support.checkpoint_command import kubelet_config, machine_info
 from tests.support.nodes import HEAD
 from tests.support.program import memqos, run_program
+from tests.support.releases import NEXT_RELEASE
 from tests.support.vectors import Case, content, vectors
 
 
@@ -50,7 +51,7 @@ def inputs(case: Case, directory: Path, *, tolerance: bool) -> list[str]:
     if not tolerance:
         config["featureGates"] = dict(case["gates"]) | {DRIFT_TOLERANCE_GATE: False}
         del config["memoryManagerPolicyOptions"]
-    options = ["--kubelet-version", "1.39"]
+    options = ["--kubelet-version", NEXT_RELEASE]
     for option, text in (
         ("--kubelet-config", json.dumps(config)),
         ("--machine-info", json.dumps(machine_info(case))),

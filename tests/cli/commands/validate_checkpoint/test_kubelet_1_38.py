@@ -8,15 +8,18 @@ from typing import Any
 import pytest
 import yaml
 
+from memqos.versions import LAST_WITHOUT_KEP_6232, NEWEST_KUBELET, Feature, kubelet_has
 from tests.support.cases import CASES
 from tests.support.fixes import first_fix
 from tests.support.kubelet_1_38 import DRIFT_GATE, configure, run
 from tests.support.program import memqos
+from tests.support.releases import NEXT_RELEASE
 
 
 EXAMPLES = Path(__file__).parents[4] / "examples"
 CONFIG = "var/lib/kubelet/config.yaml"
 OPTION = {"memory-drift-tolerance": "auto"}
+IS_RELEASED = kubelet_has(NEWEST_KUBELET, Feature.DRIFT_TOLERANCE)
 
 
 def validate(root: Path, *options: str) -> Any:
@@ -58,7 +61,7 @@ def test_drift_option_alone_is_ignored_by_a_known_version(drifted: Path, version
     assert f"kubelet {version} ignores memoryManagerPolicyOptions" in str(result["notes"])
 
 
-@pytest.mark.parametrize("version", [(), ("--kubelet-version", "1.39")])
+@pytest.mark.parametrize("version", [(), ("--kubelet-version", NEXT_RELEASE)])
 @pytest.mark.parametrize(
     "command",
     [
@@ -74,17 +77,22 @@ def test_drift_gate_on_an_unverified_version_states_the_assumption(
 
     assert status == 0
     assert ("newer than the versions" if version else "--kubelet-version") in output
-    assert re.search(r"assumes .*KEP-6232.* up to 1\.38 reject", output)
+    assumption = re.search(rf"assumes .*KEP-6232.* up to 1\.{LAST_WITHOUT_KEP_6232} rej", output)
+    assert bool(assumption) is not (bool(version) and IS_RELEASED)
 
 
 @pytest.mark.parametrize("options", [{}, OPTION])
-def test_drift_gate_is_never_advised(drifted: Path, options: dict[str, str]) -> None:
+def test_drift_gate_is_never_advised_on_an_assumption(
+    drifted: Path, options: dict[str, str]
+) -> None:
     configure(drifted / CONFIG, memoryManagerPolicyOptions=options)
 
-    status, output = run("validate-checkpoint", "--root", drifted, "--kubelet-version", "1.39")
+    status, output = run(
+        "validate-checkpoint", "--root", drifted, "--kubelet-version", NEXT_RELEASE
+    )
 
     assert status == 1
-    assert not re.search(rf"{DRIFT_GATE}\W+true", output)
+    assert bool(re.search(rf"{DRIFT_GATE}\W+true", output)) is (bool(options) and IS_RELEASED)
 
 
 def test_drift_tolerance_option_is_labeled_as_a_simulation(drifted: Path) -> None:

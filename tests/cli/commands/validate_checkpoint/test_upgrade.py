@@ -7,17 +7,19 @@ from shutil import copytree
 import pytest
 
 from memqos.adapters import rebaseline_node, validate_node
+from memqos.versions import NEWEST_KUBELET
 from tests.support.cases import CASES
 from tests.support.program import memqos
+from tests.support.releases import NEXT_RELEASE
 
 
 @pytest.mark.parametrize(
     ("installed", "target", "status"),
     [
         ("1.37", "1.38", "OK"),
-        ("1.37", "1.39", "UNKNOWN"),
-        ("1.39", "1.39", "OK"),
-        ("1.39", "1.40", "UNKNOWN"),
+        ("1.37", NEXT_RELEASE, "UNKNOWN"),
+        (NEXT_RELEASE, NEXT_RELEASE, "OK"),
+        (NEXT_RELEASE, f"1.{NEWEST_KUBELET + 2}", "UNKNOWN"),
     ],
 )
 def test_gates_are_unchecked_only_in_an_upgrade_beyond_the_known_versions(
@@ -33,7 +35,9 @@ def test_gates_are_unchecked_only_in_an_upgrade_beyond_the_known_versions(
     assert json.loads(memqos("doctor", *options).out)["areas"][0]["status"] == status
 
 
-@pytest.mark.parametrize(("installed", "status"), [("v1.37.0", "UNKNOWN"), ("v1.39.0", "OK")])
+@pytest.mark.parametrize(
+    ("installed", "status"), [("v1.37.0", "UNKNOWN"), (f"v{NEXT_RELEASE}.0", "OK")]
+)
 def test_version_above_that_of_a_node_object_is_an_upgrade(
     tmp_path: Path, installed: str, status: str
 ) -> None:
@@ -43,7 +47,7 @@ def test_version_above_that_of_a_node_object_is_an_upgrade(
     (tmp_path / "node.json").write_text(json.dumps(node))
     files = ("--kubelet-config", config, "--node-file", tmp_path / "node.json")
 
-    result = memqos("plan-cgroups", *files, "--kubelet-version", "1.39", "-o", "json")
+    result = memqos("plan-cgroups", *files, "--kubelet-version", NEXT_RELEASE, "-o", "json")
 
     assert result.json["status"] == status
 
@@ -52,8 +56,8 @@ def test_version_above_that_of_a_node_object_is_an_upgrade(
     ("name", "target", "status"),
     [
         ("config.yaml", "1.38", "OK"),
-        ("config.yaml", "1.39", "UNKNOWN"),
-        ("no-gates.yaml", "1.39", "OK"),
+        ("config.yaml", NEXT_RELEASE, "UNKNOWN"),
+        ("no-gates.yaml", NEXT_RELEASE, "OK"),
     ],
 )
 def test_configuration_alone_is_checked_as_an_upgrade(name: str, target: str, status: str) -> None:
