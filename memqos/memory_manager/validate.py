@@ -39,6 +39,7 @@ from memqos.kubelet.validation.rejections import (
     MEMORY_CHECKPOINT,
     with_corrections,
 )
+from memqos.kubelet.validation.talos import receives_options
 from memqos.memory_manager.checkpoint.cpu import is_first_format
 from memqos.memory_manager.checkpoint.encoder import encode_v1
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure, load
@@ -496,7 +497,7 @@ def _warnings(inputs: ValidationInput) -> Iterator[str]:
         yield warning
     if uses_kep_6232(inputs):
         return
-    if inputs.config is not None and inputs.config.memory_manager_policy_options:
+    if inputs.config is not None and receives_options(inputs.config):
         yield f"kubelet 1.{inputs.minor_version} ignores memoryManagerPolicyOptions"
     gates = effective_gates(resolve(inputs).config, inputs.minor_version)
     if DRIFT_TOLERANCE_GATE in gates and inputs.drift_tolerance is not None:

@@ -19,6 +19,7 @@ from memqos.kubelet.sources._type_table import KUBELET_TYPES
 from memqos.kubelet.sources.field_types import LIST, struct_fields
 from memqos.kubelet.sources.fragment import KIND
 from memqos.kubelet.sources.talos_patch import DELETE
+from memqos.kubelet.validation.policy_options import OPTIONS_FIELD
 from memqos.rules.kubelet import CONFIG_UNDECODABLE, UNKNOWN_KUBELET_FIELD
 from memqos.versions import NEWEST_KUBELET, talos_kubernetes
 
@@ -93,6 +94,12 @@ def talos_warnings(config: KubeletConfig, minor_version: int | None) -> Iterator
             )
 
 
+def receives_options(config: KubeletConfig) -> bool:
+    """Return whether ``memoryManagerPolicyOptions`` is set, and Talos cannot refuse it first."""
+    refused = (field.path for field in _fields_beyond_release(config))
+    return bool(config.memory_manager_policy_options) and OPTIONS_FIELD not in refused
+
+
 def _fields_beyond_release(config: KubeletConfig) -> Iterator[_NewField]:
     """Yield the fields that the Talos release lacks, or that some release lacks if unknown."""
     source = source_of(config)
@@ -115,7 +122,8 @@ def _new_fields(value: object, struct: str, prefix: str = "") -> Iterator[_NewFi
         if item == DELETE or path in PROTECTED_FIELDS:
             continue
         if name not in known:
-            yield _NewField(path, NEWEST_KUBELET + 1, nearest(str(name), known, 0.8))
+            similar = None if path == OPTIONS_FIELD else nearest(str(name), known, 0.8)
+            yield _NewField(path, NEWEST_KUBELET + 1, similar)
             continue
         go_type, first_minor = known[name]
         if first_minor > OLDEST_DECODER:
