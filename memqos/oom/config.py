@@ -12,6 +12,7 @@ from typing import Any
 from attrs import Factory, evolve, frozen
 
 from memqos._util import nearest, sentence
+from memqos.advice import fix
 from memqos.cel.errors import CompileError, UnsupportedError
 from memqos.core._expression import CompiledExpression, compile_ranking, compile_trigger
 from memqos.core._policy import DEFAULT_RANKING, OOMPolicy, TalosRules
@@ -75,7 +76,7 @@ class ConfigError(InputError):
 
 
 class UnsupportedExpressionError(InputError):
-    """An OOMConfig uses CEL that memqos cannot evaluate. Talos may accept it.
+    """An OOMConfig uses CEL or a field that memqos cannot evaluate. Talos may accept it.
 
     Attributes:
         report: The first unsupported construct of each affected expression, with evidence as in
@@ -214,7 +215,10 @@ def parse_oom_config(
     if source is not None and not documents and not document:
         message = f"there is no {KIND} in this machine configuration, so Talos' defaults apply"
         source_notes += (Note(message, is_detail=True),)
-    problems += _validate_fields(document)
+    unknown = [_unknown_field(str(key), rules) for key in document if key not in FIELDS]
+    if not rules.warning:  # Otherwise, the release is newer than any known one.
+        problems += unknown
+    problems += _validate_api_version(document)
 
     sources = {
         TRIGGER_FIELD: trigger or _expression_text(document, TRIGGER_FIELD, problems),
@@ -225,8 +229,8 @@ def parse_oom_config(
     interval = _parse_interval(document, problems)
     if problems:  # Talos rejects the document regardless of the unsupported parts.
         raise ConfigError(problems, talos)
-    if unsupported:
-        raise UnsupportedExpressionError(unsupported, talos)
+    if unknown or unsupported:
+        raise UnsupportedExpressionError([*unknown, *unsupported], talos)
 
     config = OOMConfig(
         trigger=expressions[TRIGGER_FIELD],
@@ -350,13 +354,23 @@ def _class_ordering(
     return value is not False
 
 
-def _validate_fields(document: Mapping[str, object]) -> list[Finding]:
+def _unknown_field(name: str, rules: TalosRules) -> Finding:
+    suggestion = nearest(name, FIELDS)
+    hint = f" Did you mean {suggestion}?" if suggestion else ""
+    if not rules.warning:
+        return _invalid(name, f"The field {name!r} is unknown.{hint}")
+    return Finding(
+        rule=UNSUPPORTED_EXPRESSION,
+        setting=name,
+        evidence={"undeclared": name},
+        message=f"Talos {DEFAULT_TALOS} has no field named {name!r}.{hint} Talos {rules.version} "
+        "is newer than any release that memqos knows, so it may accept the field.",
+        advice=fix("Check the spelling of the field, or upgrade memqos."),
+    )
+
+
+def _validate_api_version(document: Mapping[str, object]) -> list[Finding]:
     problems = []
-    for key in document:
-        if key not in FIELDS:
-            suggestion = nearest(str(key), FIELDS)
-            hint = f" Did you mean {suggestion}?" if suggestion else ""
-            problems.append(_invalid(str(key), f"The field {str(key)!r} is unknown.{hint}"))
     version = document.get("apiVersion")
     if document and not version:
         problems.append(_invalid("apiVersion", "The field is missing. Add apiVersion: v1alpha1."))

@@ -28,7 +28,8 @@ UNSUPPORTED_EXPRESSION = LINT.add(
     severity=Severity.WARNING,
     summary="memqos cannot evaluate an expression that Talos may still accept.",
     cause="The expression uses a CEL feature for which memqos cannot guarantee the same result as "
-    "Talos, or a name that a Talos release newer than memqos may have added.",
+    "Talos, or the OOMConfig has a name or field that a Talos release newer than memqos may have "
+    "added.",
     fix="Rewrite the marked part of the expression, or run `talosctl validate` to check the "
     "configuration.",
     example='`cgroupRankingExpression: "type(class) == int ? 1.0 : 0.0"`',

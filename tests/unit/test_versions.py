@@ -2,9 +2,13 @@
 
 from pathlib import Path
 
+import pytest
+
 from memqos.kubelet._gate_table import KNOWN_GATES
 from memqos.oom.config import parse_oom_config
-from memqos.versions import NEWEST_KUBELET, VERIFIED_KUBELETS, Feature, kubelet_has
+from memqos.oom.config_check import check_config
+from memqos.versions import DEFAULT_TALOS, NEWEST_KUBELET, VERIFIED_KUBELETS, Feature, kubelet_has
+from tests.support.releases import NEXT_TALOS
 
 
 def test_every_released_feature_is_introduced_by_a_version() -> None:
@@ -25,3 +29,15 @@ def test_newer_talos_gets_the_newest_rules_and_a_warning() -> None:
 
     assert config.trigger.text == parse_oom_config().trigger.text
     assert "Talos 1.20 is newer than the versions" in config.notes[0].message
+
+
+@pytest.mark.parametrize(
+    ("talos", "interval", "status"),
+    [(DEFAULT_TALOS, "1s", "FAIL"), (NEXT_TALOS, "1s", "UNKNOWN"), (NEXT_TALOS, "-1s", "FAIL")],
+)
+def test_unknown_field_may_exist_only_in_a_newer_talos(
+    talos: str, interval: str, status: str
+) -> None:
+    text = f"{{apiVersion: v1alpha1, kind: OOMConfig, sampleInterval: {interval}, cooldown: 5s}}"
+
+    assert check_config(text, talos=talos).report.status() == status

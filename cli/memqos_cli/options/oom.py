@@ -198,7 +198,7 @@ class Policy:
             for problem in error.report.findings:
                 note(describe_problem(problem), always=True)
                 if isinstance(error, UnsupportedExpressionError):
-                    for line in problem.evidence["excerpt"].splitlines():
+                    for line in problem.evidence.get("excerpt", "").splitlines():
                         click.echo(printable(line), err=True)
             for item in error.report.notes:
                 note(note_text(item), always=True)
