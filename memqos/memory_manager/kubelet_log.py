@@ -73,6 +73,8 @@ _HOST = re.compile(
 )
 # kubelet logs this only after the Memory Manager has started.
 _STARTED = "Starting Kubelet Plugin Manager"
+# With KEP-6232, this follows a logged difference that does not stop the Memory Manager.
+_TOLERATED = "Tolerating a small NUMA node memory drift"
 _PID = re.compile(r"\d\.\d+ +(\d+) \w+\.go:\d+\] ")
 _VERSION = re.compile(r'kubeletVersion="?v1\.\d')
 
@@ -123,6 +125,12 @@ _QUANTITY = re.compile(
 _NAME = r"(?:\[memorymanager\] )?"  # often omitted from pasted messages
 _NUMA_LIMIT = r"unsupported on machines with more than \d+ NUMA Nodes"
 _FRACTION = "could not covert a variable of type Quantity to int64"
+# Any other complete error, except the one that only refers to the logged difference.
+_OTHER_ERROR = (
+    r'(?:start memory manager error: |initialize memory manager" err="'
+    r'|(?:state file|Policy start error)" err="(?=\[memorymanager\]))'
+    r'(?!.{0,40}the expected machine state[\w ]*")(.{1,1000}?)"(?: \w+=|\s*$)'
+)
 _ASSIGNMENT_ERRORS = (
     Reason.ASSIGNMENT_NUMA_MISSING,
     Reason.ASSIGNMENT_RESOURCE_MISSING,
@@ -198,6 +206,7 @@ _ERRORS = (
         r"could not restore state from checkpoint: .{0,400} memory manager checkpoint",
         Reason.CHECKPOINT_INVALID_JSON,
     ),
+    (_OTHER_ERROR, Reason.MEMORY_MANAGER_FAILED),
 )
 # A fast filter for large logs: every relevant line contains one of these strings.
 _RELEVANT = re.compile(
@@ -362,6 +371,10 @@ def _last_start(messages: Sequence[str]) -> Sequence[str]:
     return messages[first:]
 
 
+def _is_success(line: str) -> bool:
+    return _STARTED in line or _TOLERATED in line
+
+
 def _is_memory_failure(line: str) -> bool:
     return any(phrase in line for phrase in _UNEXPLAINED) or _last_cause([line]) is not None
 
@@ -424,7 +437,7 @@ def _last_failures(
             "the log of only one"
         )
     started = max(
-        (number for number, line in enumerate(messages, 1) if _STARTED in line), default=0
+        (number for number, line in enumerate(messages, 1) if _is_success(line)), default=0
     )
     return messages[started:], hosts[0] if hosts else None
 
@@ -451,10 +464,13 @@ def _describe_unrelated_log(text: str, messages: Sequence[str]) -> str:
         raise MissingInputError(MissingInput.POD_SIZE, f"the kubelet log {problem}")
     migration = "kubelet logs it when it migrates a checkpoint from an older format"
     fallback = _FALLBACK.search(text)
-    if any(_STARTED in line for _, line in startup_lines(text)):
+    if successes := [line for _, line in startup_lines(text) if _is_success(line)]:
+        outcome = "the last start succeeded"
+        if _TOLERATED in successes[-1]:
+            outcome = "the Memory Manager tolerated the drift"
         harmless = f'. "{fallback[0]}" is harmless, because {migration}' if fallback else ""
         return (
-            f"shows that the last start succeeded, so there is no failure to explain{harmless}. "
+            f"shows that {outcome}, so there is no failure to explain{harmless}. "
             "To check the next start, run memqos validate-checkpoint on the node"
         )
     if fallback:
@@ -593,6 +609,8 @@ def _advice(
 
     `drift_bytes` is the largest change in the memory of any NUMA node, or None if it is unknown.
     """
+    if cause.reason is Reason.MEMORY_MANAGER_FAILED:
+        return _Recommendation("memqos does not know this error", "")
     if isinstance(cause, ConfigRejection):
         for pattern, recommendation in _CAUSES.items():
             if re.match(pattern, cause.message):

@@ -35,6 +35,7 @@ _STARTUP_MESSAGE = re.compile(
     r'"*(?:Error: |error: |panic: )?(?:'
     r"Kubelet version|Starting Kubelet Plugin Manager|Started kubelet|kubelet exited"
     r"|Memory state|NUMA node and resource|Node state|Invalid state, please drain"
+    r"|Tolerating a small NUMA node memory drift"
     r"|Could not initialize checkpoint manager|Policy start error|command failed"
     r"|\[memorymanager\]|unrecognized feature gate|err=|level=fatal msg=|Machine: \{"
     r"|Failed to (?:run kubelet|start ContainerManager|initialize memory manager"

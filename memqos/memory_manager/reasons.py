@@ -51,6 +51,7 @@ class Reason(StrEnum):
     DRIFT_EXCEEDS_TOLERANCE = "drift-exceeds-bound"
 
     CPU_MANAGER_FAILED = "cpu-manager-failed"  # only in the diagnosis of a log
+    MEMORY_MANAGER_FAILED = "memory-manager-failed"  # only in the diagnosis of a log
     CHECKPOINT_CORRUPT = "checkpoint-corrupt"
     CHECKPOINT_INVALID_JSON = "checkpoint-invalid-json"
     POLICY_MISMATCH = "policy-mismatch"

@@ -274,6 +274,17 @@ CONFIG_INVALID = CHECKPOINT.add(
     source="https://kubernetes.io/docs/reference/config-api/kubelet-config.v1beta1/",
     stops_kubelet=True,
 )
+MEMORY_MANAGER_FAILED = CHECKPOINT.add(
+    "memory-manager-failed",
+    severity=Severity.ERROR,
+    summary="kubelet cannot start because its Memory Manager reports an error.",
+    cause="The kubelet log has a Memory Manager error that memqos does not know.",
+    fix="Read the quoted error, and run `memqos validate-checkpoint` on the node.",
+    example="`start memory manager error:`, followed by a message from a newer kubelet",
+    correction="a start without that error",
+    source="https://kubernetes.io/docs/tasks/administer-cluster/memory-manager/",
+    stops_kubelet=True,
+)
 CPU_MANAGER_STATE = CHECKPOINT.add(
     "cpu-manager-state",
     severity=Severity.ERROR,

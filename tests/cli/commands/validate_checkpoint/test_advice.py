@@ -126,7 +126,7 @@ OTHERS: list[tuple[str, dict[str, Any], dict[str, Any]]] = [
 def test_every_failure_reason_is_documented_and_tested() -> None:
     walked = {param.values[0]["expect"]["reason_kind"] for param in REFUSED}
     walked |= {reason for reason, _, _ in OTHERS}
-    walked.add("cpu-manager-failed")  # occurs only in logs; see test_memory_manager_verdicts.py
+    walked |= {"cpu-manager-failed", "memory-manager-failed"}  # These occur only in logs.
     starts = {"equal", "initialized", "policy-none-not-validated", "drift-within-bound"}
 
     assert set(STEPS) == walked == set(Reason) - starts
