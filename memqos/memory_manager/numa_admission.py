@@ -18,8 +18,8 @@ from memqos.advice import MissingInput
 from memqos.errors import InputError
 from memqos.findings import Note
 from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.validation.choices import TOPOLOGY_POLICIES
 from memqos.kubelet.validation.cpu_manager import has_cpu_option
-from memqos.kubelet.validation.topology import TOPOLOGY_POLICIES
 from memqos.memory_manager.allocation import Allocation, Holding, NUMAUsage
 from memqos.memory_manager.state import MEMORY
 from memqos.quantity import bytes_quantity, is_hugepages, parse_quantity

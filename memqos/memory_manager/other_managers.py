@@ -51,7 +51,7 @@ def check_numa_limit(config: KubeletConfig | None, node_count: int, minor_versio
         skipped = SkippedCheck(NUMA_NODE_LIMIT.code, _needed_config(config))
         return Report(skipped=[skipped] if node_count > DEFAULT_NUMA_LIMIT else [])
     error = numa_limit_error(config, minor_version, node_count)
-    return decide(config, [error] if error else [])
+    return decide(config, [error] if error else [], minor_version)
 
 
 def check_swap(
@@ -114,13 +114,17 @@ def check_reserved_cgroups(config: KubeletConfig | None) -> Finding | SkippedChe
 
 
 def check_cpu_settings(
-    config: KubeletConfig | None, online_cpus: frozenset[int] | None, *, has_state: bool
+    config: KubeletConfig | None,
+    online_cpus: frozenset[int] | None,
+    minor_version: int,
+    *,
+    has_state: bool,
 ) -> Report:
     """Check the CPU Manager's settings. With a state file, `check_cpu_state` checks the amount."""
     if config is None:
         return Report()
     unreserved = () if has_state else unreserved_cpu_errors(config)
-    return decide(config, (*cpu_manager_errors(config, online_cpus), *unreserved))
+    return decide(config, (*cpu_manager_errors(config, online_cpus), *unreserved), minor_version)
 
 
 def check_cpu_state(
@@ -178,7 +182,8 @@ def _check_without_config(
 def _check_with_config(
     state: CPUState, config: KubeletConfig, online: frozenset[int] | None
 ) -> Finding | SkippedCheck | None:
-    if state.policy != "static" and _lacks_reserved_cpus(config):
+    becomes_static = state.policy != "static" and config.cpu_manager_policy == "static"
+    if becomes_static and _lacks_reserved_cpus(config):
         # A drain and a new state file would not be enough.
         return reject(
             CPU_MANAGER_STATE,

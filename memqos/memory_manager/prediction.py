@@ -13,6 +13,7 @@ from memqos.errors import require_booleans, require_type
 from memqos.findings import Note
 from memqos.kubelet.config import KubeletConfig, require_settings, source_of, unknown_reservations
 from memqos.kubelet.feature_gates import unchecked_upgrade, versions_to_try
+from memqos.kubelet.validation.choices import require_known_policy
 from memqos.kubelet.validation.decoding import decode_errors
 from memqos.kubelet.validation.rejections import doubtful_refusal
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure, load
@@ -172,6 +173,7 @@ def _require_complete_config(inputs: ValidationInput) -> None:
     if config is None or decode_errors(config, inputs.minor_version).findings:
         return
     require_settings(config, inputs.minor_version)
+    require_known_policy(config, inputs.minor_version)
     if doubt := _reservation_doubt(inputs, config):
         raise doubt
     source = source_of(config)

@@ -441,6 +441,8 @@ def _plan_running_node(config: ConfigFragment, node: NodeFacts, pods: Sequence[P
         # This kubelet is running, so its validation must differ from upstream.
         reason = plan.report.findings[0].message
         raise InputError(f"upstream kubelet would not run with this configuration. {reason}")
+    if not plan.config.is_modeled:
+        raise InputError(plan.report.unchecked[0].message)
     return plan
 
 

@@ -447,10 +447,10 @@ class Plan:
         """Whether the plan contains calculated cgroup values.
 
         Values are calculated if kubelet accepts the configuration, or if the only startup error is
-        about ``failSwapOn``.
+        about ``failSwapOn``. They are not if they depend on a value that memqos does not know.
         """
         errors = {finding.rule for finding in self.report.findings if finding.prevents_startup}
-        return errors <= {kubelet_rules.SWAP_REFUSED}
+        return self.config.is_modeled and errors <= {kubelet_rules.SWAP_REFUSED}
 
     @property
     def metrics(self) -> Mapping[str, int]:

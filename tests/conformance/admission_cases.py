@@ -17,7 +17,7 @@ from typing import Any
 from attrs import astuple, frozen
 
 from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.validation.topology import TOPOLOGY_POLICIES
+from memqos.kubelet.validation.choices import TOPOLOGY_POLICIES
 from memqos.memory_manager.allocation import summarize_allocation
 from memqos.memory_manager.assignments import AssignmentFailure, apply_assignments, assignments
 from memqos.memory_manager.checkpoint.encoder import encode_v1

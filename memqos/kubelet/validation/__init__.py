@@ -19,6 +19,7 @@ from memqos.kubelet.validation.allocatable import (
     qos_reserved_errors,
     reservation_errors,
 )
+from memqos.kubelet.validation.choices import new_values
 from memqos.kubelet.validation.cpu_manager import cpu_manager_errors
 from memqos.kubelet.validation.decoding import decode_errors
 from memqos.kubelet.validation.eviction import eviction_errors
@@ -47,7 +48,8 @@ def validate_config(
 ) -> Report:
     """Return the configuration errors that prevent kubelet from starting on any machine.
 
-    The report also has the rejections that depend on unseen files; see `decide`.
+    The report also has the rejections that depend on unseen files; see `decide`. It lists the
+    `new_values` as unchecked.
 
     If there are no errors, kubelet goes on to the checks of `manager_errors`. With `kep_6232`,
     kubelet is assumed to have the MemoryManagerDriftTolerance feature gate.
@@ -78,7 +80,8 @@ def validate_config(
         *topology_errors(config, gates.on, minor_version),
         *qos_reserved_errors(config),
     )
-    return decoding + decide(config, errors)
+    unknown = Report(unchecked=new_values(config, minor_version).values())
+    return decoding + decide(config, errors, minor_version) + unknown
 
 
 def assume_version(config: KubeletConfig) -> int:
@@ -151,7 +154,7 @@ def manager_errors(
         gates = resolve_gates(config.feature_gates, minor_version, kep_6232=True).on
         errors += policy_option_errors(config, minor_version, gate=DRIFT_TOLERANCE_GATE in gates)
     errors += capacity_errors(config, capacity_bytes, hugepages)
-    return cpu_and_topology_errors(config, minor_version) + decide(config, errors)
+    return cpu_and_topology_errors(config, minor_version) + decide(config, errors, minor_version)
 
 
 def cpu_and_topology_errors(config: KubeletConfig, minor_version: int) -> Report:
@@ -160,4 +163,4 @@ def cpu_and_topology_errors(config: KubeletConfig, minor_version: int) -> Report
     is_static = config.memory_manager_policy == "Static"
     node_count = len({item.numa_node for item in config.reserved_memory}) if is_static else 1
     numa_error = numa_limit_error(config, minor_version, node_count)
-    return decide(config, filter(None, (numa_error, *cpu_manager_errors(config))))
+    return decide(config, filter(None, (numa_error, *cpu_manager_errors(config))), minor_version)

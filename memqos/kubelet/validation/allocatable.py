@@ -9,19 +9,10 @@ from memqos._util import nearest, sentence
 from memqos.findings import Finding, Rule
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.reservations import needs_binary_units, repair_reservation, reservation_error
+from memqos.kubelet.validation.choices import ENFORCE_KEYS
 from memqos.kubelet.validation.rejections import decide, reject
 from memqos.rules import kubelet as rules
 from memqos.versions import Feature, kubelet_has
-
-
-_ENFORCE_KEYS = (
-    "pods",
-    "system-reserved",
-    "system-reserved-compressible",
-    "kube-reserved",
-    "kube-reserved-compressible",
-    "none",
-)
 
 
 def enforce_errors(config: KubeletConfig, minor_version: int) -> Iterator[Finding]:
@@ -62,7 +53,7 @@ def _enforce_problems(config: KubeletConfig, minor_version: int) -> Iterator[Fin
         return reject(rule, message, fields, unless=unless)
 
     keys = config.enforce_node_allocatable
-    for key in sorted(set(keys) - set(_ENFORCE_KEYS)):
+    for key in sorted(set(keys) - set(ENFORCE_KEYS)):
         yield problem(
             rules.ENFORCE_UNKNOWN, f'enforceNodeAllocatable has the unknown option "{key}"'
         )
@@ -107,7 +98,7 @@ def enforceable_keys(config: KubeletConfig) -> list[str]:
     """Return ``enforceNodeAllocatable`` with typos corrected and invalid values removed."""
     keys: list[str] = []
     for key in config.enforce_node_allocatable if config.cgroups_per_qos else ():
-        similar = nearest(key, _ENFORCE_KEYS)
+        similar = nearest(key, ENFORCE_KEYS)
         if similar and similar not in ("none", *keys):
             keys.append(similar)
     for name, cgroup, amounts in (

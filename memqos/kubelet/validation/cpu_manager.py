@@ -8,6 +8,7 @@ from memqos.errors import InputError
 from memqos.findings import Finding
 from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
 from memqos.kubelet.config import KubeletConfig, with_source
+from memqos.kubelet.validation.choices import CPU_POLICIES
 from memqos.kubelet.validation.rejections import RESERVED_CPU, reject
 from memqos.quantity import Quantity, parse_quantity
 from memqos.rules import kubelet as rules
@@ -18,7 +19,7 @@ def cpu_manager_errors(
 ) -> Iterator[Finding]:
     """Yield the errors in the CPU Manager's settings."""
     policy = config.cpu_manager_policy
-    if policy not in ("none", "static"):
+    if policy not in CPU_POLICIES:
         yield reject(
             rules.MANAGER_POLICY_INVALID,
             'cpuManagerPolicy must be "none" or "static"',

@@ -46,7 +46,9 @@ def gate_errors(
     gates = repair_gates(config.feature_gates, minor_version)
     fields: dict[str, object] = {"featureGates": gates}
     repaired = config.with_fields(fields)
-    for error in decide(repaired, gated_field_errors(repaired, minor_version)).findings:
+    for error in decide(
+        repaired, gated_field_errors(repaired, minor_version), minor_version
+    ).findings:
         fields.update(edited_fields(error.advice))
     repair, _ = describe_gate_repairs(config.feature_gates, minor_version)
     explanation = f"{repair} by making the following edit."

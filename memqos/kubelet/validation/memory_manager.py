@@ -21,6 +21,7 @@ from memqos.kubelet.reservations import (
     split_evenly,
     unknown_total,
 )
+from memqos.kubelet.validation.choices import MEMORY_POLICIES
 from memqos.kubelet.validation.rejections import (
     POOL_ASSUMPTION,
     REPORTS,
@@ -43,7 +44,7 @@ def policy_error(policy: str) -> str | None:
     """Return why kubelet on Linux rejects a ``memoryManagerPolicy``, or None."""
     if policy == "BestEffort":
         return 'policy "BestEffort" is not available on this platform'
-    return None if policy in ("None", "Static") else f'unknown policy: "{redact(policy)}"'
+    return None if policy in MEMORY_POLICIES else f'unknown policy: "{redact(policy)}"'
 
 
 def static_policy_error(

@@ -12,6 +12,7 @@ from memqos.advice import KUBELET_CONFIGURATION, Edit, MissingInput, SkippedChec
 from memqos.findings import Finding, Note, Report, Rule
 from memqos.kubelet.config import ConfigSource, KubeletConfig, source_of
 from memqos.kubelet.edits import edited_fields
+from memqos.kubelet.validation.choices import new_values
 from memqos.versions import DEFAULT_KUBELET
 
 
@@ -97,15 +98,23 @@ def _describe_edit(fields: Mapping[str, object]) -> str:
     return "Correct the kubelet configuration."
 
 
-def decide(config: KubeletConfig, rejections: Iterable[Finding]) -> Report:
+def decide(
+    config: KubeletConfig, rejections: Iterable[Finding], minor_version: int | None = None
+) -> Report:
     """Decide which rejections stand, although kubelet may have settings that were not seen.
 
     A rejection stands unless one of its cures is unset. It is then skipped if that setting is
     expected elsewhere, and unchecked if the configuration is partial or names a missing file.
+
+    If a setting has one of the `new_values` of `minor_version`, its rejections and those of its
+    options are left out. `validate_config` reports that value as unchecked.
     """
     source, needs = source_of(config), MissingInput.COMPLETE_KUBELET_CONFIG
     errors, skipped, doubts = [], [], []
+    unknown_settings = tuple(new_values(config, minor_version))
     for error in rejections:
+        if (error.setting or "").startswith(unknown_settings):
+            continue
         unless = error.unless if isinstance(error, _Rejection) else ()
         cures = list(filter(source.is_unset, unless))
         if any(_is_expected_elsewhere(cure, source) for cure in cures):

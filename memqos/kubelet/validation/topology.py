@@ -9,6 +9,7 @@ from memqos._util import nearest, parse_int, sentence
 from memqos.errors import redact
 from memqos.findings import Finding
 from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.validation.choices import TOPOLOGY_POLICIES, TOPOLOGY_SCOPES
 from memqos.kubelet.validation.rejections import reject
 from memqos.rules import kubelet as rules
 from memqos.versions import NEWEST_KUBELET, Feature, kubelet_has
@@ -16,8 +17,6 @@ from memqos.versions import NEWEST_KUBELET, Feature, kubelet_has
 
 DEFAULT_NUMA_LIMIT = 8
 
-TOPOLOGY_POLICIES = ("none", "best-effort", "restricted", "single-numa-node")
-_SCOPES = ("container", "pod")
 _STRATEGIES = ("none", "most-allocated", "least-allocated")
 _OPTIONS_GATE = "TopologyManagerPolicyOptions"
 _ALPHA_GATE = "TopologyManagerPolicyAlphaOptions"
@@ -40,7 +39,7 @@ def topology_errors(
     """
     for field, value, choices in (
         ("topologyManagerPolicy", config.topology_manager_policy, TOPOLOGY_POLICIES),
-        ("topologyManagerScope", config.topology_manager_scope, _SCOPES),
+        ("topologyManagerScope", config.topology_manager_scope, TOPOLOGY_SCOPES),
     ):
         if value not in choices:
             message = f'{field} is "{redact(value)}", but must be one of: {", ".join(choices)}'

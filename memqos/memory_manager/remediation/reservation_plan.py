@@ -25,6 +25,7 @@ from memqos.kubelet.feature_gates import describe_gate_repairs, effective_gates,
 from memqos.kubelet.reservations import unknown_total
 from memqos.kubelet.validation import manager_errors, misspellings, validate_config
 from memqos.kubelet.validation.allocatable import reservation_errors
+from memqos.kubelet.validation.choices import require_known_policy
 from memqos.kubelet.validation.rejections import doubtful_refusal, state_caution
 from memqos.memory_manager.allocation import Allocation, summarize_allocation
 from memqos.memory_manager.checkpoint.loader import LoadFailure
@@ -156,6 +157,7 @@ def plan_reservation(
     require_type(inputs, ValidationInput, "inputs")
     require_settings(inputs.config, inputs.minor_version)
     config = inputs.config or KubeletConfig()
+    require_known_policy(config, inputs.minor_version)
     proposed = config.with_fields(changed_fields(config, reservations or {}))
     if error := unknown_total(proposed):
         raise error

@@ -436,7 +436,7 @@ def draft_audit(
         page_size=node.page_size,
         cgroup_version=tree.version,
         recursive=tree.recursive,
-        has_config=has_config,
+        has_config=has_config and settings.is_modeled,
         version_assumed=settings.version_assumed,
         rollback=rollback,
     )
@@ -531,7 +531,7 @@ def _audit(
     plan = survey.plan(config)
     notes: list[str] = []
     # A kubelet cannot be running with a configuration that it rejects.
-    is_comparable = survey.has_config and plan.kubelet_starts
+    is_comparable = survey.has_config and plan.has_values
     if not is_comparable:
         cgroups = expect_nothing(tree, identities_of(names), plan)
     elif survey.listed is None:
@@ -587,11 +587,11 @@ def _rollback(survey: _Survey, config: MemoryQOSConfig, *, is_preview: bool) -> 
     """Find the values that a configuration no longer sets, or that a preview would leave."""
     tree, identities = survey.tree, identities_of(survey.names)
     plan = survey.plan(_turned_off(config) if is_preview else config)
-    if plan.kubelet_starts:
+    if plan.has_values:
         cgroups = expect_config(tree, identities, plan, rollback=True)
     else:
         cgroups = expect_nothing(tree, identities, plan)
-    audited = audited_node(tree, plan, cgroups, survey.pods, has_config=plan.kubelet_starts)
+    audited = audited_node(tree, plan, cgroups, survey.pods, has_config=plan.has_values)
     findings = list(_rollback_findings(audited, survey.names, is_preview=is_preview))
     undecided = set_by_other_versions(plan.config)
     skipped = [_VERSION_DEPENDENT] if any(item.file in undecided for item in findings) else []

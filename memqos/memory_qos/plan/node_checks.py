@@ -91,7 +91,9 @@ def startup_errors(plan: Plan, *, is_running: bool) -> Report:
             hugepages=dict(node.hugepages_by_size or ()) or None,
             kep_6232=config.may_have_kep_6232 and not is_running,
         )
-    others = decide(config.kubelet, _other_errors(plan, is_running=is_running))
+    others = decide(
+        config.kubelet, _other_errors(plan, is_running=is_running), config.minor_version
+    )
     return report + managers + others
 
 

@@ -196,7 +196,7 @@ def draft_plan(
     plan = _checked_plan(settings, node, pods, driver, colocated=colocated)
     if not (pods or has_manifests):
         plan = plan.escalate([rules.THROTTLED_WITHOUT_SWAP.code])
-    if not pods and plan.kubelet_starts:
+    if not pods and plan.kubelet_starts and plan.has_values:
         needs = MissingInput.VALID_WORKLOADS if has_manifests else MissingInput.PODS
         plan = evolve(
             plan, report=Report(skipped=[SkippedCheck("pod-values", needs)]) + plan.report
@@ -262,7 +262,7 @@ def _checked_plan(
     colocated: bool,
 ) -> Plan:
     plan = validate_and_calculate(config, node, pods, driver)
-    if not plan.kubelet_starts:
+    if not plan.has_values:
         return plan
     findings = (*node_findings(plan, pods, colocated=colocated), *_check_pods(plan, pods))
     skipped = _skipped_checks(plan, pods, colocated=colocated)
@@ -342,6 +342,8 @@ def validate_and_calculate(
     if startup.findings:
         skipped = SkippedCheck("cgroup-values", MissingInput.VALID_KUBELET_CONFIG)
         return evolve(empty, cgroups=(), report=startup + Report(skipped=[skipped]))
+    if not config.is_modeled:
+        return evolve(empty, cgroups=(), report=startup)
     return evolve(plan_files(config, node, pods, driver), report=startup)
 
 
