@@ -67,7 +67,7 @@ fuzz: $(STAMP) ## Fuzz the parsers and commands (SECONDS=60, SEED=0)
 
 mutants: $(STAMP) ## Run mutation tests (PACKAGE=memqos/core)
 	@$(INSTALL) --group mutants
-	$(BIN)/python -m hack.run_mutants $(PACKAGE) $(TESTS) --jobs $(JOBS)
+	$(BIN)/python -m hack.run_mutants $(PACKAGE) --tests $(TESTS) --jobs $(JOBS)
 
 lint: $(STAMP) ## Check format, lint, types and import boundaries
 	$(BIN)/ruff format --check
