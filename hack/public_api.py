@@ -78,7 +78,7 @@ MEMBERS = {
     "CgroupTree": "cgroups version hybrid recursive local_events mglru swap_bytes page_size "
     "meminfo",
     "EffectiveProtection": "cgroup effective_min effective_low min_limited_by low_limited_by",
-    "Manifests": "pods nodes",
+    "Manifests": "nodes",
     "NUMAAssignments": "nodes containers is_static",
     "NodeFacts": "name capacity_bytes allocatable_bytes hugepage_bytes hugepages_by_size "
     "swap_bytes runs_with_swap kernel kubelet_version runtime system page_size cgroup_version",

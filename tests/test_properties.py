@@ -19,10 +19,10 @@ from memqos.memory_manager.prediction import predict_startup
 from memqos.memory_manager.reasons import Verdict
 from memqos.memory_manager.remediation.rebaseline import rebaseline
 from memqos.memory_manager.validate import ValidationInput
-from memqos.memory_qos.audit.auditor import audit_cgroups
+from memqos.memory_qos.audit.auditor import draft_audit
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.paths import Driver
-from memqos.memory_qos.plan.planner import plan_cgroups
+from memqos.memory_qos.plan.planner import draft_plan
 from memqos.memory_qos.protection import effective_protection
 from memqos.oom.candidates import select_victim_in_tree
 from memqos.oom.config import parse_oom_config
@@ -151,11 +151,11 @@ def test_applied_plan_has_no_wrong_or_missing_values(seed: int) -> None:
     rng = Random(seed)
     for _ in range(100):
         config, node, pods, driver = make_plan(rng)
-        plan = plan_cgroups(config, node, pods, driver=driver)
+        plan = draft_plan(config, node, pods, driver=driver)
         if plan.kubelet_starts:
             break
     assert plan.kubelet_starts
-    audit = audit_cgroups(applied(plan, pods), config, node, pods, kubelet_version=37)
+    audit = draft_audit(applied(plan, pods), config, node, pods, kubelet_version=37)
     wrong = {"value-differs", "value-missing", "cgroup-missing"}
     assert [item for item in audit.report.findings if item.code in wrong] == []
 
@@ -166,7 +166,7 @@ def test_plan_does_not_depend_on_pod_order(rng: Random) -> None:
     config, node, pods, driver = make_plan(rng)
 
     def files(listed: list[Pod]) -> Mapping[str, Mapping[str, str]]:
-        plan = plan_cgroups(config, node, listed, driver=driver)
+        plan = draft_plan(config, node, listed, driver=driver)
         return {f"{cgroup.role} {cgroup.path}": cgroup.files for cgroup in plan.cgroups}
 
     assert files(pods) == files(rng.sample(pods, len(pods)))

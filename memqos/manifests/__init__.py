@@ -1,5 +1,4 @@
 """Parse the memory-related parts of Kubernetes manifests.
 
-`parse_manifests` returns the pods and nodes in its input, and applies the input's LimitRanges and
-RuntimeClasses.
+`read_manifests` collects the objects, and `admit` applies their LimitRanges and RuntimeClasses.
 """

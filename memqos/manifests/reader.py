@@ -8,7 +8,7 @@ from contextlib import suppress
 from enum import Enum, auto
 from typing import NamedTuple
 
-from attrs import Factory, define, evolve, frozen
+from attrs import Factory, define, evolve, field, frozen
 
 from memqos._util import counted
 from memqos.errors import FileKind, InputError, require_optional
@@ -53,35 +53,26 @@ _CONFIG_KINDS = {
 }
 
 
-class ParsedPods(tuple[Pod, ...]):  # noqa: SLOT001  # a tuple cannot have named slots
-    """`Manifests.pods`, with the manifests that they came from.
-
-    Which pods run, how many, and with which defaults depends on the node and its version. So a
-    function that receives these pods resolves the manifests again, as it does for text.
-    """
-
-    manifests: ManifestSet | None = None  # None if other code rebuilt the tuple from its items
-
-
-@frozen
+@frozen(eq=False)
 class Manifests:
-    """The pods and nodes in a set of manifests.
+    """Parsed manifests, to pass as the ``pods`` of a check. They compare by identity.
+
+    Which pods run, how many, and with which defaults depends on the node and its version, so each
+    check decides that again. `Plan.pods` lists the result.
 
     Attributes:
-        pods: One pod per workload, as the API server of 1.37 would store it. As the ``pods`` of
-            another function, this tuple stands for the whole manifests. A list or a slice of it
-            stands only for its items.
         nodes: The Node objects.
         notes: Assumptions and skipped input.
+        written: The objects as they are written.
     """
 
-    pods: tuple[Pod, ...]
     nodes: tuple[NodeFacts, ...]
     notes: tuple[str, ...]
+    written: ManifestSet = field(repr=False)
 
 
 def parse_manifests(manifests: ManifestInput, *, node_name: str | None = None) -> Manifests:
-    """Parse pods, workloads and nodes, and apply the API server's defaults.
+    """Parse pods, workloads and nodes once, for use in several checks.
 
     Source: ``SetDefaults_Pod``, and the LimitRanger and RuntimeClass admission plugins.
 
@@ -91,7 +82,7 @@ def parse_manifests(manifests: ManifestInput, *, node_name: str | None = None) -
         node_name: The name of a node. Pods that are bound to a different node are skipped.
 
     Returns:
-        One pod per workload, the Node objects, and notes about skipped input.
+        The ``pods`` argument of a check, with the Node objects and notes about skipped input.
 
     Raises:
         InputError: A document is invalid, or the API server would reject a pod's resources.
@@ -99,10 +90,9 @@ def parse_manifests(manifests: ManifestInput, *, node_name: str | None = None) -
     require_optional(node_name, str, "node_name")
     written = read_argument(manifests, "manifests")
     admitted = admit_valid(written, NodeFacts(name=node_name))
-    pods = ParsedPods(workload.pod for workload in admitted.workloads)
-    pods.manifests = written if node_name is None else written.narrowed_to(pods)
+    pods = [workload.pod for workload in admitted.workloads]
     return Manifests(
-        pods=pods,
+        written=written if node_name is None else written.narrowed_to(pods),
         nodes=written.nodes,
         notes=tuple(note.message for note in admitted.report.notes),
     )

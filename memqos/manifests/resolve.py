@@ -130,15 +130,6 @@ def admit_valid(
     return evolve(admitted, report=Report(skipped=admitted.report.skipped, notes=notes))
 
 
-def select_pods(pods: Sequence[Pod], node: str | None) -> tuple[tuple[Pod, ...], Report]:
-    """Return the admitted pods that can run on a node, and report the others as `admit` does."""
-    left_out = {pod.path: reason for pod in pods if (reason := _why_not_running(pod, node))}
-    selected = tuple(pod for pod in pods if not _why_not_running(pod, node))
-    nodes = {pod.node for pod in pods if pod.active and pod.node is not None}
-    unchecked = [_no_pods(nodes, node)] if pods and not selected else []
-    return selected, Report(notes=_left_out_notes(left_out, ()), unchecked=unchecked)
-
-
 def _why_not_running(pod: Pod, node: str | None) -> str | None:
     if not pod.active:
         return "finished, scaled to zero, or only for Windows"

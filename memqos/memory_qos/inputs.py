@@ -15,15 +15,15 @@ from memqos.manifests.clients import NodeInput, as_node
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.node import NodeFacts, resolve_node
 from memqos.manifests.pod import Pod
-from memqos.manifests.reader import Manifests, ParsedPods, read_argument
-from memqos.manifests.resolve import admit, select_pods
+from memqos.manifests.reader import Manifests, read_argument
+from memqos.manifests.resolve import admit
 from memqos.manifests.workload import replicate
 
 
 #: A kubelet configuration: parsed, as YAML or JSON text, or as a mapping of fields.
 ConfigInput = Union[KubeletConfig, str, Mapping[str, Any]]
 #: Pods: as manifests, or parsed by `parse_manifests`.
-PodsInput = Union[ManifestInput, Iterable[Pod]]
+PodsInput = Union[ManifestInput, Manifests]
 
 
 def as_config(config: object) -> KubeletConfig:
@@ -62,9 +62,8 @@ def pods_to_plan(
     """
     node = NodeFacts() if node is None else as_node(node)
     parsed = _parse(pods)
-    if isinstance(parsed, tuple):
-        active, report = select_pods(parsed, node.selected_name)
-        return PlanInputs(active, node, evolve(report, unchecked=()) if allow_empty else report)
+    if parsed is None:
+        return PlanInputs((), node)
     node, notes = resolve_node(parsed.nodes, node, pod_node=parsed.pod_node)
     if minor_version is not None:
         node = evolve(node, kubelet_version=f"v1.{minor_version}")
@@ -85,18 +84,19 @@ def with_stated_version(node: NodeFacts, config: KubeletConfig | None) -> NodeFa
 def pods_to_audit(pods: PodsInput) -> tuple[Pod, ...]:
     """Return the pods that have a UID. Pod templates have none, so they cannot be audited."""
     parsed = _parse(pods)
-    if isinstance(parsed, tuple):
-        return parsed
-    return parsed.require_running("pods")
+    return () if parsed is None else parsed.require_running("pods")
 
 
-def _parse(pods: object) -> tuple[Pod, ...] | ManifestSet:
+def _parse(pods: object) -> ManifestSet | None:
+    """Parse a `PodsInput`. Return None for an empty collection."""
     if isinstance(pods, Manifests):
-        raise TypeError("pods is of type Manifests; pass its pods attribute, or the original text")
-    if isinstance(pods, ParsedPods) and pods.manifests is not None:
-        return pods.manifests
+        return pods.written
+    items = [pods]
     if isinstance(pods, Iterable) and not isinstance(pods, (str, bytes)) and not is_object(pods):
-        pods = tuple(pods)
-        if all(isinstance(pod, Pod) for pod in pods):
-            return pods
-    return read_argument(pods, "pods")
+        pods = items = list(pods)
+    if any(isinstance(item, Pod) for item in items):
+        raise TypeError(
+            "pods has a parsed Pod, which does not show the mistakes in its manifest; pass the "
+            "original text or objects, or the result of parse_manifests"
+        )
+    return read_argument(pods, "pods") if items else None

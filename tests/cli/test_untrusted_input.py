@@ -10,6 +10,7 @@ import yaml
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from memqos import plan_cgroups
 from memqos.kubelet.config import same_settings
 from memqos.kubelet.sources.loader import parse_kubelet
 from memqos.manifests.reader import parse_manifests
@@ -74,7 +75,9 @@ def test_invalid_object_name_is_rejected(field: str, name: str) -> None:
 
 def test_parse_manifests_accepts_mappings() -> None:
     """Decoded objects produce the same result as their text."""
-    assert parse_manifests(POD) == parse_manifests([POD]) == parse_manifests(POD_YAML)
+    expected = plan_cgroups(None, pods=POD_YAML)
+    assert plan_cgroups(None, pods=parse_manifests(POD)) == expected
+    assert plan_cgroups(None, pods=parse_manifests([POD])) == expected
 
 
 @pytest.mark.parametrize(

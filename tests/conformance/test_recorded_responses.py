@@ -10,7 +10,7 @@ from memqos.kubelet.config import KubeletConfig
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_qos.paths import Driver
-from memqos.memory_qos.plan.planner import plan_cgroups
+from memqos.memory_qos.plan.planner import draft_plan
 from memqos.versions import VERIFIED_KUBELETS
 from tests.conformance import admission_cases, cpu_loader_cases
 from tests.support.conformance import memqos_response
@@ -62,7 +62,7 @@ def test_plan_matches_cgroups_of_running_kubelet() -> None:
         system_reserved={"memory": "100Mi"},
     )
     capacity = int(node["tree"]["kubepods"]["memory.max"]) + (100 << 20)
-    plan = plan_cgroups(config, NodeFacts(capacity_bytes=capacity), pods, driver=Driver.CGROUPFS)
+    plan = draft_plan(config, NodeFacts(capacity_bytes=capacity), pods, driver=Driver.CGROUPFS)
     ids = {
         f"container:Pod/default/{pod['metadata']['name']}/{status['name']}": status["containerID"]
         for pod in node["pods"]

@@ -26,7 +26,7 @@ from memqos.memory_manager.validate import ValidationInput
 from memqos.memory_qos.config import resolve_config
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.paths import Driver
-from memqos.memory_qos.plan.planner import plan_cgroups
+from memqos.memory_qos.plan.planner import draft_plan
 from memqos.quantity import parse_quantity
 from tests.support.vectors import machine_of
 
@@ -197,7 +197,7 @@ def plan_query(query: Query, minor: int) -> Plan:
         for pod in query["pods"]
     ]
     driver = Driver(document.get("cgroupDriver", "cgroupfs"))
-    return plan_cgroups(
+    return draft_plan(
         parse_kubelet_config(document), node, pods, kubelet_version=minor, driver=driver
     )
 

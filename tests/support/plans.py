@@ -10,7 +10,7 @@ from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.paths import Driver
-from memqos.memory_qos.plan.planner import plan_cgroups
+from memqos.memory_qos.plan.planner import draft_plan
 
 
 TIERED: dict[str, Any] = {"memoryReservationPolicy": "TieredReservation"}
@@ -32,7 +32,7 @@ def planned(settings: Mapping[str, Any], *pods: Any, minor_version: int = 37, **
     driver = node.pop("driver", None)
     facts = NodeFacts(**({"capacity_bytes": 16 << 30} | node))
     parsed = [parse_pod("Pod", {"name": "p"}, item["spec"], item["status"]) for item in pods]
-    return plan_cgroups(
+    return draft_plan(
         parse_kubelet_config(settings), facts, parsed, kubelet_version=minor_version, driver=driver
     )
 

@@ -44,7 +44,6 @@ audit = partial(memqos.audit_cgroups, CgroupTree(cgroups=()))
         (NodeFacts, {"kubelet_version": 1.37}, "^kubelet_version is of type float"),
         (audit, {"config": 1}, "^config is of type int"),
         (plan, {"pods": ["kind: Pod"]}, "^an item of pods is of type str.*Join YAML strings"),
-        (plan, {"pods": memqos.parse_manifests([])}, "pass its pods attribute"),
         (memqos.parse_manifests, {"manifests": None}, "^manifests is of type NoneType"),
         (memqos.Candidate, {"path": 1, "oom_class": "Burstable"}, "^path is of type int"),
         (memqos.OOMConfig, {"trigger": "true", "ranking": "1.0"}, "parse_oom_config"),

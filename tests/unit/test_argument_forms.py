@@ -94,7 +94,7 @@ def argument_forms(objects: list[dict[str, Any]]) -> Iterator[dict[str, Any]]:
     forms = {
         "config": config_forms(CONFIG, parse_kubelet),
         "node": [node("worker-1"), *parse_manifests(node("worker-1")).nodes],
-        "pods": [text, objects, parsed.pods, deepcopy(parsed).pods],
+        "pods": [text, objects, parsed, deepcopy(parsed)],
     }
     first = {name: values[0] for name, values in forms.items()}
     yield first
@@ -160,11 +160,10 @@ def test_every_form_of_a_configuration_gives_the_same_result(
 @pytest.mark.parametrize(
     "pods",
     [
-        parse_manifests([CONTROLLER, *PODS]).pods,
-        parse_manifests([CONTROLLER, *PODS], node_name="worker-2").pods,
-        list(parse_manifests(PODS).pods),
+        parse_manifests([CONTROLLER, *PODS]),
+        parse_manifests([CONTROLLER, *PODS], node_name="worker-2"),
     ],
-    ids=["parsed", "parsed-for-the-node", "copied"],
+    ids=["parsed", "parsed-for-the-node"],
 )
 def test_plan_adds_up_only_the_pods_of_its_node(pods: Any) -> None:
     plan = plan_cgroups(CONFIG, node("worker-2"), pods)
@@ -176,7 +175,7 @@ def test_plan_adds_up_only_the_pods_of_its_node(pods: Any) -> None:
 
 
 def test_pods_that_were_parsed_for_a_node_stay_selected() -> None:
-    pods = parse_manifests([CONTROLLER, *PODS], node_name="worker-2").pods
+    pods = parse_manifests([CONTROLLER, *PODS], node_name="worker-2")
 
     assert [item.name for item in plan_cgroups(CONFIG, pods=pods).pods] == ["db-1"]
 
@@ -194,8 +193,8 @@ def test_audit_prefers_a_stated_page_size_to_that_of_the_tree() -> None:
     assert audit_with_large_pages(node=NodeFacts(page_size=16384)).page_size == 16384
 
 
-def test_parsed_pods_with_an_unknown_field_can_be_pickled_and_copied() -> None:
-    pods = parse_manifests(stateful_set(spec(limts={"memory": "1Gi"}))).pods
+def test_parsed_manifests_with_an_unknown_field_can_be_pickled_and_copied() -> None:
+    pods = parse_manifests(stateful_set(spec(limts={"memory": "1Gi"})))
     expected = plan_cgroups(CONFIG, pods=pods)
 
     assert "unknown-resources-field" in [finding.code for finding in expected.report.findings]
@@ -203,9 +202,18 @@ def test_parsed_pods_with_an_unknown_field_can_be_pickled_and_copied() -> None:
         assert plan_cgroups(CONFIG, pods=copy).to_dict() == expected.to_dict()
 
 
-def test_parsed_pods_that_are_rebuilt_stand_for_their_items() -> None:
-    pods = parse_manifests(PODS).pods
+@pytest.mark.parametrize("function", ["plan", "audit_cgroups", "audit_node"])
+def test_pods_without_their_findings_are_refused(function: str) -> None:
+    manifests = parse_manifests(stateful_set(spec(limts={"memory": "1Gi"})))
+    plan = plan_cgroups(CONFIG, pods=manifests)
 
-    plan = plan_cgroups(CONFIG, pods=type(pods)(pods[:1]))
+    assert plan.report.status() == "FAIL"
+    assert not hasattr(manifests, "pods")
+    for pods in (plan.pods, list(plan.pods), iter(plan.pods), plan.pods[0], [*PODS, *plan.pods]):
+        with pytest.raises(TypeError, match="or the result of parse_manifests"):
+            FUNCTIONS[function](config=CONFIG, pods=pods)
 
-    assert [item.name for item in plan.pods] == ["db-0"]
+
+def test_empty_collection_checks_only_the_configuration() -> None:
+    assert plan_cgroups(CONFIG, pods=[]).report.status() == "OK"
+    assert plan_cgroups(CONFIG, pods=parse_manifests([])).report.status() == "UNKNOWN"

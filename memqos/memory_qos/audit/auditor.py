@@ -293,7 +293,7 @@ def audit_cgroups(
         config: The kubelet configuration, as YAML or JSON text, a mapping or a `KubeletConfig`.
         node: The Node object, or facts about the node. Its name selects its pods. The tree's page
             size and swap capacity replace the defaults of `NodeFacts`.
-        pods: The pods from the API server, as text, mappings, client objects or parsed pods.
+        pods: The pods from the API server, as text, mappings, client objects or `Manifests`.
             Pods of other nodes are skipped.
         kubelet_version: Such as ``"1.38"``. Defaults to the version of `node`, then to 1.37. If
             the version is unknown and the values show errors under 1.37, the audit tries the other

@@ -110,8 +110,8 @@ def plan_cgroups(
         config: The kubelet configuration, as YAML or JSON text, a mapping or a `KubeletConfig`.
             None assumes kubelet's defaults, and skips the checks of its startup.
         node: The Node object, or facts about the node. It overrides a Node in the manifests.
-        pods: Manifests as text, mappings or client objects, or parsed pods. Pods that are bound
-            to another node than `node` are skipped.
+        pods: Manifests as text, mappings or client objects, or the result of `parse_manifests`.
+            Pods that are bound to another node than `node` are skipped.
         kubelet_version: Such as ``"1.38"``. Defaults to the version of `node`, then to the one
             that `config` states, then to 1.37. If only a newer version accepts `config`, that
             version is assumed, and the result is never OK.

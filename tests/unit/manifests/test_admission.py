@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 
+from memqos import plan_cgroups
 from memqos.errors import InputError
 from memqos.manifests.admission import admit_pod, parse_limit_range, parse_overhead
 from memqos.manifests.pod import Pod, pod_request, qos_class, to_bytes
@@ -80,7 +81,7 @@ def test_amounts_are_trimmed_and_rounded_up_before_classification(requests: Any)
 def test_null_amount_is_zero_and_reported(owner: str) -> None:
     pod_spec = spec({}, **{owner: {**GUARANTEED, "requests": {"cpu": None}}})
     manifests = parse_manifests({"kind": "Pod", "metadata": {"name": "p"}, "spec": pod_spec})
-    assert qos_class(manifests.pods[0]) == "Burstable"
+    assert qos_class(plan_cgroups(None, pods=manifests).pods[0]) == "Burstable"
     assert "null quantity" in manifests.notes[0]
 
 

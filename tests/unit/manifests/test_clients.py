@@ -82,7 +82,7 @@ def test_objects_give_the_same_results_as_yaml(convert: Callable[[Any], Any]) ->
     assert files["pod:Pod/shop/web"]["memory.low"] == str(384 << 20)
     assert plan_cgroups(CONFIG, node, pod) == expected
     assert plan_cgroups(CONFIG, pods=iter([pod, node])) == expected
-    assert parse_manifests(pod) == parse_manifests(POD_YAML)
+    assert plan_cgroups(CONFIG, node, parse_manifests(pod)) == expected
     assert audit_cgroups(CgroupTree(), CONFIG, node, [pod]).config.minor_version == 38
 
 
@@ -118,7 +118,7 @@ def test_snake_case_is_allowed_in_custom_resources() -> None:
 
     manifests = parse_manifests([POD, custom | {"spec": {"node_selector": ""}}])
 
-    assert [pod.name for pod in manifests.pods] == ["web"]
+    assert [pod.name for pod in plan_cgroups(None, pods=manifests).pods] == ["web"]
 
 
 @pytest.mark.parametrize("node", [official(POD), client.V1NodeList(items=[official(NODE)])])

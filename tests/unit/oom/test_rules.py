@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from memqos import plan_cgroups
 from memqos.findings import Rule
 from memqos.manifests.reader import parse_manifests
 from memqos.oom.candidates import select_victim_in_tree
@@ -51,7 +52,9 @@ def test_pod_example_and_correction(rule: Rule) -> None:
             f"spec: {{containers: [{{name: c, {example.strip('`')}}}]}}"
         )
         protected = ["*/a"] if rule is rules.PROTECTED_POD_KILLABLE else []
-        result = check_killable(parse_oom_config(), manifests.pods, protected=protected)
+        result = check_killable(
+            parse_oom_config(), plan_cgroups(None, pods=manifests).pods, protected=protected
+        )
         return [finding.code for finding in result.report.findings]
 
     assert (codes(rule.example), codes(rule.correction)) == ([rule.code], [])

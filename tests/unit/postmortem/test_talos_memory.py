@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from memqos import parse_manifests
+from memqos.memory_qos.inputs import pods_to_audit
 from memqos.postmortem.report import OOMAnalysis, explain_oom, find_bursts
 from tests.support.talos_actions import action, timestamp
 
@@ -27,7 +27,7 @@ def pod(name: str, seconds: int, *, host: int = 21, reason: str = "Error") -> di
 
 
 def explain(records: str, *objects: dict[str, Any]) -> OOMAnalysis:
-    pods = parse_manifests("\n---\n".join(map(json.dumps, objects))).pods
+    pods = pods_to_audit(objects)
     return explain_oom(records, pods, pod_objects={"pods.json": objects})
 
 

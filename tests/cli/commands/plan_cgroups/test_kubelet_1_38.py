@@ -14,7 +14,7 @@ from memqos.manifests.admission import default_requests
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_qos.model import Plan
-from memqos.memory_qos.plan.planner import compare_plans, plan_cgroups
+from memqos.memory_qos.plan.planner import compare_plans, draft_plan
 from tests.support.archives import extract_archive
 from tests.support.cases import CASES
 from tests.support.kubelet_1_38 import DRIFT_GATE, POLICY_GATE, configure, run
@@ -73,7 +73,9 @@ def plan(policy: str, release: int = 38) -> Plan:
     ]
     gates = {POLICY_GATE if release == 38 else "MemoryQoS": True}
     config = KubeletConfig(memory_reservation_policy=policy, feature_gates=gates)
-    return plan_cgroups(config, NodeFacts(), map(default_requests, pods), kubelet_version=release)
+    return draft_plan(
+        config, NodeFacts(), list(map(default_requests, pods)), kubelet_version=release
+    )
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
-from memqos.memory_qos.audit.auditor import Audit, audit_cgroups
+from memqos.memory_qos.audit.auditor import Audit, audit_cgroups, draft_audit
 from memqos.quantity import NANO
 from tests.support.audit_trees import ID, MIB, tree
 
@@ -174,7 +174,7 @@ def test_sandboxed_pod_is_checked_without_its_containers(
     }
     if present:
         cgroups[f"{pod_path}/{ID}"] = {"low": MIB, "min": 0}
-    audit = audit_cgroups(tree(cgroups), TIERED, pods=[pod("a", MIB, runtime_class)])
+    audit = draft_audit(tree(cgroups), TIERED, NodeFacts(), [pod("a", MIB, runtime_class)])
 
     codes = [str(item.code) for item in audit.report.findings]
     assert codes.count("cgroup-missing") == missing
@@ -195,7 +195,7 @@ def test_container_outside_its_pod_reveals_a_driver_mismatch() -> None:
     cgroups: dict[str, dict[str, int]] = {path: {} for path in (*paths, f"{inner}/{name}")}
 
     for pods in (None, [pod("a", 0)]):
-        findings = audit_cgroups(tree(cgroups), KubeletConfig(), pods=pods).report.findings
+        findings = draft_audit(tree(cgroups), KubeletConfig(), NodeFacts(), pods).report.findings
         (finding,) = (item for item in findings if item.code == "cgroup-missing")
         assert finding.path is None  # Selecting one pod must not hide it.
         assert f"1 container, such as {paths[2]}" in finding.message
@@ -214,7 +214,7 @@ def test_totals_are_skipped_with_several_kubelets() -> None:
         cgroups |= {f"{top}/besteffort": {}, f"{top}/burstable": {"low": size}}
         cgroups |= {f"{top}/burstable/pod{name}": {"low": size}}
         pods.append(evolve(pod(name, size), container_ids=()))
-    audit = audit_cgroups(tree(cgroups), TIERED, pods=pods)
+    audit = draft_audit(tree(cgroups), TIERED, NodeFacts(), pods)
 
     assert [item for item in audit.report.findings if item.code.startswith("value-")] == []
     assert any("the tree has 2 kubepods" in note.message for note in audit.report.notes)
@@ -228,7 +228,7 @@ def test_pod_without_container_ids_gets_a_note() -> None:
 
     crashed = evolve(without_ids, ended_ids=(("c", "0301" * 16),))
     for item, is_noted in ((without_ids, True), (crashed, False), (pod("a", MIB), False)):
-        notes = audit_cgroups(tree(cgroups), TIERED, pods=[item]).report.notes
+        notes = draft_audit(tree(cgroups), TIERED, NodeFacts(), [item]).report.notes
         assert any("without container IDs" in note.message for note in notes) is is_noted
 
 
@@ -236,7 +236,7 @@ def test_unknown_capacity_is_listed_as_missing_input() -> None:
     files = tree({"/kubepods": {}, "/kubepods/burstable": {}, "/kubepods/burstable/poda": {}})
     for capacity, is_noted in ((None, True), (64 << 30, False)):
         node = NodeFacts(capacity_bytes=capacity)
-        skipped = audit_cgroups(files, TIERED, node, [pod("a", MIB)]).report.skipped
+        skipped = draft_audit(files, TIERED, node, [pod("a", MIB)]).report.skipped
         assert any(item.needs == "node-capacity" for item in skipped) is is_noted
 
 
@@ -249,15 +249,15 @@ def test_pending_pod_needs_no_cgroup() -> None:
     for item, missing in ((waiting, 0), (pod("a", MIB), 1)):
         codes = [
             finding.code
-            for finding in audit_cgroups(tree(cgroups), TIERED, pods=[item]).report.findings
+            for finding in draft_audit(tree(cgroups), TIERED, NodeFacts(), [item]).report.findings
         ]
         assert codes.count("cgroup-missing") == missing
 
 
 def test_rejected_configuration_is_the_only_finding() -> None:
     rejected = KubeletConfig(memory_throttling_factor=7.0)
-    audit = audit_cgroups(
-        tree({"/kubepods": {"min": 0, "low": 0}}), rejected, pods=[pod("a", MIB)]
+    audit = draft_audit(
+        tree({"/kubepods": {"min": 0, "low": 0}}), rejected, NodeFacts(), [pod("a", MIB)]
     )
 
     assert summarize(audit) == [("factor-range", "error", None)]
@@ -329,7 +329,7 @@ def burstable_tree(file: str, **pod_files: int) -> CgroupTree:
 
 @pytest.mark.parametrize("pods", [None, [pod("b", MIB)]])
 def test_values_that_only_an_older_version_writes_are_not_called_stale(pods: Any) -> None:
-    audit = audit_cgroups(burstable_tree("min"), ON, pods=pods)
+    audit = draft_audit(burstable_tree("min"), ON, NodeFacts(), pods)
 
     assert summarize(audit) == []
     assert audit.report.skipped[0].needs == "kubelet-version"
@@ -362,13 +362,13 @@ def test_values_of_either_an_older_version_or_a_rollback_are_one_warning() -> No
 def test_version_that_ignores_the_policy_can_match() -> None:
     config = evolve(ON, memory_reservation_policy="TieredReservation")
 
-    audit = audit_cgroups(burstable_tree("min"), config, pods=[pod("b", MIB)])
+    audit = draft_audit(burstable_tree("min"), config, NodeFacts(), [pod("b", MIB)])
 
     assert summarize(audit) == []
 
 
 def test_value_that_is_wrong_in_every_version_is_reported() -> None:
-    audit = audit_cgroups(burstable_tree("min", max=9 * MIB), ON, pods=[pod("b", MIB)])
+    audit = draft_audit(burstable_tree("min", max=9 * MIB), ON, NodeFacts(), [pod("b", MIB)])
 
     assert [item.file for item in audit.report.findings] == ["memory.max"]
 
@@ -432,7 +432,7 @@ def test_audit_points_to_resets_only_for_leftovers(file: str, is_leftover: bool)
     container = Container("c", ContainerRole.APP, Resources(cpu=NANO))
     listed = evolve(pod("a", 0), containers=(container,), container_ids=())
 
-    audit = audit_cgroups(cgroups, TIERED, pods=[listed], kubelet_version=37)
+    audit = draft_audit(cgroups, TIERED, NodeFacts(), [listed], kubelet_version=37)
     rollback = audit_cgroups(cgroups, TIERED, kubelet_version=37, rollback=True)
 
     (stale,) = (item for item in audit.report.findings if item.code.startswith("stale-"))

@@ -9,6 +9,8 @@ from memqos.findings import Finding, expand_findings
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.manifests.pod_spec import parse_pod
+from memqos.memory_qos.audit.auditor import draft_audit
+from memqos.memory_qos.inputs import as_config
 from tests.support.audit_trees import ID, MIB, tree
 from tests.support.plans import OFF, SWAP, TIERED, pod, resources
 
@@ -35,7 +37,7 @@ def value_findings(
     """Audit a node with 16Gi of memory, and return the wrong or missing values at `path`."""
     cgroups = tree({"/kubepods": {}, BURSTABLE: {}, POD: {}, path: files})
     node = NodeFacts(capacity_bytes=16 << 30, swap_bytes=swap_gib << 30)
-    report = audit_cgroups(cgroups, config, node, pods, kubelet_version=version).report
+    report = draft_audit(cgroups, as_config(config), node, pods, kubelet_version=version).report
     return [
         item
         for item in expand_findings(report.findings)

@@ -11,7 +11,7 @@ from memqos.kubelet.config import parse_kubelet_config
 from memqos.manifests.node import NodeFacts, resolve_node
 from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_qos.paths import Driver
-from memqos.memory_qos.plan.planner import compare_plans, plan_cgroups
+from memqos.memory_qos.plan.planner import compare_plans, draft_plan, plan_cgroups
 from memqos.rules.memory_qos import PLAN
 from tests.support.plans import (
     CASES,
@@ -406,7 +406,7 @@ def test_daemonsets_add_up_unless_their_selectors_conflict(
         for name, selector in (("first", {"pool": "a"}), ("second", other))
     ]
 
-    plan = plan_cgroups(TIERED, NodeFacts(capacity_bytes=16 << 30), daemons)
+    plan = draft_plan(parse_kubelet_config(TIERED), NodeFacts(capacity_bytes=16 << 30), daemons)
 
     assert (
         any(item.code == "protection-exceeds-allocatable" for item in plan.report.findings)
@@ -451,7 +451,7 @@ def test_daemonsets_add_up_unless_their_node_affinities_conflict(
         for name, placement in (("first", first), ("second", second))
     ]
 
-    plan = plan_cgroups(TIERED, NodeFacts(capacity_bytes=16 << 30), daemons)
+    plan = draft_plan(parse_kubelet_config(TIERED), NodeFacts(capacity_bytes=16 << 30), daemons)
 
     codes = {item.code for item in plan.report.findings}
     assert ("protection-exceeds-allocatable" in codes) is is_reported
@@ -495,7 +495,7 @@ def test_existing_pod_fails_only_for_a_limit_below_a_page(
 ) -> None:
     existing = parse_pod("Pod", {"name": "p", "uid": "u"}, pod(resources("4095", limit))["spec"])
 
-    report = plan_cgroups({}, pods=[existing]).report
+    report = draft_plan(None, NodeFacts(), [existing]).report
 
     assert {item.code: item.severity for item in report.findings}.get(code) == severity
 
@@ -552,7 +552,9 @@ def test_unscheduled_pod_adds_to_a_node_only_if_it_must_run_there(
         parse_pod(kind, {"name": "b"}, pod(resources("8093Mi"))["spec"]),
     ]
 
-    plan = plan_cgroups(TIERED, NodeFacts(capacity_bytes=16 << 30), pods, colocated=colocated)
+    plan = draft_plan(
+        parse_kubelet_config(TIERED), NodeFacts(capacity_bytes=16 << 30), pods, colocated=colocated
+    )
 
     severities = {item.code: item.severity for item in plan.report.findings}
     assert severities.get("protection-exceeds-allocatable") == severity
