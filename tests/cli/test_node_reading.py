@@ -12,7 +12,7 @@ from memqos import node_audit
 from memqos.adapters import plan
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node import audit, kubelet_config
-from memqos.kubelet.config import KubeletConfig, source_of
+from memqos.kubelet.config import KubeletConfig, same_settings, source_of
 from memqos.memory_manager import reading
 from memqos.rules.kubelet import CONFIG_DIR_MISSING
 from tests.support.cases import CASES
@@ -97,7 +97,8 @@ def test_commands_get_the_same_configuration_and_version(
     found = readings("--root", root, *options)
 
     config, version = found["doctor startup"]
-    assert list(found.values()) == [(config, version)] * 6
+    assert [minor for _, minor in found.values()] == [version] * 6
+    assert all(same_settings(other, config) for other, _ in found.values())
     assert (version, config.kube_reserved) == (35, {"memory": "512Mi"})
     own = None if name == "flags only" else "1Gi"
     assert config.system_reserved.get("memory") == ("2Gi" if replaces_file else own)
