@@ -610,7 +610,9 @@ def _advice(
     `drift_bytes` is the largest change in the memory of any NUMA node, or None if it is unknown.
     """
     if cause.reason is Reason.MEMORY_MANAGER_FAILED:
-        return _Recommendation("memqos does not know this error", "")
+        return _Recommendation(
+            "memqos does not know this error", "Correct the problem that kubelet reports."
+        )
     if isinstance(cause, ConfigRejection):
         for pattern, recommendation in _CAUSES.items():
             if re.match(pattern, cause.message):
