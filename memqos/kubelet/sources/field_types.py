@@ -17,7 +17,7 @@ from memqos.duration import parse_duration
 from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.kubelet.config import FIELDS
-from memqos.kubelet.faults import DecodeFault
+from memqos.kubelet.faults import OLDEST_DECODER, DecodeFault
 from memqos.kubelet.sources._type_table import KUBELET_TYPES
 from memqos.kubelet.sources.fragment import KIND, ConfigFragment
 from memqos.quantity import parse_quantity
@@ -134,8 +134,8 @@ def struct_fields(name: str) -> Mapping[str, tuple[str, int]]:
 def check_types(config: ConfigFragment, file: str, decoding: Decoding) -> ConfigFragment:
     """Return the settings of one file, with a fault in place of each value of the wrong type.
 
-    Such a value becomes null. Any value is accepted for a field or a type that the table does not
-    describe.
+    Such a value becomes null, except inside a field that some verified version lacks. Any value is
+    accepted for a field or a type that the table does not describe.
     """
     if config.fields is None or config.has_own_types:
         return config
@@ -164,7 +164,8 @@ class _Walker:
             value = value if float in form.json_types else int(value)
         if type(value) not in form.json_types or not form.accepts(value):
             self.faults.append(self._fault(value, form, keys, minor))
-            return None
+            # An older kubelet ignores this fault, so the enclosing map is still parsed.
+            return value if minor > OLDEST_DECODER and len(keys) > 1 else None
         if go_type in KUBELET_TYPES:
             return {key: self._field(value[key], go_type, (*keys, key), minor) for key in value}
         if isinstance(value, dict):
