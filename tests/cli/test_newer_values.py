@@ -90,3 +90,13 @@ def test_repair_needs_a_known_memory_manager_policy(
 
     assert memqos("rebaseline-checkpoint", "--root", root, NEWER, "--write").code == code
     assert (checkpoint.read_bytes() != before) is (code == 0)
+
+
+@pytest.mark.parametrize("fields", [NEW_POLICY, {"memoryManagerPolicy": "Dynamic"}])
+def test_reservation_is_not_ok_with_an_unknown_value(
+    tmp_path: Path, fields: dict[str, str]
+) -> None:
+    root = copytree(EXAMPLES / "nodes" / "drifted", tmp_path / "node")
+    configure(root / "var/lib/kubelet/config.yaml", **fields)
+
+    assert memqos("reserve-memory", "--root", root, NEWER).code == 3

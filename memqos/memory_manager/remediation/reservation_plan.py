@@ -25,7 +25,7 @@ from memqos.kubelet.feature_gates import describe_gate_repairs, effective_gates,
 from memqos.kubelet.reservations import unknown_total
 from memqos.kubelet.validation import manager_errors, misspellings, validate_config
 from memqos.kubelet.validation.allocatable import reservation_errors
-from memqos.kubelet.validation.choices import require_known_policy
+from memqos.kubelet.validation.choices import new_values, require_known_policy
 from memqos.kubelet.validation.rejections import doubtful_refusal, state_caution
 from memqos.memory_manager.allocation import Allocation, summarize_allocation
 from memqos.memory_manager.checkpoint.loader import LoadFailure
@@ -346,4 +346,6 @@ def _remaining_errors(inputs: ValidationInput, reservation: Reservation) -> Repo
             advice = fix("For the steps, run memqos validate-checkpoint with this configuration.")
         message = f"{kubelet} rejects the configuration. {error.message}"
         errors.append(evolve(error, message=message, advice=advice))
-    return Report(findings=errors, notes=report.unchecked)
+    unknown = new_values(config, version).values()
+    notes = [note for note in report.unchecked if note not in unknown]
+    return Report(findings=errors, unchecked=unknown, notes=notes)
