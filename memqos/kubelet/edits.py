@@ -20,9 +20,15 @@ from memqos.kubelet.distribution_table import (
 )
 from memqos.kubelet.sources.flags import flag_name
 from memqos.kubelet.sources.fragment import ConfigFragment
+from memqos.kubelet.sources.overrides import is_drop_in
 from memqos.rules.kubelet import DECODING_ERRORS
 
 
+#: Observed with ``kubeadm upgrade node`` 1.34.
+INSTALLER_CAUTION = (
+    "An installer can rewrite kubelet's main configuration file, so make the change in the "
+    "installer too. For kubeadm, use the kubelet-config ConfigMap or patches."
+)
 _FLAGS = "kubelet's flags"
 _RESERVATIONS = ("reservedMemory", "systemReserved", "kubeReserved", "evictionHard")
 _UNDO_EDIT = "If a person or a script changed this on the node, undo that change."
@@ -75,6 +81,18 @@ def locate_edits(
     if in_flags := {name: value for name, value in fields.items() if name in config.flags}:
         placed.append(PlacedEdit(Edit(_FLAGS, in_flags, as_flags=True), None))
     return placed
+
+
+def main_file_fields(config: ConfigFragment, source: str) -> frozenset[str]:
+    """Return the fields that `locate_edits` aims at the main file, not at flags or drop-ins."""
+    main_file = next(iter(config.fields_by_file), source)
+    values = {**dict.fromkeys(FIELDS), **config.document()}
+    return frozenset(
+        name
+        for edit, file in locate_edits(values, config, source)
+        if file and not edit.as_flags and not is_drop_in(file, [main_file])
+        for name in edit.fields
+    )
 
 
 def fields_to_set_as_flags(config: KubeletConfig | None) -> frozenset[str]:
@@ -184,6 +202,8 @@ def place_advice(
             steps += [evolve(step, edit=edit) for edit in edits]
     explanation = " ".join((advice.explanation, *_describe_unavailable(fields, distribution)))
     advice = evolve(advice, explanation=explanation, steps=tuple(steps))
+    if distribution == UPSTREAM and config and fields.keys() & source_of(config).main_file_fields:
+        advice = evolve(advice, side_effects=(*advice.side_effects, INSTALLER_CAUTION))
     is_possible = any(map(distribution.can_change, fields))
     return with_rollout_caution(advice, distribution) if is_possible else advice
 

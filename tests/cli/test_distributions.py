@@ -118,6 +118,7 @@ def test_reservation_names_the_lasting_place_also_in_a_snapshot(key: str, tmp_pa
     assert PLACES[key] in text
     assert '"memory": "1Gi"' in text
     assert CONFIG not in text
+    assert "ConfigMap" not in text
     keeps_checkpoint = key in ("talos", "bottlerocket")
     assert ("memory_manager_state" in text) is keeps_checkpoint
     assert ("kubectl drain" in text) is keeps_checkpoint
@@ -164,6 +165,7 @@ def test_steps_that_enable_static_bring_the_draft_to_the_node(key: str, tmp_path
         assert resets.get(key, "Make the change in") in text
         assert ("kubectl drain" in text) is (key in resets)
         assert ("memoryManager.policy" in text) is key.startswith("gke")
+        assert text.count("kubelet-config ConfigMap") == (key == "upstream")
 
 
 @pytest.mark.parametrize("source", ["own file", "copy", "snapshot"])
@@ -196,6 +198,25 @@ def test_reservation_without_a_configuration_warns_of_the_reset(tmp_path: Path) 
     (root / CONFIG).unlink()
     result = report("reserve-memory", root, "--system-reserved=memory=1Gi")
     assert "reset memory_manager_state" in str(result["notes"])
+
+
+@pytest.mark.parametrize(
+    ("flag", "cautions"),
+    [("", 1), ("--config-dir=/etc/kubelet.d", 0), ("--topology-manager-scope=Pod", 0)],
+)
+def test_only_an_edit_of_the_main_file_warns_of_the_installer(
+    flag: str, cautions: int, tmp_path: Path
+) -> None:
+    mistake = "topologyManagerScope: Pod\n"
+    root = make_node(tmp_path, "upstream", mistake)
+    unit = f"[Service]\nExecStart=/bin/kubelet --config=/{CONFIG} {flag}\n"
+    files = {"systemd/system/kubelet.service": unit, "kubelet.d/50.conf": HEAD + mistake}
+    write_files(root / "etc", files)
+
+    for command in ("validate-checkpoint", "doctor"):
+        text = screen(command, "--root", root)
+        assert text.startswith("FAIL")
+        assert text.count("kubelet-config ConfigMap") == cautions
 
 
 def test_new_reservation_joins_the_drop_in_with_the_policy(tmp_path: Path) -> None:

@@ -10,11 +10,13 @@ import re
 import shutil
 from datetime import datetime
 from pathlib import Path
+from textwrap import dedent
 
 import pytest
 
 from tests.support.archives import extract_archive
 from tests.support.examples import EXAMPLES
+from tests.support.nodes import HEAD
 from tests.support.program import memqos
 from tests.support.prometheus import fill, prometheus
 from tests.support.screens import ROOT
@@ -31,6 +33,14 @@ def test_quoted_error_is_in_the_log_of_a_real_kubelet() -> None:
     error = snippet("docs/kubelet-does-not-start.md", "[memorymanager]").strip()
 
     assert error in (NODE / "kubelet.log").read_text(encoding="utf-8")
+
+
+def test_kubeadm_patch_has_every_field_that_the_checkpoint_needs() -> None:
+    config = HEAD + dedent(snippet("docs/numa.md", "memoryManagerPolicy: Static"))
+    options = ("--root", EXAMPLES / "before-reboot", "--kubelet-config", "-")
+
+    assert memqos("validate-checkpoint", *options, stdin=config.encode()).code == 0
+    assert memqos("validate-checkpoint", *options, stdin=HEAD.encode()).code == 1
 
 
 def test_documented_repair_updates_the_checkpoint_while_kubelet_is_stopped(tmp_path: Path) -> None:

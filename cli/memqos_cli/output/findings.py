@@ -10,6 +10,7 @@ from memqos._util import counted
 from memqos.advice import KUBELET_CONFIGURATION, Advice, Step, fix
 from memqos.cgroup.paths import find_pod
 from memqos.findings import Finding
+from memqos.kubelet.edits import INSTALLER_CAUTION
 from memqos_cli.output.advice import advice_text, brief_advice, steps_text
 from memqos_cli.output.model import Describe, Output, Screen
 from memqos_cli.output.replicas import group_by
@@ -158,7 +159,8 @@ class FindingFormatter:
                 advice = evolve(advice, alternative=None)
             self._said.add(alternative.description)
         effects = tuple(effect for effect in advice.side_effects if effect not in self._said)
-        self._said.update(effect for effect in effects if effect in self._screen.shared_cautions)
+        shared = (INSTALLER_CAUTION, *self._screen.shared_cautions)
+        self._said.update(effect for effect in effects if effect in shared)
         return evolve(advice, side_effects=effects)
 
     def advice(self, finding: Finding) -> Advice:

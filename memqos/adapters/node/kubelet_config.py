@@ -27,6 +27,7 @@ from memqos.findings import Location, Note
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import KubeletConfig, require_settings, source_of, with_source
 from memqos.kubelet.distribution_table import EKS, TALOS, first_recognized
+from memqos.kubelet.edits import main_file_fields
 from memqos.kubelet.sources.command_line import for_version
 from memqos.kubelet.sources.distribution_formats import parse_rancher_arguments
 from memqos.kubelet.sources.flags import flag_name
@@ -96,10 +97,13 @@ class KubeletReader:
                 "If it does not exist on the node either, kubelet will not start",
             )
         parsed = self._parse(source, config)
+        is_node = self._given is None or read_node_files(self.host)
+        in_main_file = main_file_fields(config, source) if config and is_node else frozenset()
         return parsed and with_source(
             parsed,
             distribution=read_distribution(self.host, parsed),
             may_hide_reserved_cpu=not source_of(parsed).shows_flags,
+            main_file_fields=in_main_file,
         )
 
     def config_or_gap(self) -> tuple[KubeletConfig | None, Note | None]:

@@ -11,7 +11,7 @@ from attrs import Factory, evolve, frozen
 from memqos.advice import KUBELET_CONFIGURATION, Advice, AdviceType, Command, Edit, Step
 from memqos.kubelet.config import source_of
 from memqos.kubelet.distribution_table import TALOS, UPSTREAM, BootService, Distribution, Rollout
-from memqos.kubelet.edits import with_rollout_caution
+from memqos.kubelet.edits import INSTALLER_CAUTION, with_rollout_caution
 from memqos.kubelet.sources.flags import format_flag
 from memqos.kubelet.validation.rejections import MEMORY_CHECKPOINT
 from memqos.manifests.names import node_argument
@@ -183,6 +183,8 @@ def plan_steps(remedy: Remedy, node: NodeAccess) -> Advice:
         steps = list(_state_steps(remedy, node))
         if remedy.needs_drain:
             effects += _drain_effects(node)
+        if node.is_draft and node.distribution == UPSTREAM:  # The draft replaces the main file.
+            effects += (INSTALLER_CAUTION,)
         if node.is_talos:
             effects += tuple(_talos_cautions(remedy, node.talos))
     return _offer_undo(remedy, Advice(remedy.type, summary, tuple(steps), effects))

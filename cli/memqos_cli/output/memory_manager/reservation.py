@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from memqos._util import counted
 from memqos.advice import Advice, Edit, MissingInput
 from memqos.kubelet.config import source_of
-from memqos.kubelet.edits import introduce_edit
+from memqos.kubelet.edits import INSTALLER_CAUTION, introduce_edit
 from memqos.memory_manager.remediation.advice import Action, Remedy
 from memqos.memory_manager.remediation.reservation_plan import ReservationPlan
 from memqos.memory_manager.remediation.reserved_memory import Reservation
@@ -84,9 +84,9 @@ def _steps_text(plan: ReservationPlan) -> str:
     distribution = source_of(plan.reservation.config).distribution
     if plan.rollout and plan.advice.steps and not distribution.rollout_resets_checkpoints:
         return _rollout_text(plan.rollout, plan.advice)
-    if plan.advice.side_effects or not plan.advice.edits:
+    if set(plan.advice.side_effects) - {INSTALLER_CAUTION} or not plan.advice.edits:
         return _procedure_text(plan.advice.explanation, plan.advice)
-    return "".join(map(_edit_text, plan.advice.edits))
+    return sections("".join(map(_edit_text, plan.advice.edits)), _cautions_text(plan.advice))
 
 
 def _rollout_text(rollout: Remedy, advice: Advice) -> str:
@@ -101,8 +101,11 @@ def _rollout_text(rollout: Remedy, advice: Advice) -> str:
 
 
 def _procedure_text(introduction: str, advice: Advice) -> str:
-    cautions = (paragraph(f"Caution: {effect}", hanging=2) for effect in advice.side_effects)
-    return paragraph(introduction) + steps_text(advice, 2) + "".join(cautions)
+    return paragraph(introduction) + steps_text(advice, 2) + _cautions_text(advice)
+
+
+def _cautions_text(advice: Advice) -> str:
+    return "".join(paragraph(f"Caution: {effect}", hanging=2) for effect in advice.side_effects)
 
 
 def _edit_text(edit: Edit) -> str:

@@ -28,7 +28,7 @@ def test_text_names_the_file_and_prints_valid_yaml(tmp_path: Path) -> None:
 
     result = memqos("reserve-memory", "--root", root)
 
-    verdict, _, explanation, edit, _ = result.out.split("\n\n")
+    verdict, _, explanation, edit, caution, _ = result.out.split("\n\n")
     heading, _, lines = edit.partition(":\n")
     assert (result.code, result.err) == (0, "")
     assert verdict == "OK: Reserve a total of 300Mi on 2 NUMA nodes."
@@ -39,6 +39,7 @@ def test_text_names_the_file_and_prints_valid_yaml(tmp_path: Path) -> None:
             {"numaNode": 1, "limits": {"memory": "150Mi"}},
         ]
     }
+    assert "kubelet-config" in caution
     assert explanation.startswith("reservedMemory must add up to 300Mi: 100Mi systemReserved")
 
 
