@@ -1042,7 +1042,7 @@ def test_drain_command_names_the_node_of_the_pods(name: Any, drained: str, write
 
     (step,) = [i["advice"] for i in result.json["findings"] if i["code"] == "stale-throttling"]
     assert step["command"] == f"kubectl drain {drained} --ignore-daemonsets --delete-emptydir-data"
-    assert "emptyDir" in step["description"]
+    assert "emptyDir" in step["steps"][0]["description"]
 
 
 @pytest.mark.parametrize("text", ["cgroupDriver: cgroupv3", "cgroupDriver: 'off'"])
