@@ -62,6 +62,7 @@ class RenderError(InputError):
             directory of its chart. A chart comes after the local charts that it includes.
         values: The values files that Helm was given.
         templates: The template line at which Helm failed, followed by the lines that called it.
+        location: The first of `templates` that is in a file of the repository.
     """
 
     def __init__(self, message: str, cause: Cause, tool_message: str = "") -> None:
@@ -70,7 +71,16 @@ class RenderError(InputError):
         self.tool_message = tool_message
         self.repositories: Mapping[str, Sequence[str]] = {}
         self.values: Sequence[str] = ()
-        self.templates: Sequence[Location] = ()
+        self.templates: list[Location] = []
+        self.location: Location | None = None
+
+
+class TemplateSyntaxError(InputError):
+    """Helm cannot parse a template, with any values. Only `tool_message` quotes Helm."""
+
+    def __init__(self, message: str, tool_message: str = "") -> None:
+        super().__init__(message)
+        self.tool_message = tool_message
 
 
 def tool_error(tool: str, reason: str) -> RenderError:
@@ -132,7 +142,7 @@ def not_rendered(name: str, file: str, error: RenderError) -> Finding:
         predicate=NOT_RENDERED.predicate,
         advice=_advice(error, _directory(file)),
         pod=name,
-        location=error.templates[0] if error.templates else Location(file),
+        location=error.location or Location(file),
         evidence={"reason": error.cause, "diagnosis": sentence(str(error))},
     )
 
@@ -142,6 +152,10 @@ def describe_failure(error: MemqosError, file: str, *, quotes_tools: bool) -> st
 
     The tool's own message can contain secrets, so it is included only with `quotes_tools`.
     """
+    if isinstance(error, TemplateSyntaxError):
+        if quotes_tools:
+            return f"{error}. Helm reports: {error.tool_message}"
+        return f"{error}. Pass -v to see Helm's error"
     if not (isinstance(error, RenderError) and error.tool_message):
         return str(error)
     if error.cause is not Cause.DEPENDENCY:

@@ -29,7 +29,7 @@ from memqos.manifests.chart import (
     referenced_values,
     require_unique_fields,
 )
-from memqos.manifests.rendering import Cause, RenderError
+from memqos.manifests.rendering import Cause, RenderError, TemplateSyntaxError
 
 
 CHART_FILE = "Chart.yaml"
@@ -43,6 +43,7 @@ _PARSE_ERROR = re.compile(r"parse error at \((.+?):(\d+)\): (.*)")
 # What follows the first of these is the chart's own text, from "required" or "fail".
 _CHART_ERROR = re.compile(r"^execution error at \((.+?):([0-9]{1,9})\b")
 _TEMPLATE_CALL = re.compile(r"(\S+):([0-9]{1,9}):[0-9]+:? executing ")
+_SUBCHART_TEMPLATE = re.compile(r"[^/]+/(charts(?:/\w[\w.-]*)+)")
 
 
 @frozen
@@ -107,7 +108,7 @@ class Chart:
                 return run_tool([*argv, *arguments], workspace.scratch, stop, noise=noise)
             except RenderError as error:
                 error.values = self.values
-                error.templates = self._failed_templates(error.tool_message)
+                self._locate(error)
                 if error.cause is Cause.DEPENDENCY:
                     error.repositories = dict(self._repositories(self.directory, set()))
                 if not (match := _PARSE_ERROR.match(error.tool_message)):
@@ -164,11 +165,18 @@ class Chart:
         if urls:
             yield directory, urls
 
-    def _failed_templates(self, message: str) -> list[Location]:
-        """Return `RenderError.templates`. Only files that exist are taken from Helm's message."""
+    def _locate(self, error: RenderError) -> None:
+        """Set the error's `templates` and `location` from Helm's message."""
+        message = error.tool_message
         calls = _CHART_ERROR.findall(message) or _TEMPLATE_CALL.findall(message)
-        places = (Location(self._source(name), parse_int(line)) for name, line in reversed(calls))
-        return [place for place in dict.fromkeys(places) if place.file != self.file]
+        for name, line in dict.fromkeys(reversed(calls)):
+            if (file := self._source(name)) != self.file:
+                error.location = error.location or Location(file, parse_int(line))
+            elif subchart := _SUBCHART_TEMPLATE.fullmatch(name):  # packaged or renamed
+                file = os.path.normpath(os.path.join(self.directory, subchart[1]))
+            else:
+                continue
+            error.templates.append(Location(file, parse_int(line)))
 
     def _parse_error(self, match: re.Match[str], version: str) -> InputError:
         template, line, problem = match.groups()
@@ -177,9 +185,10 @@ class Chart:
             file = template
         path = os.path.relpath(self.directory)
         pattern = f"./{CHART_FILE if path == '.' else path}"
-        return InputError(
-            f"Helm {version.strip().partition('+')[0]} cannot parse {file}:{line}: {problem}. "
-            f"Correct the template, or list {pattern} under exclude in .memqos.yaml"
+        return TemplateSyntaxError(
+            f"Helm {version.strip().partition('+')[0]} cannot parse {file}:{line}. "
+            f"Correct the template, or list {pattern} under exclude in .memqos.yaml",
+            problem,
         )
 
     def _read_metadata(self, file: str) -> object:

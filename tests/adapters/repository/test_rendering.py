@@ -4,6 +4,7 @@ import json
 import re
 import shutil
 import socket
+import tarfile
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -595,6 +596,7 @@ def test_missing_secret_with_a_hostile_path_is_not_rendered(paths: list[str]) ->
 @pytest.mark.parametrize(
     ("action", "pointer"),
     [
+        ("hunter2", "{}/templates/app.yaml:2"),
         (".Values.hunter2.size", "{}/templates/app.yaml:2"),
         ('fail "hunter2 shop/values.yaml:7:1 executing it"', "{}/templates/app.yaml:2"),
         ('include "size" .', "{0}/templates/_helpers.tpl:1, called from {0}/templates/app.yaml:2"),
@@ -630,6 +632,20 @@ def test_annotation_is_on_the_line_of_the_template_that_failed() -> None:
     write_files({"app/Chart.yaml": CHART, "app/templates/a.yaml": "\n{{ .Values.a.b }}"})
 
     assert "::warning file=app/templates/a.yaml,line=2," in plan("-o", "github").out
+
+
+@pytest.mark.parametrize("action", [".Values.a.b", 'required "a is missing" .Values.a'])
+def test_failure_in_a_packaged_subchart_names_its_template(action: str) -> None:
+    write_files({"app/Chart.yaml": CHART, ".shop/Chart.yaml": CHART})
+    write_files({".shop/templates/a.yaml": f"\n{{{{ {action} }}}}"})
+    Path("app/charts").mkdir()
+    with tarfile.open("app/charts/shop.tgz", "w:gz") as archive:
+        archive.add(".shop", "shop")
+
+    annotations = plan("-o", "github").out
+
+    assert "app/charts/shop/templates/a.yaml:2" in annotations
+    assert "::warning file=app/Chart.yaml," in annotations
 
 
 @pytest.mark.parametrize(
