@@ -76,10 +76,8 @@ class ManifestSet:
 
     @property
     def pod_node(self) -> str | None:
-        """The node that all created pods run on. None if there are several nodes or none."""
-        if any(item.pod.active and item.pod.is_unscheduled for item in self.definitions.values()):
-            return None  # A name would leave out these pods, although nobody selected a node.
-        names = self.pod_nodes
+        """The node that all active pods run on. None if one has no node, or another node."""
+        names = {item.pod.node for item in self.definitions.values() if item.pod.active}
         return names.pop() if len(names) == 1 else None
 
     def narrowed_to(self, pods: Sequence[Pod]) -> ManifestSet:

@@ -517,6 +517,15 @@ def test_pods_of_other_nodes_are_left_out_only_if_a_node_is_selected(
     assert not findings(result, "protection-exceeds-allocatable")
 
 
+@pytest.mark.parametrize(("placement", "node"), [({"nodeName": "a"}, "a"), ({}, "b")])
+def test_largest_node_is_used_unless_every_pod_is_on_one_node(placement: Any, node: str) -> None:
+    pods = [workload(nodeName="a"), workload(name="other", **placement)]
+
+    result = plan(TIERED, [node_object("a", "8Gi"), node_object("b", "16Gi"), *pods])
+
+    assert result.json["node"] == node
+
+
 def test_pending_pod_is_checked_if_the_others_share_one_of_several_nodes() -> None:
     pending = workload(name="pending", resources=GUARANTEED)
     pending["metadata"]["uid"] = "0a1b2c3d-0000-4000-8000-000000000000"
