@@ -29,7 +29,7 @@ _SWAP_BEHAVIORS = ("NoSwap", "LimitedSwap", "WorkloadControlledSwap", "Unlimited
 def new_values(config: KubeletConfig, minor_version: int | None) -> dict[str, Note]:
     """Describe the unknown values that a kubelet newer than memqos may accept, by setting.
 
-    A known value in the wrong case is not among them.
+    A known value in the wrong case is not among them, and neither is Windows' BestEffort policy.
     """
     if minor_version is None or minor_version <= NEWEST_KUBELET:
         return {}
@@ -37,7 +37,7 @@ def new_values(config: KubeletConfig, minor_version: int | None) -> dict[str, No
     for setting, values, choices in (
         ("memoryReservationPolicy", [config.memory_reservation_policy], tuple(ReservationPolicy)),
         ("memorySwap.swapBehavior", [config.swap_behavior], _SWAP_BEHAVIORS),
-        ("memoryManagerPolicy", [config.memory_manager_policy], MEMORY_POLICIES),
+        ("memoryManagerPolicy", [config.memory_manager_policy], (*MEMORY_POLICIES, "BestEffort")),
         ("cpuManagerPolicy", [config.cpu_manager_policy], CPU_POLICIES),
         ("topologyManagerPolicy", [config.topology_manager_policy], TOPOLOGY_POLICIES),
         ("topologyManagerScope", [config.topology_manager_scope], TOPOLOGY_SCOPES),
