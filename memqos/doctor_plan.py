@@ -17,6 +17,7 @@ from memqos.findings import Finding, Severity, expand_findings
 from memqos.manifests.owners import workload_name
 from memqos.manifests.pod import Pod, workload_of, workloads_by_pod
 from memqos.memory_qos.audit.headroom import NodeMemory
+from memqos.memory_qos.plan.pod_edits import memory_field
 from memqos.quantity import parse_quantity
 from memqos.rules import memory_qos as rules
 from memqos.rules.memory_manager import STAYS_DOWN
@@ -98,7 +99,7 @@ def _free_in_pods(memory: NodeMemory) -> str:
 
 
 def _overruled_fixes(findings: Sequence[Finding], pods: Sequence[Pod]) -> dict[int, Advice]:
-    """Return new advice for each finding that contradicts a more urgent one, by its id."""
+    """Return new advice for each fix that is outdated or loses a field, by the finding's id."""
     listed = workloads_by_pod(pods)
     by_name = {f"Pod/{pod.namespace}/{pod.owner}": workload_of(pod) for pod in pods if pod.owner}
     symptoms = [symptom for finding in findings for symptom in finding.symptoms]
@@ -109,8 +110,14 @@ def _overruled_fixes(findings: Sequence[Finding], pods: Sequence[Pod]) -> dict[i
         if finding.pod is None:
             continue
         name = workload_name(finding.pod)
-        rivals = kept.setdefault(listed.get(finding.pod) or by_name.get(name, name), [])
-        if winner := next((item for item in rivals if _contradicts(finding, item)), None):
+        workload = listed.get(finding.pod) or by_name.get(name, name)
+        rivals = kept.setdefault(workload, [])
+        if _is_applied(finding, (pod for pod in pods if listed[pod.path] == workload)):
+            overruled[id(finding)] = fix(
+                "Check whether the problem continues, because the workload's current pods already "
+                "have a higher request."
+            )
+        elif winner := next((item for item in rivals if _contradicts(finding, item)), None):
             overruled[id(finding)] = evolve(
                 fix(
                     f"Apply the other fix for this workload [{winner.code}], which changes the "
@@ -128,6 +135,21 @@ def _by_precedence(findings: Iterable[Finding]) -> list[Finding]:
         findings,
         key=lambda item: (urgency(item), sorted(_sizes(item).values(), reverse=True)),
         reverse=True,
+    )
+
+
+def _is_applied(finding: Finding, replicas: Iterable[Pod]) -> bool:
+    """Return whether the current pods request at least what a fix would raise the request to."""
+    sizes = _sizes(finding)
+    if not (sizes and finding.advice.raises_request):
+        return False
+    current = [
+        {memory_field(item): item.requests.memory or 0 for item in pod.containers}
+        for pod in replicas
+        if pod.active and not pod.is_being_deleted
+    ]
+    return bool(current) and all(
+        requests.get(field, 0) >= size for requests in current for field, size in sizes.items()
     )
 
 
