@@ -193,7 +193,8 @@ def require_type(value: object, expected: type[object], name: str) -> None:
     """Raise TypeError unless the argument called `name` has the expected type."""
     if not isinstance(value, expected) or (expected is int and isinstance(value, bool)):
         message = f"{name} is of type {type(value).__name__}; expected {expected.__name__}"
-        if expected is int and isinstance(value, float):  # as in a pandas column with gaps
+        # A pandas column with gaps holds floats, or pandas.NA if its type is nullable.
+        if expected is int and (isinstance(value, float) or type(value).__name__ == "NAType"):
             message += ". Pass int(value), or None for a gap if the value is optional"
         raise TypeError(message)
 

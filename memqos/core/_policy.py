@@ -12,11 +12,7 @@ from attrs import field, frozen
 
 from memqos.cel.errors import CompileError
 from memqos.core._expression import CompiledExpression, OOMClass, compile_ranking, compile_trigger
-from memqos.errors import (
-    InputError,
-    plain_scalar,
-    require_type,
-)
+from memqos.errors import InputError, plain_scalar, require_type
 
 
 DEFAULT_TRIGGER = """\

@@ -65,6 +65,10 @@ ARGUMENTS: dict[str, dict[str, Any]] = {
 }
 
 
+class NAType:
+    """Stands for the type of pandas.NA."""
+
+
 def to_numpy(value: Any) -> Any:
     if isinstance(value, dict):
         return {key: to_numpy(item) for key, item in value.items()}
@@ -105,6 +109,7 @@ def test_check_gives_the_same_json(function: Any, arguments: dict[str, Any]) -> 
     result = function(**to_numpy(arguments))
 
     assert json.dumps(result.to_dict()) == json.dumps(function(**arguments).to_dict())
+    assert "np." not in repr(result)
 
 
 @pytest.mark.parametrize(
@@ -122,7 +127,7 @@ def test_check_gives_the_same_json(function: Any, arguments: dict[str, Any]) -> 
 )
 def test_float_or_boolean_is_not_an_integer(name: str, field: str) -> None:
     build = getattr(memqos, name)
-    for number in (0.0, np.float32(2), np.float64("nan")):
+    for number in (0.0, np.float32(2), np.float64("nan"), NAType()):
         with pytest.raises(TypeError, match=rf"^{field} .*int\(value\), or None"):
             build(**ARGUMENTS[name] | {field: number})
     for flag in (True, np.True_):

@@ -438,7 +438,7 @@ def draft_audit(
         recursive=tree.recursive,
         has_config=has_config and settings.is_modeled,
         version_assumed=settings.version_assumed,
-        rollback=rollback,
+        rollback=bool(rollback),  # It can be NumPy's boolean.
     )
 
 
