@@ -193,7 +193,7 @@ def place_advice(
         if step.edit is None or step.edit.target != KUBELET_CONFIGURATION:
             steps.append(step)
         elif file_steps and not is_elsewhere and (in_files := file_steps(step.edit.fields)):
-            steps += in_files
+            steps += _with_platform_flags(in_files, distribution)
         elif distribution.generates_config:
             for edit in _file_and_flag_edits(step.edit.fields, config):
                 steps += _platform_steps(edit, distribution)
@@ -265,6 +265,15 @@ def _talos_patch_cautions(advice: Advice) -> Iterator[str]:
                 )
             elif value is None:
                 yield f"A Talos patch with '{name}: null' will fail, so delete that field instead."
+
+
+def _with_platform_flags(steps: list[Step], distribution: Distribution) -> Iterator[Step]:
+    """Aim an edit of kubelet's flags at the setting from which a platform generates them."""
+    for step in steps:
+        if distribution.accepts_flags and step.edit and step.edit.target == _FLAGS:
+            yield from _platform_steps(step.edit, distribution)
+        else:
+            yield step
 
 
 def _platform_steps(edit: Edit, distribution: Distribution) -> Iterator[Step]:

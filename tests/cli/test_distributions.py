@@ -356,6 +356,69 @@ def test_rejected_setting_is_corrected_in_the_platform(command: str, tmp_path: P
     assert advice["fields"] == {"memoryThrottlingFactor": 0.9}
 
 
+@pytest.mark.parametrize(
+    ("cgroups", "kernel", "place"),
+    [
+        (["init", "podruntime", "system"], "6.18.1", PLACES["talos"]),
+        ([], "6.18.1-talos", PLACES["talos"]),
+        (["system"], "6.18.1", CONFIG),
+    ],
+)
+def test_audit_recognizes_talos_by_its_cgroups_or_its_node_object(
+    cgroups: list[str], kernel: str, place: str, tmp_path: Path
+) -> None:
+    status = {"capacity": {"memory": "4Gi"}, "nodeInfo": {"kernelVersion": kernel}}
+    files = {
+        CONFIG: f"{HEAD}memoryThrottlingFactor: 90\n",
+        "node.json": json.dumps({"kind": "Node", "metadata": {"name": "a"}, "status": status}),
+        "sys/fs/cgroup/cgroup.controllers": "memory\n",
+        **{f"sys/fs/cgroup/{name}/memory.min": "0\n" for name in ("kubepods", *cgroups)},
+    }
+    write_files(tmp_path, files)
+
+    findings = report("audit-cgroups", tmp_path, "--node-file", tmp_path / "node.json")["findings"]
+
+    (advice,) = (item["advice"] for item in findings if item["code"] == "factor-range")
+    assert place in advice["place"]
+
+
+@pytest.mark.parametrize(("key", "is_offered"), [("bottlerocket", False), ("eks", True)])
+def test_pool_gets_no_edit_of_a_field_that_its_platform_lacks(
+    key: str, is_offered: bool, tmp_path: Path
+) -> None:
+    root, pool = make_node(tmp_path, key), tmp_path / "cluster.yaml"
+    (root / "var/lib/kubelet/memory_manager_state").unlink()
+    pool.write_text(
+        "apiVersion: eksctl.io/v1alpha5\nkind: ClusterConfig\n"
+        "nodeGroups: [{name: a, kubeletExtraConfig: {memoryThrottlingFactor: 90}}]\n"
+    )
+
+    findings = report("validate-checkpoint", "--root", root, "--kubelet-config", pool)["findings"]
+
+    (advice,) = (item["advice"] for item in findings if item["code"] == "factor-range")
+    assert ("memoryThrottlingFactor" in (advice["fields"] or {})) is is_offered
+    assert ("does not offer memoryThrottlingFactor" in str(advice)) is not is_offered
+
+
+@pytest.mark.parametrize(
+    ("main", "place"), [("write-kubeconfig-mode: '0644'", "flags"), (HEAD, "KubeletConfiguration")]
+)
+def test_new_field_is_a_flag_if_k3s_has_no_kubelet_file(
+    main: str, place: str, tmp_path: Path
+) -> None:
+    files = {
+        "main.yaml": main,
+        "extra.yaml": "kubelet-arg: [memory-manager-policy=Static, system-reserved=memory=1Gi]",
+    }
+    write_files(tmp_path, files)
+
+    result = report("plan-cgroups", *(f"--kubelet-config={tmp_path / name}" for name in files))
+
+    (advice,) = (item["advice"] for item in result["findings"])
+    assert place in advice["place"]
+    assert "reservedMemory" in advice["fields"]
+
+
 @pytest.mark.parametrize("key", ["openshift", "upstream"])
 @pytest.mark.parametrize("flag", ["", "--reserved-memory=0:memory=1Gi"])
 def test_plan_of_a_node_splits_reserved_memory_across_its_numa_nodes(

@@ -270,6 +270,38 @@ def test_each_function_edits_the_source_that_decides_the_value(
         assert [edit.as_flags for edit in advice.edits] == as_flags
 
 
+@pytest.mark.parametrize("command", ["plan-cgroups", "validate-checkpoint"])
+@pytest.mark.parametrize(
+    ("text", "place"),
+    [
+        (
+            (
+                "apiVersion: node.eks.aws/v1alpha1\nkind: NodeConfig\n"
+                "spec: {kubelet: {flags: [--topology-manager-scope=Pod]}}"
+            ),
+            "spec.kubelet.flags",
+        ),
+        (
+            (
+                "version: v1alpha1\n"
+                "machine: {type: worker, kubelet: {extraArgs: {topology-manager-scope: Pod}}}"
+            ),
+            "machine configuration",
+        ),
+    ],
+    ids=["eks", "talos"],
+)
+def test_flag_is_edited_in_the_platform_that_sets_it(
+    command: str, text: str, place: str, tmp_path: Path
+) -> None:
+    file = tmp_path / "pool.yaml"
+    file.write_text(text)
+    (finding,) = check_parity(command, f"--kubelet-config={file}").failures()
+    (edit,) = finding.advice.edits
+    assert edit.as_flags
+    assert place in edit.target
+
+
 def test_reset_starts_with_a_check_of_the_flags_that_were_not_seen() -> None:
     inputs = read_validation_input(EXAMPLES / "before-reboot")
     (finding,) = validate_checkpoint(evolve(inputs, config=HEAD)).report.failures()

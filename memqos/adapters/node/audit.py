@@ -27,9 +27,7 @@ from memqos.errors import MemqosError, require_booleans
 from memqos.findings import Report
 from memqos.kubelet.config import KubeletConfig, require_settings
 from memqos.kubelet.distribution_table import first_recognized
-from memqos.kubelet.edits import (
-    place_fixes,
-)
+from memqos.kubelet.edits import place_fixes
 from memqos.manifests.clients import NodeInput, as_node
 from memqos.manifests.node import NodeChoice, NodeFacts
 from memqos.manifests.pod import Pod, ignore_false_mirrors

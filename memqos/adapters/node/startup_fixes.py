@@ -25,7 +25,7 @@ def complete_fixes(
     """
     distribution = first_recognized(read_distribution(host, kubelet.config), shown)
     files = ConfigFiles(host, kubelet.files, kubelet.config, distribution)
-    startup_fixes = cache(lambda: _startup_fixes(host, kubelet))
+    startup_fixes = cache(lambda: _startup_fixes(host, kubelet, distribution))
 
     def complete(finding: Finding) -> Advice:
         if finding.prevents_startup and edited_fields(finding.advice):
@@ -35,13 +35,16 @@ def complete_fixes(
     return report.with_advice(complete)
 
 
-def _startup_fixes(host: Host, kubelet: KubeletReader) -> dict[str, Advice]:
+def _startup_fixes(
+    host: Host, kubelet: KubeletReader, distribution: Distribution
+) -> dict[str, Advice]:
     # Most nodes do not need these modules.
     from memqos.adapters.node.checkpoint_reader import read_node_inputs  # noqa: PLC0415
     from memqos.adapters.node.checkpoint_report import report_node  # noqa: PLC0415
 
     try:
-        report = report_node(read_node_inputs(host, kubelet)).report
+        inputs = read_node_inputs(host, kubelet)._replace(distribution=distribution)
+        report = report_node(inputs).report
     except MemqosError:  # the finding's own fix has a caution about the state files
         return {}
     return {finding.code: finding.advice for finding in report.findings}
