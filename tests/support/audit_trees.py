@@ -4,10 +4,80 @@ from collections.abc import Mapping
 from typing import Any
 
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
+from memqos.findings import Finding, expand_findings
+from memqos.manifests.node import NodeFacts
+from memqos.memory_qos.audit.auditor import Audit, audit_cgroups
+from memqos.memory_qos.hierarchy import name_cgroups
 
 
 MIB = 1 << 20
 ID = "0201" * 16
+UID = "00000000-0000-4000-8000-000000000000"
+OTHER_UID = UID.replace("0", "1")
+POD = f"/kubepods/pod{UID}"
+CONTAINER = f"{POD}/{'a' * 64}"
+Cgroups = Mapping[str, Mapping[str, object]]
+
+
+def flat(**values: int) -> str:
+    return "".join(f"{name} {value}\n" for name, value in values.items())
+
+
+def usage(mebibytes: int, inactive: int = 0) -> dict[str, object]:
+    return {"memory.current": mebibytes * MIB, "memory.stat": flat(inactive_file=inactive * MIB)}
+
+
+def audit(
+    cgroups: Cgroups,
+    config: Mapping[str, Any] | None = None,
+    *,
+    tree: Mapping[str, Any] | None = None,
+    node: Mapping[str, Any] | None = None,
+    **options: Any,
+) -> Audit:
+    """Audit a node with 10000Mi of memory. Missing ancestors are added."""
+    paths = name_cgroups(["/kubepods", *cgroups])._identities
+    items = [
+        CgroupFiles(path, 0, {name: f"{text}\n".replace("\n\n", "\n") for name, text in files})
+        for path in paths
+        for files in [cgroups.get(path, {}).items()]
+    ]
+    facts: dict[str, Any] = {"capacity_bytes": 10000 * MIB, **(node or {})}
+    reading = CgroupTree(cgroups=tuple(items), **(tree or {}))
+    return audit_cgroups(reading, config, NodeFacts(**facts), **options)
+
+
+def found(result: Audit, code: str) -> list[Finding]:
+    return [item for item in expand_findings(result.report.findings) if item.code == code]
+
+
+def skipped(result: Audit, code: str) -> list[str]:
+    return [item.needs for item in result.report.skipped if item.check == code]
+
+
+def throttled(
+    current: int, cache: int, some: float, full: float, shmem: int = 0
+) -> dict[str, object]:
+    averages = "avg60=0.00 avg300=0.00 total=1"
+    return {
+        "memory.current": current * MIB,
+        "memory.high": 100 * MIB,
+        "memory.stat": flat(file=(cache + shmem) * MIB, shmem=shmem * MIB),
+        "memory.pressure": f"some avg10={some} {averages}\nfull avg10={full} {averages}",
+    }
+
+
+def pod_object(name: str, uid: str, request: str, **spec: Any) -> dict[str, Any]:
+    container = {"name": "app", "resources": {"requests": {"memory": request}}}
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": name, "uid": uid},
+        "spec": {"containers": [container], **spec},
+    }
+
+
+STALL = {"memory.pressure": throttled(0, 0, 40, 40)["memory.pressure"]}
 
 
 def tree(cgroups: Mapping[str, Mapping[str, Any]], **mount: Any) -> CgroupTree:

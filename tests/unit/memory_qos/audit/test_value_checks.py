@@ -11,7 +11,7 @@ from memqos.manifests.pod import Pod
 from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_qos.audit.auditor import draft_audit
 from memqos.memory_qos.inputs import as_config
-from tests.support.audit_trees import ID, MIB, tree
+from tests.support.audit_trees import ID, MIB, UID, audit, found, tree
 from tests.support.plans import OFF, SWAP, TIERED, pod, resources
 
 
@@ -138,3 +138,14 @@ def test_stale_value_below_unprotected_ancestors_matters_only_if_it_blocks_recla
     findings = expand_findings(audit_cgroups(cgroups, OFF, kubelet_version=37).report.findings)
 
     assert [item.severity for item in findings if item.path == CONTAINER] == [severity]
+
+
+@pytest.mark.parametrize("name", ["app", "sshd.service", "s*.scope"])
+def test_leftover_in_any_child_of_a_pod_is_reset_without_naming_a_host_unit(name: str) -> None:
+    path = f"/kubepods.slice/kubepods-pod{UID.replace('-', '_')}.slice/{name}"
+    cgroups = {path: {"memory.high": MIB}, f"{path}/nested": {"memory.high": MIB}}
+
+    (finding,) = found(audit(cgroups, rollback=True), "stale-high")
+
+    (command,) = finding.advice.commands
+    assert command.output_file == f"/sys/fs/cgroup{path}/memory.high"
