@@ -63,6 +63,7 @@ def test_node_and_its_snapshot_name_the_flag_and_its_file(
     [
         (OLD, "--system_reserved memory=100Mi,cpu=1 --max-pods=9", COMMAND),
         (OLD, "", WRAPPED),
+        (OLD, "", f"/bin/sh -c '{COMMAND} {OLD}; sync'"),
         (f"{NEW} {OLD}", NEW, WRAPPED),
         ("--feature-gates=NodeSwap=true,MemoryQoS=true", "--feature-gates=NodeSwap=true", WRAPPED),
         (OLD, "", COMMAND + " --system-reserved=memory=${UNSET}"),
@@ -130,3 +131,9 @@ def test_arguments_of_k3s_are_compared_with_its_unit(tmp_path: Path) -> None:
     add_process(root, 900, "k3s", "agent", f"--kubelet-arg={OLD}")
 
     assert [item["setting"] for item in warnings(root)] == ["systemReserved"]
+
+
+def test_trailing_semicolon_without_a_shell_is_part_of_the_value(tmp_path: Path) -> None:
+    root = edited_node(tmp_path, "", "--reserved-memory=0:memory=1Gi;")
+
+    assert [item["setting"] for item in warnings(root)] == ["reservedMemory"]

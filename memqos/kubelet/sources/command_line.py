@@ -51,7 +51,7 @@ _NAMES: Final[Mapping[FlagProblem, Mapping[str, object]]] = {
     FlagProblem.REMOVED: REMOVED_FLAGS,
 }
 #: What a shell, a template or a specifier of systemd replaces before kubelet sees it.
-_SUBSTITUTION: Final = r"[$`{]|%[A-Za-z]|;$"
+_SUBSTITUTION: Final = r"[$`{]|%[A-Za-z]"
 
 
 class CommandLine(NamedTuple):
@@ -97,6 +97,8 @@ def find_edits(
     flags = _kubelet_flags(command)
     for name in FLAGS:
         old, new = running.get(name, []), flags.get(name, [])
+        if command.unit and not command.unit.is_direct:  # A semicolon can end a shell's command.
+            new = [text.removesuffix(";") for text in new]
         if name == "feature-gates":  # A wrapper can join its own gates to the list.
             old, new = _split_items(old), _split_items(new)
         added = [text for text in new if text not in old]
