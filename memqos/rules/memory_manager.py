@@ -339,7 +339,7 @@ FLAG_EDITED = CHECKPOINT.add(
 TALOS_DELETES_CHECKPOINT = CHECKPOINT.add(
     "talos-deletes-checkpoint",
     severity=Severity.WARNING,
-    summary="Talos will delete the checkpoint when kubelet's settings change.",
+    summary="Talos can delete the checkpoint when kubelet's settings change.",
     cause="Talos 1.14.2 and later compare the Memory Manager checkpoint only with `extraConfig`. "
     "If the policy or the reservation is in `extraArgs`, they never match, and Talos deletes the "
     "checkpoint while pods are running.",
@@ -347,7 +347,7 @@ TALOS_DELETES_CHECKPOINT = CHECKPOINT.add(
     "KubeletConfig document). In the same change, remove their flags from `extraArgs`.",
     example="`extraArgs: {memory-manager-policy: Static}`",
     correction="`extraConfig: {memoryManagerPolicy: Static}`",
-    source="https://github.com/siderolabs/talos/releases/tag/v1.14.2",
+    source="https://github.com/siderolabs/talos/blob/4786c968d2bbf5318420f692ec3c0a751f9a6369/internal/app/machined/pkg/controllers/k8s/internal/kubeletstate/memory_manager.go",
 )
 
 STAYS_DOWN = REBOOT.add(

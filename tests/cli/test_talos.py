@@ -292,7 +292,7 @@ def test_machine_configuration_after_configz_replaces_its_reservations(
         ("v1.14.2", "reservedMemory", {"memory-manager-policy": "Static"}, 1),
         ("v1.14.2", "memoryManagerPolicy", {"reserved-memory": "0:memory=484Mi"}, 1),
         ("v1.14.1", "reservedMemory", {"memory-manager-policy": "Static"}, 0),
-        ("latest", "reservedMemory", {"memory-manager-policy": "Static"}, 0),
+        ("latest", "reservedMemory", {"memory-manager-policy": "Static"}, 1),
         ("v1.14.2", "reservedMemory", {"memory-manager-policy": "None"}, 0),
     ],
 )
@@ -304,6 +304,21 @@ def test_setting_that_only_extra_args_has_is_a_warning(
     findings = report(command, "--kubelet-config", file)["findings"]
 
     assert [item["code"] for item in findings] == ["talos-deletes-checkpoint"] * warnings
+
+
+@pytest.mark.parametrize("command", ["validate-checkpoint", "reserve-memory"])
+@pytest.mark.parametrize(
+    ("running", "installer", "warnings"), [("v1.14.2", "v1.13.2", 1), ("v1.13.2", "latest", 0)]
+)
+def test_release_of_the_node_decides_the_warning_about_extra_args(
+    tmp_path: Path, command: str, running: str, installer: str, warnings: int
+) -> None:
+    node = talos_node(tmp_path, running, "Static", HEALTHY)
+    file = machine(tmp_path, installer, extraArgs={"memory-manager-policy": "Static"})
+
+    findings = report(command, "--root", node, "--kubelet-config", file)["findings"]
+
+    assert [item["code"] for item in findings].count("talos-deletes-checkpoint") == warnings
 
 
 def test_repeated_setting_or_option_of_memqos_is_no_warning(tmp_path: Path) -> None:

@@ -13,7 +13,7 @@ from memqos.adapters.node.checkpoint_reader import read_reservation_input
 from memqos.adapters.node.config_files import ConfigFiles
 from memqos.adapters.node.distribution import read_distribution, read_talos_version
 from memqos.adapters.node.kubelet_config import includes_copy
-from memqos.kubelet.config import source_of
+from memqos.kubelet.config import source_of, with_source
 from memqos.memory_manager.remediation.reservation_plan import ReservationPlan, plan_reservation
 from memqos.memory_manager.remediation.steps import plan_steps
 from memqos.memory_manager.remediation.talos import TalosNode
@@ -43,6 +43,9 @@ def plan_node_reservation(
         checkpoint=checkpoint,
         needs_checkpoint=bool(requests) and not (reservations or numa_nodes),
     )
+    if config := inputs.config:  # An upgrade of Talos does not update the installer image.
+        release = read_talos_version(host, config)
+        inputs = evolve(inputs, config=with_source(config, talos_version=release))
     plan = plan_reservation(
         inputs,
         reservations=reservations,

@@ -107,7 +107,8 @@ class TalosNode:
         `simulated` names the fields whose flags come from the caller instead of the node.
         """
         config = self.inputs.config if self.inputs else None
-        if config is None or not self._has(TalosFeature.REMOVES_CHECKPOINTS):
+        is_older = self.version is not None and not self._has(TalosFeature.REMOVES_CHECKPOINTS)
+        if config is None or is_older:
             return
         source = source_of(config)
         names = sorted(_RECORDED_FIELDS.intersection(source.flag_fields).difference(simulated))
@@ -121,7 +122,7 @@ class TalosNode:
                 rule=TALOS_DELETES_CHECKPOINT,
                 message=f"extraArgs sets {join_words(names)}, but Talos 1.14.2 and later compare "
                 "the Memory Manager checkpoint only with extraConfig. Each change of kubelet's "
-                "settings will delete the checkpoint, and with it the NUMA assignments of "
+                "settings will then delete the checkpoint, and with it the NUMA assignments of "
                 "running pods.",
                 setting=names[0],
             )
