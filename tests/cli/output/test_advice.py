@@ -6,6 +6,7 @@ import pytest
 
 from memqos.adapters.package_data import check_names
 from memqos.advice import Advice, AdviceType, Command, Edit, MissingInput, SkippedCheck, Step
+from memqos.memory_qos.advice import while_drained
 from memqos.rules.skipped import PHRASES, describe_check
 from memqos_cli.output.advice import (
     HINTS,
@@ -88,3 +89,11 @@ def test_brief_advice_keeps_commands_that_have_descriptions() -> None:
     steps = (Step("List tmpfs:", Command(("df",))), Step("List segments:", Command(("ipcs",))))
 
     assert brief_advice(Advice(AdviceType.FIX, "Find the memory.", steps)).steps == steps
+
+
+def test_drain_names_the_lost_data_once_with_or_without_its_steps() -> None:
+    advice = while_drained("Recreate the pods.", "a", Step("Restart kubelet."))
+    brief = brief_advice(advice)
+
+    assert brief.steps == ()
+    assert [advice_text(each).count("emptyDir") for each in (advice, brief)] == [1, 1]
