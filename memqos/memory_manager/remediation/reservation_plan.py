@@ -26,7 +26,8 @@ from memqos.kubelet.reservations import unknown_total
 from memqos.kubelet.validation import manager_errors, misspellings, validate_config
 from memqos.kubelet.validation.allocatable import reservation_errors
 from memqos.kubelet.validation.choices import new_values, require_known_policy
-from memqos.kubelet.validation.rejections import doubtful_refusal, state_caution
+from memqos.kubelet.validation.cpu_manager import unreserved_cpu_errors
+from memqos.kubelet.validation.rejections import decide, doubtful_refusal, state_caution
 from memqos.memory_manager.allocation import Allocation, summarize_allocation
 from memqos.memory_manager.checkpoint.loader import LoadFailure
 from memqos.memory_manager.config import placeholder_machine, recorded_reservations
@@ -335,6 +336,9 @@ def _remaining_errors(inputs: ValidationInput, reservation: Reservation) -> Repo
     report = validate_config(config, version, kep_6232=has_kep)
     if not report.findings:
         report += manager_errors(config, version, kep_6232=has_kep)
+        # A cpu_manager_state that kubelet accepts can show CPUs that are reserved elsewhere.
+        if inputs.cpu_checkpoint is None or evaluate(inputs).other_failures:
+            report += decide(config, unreserved_cpu_errors(config), version)
     kubelet = f"kubelet 1.{version}{' (assumed)' if inputs.version_assumed else ''}"
     gate_repair, _ = describe_gate_repairs(effective_gates(config, version), version)
     errors = []

@@ -9,7 +9,10 @@ from tests.support.program import memqos
 
 
 @pytest.mark.parametrize("option", ["--pod-size=1Mi", "--kube-reserved=memory=100Mi"])
-@pytest.mark.parametrize("line", ["featureGates: {CPUManager: true}", "cpuManagerPolicy: Static"])
+@pytest.mark.parametrize(
+    "line",
+    ["featureGates: {CPUManager: true}", "cpuManagerPolicy: Static\nreservedSystemCPUs: '0'"],
+)
 def test_error_fails_the_result_but_keeps_the_reservation(
     tmp_path: Path, option: str, line: str
 ) -> None:
@@ -33,3 +36,19 @@ def test_advice_for_a_removed_gate_is_to_remove_it(
     result = memqos(command, tmp_path / "node")
 
     assert f'Remove "{gate}: true"' in result.out
+
+
+@pytest.mark.parametrize(
+    ("options", "codes"), [([], ["reservation-invalid"]), (["--kube-reserved=cpu=1"], [])]
+)
+def test_static_cpu_policy_needs_a_cpu_reservation(
+    tmp_path: Path, options: list[str], codes: list[str]
+) -> None:
+    file = tmp_path / "kubelet.yaml"
+    file.write_text(f"{HEADER}memoryManagerPolicy: Static\ncpuManagerPolicy: static\n")
+
+    result = memqos(
+        "reserve-memory", "--kubelet-config", file, "--numa-node=0", *options, "-ojson"
+    )
+
+    assert [item["code"] for item in result.json["findings"]] == codes
