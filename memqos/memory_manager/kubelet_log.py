@@ -129,8 +129,12 @@ _FRACTION = "could not covert a variable of type Quantity to int64"
 _OTHER_ERROR = (
     r'(?:start memory manager error: |initialize memory manager" err="'
     r'|(?:state file|Policy start error)" err="(?=\[memorymanager\]))'
-    r'(?!.{0,40}the expected machine state[\w ]*")(.{1,1000}?)"(?: \w+=|\s*$)'
+    r'(?!.{0,40}the expected machine state[\w ]*")'
+    # Inner quotes come in pairs, so a line that is wrapped after one is not complete.
+    r'((?:[^"]{0,300}"[^"]{0,200}"){0,5}?[^"]{0,1000})(?<! )"(?: \w+=|\s*$)'
 )
+# No known error begins as those of KEP-6232 do, so they also count if truncated or pasted alone.
+_KEP_ERROR = r'(\[memorymanager\] (?:\(NUMA node|the machine state)[^"]{0,1000})'
 _ASSIGNMENT_ERRORS = (
     Reason.ASSIGNMENT_NUMA_MISSING,
     Reason.ASSIGNMENT_RESOURCE_MISSING,
@@ -197,7 +201,8 @@ _ERRORS = (
         Reason.OPTION_REQUIRES_GATE,
     ),
     (r'unknown Memory Manager Policy option: "[^"]*"', Reason.OPTION_UNKNOWN),
-    (r'bad value for option "memory-drift-tolerance": [^"]*', Reason.OPTION_BAD_VALUE),
+    (r'bad value for option "memory-drift-tolerance": (?:"[^"]*")?[^"]*', Reason.OPTION_BAD_VALUE),
+    (r'policy "None" does not support policy options[^"]*', Reason.OPTION_UNSUPPORTED_FOR_POLICY),
     (
         r"checkpoint is corrupted, please drain .{0,80} memory manager checkpoint",
         Reason.CHECKPOINT_CORRUPT,
@@ -207,6 +212,8 @@ _ERRORS = (
         Reason.CHECKPOINT_INVALID_JSON,
     ),
     (_OTHER_ERROR, Reason.MEMORY_MANAGER_FAILED),
+    (f"{_KEP_ERROR}(?<=[>…])$", Reason.MEMORY_MANAGER_FAILED),
+    (f"^(?:start memory manager error: )?{_KEP_ERROR}$", Reason.MEMORY_MANAGER_FAILED),
 )
 # A fast filter for large logs: every relevant line contains one of these strings.
 _RELEVANT = re.compile(
