@@ -170,6 +170,9 @@ def hidden_excess(inputs: ValidationInput, result: ValidationResult) -> Validati
 def _require_complete_config(inputs: ValidationInput) -> None:
     """Raise MissingInputError if the verdict depends on fields that the configuration omits."""
     config = inputs.config
+    if config is None and isinstance(recorded := resolve(inputs).loaded, LoadedCheckpoint):
+        implied = KubeletConfig(memory_manager_policy=recorded.policy_name)
+        require_known_policy(implied, inputs.minor_version)
     if config is None or decode_errors(config, inputs.minor_version).findings:
         return
     require_settings(config, inputs.minor_version)

@@ -6,6 +6,8 @@ from typing import Any
 
 import pytest
 
+from memqos.memory_manager.checkpoint.encoder import encode_v1
+from memqos.memory_manager.state import CheckpointContent
 from memqos.versions import NEWEST_KUBELET
 from tests.support.kubelet_1_38 import configure
 from tests.support.program import memqos
@@ -100,3 +102,27 @@ def test_reservation_is_not_ok_with_an_unknown_value(
     configure(root / "var/lib/kubelet/config.yaml", **fields)
 
     assert memqos("reserve-memory", "--root", root, NEWER).code == 3
+
+
+def test_change_from_an_unknown_policy_is_not_ok(tmp_path: Path) -> None:
+    current = configure(tmp_path / "current.yaml", **NEW_POLICY)
+    proposed = configure(tmp_path / "proposed.yaml", memoryReservationPolicy="None")
+
+    result = memqos("plan-cgroups", "--kubelet-config", current, "--diff", proposed, NEWER)
+
+    assert result.code == 3
+    assert "Proportional" in result.out
+
+
+def test_unknown_policy_of_a_checkpoint_fails_only_on_a_known_release(tmp_path: Path) -> None:
+    checkpoint = tmp_path / "memory_manager_state"
+    content = CheckpointContent(policy_name="Dynamic", machine_state={}, entries={})
+    checkpoint.write_text(encode_v1(content))
+    arguments = ("validate-checkpoint", checkpoint, "--root", tmp_path / "node")
+    copytree(EXAMPLES / "nodes" / "drifted" / "sys", tmp_path / "node" / "sys")
+
+    newer = memqos(*arguments, NEWER)
+
+    assert newer.code == 3
+    assert "Dynamic" in newer.err
+    assert memqos(*arguments, f"--kubelet-version=1.{NEWEST_KUBELET}").code == 1

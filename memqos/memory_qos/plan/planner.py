@@ -494,6 +494,8 @@ def compare_plans(current: Plan, proposed: Plan) -> Plan:
         if finding.setting not in source_of(new.kubelet).misspelled_fields
     )
     report = Report(notes=(*current.report.notes, *replaced), unchecked=gates) + proposed.report
+    if not old.is_modeled:
+        report += Report(unchecked=current.report.unchecked)
     if not current.has_values:
         errors = (
             evolve(
