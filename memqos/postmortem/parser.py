@@ -11,7 +11,12 @@ from attrs import evolve, field, frozen
 
 from memqos.advice import MissingInput, SkippedCheck
 from memqos.errors import InputError
-from memqos.formats.log_envelope import RUNS_KUBELET, blank_quoted_objects, find_api_objects
+from memqos.formats.log_envelope import (
+    PROBE_EVENT,
+    RUNS_KUBELET,
+    blank_quoted_objects,
+    find_api_objects,
+)
 from memqos.formats.terminal import strip_colors
 from memqos.manifests.names import is_object_name
 from memqos.postmortem.api_objects import (
@@ -45,6 +50,11 @@ _TALOS_CGROUP = re.compile(r"/(?:podruntime|system)(?:/|$)")
 _KILL_PHRASE = re.compile(
     r"Kill(?:ed)? process [0-9]|invoked oom-killer|oom-kill:constraint|Sending SIGKILL to cgroup"
     r"|is evicted successfully"
+)
+# Unlike a search term that sudo or cron logs, a forwarded message continues after the phrase.
+_FORWARDED_KILL = re.compile(
+    r"Kill(?:ed)? process [0-9]+ \(|invoked oom-killer: |oom-kill:constraint=\w+,"
+    r"|Sending SIGKILL to cgroup|manager: pod (?:\S+ )?is evicted successfully"
 )
 _KERNEL_KILL_LINE = re.compile(
     r"\n(?:\w[\w .:+-]{1,300} kernel: |(?=\[))(?:\[[\w .:+]{1,40}\] )?"
@@ -204,7 +214,7 @@ def _parse_lines(lines: Sequence[LogLine]) -> ParsedLog:
             continue
         # kubelet quotes what pods print. In any other line, the kill may be real.
         is_from_kubelet = (in_value and is_indented) or RUNS_KUBELET.search(line.program)
-        if not is_from_kubelet and _KILL_PHRASE.search(line.text):
+        if not is_from_kubelet and _mentions_kill(line):
             unread.append(line)
     events = [event for parser in kernel.values() for event in parser.events()]
     events += [event for parser in userspace.values() for event in parser.events()]
@@ -235,6 +245,13 @@ def _parse_lines(lines: Sequence[LogLine]) -> ParsedLog:
         },
         is_talos=bool(talos_nodes),
     )
+
+
+def _mentions_kill(line: LogLine) -> bool:
+    if line.may_be_kernel:
+        return bool(_KILL_PHRASE.search(line.text))
+    # The journal can attribute kubelet's message about a probe to the script that started it.
+    return bool(_FORWARDED_KILL.search(line.text)) and not PROBE_EVENT.search(line.text)
 
 
 def _kernel_starts(lines: Sequence[LogLine]) -> dict[str, str]:

@@ -257,6 +257,33 @@ def test_kill_in_a_value_of_several_lines_is_not_an_unread_kill(prefix: str) -> 
     assert explain_oom("".join(f"{prefix}{line}\n" for line in lines)).report.status() == "OK"
 
 
+@pytest.mark.parametrize(
+    "line",
+    [
+        "sudo[9]: ops : USER=root ; COMMAND=/usr/bin/grep 'invoked oom-killer' /var/log/kern.log",
+        "sudo[9]: ops : COMMAND=/usr/bin/journalctl -g oom-kill:constraint=CONSTRAINT_MEMCG",
+        "CRON[3]: (root) CMD (journalctl | grep -c 'is evicted successfully')",
+        "sshd[4]: Invalid user Killed process 1 from 192.0.2.1",
+        "monitor[3]: Killed process 12 after a timeout",
+        f'start.sh[8]: {KLOG}"Probe failed" output="{killed_line()}"',
+    ],
+)
+def test_healthy_journal_with_the_words_of_a_kill_is_ok(line: str) -> None:
+    log = f"Mar 11 08:14:07 w7 kernel: eth0: up\nMar 11 08:14:08 w7 {line}\n"
+
+    assert explain_oom(log).report.status() == "OK"
+
+
+@pytest.mark.parametrize(
+    "message", [killed_line(), EVICTION, "dd invoked oom-killer: gfp_mask=0xcc0"]
+)
+def test_forwarded_kill_among_kernel_messages_is_not_ok(message: str) -> None:
+    log = f"Mar 11 08:14:07 w7 kernel: eth0: up\nMar 11 08:14:08 w7 relay[7]: {message}\n"
+
+    with pytest.raises(InputError, match="mentions a kill"):
+        explain_oom(log)
+
+
 @pytest.mark.parametrize("forged", FORGED)
 def test_fields_that_jq_has_selected_are_not_forged(forged: str) -> None:
     for item in (
