@@ -16,7 +16,7 @@ STATIC_POD = "static-pod"
 # The alphabet of generated suffixes (apimachinery, util/rand). It has no vowels.
 _RANDOM = "[bcdfghjklmnpqrstvwxz2456789]"
 _TEMPLATE_HASH = rf"-{_RANDOM}{{6,10}}"
-_SCHEDULED_MINUTE = r"-[0-9]{8}"
+_SCHEDULED_MINUTE = r"-(?!20)[0-9]{8}"  # Minutes since 1970, unlike a date such as 20261229.
 _POD_SUFFIX = re.compile(rf"(?:(?:{_TEMPLATE_HASH}|{_SCHEDULED_MINUTE})?-{_RANDOM}{{5}}|-[0-9]+)$")
 
 

@@ -54,6 +54,8 @@ def test_false_mirror_is_not_a_static_pod() -> None:
     assert pod.owner is None
 
 
-@pytest.mark.parametrize(("job", "is_standalone"), [("scan", True), ("scan-29123456", False)])
+@pytest.mark.parametrize(
+    ("job", "is_standalone"), [("scan", True), ("scan-20261229", True), ("scan-29123456", False)]
+)
 def test_only_a_standalone_job_is_created_again(job: str, is_standalone: bool) -> None:
     assert ("created again" in edit_memory(pod_of("Job", job), "").explanation) is is_standalone
