@@ -51,7 +51,7 @@ def create_pod(plane: ControlPlane, pod: dict[str, Any]) -> Any:
 
 def bind_shipped_roles(plane: ControlPlane) -> None:
     """Bind one example role to the user `viewer`, and both to the user `node-reader`."""
-    script = snippet("docs/kubectl-reference.md", "create clusterrolebinding")
+    script = snippet("docs/kubectl.md", "create clusterrolebinding")
     run_shell(script.replace("USER", "node-reader"), ROOT, plane.environment)
     plane.kubectl("set", "subject", "clusterrolebinding", "memqos-viewer", "--user=viewer")
 
