@@ -15,7 +15,7 @@ from attrs import evolve
 from memqos.advice import Advice, fix
 from memqos.findings import Finding, Severity, expand_findings
 from memqos.manifests.owners import workload_name
-from memqos.manifests.pod import Pod, workload_of, workloads_by_pod
+from memqos.manifests.pod import Pod, to_bytes, workload_of, workloads_by_pod
 from memqos.memory_qos.audit.headroom import NodeMemory
 from memqos.memory_qos.plan.pod_edits import memory_field
 from memqos.quantity import parse_quantity
@@ -63,10 +63,14 @@ def reconcile_fixes(
     for main in findings:
         for finding in (main, *main.symptoms):
             advice = overruled.get(id(finding), finding.advice)
-            if is_short and advice.raises_request:
+            is_victim = finding.evidence.get("recent_node_shortage")
+            # The victim's memory is free only until its replacement has grown.
+            size = to_bytes(sum(_sizes(finding).values()))
+            will_be_short = is_victim and size > 0 and memory.lacks_room_for(size)
+            if advice.raises_request and (is_short or will_be_short):
                 advice = _begin_with(outside or _free_in_pods(memory), advice)
                 advice = evolve(advice, side_effects=(ROLLOUT_NEEDS_ROOM, *advice.side_effects))
-            elif outside and finding.evidence.get("recent_node_shortage"):
+            elif outside and is_victim:
                 advice = _begin_with(outside, advice)
             yield evolve(finding, advice=advice, symptoms=())
 

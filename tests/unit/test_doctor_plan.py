@@ -89,3 +89,28 @@ def test_evicted_pod_does_not_lower_the_request_of_its_replacement(
     (advice,) = fixes(eviction(WEB, usage), pods=pods)
 
     assert bool(advice.edits) is has_edit
+
+
+@pytest.mark.parametrize(
+    ("usage", "is_recent", "frees_first"),
+    [(672, True, True), (600, True, True), (500, True, False), (672, False, False)],
+)
+def test_memory_that_an_eviction_freed_is_not_room_for_a_rollout(
+    usage: int, is_recent: bool, frees_first: bool
+) -> None:
+    # On a real node with these figures, a rollout to 672Mi ended in two more evictions.
+    memory = NodeMemory(
+        capacity_bytes=1974 << 20,
+        available_bytes=951 << 20,
+        eviction_threshold_bytes=100 << 20,
+        allocatable_available_bytes=768 << 20,
+        allocatable_threshold_bytes=100 << 20,
+        above_request=(("a/worker", 536 << 20, 100 << 20),),
+    )
+    victim = evolve(eviction(WEB, usage), evidence={"recent_node_shortage": is_recent})
+
+    (result,) = reconcile_fixes([victim], memory, (), ())
+
+    assert ("a/worker" in result.advice.explanation) is frees_first
+    assert bool(result.advice.side_effects) is frees_first
+    assert result.advice.edits == victim.advice.edits

@@ -88,6 +88,17 @@ class NodeMemory:
     pod_excess: tuple[tuple[str, int], ...] = ()
     daemons_fix: str | None = None
 
+    def lacks_room_for(self, size_bytes: int) -> bool:
+        """Return whether this much more usage would bring a signal close to its threshold."""
+        signals = (
+            (self.available_bytes, self.eviction_threshold_bytes),
+            (self.allocatable_available_bytes, self.allocatable_threshold_bytes),
+        )
+        return any(
+            available is not None and available - size_bytes < (threshold or 0) + _spare(self)
+            for available, threshold in signals
+        )
+
     def to_dict(self) -> dict[str, int | None]:
         """Convert the figures to JSON."""
         return {
