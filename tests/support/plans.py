@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from memqos.advice import Advice
+from memqos.findings import Finding, expand_findings
 from memqos.kubelet.config import parse_kubelet_config
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod_spec import parse_pod
@@ -20,6 +21,15 @@ OFF: dict[str, Any] = {"featureGates": {"MemoryQoS": False}}
 SWAP: dict[str, Any] = {"memorySwap": {"swapBehavior": "LimitedSwap"}, "failSwapOn": False}
 STATIC: dict[str, Any] = {"memoryManagerPolicy": "Static"}
 ALIGNED: dict[str, Any] = {"topologyManagerPolicy": "restricted"}
+DRA: dict[str, Any] = {"featureGates": {"DRANodeAllocatableResources": True}}
+POD_LEVEL_OFF: dict[str, Any] = {
+    "featureGates": {
+        "PodLevelResources": False,
+        "InPlacePodLevelResourcesVerticalScaling": False,
+        "PodLevelResourcesFixDefaulting": False,
+        "PodLevelResourcesFixKubeletQOSClass": False,
+    }
+}
 SYSTEM: dict[str, Any] = {
     "enforceNodeAllocatable": ["pods", "system-reserved"],
     "systemReserved": {"memory": "1Gi"},
@@ -37,6 +47,19 @@ def planned(settings: Mapping[str, Any], *pods: Any, minor_version: int = 37, **
     )
 
 
+def findings(settings: Mapping[str, Any], *pods: Any, **node: Any) -> dict[str, Finding]:
+    """Return the findings of a plan, by code."""
+    return {
+        item.code: item
+        for item in expand_findings(planned(settings, *pods, **node).report.findings)
+    }
+
+
+def edits(finding: Finding) -> dict[str, object]:
+    """Return the fields that the fix of a finding sets."""
+    return {name: value for edit in finding.advice.edits for name, value in edit.fields.items()}
+
+
 def resources(request: str | None = None, limit: str | None = None) -> dict[str, Any]:
     """Build a container's memory request and limit."""
     named = {"requests": request, "limits": limit}
@@ -47,6 +70,12 @@ def pod(*containers: Mapping[str, Any], status: Any = None, **spec: Any) -> Any:
     """Build a pod with one container for each set of resources."""
     items = [{"name": f"c{n}", "resources": item} for n, item in enumerate(containers)]
     return {"spec": {"containers": items, **spec}, "status": status}
+
+
+def device_status(size: str) -> dict[str, Any]:
+    """Build the status of a pod whose first container has a DRA device with this much memory."""
+    device = resources(size, size)
+    return {"extraNodeAllocatableResources": [device, {"containerName": "c0", **device}]}
 
 
 GUARANTEED = {

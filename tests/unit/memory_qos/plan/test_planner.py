@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from memqos.errors import InputError
-from memqos.findings import Finding, Severity, expand_findings
+from memqos.findings import Severity
 from memqos.kubelet.config import parse_kubelet_config
 from memqos.manifests.node import NodeFacts, resolve_node
 from memqos.manifests.pod_spec import parse_pod
@@ -20,22 +20,16 @@ from tests.support.plans import (
     GUARANTEED,
     ON,
     PLAIN,
+    POD_LEVEL_OFF,
     REFUSED,
     SMALL,
     SWAP,
     TIERED,
+    findings,
     planned,
     pod,
     resources,
 )
-
-
-def findings(settings: Mapping[str, Any], *pods: Any, **node: Any) -> dict[str, Finding]:
-    """Return the findings of a plan, by code."""
-    return {
-        item.code: item
-        for item in expand_findings(planned(settings, *pods, **node).report.findings)
-    }
 
 
 @pytest.mark.parametrize("case", CASES)
@@ -112,14 +106,6 @@ def _without_pods(options: Mapping[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in options.items() if name != "pods"}
 
 
-POD_LEVEL_OFF: dict[str, Any] = {
-    "featureGates": {
-        "PodLevelResources": False,
-        "InPlacePodLevelResourcesVerticalScaling": False,
-        "PodLevelResourcesFixDefaulting": False,
-        "PodLevelResourcesFixKubeletQOSClass": False,
-    }
-}
 SIDECAR = {"restartPolicy": "Always"}
 LATER_LIMITS = pod(
     resources("1Gi", "1Gi"),
