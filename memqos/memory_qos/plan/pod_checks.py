@@ -60,17 +60,17 @@ _PLAUSIBLE_MIB = range(10, 100_000)
 
 def pod_findings(plan: Plan, pod: Pod, cgroups: Sequence[PlannedCgroup]) -> Iterator[Finding]:
     """Check a pod. `cgroups` lists the pod's cgroup first, then the cgroup of each container."""
-    has_qos = plan.node.cgroup_version == 2 and plan.config.enabled
+    is_v2 = plan.node.cgroup_version == 2
     yield from _check_schedulable(plan, pod)
     yield from _check_empty_resources(pod)
     yield from resize_findings(pod)
-    if has_qos:
+    if is_v2:
         yield from _check_pod_cgroup(plan, pod, cgroups[0])
         yield from _check_init_peak(plan, pod)
     for container, cgroup in zip(pod.containers, cgroups[1:]):
         yield from _check_units(plan, pod, container)
         yield from container_swap_findings(plan, pod, container, cgroup)
-        if has_qos and plan.config.throttles:
+        if is_v2 and plan.config.throttles:
             yield from _check_throttling(plan, pod, container, cgroup)
 
 

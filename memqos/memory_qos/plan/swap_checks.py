@@ -33,7 +33,7 @@ def stall_findings(plan: Plan, pods: Sequence[Pod]) -> Iterator[Finding]:
     if not config.throttles or config.factor == 1:  # Usage cannot pass the limit.
         return
     swap_bytes = node.swap_bytes
-    if swap_bytes is None and plan.config.allows_swap and not config.kubelet.fail_swap_on:
+    if swap_bytes is None and not config.kubelet.fail_swap_on:
         swap_bytes = _PLACEHOLDER_BYTES
     cgroups = plan.cgroups
     if config.allows_swap:  # Swap limits depend on the node's sizes.

@@ -276,7 +276,7 @@ def _raise_limit(plan: Plan, target: _Target, item: ContainerUsage) -> Advice:
     container = next((each for each in target.pod.containers if each.name == item.container), None)
     sizes = {memory_field(container, "limits"): limit}
     pod_limit = to_bytes(target.pod.limits.memory) if target.pod.limits else 0
-    if item.container and 0 < pod_limit < limit:  # The API server requires this.
+    if 0 < pod_limit < limit:  # The API server requires this.
         sizes[memory_field(None, "limits")] = limit
     return edit_memory(target.pod, f"Raise the limit, because {reason}.", sizes)
 
