@@ -238,7 +238,7 @@ def test_unparsable_template_is_unknown_until_excluded(chart: str, name: str, ac
 
     (reason,) = unchecked(result)
     assert (result.code, unrendered(result)) == (3, {})
-    (pattern,) = re.findall(rf"Helm v\d+\.\d+\.\d+ .* {file}:2: .* (\S+) under exclude", reason)
+    (pattern,) = re.findall(rf"Helm v\d+\.\d+\.\d+ .* {file}:2\. .* (\S+) under exclude", reason)
     assert f"{file}:2" in memqos("plan-cgroups", ".", "-o", "sarif").err
     write_files({".memqos.yaml": f"exclude: [{pattern}]"})
     assert plan().code == 0
