@@ -272,7 +272,9 @@ def test_value_that_differs_advises_checking_the_inputs_and_has_no_command(
     assert codes <= {item["code"] for item in findings}
     for advice in (item["advice"] for item in findings if item["code"] in codes):
         assert advice["steps"] == []
-        assert advice["explanation"].startswith(("Check that the pod list", "First check whether"))
+        assert advice["explanation"].startswith(
+            ("Check that the pod list", "First check whether", "First wait")
+        )
 
 
 def resets(root: Path, config: Any) -> set[str]:

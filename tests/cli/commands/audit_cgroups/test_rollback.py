@@ -127,7 +127,7 @@ def test_total_that_is_wrong_but_not_zero_is_not_blamed_on_a_restart(tmp_path: P
 
     (finding,) = with_code("value-differs", tmp_path, "-f", case / "pods.json")
 
-    assert "minute" not in finding["advice"]["explanation"]
+    assert "after it starts" not in finding["advice"]["explanation"]
 
 
 def test_verbose_rollback_on_talos_describes_every_reset(tmp_path: Path) -> None:
