@@ -5,6 +5,7 @@ from typing import Any
 from attrs import evolve
 
 from memqos.core import parse_iomem
+from memqos.kubelet.config import KubeletConfig, parse_kubelet_config, with_source
 from memqos.memory_manager.machine import Hugepages, Machine, NUMANode
 from memqos.memory_manager.validate import ValidationInput
 from tests.support import vectors
@@ -80,3 +81,8 @@ def vector_node(name: str) -> ValidationInput:
     (case,) = (case for case in vectors.vectors("validate") if case["name"] == name)
     text = vectors.file_text(case) or ""
     return static_node(machine=vectors.machine(case), checkpoint=text.encode(), config=None)
+
+
+def kubelet_config(fields: dict[str, Any], **source: Any) -> KubeletConfig:
+    """Return a configuration with only these fields, and these attributes of its source."""
+    return with_source(parse_kubelet_config(fields), **source)

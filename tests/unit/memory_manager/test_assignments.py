@@ -97,3 +97,10 @@ def test_container_orders_count_toward_the_limit() -> None:
     orders = other_orders(items)
     assert not orders.complete
     assert items[::-1] in orders.tried
+
+
+def test_one_overlapping_block_makes_the_order_of_a_container_matter() -> None:
+    mixed = Assignment("a", "c", (Block((0,), "memory", 1), Block((5,), "hugepages-2Mi", 1)))
+    other = assign("b", 0, 1)
+
+    assert set(other_orders((mixed, other)).tried) == {(mixed, other), (other, mixed)}

@@ -238,3 +238,23 @@ def test_tolerance_does_not_cover_reservations_hugepages_or_assignments(
         recorded=recorded,
         expected=expected,
     )
+
+
+@pytest.mark.parametrize(
+    ("stored", "reason", "node"),
+    [
+        (drifted(1, 10), Reason.TOTAL_DIFFERS, 1),
+        ({**drifted(1, 10), 0: change(0, "memory", system_reserved=1)[0]}, SYSTEM, 0),
+        ({**change(0, "memory", free=1), 1: ONE}, Reason.GROUP_FREE_DIFFERS, 0),
+    ],
+)
+def test_later_node_is_blamed_only_if_its_drift_explains_the_free_memory_of_the_group(
+    stored: MachineState, reason: Reason, node: int
+) -> None:
+    assert locate(compare_exactly(stored, STATE))[:2] == (reason, node)
+
+
+def test_expected_group_missing_a_resource_panics() -> None:
+    expected = {0: NODE, 1: evolve(NODE, memory_map={"memory": MEMORY})}
+
+    assert locate(compare_exactly(STATE, expected))[:2] == (Reason.KUBELET_WOULD_PANIC, 0)

@@ -9,6 +9,7 @@ from attrs import astuple, evolve
 
 from memqos import ValidationInput
 from memqos.core.iomem import parse_iomem
+from memqos.errors import InputError
 from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE
 from memqos.memory_manager.checkpoint.encoder import encode_v3, machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure, load
@@ -29,7 +30,15 @@ from memqos.memory_manager.state import (
     NUMANodeState,
 )
 from memqos.memory_manager.static_policy import check_memory_manager
+from memqos.memory_manager.validate import (
+    evaluate,
+    is_draft,
+    seen_state_files,
+    uses_kep_6232,
+    with_coverage,
+)
 from tests.support import vectors as of
+from tests.support.static_node import kubelet_config, static_node
 from tests.support.vectors import Case, named, vectors
 
 
@@ -440,3 +449,168 @@ def test_sampled_pod_orders_mark_the_result_order_dependent() -> None:
 
     assert result.verdict is Verdict.REJECTED
     assert (result.order_dependent, result.other_order) == (True, None)
+
+
+@pytest.mark.parametrize(
+    "entries", [None, {"p": None}, {"p": {"c": None}}, {"p": {"c": [{"numaAffinity": None}]}}]
+)
+def test_null_in_the_assignments_counts_as_empty(entries: object) -> None:
+    state = machine_state_document(DEFAULT_STATE)
+    text = of.v3_text({"policyName": "Static", "machineState": state, "entries": entries})
+
+    assert validate(load(text.encode(), minor_version=38)).reason is Reason.EQUAL
+
+
+def test_negative_numa_node_id_is_rejected_as_another_node() -> None:
+    assert (
+        validate(checkpoint({**DEFAULT_STATE, -1: node(-1, (-1,))})).reason
+        is Reason.NODE_SET_DIFFERS
+    )
+
+
+def test_null_machine_state_is_initialized() -> None:
+    text = of.v3_text({"policyName": "Static", "machineState": None})
+
+    assert (
+        evaluate(static_node(checkpoint=text.encode(), config=None)).reason is Reason.INITIALIZED
+    )
+
+
+KEP_GATE = {"featureGates": {"MemoryManagerDriftTolerance": True}}
+KEP_OPTION = {"memoryManagerPolicyOptions": {DRIFT_TOLERANCE: "auto"}}
+PERCENTAGE = {"evictionHard": {"memory.available": "5%"}}
+DRIFTED = Machine((NUMANode(0, 8 * GI - 4096, ()), NUMANode(1, 8 * GI, ())), 16 * GI)
+FIRST_CPU_FORMAT = b'{"policyName":"static","defaultCpuSet":"0","entries":{"id":"1"}}'
+
+
+@pytest.mark.parametrize(
+    ("fields", "version", "expected"),
+    [({}, None, False), (KEP_GATE, None, True), (KEP_OPTION, None, True), (KEP_GATE, 37, False)],
+)
+def test_kep_6232_is_used_if_it_is_configured_for_a_kubelet_that_may_have_it(
+    fields: dict[str, Any], version: int | None, *, expected: bool
+) -> None:
+    assert uses_kep_6232(static_node(fields, kubelet_version=version)) is expected
+
+
+@pytest.mark.parametrize(
+    ("fields", "expected"),
+    [({"reservedSystemCPUs": "0"}, True), ({"failSwapOn": False}, False), (None, False)],
+)
+def test_configuration_is_a_draft_if_it_changes_a_recorded_setting(
+    fields: dict[str, Any] | None, *, expected: bool
+) -> None:
+    inputs = with_coverage(static_node(config=fields), own_config=kubelet_config({}))
+
+    assert is_draft(inputs) is expected
+
+
+def test_empty_state_file_counts_as_seen() -> None:
+    assert seen_state_files(static_node(checkpoint=b"")) == ("memory_manager_state",)
+
+
+@pytest.mark.parametrize(("given", "expected"), [(None, 35), (36, 36)])
+def test_version_in_the_configuration_applies_unless_one_is_given(
+    given: int | None, expected: int
+) -> None:
+    inputs = static_node(config=kubelet_config({}, minor_version=35), kubelet_version=given)
+
+    assert inputs.minor_version == expected
+
+
+def test_configuration_of_a_kubelet_before_1_26_is_refused() -> None:
+    with pytest.raises(InputError, match=r"1\.26"):
+        static_node(kubelet_version=25)
+
+
+def test_new_checkpoint_is_written_only_for_a_valid_configuration() -> None:
+    assert evaluate(static_node(machine=DRIFTED).with_new_checkpoint()).reason is Reason.EQUAL
+    assert static_node({"reservedMemory": []}).with_new_checkpoint().checkpoint is None
+
+
+def test_hypothetical_machine_replaces_that_of_the_inputs() -> None:
+    assert evaluate(static_node(machine=DRIFTED), machine=static_node().machine).starts
+
+
+def test_cpu_error_that_rejects_a_partial_configuration_is_reported_once() -> None:
+    fields = {"memoryManagerPolicy": "Static", "cpuManagerPolicy": "dynamic"}
+
+    result = evaluate(static_node(config=kubelet_config(fields, is_partial=True)))
+
+    assert (result.reason, result.other_failures) == (Reason.CONFIG_INVALID, ())
+
+
+def test_misspelled_cpu_policy_does_not_make_its_state_file_an_error() -> None:
+    inputs = static_node({"cpuManagerPolicy": "None"}, cpu_checkpoint=b'{"policyName":"none"}')
+
+    assert [error.code for error in evaluate(inputs).other_failures] == ["manager-policy-invalid"]
+
+
+@pytest.mark.parametrize(
+    ("changes", "skipped"),
+    [
+        ({}, set()),
+        ({"fields": PERCENTAGE}, set()),
+        ({"config": None}, {"kubelet-startup"}),
+        ({"config": None, "kubelet_version": 25}, set()),
+        ({"checkpoint": None}, {"memory-manager-state"}),
+        ({"kernel_image": None}, set()),
+        ({"machine": DRIFTED}, set()),
+        ({"kernel_image": None, "machine": DRIFTED}, {"drift-cause"}),
+    ],
+)
+def test_check_is_skipped_only_if_the_missing_input_would_help(
+    changes: dict[str, Any], skipped: set[str]
+) -> None:
+    result = evaluate(static_node(has_swap=False, cgroup_version=2, **changes))
+
+    assert {item.check for item in result.skipped} == {"cpu-manager-state", *skipped}
+
+
+@pytest.mark.parametrize(
+    ("fields", "skipped"),
+    [
+        ({}, set()),
+        (PERCENTAGE, {"reserved-memory-total"}),
+        (PERCENTAGE | {"memoryManagerPolicy": "None"}, set()),
+    ],
+)
+def test_unknown_machine_skips_the_checks_that_need_its_size(
+    fields: dict[str, Any], skipped: set[str]
+) -> None:
+    result = evaluate(with_coverage(static_node(fields, checkpoint=None), machine_known=False))
+
+    checks = {item.check for item in result.skipped if item.needs == "numa-topology"}
+    assert checks == {"reservation-fits-machine", "numa-node-limit", *skipped}
+    assert (result.starts, result.file_rewritten) == (True, False)
+
+
+@pytest.mark.parametrize(
+    ("changes", "subjects"),
+    [
+        ({}, []),
+        ({"kubelet_version": 36}, []),
+        ({"drift_tolerance": "auto"}, []),
+        ({"config": None}, ["taken from the checkpoint"]),
+        ({"config": None, "checkpoint": None}, ["Static"]),
+        ({"fields": {"unheard": 1}}, ["unheard"]),
+        ({"fields": KEP_OPTION}, ["memoryManagerPolicyOptions"]),
+        ({"fields": KEP_GATE}, []),
+        ({"fields": KEP_GATE, "drift_tolerance": "auto"}, ["MemoryManagerDriftTolerance"]),
+        ({"cpu_checkpoint": FIRST_CPU_FORMAT}, []),
+        ({"cpu_checkpoint": FIRST_CPU_FORMAT, "kubelet_version": 36}, ["cpu_manager_state"]),
+        ({"cpu_checkpoint": FIRST_CPU_FORMAT, "kubelet_version": None}, ["cpu_manager_state"]),
+    ],
+)
+def test_assumed_or_ignored_input_gets_a_note_unless_it_is_an_error(
+    changes: dict[str, Any], subjects: list[str]
+) -> None:
+    for note, subject in zip(static_node(**changes).notes, subjects, strict=True):
+        assert subject in note.message
+
+
+@pytest.mark.parametrize("name", ["null table", "null node"])
+def test_null_in_the_machine_state_panics_without_a_configuration(name: str) -> None:
+    inputs = static_node(checkpoint=str(FILES[name]).encode(), config=None)
+
+    assert evaluate(inputs).reason is Reason.KUBELET_WOULD_PANIC

@@ -129,3 +129,9 @@ def test_hugepages_keep_their_numa_nodes_or_fill_the_pools(
 
     shares = configured_reservations(result).values()
     assert [share.get(HUGEPAGES, 0) / MIB for share in shares] == expected
+
+
+def test_every_numa_node_is_used_if_none_has_cpus() -> None:
+    topology = Machine((NUMANode(0, GIB, (), has_cpus=False),), GIB)
+
+    assert reservable_memory(topology, 0) == {0: GIB}

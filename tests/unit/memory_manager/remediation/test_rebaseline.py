@@ -7,15 +7,28 @@ from typing import Any
 import pytest
 from attrs import evolve
 
-from memqos.memory_manager.checkpoint.checksum import data_checksum
+from memqos.memory_manager.checkpoint.checksum import (
+    STRUCT_NAME_V1,
+    content_checksums,
+    data_checksum,
+)
 from memqos.memory_manager.checkpoint.encoder import encode_v1, encode_v2, encode_v3
+from memqos.memory_manager.config import Tolerance, ToleranceSource
 from memqos.memory_manager.machine import Machine
 from memqos.memory_manager.reasons import Reason, Verdict
 from memqos.memory_manager.remediation.rebaseline import Change, rebaseline
 from memqos.memory_manager.report import validate_checkpoint
 from memqos.memory_manager.state import CheckpointContent
 from memqos.memory_manager.validate import with_coverage
-from tests.support.static_node import GIB, MIB, checkpoint, machine, static_node, vector_node
+from tests.support.static_node import (
+    GIB,
+    MIB,
+    checkpoint,
+    machine,
+    reserved_memory,
+    static_node,
+    vector_node,
+)
 from tests.support.vectors import content, v3_text
 
 
@@ -49,6 +62,17 @@ def test_sizes_change_but_the_format_and_the_assignments_stay(
     )
 
 
+def test_checksum_that_only_1_36_accepts_does_not_prevent_the_update() -> None:
+    recorded = content(checkpoint())
+    checksum = content_checksums(recorded, STRUCT_NAME_V1).v1
+    state = json.dumps(json.loads(encode_v1(recorded)) | {"checksum": checksum}).encode()
+    inputs = static_node(machine=DRIFTED, checkpoint=state, kubelet_version=36)
+
+    updated = evolve(inputs, checkpoint=rebaseline(inputs).checkpoint)
+
+    assert rebaseline(updated).decision.reason is Reason.EQUAL
+
+
 def test_matching_checkpoint_is_neither_written_nor_refused() -> None:
     result = rebaseline(static_node())
 
@@ -57,6 +81,10 @@ def test_matching_checkpoint_is_neither_written_nor_refused() -> None:
         None,
         None,
     )
+
+
+def test_matching_checkpoint_needs_no_tolerance() -> None:
+    assert rebaseline(static_node()).decision.tolerance == Tolerance(0, ToleranceSource.UNSET)
 
 
 def test_tolerance_is_ignored_under_the_policy_none() -> None:
@@ -84,6 +112,7 @@ def test_drift_is_repaired_only_up_to_the_tolerance(tolerance: str | None, bound
         ({"machine": DRIFTED, "drift_tolerance": "off"}, ["40Mi", "off"]),
         ({"machine": DRIFTED, "kernel_image": None}, ["40Mi", "kernel image"]),
         ({"machine": machine(pages=256)}, ["a different problem"]),
+        ({"machine": machine((MIB, 0), pages=256)}, ["a different problem"]),
         ({"checkpoint": b"{"}, ["a different problem"]),
     ],
 )
@@ -149,3 +178,32 @@ def test_unknown_field_is_refused_at_any_depth(
     assert (f"$.data.{path}" if is_embedded else f"$.{path}") in str(result.refusal)
     assert rebaseline(node).refusal is None
     assert validate_checkpoint(with_coverage(node, is_rebaselined=True)).reboot_risk is not None
+
+
+def test_unrelated_errors_are_reported_but_do_not_prevent_the_update() -> None:
+    result = rebaseline(
+        static_node({"memoryThrottlingFactor": 90}, machine=DRIFTED, has_swap=True)
+    )
+
+    assert result.refusal is None
+    assert result.checkpoint == rebaseline(static_node(machine=DRIFTED)).checkpoint
+    assert [error.code for error in result.decision.other_failures] == [
+        "factor-range",
+        "swap-refused",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("fields", "reason"),
+    [
+        ({"memoryManagerPolicy": "None"}, Reason.POLICY_MISMATCH),
+        ({"reservedMemory": reserved_memory("2Gi")}, Reason.RESERVED_MEMORY_MISMATCH),
+    ],
+)
+def test_error_in_the_memory_settings_prevents_the_update(
+    fields: dict[str, Any], reason: Reason
+) -> None:
+    result = rebaseline(static_node(fields, machine=DRIFTED))
+
+    assert (result.decision.reason, result.checkpoint) == (reason, None)
+    assert result.refusal
