@@ -114,17 +114,13 @@ def check_reserved_cgroups(config: KubeletConfig | None) -> Finding | SkippedChe
 
 
 def check_cpu_settings(
-    config: KubeletConfig | None,
-    online_cpus: frozenset[int] | None,
-    minor_version: int,
-    *,
-    has_state: bool,
+    config: KubeletConfig | None, online_cpus: frozenset[int] | None, minor_version: int
 ) -> Report:
-    """Check the CPU Manager's settings. With a state file, `check_cpu_state` checks the amount."""
+    """Check the CPU Manager's settings, as kubelet does before it reads the state file."""
     if config is None:
         return Report()
-    unreserved = () if has_state else unreserved_cpu_errors(config)
-    return decide(config, (*cpu_manager_errors(config, online_cpus), *unreserved), minor_version)
+    errors = (*cpu_manager_errors(config, online_cpus), *unreserved_cpu_errors(config))
+    return decide(config, errors, minor_version)
 
 
 def check_cpu_state(

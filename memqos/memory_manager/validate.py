@@ -376,12 +376,7 @@ def evaluate(
     unrelated = resolve(inputs).correction.errors
     if result.is_undecodable:  # The other checks would judge settings that were not read.
         return evolve(result, other_failures=unrelated)
-    cpu = check_cpu_settings(
-        inputs.config,
-        inputs.online_cpus,
-        inputs.minor_version,
-        has_state=inputs.cpu_checkpoint is not None,
-    )
+    cpu = check_cpu_settings(inputs.config, inputs.online_cpus, inputs.minor_version)
     numa = check_numa_limit(inputs.config, len(machine.nodes), inputs.minor_version)
     undecided = settings.undecided + numa + cpu
     other_checks = (

@@ -336,9 +336,7 @@ def _remaining_errors(inputs: ValidationInput, reservation: Reservation) -> Repo
     report = validate_config(config, version, kep_6232=has_kep)
     if not report.findings:
         report += manager_errors(config, version, kep_6232=has_kep)
-        # A cpu_manager_state that kubelet accepts can show CPUs that are reserved elsewhere.
-        if inputs.cpu_checkpoint is None or evaluate(inputs).other_failures:
-            report += decide(config, unreserved_cpu_errors(config), version)
+        report += decide(config, unreserved_cpu_errors(config), version)
     kubelet = f"kubelet 1.{version}{' (assumed)' if inputs.version_assumed else ''}"
     gate_repair, _ = describe_gate_repairs(effective_gates(config, version), version)
     errors = []

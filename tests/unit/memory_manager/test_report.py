@@ -110,5 +110,6 @@ def test_cpu_state_is_compared_with_the_corrected_policy() -> None:
 
     assert [finding.code for finding in findings] == [
         "manager-policy-invalid",
+        "reservation-invalid",
         "cpu-manager-state",
     ]

@@ -540,6 +540,23 @@ def test_cpu_error_that_rejects_a_partial_configuration_is_reported_once() -> No
     assert (result.reason, result.other_failures) == (Reason.CONFIG_INVALID, ())
 
 
+@pytest.mark.parametrize(("hides_flags", "codes"), [(False, ["reservation-invalid"]), (True, [])])
+def test_removed_cpu_reservation_fails_although_the_state_file_matches(
+    codes: list[str], *, hides_flags: bool
+) -> None:
+    inputs = static_node(
+        config=kubelet_config({"cpuManagerPolicy": "static"}, may_hide_reserved_cpu=hides_flags),
+        checkpoint=None,
+        cpu_checkpoint=b'{"policyName":"static","defaultCpuSet":"0-1"}',
+        online_cpus=frozenset({0, 1}),
+    )
+
+    result = evaluate(inputs)
+
+    assert [error.code for error in result.other_failures] == codes
+    assert ("reservation-invalid" in {item.check for item in result.skipped}) is hides_flags
+
+
 def test_misspelled_cpu_policy_does_not_make_its_state_file_an_error() -> None:
     inputs = static_node({"cpuManagerPolicy": "None"}, cpu_checkpoint=b'{"policyName":"none"}')
 
