@@ -184,10 +184,12 @@ def _load_original_format(
     if kubelet_has(inputs.minor_version, Feature.CHECKPOINT_V3):
         return checkpoint
     newest = load(inputs.checkpoint or b"", minor_version=NEWEST_KUBELET)
-    if newest.format is not Format.V3:
+    if checkpoint.format is Format.V3 or (
+        isinstance(newest, LoadedCheckpoint) and newest.format is not Format.V3
+    ):
         return checkpoint
     if not isinstance(newest, LoadedCheckpoint):
-        return None
+        return checkpoint if newest.format is not Format.V3 else None
     copy = evolve(newest.content, pod_entries=checkpoint.content.pod_entries)
     return newest if copy == checkpoint.content else None
 
