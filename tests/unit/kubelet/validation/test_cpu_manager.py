@@ -1,0 +1,43 @@
+"""Tests for the CPU Manager's reserved CPUs and options."""
+
+import pytest
+
+from memqos.kubelet.config import source_of
+from memqos.kubelet.validation.cpu_manager import (
+    cpu_manager_errors,
+    has_cpu_option,
+    infer_reserved_cpu,
+)
+from tests.support.rejections import config_of, corrections
+
+
+@pytest.mark.parametrize(
+    ("cpus", "corrected"), [("2-5", "2-3"), ("8", "0"), ("1, 3", "1,3"), (",", "0"), ("all", "0")]
+)
+def test_correction_keeps_the_online_cpus_or_else_reserves_the_first(
+    cpus: str, corrected: str
+) -> None:
+    errors = cpu_manager_errors(config_of({"reservedSystemCPUs": cpus}), frozenset(range(4)))
+
+    assert corrections(errors) == [{"reservedSystemCPUs": corrected}]
+
+
+@pytest.mark.parametrize(
+    ("recorded_policy", "cpus", "is_inferred"),
+    [("static", "", True), ("static", "0", False), ("none", "", False)],
+)
+def test_static_checkpoint_implies_a_reservation_if_none_is_visible(
+    recorded_policy: str, cpus: str, is_inferred: bool
+) -> None:
+    config = config_of({"cpuManagerPolicy": "static", "reservedSystemCPUs": cpus})
+
+    source = source_of(infer_reserved_cpu(config, recorded_policy))
+
+    assert source.may_hide_reserved_cpu is is_inferred
+
+
+@pytest.mark.parametrize(("text", "is_on"), [("True", True), ("1", True), ("false", False)])
+def test_option_is_parsed_as_a_go_boolean(text: str, is_on: bool) -> None:
+    config = config_of({"cpuManagerPolicyOptions": {"full-pcpus-only": text}})
+
+    assert has_cpu_option(config, "full-pcpus-only") is is_on

@@ -1,0 +1,46 @@
+"""Tests for which rejections stand, and for the cautions of their corrections."""
+
+from typing import Any
+
+import pytest
+
+from memqos.kubelet.validation.rejections import (
+    CPU_CHECKPOINT,
+    MEMORY_CHECKPOINT,
+    decide,
+    reject,
+    state_caution,
+)
+from memqos.rules.kubelet import RESERVATION_INVALID
+from tests.support.plans import STATIC
+from tests.support.rejections import config_of
+
+
+@pytest.mark.parametrize(
+    ("missing_files", "cure", "outcome"),
+    [
+        ((), "kubeReservedCgroup", "findings"),
+        (("config.yaml",), "kubeReservedCgroup", "unchecked"),
+        (("config.yaml",), "kubeReserved.cpu", "skipped"),
+    ],
+)
+def test_rejection_stands_unless_a_missing_file_can_cure_it(
+    missing_files: tuple[str, ...], cure: str, outcome: str
+) -> None:
+    error = reject(RESERVATION_INVALID, "a setting is missing", {}, unless=[cure])
+
+    report = decide(config_of({}, missing_files=missing_files), [error])
+
+    assert [name for name in ("findings", "unchecked", "skipped") if getattr(report, name)] == [
+        outcome
+    ]
+
+
+@pytest.mark.parametrize(
+    ("settings", "handled", "has_caution"),
+    [({}, [], False), (STATIC, [CPU_CHECKPOINT], True), (STATIC, [MEMORY_CHECKPOINT], False)],
+)
+def test_only_an_unhandled_checkpoint_of_a_static_policy_needs_a_caution(
+    settings: Any, handled: list[str], has_caution: bool
+) -> None:
+    assert bool(state_caution(config_of(settings), handled)) is has_caution
