@@ -16,6 +16,10 @@ UID = "00000000-0000-4000-8000-000000000000"
 OTHER_UID = UID.replace("0", "1")
 POD = f"/kubepods/pod{UID}"
 CONTAINER = f"{POD}/{'a' * 64}"
+OTHER_POD = f"/kubepods/pod{OTHER_UID}"
+BURSTABLE = "/kubepods/burstable"
+BURSTABLE_POD = f"{BURSTABLE}/pod{UID}"
+BURSTABLE_CONTAINER = f"{BURSTABLE_POD}/{'a' * 64}"
 Cgroups = Mapping[str, Mapping[str, object]]
 
 
@@ -89,3 +93,16 @@ def tree(cgroups: Mapping[str, Mapping[str, Any]], **mount: Any) -> CgroupTree:
         ),
         **mount,
     )
+
+
+def memory(**mebibytes: int) -> dict[str, object]:
+    """Return the files with these sizes. Their names omit the ``memory.`` prefix."""
+    return {f"memory.{name}": size * MIB for name, size in mebibytes.items()}
+
+
+def running_pod(*, runtime: str = "containerd", **status: Any) -> dict[str, Any]:
+    """Build the pod of `BURSTABLE_CONTAINER`, with a request of 100Mi and a limit of 300Mi."""
+    pod = pod_object("a", UID, "100Mi")
+    pod["spec"]["containers"][0]["resources"]["limits"] = {"memory": "300Mi"}
+    started = {"name": "app", "containerID": f"{runtime}://{'a' * 64}"}
+    return pod | {"status": {"containerStatuses": [started], **status}}

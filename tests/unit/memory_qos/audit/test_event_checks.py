@@ -1,11 +1,16 @@
 """Tests for the findings about the events and stalls of a measurement window."""
 
-import pytest
+import re
 
+import pytest
+from attrs import evolve
+
+from memqos.advice import Advice
 from memqos.cgroup.pressure import parse_pressure
 from memqos.findings import expand_findings
 from memqos.memory_qos.audit.event_checks import event_findings
-from memqos.memory_qos.audit.events import CounterSample, Window, event_delta
+from memqos.memory_qos.audit.events import CounterSample, EventDelta, Window, event_delta
+from tests.support.audit_trees import BURSTABLE, CONTAINER, MIB, POD
 
 
 THROTTLED = {"throttled": "warning"}
@@ -113,3 +118,164 @@ def test_surplus_of_throttling_needs_a_removed_child_but_a_surplus_of_kills_does
     }
 
     assert [item.code for item in event_findings(deltas)] == codes
+
+
+def change(stall: float = 0, limit: int | None = None, **events: int) -> EventDelta:
+    """Return a cgroup's own events and its seconds of stall in a window of 100 seconds."""
+    line = f"avg10=0.00 avg60=0.00 avg300=0.00 total={round(stall * 1e6)}"
+    pressure = parse_pressure(f"some {line}\nfull {line}\n")
+    sample = CounterSample(events=events, local=events, pressure=pressure, limit=limit)
+    return event_delta(None, sample, Window(0, 100))
+
+
+REMOVED = event_delta(CounterSample(), None)
+
+
+@pytest.mark.parametrize(
+    ("parent", "child", "problems"),
+    [
+        (change(oom=1), change(oom_kill=1), [{"oom", "oom-kill"}]),
+        (change(oom=1), change(oom=1, oom_kill=1), [{"oom"}, {"oom-kill"}]),
+        (change(max=1), change(oom_kill=1), [{"max-hit"}, {"oom-kill"}]),
+        (change(7, high=1), change(7), [{"throttled", "pressure"}]),
+        (change(7, max=1), change(7), [{"max-hit", "pressure"}]),
+        (change(7, high=1), change(7, max=1), [{"throttled"}, {"max-hit", "pressure"}]),
+        (change(7), change(7), [{"pressure"}]),
+        (change(limit=MIB, max=1), change(limit=MIB, oom=1), [{"max-hit", "oom"}]),
+        (change(limit=2 * MIB, max=1), change(limit=MIB, oom=1), [{"max-hit"}, {"oom"}]),
+        # The parent's total still includes the events of a removed child.
+        (evolve(change(oom=1), events={"oom": 1, "oom_kill": 1}), REMOVED, [{"oom", "oom-kill"}]),
+        (
+            evolve(change(oom=1), events={"oom": 2, "oom_kill": 1}),
+            REMOVED,
+            [{"oom-kill"}, {"oom"}],
+        ),
+    ],
+)
+def test_kill_or_stall_is_one_problem_with_the_nearest_limit_that_explains_it(
+    parent: EventDelta, child: EventDelta, problems: list[set[str]]
+) -> None:
+    findings = event_findings({"/a": parent, "/a/b": child})
+
+    assert [set(item.codes) for item in findings] == problems
+
+
+@pytest.mark.parametrize(
+    ("total", "child", "severity"),
+    [
+        ({}, change(), "info"),
+        ({}, change(oom_kill=1), "warning"),  # With memory_localevents, there is no total.
+        ({"oom_kill": 1}, REMOVED, "warning"),
+    ],
+)
+def test_reaching_the_limit_is_a_warning_after_a_kill_in_a_child(
+    total: dict[str, int], child: EventDelta, severity: str
+) -> None:
+    parent = evolve(change(max=1), events={"max": 1, **total})
+
+    findings = event_findings({"/a": parent, "/a/b": child})
+
+    assert [item.severity for item in findings if item.code == "max-hit"] == [severity]
+
+
+@pytest.mark.parametrize(
+    ("event", "stall", "severity"),
+    [("oom_kill", 0, "error"), ("high", 0, "info"), ("high", 1, "warning")],
+)
+def test_events_of_a_removed_child_are_the_rest_of_the_parents_total(
+    event: str, stall: int, severity: str
+) -> None:
+    parent = evolve(change(stall), local={event: 2}, events={event: 7})
+
+    findings = expand_findings(event_findings({"/a": parent, "/a/b": REMOVED, "/a/c": change()}))
+
+    assert {item.evidence["actual"]: item.severity for item in findings} == {
+        "2": severity,
+        "5": severity,
+    }
+
+
+@pytest.mark.parametrize(
+    ("subtree", "expected"),
+    [("/a/removed", [("/a", "oom-kill")]), ("/a/running", [("/a/running", "max-hit")])],
+)
+def test_kill_in_a_removed_cgroup_is_reported_only_if_that_cgroup_is_selected(
+    subtree: str, expected: list[tuple[str, str]]
+) -> None:
+    parent = evolve(change(), events={"oom_kill": 1, "max": 1})
+    deltas = {"/a": parent, "/a/removed": REMOVED, "/a/running": change(max=1)}
+
+    findings = event_findings(deltas, subtrees=[subtree])
+
+    assert [(item.path, item.code) for item in findings] == expected
+
+
+@pytest.mark.parametrize(("window", "expected"), [(100, {}), (None, {"pressure": "warning"})])
+def test_average_from_before_the_window_is_dismissed_only_if_the_window_is_known(
+    window: int | None, expected: dict[str, str]
+) -> None:
+    assert severities(0, window, avg10=50) == expected
+
+
+def test_stall_is_rounded_to_two_decimals_like_the_kernels_averages() -> None:
+    (finding,) = event_findings({"/a": change(7.126)})
+
+    assert finding.evidence["actual"] == "7.13"
+
+
+def advice_for(path: str, delta: EventDelta) -> Advice:
+    """Return the advice for the only cgroup of a node that had events."""
+    idle = dict.fromkeys(("/kubepods", BURSTABLE, POD), change())
+    (finding,) = event_findings(idle | {path: delta})
+    return finding.advice
+
+
+@pytest.mark.parametrize(
+    ("path", "files"),
+    [(CONTAINER, [f"/sys/fs/cgroup{CONTAINER}/memory.high"]), ("/app.service", [])],
+)
+def test_command_that_stops_throttling_is_only_for_a_pod(path: str, files: list[str]) -> None:
+    advice = advice_for(path, change(2, high=1))
+
+    assert [command.output_file for command in advice.commands] == files
+
+
+@pytest.mark.parametrize(
+    ("path", "setting"),
+    [
+        ("/kubepods", "requests.memory"),
+        (BURSTABLE, "requests.memory"),
+        (CONTAINER, "limits.memory"),
+        (CONTAINER.removeprefix("/kubepods"), "limits.memory"),
+        ("/app.service", "MemoryMax"),
+    ],
+)
+def test_advice_at_a_limit_changes_the_setting_that_decides_it(path: str, setting: str) -> None:
+    advice = advice_for(path, change(oom=1))
+
+    assert setting in advice.explanation
+    assert advice.raises_request is (setting == "requests.memory")
+
+
+@pytest.mark.parametrize(
+    ("path", "setting"),
+    [
+        (CONTAINER.removeprefix("/kubepods"), "memoryThrottlingFactor"),
+        ("/app.service", "MemoryHigh"),
+    ],
+)
+def test_advice_on_throttling_changes_the_setting_behind_memory_high(
+    path: str, setting: str
+) -> None:
+    assert setting in advice_for(path, change(2, high=1)).explanation
+
+
+@pytest.mark.parametrize(("cache", "sizes"), [(None, []), (MIB - 1, []), (MIB, ["1Mi", "100Mi"])])
+def test_reclaimable_memory_has_a_size_from_1_percent_of_the_usage(
+    cache: int | None, sizes: list[str]
+) -> None:
+    delta = evolve(change(2, high=1), reclaimable=cache, usage=100 * MIB)
+
+    (finding,) = event_findings({"/a": delta})
+
+    assert re.findall(r"\d+Mi", finding.message) == sizes

@@ -1,28 +1,39 @@
 """Tests for the comparison of a node's usage with its eviction threshold and reservations."""
 
 import json
+import re
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from memqos.advice import MissingInput
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.manifests.node import NodeFacts
 from memqos.memory_qos.audit.auditor import audit_cgroups
+from memqos.memory_qos.audit.headroom import NodeMemory
 from tests.support.audit_trees import (
+    BURSTABLE,
+    BURSTABLE_POD,
     CONTAINER,
     MIB,
+    OTHER_POD,
     OTHER_UID,
     POD,
     STALL,
     UID,
+    Cgroups,
     audit,
     flat,
     found,
+    memory,
     pod_object,
+    running_pod,
     skipped,
+    tree,
     usage,
 )
+from tests.support.plans import STATIC
 
 
 READINGS = json.loads(
@@ -309,6 +320,9 @@ def meminfo(**mebibytes: int) -> dict[str, str]:
         (100, 2000, 0, 36, {"watermarks"}),
         (100, 2000, 2000, 36, {"hugepages", "watermarks"}),
         (100, 150, 10, 36, set()),
+        # A cause explains at least a tenth of the difference.
+        (100, 590, 490, 36, {"hugepages", "watermarks"}),
+        (100, 589, 489, 36, set()),
         (100, 100, 2000, 37, set()),  # kubelet 1.37 subtracts the hugepages itself
     ],
 )
@@ -369,7 +383,7 @@ def test_stall_below_the_limit_names_the_largest_pods_of_a_full_node(
         "/": root(used),
         POD: {**usage(3000), "memory.max": limit * MIB},
         CONTAINER: usage(3000) | STALL,
-        f"/kubepods/pod{OTHER_UID}": usage(6000),
+        OTHER_POD: usage(6000),
     }
     pods = [pod_object("a", UID, "100Mi"), pod_object("b", OTHER_UID, "6000Mi")]
 
@@ -413,7 +427,7 @@ def test_shared_memory_is_listed_before_and_after_a_restart(in_unit: int, holder
 @pytest.mark.parametrize(("used", "first"), [(100, "default/high"), (101, "default/low")])
 def test_pod_that_uses_exactly_its_request_is_evicted_last(used: int, first: str) -> None:
     """The source is exceedMemoryRequests in kubelet's eviction manager."""
-    cgroups = {"/": root(9800), POD: usage(used), f"/kubepods/pod{OTHER_UID}": usage(200)}
+    cgroups = {"/": root(9800), POD: usage(used), OTHER_POD: usage(200)}
     pods = [pod_object("low", UID, "100Mi"), pod_object("high", OTHER_UID, "100Mi", priority=1)]
 
     (finding,) = found(audit(cgroups, {}, pods=pods), "eviction-headroom")
@@ -442,3 +456,369 @@ def test_lowest_known_bound_is_the_memory_that_pods_can_use(
     result = audit({"/kubepods": {"memory.max": limit}}, config)
 
     assert result.memory.allocatable_bytes == allocatable * MIB
+
+
+NO_THRESHOLD = {"evictionHard": {"nodefs.available": "5%"}}
+STALLED_POD: Cgroups = {POD: usage(100), CONTAINER: usage(100) | STALL}
+
+
+@pytest.mark.parametrize(
+    ("cgroups", "kernel", "config", "codes"),
+    [
+        ({"/": root(9900)}, {}, NO_THRESHOLD, {"eviction-headroom", "no-eviction-threshold"}),
+        ({"/": root(9900)}, {}, {}, {"eviction-headroom"}),
+        ({"/": root(9900)}, {}, None, {"eviction-headroom"}),
+        ({"/": root(9900)}, meminfo(active=8000, available=8000), NO_THRESHOLD, set()),
+        (STALLED_POD, meminfo(free=100), NO_THRESHOLD, {"pressure", "no-eviction-threshold"}),
+        (STALLED_POD, meminfo(free=5000), NO_THRESHOLD, {"pressure"}),
+    ],
+)
+def test_missing_threshold_is_reported_only_during_a_shortage(
+    cgroups: Cgroups, kernel: dict[str, str], config: Any, codes: set[str]
+) -> None:
+    assert {item.code for item in audit(cgroups, config, tree=kernel).report.findings} == codes
+
+
+@pytest.mark.parametrize(("capacity", "size"), [(900, "100Mi"), (2048, "204Mi"), (6000, "500Mi")])
+def test_new_threshold_is_a_bounded_tenth_of_the_node_and_keeps_the_other_signals(
+    capacity: int, size: str
+) -> None:
+    result = audit({"/": root(capacity)}, NO_THRESHOLD, node={"capacity_bytes": capacity * MIB})
+
+    (finding,) = found(result, "no-eviction-threshold")
+    (edit,) = finding.advice.edits
+    assert edit.fields == {"evictionHard": {"nodefs.available": "5%", "memory.available": size}}
+
+
+def test_full_node_is_only_a_warning_if_its_threshold_is_unknown() -> None:
+    (finding,) = audit({"/": root(10001)}).report.findings
+
+    assert (finding.severity, finding.evidence["actual"]) == ("warning", "0")
+
+
+def test_node_signal_is_reported_if_both_are_equally_close() -> None:
+    (finding,) = audit({"/": root(9800), "/kubepods": kubepods(200)}, {}).report.findings
+
+    assert finding.evidence["signal"] == "memory.available"
+
+
+@pytest.mark.parametrize(
+    ("files", "expected"),
+    [
+        (kubepods(700), (700 * MIB, 100 * MIB)),
+        (kubepods(-1), (0, 100 * MIB)),
+        (kubepods(0) | usage(10, inactive=11), (4000 * MIB, 100 * MIB)),
+        (kubepods(700) | {"memory.max": "max"}, (None, None)),
+        (memory(max=4000) | {"memory.stat": flat(inactive_file=0)}, (None, None)),
+    ],
+)
+def test_signal_for_pods_lies_between_zero_and_the_limit_of_kubepods(
+    files: Any, expected: Any
+) -> None:
+    figures = audit({"/kubepods": files}, {}).memory
+
+    assert (figures.allocatable_available_bytes, figures.allocatable_threshold_bytes) == expected
+
+
+def test_figures_that_depend_on_an_unknown_capacity_are_unknown() -> None:
+    cgroups: Cgroups = {"/": root(100), "/kubepods": {"memory.max": "max"}}
+
+    result = audit(cgroups, {}, node={"capacity_bytes": None}, tree=meminfo(available=1))
+
+    assert result.memory == NodeMemory(reserved_bytes=0)
+
+
+@pytest.mark.parametrize(
+    ("files", "kernel"),
+    [
+        (root(100) | memory(current=100), ""),  # the root of a container's cgroup namespace
+        ({"memory.stat": flat(anon=MIB)}, ""),
+        ({}, "MemAvailable: 1 kB\nInactive(file): 1 kB\n"),
+        ({}, "AnonPages: 1 kB\nCached: 1 kB\nBuffers: 1 kB\nSwapCached: 1 kB\n"),
+    ],
+)
+def test_partial_statistics_are_a_skipped_check(files: Any, kernel: str) -> None:
+    result = audit({"/": files}, {}, tree={"meminfo": kernel})
+
+    assert result.memory.available_bytes is None
+    assert MissingInput.MEMORY_STATISTICS in skipped(result, "eviction-headroom")
+
+
+def test_first_cgroup_does_not_replace_a_missing_root() -> None:
+    reading = tree({"/a": {"stat": root(100)["memory.stat"]}})
+
+    result = audit_cgroups(reading, {}, NodeFacts(capacity_bytes=10000 * MIB))
+
+    assert result.memory.available_bytes is None
+
+
+@pytest.mark.parametrize(
+    ("config", "reserved", "needs"),
+    [
+        ({"kubeReserved": {"memory": "1Gi"}}, 1024 * MIB, []),
+        (None, None, [MissingInput.KUBELET_CONFIG]),
+        ("--max-pods=10", None, [MissingInput.COMPLETE_KUBELET_CONFIG]),
+    ],
+)
+def test_reservation_is_known_only_from_a_complete_configuration(
+    config: Any, reserved: int | None, needs: list[str]
+) -> None:
+    result = audit({"/system": usage(100)}, config)
+
+    assert result.memory.reserved_bytes == reserved
+    assert skipped(result, "reservation-exceeded") == needs
+
+
+@pytest.mark.parametrize(
+    ("cgroups", "expected"),
+    [
+        ({"/system": usage(100), POD: usage(500)}, 100 * MIB),
+        ({"/system": usage(100), "/without-controller": {}}, 100 * MIB),
+        ({"/system": usage(100), "/": usage(100)}, None),  # only a part of the tree
+        ({POD: usage(500)}, None),
+    ],
+)
+def test_daemons_are_the_measured_cgroups_beside_kubepods(
+    cgroups: Cgroups, expected: int | None
+) -> None:
+    assert audit(cgroups).memory.daemons_bytes == expected
+
+
+def test_pods_of_a_second_kubelet_are_not_daemons() -> None:
+    files = {"current": MIB, "stat": flat(inactive_file=0)}
+    paths = ("/a", "/a/kubepods", "/b", "/b/kubepods", "/system")
+
+    assert audit_cgroups(tree(dict.fromkeys(paths, files))).memory.daemons_bytes == MIB
+
+
+@pytest.mark.parametrize(
+    ("path", "files", "excess"),
+    [
+        (POD, usage(100) | memory(max=100), 0),
+        (BURSTABLE_POD, usage(100, inactive=10) | memory(low=30, max=200), 60),
+        (BURSTABLE_POD, memory(current=100, min=30), 70),
+        (BURSTABLE_POD, usage(10) | memory(low=30), 0),
+        (BURSTABLE_POD, {}, 0),
+    ],
+)
+def test_request_of_an_unlisted_pod_is_estimated_from_its_cgroup(
+    path: str, files: Any, excess: int
+) -> None:
+    figures = audit({path: files}).memory
+
+    assert figures.pod_excess == ((f"pod{UID}", excess * MIB),)
+    assert figures.above_request == ()
+
+
+@pytest.mark.parametrize(
+    ("used", "above"), [(100, ()), (101, (("default/a", 101 * MIB, 100 * MIB),))]
+)
+def test_pod_at_its_request_is_not_above_it(used: int, above: Any) -> None:
+    assert audit({BURSTABLE_POD: usage(used)}, pods=[running_pod()]).memory.above_request == above
+
+
+@pytest.mark.parametrize(
+    ("uid", "order"),
+    [(OTHER_UID, [f"pod{OTHER_UID}", "default/a"]), ("1" * 32, ["default/a"])],
+)
+def test_unlisted_pod_is_ranked_with_the_default_priority_unless_it_is_static(
+    uid: str, order: list[str]
+) -> None:
+    cgroups = {"/": root(9800), BURSTABLE_POD: usage(200), f"{BURSTABLE}/pod{uid}": usage(900)}
+
+    (finding,) = found(audit(cgroups, pods=[running_pod()]), "eviction-headroom")
+
+    assert finding.evidence["pods"] == order
+
+
+@pytest.mark.parametrize(
+    ("cgroups", "largest"),
+    [
+        ({"/kubepods": kubepods(0), **STALLED_POD}, [f"pod{UID}"]),
+        ({"/system": memory(current=10, max=10), **STALLED_POD}, None),
+        ({"/kubepods": kubepods(0), "/system": usage(10) | STALL}, None),
+        ({"/kubepods": kubepods(0), CONTAINER: STALL}, None),  # It may be at its own limit.
+    ],
+)
+def test_full_kubepods_explains_only_the_stall_of_a_pod_below_its_limit(
+    cgroups: Cgroups, largest: list[str] | None
+) -> None:
+    (finding,) = found(audit(cgroups), "pressure")
+
+    assert finding.evidence.get("pods") == largest
+
+
+@pytest.mark.parametrize(
+    ("used", "is_listed", "largest"),
+    [
+        (200, True, ["default/a"]),
+        (201, True, ["default/a", "default/b"]),
+        (201, False, [f"pod{OTHER_UID}", "default/a"]),
+    ],
+)
+def test_pod_within_its_request_is_named_only_if_it_holds_the_most_memory(
+    used: int, is_listed: bool, largest: list[str]
+) -> None:
+    cgroups = {"/": root(9800), BURSTABLE_POD: usage(200) | STALL, OTHER_POD: usage(used)}
+    others = [pod_object("b", OTHER_UID, "1Gi")] if is_listed else []
+
+    (finding,) = found(audit(cgroups, pods=[running_pod(), *others]), "pressure")
+
+    assert finding.evidence["pods"] == largest
+
+
+@pytest.mark.parametrize(
+    ("system", "kube", "daemons", "settings"),
+    [
+        (1000, 1000, usage(999), ["systemReserved"]),
+        (999, 1001, usage(999), ["kubeReserved"]),
+        (1000, 1000, usage(1000), []),
+        (601, 0, usage(100), ["systemReserved"]),
+        (600, 0, usage(100), []),
+        (1000, 1000, {}, []),
+    ],
+)
+def test_larger_reservation_is_lowered_if_most_of_both_and_5_percent_of_the_node_are_unused(
+    system: int, kube: int, daemons: Any, settings: list[str]
+) -> None:
+    config = {"systemReserved": {"memory": f"{system}Mi"}, "kubeReserved": {"memory": f"{kube}Mi"}}
+    cgroups = {"/kubepods": kubepods(0), "/system": daemons, **STALLED_POD}
+
+    (finding,) = found(audit(cgroups, config), "pressure")
+
+    assert [name for name in config if name in finding.advice.explanation] == settings
+    assert finding.advice.raises_request is (not settings)
+
+
+@pytest.mark.parametrize(
+    ("used", "config"), [(9800, {"kubeReserved": {"memory": "2Gi"}}), (5000, None)]
+)
+def test_reservation_is_not_lowered_if_it_is_unknown_or_the_whole_node_is_full(
+    used: int, config: Any
+) -> None:
+    pods = usage(7952) | memory(max=7952)
+    cgroups = {"/": root(used), "/kubepods": pods, "/system": usage(10), **STALLED_POD}
+
+    (finding,) = found(audit(cgroups, config), "pressure")
+
+    assert finding.advice.raises_request
+
+
+RESERVED = {"kubeReserved": {"memory": "500Mi"}}
+
+
+@pytest.mark.parametrize(
+    ("daemons", "config", "blames_pods"),
+    [(800, RESERVED, True), (801, RESERVED, False), (801, None, True)],
+)
+def test_shortage_is_blamed_on_the_pods_unless_the_daemons_have_the_larger_excess(
+    daemons: int, config: Any, blames_pods: bool
+) -> None:
+    cgroups = {
+        "/": root(9900),
+        "/kubepods": usage(9000),
+        BURSTABLE_POD: usage(9000) | memory(low=8700),
+        "/system": usage(daemons),
+    }
+
+    (finding,) = found(audit(cgroups, config), "eviction-headroom")
+
+    assert finding.advice.raises_request is blames_pods
+
+
+def test_shortage_in_kubepods_is_blamed_on_the_pods_even_if_daemons_use_more() -> None:
+    (finding,) = audit({"/": root(9000), "/kubepods": kubepods(200)}, {}).report.findings
+
+    assert finding.advice.raises_request
+
+
+@pytest.mark.parametrize(("for_kernel", "blames_pods"), [(501, True), (500, False)])
+def test_kernels_shortage_is_blamed_on_the_pods_if_kubelet_differs_by_less_than_5_percent(
+    for_kernel: int, blames_pods: bool
+) -> None:
+    cgroups = {"/": root(9000), "/kubepods": usage(8000)}
+
+    result = audit(cgroups, {}, tree=meminfo(available=for_kernel), kubelet_version=36)
+
+    (finding,) = found(result, "eviction-headroom")
+    assert finding.advice.raises_request is blames_pods
+
+
+def test_cache_is_not_dropped_if_its_holder_is_unknown() -> None:
+    result = audit({"/kubepods": kubepods(200, cache=3000), POD: usage(3500)}, {})
+
+    (finding,) = found(result, "eviction-headroom")
+    assert finding.advice.commands == ()
+
+
+@pytest.mark.parametrize(("second", "holders"), [(300, [OTHER_UID, UID]), (299, [OTHER_UID])])
+def test_limit_is_advised_for_pods_with_a_tenth_of_the_largest_cache(
+    second: int, holders: list[str]
+) -> None:
+    cgroups: Cgroups = {
+        "/kubepods": kubepods(200, cache=3300),
+        POD: {"memory.stat": flat(active_file=second * MIB)},
+        OTHER_POD: {"memory.stat": flat(active_file=3000 * MIB)},
+    }
+
+    (finding,) = found(audit(cgroups, {}), "eviction-headroom")
+
+    assert re.findall(f"{UID}|{OTHER_UID}", finding.advice.explanation) == holders
+
+
+@pytest.mark.parametrize(
+    ("paths", "kernel", "needs_root"),
+    [
+        ((), "6.12.0", True),
+        ((), "6.12.0-talos", False),
+        (("/init", "/podruntime", "/system"), "6.12.0", False),
+    ],
+)
+def test_new_threshold_for_the_static_policy_is_planned_on_the_node_except_on_talos(
+    paths: tuple[str, ...], kernel: str, needs_root: bool
+) -> None:
+    reserved = {"reservedMemory": [{"numaNode": 0, "limits": {"memory": "500Mi"}}]}
+    cgroups = {"/": root(9900), **dict.fromkeys(paths, usage(1))}
+
+    result = audit(cgroups, STATIC | NO_THRESHOLD | RESERVED | reserved, node={"kernel": kernel})
+
+    (finding,) = found(result, "no-eviction-threshold")
+    assert [command.needs_root for command in finding.advice.commands] == [needs_root]
+
+
+@pytest.mark.parametrize(
+    ("for_node", "for_pods", "config", "room"),
+    [(1000, 2000, {}, 400), (2000, 1000, {}, 400), (1000, 0, None, 500)],
+)
+def test_room_ends_5_percent_above_the_threshold_of_the_nearer_signal(
+    for_node: int, for_pods: int, config: Any, room: int
+) -> None:
+    figures = audit({"/": root(10000 - for_node), "/kubepods": kubepods(for_pods)}, config).memory
+
+    assert not figures.lacks_room_for(room * MIB)
+    assert figures.lacks_room_for(room * MIB + 1)
+
+
+@pytest.mark.parametrize(("shmem", "is_listed"), [(100, False), (101, True)])
+def test_shared_memory_outside_the_units_is_listed_above_a_tenth_of_their_slice(
+    shmem: int, is_listed: bool
+) -> None:
+    files = usage(1000) | {"memory.stat": flat(inactive_file=0, shmem=shmem * MIB)}
+
+    result = audit({"/system.slice": files, "/system.slice/a.service": usage(800)}, {})
+
+    (finding,) = found(result, "reservation-exceeded")
+    assert (f"{shmem}Mi" in finding.message) is is_listed
+
+
+def test_slice_of_pods_is_not_the_largest_daemon() -> None:
+    sizes = {
+        "/daemon": MIB,
+        "/kubepods.slice": 9 * MIB,
+        "/kubepods.slice/kubepods-burstable.slice": 9 * MIB,
+    }
+    reading = tree(
+        {path: {"current": size, "stat": flat(inactive_file=0)} for path, size in sizes.items()}
+    )
+
+    assert "/daemon" in (audit_cgroups(reading).memory.daemons_fix or "")

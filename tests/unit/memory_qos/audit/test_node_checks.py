@@ -1,8 +1,24 @@
 """Tests for the audit of a node's cgroup mount, kernel and total protection."""
 
+from typing import Any
+
 import pytest
 
-from tests.support.audit_trees import CONTAINER, MIB, audit, found, throttled
+from tests.support.audit_trees import (
+    BURSTABLE_CONTAINER,
+    CONTAINER,
+    ID,
+    MIB,
+    POD,
+    STALL,
+    audit,
+    found,
+    memory,
+    running_pod,
+    throttled,
+    usage,
+)
+from tests.support.plans import FACTOR
 
 
 @pytest.mark.parametrize(("stall", "severity"), [(0, "warning"), (1, "warning"), (7, "error")])
@@ -24,3 +40,53 @@ def test_top_level_cgroups_may_protect_the_whole_node(
     assert [
         item.severity for item in found(result, "protection-exceeds-allocatable")
     ] == severities
+
+
+@pytest.mark.parametrize(("hybrid", "code"), [(False, "cgroup-v1"), (True, "cgroup-hybrid")])
+def test_memory_controller_on_cgroup_v1_is_an_error(hybrid: bool, code: str) -> None:
+    (finding,) = audit({}, tree={"version": 1, "hybrid": hybrid}).report.findings
+
+    assert (finding.code, finding.severity) == (code, "error")
+
+
+@pytest.mark.parametrize(("config", "severity"), [(FACTOR, "warning"), ({}, "info")])
+def test_old_kernel_is_a_warning_if_a_container_will_get_memory_high(
+    config: Any, severity: str
+) -> None:
+    result = audit(
+        {BURSTABLE_CONTAINER: STALL},
+        config,
+        node={"kernel": "5.4.0"},
+        pods=[running_pod()],
+        kubelet_version=37,
+    )
+
+    assert [item.severity for item in found(result, "kernel-livelock")] == [severity]
+
+
+@pytest.mark.parametrize(
+    ("kubepods", "pod", "container", "severities"),
+    [
+        (0, 0, 0, []),
+        (10, 10, 10, ["info"]),
+        (10, 10, 0, ["warning"]),
+        (0, 10, 0, []),  # The unprotected ancestor is the problem.
+    ],
+)
+def test_missing_recursiveprot_is_a_warning_if_a_container_depends_on_it(
+    kubepods: int, pod: int, container: int, severities: list[str]
+) -> None:
+    sizes = {"/kubepods": kubepods, POD: pod, CONTAINER: container}
+    cgroups = {path: memory(current=10, min=size) for path, size in sizes.items()}
+    sandbox = {f"{POD}/{ID}": memory(current=0)}
+
+    findings = found(audit(cgroups | sandbox, tree={"recursive": False}), "recursiveprot-missing")
+
+    assert [item.severity for item in findings] == severities
+    assert all(item.advice.commands[0].needs_root for item in findings)
+
+
+def test_one_cgroup_with_memory_low_is_enough_to_report_mglru() -> None:
+    result = audit({"/a": memory(current=1, low=1), "/b": usage(1)}, tree={"mglru": True})
+
+    assert [item.code for item in result.report.findings] == ["low-not-floor"]

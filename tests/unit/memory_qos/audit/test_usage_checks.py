@@ -1,10 +1,15 @@
 """Tests for the throttling, stalls and OOM kills that one reading of the cgroups shows."""
 
+import re
 from typing import Any
 
 import pytest
 
+from memqos.advice import AdviceType, MissingInput
 from tests.support.audit_trees import (
+    BURSTABLE,
+    BURSTABLE_CONTAINER,
+    BURSTABLE_POD,
     CONTAINER,
     MIB,
     POD,
@@ -13,9 +18,13 @@ from tests.support.audit_trees import (
     audit,
     flat,
     found,
+    memory,
+    running_pod,
+    skipped,
     throttled,
     usage,
 )
+from tests.support.plans import FACTOR, OFF, ON
 
 
 @pytest.mark.parametrize(
@@ -187,3 +196,203 @@ def test_enforced_limit_is_the_reservation_rounded_down_to_a_page(
     (finding,) = found(audit({"/kube": files}, config), "pressure")
 
     assert finding.evidence.get("ancestor") == ancestor
+
+
+THRASHING = STALL | {"memory.stat": flat(workingset_refault_file=1_000_000)}
+
+
+def test_throttling_is_reported_without_memory_stat() -> None:
+    (finding,) = audit({CONTAINER: STALL | memory(current=101, high=100)}).report.findings
+
+    assert finding.code == "livelock-suspected"
+
+
+def test_short_throttling_of_a_pod_does_not_explain_the_stall_of_its_container() -> None:
+    result = audit({POD: throttled(101, 0, 1, 1) | memory(max=200), CONTAINER: STALL})
+
+    needs_action = {
+        item.code: item.advice.type is not AdviceType.NO_ACTION for item in result.report.findings
+    }
+    assert needs_action == {"throttled": False, "pressure": True}
+
+
+def test_stall_of_the_root_cgroup_is_not_a_finding() -> None:
+    assert audit({"/": STALL}).report.findings == ()
+
+
+@pytest.mark.parametrize(
+    ("cgroups", "limits"),
+    [
+        ({BURSTABLE_CONTAINER: STALL | memory(current=300, max=300)}, ["600Mi"]),
+        ({BURSTABLE_CONTAINER: THRASHING | memory(current=300, max=300)}, ["600Mi"]),
+        # The lower of two limits counts, even if the pod list is out of date.
+        (
+            {
+                BURSTABLE_POD: memory(current=400, max=420),
+                BURSTABLE_CONTAINER: STALL | memory(current=400, max=400),
+            },
+            ["800Mi"],
+        ),
+        # The limit of a pod's cgroup also includes its overhead.
+        ({BURSTABLE_POD: memory(current=320, max=320), BURSTABLE_CONTAINER: STALL}, ["600Mi"]),
+        ({BURSTABLE_POD: STALL | memory(current=300, max=300)}, []),
+        ({BURSTABLE: memory(current=300, max=300), BURSTABLE_CONTAINER: STALL}, []),
+    ],
+)
+def test_edit_doubles_the_limit_at_which_a_container_stalls(
+    cgroups: Cgroups, limits: list[str]
+) -> None:
+    (finding,) = found(audit(cgroups, {}, pods=[running_pod()], kubelet_version=37), "pressure")
+
+    assert [size for edit in finding.advice.edits for size in edit.fields.values()] == limits
+
+
+def test_stall_without_a_limit_to_raise_is_measured_first() -> None:
+    (finding,) = found(audit({CONTAINER: STALL | memory(current=99, high=100)}), "pressure")
+
+    assert [command.argv for command in finding.advice.commands] == [
+        ("memqos", "measure-events", CONTAINER)
+    ]
+
+
+@pytest.mark.parametrize(
+    ("stall", "refaults", "advice"),
+    [
+        (1, 1_000_000, AdviceType.NO_ACTION),
+        (7, 1_000_000, AdviceType.FIX),
+        (7, 0, AdviceType.WORKAROUND),
+    ],
+)
+def test_higher_limit_replaces_the_workaround_only_for_significant_thrashing(
+    stall: int, refaults: int, advice: AdviceType
+) -> None:
+    files = throttled(101, 0, stall, stall) | memory(max=110)
+    files["memory.stat"] = flat(workingset_refault_file=refaults)
+
+    (finding,) = found(audit({CONTAINER: files}), "throttled")
+
+    assert finding.advice.type is advice
+
+
+@pytest.mark.parametrize(("avg10", "avg60"), [(40, 20), (20, 40)])
+def test_sustained_stall_is_the_lower_of_two_averages(avg10: int, avg60: int) -> None:
+    line = f"avg10={avg10} avg60={avg60} avg300=0 total=1"
+    files = (
+        THRASHING | memory(current=100, max=100) | {"memory.pressure": f"some {line}\nfull {line}"}
+    )
+
+    (finding,) = found(audit({CONTAINER: files}), "pressure")
+
+    assert finding.evidence["thrashing_stall_percent"] == 20
+
+
+@pytest.mark.parametrize(
+    ("high", "events", "pod_limit", "blames_high"),
+    [
+        (100 * MIB, flat(high=1), 500, True),
+        (100 * MIB, flat(high=0), 500, False),
+        (100 * MIB, flat(high=1, max=1), 500, False),
+        (100 * MIB, flat(high=1), 105, False),
+        ("max", flat(high=1), 500, False),
+    ],
+)
+def test_stall_is_blamed_on_memory_high_only_if_no_limit_of_the_pod_was_reached(
+    high: object, events: str, pod_limit: int, blames_high: bool
+) -> None:
+    reached = {"memory.events": flat(max=1)}
+    cgroups = {
+        "/kubepods": memory(current=900, max=900) | reached,
+        POD: memory(current=99, max=pod_limit) | reached,
+        CONTAINER: memory(current=99, max=105)
+        | STALL
+        | {"memory.high": high, "memory.events": events},
+    }
+
+    (finding,) = found(audit(cgroups), "pressure")
+
+    assert ("memory.high" in finding.summary) is blames_high
+
+
+@pytest.mark.parametrize(
+    ("path", "files", "expected"),
+    [
+        (CONTAINER, STALL | memory(current=1), True),
+        (CONTAINER, STALL | memory(high=2), True),
+        (CONTAINER, STALL | memory(current=1, high=2), False),
+        (CONTAINER, {"memory.pressure": throttled(0, 0, 0, 0)["memory.pressure"]}, False),
+        (POD, STALL, False),
+    ],
+)
+def test_throttling_check_is_skipped_if_a_stalled_container_lacks_a_file(
+    path: str, files: dict[str, object], expected: bool
+) -> None:
+    assert (MissingInput.CGROUP_FILES in skipped(audit({path: files}), "throttled")) is expected
+
+
+HALFWAY = ON | {"memoryThrottlingFactor": 0.5}
+
+
+@pytest.mark.parametrize(
+    ("protection", "is_listed", "config", "limits"),
+    [
+        ({}, True, HALFWAY, ["365Mi"]),
+        (memory(low=100), False, HALFWAY, ["365Mi"]),
+        (memory(min=100), False, HALFWAY, ["365Mi"]),
+        ({}, False, HALFWAY, []),
+        ({}, True, ON | FACTOR, []),
+        (memory(low=100), False, HALFWAY | OFF, []),
+        (memory(low=100), False, HALFWAY | {"memoryReservationPolicy": "Invalid"}, []),
+    ],
+)
+def test_limit_has_a_size_only_if_the_request_and_the_factor_explain_memory_high(
+    protection: dict[str, object], is_listed: bool, config: Any, limits: list[str]
+) -> None:
+    """With 10% of headroom, 211Mi needs 232.1Mi, which is halfway from 100Mi to 364.2Mi."""
+    files = STALL | memory(current=211, high=200, max=300) | protection
+    pod = running_pod()
+    pod["spec"]["containers"].append({"name": "other"})
+
+    result = audit(
+        {BURSTABLE_CONTAINER: files}, config, pods=[pod] if is_listed else None, kubelet_version=36
+    )
+
+    (finding,) = found(result, "throttled")
+    assert re.findall(r"\d+Mi", finding.advice.explanation) == limits
+
+
+ONE_OOM = {"memory.events": flat(oom=1)}
+
+
+@pytest.mark.parametrize(
+    ("parent", "files", "is_local", "ancestor"),
+    [
+        ("/kube", ONE_OOM, False, None),
+        ("/kube", ONE_OOM, True, "/kube"),
+        ("/kube", {"memory.events.local": flat(oom=1)}, False, "/kube"),
+        ("/kube", {}, True, None),
+        ("/unrelated", ONE_OOM, True, None),
+    ],
+)
+def test_oom_in_another_cgroup_does_not_show_that_the_reservation_was_reached(
+    parent: str, files: dict[str, object], is_local: bool, ancestor: str | None
+) -> None:
+    config = {
+        "kubeReserved": {"memory": "512Mi"},
+        "kubeReservedCgroup": "/kube",
+        "enforceNodeAllocatable": ["pods", "kube-reserved"],
+    }
+    cgroups: Cgroups = {
+        parent: memory(max=512) | files,
+        f"{parent}/limited": ONE_OOM,
+        f"{parent}/victim": {"memory.events": flat(oom_kill=1)},
+    }
+
+    (finding,) = found(audit(cgroups, config, tree={"local_events": is_local}), "oom-kill")
+
+    assert finding.evidence.get("ancestor") == ancestor
+
+
+def test_all_file_memory_is_page_cache_if_memory_stat_has_no_shmem() -> None:
+    files = throttled(110, 10, 90, 0) | {"memory.stat": flat(file=10 * MIB)}
+
+    assert audit({CONTAINER: files}).report.findings == ()

@@ -1,5 +1,6 @@
 """Tests for the comparison of cgroup values with those that kubelet writes."""
 
+import re
 from typing import Any
 
 import pytest
@@ -11,8 +12,20 @@ from memqos.manifests.pod import Pod
 from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_qos.audit.auditor import draft_audit
 from memqos.memory_qos.inputs import as_config
-from tests.support.audit_trees import ID, MIB, UID, audit, found, tree
-from tests.support.plans import OFF, SWAP, TIERED, pod, resources
+from tests.support.audit_trees import (
+    BURSTABLE_CONTAINER,
+    BURSTABLE_POD,
+    ID,
+    MIB,
+    UID,
+    Cgroups,
+    audit,
+    found,
+    memory,
+    running_pod,
+    tree,
+)
+from tests.support.plans import FACTOR, OFF, SWAP, TIERED, pod, resources
 
 
 BURSTABLE = "/kubepods/burstable"
@@ -149,3 +162,137 @@ def test_leftover_in_any_child_of_a_pod_is_reset_without_naming_a_host_unit(name
 
     (command,) = finding.advice.commands
     assert command.output_file == f"/sys/fs/cgroup{path}/memory.high"
+
+
+@pytest.mark.parametrize(
+    ("files", "codes"),
+    [({"min": 130 * MIB}, []), ({"max": (16 << 30) + 30 * MIB}, ["value-differs"])],
+)
+def test_either_of_two_finished_pods_explains_the_protection_but_not_the_limit(
+    files: dict[str, int], codes: list[str]
+) -> None:
+    finished = [listed("b", "30Mi", phase="Failed"), listed("c", "50Mi", phase="Succeeded")]
+
+    findings = value_findings("/kubepods", files, TIERED, RUNNING, *finished)
+
+    assert [item.code for item in findings] == codes
+
+
+def test_only_a_file_that_kubelet_writes_can_be_missing() -> None:
+    result = audit({BURSTABLE_POD: {}}, OFF, pods=[running_pod()], kubelet_version=36)
+
+    missing = [item.file for item in found(result, "file-missing") if item.path == BURSTABLE_POD]
+    assert missing == ["memory.max"]
+
+
+def test_missing_cgroup_is_only_a_warning_if_its_pod_may_have_ended() -> None:
+    result = audit({}, {}, node={"name": "n"}, pods=[running_pod()], kubelet_version=37)
+
+    assert {
+        item.path: (item.severity, [command.argv[0] for command in item.advice.commands])
+        for item in result.report.findings
+        if item.code == "cgroup-missing"
+    } == {
+        "/kubepods/besteffort": ("error", []),
+        BURSTABLE: ("error", []),
+        BURSTABLE_POD: ("warning", ["kubectl"]),
+    }
+
+
+SCOPE = (
+    f"/kubepods.slice/kubepods-burstable.slice/kubepods-burstable-pod{UID.replace('-', '_')}.slice"
+    f"/cri-containerd-{'a' * 64}.scope"
+)
+
+
+@pytest.mark.parametrize(
+    ("path", "runtime", "value", "severities"),
+    [
+        (SCOPE, "containerd", 1, []),
+        (SCOPE, "containerd", 0, ["warning"]),
+        (SCOPE, "docker", 0, ["error"]),
+        (BURSTABLE_CONTAINER, "containerd", 0, ["error"]),
+        (BURSTABLE_POD, "containerd", 0, []),
+    ],
+)
+def test_unset_oom_group_is_only_a_warning_if_systemd_may_have_reset_it(
+    path: str, runtime: str, value: int, severities: list[str]
+) -> None:
+    pods = [running_pod(runtime=runtime)]
+
+    result = audit({path: {"memory.oom.group": value}}, {}, pods=pods, kubelet_version=37)
+
+    findings = expand_findings(result.report.findings)
+    assert [item.severity for item in findings if item.file == "memory.oom.group"] == severities
+
+
+@pytest.mark.parametrize(
+    ("path", "file", "value", "blames_runtime"),
+    [
+        (BURSTABLE_CONTAINER, "memory.low", 0, True),
+        (BURSTABLE_CONTAINER, "memory.high", "max", True),
+        (BURSTABLE_CONTAINER, "memory.low", MIB, False),
+        (BURSTABLE_CONTAINER, "memory.max", "max", False),
+        (BURSTABLE_POD, "memory.low", 0, False),
+    ],
+)
+def test_docker_explains_only_a_missing_memory_qos_value_of_a_container(
+    path: str, file: str, value: object, blames_runtime: bool
+) -> None:
+    pods = [running_pod(runtime="docker")]
+
+    result = audit({path: {file: value}}, TIERED | FACTOR, pods=pods, kubelet_version=37)
+
+    (finding,) = found(result, "value-missing") + found(result, "value-differs")
+    assert (finding.cause == ("node", "runtime")) is blames_runtime
+
+
+@pytest.mark.parametrize(
+    ("path", "file", "code"),
+    [
+        (BURSTABLE_CONTAINER, "memory.high", "stale-high"),
+        (BURSTABLE, "memory.low", "stale-protection-neutral"),
+        (BURSTABLE, "memory.high", "unexpected"),
+        ("/kubepods/besteffort", "memory.low", "unexpected"),
+    ],
+)
+def test_value_is_stale_only_where_kubelet_could_have_written_it(
+    path: str, file: str, code: str
+) -> None:
+    result = audit(
+        {BURSTABLE_CONTAINER: {}, path: {file: MIB}}, OFF, pods=[running_pod()], kubelet_version=37
+    )
+
+    assert [(item.path, item.file) for item in found(result, code)] == [(path, file)]
+
+
+@pytest.mark.parametrize(
+    ("cgroups", "severities"),
+    [
+        ({"/kubepods": memory(min=1, current=1)}, {"memory.min": "error"}),
+        ({"/kubepods": memory(min=1, current=0)}, {"memory.min": "info"}),
+        ({"/kube": memory(min=1, current=1)}, {"memory.min": "warning"}),
+        ({POD: memory(min=1, low=1, max=1)}, {"memory.min": "error", "memory.low": "info"}),
+    ],
+)
+def test_severity_of_stale_protection_follows_its_effect(
+    cgroups: Cgroups, severities: dict[str, str]
+) -> None:
+    config = OFF | {
+        "kubeReserved": {"memory": "512Mi"},
+        "kubeReservedCgroup": "/kube",
+        "enforceNodeAllocatable": ["pods", "kube-reserved"],
+    }
+
+    findings = expand_findings(audit(cgroups, config, kubelet_version=37).report.findings)
+
+    assert {
+        item.file: item.severity for item in findings if item.code.startswith("stale-")
+    } == severities
+
+
+def test_stale_value_protects_only_as_much_as_its_parent_allows() -> None:
+    result = audit({"/kubepods": memory(min=3), BURSTABLE: memory(min=8)}, OFF, kubelet_version=37)
+
+    messages = {item.path: item.message for item in found(result, "stale-protection-effective")}
+    assert re.findall(r"\d+Mi", messages[BURSTABLE]) == ["8Mi", "3Mi"]
