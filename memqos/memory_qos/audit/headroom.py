@@ -198,7 +198,7 @@ def explain_shortage(
     for finding in findings:
         if is_short and finding.rule == rules.PRESSURE and _is_below_limits(finding, node, names):
             shortage = shortage or _describe_shortage(memory, node, names)
-            needs_eviction |= finding.severity > Severity.INFO
+            needs_eviction = True
             yield shortage.explain(finding)
         else:
             needs_eviction |= finding.rule == rules.EVICTION_HEADROOM
@@ -654,7 +654,7 @@ def _pod_usages(node: AuditedNode, names: CgroupNames) -> Iterator[_PodUsage]:
 def _daemons(node: AuditedNode) -> dict[str, int] | None:
     """Return the working set of each subtree outside kubepods, or None if it is unknown."""
     kubepods = [item.path for item in node.cgroups if item.role == KUBEPODS]
-    if not kubepods or node.tree.is_subtree:
+    if node.tree.is_subtree:
         return None
 
     def has_pods(path: str) -> bool:

@@ -45,7 +45,7 @@ def _check_effective(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Findi
         unplanned = (cgroup.desired is None or file in cgroup.unchecked) and cgroup.role != ""
         is_expected = cgroup.desired and cgroup.desired.get(file, "0") not in ("0", "max")
         setting = cgroup.sizes[file] // page_size * page_size
-        if not setting or not (unplanned or is_expected):
+        if not (unplanned or is_expected):
             continue
         is_min = file == "memory.min"
         effective = protection.effective_min if is_min else protection.effective_low
