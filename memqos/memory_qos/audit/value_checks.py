@@ -55,9 +55,11 @@ def value_findings(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding
         if actual is None:
             if file in cgroup.desired:
                 yield _missing_file(cgroup, file, expected)
-        elif actual != rounded and rounded == KERNEL_DEFAULTS[file]:
+        elif actual == rounded or _counts_finished_pod(cgroup, file, expected, node):
+            continue
+        elif rounded == KERNEL_DEFAULTS[file]:
             yield _stale_value(cgroup, file, actual, node)
-        elif actual != rounded and not _counts_finished_pod(cgroup, file, expected, node):
+        else:
             yield _wrong_value(cgroup, file, expected, actual, node)
     expected_group, actual_group = cgroup.desired.get(_OOM_GROUP), cgroup.actual.get(_OOM_GROUP)
     is_wrong = actual_group != expected_group and not _is_reset_by_systemd(cgroup, node)
@@ -74,6 +76,8 @@ def _counts_finished_pod(
     """
     if cgroup.role not in (KUBEPODS, BURSTABLE) or file not in PROTECTION:
         return False
+    if file not in (cgroup.desired or {}) or cgroup.is_leftover(file, node.plan.config):
+        return False  # kubelet does not keep a total in this file.
     requests = (to_bytes(pod_request(pod)) for pod in node.pods.values() if not pod.active)
     totals = (str(parse_size(expected) + request) for request in requests)
     page_size = node.plan.node.page_size

@@ -22,10 +22,11 @@ from tests.support.audit_trees import (
     audit,
     found,
     memory,
+    pod_object,
     running_pod,
     tree,
 )
-from tests.support.plans import FACTOR, OFF, SWAP, TIERED, pod, resources
+from tests.support.plans import FACTOR, OFF, ON, SWAP, TIERED, pod, resources
 
 
 BURSTABLE = "/kubepods/burstable"
@@ -296,3 +297,25 @@ def test_stale_value_protects_only_as_much_as_its_parent_allows() -> None:
 
     messages = {item.path: item.message for item in found(result, "stale-protection-effective")}
     assert re.findall(r"\d+Mi", messages[BURSTABLE]) == ["8Mi", "3Mi"]
+
+
+@pytest.mark.parametrize(
+    ("config", "version", "files", "is_stale"),
+    [
+        (TIERED, 37, memory(low=30), False),
+        (TIERED, 37, memory(low=31), True),
+        (TIERED, 38, memory(min=30), True),
+        ({}, 37, memory(low=30), True),
+        (ON, 34, memory(min=30), True),  # This version never writes a total of 0.
+    ],
+)
+def test_request_of_the_last_finished_pod_is_not_stale_if_kubelet_will_clear_it(
+    config: Any, version: int, files: dict[str, object], is_stale: bool
+) -> None:
+    finished = pod_object("job", UID, "30Mi", nodeName="n") | {"status": {"phase": "Succeeded"}}
+
+    result = audit(
+        {BURSTABLE: files}, config, node={"name": "n"}, pods=[finished], kubelet_version=version
+    )
+
+    assert bool(found(result, "stale-protection-neutral")) is is_stale
