@@ -234,7 +234,8 @@ def _compare_cpu_count(
     except InputError:
         return SkippedCheck(CPU_MANAGER_STATE.code, MissingInput.VALID_KUBELET_CONFIG)
     if has_cpu_option(config, "strict-cpu-reservation"):
-        if not recorded <= online or len(online - recorded) != count:
+        # The static policy needs a reservation, so a count of 0 means that it was not seen.
+        if not recorded <= online or (count and len(online - recorded) != count):
             return _stale(
                 f"records CPUs {format_cpu_list(recorded)}, but CPUs {format_cpu_list(online)} "
                 f"are online and strict-cpu-reservation excludes {count} of them"

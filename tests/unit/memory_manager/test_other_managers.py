@@ -176,6 +176,12 @@ def test_cpu_state_must_leave_room_for_the_reserved_cpus(
             FOUR_CPUS,
             "needs reserved-cpus",
         ),
+        (
+            kubelet_config(STRICT | {"kubeReserved": {}}, may_hide_reserved_cpu=True),
+            cpu_state("2-3"),
+            FOUR_CPUS,
+            "needs reserved-cpus",
+        ),
         (PARTIAL, cpu_state("0-3"), FOUR_CPUS, "needs complete-kubelet-config"),
         (kubelet_config(TWO_RESERVED, is_partial=True), cpu_state("1-3"), FOUR_CPUS, REJECTED),
     ],
