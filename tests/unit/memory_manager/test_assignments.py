@@ -104,3 +104,10 @@ def test_one_overlapping_block_makes_the_order_of_a_container_matter() -> None:
     other = assign("b", 0, 1)
 
     assert set(other_orders((mixed, other)).tried) == {(mixed, other), (other, mixed)}
+
+
+def test_last_block_on_a_numa_node_decides_its_group() -> None:
+    applied = apply_assignments(DEFAULT_STATE, [assign("a", 0, 1), assign("b", 0)])
+
+    assert not isinstance(applied, AssignmentFailure)
+    assert [node.cells for node in applied.state.values() if node] == [(0,), (0, 1)]

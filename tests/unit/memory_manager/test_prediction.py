@@ -294,3 +294,11 @@ def test_only_a_failure_that_depends_on_the_memory_points_to_another_machine() -
         require_matching_machine(
             static_node(config=kubelet_config(EXCESSIVE), checkpoint=NONE_STATE)
         )
+
+
+def test_pools_are_not_needed_if_the_checkpoint_records_no_hugepages() -> None:
+    document = checkpoint()
+    document["machineState"]["0"]["memoryMap"] = {}
+    topology = Machine((NUMANode(0, 8 * GIB, None), machine().nodes[1]), 16 * GIB)
+
+    assert outcome(static_node(machine=topology, checkpoint=v3_text(document).encode())) == "fails"

@@ -258,3 +258,9 @@ def test_expected_group_missing_a_resource_panics() -> None:
     expected = {0: NODE, 1: evolve(NODE, memory_map={"memory": MEMORY})}
 
     assert locate(compare_exactly(STATE, expected))[:2] == (Reason.KUBELET_WOULD_PANIC, 0)
+
+
+def test_null_table_is_a_difference() -> None:
+    stored = ALONE | {1: evolve(ONE, memory_map={"memory": None, "hugepages-2Mi": PAGES})}
+
+    assert locate(compare_exactly(stored, ALONE))[1:3] == (1, "memory")

@@ -7,6 +7,7 @@ from memqos.kubelet.validation.cpu_manager import (
     cpu_manager_errors,
     has_cpu_option,
     infer_reserved_cpu,
+    reserved_cpu_count,
 )
 from tests.support.rejections import config_of, corrections
 
@@ -41,3 +42,10 @@ def test_option_is_parsed_as_a_go_boolean(text: str, is_on: bool) -> None:
     config = config_of({"cpuManagerPolicyOptions": {"full-pcpus-only": text}})
 
     assert has_cpu_option(config, "full-pcpus-only") is is_on
+
+
+@pytest.mark.parametrize(("amount", "count"), [("100m", 1), ("500m", 1), ("501m", 2)])
+def test_sum_of_the_reservations_is_rounded_up_to_whole_cpus(amount: str, count: int) -> None:
+    config = config_of({"systemReserved": {"cpu": "500m"}, "kubeReserved": {"cpu": amount}})
+
+    assert reserved_cpu_count(config) == count

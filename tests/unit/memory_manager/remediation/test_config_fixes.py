@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from memqos.memory_manager.config import placeholder_machine
+from memqos.memory_manager.machine import Machine
 from memqos.memory_manager.remediation.config_fixes import (
     explain_reservation,
     loses_pinning,
@@ -106,6 +107,7 @@ def test_static_policy_gets_reservations_that_add_up(
     ("fields", "expected"),
     [
         (system("20Gi"), system("2Gi")),  # an eighth of the node
+        (system("20Gi") | eviction("0%"), system("2Gi")),
         ({"systemReserved": {}} | eviction("0%"), {}),
         ({"memoryManagerPolicy": "none"} | reserved("1.5Gi"), POLICY_NONE),
     ],
@@ -126,6 +128,7 @@ def test_policy_none_ignores_reserved_memory_and_the_checkpoint(
     [
         (reserved("2Gi"), system("1948Mi")),
         (eviction("5%") | reserved("2Gi"), {}),
+        (eviction("0.0001%") | reserved("2Gi"), {}),
         (eviction("5%") | system("924Mi"), eviction("100Mi") | reserved("1Gi")),
     ],
 )
@@ -232,3 +235,45 @@ def test_recorded_total_is_offered_only_if_kubelet_starts_with_it(
 def test_pinning_is_lost_only_if_the_node_had_it() -> None:
     assert loses_pinning(static_node(), "None")
     assert not loses_pinning(static_node(checkpoint=None), "None")
+
+
+@pytest.mark.parametrize(
+    ("fields", "expected"),
+    [
+        (system("20380Mi") | reserved("20Gi"), system("924Mi") | reserved("1Gi")),
+        ({"systemReserved": {}} | eviction("1Gi") | reserved("2Gi"), reserved("1Gi")),
+    ],
+)
+def test_numa_node_without_recorded_tables_reserves_nothing(
+    fields: dict[str, Any], expected: dict[str, Any]
+) -> None:
+    document = checkpoint()
+    document["machineState"]["1"]["memoryMap"] = {}
+    inputs = static_node(fields, checkpoint=v3_text(document).encode(), kubelet_version=38)
+
+    assert repair_config(inputs) == expected
+
+
+def test_recorded_split_is_restored_without_the_size_of_the_machine() -> None:
+    inputs = with_coverage(static_node(reserved("1Gi", "1Gi")), machine_known=False)
+
+    assert repair_config(inputs) == reserved("1Gi")
+
+
+def test_drift_tolerance_gate_is_no_reason_to_remove_reserved_memory() -> None:
+    gate = {"featureGates": {"MemoryManagerDriftTolerance": True}}
+    inputs = static_node(POLICY_NONE | gate | system("20Gi"), kubelet_version=None)
+
+    assert repair_config(inputs) == system("2Gi")
+
+
+def test_recorded_total_is_not_offered_if_another_threshold_is_invalid() -> None:
+    assert restorable_total(static_node({"evictionHard": {"nodefs.available": "110%"}})) is None
+
+
+def test_policy_none_drops_a_reserved_memory_that_kubelet_rejects() -> None:
+    assert repair_config(static_node(POLICY_NONE | reserved("0"))) == reserved()
+
+
+def test_machine_without_numa_nodes_has_no_correction() -> None:
+    assert repair_config(static_node(machine=Machine((), 16 * GIB))) == {}

@@ -822,3 +822,9 @@ def test_slice_of_pods_is_not_the_largest_daemon() -> None:
     )
 
     assert "/daemon" in (audit_cgroups(reading).memory.daemons_fix or "")
+
+
+def test_finding_about_a_daemon_does_not_hide_the_missing_threshold() -> None:
+    cgroups = {"/": root(9900), "/kubepods": usage(100), "/system.slice": usage(9000)}
+
+    assert found(audit(cgroups, NO_THRESHOLD | RESERVED), "no-eviction-threshold")

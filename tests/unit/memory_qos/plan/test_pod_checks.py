@@ -62,6 +62,7 @@ def test_finding_about_memory_qos_needs_its_settings_and_cgroup_v2(
         ({}, pod({}, resources={}, status=BEST_EFFORT), "empty-pod-resources", False),
         ({}, pod(CPU, status=BEST_EFFORT), "empty-pod-resources", False),
         (TIERED, pod(ONE_PAGE), "min-equals-max", True),
+        (TIERED, pod(ONE_PAGE, ONE_PAGE), "min-equals-max", True),
         (TIERED, POD_LEVEL_INIT_PEAK, "init-peak", False),
         (TIERED | POD_LEVEL_OFF, POD_LEVEL_INIT_PEAK, "init-peak", True),
         (FACTOR, pod(CPU), "besteffort-throttled", False),
