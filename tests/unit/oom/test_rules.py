@@ -4,9 +4,9 @@ import re
 
 import pytest
 
-from memqos import plan_cgroups
 from memqos.findings import Rule
 from memqos.manifests.reader import parse_manifests
+from memqos.manifests.resolve import admit_valid
 from memqos.oom.candidates import select_victim_in_tree
 from memqos.oom.config import parse_oom_config
 from memqos.oom.config_check import check_config
@@ -52,9 +52,8 @@ def test_pod_example_and_correction(rule: Rule) -> None:
             f"spec: {{containers: [{{name: c, {example.strip('`')}}}]}}"
         )
         protected = ["*/a"] if rule is rules.PROTECTED_POD_KILLABLE else []
-        result = check_killable(
-            parse_oom_config(), plan_cgroups(None, pods=manifests).pods, protected=protected
-        )
+        (workload,) = admit_valid(manifests.written).workloads
+        result = check_killable(parse_oom_config(), [workload.pod], protected=protected)
         return [finding.code for finding in result.report.findings]
 
     assert (codes(rule.example), codes(rule.correction)) == ([rule.code], [])
