@@ -39,7 +39,7 @@ def _plain_pools(
 
 @frozen(kw_only=True)
 class NodeFacts:
-    """The properties of a node that affect memory settings. None means unknown.
+    """The properties of a node that affect memory settings. Omit those that are unknown.
 
     Attributes:
         name: The name of the node.
@@ -54,8 +54,8 @@ class NodeFacts:
         kubelet_version: The version that kubelet reports, such as ``v1.36.2``.
         runtime: The container runtime, such as ``containerd://2.1.4``.
         system: ``linux`` or ``windows``.
-        page_size: The page size in bytes.
-        cgroup_version: 1 or 2.
+        page_size: The page size in bytes. The default is 4096.
+        cgroup_version: 1 or 2. The default is 2.
         knows_cgroup_version: Whether `cgroup_version` was read or stated, and is not the default.
         is_assumed: Whether memqos chose this node from several Node objects because the user did
             not name one.
