@@ -33,7 +33,7 @@ man_pages = [
     (f"generated/commands/{name}", f"memqos-{name}", summary, [], 1)
     for name, summary in COMMANDS.items()
 ]
-myst_heading_anchors = 3
+myst_heading_anchors = 4
 suppress_warnings = ["misc.highlighting_failure"]
 copybutton_prompt_text = "$ "
 copybutton_line_continuation_character = "\\"
