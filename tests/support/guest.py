@@ -204,7 +204,7 @@ def _empty_directory(work: Path) -> Iterator[Path]:
 def _machine(nodes: int, memory_mib: int) -> list[str]:
     processors = max(nodes, 2)
     words = ["-nodefaults", "-no-user-config", "-no-reboot", "-display", "none"]
-    words += ["-monitor", "none", "-machine", "q35", "-accel", "tcg,thread=multi"]
+    words += ["-monitor", "none", "-machine", "q35", "-accel", "tcg,thread=single"]
     words += ["-cpu", _CPU]
     words += ["-smp", str(processors), "-m", f"{memory_mib}M"]
     for node in range(nodes):
