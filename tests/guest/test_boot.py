@@ -1,12 +1,11 @@
 """Verify the properties of the guest that the other tests rely on."""
 
 import re
-from pathlib import Path
 
 import pytest
 
 import memqos
-from tests.support import guest as support
+from tests.support.control_plane import free_port
 from tests.support.guest import RUN, Guest, GuestError, GuestResult
 from tests.support.guest_image import locked
 
@@ -84,17 +83,8 @@ def test_guest_is_killed_and_cleaned_up_on_timeout(guest: Guest) -> None:
         assert not RUN.exists()
 
 
-def test_boot_is_retried_twice_after_kernel_panic(
-    guest: Guest, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    boots = []
-    boot = support._boot
-
-    def count(command: list[str], work: Path, timeout: int) -> None:
-        boots.append(timeout)
-        boot(command, work, timeout)
-
-    monkeypatch.setattr(support, "_boot", count)
-    with pytest.raises(GuestError, match="no answer"):
-        guest.run("echo c > /proc/sysrq-trigger; sleep 60")
-    assert len(boots) == 3
+def test_kernel_panic_is_reported_with_its_cause(guest: Guest) -> None:
+    cause = "sysrq triggered crash"
+    with pytest.warns(UserWarning, match=cause) as panics, pytest.raises(GuestError, match=cause):
+        guest.run("echo c > /proc/sysrq-trigger; sleep 60", ports={free_port(): 8000})
+    assert len(panics) == 1

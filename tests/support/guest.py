@@ -13,6 +13,7 @@ import signal
 import subprocess
 import tarfile
 import time
+import warnings
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -30,9 +31,12 @@ _DISK = "if=virtio,format=raw"
 _RESULT_BYTES = 64 << 20
 _PR_SET_PDEATHSIG = 1
 _KILLED = (124, 137)  # exit codes of timeout(1)
-# On a busy host, an emulated kernel occasionally panics while it starts its CPUs.
 _PANIC = b"Kernel panic - not syncing"
+_READY = b"GUEST: ready"  # start.sh prints this just before it runs the script.
 _MAX_BOOTS = 3
+_TAIL_LINES = 100  # enough for an oops with its call trace
+# With a thread for each CPU, the kernel often panics with "Oops: int3".
+_ACCELERATOR = "tcg,thread=single"
 # Both speed up emulation: QEMU reuses translated code only if it is loaded at the same address,
 # and it is slow at speculation barriers and wide vector instructions.
 _FAST_KERNEL = "norandmaps mitigations=off"
@@ -103,7 +107,8 @@ class Guest:
 
         The script runs in an empty directory whose contents are returned. It has
         `memqos`, `memtool`, Python, bash and busybox on PATH, cgroup v2 mounted, and an empty
-        /var/lib/kubelet. A kernel that panics is booted again, twice at most.
+        /var/lib/kubelet. Each kernel panic is reported as a warning. The guest then boots again,
+        twice at most, unless tests may already be using it through `ports`.
 
         Args:
             script: The text of a bash script, or the path of a Python script, which can import
@@ -155,8 +160,11 @@ class Guest:
                     serial = ["-serial", f"file:{work / 'console'}"]
                     start = time.monotonic()
                     _boot([*machine, *drives, *serial], work, timeout + boot_timeout)
-                    if retries_left and _panicked(work):
-                        continue
+                    if _panicked(work):
+                        warnings.warn(f"the guest's kernel panicked{_tail(work)}", stacklevel=2)
+                        is_in_use = ports and _READY in (work / "console").read_bytes()
+                        if retries_left and not is_in_use:
+                            continue
                     result = _result(work, time.monotonic() - start)
                 break
         if result.status in _KILLED:
@@ -204,7 +212,7 @@ def _empty_directory(work: Path) -> Iterator[Path]:
 def _machine(nodes: int, memory_mib: int) -> list[str]:
     processors = max(nodes, 2)
     words = ["-nodefaults", "-no-user-config", "-no-reboot", "-display", "none"]
-    words += ["-monitor", "none", "-machine", "q35", "-accel", "tcg,thread=single"]
+    words += ["-monitor", "none", "-machine", "q35", "-accel", _ACCELERATOR]
     words += ["-cpu", _CPU]
     words += ["-smp", str(processors), "-m", f"{memory_mib}M"]
     for node in range(nodes):
@@ -280,7 +288,7 @@ def _tail(work: Path) -> str:
 
 
 def _indented(*logs: str) -> str:
-    return "".join(f"\n  {line}" for text in logs for line in text.splitlines()[-20:])
+    return "".join(f"\n  {line}" for text in logs for line in text.splitlines()[-_TAIL_LINES:])
 
 
 def _site(image: Image) -> dict[str, bytes]:

@@ -1,7 +1,7 @@
 """Join the QEMU guest to a control plane as the node node-1."""
 
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 from typing import cast
@@ -10,7 +10,7 @@ from xmlrpc.client import ServerProxy
 from attrs import frozen
 
 from tests.support.control_plane import HOST_FROM_GUEST, VERSION, ControlPlane, free_port, wait_for
-from tests.support.guest import Guest
+from tests.support.guest import Guest, GuestResult
 from tests.support.tools import conda_program
 
 
@@ -33,6 +33,14 @@ class GuestNode:
             status, output = cast("tuple[int, str]", server.shell(command))
         assert status == 0, output
         return output
+
+    def stop(self, run: Future[GuestResult]) -> None:
+        """Power the node off. If it has crashed, raise the `GuestError` that has its console."""
+        try:
+            self.shell("touch /tmp/stop")
+        except OSError:
+            run.result()
+            raise
 
 
 @contextmanager
@@ -71,5 +79,4 @@ def join_guest(guest: Guest, plane: ControlPlane, image: bytes) -> Iterator[Gues
             wait_for("node-1", is_ready, NODE_TIMEOUT_SECONDS)
             yield node
         finally:
-            if not run.done():
-                node.shell("touch /tmp/stop")
+            node.stop(run)

@@ -217,5 +217,4 @@ def boot_standalone(guest: Guest, files: Mapping[str, bytes]) -> Iterator[Standa
             wait("the guest", responds)
             yield node
         finally:
-            if not run.done():
-                node.shell("touch /tmp/stop")
+            node.stop(run)
