@@ -6,6 +6,7 @@ starting point: twice the limit that was reached, or a request of the usage that
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 
 from attrs import evolve, frozen
@@ -21,6 +22,11 @@ from memqos.rules.postmortem import MEMORY_MAX_CAUTION
 
 
 FEWER_PODS_FIT = "After this change, fewer pods will fit on the node."
+#: The process or unit name of kubelet, of a program that embeds it, or of a container runtime.
+NODE_SERVICE = re.compile(
+    r"(?:kubelet|kubelite|k3s|rke2|k0s|microshift|containerd|crio|docker)"
+    r"(?:d|worker|controller|[ -](?:server|agent|shim))?(?:\.service)?"
+)
 _MIB = 1 << 20
 # From this MaxRAMPercentage on, the heap leaves too little of any limit for the rest of a JVM.
 _HIGH_HEAP_PERCENT = 90

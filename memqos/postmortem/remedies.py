@@ -15,6 +15,7 @@ from memqos.memory_qos.advice import change_unit
 from memqos.memory_qos.plan.pod_edits import edit_memory, scale_requests
 from memqos.memory_qos.sizing import (
     FEWER_PODS_FIT,
+    NODE_SERVICE,
     ReachedLimit,
     double_limit,
     limit_daemon,
@@ -29,11 +30,6 @@ from memqos.quantity import format_bytes
 
 
 _NODE_ADDRESS = re.compile(r"\w[\w.:-]*", re.ASCII)
-# The process or unit name of kubelet, of a program that embeds it, or of a container runtime.
-_NODE_SERVICE = re.compile(
-    r"(?:kubelet|kubelite|k3s|rke2|k0s|microshift|containerd|crio|docker)"
-    r"(?:d|worker|controller|[ -](?:server|agent|shim))?(?:\.service)?"
-)
 # The cgroups that kubelet limits on Talos if it enforces a reservation.
 _TALOS_RESERVATIONS = {"podruntime": "kubeReserved", "system": "systemReserved"}
 # Talos has no shell. These talosctl arguments replace each program.
@@ -279,7 +275,7 @@ def usage_above_request(incident: Incident) -> int | None:
 def limit_other_process(incident: Incident, name: str, oom_score_adj: int | None) -> Advice:
     """Return advice for a process that used up the memory but was not the victim."""
     # Any pod can use these names, but only a few pods have a negative oom_score_adj.
-    is_node_service = _NODE_SERVICE.fullmatch(name) and (oom_score_adj or 0) <= 0
+    is_node_service = NODE_SERVICE.fullmatch(name) and (oom_score_adj or 0) <= 0
     if incident.cause is KillCause.OTHER_LIMIT and (is_node_service or incident.event.is_talos):
         return resize(incident)
     if is_node_service and incident.cause is KillCause.NODE:
@@ -463,7 +459,7 @@ def fit_pod_to_node(incident: Incident, usage_bytes: int | None = None) -> Advic
 def _fit_service_to_node(incident: Incident) -> Advice:
     event, subject = incident.event, incident.subject
     for name in (event.victim.name if event.victim else "", event.cgroup.rpartition("/")[2]):
-        if _NODE_SERVICE.fullmatch(name):
+        if NODE_SERVICE.fullmatch(name):
             return _reserve_for(incident, name)
     if event.is_talos:
         reservation = _talos_reservation(event.cgroup) or "systemReserved"
@@ -486,7 +482,7 @@ def _raise_other_limit(incident: Incident) -> Advice:
             f"{reservation} above the peak usage.",
         )
     name = cgroup.rpartition("/")[2]
-    if _NODE_SERVICE.fullmatch(name):
+    if NODE_SERVICE.fullmatch(name):
         advice = _reserve(
             incident,
             "kubeReserved",

@@ -840,7 +840,8 @@ RESERVATION_EXCEEDED = AUDIT.add(
     summary="System daemons use more memory than is reserved for them.",
     cause="The working set of the cgroups outside `kubepods` exceeds the sum of `kubeReserved` "
     "and `systemReserved`, so the scheduler can give pods memory that the node does not have.",
-    fix="Check the largest daemons for a leak. Raise the reservations only if their usage is "
+    fix="Check the largest daemons for a leak. Restart and limit a service that leaks, unless it "
+    "is kubelet or the container runtime. Raise the reservations only if the daemons' usage is "
     f"normal. {STATIC_CAUTION}",
     example="a working set of 2.9Gi, with 2.5Gi reserved",
     correction="a working set of 1.2Gi, after a leak in one daemon was fixed",

@@ -28,6 +28,7 @@ from memqos.memory_qos.audit.expected import PROTECTION, AuditedNode
 from memqos.memory_qos.hierarchy import CgroupNames, identities_of
 from memqos.memory_qos.model import KUBEPODS
 from memqos.memory_qos.plan.pod_edits import edit_memory
+from memqos.memory_qos.sizing import NODE_SERVICE, limit_daemon
 from memqos.qos import QOSClass
 from memqos.quantity import bytes_quantity, format_bytes
 from memqos.rules import memory_qos as rules
@@ -582,16 +583,12 @@ def _free_memory(memory: NodeMemory, node: AuditedNode) -> Advice:
     pods = sum(filter(None, sizes))
     if pods > used / 2:
         return _shrink_daemons(memory) or _MOVE_PODS
-    explanation = (
-        f"Find what uses the memory outside kubepods. The pods use only {format_bytes(pods)} of "
-        f"the {format_bytes(used)} in use."
+    remedy = "Find what uses the memory outside kubepods."
+    if memory.daemons_fix and (memory.daemons_bytes or 0) > (used - pods) / 2:
+        remedy = memory.daemons_fix
+    return fix(
+        f"The pods use only {format_bytes(pods)} of the {format_bytes(used)} in use. {remedy}"
     )
-    if daemons := _daemons(node):
-        explanation += (
-            " Among the daemons, the most memory is used by "
-            f"{_list_daemons(_largest_daemons(daemons, node))}."
-        )
-    return fix(explanation)
 
 
 def _shrink_daemons(memory: NodeMemory) -> Advice | None:
@@ -679,6 +676,12 @@ class _Daemon(NamedTuple):
     def is_mostly_shmem(self) -> bool:
         return self.shmem > self.size / 2
 
+    @property
+    def may_restart(self) -> bool:
+        """Whether this is a systemd service other than kubelet and the container runtime."""
+        is_service = self.name.startswith("/system.slice/") and self.name.endswith(".service")
+        return is_service and not NODE_SERVICE.search(self.name)
+
 
 def _largest_daemons(daemons: dict[str, int], node: AuditedNode) -> list[_Daemon]:
     """Return the largest daemons. The measured units of a systemd slice replace it."""
@@ -709,7 +712,11 @@ def _list_daemons(daemons: Iterable[_Daemon]) -> str:
 
 
 def _free_daemon(daemon: _Daemon) -> str:
-    remedy = FREE_SHMEM if daemon.is_mostly_shmem else "Check that daemon for a leak."
+    remedy = "Check that daemon for a leak."
+    if daemon.is_mostly_shmem:
+        remedy = FREE_SHMEM
+    elif daemon.may_restart:
+        remedy = "Unless that usage is normal, restart the service."
     return (
         "First free memory outside the pods, where the most is used by "
         f"{_list_daemons([daemon])}. {remedy}"
@@ -723,22 +730,20 @@ def _check_daemons(
     if daemons is None or used is None or reserved is None or used <= reserved:
         return
     largest = _largest_daemons(daemons, node)
-    listed, check = _list_daemons(largest), "Check the largest daemons for a leak."
+    reserve = "Raise kubeReserved or systemReserved only if the usage is normal."
+    advice = fix(f"Check the largest daemons for a leak. {reserve}")
     if largest[0].is_mostly_shmem:
-        check = FREE_SHMEM
-    elif any(daemon.is_mostly_shmem for daemon in largest):
-        check = f"Check {largest[0].name} for a leak. {FREE_SHMEM}"
+        advice = fix(f"{FREE_SHMEM} {reserve}")
+    elif largest[0].may_restart and largest[0].size > _spare(memory):
+        remedy = f"If {largest[0].name} leaks, restart it, and then limit it with MemoryMax=."
+        advice = limit_daemon(fix(f"{remedy} {reserve}"))
     total = f"only {format_bytes(reserved)}" if reserved else "no memory"
     yield Finding(
         rule=rules.RESERVATION_EXCEEDED,
         message="The system daemons outside kubepods have a working set of "
         f"{format_bytes(used)}, but kubeReserved and systemReserved reserve {total}. The "
         "scheduler can therefore give pods memory that is already in use. The most memory is "
-        f"used by {listed}.",
+        f"used by {_list_daemons(largest)}.",
         evidence={"expected": str(reserved), "actual": str(used)},
-        advice=change_reservation(
-            fix(f"{check} Raise kubeReserved or systemReserved only if the usage is normal."),
-            "systemReserved",
-            kubelet_setup(node),
-        ),
+        advice=change_reservation(advice, "systemReserved", kubelet_setup(node)),
     )

@@ -828,3 +828,35 @@ def test_finding_about_a_daemon_does_not_hide_the_missing_threshold() -> None:
     cgroups = {"/": root(9900), "/kubepods": usage(100), "/system.slice": usage(9000)}
 
     assert found(audit(cgroups, NO_THRESHOLD | RESERVED), "no-eviction-threshold")
+
+
+@pytest.mark.parametrize(
+    ("unit", "is_advised"),
+    [
+        ("agent.service", True),
+        ("kubelet.service", False),
+        ("containerd.service", False),
+        ("k3s-agent.service", False),
+        ("snap.microk8s.daemon-kubelite.service", False),
+        ("run-1.scope", False),
+    ],
+)
+def test_only_an_ordinary_service_is_restarted_and_limited(unit: str, is_advised: bool) -> None:
+    daemons = {"/system.slice": usage(9000), f"/system.slice/{unit}": usage(9000)}
+
+    result = audit({"/": root(9900), "/kubepods": usage(100), **daemons}, {})
+
+    (shortage,) = found(result, "eviction-headroom")
+    (excess,) = found(result, "reservation-exceeded")
+    assert ("restart" in shortage.advice.explanation) is is_advised
+    assert ("MemoryMax=" in excess.advice.explanation) is is_advised
+
+
+def test_small_service_is_not_restarted_for_memory_that_no_cgroup_holds() -> None:
+    daemons = {"/system.slice": usage(500), "/system.slice/agent.service": usage(500)}
+
+    result = audit({"/": root(9900), "/kubepods": usage(100), **daemons}, {})
+
+    for code in ("eviction-headroom", "reservation-exceeded"):
+        (finding,) = found(result, code)
+        assert "restart" not in finding.advice.explanation
